@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use fairpost::{Span, Timestamp};
-use fairpost_tests::eventually;
 use fairpost_tests::postfix::free_ports;
+use fairpost_tests::{Cluster, eventually};
 use rand::seq::{IteratorRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -35,6 +35,7 @@ enum Action {
     LostHsm,
     Killed,
     Mailing,
+    RecoveryWithGap,
 }
 
 const ACTIONS: &[Action] = &[
@@ -49,6 +50,7 @@ const ACTIONS: &[Action] = &[
     Action::LostHsm,
     Action::Killed,
     Action::Mailing,
+    Action::RecoveryWithGap,
 ];
 /// Without a duration, the seed only orders these.
 const QUICK: &[Action] =
@@ -86,6 +88,8 @@ fn draw(seed: u64) -> Vec<Action> {
     let mut actions = if number(SECONDS).is_some() { ACTIONS } else { QUICK }.to_vec();
     actions.shuffle(&mut ChaCha8Rng::seed_from_u64(!seed));
     actions.truncate(PER_SEED);
+    // The operators' commands run on the real clock, and so before it is advanced.
+    actions.sort_by_key(|action| *action != Action::RecoveryWithGap);
     actions
 }
 
@@ -102,6 +106,8 @@ struct Day {
     leavers_authorization: String,
     /// When the next restore's backup was taken, and how many letters it has.
     backup: Option<(Timestamp, usize)>,
+    /// Its directory has the trust file and the CA that the gateway is configured with.
+    lost_cluster: Option<Cluster>,
     _port: std::net::TcpListener,
 }
 
@@ -122,6 +128,7 @@ impl Day {
             portal,
             leavers_authorization,
             backup: None,
+            lost_cluster: None,
             _port: reserved,
         };
         day.restart(0).await;
@@ -159,6 +166,7 @@ impl Day {
             Action::SlowRelay => self.run.provider.relay.state().delay = Duration::from_millis(700),
             Action::ThrottlingRelay => self.run.provider.relay.state().throttled = 3,
             Action::LostHsm => Box::pin(self.lose_hsm()).await,
+            Action::RecoveryWithGap => Box::pin(self.recover()).await,
             Action::Killed => {
                 // At the worst moment: the relay has an invitation, and has not said so.
                 let letter = self.choose(true, None).await;
@@ -207,8 +215,12 @@ impl Day {
 
     /// Waits for the end of every mail, and of these tasks. Only standing still fails, however slow the machine is.
     async fn drain(&self, tasks: &str) {
-        let open = "SELECT COUNT(*) FROM mails WHERE decided IS NULL";
-        let count = format!("SELECT (SELECT COUNT(*) FROM tasks WHERE {tasks}) + 10 * ({open})");
+        let open = "SELECT COUNT(*) FROM mails WHERE decided IS NULL AND undecidable IS NULL";
+        // The gateway keeps asking for an undecidable mail.
+        let polls = "SELECT 'follow:' || id FROM mails WHERE undecidable IS NOT NULL";
+        let count = format!(
+            "SELECT (SELECT COUNT(*) FROM tasks WHERE {tasks} AND name NOT IN ({polls})) + 10 * ({open})"
+        );
         let mut left = usize::MAX;
         while left > 0 {
             let fewer = async || self.run.provider.sql(&count).parse().ok().filter(|now| *now < left);
@@ -256,6 +268,18 @@ impl Day {
             self.command("customer close example.com").await;
         }
         self.launch(failed).await;
+    }
+
+    /// The cluster is lost, and recovered from a backup that lacks half of its log.
+    async fn recover(&mut self) {
+        let began = self.now();
+        self.lost_cluster = Some(Box::pin(self.run.provider.recover_cluster()).await);
+        for letter in &mut self.record.letters {
+            letter.is_undecidable = true;
+        }
+        self.run.provider.relay.state().greylisted.clear();
+        self.restart(0).await;
+        self.record.down.push(began..self.now());
     }
 
     async fn lose_hsm(&mut self) {
@@ -344,6 +368,7 @@ impl Day {
         let fits = |letter: &Letter| {
             let is_touched = letter.withdrawn.is_some() || letter.erased.is_some() || letter.tried.is_some();
             !letter.is_lost
+                && !letter.is_undecidable
                 && !is_touched
                 && soon < letter.life.end
                 && state.greylisted.contains(&letter.to) == is_waiting

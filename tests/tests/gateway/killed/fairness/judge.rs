@@ -49,7 +49,9 @@ pub(super) async fn findings(provider: &Provider, record: &Record) -> Vec<String
         let shown: Value =
             serde_json::from_str(&gateway.succeed(&format!("mail show -o json {}", letter.id)).await)
                 .unwrap();
-        let certificate = certificates.iter().find(|words| words.contains(&letter.to)).expect(&letter.to);
+        let certificate = certificates.iter().find(|words| words.contains(&letter.to));
+        assert!(certificate.is_some() || letter.is_undecidable, "{} has no certificate", letter.to);
+        let certificate = certificate.map_or("", String::as_str);
         let mail = &shown["mails"][0];
         let case = Case { record, letter, taken: &taken, mail, certificate };
         let found = [case.falsehoods(), case.omissions(), case.wrong_acts()].concat();
@@ -125,7 +127,8 @@ impl Case<'_> {
             "authenticated" | "chose_to_accept" => letter.tried.is_some(),
             "answer_failed" | "page_failed" => letter.tried.is_some_and(|(_, has_read)| !has_read),
             "accepted" => letter.accepted().is_some(),
-            "expired" => letter.accepted().is_none() && letter.withdrawn.is_none(),
+            "expired" => letter.accepted().is_none() && letter.withdrawn.is_none() && !letter.is_undecidable,
+            "undecidable" => letter.is_undecidable,
             // A restore can lose why an unsent mail was withdrawn.
             "withdrawn" => {
                 letter.withdrawn.is_some() || !is_invited && self.is_stated_as_lost(letter.life.end)
@@ -194,6 +197,15 @@ impl Case<'_> {
         let Self { record, letter, taken, .. } = *self;
         let (open, mut found) = (letter.open(), Vec::new());
         let is_unanswered = letter.accepted().is_none();
+        let is_closed = letter.from == LEAVER && record.closed.is_some();
+        if letter.is_undecidable {
+            // It has no outcome that anything else could explain.
+            let is_told = self.notifications().any(|mail| mail.contains("Must be sent again"));
+            found.extend((!self.has("undecidable")).then(|| "the timeline lacks undecidable".to_owned()));
+            found
+                .extend((!is_told && !is_closed).then(|| "the sender was not told to send again".to_owned()));
+            return found;
+        }
         // Each with the time at which it happened.
         let mut owed = Vec::new();
         owed.extend(letter.erased.map(|at| ("link_disabled", at)));
@@ -227,7 +239,6 @@ impl Case<'_> {
             owed.push("records_lost");
         }
         owed.dedup();
-        let is_closed = letter.from == LEAVER && record.closed.is_some();
         for (kind, on_certificate, in_notification) in
             STATEMENTS.into_iter().filter(|(kind, ..)| owed.contains(kind))
         {

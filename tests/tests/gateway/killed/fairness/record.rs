@@ -43,6 +43,8 @@ pub(super) struct Letter {
     pub(super) is_row: bool,
     /// Whether it was submitted after a backup that was restored.
     pub(super) is_lost: bool,
+    /// Whether it was open when the cluster was lost.
+    pub(super) is_undecidable: bool,
     /// When its withdrawal was confirmed, and who had asked for it.
     pub(super) withdrawn: Option<(Timestamp, Party)>,
     pub(super) erased: Option<Timestamp>,
@@ -61,7 +63,18 @@ impl Letter {
     pub(super) fn new(mail: &Value, is_row: bool) -> Self {
         let [id, from, to] = ["id", "from", "to"].map(|key| text(&mail[key]).to_owned());
         let life = time(text(&mail["created"]))..time(text(&mail["expires"]));
-        Self { id, from, to, life, is_row, is_lost: false, withdrawn: None, erased: None, tried: None }
+        Self {
+            id,
+            from,
+            to,
+            life,
+            is_row,
+            is_lost: false,
+            is_undecidable: false,
+            withdrawn: None,
+            erased: None,
+            tried: None,
+        }
     }
 
     pub(super) fn accepted(&self) -> Option<Timestamp> {

@@ -1,8 +1,9 @@
-//! The manual's two ways to back up and restore.
+//! The manual's two ways to back up and restore the gateway, and the cluster's recovery.
 
 use std::fs;
 
 use fairpost::Timestamp;
+use fairpost_tests::Cluster;
 use fairpost_tests::fault_injection::command;
 
 use super::Provider;
@@ -22,6 +23,21 @@ impl Provider {
             }
             None => _ = self.sql(&format!("VACUUM INTO '{path}'")),
         }
+    }
+
+    /// Replaces the cluster by one that is recovered with a gap, and returns the lost one.
+    pub(crate) async fn recover_cluster(&mut self) -> Cluster {
+        let (mut next, _) = Box::pin(self.site.cluster.recover_with_acknowledged_gap()).await.unwrap();
+        // It needs the test's clock.
+        for node in 0..4 {
+            next.kill(node).unwrap();
+            next.nodes[node].run_under([""; 0], self.site.gateway.environment().clone());
+            next.launch(node).unwrap();
+        }
+        for node in 0..4 {
+            next.ready(node).await.unwrap();
+        }
+        std::mem::replace(&mut self.site.cluster, next)
     }
 
     /// The gateway must be stopped. After the database's tools, the files are those of a later time.
