@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 const SHOWN: usize = 80;
 
 /// A released commit whose gateway is tested in place of this one, to see that a test finds its faults.
-const RELEASE: &str = "FAIRPOST_GATEWAY_RELEASE";
+const RELEASE: &str = "FAIRPOST_TEST_GATEWAY";
 
 pub(crate) type Environment = Vec<(OsString, OsString)>;
 
