@@ -71,6 +71,8 @@ pub(super) async fn deliver(
         // Servers drop a Message-ID that they have seen.
         (message.id, message.date) = (format!("{attempt}.{}", message.id), fairpost::now());
     }
+    // A gateway that is frozen meanwhile reads the answer long after the invitation has left.
+    let offered = fairpost::now();
     let answer = match submit(gateway, &mail, message, Purpose::Invitation(attempt)).await? {
         Submission::Offered(answer) => answer,
         Submission::Withheld(outcome) => return Ok(outcome),
@@ -79,7 +81,7 @@ pub(super) async fn deliver(
         Ok(()) => {
             let allowed =
                 (mail.expires.distance(mail.created).millis() / LATE_FRACTION).max(RESTART.millis());
-            if mail.created.plus(Span::from_millis(allowed)) < fairpost::now() {
+            if mail.created.plus(Span::from_millis(allowed)) < offered {
                 let report = DeliveryReport::Blocked(Obstacle::LateInvitation, String::new());
                 match doubt {
                     Some(doubt) => store.state_doubt(&mail, doubt).await?,
