@@ -130,7 +130,9 @@ async fn one_cancellation_blocks_no_change() {
     let refresh = approved_refresh(&cluster).await;
     assert!(!cancel_at(&cluster, 0, &refresh).await);
     change(&cluster, 0, &["apply", "--dry-run"]).await;
-    assert!(!change(&cluster, 0, &["apply"]).await.contains("warning"));
+    let said = change(&cluster, 0, &["apply"]).await;
+    // This cluster has no backups of its key shares.
+    assert!(said.lines().all(|line| !line.contains("warning") || line.contains("backup")), "{said}");
     let stored =
         EndEpochRequest::decode(&fs::read(cluster.path().join("cluster.request")).unwrap()[..]).unwrap();
     assert_eq!(stored.change, refresh.to_bytes());
