@@ -146,7 +146,8 @@ end-undecidable =
     lesen können, muss { $sender } sie erneut senden.
 end-withdrawn-title = Diese E‑Mail wurde zurückgezogen
 end-withdrawn =
-    Sie wurde zurückgezogen, bevor sie angenommen wurde, und lässt sich nicht mehr öffnen. Sie müssen nichts tun.
+    Die E‑Mail von { $sender } wurde zurückgezogen, bevor sie angenommen wurde. Sie lässt sich nicht mehr öffnen, und
+    Sie müssen nichts tun.
 end-undeliverable-title = Dieses Einschreiben konnte nicht zugestellt werden
 end-undeliverable =
     Ein Mailserver hat gemeldet, dass die Einladung Sie nicht erreicht hat. Deshalb wurde das Einschreiben automatisch

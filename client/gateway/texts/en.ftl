@@ -136,7 +136,8 @@ end-undecidable =
     The servers that certify deliveries can no longer process it. This is not your doing. For you to read it,
     { $sender } has to send it again.
 end-withdrawn-title = This mail was withdrawn
-end-withdrawn = It was withdrawn before it was accepted, and can no longer be opened. No action is required.
+end-withdrawn =
+    The mail from { $sender } was withdrawn before it was accepted. It can no longer be opened. No action is required.
 end-undeliverable-title = This mail could not be delivered
 end-undeliverable =
     A mail server reported that the invitation did not reach you, so the mail was withdrawn automatically. It can no

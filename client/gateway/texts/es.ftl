@@ -135,7 +135,8 @@ end-undecidable =
     Los servidores que certifican las entregas ya no pueden tramitarlo. No se debe a usted. Para que pueda leerlo,
     { $sender } tiene que enviarlo de nuevo.
 end-withdrawn-title = Este correo fue retirado
-end-withdrawn = Fue retirado antes de ser aceptado. Ya no se puede abrir y usted no tiene que hacer nada.
+end-withdrawn =
+    El correo de { $sender } fue retirado antes de ser aceptado. Ya no se puede abrir y usted no tiene que hacer nada.
 end-undeliverable-title = Este correo no se pudo entregar
 end-undeliverable =
     Un servidor de correo informó de que la invitación no le llegó, por lo que el correo se retiró automáticamente. Ya

@@ -142,7 +142,9 @@ end-undecidable =
     Les serveurs qui certifient les distributions ne peuvent plus le traiter. Vous n’y êtes pour rien. Pour que vous
     puissiez le lire, { $sender } doit le renvoyer.
 end-withdrawn-title = Ce courrier a été retiré
-end-withdrawn = Il a été retiré avant d’être accepté. Il ne peut plus être ouvert, et vous n’avez rien à faire.
+end-withdrawn =
+    Le courrier de { $sender } a été retiré avant d’être accepté. Il ne peut plus être ouvert, et vous n’avez rien à
+    faire.
 end-undeliverable-title = Ce courrier n'a pas pu être distribué
 end-undeliverable =
     Un serveur de messagerie a signalé que l'invitation ne vous est pas parvenue. Le courrier a donc été retiré

@@ -140,7 +140,9 @@ end-undecidable =
     I server che certificano le consegne non possono più elaborarlo. Ciò non dipende da Lei. Perché possa leggerlo,
     { $sender } deve inviarlo di nuovo.
 end-withdrawn-title = Questo messaggio è stato annullato
-end-withdrawn = È stato annullato prima di essere accettato. Non si può più aprire, e Lei non deve fare nulla.
+end-withdrawn =
+    Il messaggio di { $sender } è stato annullato prima di essere accettato. Non si può più aprire, e Lei non deve fare
+    nulla.
 end-undeliverable-title = Non è stato possibile consegnare questa raccomandata
 end-undeliverable =
     Un server di posta ha segnalato che l'invito non Le è arrivato, perciò la raccomandata è stata ritirata
