@@ -19,6 +19,6 @@ create_archive() {
 }
 
 thirty_years() {
-    FAKETIME_NO_CACHE=1 FAKETIME_DONT_FAKE_MONOTONIC=1 faketime -f +0d \
+    FAKETIME_NO_CACHE=1 FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME=+0d LD_PRELOAD='/usr/$LIB/faketime/libfaketime.so.1' \
         "$PROGRAMS/../pyhanko/bin/python" -B -W ignore "$HIDDEN/archive_years.py"
 }

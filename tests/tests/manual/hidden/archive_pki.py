@@ -37,7 +37,9 @@ def days(years: float) -> int:
 
 
 def openssl(year: float, line: str) -> bytes:
-    command = ["faketime", "-f", f"+{days(year)}d", "openssl", *line.split()]
+    # The program `faketime` fails if a killed process with its id has left shared memory behind.
+    clock = ["LD_PRELOAD=/usr/$LIB/faketime/libfaketime.so.1", f"FAKETIME=+{days(year)}d"]
+    command = ["env", *clock, "openssl", *line.split()]
     return subprocess.check_output(command, cwd=FOLDER, stderr=subprocess.PIPE)
 
 
