@@ -103,7 +103,9 @@ async fn story() {
         drop(child.stdout.take());
         let output = ended(child).unwrap();
         let err = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(matches!(output.status.code(), Some(0 | 2)) && err.is_empty(), "{verb}: {output:?}");
+        // This cluster has too few backups of its key shares, which `health` says.
+        let is_quiet = err.lines().all(|line| verb == "health" && line.contains("backup on record"));
+        assert!(matches!(output.status.code(), Some(0 | 2)) && is_quiet, "{verb}: {output:?}");
     }
 
     // Half a cluster, with its leader, and none.
