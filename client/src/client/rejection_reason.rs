@@ -147,7 +147,7 @@ impl Reason {
                                  servers that were to decide it are gone. The sender must seal the mail again. If \
                                  the mail had a verdict, ask the cluster's operators to restore it from a backup"
                     .to_owned(),
-                "RECORDS_LOST" => "the cluster has lost records for good, and can neither decide nor prove this mail. \
+                "RECORDS_LOST" => "the cluster has lost records, and can neither decide nor prove this mail. \
                                    It may have had a verdict, and a proof that was fetched earlier stays valid. \
                                    Without one, the sender must seal the mail again"
                     .to_owned(),
