@@ -1,0 +1,2 @@
+-- What administrators have done.
+CREATE TABLE journal (at BIGINT NOT NULL);
