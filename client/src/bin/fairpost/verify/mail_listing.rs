@@ -45,10 +45,7 @@ impl MailListing {
             );
             return vec![("Mail", why)];
         };
-        // Quoted and escaped, so that the sender's text can't imitate this output.
-        let quoted = |text: &Option<String>, absent: &str| {
-            text.as_ref().map_or(absent.to_owned(), |text| format!("{text:?}"))
-        };
+        let quoted = |text: &Option<String>, absent: &str| text.as_deref().map_or(absent.to_owned(), quote);
         let mut rows = vec![
             ("Subject", quoted(&self.subject, "none, or more than one")),
             ("Message-ID", quoted(&self.message_id, "none")),
@@ -61,5 +58,21 @@ impl MailListing {
             rows.push(("Attachments", "none".to_owned()));
         }
         rows
+    }
+}
+
+/// Quoted and escaped, so that the sender's text can't imitate this output. Unlike `{:?}`, it leaves an accent that
+/// follows its letter, as in the file names of macOS.
+pub(super) fn quote(text: &str) -> String {
+    let parts: Vec<_> = text.split('\'').map(|part| part.escape_debug().to_string()).collect();
+    format!("\"{}\"", parts.join("'"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn accents_stay_and_controls_are_escaped() {
+        assert_eq!(super::quote("O'Ka\u{308}lin"), "\"O'Ka\u{308}lin\"");
+        assert_eq!(super::quote("\u{308}\"\n\u{1b}\u{202e}"), r#""\u{308}\"\n\u{1b}\u{202e}""#);
     }
 }

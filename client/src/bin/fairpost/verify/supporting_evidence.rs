@@ -160,7 +160,10 @@ Some(Commitment { valid: true, .. }) if self.is_decrypted => {}
             None => {}
         }
         if let Some(Authenticated { method, name }) = &self.authentication {
-            let name = name.as_ref().map(|name| format!(", as {name:?}")).unwrap_or_default();
+            let name = name
+                .as_ref()
+                .map(|name| format!(", as {}", super::mail_listing::quote(name)))
+                .unwrap_or_default();
             rows.push(("Authenticated", format!("by {method}{name}, says the recipient's CA")));
         }
         let mut paragraphs: Vec<_> = self.mail.iter().map(MailListing::rows).collect();
