@@ -113,6 +113,20 @@ groups:
           description: "New senders can't send, and no customer's certificate is renewed."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaycustomercafails"
 
+      - alert: FairpostGatewayScannerFails
+        # The probe is small, so it can pass while real mails fail.
+        expr: >-
+          fairpost_gateway_scanner_failing > 0
+          or sum without (result) (rate(fairpost_gateway_scans_total{result="failed"}[4m]))
+          > sum without (result) (rate(fairpost_gateway_scans_total{result!="failed"}[4m]))
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The malware scanner of {{ $labels.instance }} fails"
+          description: "Customers can't send certified mail. Recipients are not affected."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayscannerfails"
+
       - alert: FairpostGatewayReloadFailed
         expr: fairpost_gateway_reload_failed > 0
         for: 5m
@@ -156,7 +170,10 @@ groups:
       - alert: FairpostGatewayMailsPaced
         expr: >-
           max by (job) (fairpost_gateway_tasks_overdue) > 0
-          and max by (job) (max_over_time(fairpost_gateway_relay_interval_seconds[5m])) > 0
+          and (
+            max by (job) (max_over_time(fairpost_gateway_relay_interval_seconds[5m])) > 0
+            or max by (job) (max_over_time(fairpost_gateway_relay_slowed_customers[5m])) > 0
+          )
         for: 1h
         labels:
           severity: warning
@@ -172,6 +189,9 @@ groups:
             max by (job) (max_over_time(fairpost_gateway_relay_interval_seconds[5m])) > 0
             and sum by (job) (rate(fairpost_gateway_task_seconds_count{task=~"deliver|remind|notify"}[5m])) > 0
             and sum by (job) (rate(fairpost_gateway_relayed_total{result="taken"}[5m])) > 0
+          ) unless (
+            max by (job) (max_over_time(fairpost_gateway_relay_slowed_customers[5m])) > 0
+            and sum by (job) (rate(fairpost_gateway_task_seconds_count{task=~"deliver|remind|notify"}[5m])) > 0
           )
         for: 10m
         labels:

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -76,7 +76,22 @@ await test("the review lists what is wrong", async () => {
     .getByLabel("Table of recipients")
     .fill(table([...rows, `Weber, Eva\t980.00\tYard 1\t\t${tenants[1].file.name}`]));
   const files = tenants.map(({ file }) => ({ ...file, name: file.name.toLowerCase().normalize("NFD") }));
-  await anna.setInputFiles("#personal", [...files.slice(1), pdf("Overview for the owner.pdf")]);
+  // A proxy cuts the second batch off, and the next try leaves out the first.
+  const batches = [];
+  await anna.route(/script=1/, (route) => {
+    const count = route.request().postData().split('name="personal"; filename').length - 1;
+    return count > 0 && batches.push(count) === 2 ? route.abort() : route.continue();
+  });
+  const chosen = [...files.slice(1), pdf("Overview for the owner.pdf")].map(({ name, buffer }) => {
+    writeFileSync(join(directory, name), buffer);
+    return join(directory, name);
+  });
+  await anna.setInputFiles("#personal", chosen);
+  await anna.locator("#personal-refusal:not(:empty)").waitFor();
+  await anna.setInputFiles("#personal", chosen);
+  await shows(anna, `${ROWS} files`);
+  await anna.unroute(/script=1/);
+  assert.equal(batches.reduce((sum, count) => sum + count) - batches[1], ROWS);
   await anna.getByLabel("Attachments for everybody").setInputFiles(RULES);
   await shows(anna, RULES.name);
   await inspect(anna, "mailing-compose", `${ROWS} files`);
@@ -92,7 +107,10 @@ await test("the review lists what is wrong", async () => {
   await inspect(anna, "mailing-review", `Send ${ROWS} letters`);
   await follow(anna, "Row 5");
   await inspect(anna, "mailing-preview", "Preview of row 5");
-  assert.ok(readFileSync(await download(anna, " 2.pdf")).equals(tenants[1].file.buffer));
+  const [tab] = await Promise.all([anna.context().waitForEvent("page"), follow(anna, " 2.pdf")]);
+  await tab.waitForURL(/\/files\//);
+  assert.ok((await (await anna.request.get(tab.url())).body()).equals(tenants[1].file.buffer));
+  await tab.close();
   await follow(anna, "Back to the review");
 });
 
@@ -151,6 +169,16 @@ await test("filed evidence proves each letter without the gateway", async () => 
   await press(anna, "Withdraw all open");
   await inspectSummary("summary-finished", "Mailing finished");
   assert.doesNotMatch(await mailTo(ANNA, /.*/s), /<strong>(?!Mailing)/);
+  await anna.goto(mailing);
+  await inspect(anna, "mailing-withdrawn", "withdrew this mailing");
+  await press(anna, "New mailing with this text");
+  assert.equal((await anna.getByLabel("Message").inputValue()).trim(), TEXT);
+  await anna.getByLabel("Table of recipients").fill("Owner\tTenant\nolga@example.net\tben@example.net");
+  await press(anna, "Review and send");
+  await inspect(anna, "mailing-choice", "Several columns");
+  await anna.getByLabel("E-mail address").selectOption("B: Tenant");
+  await press(anna, "Use these columns");
+  await shows(anna, "Send 1 letter");
   await anna.goto(mailing);
   const filed = await unpack("Certificates (ZIP)", "filed");
   assert.ok(!filed.some((path) => path.includes("INCOMPLETE")));

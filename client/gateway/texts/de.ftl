@@ -57,6 +57,7 @@ invitation-late = Damit bestätigen Sie den Empfang noch nicht. Nach Ablauf der 
 invitation-what =
     { $sender } hat Ihnen ein Einschreiben per E-Mail gesendet. Sie können es lesen, sobald Sie den Empfang bestätigt
     haben.
+invitation-among = Schreiben { $number } von { $total }. Jedes wird einzeln angenommen.
 invitation-button = Einschreiben ansehen
 invitation-safety = Wir fragen nie nach dem Passwort Ihres Postfachs und verlangen keine Zahlung.
 invitation-attachment =
@@ -417,6 +418,11 @@ notify-name-dropped =
     den Namen in Ihrem Mailprogramm ändern.
 notify-verify-button = Nachweis prüfen
 notify-verify = Der Anhang kann auf dieser Seite geprüft werden:
+delays-subject = noch nicht versandte Einladungen ({ $count })
+delays-what =
+    Die Einladungen zu den folgenden Einschreiben haben unseren Dienst nach über einer Stunde noch nicht verlassen. Wir
+    versuchen es weiter. In dringenden Fällen kontaktieren Sie die Empfänger bitte auf anderem Weg.
+delays-more = Weitere verzögerte Einschreiben: { $count }.
 report-delayed =
     Die Einladung zu Ihrem E-Mail-Einschreiben an { $recipient } verzögert sich. Die Zustellung wird weiter versucht. In
     dringenden Fällen kontaktieren Sie den Empfänger bitte auf anderem Weg.

@@ -54,6 +54,7 @@ invitation-program =
     and run:
 invitation-late = This does not confirm receipt. After the deadline, the mail can no longer be accepted.
 invitation-what = { $sender } has sent you a certified mail. You can read it once you have confirmed receipt.
+invitation-among = Letter { $number } of { $total }. Each is accepted separately.
 invitation-button = View the certified mail
 invitation-safety = We will never ask for your e-mail password or for payment.
 invitation-attachment =
@@ -383,6 +384,11 @@ notify-name-dropped =
     in your mail program.
 notify-verify-button = Verify a certificate
 notify-verify = The attachment can be verified on this page:
+delays-subject = invitations not yet sent ({ $count })
+delays-what =
+    After more than an hour, the invitations to the following certified mails have not left our service. We keep trying.
+    If the matter is urgent, please contact the recipients by other means.
+delays-more = Further delayed mails: { $count }.
 report-delayed =
     The invitation to your certified mail to { $recipient } is delayed. Delivery attempts are continuing. If the matter
     is urgent, please contact the recipient by other means.

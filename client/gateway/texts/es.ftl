@@ -55,6 +55,7 @@ invitation-program =
     adjunto y ejecute:
 invitation-late = Esto no supone acuse de recibo. Vencido el plazo, el correo ya no podrá aceptarse.
 invitation-what = { $sender } le ha enviado un correo certificado. Podrá leerlo cuando haya confirmado su recepción.
+invitation-among = Carta { $number } de { $total }. Cada una se acepta por separado.
 invitation-button = Ver el correo certificado
 invitation-safety = Nunca le pediremos la contraseña de su buzón ni ningún pago.
 invitation-attachment =
@@ -381,6 +382,11 @@ notify-name-dropped =
     en su programa de correo.
 notify-verify-button = Verificar un certificado
 notify-verify = Cualquiera puede verificar el adjunto en esta página:
+delays-subject = invitaciones aún no enviadas ({ $count })
+delays-what =
+    Tras más de una hora, las invitaciones a los siguientes correos certificados no han salido de nuestro servicio.
+    Seguimos intentándolo. Si es urgente, contacte con los destinatarios por otro medio.
+delays-more = Otros correos retrasados: { $count }.
 report-delayed =
     La invitación a su correo certificado a { $recipient } se ha retrasado: aún no ha llegado y un servidor de correo
     sigue intentándolo. Si es urgente, contacte con el destinatario por otro medio.

@@ -57,6 +57,7 @@ invitation-late = Cela ne vaut pas accusé de réception. Passé le délai, le c
 invitation-what =
     { $sender } vous a envoyé un courrier recommandé électronique. Vous pourrez le lire après en avoir confirmé la
     réception.
+invitation-among = Courrier { $number } sur { $total }. Chacun s'accepte séparément.
 invitation-button = Voir le recommandé
 invitation-safety = Nous ne demandons jamais le mot de passe de votre messagerie, ni aucun paiement.
 invitation-attachment =
@@ -400,6 +401,11 @@ notify-name-dropped =
     pouvez changer ce nom dans votre logiciel de messagerie.
 notify-verify-button = Vérifier une attestation
 notify-verify = Chacun peut vérifier la pièce jointe sur cette page :
+delays-subject = invitations pas encore envoyées ({ $count })
+delays-what =
+    Après plus d'une heure, les invitations aux recommandés suivants n'ont pas quitté notre service. Nous continuons
+    d'essayer. Si c'est urgent, joignez les destinataires autrement.
+delays-more = Autres recommandés retardés : { $count }.
 report-delayed =
     L'invitation à votre recommandé pour { $recipient } est retardée : elle n'est pas encore arrivée, et un serveur de
     messagerie continue d'essayer. Si c'est urgent, joignez le destinataire autrement.

@@ -56,6 +56,7 @@ invitation-program =
 invitation-late = Ciò non vale come conferma di ricezione. Dopo la scadenza non sarà più possibile accettarla.
 invitation-what =
     { $sender } Le ha inviato una raccomandata elettronica. Potrà leggerla dopo averne confermato la ricezione.
+invitation-among = Lettera { $number } di { $total }. Ognuna si accetta separatamente.
 invitation-button = Vedi la raccomandata
 invitation-safety = Non chiediamo mai la password della Sua casella di posta, né un pagamento.
 invitation-attachment =
@@ -390,6 +391,11 @@ notify-name-dropped =
     Può cambiare il nome nel programma di posta.
 notify-verify-button = Verifica un certificato
 notify-verify = Chiunque può verificare l'allegato in questa pagina:
+delays-subject = inviti non ancora partiti ({ $count })
+delays-what =
+    Dopo oltre un'ora, gli inviti alle seguenti raccomandate non hanno ancora lasciato il nostro servizio. Continuiamo a
+    provare. Se è urgente, contatti i destinatari in altro modo.
+delays-more = Altre raccomandate in ritardo: { $count }.
 report-delayed =
     L'invito alla Sua e-mail raccomandata a { $recipient } è in ritardo: non è ancora arrivato e un server di posta
     continua a provare. Se è urgente, contatti il destinatario in altro modo.

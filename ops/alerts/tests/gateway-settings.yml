@@ -159,3 +159,32 @@ tests:
       - eval_time: 15m
         alertname: FairpostGatewayCustomersDiffer
         exp_alerts: []
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_scanner_failing{job="mail-gateway", instance="g1"}', values: '1x80'}
+      - {series: 'fairpost_gateway_scanner_failing{job="mail-gateway", instance="g2"}', values: '0x80'}
+      - {series: 'fairpost_gateway_scans_total{job="mail-gateway", instance="g2", result="failed"}', values: '0+1x80'}
+      - {series: 'fairpost_gateway_scans_total{job="mail-gateway", instance="g2", result="passed"}', values: '0x80'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: FairpostGatewayScannerFails
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, instance: g1, severity: critical}
+            exp_annotations:
+              summary: "The malware scanner of g1 fails"
+              description: "Customers can't send certified mail. Recipients are not affected."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayscannerfails"
+          - exp_labels: {job: mail-gateway, instance: g2, severity: critical}
+            exp_annotations:
+              summary: "The malware scanner of g2 fails"
+              description: "Customers can't send certified mail. Recipients are not affected."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayscannerfails"
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_scanner_failing{job="mail-gateway", instance="g1"}', values: '0x80'}
+      - {series: 'fairpost_gateway_scans_total{job="mail-gateway", instance="g1", result="failed"}', values: '0+1x80'}
+      - {series: 'fairpost_gateway_scans_total{job="mail-gateway", instance="g1", result="passed"}', values: '0+9x80'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: FairpostGatewayScannerFails
+        exp_alerts: []

@@ -280,6 +280,24 @@ tests:
               summary: "No cleanup of mail-gateway has completed for a day"
               description: "Content and evidence may be kept beyond their retention."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaycleanupfails"
+  # The relay defers all mails of one customer.
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_tasks_overdue{job="mail-gateway", instance="g1"}', values: '3x300'}
+      - {series: 'fairpost_gateway_relay_slowed_customers{job="mail-gateway", instance="g1"}', values: '1x300'}
+      - {series: 'fairpost_gateway_task_seconds_count{job="mail-gateway", instance="g1", task="deliver"}', values: '0+2x300'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: FairpostGatewayTasksOverdue
+        exp_alerts: []
+      - eval_time: 65m
+        alertname: FairpostGatewayMailsPaced
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, severity: warning}
+            exp_annotations:
+              summary: "Mails of mail-gateway have been waiting for the relay for an hour"
+              description: "The relay or relay.mails_per_minute limits their rate, while their deadlines are running."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaymailspaced"
   - interval: 15s
     input_series:
       - {series: 'fairpost_gateway_tasks_overdue{job="mail-gateway", instance="g1"}', values: '3x300'}

@@ -80,13 +80,23 @@ pub fn relayed(took: Duration, is_taken: bool) {
     relays(is_taken).increment(1);
 }
 
-pub(crate) fn relay_paced(interval: Duration) {
+pub(crate) fn relay_paced(interval: Duration, slowed_customers: usize) {
     gauge!("fairpost_gateway_relay_interval_seconds").set(interval);
+    gauge!("fairpost_gateway_relay_slowed_customers").set(slowed_customers as f64);
 }
 
 /// Postfix has refused the gateway itself, as opposed to one mail.
 pub fn relay_refused() {
     counter!("fairpost_gateway_relay_refusals_total").increment(1);
+}
+
+/// Counts a mail by what the malware scanner made of it.
+pub(crate) fn scanned(result: &'static str) {
+    counter!("fairpost_gateway_scans_total", "result" => result).increment(1);
+}
+
+pub(crate) fn scanner_probed(is_failing: bool) {
+    gauge!("fairpost_gateway_scanner_failing").set(u8::from(is_failing));
 }
 
 /// A mail with a code has bounced.
@@ -213,6 +223,12 @@ fn describe() {
         "fairpost_gateway_customer_ca_failing",
         "1 if the CA for customers can't issue certificates"
     );
+    describe_gauge!("fairpost_gateway_scanner_failing", "1 if the malware scanner fails or hangs");
+    scanner_probed(false);
+    describe_counter!("fairpost_gateway_scans_total", "mails given to the malware scanner, by result");
+    for result in ["passed", "found", "too_large", "failed"] {
+        counter!("fairpost_gateway_scans_total", "result" => result).increment(0);
+    }
     describe_gauge!("fairpost_gateway_reload_failed", "1 if the last reload was refused");
     describe_gauge!("fairpost_gateway_config_invalid", "1 if a file on disk would stop the next start");
     describe_gauge!("fairpost_gateway_customers_digest", "a hash of the loaded customers and their settings");
@@ -224,7 +240,8 @@ fn describe() {
         "fairpost_gateway_relay_interval_seconds",
         "time between queued mails; 0 without a limit"
     );
-    relay_paced(Duration::ZERO);
+    describe_gauge!("fairpost_gateway_relay_slowed_customers", "customers whose mails the relay throttles");
+    relay_paced(Duration::ZERO, 0);
     describe_gauge!("fairpost_gateway_cleanup_age_seconds", "time since a gateway completed the cleanup");
     describe_gauge!("fairpost_gateway_tasks", "tasks in the queue");
     describe_gauge!("fairpost_gateway_tasks_overdue", "tasks that were due more than five minutes ago");

@@ -32,7 +32,8 @@ pub use customers::CustomerDomains;
 pub use portal::{PortalConfig, PortalDomain};
 pub use retention::RecordedRetention;
 pub use services::{
-    ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, SealLevel, ServedProvider, Sms,
+    ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, ScannerConfig, SealLevel,
+    ServedProvider, Sms, Unscanned,
 };
 use sources::Source;
 pub use sources::Sources;
@@ -143,6 +144,9 @@ pub struct Config {
     pub evidence: DeliveryEvidenceConfig,
     /// The seal on delivery certificates; without it they are not sealed.
     pub seal: Option<PdfSigningConfig>,
+    /// The malware scanner; without it no mail is scanned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scanner: Option<ScannerConfig>,
     /// The service that sends codes by SMS.
     pub sms: Option<Sms>,
     /// OpenID providers, by the name that senders use.

@@ -76,6 +76,33 @@ pub struct Sms {
     pub token_file: Option<PathBuf>,
 }
 
+/// The table `[scanner]`: the ClamAV daemon that scans each mail before it is signed.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct ScannerConfig {
+    /// The absolute path of its socket, or `HOST:PORT`.
+    pub address: String,
+    /// What becomes of a mail that exceeds its limits.
+    #[serde(default)]
+    pub too_large: Unscanned,
+    /// The longest time for one mail.
+    #[serde(default = "default_scan_seconds")]
+    pub timeout_seconds: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Unscanned {
+    #[default]
+    Refuse,
+    Send,
+}
+
+/// More than clamd's own `MaxScanTime`.
+const fn default_scan_seconds() -> u64 {
+    150
+}
+
 /// A table `[oidc.NAME]`.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]

@@ -19,6 +19,7 @@ use crate::services::customers::Customers;
 use crate::services::oidc::OpenIdProvider;
 use crate::services::pdf_seal::PdfSealer;
 use crate::services::recipient_keys::RecipientKeyLookup;
+use crate::services::scanner::Scanner;
 use crate::services::sms::SmsService;
 use crate::services::smtp::Relay;
 use crate::services::webhooks::Webhooks;
@@ -57,6 +58,7 @@ pub struct Gateway {
     pub confirmers: Arc<BTreeMap<String, Confirmer>>,
     /// The customers' OpenID providers for the portal, by domain.
     pub(crate) portal_oidc: Arc<BTreeMap<String, OpenIdProvider>>,
+    pub(crate) scanner: Option<Arc<Scanner>>,
     pub(crate) condition: Arc<condition::Condition>,
     /// What the last reload has made.
     successor: Arc<Mutex<Option<Arc<Self>>>>,
@@ -109,6 +111,7 @@ impl Gateway {
         let (is_stopping, _) = watch::channel(false);
         Ok(Arc::new(Self {
             portal_oidc: portal_providers(&config)?,
+            scanner: config.scanner.as_ref().map(|settings| Arc::new(Scanner::new(settings))),
             successor: Arc::default(),
             config: Arc::new(config),
             store,

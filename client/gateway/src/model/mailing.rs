@@ -3,7 +3,7 @@
 use fairpost::{Address, Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{DelayAfterSubmission, SecondFactor, Stage, WaivedAuthFactor};
+use super::{DelayAfterSubmission, Mail, SecondFactor, Stage, WaivedAuthFactor};
 
 /// For how long after a start the unsent rows can still be sent.
 pub(crate) const UNSENT_KEPT: Span = Span::from_seconds(30 * 86_400);
@@ -15,6 +15,9 @@ pub struct MailingPlace {
     pub number: u32,
     /// Whether summaries replace the mail's notifications. Its opening is then kept as long as its content.
     pub is_summarized: bool,
+    /// Its place among the rows to its recipient, and their number, if there are several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub among: Option<[u32; 2]>,
 }
 
 #[derive(Clone, Debug)]
@@ -29,6 +32,14 @@ pub(crate) struct Mailing {
     pub(crate) about: About,
     /// Whether its [`CommonLetter`] is still stored.
     pub(crate) has_letter: bool,
+    /// When a user last stopped or withdrew it, unless it was started again since, and who, unless she has been erased.
+    pub(crate) stop: Option<(Timestamp, Option<Address>)>,
+}
+
+/// Until when a stop keeps back the invitation of a row that is a mail already. The mail is then withdrawn, since its
+/// recipient would have too little time left.
+pub(crate) fn held_until(mail: &Mail) -> Timestamp {
+    mail.created.plus(Span::from_millis(mail.expires.distance(mail.created).millis() / 2))
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -39,6 +50,8 @@ pub(crate) struct About {
     pub(crate) language: String,
     pub(crate) is_summarized: bool,
     pub(crate) has_passphrases: bool,
+    /// Set once it has been withdrawn: the reason, which may be empty.
+    pub(crate) withdrawal: Option<String>,
 }
 
 /// What all rows share, besides the subject.
@@ -80,6 +93,8 @@ pub(crate) struct RowContent {
     pub(crate) name: String,
     pub(crate) reference: String,
     pub(crate) phone: String,
+    /// See [`MailingPlace::among`].
+    pub(crate) among: Option<[u32; 2]>,
     pub(crate) files: Vec<StoredFile>,
 }
 
@@ -87,6 +102,8 @@ pub(crate) struct RowContent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unsent {
     Stopped,
+    /// The only reason after which it can't be sent any more.
+    Withdrawn,
     StoppedByProvider,
     /// It may have been sent after the backup was taken.
     Restored,
@@ -96,12 +113,15 @@ pub(crate) enum Unsent {
     DailyLimit,
     Deadline,
     Unavailable,
+    Malware,
+    TooLargeToScan,
     Refused,
 }
 
 impl Unsent {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Stopped,
+        Self::Withdrawn,
         Self::StoppedByProvider,
         Self::Restored,
         Self::NotPermitted,
@@ -110,6 +130,8 @@ impl Unsent {
         Self::DailyLimit,
         Self::Deadline,
         Self::Unavailable,
+        Self::Malware,
+        Self::TooLargeToScan,
         Self::Refused,
     ];
 
@@ -117,6 +139,7 @@ impl Unsent {
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Stopped => "stopped",
+            Self::Withdrawn => "withdrawn",
             Self::StoppedByProvider => "provider",
             Self::Restored => "restored",
             Self::NotPermitted => "sender",
@@ -125,6 +148,8 @@ impl Unsent {
             Self::DailyLimit => "limit",
             Self::Deadline => "deadline",
             Self::Unavailable => "unavailable",
+            Self::Malware => "malware",
+            Self::TooLargeToScan => "unscanned",
             Self::Refused => "refused",
         }
     }
@@ -139,6 +164,8 @@ impl Unsent {
 pub(crate) enum RowState {
     Waiting,
     Unsent(Unsent),
+    /// It is a mail already, but its invitation is kept back for this reason.
+    Held(Unsent),
     Sent(Stage),
     /// Sent, but the cluster can no longer decide it.
     Undecidable,
@@ -162,7 +189,7 @@ impl RowState {
     pub(crate) const fn status(self) -> &'static str {
         match self {
             Self::Waiting | Self::Sent(Stage::Sealed) => "waiting",
-            Self::Unsent(_) => "unsent",
+            Self::Unsent(_) | Self::Held(_) => "unsent",
             Self::Sent(stage) => stage.name(),
             Self::Undecidable => "undecidable",
         }
@@ -172,17 +199,26 @@ impl RowState {
         STATUSES.into_iter().find(|(status, _)| *status == self.status()).unwrap_or_default().1
     }
 
-    pub(crate) const fn is_waiting(self) -> bool {
-        matches!(self, Self::Waiting)
-    }
-
     /// Whether its invitation is still to leave.
     pub(crate) const fn is_leaving(self) -> bool {
         matches!(self, Self::Waiting | Self::Sent(Stage::Sealed))
     }
 
     pub(crate) const fn is_unsent(self) -> bool {
-        matches!(self, Self::Unsent(_))
+        self.unsent().is_some()
+    }
+
+    pub(crate) const fn unsent(self) -> Option<Unsent> {
+        if let Self::Unsent(reason) | Self::Held(reason) = self { Some(reason) } else { None }
+    }
+
+    pub(crate) const fn is_resumable(self) -> bool {
+        !matches!(self.unsent(), None | Some(Unsent::Withdrawn))
+    }
+
+    /// Whether its mail has no outcome yet.
+    pub(crate) const fn is_undecided(self) -> bool {
+        self.is_open() || matches!(self, Self::Held(_))
     }
 
     pub(crate) const fn is_open(self) -> bool {
@@ -204,16 +240,22 @@ pub(crate) struct RowProgress {
     pub(crate) mail: Option<String>,
     pub(crate) expires: Option<Timestamp>,
     pub(crate) needs_attention: bool,
+    /// Whether it needed paper, and a user has said that she has seen to that.
+    pub(crate) is_handled: bool,
     pub(crate) reports: i64,
     /// How many of its obstacles the sender has been told.
     pub(crate) told: i64,
 }
 
 impl RowProgress {
+    pub(crate) const fn awaits_paper(&self) -> bool {
+        self.state.needs_paper() && !self.is_handled
+    }
+
     /// Its reports, and one more for a failure.
     pub(crate) fn obstacles(&self) -> i64 {
         let has_failed = match self.state {
-            RowState::Unsent(reason) => reason != Unsent::Stopped,
+            RowState::Unsent(reason) => !matches!(reason, Unsent::Stopped | Unsent::Withdrawn),
             state => matches!(state, RowState::Sent(Stage::Refused | Stage::Undeliverable)),
         };
         self.reports + i64::from(has_failed)
@@ -239,7 +281,7 @@ pub(crate) enum Phase {
 
 impl Phase {
     pub(crate) fn of(rows: &[RowProgress]) -> Self {
-        match (count(rows, RowState::is_leaving), count(rows, RowState::is_open)) {
+        match (count(rows, RowState::is_leaving), count(rows, RowState::is_undecided)) {
             (0, 0) => Self::Ended,
             (0, _) => Self::Open,
             _ => Self::Sending,

@@ -16,7 +16,7 @@ pub(crate) mod reference;
 pub(crate) mod retention;
 mod sanitize;
 pub(crate) mod spelling;
-mod task;
+pub(crate) mod task;
 mod timeline;
 
 use fairpost::Address;

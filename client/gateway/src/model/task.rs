@@ -1,5 +1,7 @@
 //! Work that the queue has to do for a mail.
 
+pub(crate) mod family;
+
 use fairpost::Timestamp;
 
 use super::{Attempt, Stage};
@@ -102,29 +104,30 @@ impl Task {
 
     /// Its name in the database.
     pub fn name(&self) -> String {
-        match self {
-            Self::Deliver { mail } => format!("deliver:{mail}"),
-            Self::Retry { mail, attempt } => format!("retry:{mail}:{attempt}"),
-            Self::Reinvite { mail, attempt } => format!("reinvite:{mail}:{attempt}"),
-            Self::Resend { mail } => format!("resend:{mail}"),
-            Self::CallReport { mail, report } => format!("call-report:{mail}:{report}"),
-            Self::Post { mail } => format!("post:{mail}"),
-            Self::NotifyCertificate { mail } => format!("notify:{mail}:certificate"),
-            Self::NotifyPosted { mail } => format!("notify:{mail}:posted"),
-            Self::NotifyCopy { mail, number } => format!("copy:{mail}:{number}"),
-            Self::NotifyWithdrawal { mail } => format!("notify:{mail}:recipient"),
-            Self::Remind { mail, number } => format!("remind:{mail}:{number}"),
-            Self::NotifyAcceptance { exchange } => format!("accepted:{exchange}"),
-            Self::NotifyUnfinished { exchange } => format!("unfinished:{exchange}"),
-            Self::Reissue { mail, occasion } => format!("reissue:{mail}:{occasion}"),
-            Self::SendRow { mailing, start, number } => format!("row:{mailing}:{start}:{number}"),
-            Self::Summarize { mailing, watcher } => format!("summary:{mailing}:{watcher}"),
-            Self::Follow { mail } => format!("follow:{mail}"),
-            Self::Withdraw { mail } => format!("withdraw:{mail}"),
-            Self::Notify { mail, stage } => format!("notify:{mail}:{}", stage.name()),
-            Self::Report { mail, report } => format!("report:{mail}:{report}"),
-            Self::Call { mail, stage } => format!("call:{mail}:{}", stage.name()),
-        }
+        let (family, rest) = match self {
+            Self::Deliver { .. } => (family::DELIVER, String::new()),
+            Self::Retry { attempt, .. } => (family::RETRY, format!(":{attempt}")),
+            Self::Reinvite { attempt, .. } => (family::REINVITE, format!(":{attempt}")),
+            Self::Resend { .. } => (family::RESEND, String::new()),
+            Self::CallReport { report, .. } => (family::CALL_REPORT, format!(":{report}")),
+            Self::Post { .. } => (family::POST, String::new()),
+            Self::NotifyCertificate { .. } => (family::NOTIFY, ":certificate".to_owned()),
+            Self::NotifyPosted { .. } => (family::NOTIFY, ":posted".to_owned()),
+            Self::NotifyCopy { number, .. } => (family::COPY, format!(":{number}")),
+            Self::NotifyWithdrawal { .. } => (family::NOTIFY, ":recipient".to_owned()),
+            Self::Remind { number, .. } => (family::REMIND, format!(":{number}")),
+            Self::NotifyAcceptance { .. } => (family::ACCEPTED, String::new()),
+            Self::NotifyUnfinished { .. } => (family::UNFINISHED, String::new()),
+            Self::Reissue { occasion, .. } => (family::REISSUE, format!(":{occasion}")),
+            Self::SendRow { start, number, .. } => (family::ROW, format!(":{start}:{number}")),
+            Self::Summarize { watcher, .. } => (family::SUMMARY, format!(":{watcher}")),
+            Self::Follow { .. } => (family::FOLLOW, String::new()),
+            Self::Withdraw { .. } => (family::WITHDRAW, String::new()),
+            Self::Notify { stage, .. } => (family::NOTIFY, format!(":{}", stage.name())),
+            Self::Report { report, .. } => (family::REPORT, format!(":{report}")),
+            Self::Call { stage, .. } => (family::CALL, format!(":{}", stage.name())),
+        };
+        format!("{}:{}{rest}", family.word(), self.mail())
     }
 
     /// Parses a task's name; `None` if it is unknown, as when another version wrote it.

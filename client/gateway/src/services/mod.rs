@@ -9,6 +9,7 @@ pub mod customers;
 pub mod oidc;
 pub mod pdf_seal;
 pub mod recipient_keys;
+pub(crate) mod scanner;
 pub mod sms;
 pub mod smtp;
 mod ssrf_guard;

@@ -33,9 +33,10 @@ pub(crate) async fn serve(
             let _ = heard.send(Heard::Connection);
             let mut answer = script("").map(str::to_owned);
             while let Some(said) = answer {
-                stream.write_all(said.as_bytes()).await.unwrap();
                 let mut line = String::new();
-                if stream.read_line(&mut line).await.unwrap_or(0) == 0 {
+                if stream.write_all(said.as_bytes()).await.is_err()
+                    || stream.read_line(&mut line).await.unwrap_or(0) == 0
+                {
                     break;
                 }
                 answer = script(line.trim_end()).map(str::to_owned);
@@ -43,7 +44,7 @@ pub(crate) async fn serve(
                     let _ = heard.send(Heard::Command(line.trim_end().to_owned()));
                     continue;
                 }
-                stream.write_all(answer.unwrap().as_bytes()).await.unwrap();
+                let _ = stream.write_all(answer.unwrap().as_bytes()).await;
                 // `read_line` would validate the whole mail again for each line.
                 let mut mail = Vec::new();
                 while !mail.ends_with(b"\r\n.\r\n")

@@ -65,13 +65,24 @@ mailing-problems =
     }
 mailing-unused = Keine Zeile nennt diese Dateien, daher erhält sie niemand
 mailing-unusable = Diese Dateien sind leer oder haben denselben Namen (älteste zuerst)
+mailing-choose-address =
+    Mehrere Spalten kommen für die E-Mail-Adressen in Frage: { $columns }. Wählen Sie die, deren Adressen die Schreiben
+    erhalten sollen.
+mailing-choose-phone =
+    Mehrere Spalten kommen für die Mobilnummern in Frage: { $columns }. Wählen Sie die, deren Nummern die Codes erhalten
+    sollen.
 mailing-no-file-column = Wählen Sie die Spalte mit den Dateinamen, oder entfernen Sie die persönlichen Dateien.
 mailing-too-large =
     Die Schreiben überschreiten zusammen { $size }. Anhänge für alle zählen bei jedem Schreiben. Teilen Sie den
     Serienbrief auf.
 mailing-stray-quote = Ein Anführungszeichen verbindet diese Zeile mit den folgenden. Entfernen Sie es.
-mailing-no-address = Die E-Mail-Adresse fehlt. Ergänzen Sie sie, oder löschen Sie die Zeile.
+mailing-no-address =
+    Die E-Mail-Adresse fehlt. Ergänzen Sie sie, oder löschen Sie die Zeile und senden Sie dieses Schreiben selbst per
+    Post: Es steht dann in keiner Liste.
 mailing-bad-address = „{ $entry }“ ist keine gültige E-Mail-Adresse. Jede Zeile braucht genau eine.
+mailing-lost-plus =
+    Tabellenprogramme entfernen ein führendes + oder 00: Formatieren Sie die Spalte als Text, und geben Sie die Nummern
+    neu ein.
 mailing-long-reference = Kürzen Sie das Aktenzeichen auf { $limit } Zeichen.
 mailing-no-file = Der Dateiname fehlt.
 mailing-missing-file =
@@ -98,6 +109,19 @@ mailing-doubt-limit =
 mailing-doubt-insider =
     { $recipient } kann die anderen Schreiben im Portal öffnen und so die Nachricht und die Anhänge für alle ohne
     Annahme lesen.
+mailing-doubt-phone =
+    Diese Zeilen haben verschiedene Adressen, aber dieselbe Mobilnummer, die alle ihre Codes erhält: { $rows }.
+mailing-doubt-sorted =
+    In diesen Zeilen enthält der Dateiname das Aktenzeichen einer anderen Zeile und nicht das eigene: { $rows }. Prüfen
+    Sie, ob nur eine Spalte sortiert wurde.
+mailing-doubt-equal =
+    Alle persönlichen Dateien haben denselben Inhalt. Prüfen Sie, ob jeder Empfänger die richtige erhält.
+mailing-doubt-open =
+    { $count ->
+        [one] { $count } dieser Schreiben ist mit demselben Betreff und Aktenzeichen bereits unterwegs.
+       *[other] { $count } dieser Schreiben sind mit demselben Betreff und Aktenzeichen bereits unterwegs.
+    }
+mailing-doubt-colleague = Eine andere Person hat am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
 mailing-doubt-twin = Sie haben am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
 
 ## Mailings: after the start
@@ -118,7 +142,17 @@ mailing-failed =
        *[other] { $count } Schreiben wurden nicht angenommen. Senden Sie sie bei Bedarf per Post.
     }
 mailing-resume-until = Sie können den Versand bis { $time } fortsetzen.
+mailing-stopped-by = { $user } hat den Versand am { $time } angehalten.
+mailing-withdrawn-by = { $user } hat diesen Serienbrief am { $time } zurückgezogen.
+mailing-withdrawn-because = Grund: { $reason }
+mailing-former-user = Ein früherer Benutzer
+mailing-held =
+    Der Versand wurde angehalten, als dieses Schreiben schon signiert war. Setzen Sie ihn nicht fort, wird es am
+    { $time } zurückgezogen.
+mailing-held-some = Für bereits signierte Schreiben bleibt weniger Zeit: siehe Liste.
+mailing-infected = Von unserem Virenscanner abgelehnte Schreiben: { $count }.
 mailing-unsent-stopped = Der Versand wurde angehalten.
+mailing-unsent-withdrawn = Der Serienbrief wurde zurückgezogen.
 mailing-unsent-provider = Ihr Anbieter hat den Versand angehalten.
 mailing-unsent-restored =
     Unsere Daten wurden aus einer Sicherung wiederhergestellt. Eine Einladung kann daher versandt sein, ohne hier zu
@@ -132,7 +166,16 @@ mailing-unsent-deadline =
     Der letzte Tag für die Annahme ist vorbei oder zu nah. Senden Sie dieses Schreiben in einem neuen Serienbrief.
 mailing-unsent-unavailable =
     Mehrere Versuche sind an einer technischen Störung gescheitert. Bitte versuchen Sie es später erneut.
+mailing-unsent-malware =
+    Unser Virenscanner hat in diesem Schreiben { $reason } gefunden. Lassen Sie Ihren Computer prüfen, und senden Sie es
+    ohne die befallene Datei neu.
+mailing-unsent-unscanned =
+    Eine Datei ist zu groß für unseren Virenscanner. Senden Sie kleinere Dateien in mehreren Schreiben.
 mailing-unsent-refused = Bitte nennen Sie unserem Support diese Meldung: { $reason }
+mailing-copy = Neuer Serienbrief mit diesem Text
+mailing-copy-gone =
+    Den Text dieses Serienbriefs bewahren wir nicht mehr auf. Beginnen Sie einen neuen Serienbrief, und geben Sie ihn
+    erneut ein.
 mailing-remind = Alle offenen erinnern
 mailing-reminded =
     { $count ->
@@ -153,7 +196,9 @@ mailing-passphrases-hint =
     Jeder Empfänger braucht zur Annahme sein eigenes Kennwort. Laden Sie die Liste herunter, und teilen Sie die
     Kennwörter per Telefon oder Brief mit.
 mailing-paper = Schreiben für den Postversand (ZIP)
-mailing-paper-hint = Zum Drucken: alle abgelehnten, unzustellbaren und nicht rechtzeitig angenommenen, mit Liste.
+mailing-paper-hint =
+    Zum Drucken: die abgelehnten, unzustellbaren und nicht rechtzeitig angenommenen, außer den erledigten, mit Liste.
+mailing-handled = Erledigt
 mailing-paper-included = Enthalten. Die Dateinamen beginnen mit der Zeilennummer.
 mailing-paper-listed = Nicht enthalten.
 mailing-paper-missing = Fehlt: Unsere Kopie ist gelöscht oder nicht lesbar. Bitte drucken Sie Ihre eigene.
@@ -167,6 +212,7 @@ mailing-csv-hint = Alle Zeilen mit ihrem Status, für Ihre Tabellenkalkulation.
 
 mailing-outcome-sent = Serienbrief gesendet
 mailing-outcome-incomplete = Serienbrief unvollständig
+mailing-outcome-withdrawn = Serienbrief zurückgezogen
 mailing-outcome-obstacles = Serienbrief mit Handlungsbedarf
 mailing-outcome-ended = Serienbrief abgeschlossen
 mailing-summary-sent =
@@ -174,6 +220,8 @@ mailing-summary-sent =
     Ergebnis hat.
 mailing-summary-incomplete =
     Der Versand ist beendet, und Ihr Serienbrief enthält nicht gesendete Schreiben. Die Gründe stehen im Portal.
+mailing-summary-withdrawn =
+    Ihr Serienbrief wurde zurückgezogen. Es wird kein weiteres Schreiben gesendet. Dies ist der Stand:
 mailing-summary-obstacles = Zu Ihrem Serienbrief gibt es neue Meldungen. Das ist der aktuelle Stand:
 mailing-summary-ended = Kein Schreiben Ihres Serienbriefs ist mehr offen. Das ist das Ergebnis:
 mailing-summary-news = Neue Probleme:

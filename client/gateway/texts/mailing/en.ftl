@@ -71,12 +71,19 @@ mailing-problems =
     }
 mailing-unused = No row names these files, so nobody will get them
 mailing-unusable = These files are empty or have the same name (oldest first)
+mailing-choose-address =
+    Several columns could have the e-mail addresses: { $columns }. Select the one whose addresses are to get the
+    letters.
+mailing-choose-phone =
+    Several columns could have the mobile numbers: { $columns }. Select the one whose numbers are to get the codes.
 mailing-no-file-column = Select the column with the file names, or remove the personal files.
 mailing-too-large =
     Together the letters exceed { $size }. Attachments for everybody count once for each letter. Divide the mailing.
 mailing-stray-quote = A quotation mark joins this row with the following ones. Remove it.
-mailing-no-address = The e-mail address is missing. Add it, or delete the row.
+mailing-no-address =
+    The e-mail address is missing. Add it, or delete the row and post this letter yourself: it will then be in no list.
 mailing-bad-address = “{ $entry }” is not a valid e-mail address. Each row needs exactly one.
+mailing-lost-plus = Spreadsheets drop a leading + or 00: format the column as text, and enter the numbers again.
 mailing-long-reference = Shorten the reference to { $limit } characters.
 mailing-no-file = The file name is missing.
 mailing-missing-file = No file is named “{ $name }”. Add it, or enter its whole name with the ending.
@@ -97,6 +104,18 @@ mailing-doubt-limit =
 mailing-doubt-insider =
     { $recipient } can open the other letters in the portal, and so read the message and the attachments for everybody
     without accepting.
+mailing-doubt-phone =
+    These rows have different addresses but share a mobile number, which gets all their codes: { $rows }.
+mailing-doubt-sorted =
+    In these rows, the file's name contains another row's reference and not their own: { $rows }. Check whether only one
+    column was sorted.
+mailing-doubt-equal = All personal files have the same content. Check that each recipient gets the right one.
+mailing-doubt-open =
+    { $count ->
+        [one] { $count } of these letters is already on its way, with the same subject and reference.
+       *[other] { $count } of these letters are already on their way, with the same subject and reference.
+    }
+mailing-doubt-colleague = A colleague already started a mailing with this subject on { $time }.
 mailing-doubt-twin = You already started a mailing with this subject on { $time }.
 
 ## Mailings: after the start
@@ -117,7 +136,15 @@ mailing-failed =
        *[other] { $count } letters were not accepted. You may need to send them by post.
     }
 mailing-resume-until = You can continue until { $time }.
+mailing-stopped-by = { $user } stopped the sending on { $time }.
+mailing-withdrawn-by = { $user } withdrew this mailing on { $time }.
+mailing-withdrawn-because = Reason: { $reason }
+mailing-former-user = A former user
+mailing-held = Sending was stopped after this letter was signed. Unless you continue, it will be withdrawn on { $time }.
+mailing-held-some = Letters that were already signed have less time: see the list.
+mailing-infected = Letters that our malware scanner refused: { $count }.
 mailing-unsent-stopped = Sending was stopped.
+mailing-unsent-withdrawn = The mailing was withdrawn.
 mailing-unsent-provider = Your provider stopped the sending.
 mailing-unsent-restored =
     Our data was restored from a backup, so an invitation may have gone out without being shown here. Please ask our
@@ -128,7 +155,13 @@ mailing-unsent-quota = Your organisation's storage is full. Please contact our s
 mailing-unsent-limit = Your organisation has reached its daily limit. Continue tomorrow, or contact our support.
 mailing-unsent-deadline = The last day to accept has passed or is too close. Send this letter in a new mailing.
 mailing-unsent-unavailable = Several attempts failed because of a technical fault. Please try again later.
+mailing-unsent-malware =
+    Our malware scanner has found { $reason } in this letter. Have your computer checked, and send it as a new mail
+    without the infected file.
+mailing-unsent-unscanned = A file is too large for our malware scanner. Send smaller files, in several mails.
 mailing-unsent-refused = Please give our support this message: { $reason }
+mailing-copy = New mailing with this text
+mailing-copy-gone = We no longer keep the text of this mailing. Start a new mailing, and enter it again.
 mailing-remind = Remind all open
 mailing-reminded =
     { $count ->
@@ -148,7 +181,10 @@ mailing-passphrases = Passphrases (CSV)
 mailing-passphrases-hint =
     Each recipient needs a personal passphrase to accept. Download the list, and pass them on by phone or letter.
 mailing-paper = Letters for the post (ZIP)
-mailing-paper-hint = For printing: all that were declined, undeliverable or not accepted in time, with a list.
+mailing-paper-hint =
+    For printing: those that were declined, undeliverable or not accepted in time, unless marked as handled, with a
+    list.
+mailing-handled = Handled
 mailing-paper-included = Included. The names of its files begin with the row number.
 mailing-paper-listed = Not included.
 mailing-paper-missing = Missing: our copy has been deleted or cannot be read. Please print your own.
@@ -162,6 +198,7 @@ mailing-csv-hint = Every row with its status, for your spreadsheet.
 
 mailing-outcome-sent = Mailing sent
 mailing-outcome-incomplete = Mailing incomplete
+mailing-outcome-withdrawn = Mailing withdrawn
 mailing-outcome-obstacles = Mailing needs attention
 mailing-outcome-ended = Mailing finished
 mailing-summary-sent =
@@ -169,6 +206,7 @@ mailing-summary-sent =
     outcome.
 mailing-summary-incomplete =
     Sending has ended, and your mailing has letters that were not sent. Its page in the portal gives the reasons.
+mailing-summary-withdrawn = Your mailing was withdrawn, and no further letter will be sent. This is its current state:
 mailing-summary-obstacles = There are new reports on your mailing. This is its current state:
 mailing-summary-ended = No letter of your mailing is open any more. This is the result:
 mailing-summary-news = New problems:

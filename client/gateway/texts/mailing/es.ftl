@@ -72,12 +72,23 @@ mailing-problems =
     }
 mailing-unused = Ninguna fila nombra estos archivos, así que nadie los recibirá
 mailing-unusable = Estos archivos están vacíos o se llaman igual (el más antiguo primero)
+mailing-choose-address =
+    Varias columnas podrían contener las direcciones de correo: { $columns }. Seleccione aquella cuyas direcciones deben
+    recibir las cartas.
+mailing-choose-phone =
+    Varias columnas podrían contener los números de móvil: { $columns }. Seleccione aquella cuyos números deben recibir
+    los códigos.
 mailing-no-file-column = Seleccione la columna con los nombres de archivo, o quite los archivos personales.
 mailing-too-large =
     En conjunto, las cartas superan { $size }. Los adjuntos para todos cuentan en cada carta. Divida el envío.
 mailing-stray-quote = Unas comillas unen esta fila con las siguientes. Quítelas.
-mailing-no-address = Falta la dirección de correo. Añádala o elimine la fila.
+mailing-no-address =
+    Falta la dirección de correo. Añádala, o elimine la fila y envíe usted esta carta por correo postal: no figurará en
+    ninguna lista.
 mailing-bad-address = «{ $entry }» no es una dirección de correo válida. Cada fila necesita exactamente una.
+mailing-lost-plus =
+    Las hojas de cálculo eliminan el + o el 00 inicial: dé formato de texto a la columna y vuelva a introducir los
+    números.
 mailing-long-reference = Acorte la referencia a { $limit } caracteres.
 mailing-no-file = Falta el nombre del archivo.
 mailing-missing-file = Ningún archivo se llama «{ $name }». Añádalo, o indique su nombre completo con la extensión.
@@ -100,6 +111,19 @@ mailing-doubt-limit =
 mailing-doubt-insider =
     { $recipient } puede abrir las demás cartas en el portal, y así leer el mensaje y los adjuntos para todos sin
     aceptar.
+mailing-doubt-phone =
+    Estas filas tienen direcciones distintas pero el mismo número de móvil, que recibe todos sus códigos: { $rows }.
+mailing-doubt-sorted =
+    En estas filas, el nombre del archivo contiene la referencia de otra fila y no la propia: { $rows }. Compruebe si se
+    ordenó una sola columna.
+mailing-doubt-equal =
+    Todos los archivos personales tienen el mismo contenido. Compruebe que cada destinatario recibe el correcto.
+mailing-doubt-open =
+    { $count ->
+        [one] { $count } de estas cartas ya está en camino, con el mismo asunto y referencia.
+       *[other] { $count } de estas cartas ya están en camino, con el mismo asunto y referencia.
+    }
+mailing-doubt-colleague = Otra persona ya inició un envío en serie con este asunto el { $time }.
 mailing-doubt-twin = Ya inició un envío en serie con este asunto el { $time }.
 
 ## Mailings: after the start
@@ -120,7 +144,15 @@ mailing-failed =
        *[other] { $count } cartas no se han aceptado. Envíelas por correo postal si es necesario.
     }
 mailing-resume-until = Puede reanudar el envío hasta el { $time }.
+mailing-stopped-by = { $user } detuvo el envío el { $time }.
+mailing-withdrawn-by = { $user } retiró este envío el { $time }.
+mailing-withdrawn-because = Motivo: { $reason }
+mailing-former-user = Un antiguo usuario
+mailing-held = El envío se detuvo después de firmar esta carta. Si no continúa, se retirará el { $time }.
+mailing-held-some = Las cartas ya firmadas tienen menos tiempo: vea la lista.
+mailing-infected = Cartas rechazadas por nuestro antivirus: { $count }.
 mailing-unsent-stopped = Se detuvo el envío.
+mailing-unsent-withdrawn = El envío se retiró.
 mailing-unsent-provider = Su proveedor detuvo el envío.
 mailing-unsent-restored =
     Nuestros datos se restauraron desde una copia de seguridad: puede haber salido una invitación que no figure aquí.
@@ -132,7 +164,14 @@ mailing-unsent-limit = Su organización ha alcanzado su límite diario. Continú
 mailing-unsent-deadline =
     El último día para aceptar ha pasado o está demasiado cerca. Incluya esta carta en un nuevo envío.
 mailing-unsent-unavailable = Varios intentos fallaron por un problema técnico. Inténtelo más tarde.
+mailing-unsent-malware =
+    Nuestro antivirus ha encontrado { $reason } en esta carta. Haga revisar su ordenador y envíela de nuevo sin el
+    archivo infectado.
+mailing-unsent-unscanned =
+    Un archivo es demasiado grande para nuestro antivirus. Envíe archivos más pequeños, en varios correos.
 mailing-unsent-refused = Comunique este mensaje a nuestro soporte: { $reason }
+mailing-copy = Nuevo envío con este texto
+mailing-copy-gone = Ya no conservamos el texto de este envío. Inicie uno nuevo e introdúzcalo otra vez.
 mailing-remind = Recordar las pendientes
 mailing-reminded =
     { $count ->
@@ -152,7 +191,9 @@ mailing-passphrases-hint =
     Cada destinatario necesita su frase de acceso para aceptar. Descargue la lista y comuníquelas por teléfono o por
     carta.
 mailing-paper = Cartas para el correo postal (ZIP)
-mailing-paper-hint = Para imprimir: todas las rechazadas, no entregables o no aceptadas a tiempo, con una lista.
+mailing-paper-hint =
+    Para imprimir: las rechazadas, no entregables o no aceptadas a tiempo, salvo las ya resueltas, con una lista.
+mailing-handled = Resuelta
 mailing-paper-included = Incluida. Los nombres de sus archivos empiezan por el número de fila.
 mailing-paper-listed = No incluida.
 mailing-paper-missing = Falta: nuestra copia se ha eliminado o no se puede leer. Imprima la suya.
@@ -166,11 +207,13 @@ mailing-csv-hint = Todas las filas con su estado, para su hoja de cálculo.
 
 mailing-outcome-sent = Envío en serie realizado
 mailing-outcome-incomplete = Envío en serie incompleto
+mailing-outcome-withdrawn = Envío retirado
 mailing-outcome-obstacles = Envío en serie con incidencias
 mailing-outcome-ended = Envío en serie finalizado
 mailing-summary-sent =
     Se han enviado todas las cartas. Le escribiremos si hay problemas y cuando todas tengan resultado.
 mailing-summary-incomplete = El envío ha terminado y hay cartas que no se han enviado. El portal indica los motivos.
+mailing-summary-withdrawn = Su envío se ha retirado y no se enviarán más cartas. Este es su estado:
 mailing-summary-obstacles = Hay nuevos avisos sobre su envío. Este es su estado actual:
 mailing-summary-ended = Ya no queda ninguna carta pendiente. Este es el resultado:
 mailing-summary-news = Problemas nuevos:

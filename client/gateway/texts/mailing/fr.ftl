@@ -72,13 +72,23 @@ mailing-problems =
     }
 mailing-unused = Aucune ligne ne nomme ces fichiers : personne ne les recevra
 mailing-unusable = Ces fichiers sont vides ou portent le même nom (le plus ancien en premier)
+mailing-choose-address =
+    Plusieurs colonnes peuvent contenir les adresses e-mail : { $columns }. Choisissez celle dont les adresses doivent
+    recevoir les courriers.
+mailing-choose-phone =
+    Plusieurs colonnes peuvent contenir les numéros de portable : { $columns }. Choisissez celle dont les numéros
+    doivent recevoir les codes.
 mailing-no-file-column = Choisissez la colonne des noms de fichiers, ou supprimez les fichiers personnels.
 mailing-too-large =
     Ensemble, les courriers dépassent { $size }. Les pièces jointes pour tous comptent pour chaque courrier. Divisez le
     publipostage.
 mailing-stray-quote = Un guillemet relie cette ligne aux suivantes. Supprimez-le.
-mailing-no-address = L'adresse e-mail manque. Ajoutez-la ou supprimez la ligne.
+mailing-no-address =
+    L'adresse e-mail manque. Ajoutez-la, ou supprimez la ligne et postez ce courrier vous-même : il ne figurera alors
+    dans aucune liste.
 mailing-bad-address = « { $entry } » n'est pas une adresse e-mail valide. Il en faut exactement une par ligne.
+mailing-lost-plus =
+    Les tableurs suppriment le + ou le 00 initial : mettez la colonne au format texte et ressaisissez les numéros.
 mailing-long-reference = Raccourcissez la référence à { $limit } caractères.
 mailing-no-file = Le nom du fichier manque.
 mailing-missing-file =
@@ -103,6 +113,18 @@ mailing-doubt-limit =
 mailing-doubt-insider =
     { $recipient } peut ouvrir les autres courriers dans le portail, et donc lire le message et les pièces jointes pour
     tous sans accepter.
+mailing-doubt-phone =
+    Ces lignes ont des adresses différentes mais un même numéro de portable, qui reçoit tous leurs codes : { $rows }.
+mailing-doubt-sorted =
+    Dans ces lignes, le nom du fichier contient la référence d'une autre ligne et non la leur : { $rows }. Vérifiez si
+    une seule colonne a été triée.
+mailing-doubt-equal = Tous les fichiers personnels ont le même contenu. Vérifiez que chaque destinataire reçoit le bon.
+mailing-doubt-open =
+    { $count ->
+        [one] { $count } de ces courriers est déjà en route, avec le même objet et la même référence.
+       *[other] { $count } de ces courriers sont déjà en route, avec le même objet et la même référence.
+    }
+mailing-doubt-colleague = Un collègue a déjà lancé un publipostage avec cet objet le { $time }.
 mailing-doubt-twin = Vous avez déjà lancé un publipostage avec cet objet le { $time }.
 
 ## Mailings: after the start
@@ -123,7 +145,16 @@ mailing-failed =
        *[other] { $count } courriers n'ont pas été acceptés. Envoyez-les par la poste si nécessaire.
     }
 mailing-resume-until = Vous pouvez reprendre l'envoi jusqu'au { $time }.
+mailing-stopped-by = { $user } a arrêté l'envoi le { $time }.
+mailing-withdrawn-by = { $user } a retiré ce publipostage le { $time }.
+mailing-withdrawn-because = Motif : { $reason }
+mailing-former-user = Un ancien utilisateur
+mailing-held =
+    L'envoi a été arrêté après la signature de ce courrier. Si vous ne continuez pas, il sera retiré le { $time }.
+mailing-held-some = Les courriers déjà signés ont moins de temps : voir la liste.
+mailing-infected = Courriers refusés par notre antivirus : { $count }.
 mailing-unsent-stopped = L'envoi a été arrêté.
+mailing-unsent-withdrawn = Le publipostage a été retiré.
 mailing-unsent-provider = Votre prestataire a arrêté l'envoi.
 mailing-unsent-restored =
     Nos données ont été restaurées depuis une sauvegarde : une invitation a pu partir sans figurer ici. Contactez notre
@@ -136,7 +167,14 @@ mailing-unsent-limit =
 mailing-unsent-deadline =
     Le dernier jour pour accepter est passé ou trop proche. Envoyez ce courrier dans un nouveau publipostage.
 mailing-unsent-unavailable = Plusieurs tentatives ont échoué à cause d'un incident technique. Réessayez plus tard.
+mailing-unsent-malware =
+    Notre antivirus a trouvé { $reason } dans ce courrier. Faites vérifier votre ordinateur et renvoyez-le sans le
+    fichier infecté.
+mailing-unsent-unscanned =
+    Un fichier est trop volumineux pour notre antivirus. Envoyez des fichiers plus petits, en plusieurs courriers.
 mailing-unsent-refused = Transmettez ce message à notre assistance : { $reason }
+mailing-copy = Nouveau publipostage avec ce texte
+mailing-copy-gone = Nous ne conservons plus le texte de ce publipostage. Créez-en un nouveau et saisissez-le à nouveau.
 mailing-remind = Relancer tous ceux en attente
 mailing-reminded =
     { $count ->
@@ -157,7 +195,9 @@ mailing-passphrases-hint =
     Chaque destinataire a besoin de sa phrase secrète pour accepter. Téléchargez la liste et transmettez-les par
     téléphone ou par courrier.
 mailing-paper = Courriers à envoyer par la poste (ZIP)
-mailing-paper-hint = À imprimer : tous ceux qui sont refusés, non distribuables ou non réclamés, avec une liste.
+mailing-paper-hint =
+    À imprimer : ceux qui sont refusés, non distribuables ou non réclamés, sauf ceux déjà traités, avec une liste.
+mailing-handled = Traité
 mailing-paper-included = Inclus. Les noms de ses fichiers commencent par le numéro de ligne.
 mailing-paper-listed = Non inclus.
 mailing-paper-missing = Manquant : notre copie est supprimée ou illisible. Imprimez la vôtre.
@@ -171,6 +211,7 @@ mailing-csv-hint = Toutes les lignes avec leur statut, pour votre tableur.
 
 mailing-outcome-sent = Publipostage envoyé
 mailing-outcome-incomplete = Publipostage incomplet
+mailing-outcome-withdrawn = Publipostage retiré
 mailing-outcome-obstacles = Publipostage à traiter
 mailing-outcome-ended = Publipostage terminé
 mailing-summary-sent =
@@ -178,6 +219,7 @@ mailing-summary-sent =
     un résultat.
 mailing-summary-incomplete =
     L'envoi a pris fin, et des courriers de votre publipostage ne sont pas partis. Le portail en donne les raisons.
+mailing-summary-withdrawn = Votre publipostage a été retiré et aucun autre courrier ne sera envoyé. Voici son état :
 mailing-summary-obstacles = Il y a du nouveau pour votre publipostage. Voici son état actuel :
 mailing-summary-ended = Plus aucun courrier de votre publipostage n'est en attente. Voici le résultat :
 mailing-summary-news = Nouveaux problèmes :

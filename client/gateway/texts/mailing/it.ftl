@@ -67,12 +67,22 @@ mailing-problems =
     }
 mailing-unused = Nessuna riga indica questi file, quindi nessuno li riceverà
 mailing-unusable = Questi file sono vuoti o hanno lo stesso nome (dal meno recente)
+mailing-choose-address =
+    Più colonne potrebbero contenere gli indirizzi e-mail: { $columns }. Selezioni quella i cui indirizzi devono
+    ricevere le lettere.
+mailing-choose-phone =
+    Più colonne potrebbero contenere i numeri di cellulare: { $columns }. Selezioni quella i cui numeri devono ricevere
+    i codici.
 mailing-no-file-column = Selezioni la colonna con i nomi dei file, oppure rimuova i file personali.
 mailing-too-large =
     Insieme le lettere superano { $size }. Gli allegati per tutti contano per ogni lettera. Suddivida l'invio.
 mailing-stray-quote = Delle virgolette uniscono questa riga alle successive. Le rimuova.
-mailing-no-address = Manca l'indirizzo e-mail. Lo aggiunga o elimini la riga.
+mailing-no-address =
+    Manca l'indirizzo e-mail. Lo aggiunga, oppure elimini la riga e spedisca Lei questa lettera per posta: non comparirà
+    in nessun elenco.
 mailing-bad-address = «{ $entry }» non è un indirizzo e-mail valido. Ne serve esattamente uno per riga.
+mailing-lost-plus =
+    I fogli di calcolo eliminano il + o lo 00 iniziale: formatti la colonna come testo e reinserisca i numeri.
 mailing-long-reference = Accorci il riferimento a { $limit } caratteri.
 mailing-no-file = Manca il nome del file.
 mailing-missing-file = Nessun file si chiama «{ $name }». Lo aggiunga, o indichi il nome completo di estensione.
@@ -94,6 +104,19 @@ mailing-doubt-limit =
 mailing-doubt-insider =
     { $recipient } può aprire le altre lettere nel portale, e quindi leggere il messaggio e gli allegati per tutti senza
     accettare.
+mailing-doubt-phone =
+    Queste righe hanno indirizzi diversi ma lo stesso numero di cellulare, che riceve tutti i loro codici: { $rows }.
+mailing-doubt-sorted =
+    In queste righe il nome del file contiene il riferimento di un'altra riga e non il proprio: { $rows }. Verifichi se
+    è stata ordinata una sola colonna.
+mailing-doubt-equal =
+    Tutti i file personali hanno lo stesso contenuto. Verifichi che ogni destinatario riceva quello giusto.
+mailing-doubt-open =
+    { $count ->
+        [one] { $count } di queste lettere è già in viaggio, con lo stesso oggetto e riferimento.
+       *[other] { $count } di queste lettere sono già in viaggio, con lo stesso oggetto e riferimento.
+    }
+mailing-doubt-colleague = Un collega ha già avviato un invio in serie con questo oggetto in data { $time }.
 mailing-doubt-twin = Ha già avviato un invio in serie con questo oggetto in data { $time }.
 
 ## Mailings: after the start
@@ -114,7 +137,16 @@ mailing-failed =
        *[other] { $count } lettere non sono state accettate. Se occorre, le spedisca per posta.
     }
 mailing-resume-until = Può riprendere l'invio fino al { $time }.
+mailing-stopped-by = { $user } ha interrotto l'invio in data { $time }.
+mailing-withdrawn-by = { $user } ha ritirato questo invio in data { $time }.
+mailing-withdrawn-because = Motivo: { $reason }
+mailing-former-user = Un ex utente
+mailing-held =
+    L'invio è stato interrotto dopo la firma di questa lettera. Se non prosegue, sarà ritirata in data { $time }.
+mailing-held-some = Per le lettere già firmate resta meno tempo: veda l'elenco.
+mailing-infected = Lettere rifiutate dal nostro antivirus: { $count }.
 mailing-unsent-stopped = L'invio è stato interrotto.
+mailing-unsent-withdrawn = L'invio è stato ritirato.
 mailing-unsent-provider = Il fornitore ha interrotto l'invio.
 mailing-unsent-restored =
     I nostri dati sono stati ripristinati da un backup: un invito potrebbe essere partito senza comparire qui. Contatti
@@ -127,7 +159,13 @@ mailing-unsent-limit =
 mailing-unsent-deadline =
     L'ultimo giorno per accettare è passato o troppo vicino. Invii questa lettera con un nuovo invio in serie.
 mailing-unsent-unavailable = Più tentativi sono falliti per un problema tecnico. Riprovi più tardi.
+mailing-unsent-malware =
+    Il nostro antivirus ha trovato { $reason } in questa lettera. Faccia controllare il computer e la invii di nuovo
+    senza il file infetto.
+mailing-unsent-unscanned = Un file è troppo grande per il nostro antivirus. Invii file più piccoli, in più messaggi.
 mailing-unsent-refused = Comunichi all'assistenza questo messaggio: { $reason }
+mailing-copy = Nuovo invio con questo testo
+mailing-copy-gone = Non conserviamo più il testo di questo invio. Ne inizi uno nuovo e lo inserisca di nuovo.
 mailing-remind = Sollecita tutte le aperte
 mailing-reminded =
     { $count ->
@@ -147,7 +185,9 @@ mailing-passphrases-hint =
     Per accettare, ogni destinatario ha bisogno della propria parola d'ordine. Scarichi l'elenco e le comunichi per
     telefono o per lettera.
 mailing-paper = Lettere da spedire per posta (ZIP)
-mailing-paper-hint = Da stampare: tutte quelle rifiutate, non recapitabili o non accettate in tempo, con un elenco.
+mailing-paper-hint =
+    Da stampare: quelle rifiutate, non recapitabili o non accettate in tempo, tranne quelle già gestite, con un elenco.
+mailing-handled = Gestita
 mailing-paper-included = Inclusa. I nomi dei file iniziano con il numero di riga.
 mailing-paper-listed = Non inclusa.
 mailing-paper-missing = Mancante: la nostra copia è stata eliminata o non è leggibile. Stampi la sua.
@@ -161,11 +201,13 @@ mailing-csv-hint = Tutte le righe con il loro stato, per il foglio di calcolo.
 
 mailing-outcome-sent = Invio in serie partito
 mailing-outcome-incomplete = Invio in serie incompleto
+mailing-outcome-withdrawn = Invio ritirato
 mailing-outcome-obstacles = Invio in serie da verificare
 mailing-outcome-ended = Invio in serie concluso
 mailing-summary-sent =
     Tutte le lettere del suo invio sono partite. Le scriveremo in caso di problemi e quando ognuna avrà un esito.
 mailing-summary-incomplete = L'invio è terminato e ci sono lettere che non sono partite. Il portale ne indica i motivi.
+mailing-summary-withdrawn = Il Suo invio è stato ritirato e non partiranno altre lettere. Questo è lo stato attuale:
 mailing-summary-obstacles = Ci sono nuove segnalazioni sul suo invio. Questo è lo stato attuale:
 mailing-summary-ended = Nessuna lettera del suo invio è più aperta. Questo è il risultato:
 mailing-summary-news = Nuovi problemi:

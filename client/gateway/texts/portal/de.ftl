@@ -158,6 +158,9 @@ portal-doubt-deadline = Der Empfänger hat für die Annahme weniger als einen Ta
 portal-doubt-name =
     Der Absendername sieht wie eine andere E-Mail-Adresse aus und erscheint deshalb nicht in der Einladung.
 portal-doubt-words = Bitte prüfen Sie die Adressen. Folgendes gilt nicht als eigener Empfänger: { $words }
+portal-doubt-copied =
+    Dieser Entwurf wurde samt Anhängen aus einem Schreiben an { $recipient } kopiert. Prüfen Sie, ob alle Empfänger sie
+    lesen dürfen.
 portal-doubt-file = Mehrere Anhänge haben den Namen { $name }.
 portal-doubt-bounced = Das letzte Einschreiben an { $recipient } war unzustellbar. Bitte prüfen Sie die Adresse.
 portal-doubt-unchecked = { $recipient } kann ohne die zusätzliche Prüfung oder Bestätigung annehmen.
@@ -173,6 +176,12 @@ portal-doubt-open-link = Einschreiben anzeigen
 portal-interrupted =
     Der Versand wurde unterbrochen. Senden Sie den Entwurf unverändert erneut: Niemand erhält ihn doppelt.
 portal-partly-sent = Bereits gesendet an { $recipients }. Diese Empfänger erhalten es nicht erneut.
+portal-malware =
+    Unser Virenscanner hat in diesem Schreiben { $reason } gefunden. Es wurde nicht gesendet. Entfernen Sie die
+    befallene Datei, und lassen Sie Ihren Computer prüfen. Halten Sie das für einen Irrtum, wenden Sie sich an unseren
+    Support.
+portal-too-large-to-scan =
+    Eine Datei ist zu groß für unseren Virenscanner. Senden Sie kleinere Dateien in mehreren Schreiben.
 portal-refused =
     Das Einschreiben kann nicht gesendet werden. Bitte nennen Sie unserem Support diese Meldung: { $reason }
 

@@ -139,6 +139,8 @@ portal-outdated = Your page was out of date, so nothing was changed. Please chec
 portal-doubt-deadline = The recipient has less than a day to accept: until { $time }.
 portal-doubt-name = The sender name looks like another e-mail address, so the invitation will not show it.
 portal-doubt-words = Please check the addresses. The following does not count as a separate recipient: { $words }
+portal-doubt-copied =
+    This draft was copied from a mail to { $recipient }, with its attachments. Check that all recipients may read them.
 portal-doubt-file = More than one attachment is named { $name }.
 portal-doubt-bounced = The last mail to { $recipient } could not be delivered. Please check the address.
 portal-doubt-unchecked = { $recipient } can accept without the additional check or confirmation.
@@ -152,6 +154,10 @@ portal-doubt-open = A mail with this subject and reference is already on its way
 portal-doubt-open-link = Show that mail
 portal-interrupted = Sending was interrupted. Send the draft again unchanged: nobody will receive it twice.
 portal-partly-sent = Already sent to { $recipients }. These recipients will not receive it again.
+portal-malware =
+    Our malware scanner has found { $reason } in this mail, so it was not sent. Remove the infected file, and have your
+    computer checked. If you think that this is a mistake, contact our support.
+portal-too-large-to-scan = A file is too large for our malware scanner. Send smaller files, in several mails.
 portal-refused = The mail cannot be sent. Please give our support this message: { $reason }
 
 ## The portal: sent mail

@@ -144,6 +144,9 @@ portal-outdated = Su página no estaba actualizada, por lo que no se ha modifica
 portal-doubt-deadline = El destinatario tiene menos de un día para aceptar: hasta el { $time }.
 portal-doubt-name = El nombre del remitente parece otra dirección de correo, por lo que no figurará en la invitación.
 portal-doubt-words = Compruebe las direcciones. Lo siguiente no cuenta como un destinatario aparte: { $words }
+portal-doubt-copied =
+    Este borrador se copió de un correo a { $recipient }, con sus adjuntos. Compruebe que todos los destinatarios pueden
+    leerlos.
 portal-doubt-file = Varios adjuntos tienen el nombre { $name }.
 portal-doubt-bounced = El último correo a { $recipient } no se pudo entregar. Compruebe la dirección.
 portal-doubt-unchecked = { $recipient } puede aceptar sin la comprobación ni la confirmación adicionales.
@@ -158,6 +161,11 @@ portal-doubt-open = Ya hay un correo con este asunto y esta referencia en camino
 portal-doubt-open-link = Ver ese correo
 portal-interrupted = El envío se ha interrumpido. Envíe de nuevo el borrador sin cambios: nadie lo recibirá dos veces.
 portal-partly-sent = Ya enviado a { $recipients }. Estos destinatarios no lo recibirán de nuevo.
+portal-malware =
+    Nuestro antivirus ha encontrado { $reason } en este correo, por lo que no se ha enviado. Quite el archivo infectado
+    y haga revisar su ordenador. Si cree que es un error, contacte con nuestro soporte.
+portal-too-large-to-scan =
+    Un archivo es demasiado grande para nuestro antivirus. Envíe archivos más pequeños, en varios correos.
 portal-refused = No se puede enviar el correo. Comunique este mensaje a nuestro soporte: { $reason }
 
 ## The portal: sent mail

@@ -155,6 +155,9 @@ portal-doubt-deadline = Le destinataire a moins d'un jour pour accepter : jusqu'
 portal-doubt-name =
     Le nom de l'expéditeur ressemble à une autre adresse e-mail et ne figurera donc pas dans l'invitation.
 portal-doubt-words = Veuillez vérifier les adresses. Ceci ne compte pas comme un destinataire distinct : { $words }
+portal-doubt-copied =
+    Ce brouillon a été copié d'un courrier à { $recipient }, avec ses pièces jointes. Vérifiez que tous les
+    destinataires peuvent les lire.
 portal-doubt-file = Plusieurs pièces jointes portent le nom { $name }.
 portal-doubt-bounced = Le dernier courrier à { $recipient } n'a pas pu être distribué. Veuillez vérifier l'adresse.
 portal-doubt-unchecked = { $recipient } peut accepter sans la vérification ni la confirmation supplémentaires.
@@ -170,6 +173,11 @@ portal-doubt-open-link = Afficher ce courrier
 portal-interrupted =
     L'envoi a été interrompu. Renvoyez le brouillon sans le modifier : personne ne le recevra deux fois.
 portal-partly-sent = Déjà envoyé à { $recipients }. Ces destinataires ne le recevront pas une seconde fois.
+portal-malware =
+    Notre antivirus a trouvé { $reason } dans ce courrier, qui n'a donc pas été envoyé. Supprimez le fichier infecté et
+    faites vérifier votre ordinateur. Si vous pensez à une erreur, contactez notre assistance.
+portal-too-large-to-scan =
+    Un fichier est trop volumineux pour notre antivirus. Envoyez des fichiers plus petits, en plusieurs courriers.
 portal-refused = Le courrier ne peut pas être envoyé. Transmettez ce message à notre assistance : { $reason }
 
 ## The portal: sent mail

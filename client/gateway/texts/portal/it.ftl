@@ -146,6 +146,9 @@ portal-outdated = La pagina non era aggiornata, quindi non è stato modificato n
 portal-doubt-deadline = Il destinatario ha meno di un giorno per accettare: fino al { $time }.
 portal-doubt-name = Il nome del mittente sembra un altro indirizzo e-mail, quindi non comparirà nell'invito.
 portal-doubt-words = Verifichi gli indirizzi. Quanto segue non conta come destinatario distinto: { $words }
+portal-doubt-copied =
+    Questa bozza è stata copiata da un messaggio a { $recipient }, con i suoi allegati. Verifichi che tutti i
+    destinatari possano leggerli.
 portal-doubt-file = Più allegati hanno il nome { $name }.
 portal-doubt-bounced = L'ultima raccomandata a { $recipient } non è stata recapitata. Verifichi l'indirizzo.
 portal-doubt-unchecked = { $recipient } può accettare senza la verifica o la conferma aggiuntiva.
@@ -160,6 +163,10 @@ portal-doubt-open = Una raccomandata con questo oggetto e riferimento è già in
 portal-doubt-open-link = Mostra la raccomandata
 portal-interrupted = L'invio è stato interrotto. Invii di nuovo la bozza senza modifiche: nessuno la riceverà due volte.
 portal-partly-sent = Già inviata a { $recipients }. Questi destinatari non la riceveranno di nuovo.
+portal-malware =
+    Il nostro antivirus ha trovato { $reason } in questo messaggio, che quindi non è stato inviato. Rimuova il file
+    infetto e faccia controllare il computer. Se ritiene che sia un errore, contatti la nostra assistenza.
+portal-too-large-to-scan = Un file è troppo grande per il nostro antivirus. Invii file più piccoli, in più messaggi.
 portal-refused = Impossibile inviare la raccomandata. Comunichi questo messaggio alla nostra assistenza: { $reason }
 
 ## The portal: sent mail

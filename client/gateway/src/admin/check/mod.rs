@@ -13,6 +13,7 @@
 //! | `bucket` | who can read the S3 credentials, and whether they have the permissions to read |
 //! | `clusters` | whether they are reachable, and whether this machine's clock agrees |
 //! | `services` | texts and logos; whether a seal can be made; whether OpenID providers answer |
+//! | `scanner` | whether the malware scanner finds a test file, and reports its limits |
 //! | `seal_lifetime` | whether today's seals last as long as the evidence is kept |
 //! | `ports` | whether the gateway is listening, or could; whether Postfix accepts what it sends |
 //! | `public_urls` | the host names in links, and the reverse proxy's certificates |
@@ -31,6 +32,7 @@ mod operator_id;
 mod ports;
 mod postfix;
 mod public_urls;
+mod scanner;
 mod seal_lifetime;
 mod services;
 
@@ -99,6 +101,7 @@ pub async fn run(subject: &CheckOptions) -> Report {
     checks.extend(bucket::look(&config, subject.patience).await);
     checks.extend(cluster_connectivity::look(&config, subject.patience).await);
     checks.extend(Box::pin(services::look(&config, subject.patience)).await);
+    checks.extend(scanner::look(&config, subject.patience).await);
     checks.extend(ports::look(&config, subject.patience).await);
     checks.extend(public_urls::look(&config, subject.patience).await);
     checks.extend(postfix::look(&config, subject.postfix.as_deref(), subject.patience).await);

@@ -81,6 +81,21 @@ pub enum SubmissionRejection {
         if *.is_sms { " with a code by SMS" } else { "" }
     )]
     DailyLimit { limit: u32, is_sms: bool },
+    /// The provider's scanner has found something in it.
+    #[error(
+        "our malware scanner has found {finding} in this mail, so it was not sent: have your computer checked, and \
+         send it without the infected file. If you think that this is a mistake, ask your provider"
+    )]
+    Malware {
+        /// The name of the scanner's signature.
+        finding: String,
+    },
+    /// It exceeds the limits of the provider's scanner.
+    #[error(
+        "this mail, or an archive in it, is too large for our malware scanner, so it was not sent: send smaller \
+         files, in several mails"
+    )]
+    TooLargeToScan,
     /// There is nothing in it.
     #[error(
         "this mail is empty, and its recipient would sign a receipt for no content: was an attachment forgotten?"
@@ -150,7 +165,8 @@ impl SubmissionRejection {
             Self::Sender(_) => (553, "5.1.7"),
             Self::Recipient(_) => (553, "5.1.3"),
             Self::Quota { .. } => (552, "5.3.1"),
-            Self::TooLargeToMail { .. } | Self::TooLarge { .. } => (552, "5.3.4"),
+            Self::Malware { .. } => (554, "5.7.1"),
+            Self::TooLargeToMail { .. } | Self::TooLarge { .. } | Self::TooLargeToScan => (552, "5.3.4"),
             Self::Empty
             | Self::Header
             | Self::Option { .. }

@@ -4,7 +4,7 @@
 //!
 //! - A gateway is healthy while it can use its own database, files and keys. The relay and the clusters don't count:
 //!   another gateway would fare no better.
-//! - Nor does the CA for customers count, since recipients can answer without it.
+//! - Nor do the CA for customers and the malware scanner count, since recipients can answer without them.
 //! - A gateway that keeps crashing soon after its start hides no outage.
 //! - A probe makes the call that the work makes, as far as that sends nothing: a CA signs, and the relay is given a
 //!   sender.
@@ -92,7 +92,16 @@ pub(crate) async fn watch(gateway: &Arc<Gateway>) -> Infallible {
             sleep(PAUSE).await;
         }
     };
+    let scanner = async {
+        let Some(scanner) = &gateway.scanner else { return std::future::pending().await };
+        loop {
+            let probed = Box::pin(scanner.probe(PATIENCE)).await;
+            metrics::scanner_probed(probed.inspect_err(|error| tracing::error!("{error:#}")).is_err());
+            sleep(PAUSE).await;
+        }
+    };
     tokio::select! {
+        never = scanner => never,
         never = own => never,
         never = visits => never,
         never = relay => never,

@@ -3,5 +3,7 @@
 mod send;
 mod summary;
 
-pub(crate) use send::{send_row, submission};
-pub(crate) use summary::{defer_obstacle, defer_report, filing_end, summarize};
+pub(crate) use send::{hold, send_row, submission};
+pub(crate) use summary::{
+    addressee, defer_obstacle, defer_report, filing_end, send_to_customer, stop_notice, summarize,
+};

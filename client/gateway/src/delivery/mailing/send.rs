@@ -2,6 +2,9 @@
 //!
 //! A row's task queues the next row whatever comes of its own, so a failing row holds up no other. The task may run any
 //! number of times, also at once: the store takes only one mail for a row.
+//!
+//! Rows stay only a few ahead of the relay, so that their deadlines don't run while they wait. A stop keeps back the
+//! invitations of those few too (`portal::tests::mailing::brake`).
 
 use fairpost::{Address, Span, Timestamp};
 use tokio::task::spawn_blocking;
@@ -10,15 +13,19 @@ use crate::delivery::certify_mail::{
     Letter, LetterFile, Mailbox, RequestedOptions, SubmissionRejection, SubmittedMail, certify,
 };
 use crate::delivery::gateway::Gateway;
-use crate::model::mailing::{CommonLetter, Mailing, Row, Unsent};
+use crate::model::mailing::{CommonLetter, Mailing, Row, Unsent, held_until};
 use crate::model::reference::SENT_BY;
-use crate::model::{MailingPlace, SecondFactor, Task, TaskOutcome, is_same};
+use crate::model::{Mail, MailingPlace, SecondFactor, Task, TaskOutcome, is_same};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::millis;
 use crate::storage::store::portal_drafts::draft_file_name;
 
 /// A row that has failed for so long is left unsent, so that its sender hears of it within the hour.
 const PATIENCE: Span = Span::from_seconds(20 * 60);
+/// How many invitations of a mailing may wait for the relay or be on their way to it. Deferred ones don't count.
+const AHEAD: usize = 5;
+/// A held invitation looks at its mailing so often, in case it has missed the new start.
+const HOLD_POLL: Span = Span::from_seconds(300);
 
 pub(crate) async fn send_row(
     gateway: &Gateway,
@@ -31,7 +38,15 @@ pub(crate) async fn send_row(
         return Ok(TaskOutcome::Done);
     };
     let result = match store.waiting_row(id, number).await?.filter(|row| row.number == number) {
-        Some(row) => Box::pin(settle(gateway, &mailing, &row)).await,
+        Some(row) => {
+            let (ahead, now) =
+                (store.rows_ahead(id, number, gateway.relay.is_closed()).await?, fairpost::now());
+            if let Some(newest) = ahead.iter().max().filter(|_| ahead.len() >= AHEAD) {
+                let pause = (now.distance(*newest).millis() / 20).clamp(50, 5000);
+                return Ok(TaskOutcome::Again(now.plus(Span::from_millis(pause))));
+            }
+            Box::pin(settle(gateway, &mailing, &row)).await
+        }
         None => Ok(()),
     };
     match store.waiting_row(id, number.saturating_add(1)).await? {
@@ -41,6 +56,15 @@ pub(crate) async fn send_row(
         None => store.release_mailing_letter(id).await?,
     }
     result.map(|()| TaskOutcome::Done)
+}
+
+/// What becomes of an invitation that a stop keeps back.
+pub(crate) async fn hold(gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
+    let (now, until) = (fairpost::now(), held_until(mail));
+    if until <= now {
+        gateway.store.hurry(&Task::Withdraw { mail: mail.id.clone() }).await?;
+    }
+    Ok(TaskOutcome::Again(now.plus(HOLD_POLL).min(if now < until { until } else { mail.expires })))
 }
 
 /// Sends the row, or records why not. After an error it may still be waiting.
@@ -63,6 +87,7 @@ async fn settle(gateway: &Gateway, mailing: &Mailing, row: &Row) -> anyhow::Resu
                 Some(_) => (Unsent::Unavailable, String::new()),
             }
         }
+        Err(SubmissionRejection::Malware { finding }) => (Unsent::Malware, finding),
         Err(rejection) => (reason(&rejection), rejection.to_string()),
     };
     tracing::warn!(mailing = mailing.id, row = row.number, ?reason, "a row of a mailing stays unsent");
@@ -75,6 +100,7 @@ fn reason(rejection: &SubmissionRejection) -> Unsent {
         | SubmissionRejection::NotPermitted { .. }
         | SubmissionRejection::From { .. } => Unsent::NotPermitted,
         SubmissionRejection::Quota { .. } => Unsent::Quota,
+        SubmissionRejection::TooLargeToScan => Unsent::TooLargeToScan,
         SubmissionRejection::DailyLimit { .. } => Unsent::DailyLimit,
         SubmissionRejection::Option { name, .. } if matches!(name.field, "last_day" | "reminders") => {
             Unsent::Deadline
@@ -152,7 +178,12 @@ pub(crate) async fn submission(
         recipient_name: filled(&row.content.name),
         sender_language: Some(mailing.about.language.clone()),
         metadata: sent_by.into_iter().collect(),
-        mailing: Some(MailingPlace { mailing: mailing.id.clone(), number: row.number, is_summarized }),
+        mailing: Some(MailingPlace {
+            mailing: mailing.id.clone(),
+            number: row.number,
+            is_summarized,
+            among: row.content.among,
+        }),
         ..RequestedOptions::default()
     };
     Ok(SubmittedMail {

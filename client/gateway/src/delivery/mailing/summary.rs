@@ -3,7 +3,7 @@
 //!
 //! One task watches a mailing until it has ended. Only a crash repeats a summary, with the same Message-ID.
 
-use fairpost::{Span, Timestamp};
+use fairpost::{Address, Span, Timestamp};
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
@@ -67,12 +67,11 @@ pub(crate) async fn summarize(
     let is_covered = |row: &&RowProgress| mailing.about.is_summarized || row.state.is_unsent();
     let mut news: Vec<_> = rows.iter().filter(is_covered).filter(|row| row.obstacles() > row.told).collect();
     if phase > watch.told || !news.is_empty() && watch.told_at.plus(QUIET) <= now {
-        let is_wanted = gateway.config.is_customer(&mailing.sender)
-            && gateway.config.setting(&mailing.sender, |profile| profile.notify) != Some(false);
-        if is_wanted && (mailing.about.is_summarized || !news.is_empty()) {
+        let to = addressee(gateway, &mailing, &rows);
+        if let Some(to) = to.filter(|_| mailing.about.is_summarized || !news.is_empty()) {
             let summary =
                 Summary { gateway, mailing: &mailing, watch: &watch, rows: &rows, news: &news, phase };
-            Box::pin(summary.send(now)).await?;
+            Box::pin(summary.send(to, now)).await?;
         }
         store.record_summary(&watch, phase, &news, now).await?;
         news.clear();
@@ -83,6 +82,45 @@ pub(crate) async fn summarize(
     let pause =
         (now.distance(mailing.started).millis() / 10).clamp(SHORTEST_POLL.millis(), LONGEST_POLL.millis());
     Ok(TaskOutcome::Again(now.plus(Span::from_millis(pause))))
+}
+
+/// Who is told of a mailing, if anybody.
+pub(crate) fn addressee<'m>(
+    gateway: &Gateway,
+    mailing: &'m Mailing,
+    rows: &[RowProgress],
+) -> Option<&'m Address> {
+    let config = &gateway.config;
+    let is_wanted = config.is_customer(&mailing.sender)
+        && config.setting(&mailing.sender, |profile| profile.notify) != Some(false);
+    // A recipient who is a customer may read the shared mailbox, and must not learn of her letter there.
+    let is_private = rows.iter().any(|row| config.is_customer(&row.recipient));
+    (if is_private { mailing.author.as_ref() } else { Some(&mailing.sender) }).filter(|_| is_wanted)
+}
+
+/// Sends a message that has no return path of its own, in the customer's brand.
+pub(crate) async fn send_to_customer(
+    gateway: &Gateway,
+    customer: &Address,
+    language: &str,
+    message: Message,
+) -> anyhow::Result<()> {
+    let ((brand, texts), to) = (gateway.presentation(Some(customer), language), message.to.clone());
+    let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
+    // Mail services refuse the null sender.
+    let from = gateway.config.relay.host.as_ref().map(|_| ReturnPath::Ignored.address(&gateway.config));
+    Ok(gateway.relay.send_for(customer, from.as_deref(), &to, written).await?)
+}
+
+/// Says who has stopped or withdrawn the mailing, when, and why.
+pub(crate) fn stop_notice(texts: &LocalizedTexts, mailing: &Mailing) -> Option<String> {
+    let ((at, user), reason) = (mailing.stop.as_ref()?, mailing.about.withdrawal.as_deref());
+    let user = user.as_ref().map_or_else(|| texts.get("mailing-former-user"), |user| readable(user.as_str()));
+    let id = if reason.is_some() { "mailing-withdrawn-by" } else { "mailing-stopped-by" };
+    let mut sentences = vec![texts.format(id, &[("user", &user), ("time", &texts.date(*at))])];
+    let reason = reason.filter(|reason| !reason.is_empty());
+    sentences.extend(reason.map(|reason| texts.format("mailing-withdrawn-because", &[("reason", reason)])));
+    Some(sentences.join(" "))
 }
 
 /// Until when all of these rows' mails keep their content. `None` without a mail, or if their openings are not kept.
@@ -107,37 +145,20 @@ struct Summary<'s> {
 }
 
 impl Summary<'_> {
-    async fn send(&self, now: Timestamp) -> anyhow::Result<()> {
+    async fn send(&self, to: &Address, now: Timestamp) -> anyhow::Result<()> {
         let Self { gateway, mailing, .. } = self;
-        let config = &gateway.config;
-        // A recipient who is a customer may read the shared mailbox, and must not learn of her letter there.
-        let is_private = self.rows.iter().any(|row| config.is_customer(&row.recipient));
-        let Some(to) = (if is_private { mailing.author.as_ref() } else { Some(&mailing.sender) }) else {
-            return Ok(());
-        };
-        let (brand, texts) = gateway.presentation(Some(&mailing.sender), &mailing.about.language);
+        let (_, texts) = gateway.presentation(Some(&mailing.sender), &mailing.about.language);
         let (outcome, introduction) = self.topic();
         let variables = [("outcome", &*texts.get(outcome)), ("subject", &mailing.about.subject)];
         let subject = texts.format("notify-subject", &variables);
         // A mailbox drops a second mail with one Message-ID, so a retry that says more needs another.
         let news: Vec<_> = self.news.iter().map(|row| (row.number, row.obstacles())).collect();
         let digest = Sha256::digest(format!("{} {} {outcome} {news:?}", mailing.id, self.watch.told_at));
-        let message = Message {
-            trace: Vec::new(),
-            from: (texts.get("service-name"), format!("receipts@{}", config.domain)),
-            to: to.clone(),
-            title: subject.clone(),
-            subject,
-            date: now,
-            id: format!("{:.32}@{}", hex::encode(digest), config.domain),
-            fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
-            blocks: self.blocks(&texts, introduction).await?,
-            attachments: Vec::new(),
-        };
-        let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
-        // Mail services refuse the null sender.
-        let from = config.relay.host.as_ref().map(|_| ReturnPath::Ignored.address(config));
-        Ok(gateway.relay.send(from.as_deref(), to, written).await?)
+        let blocks = self.blocks(&texts, introduction).await?;
+        let message =
+            Message::to_customer(&gateway.config, &texts, to, subject, &hex::encode(digest), blocks);
+        send_to_customer(gateway, &mailing.sender, &mailing.about.language, Message { date: now, ..message })
+            .await
     }
 
     /// The ids of the subject's beginning and of the first paragraph.
@@ -147,6 +168,8 @@ impl Summary<'_> {
             ("mailing-outcome-obstacles", "mailing-summary-obstacles")
         } else if self.phase == Phase::Ended && unsent < self.rows.len() {
             ("mailing-outcome-ended", "mailing-summary-ended")
+        } else if self.mailing.about.withdrawal.is_some() {
+            ("mailing-outcome-withdrawn", "mailing-summary-withdrawn")
         } else if unsent > 0 {
             ("mailing-outcome-incomplete", "mailing-summary-incomplete")
         } else {
@@ -162,6 +185,7 @@ impl Summary<'_> {
         let deadline = rows.iter().filter(|row| row.state.is_open()).filter_map(|row| row.expires).max();
         facts.extend(deadline.map(|deadline| (texts.get("label-until"), texts.date(deadline))));
         let mut blocks = vec![say(introduction), TextBlock::Facts(facts)];
+        blocks.extend(stop_notice(texts, mailing).map(TextBlock::Paragraph));
         if !news.is_empty() {
             let mut listed = Vec::new();
             for row in news.iter().take(MAX_LISTED) {
@@ -178,7 +202,7 @@ impl Summary<'_> {
         if mailing.about.has_passphrases && self.watch.told == Phase::Sending && phase != Phase::Ended {
             blocks.push(say("mailing-passphrases-hint"));
         }
-        if mailing.about.is_summarized && count(rows, RowState::needs_paper) > 0 {
+        if mailing.about.is_summarized && rows.iter().any(RowProgress::awaits_paper) {
             blocks.push(say("mailing-summary-paper"));
         }
         if phase == Phase::Ended
@@ -193,7 +217,6 @@ impl Summary<'_> {
             introduction: texts.get("mailing-summary-link"),
             url: format!("{portal}/mailings/{}", mailing.id),
         }));
-        blocks.push(TextBlock::Note(texts.get("notify-footer")));
         Ok(blocks)
     }
 

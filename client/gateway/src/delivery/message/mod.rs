@@ -22,8 +22,9 @@ use percent_encoding::{CONTROLS, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
 
 use crate::common::i18n::LocalizedTexts;
+use crate::config::Config;
 use crate::delivery::brand::Brand;
-use crate::model::display_line;
+use crate::model::{display_line, reference};
 use crate::storage::files::SpooledBuffer;
 pub(crate) use layout::TextBlock;
 pub(crate) use recipient_invitation::{PICKUP_AT_SENDER, RecipientInvitationMail, factor_notice};
@@ -65,6 +66,42 @@ pub(crate) enum Attachment {
 }
 
 impl Message {
+    /// A notice of the gateway that answers no single mail. `id` begins its Message-ID.
+    pub(crate) fn to_customer(
+        config: &Config,
+        texts: &LocalizedTexts,
+        to: &Address,
+        subject: String,
+        id: &str,
+        mut blocks: Vec<TextBlock>,
+    ) -> Self {
+        blocks.push(TextBlock::Note(texts.get("notify-footer")));
+        Self {
+            trace: Vec::new(),
+            from: (texts.get("service-name"), format!("receipts@{}", config.domain)),
+            to: to.clone(),
+            title: subject.clone(),
+            subject,
+            date: fairpost::now(),
+            id: format!("{id:.32}@{}", config.domain),
+            fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+            blocks,
+            attachments: Vec::new(),
+        }
+    }
+
+    /// Names the certified mail that this message to its recipient is about, among its facts and in its subject.
+    pub(crate) fn about(mut self, texts: &LocalizedTexts, exchange: &str) -> Self {
+        self.subject = numbered(texts, &self.subject, exchange);
+        let fact = number_fact(texts, exchange);
+        match self.blocks.iter_mut().find(|block| matches!(block, TextBlock::Facts(_))) {
+            Some(TextBlock::Facts(facts)) if facts.contains(&fact) => {}
+            Some(TextBlock::Facts(facts)) => facts.push(fact),
+            _ => self.blocks.insert(self.blocks.len().min(1), TextBlock::Facts(vec![fact])),
+        }
+        self
+    }
+
     /// Threads it as a reply to this Message-ID, if that is valid in a header field.
     pub(crate) fn in_reply_to(&mut self, message_id: &str) {
         let id = message_id.trim().strip_prefix('<').and_then(|id| id.strip_suffix('>')).unwrap_or_default();
@@ -119,6 +156,17 @@ impl Message {
         mail.rewind()?;
         Ok(mail)
     }
+}
+
+/// Mail programs keep different subjects apart. The number is whole, since a part could look like a one-time code, and
+/// outside the subject's text, so that a provider's own wording has it too.
+fn numbered(texts: &LocalizedTexts, subject: &str, exchange: &str) -> String {
+    let (label, number) = number_fact(texts, exchange);
+    format!("{subject} - {label} {number}")
+}
+
+pub(crate) fn number_fact(texts: &LocalizedTexts, exchange: &str) -> (String, String) {
+    (texts.get("label-number"), reference::number(exchange).to_owned())
 }
 
 fn field(head: &mut Vec<u8>, name: &str, value: &impl Header) {

@@ -2,7 +2,7 @@
 
 use fairpost::{Address, Timestamp};
 
-use super::{Attachment, Message, TextBlock};
+use super::{Attachment, Message, TextBlock, numbered};
 use crate::common::i18n::LocalizedTexts;
 use crate::config::Config;
 use crate::model::{MailOptions, SecondFactor, sender_label};
@@ -20,6 +20,7 @@ pub(crate) struct RecipientInvitationMail<'i> {
     pub(crate) sender: &'i Address,
     pub(crate) recipient: &'i Address,
     pub(crate) options: &'i MailOptions,
+    pub(crate) exchange: &'i str,
     pub(crate) created: Timestamp,
     pub(crate) expires: Timestamp,
     /// The URL of the pickup page; `None` if the recipient's own provider or software opens the mail.
@@ -61,7 +62,7 @@ impl RecipientInvitationMail<'_> {
     pub(crate) fn reminder(&self, number: usize, now: Timestamp) -> Message {
         let mut blocks = self.blocks("reminder-what");
         if self.page.is_none() {
-            let subject = self.with_sender("invitation-subject");
+            let subject = numbered(self.texts, &self.with_sender("invitation-subject"), self.exchange);
             blocks
                 .push(TextBlock::Paragraph(self.texts.format("reminder-earlier", &[("subject", &subject)])));
         }
@@ -89,6 +90,7 @@ impl RecipientInvitationMail<'_> {
             blocks,
             attachments: Vec::new(),
         }
+        .about(self.texts, self.exchange)
     }
 
     fn blocks(&self, first: &str) -> Vec<TextBlock> {
@@ -99,6 +101,10 @@ impl RecipientInvitationMail<'_> {
             (texts.get("label-until"), texts.date(self.expires)),
         ];
         let mut blocks = vec![TextBlock::Paragraph(self.with_sender(first)), TextBlock::Facts(facts)];
+        if let Some([place, total]) = self.options.mailing.as_ref().and_then(|row| row.among) {
+            let variables = [("number", &*place.to_string()), ("total", &total.to_string())];
+            blocks.push(TextBlock::Paragraph(texts.format("invitation-among", &variables)));
+        }
         if let Some(url) = self.page.clone() {
             blocks.push(TextBlock::Link {
                 label: texts.get("invitation-button"),

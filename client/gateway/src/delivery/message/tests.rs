@@ -22,6 +22,7 @@ fn invitation(gateway: &Gateway, sender: &str, options: &MailOptions) -> Message
         sender: &sender,
         recipient: &Address::parse("ben@example.net").unwrap(),
         options,
+        exchange: &"1234567890".repeat(6),
         created: at,
         expires: at,
         page: Some("https://pickup.example.org/m/1".to_owned()),
@@ -45,7 +46,10 @@ async fn invitations_show_customer_provider_and_address() {
     };
     let bytes = written(invitation(&gateway, "anna@example.com", &options), &gateway, "anna@example.com");
     let mail = MessageParser::new().parse(&bytes).unwrap();
-    assert_eq!(mail.subject(), Some("Certified mail from Anna Müller (anna@example.com)"));
+    assert_eq!(
+        mail.subject(),
+        Some("Certified mail from Anna Müller (anna@example.com) - Mail number 1234567890123456")
+    );
     assert_eq!(mail.from().unwrap().first().unwrap().name(), Some("Anna Müller"));
     assert_eq!(mail.reply_to().unwrap().first().unwrap().address(), Some("claims@example.com"));
     let (text, html) = (mail.body_text(0).unwrap(), mail.body_html(0).unwrap());

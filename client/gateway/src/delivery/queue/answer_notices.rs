@@ -161,6 +161,7 @@ async fn send(
         blocks,
         attachments: Vec::new(),
     };
+    let message = message.about(&texts, &delivery.exchange);
     let written = tokio::task::spawn_blocking(move || message.write(&brand, &texts)).await??;
     let mut from = ReturnPath::Ignored.address(&gateway.config);
     if mail.is_some_and(|mail| mail.stage.is_end()) {

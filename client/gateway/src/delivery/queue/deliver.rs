@@ -20,12 +20,13 @@ use crate::common::i18n::LocalizedTexts;
 use crate::common::metrics;
 use crate::config::MAX_ATTACHED_BYTES;
 use crate::delivery::gateway::Gateway;
+use crate::delivery::mailing;
 use crate::delivery::message::{Message, RecipientInvitationMail};
 use crate::model::{
     Attempt, DeliveryReport, Mail, Obstacle, Purpose, RESTART, Stage, Task, TaskOutcome, TimelineEventKind,
-    random_id,
+    domain, random_id,
 };
-use crate::services::smtp::{Error, OutgoingMail, ReturnPath, message_id, page};
+use crate::services::smtp::{Error, OutgoingMail, Refusal, ReturnPath, message_id, page};
 use crate::storage::store::delivery_reports::NewReport;
 use crate::storage::store::doubts::Doubt;
 
@@ -38,6 +39,9 @@ const PAUSES_PER_LIFETIME: u64 = 10;
 
 /// The sender is told of an invitation that is still unsent after this long.
 pub(super) const DELAYED: Span = Span::from_seconds(3600);
+/// The occasion of that report.
+pub(super) const UNSENT: &[u8] = b"unsent";
+pub(super) const NO_CONNECTION: &str = "no connection to the provider's mail server";
 /// An invitation is late if it has cost the recipient more than this fraction of the mail's lifetime.
 const LATE_FRACTION: u64 = 10;
 
@@ -46,7 +50,7 @@ const LATE_FRACTION: u64 = 10;
 /// # Errors
 ///
 /// When it can't be sent now.
-pub(super) async fn deliver(
+pub(crate) async fn deliver(
     gateway: &Gateway,
     mail: Mail,
     mut attempt: Attempt,
@@ -94,7 +98,7 @@ pub(super) async fn deliver(
             }
             Ok(TaskOutcome::Reached { stage: Stage::Sent, at: None })
         }
-        Err(Error::Permanent(reason)) => {
+        Err(Refusal { error: Error::Permanent(reason), .. }) => {
             let cause = match Cause::of(&reason) {
                 cause @ (Cause::Size | Cause::Filter) if attempt.is_link_only => cause.for_link_at_relay(),
                 cause => cause,
@@ -103,25 +107,19 @@ pub(super) async fn deliver(
             Ok(TaskOutcome::Done)
         }
         // Both reports would say that no invitation has arrived.
-        Err(error) if doubt.is_some() || store.invitation_doubt(&mail).await?.is_some() => Err(error.into()),
-        Err(Error::Temporary(reason)) => {
-            if reason.starts_with('5') {
-                store.add_report(&mail.id, &DeliveryReport::ProviderRefused(reason.clone()), None).await?;
+        Err(refusal) if doubt.is_some() || store.invitation_doubt(&mail).await?.is_some() => {
+            Err(refusal.error.into())
+        }
+        Err(refusal) => {
+            if let Some(reply) = refusal.words(5) {
+                store.add_report(&mail.id, &DeliveryReport::ProviderRefused(reply), None).await?;
             } else if mail.created.plus(DELAYED) <= fairpost::now() {
-                // Any other reason names the provider's own hosts.
-                let reply = if reason.starts_with('4') {
-                    &reason
-                } else {
-                    "no connection to the provider's mail server"
-                };
-                store
-                    .file_report(
-                        &mail.id,
-                        NewReport::new(DeliveryReport::Delayed(reply.to_owned()), b"unsent"),
-                    )
-                    .await?;
+                let reason = refusal.words(4).unwrap_or_else(|| NO_CONNECTION.to_owned());
+                // `delays` tells of all unsent ones together.
+                let report = NewReport::new(DeliveryReport::Delayed(reason), UNSENT);
+                store.file_report(&mail.id, NewReport { is_quiet: is_unsent, ..report }).await?;
             }
-            Err(Error::Temporary(reason).into())
+            Err(refusal.error.into())
         }
     }
 }
@@ -285,18 +283,18 @@ pub(super) async fn submit_reminder(
 ) -> anyhow::Result<bool> {
     match submit(gateway, mail, message, Purpose::Reminder).await? {
         Submission::Withheld(_) => Ok(false),
-        Submission::Offered(Err(Error::Permanent(reason))) => {
+        Submission::Offered(Err(Refusal { error: Error::Permanent(reason), .. })) => {
             gateway.store.add_report(&mail.id, &DeliveryReport::ReminderFailed(reason), None).await?;
             Ok(false)
         }
-        Submission::Offered(sent) => Ok(sent.map(|()| true)?),
+        Submission::Offered(sent) => Ok(sent.map(|()| true).map_err(|refusal| refusal.error)?),
     }
 }
 
 enum Submission {
     /// Postfix's answer.
-    Offered(Result<(), Error>),
-    /// The mail has ended, is being withdrawn, or has lost its link.
+    Offered(Result<(), Refusal>),
+    /// The mail has ended, is being withdrawn, has lost its link, or belongs to a mailing that was stopped.
     Withheld(TaskOutcome),
 }
 
@@ -325,6 +323,13 @@ async fn submit(
             Withdrawal::Failed(error) => return Err((*error).into()),
         };
     }
+    if mail.stage == Stage::Sealed
+        && mail.options.mailing.is_some()
+        && gateway.store.is_held(&mail.id).await?
+    {
+        drop(reservation);
+        return Box::pin(mailing::hold(gateway, mail)).await.map(Submission::Withheld);
+    }
     let is_first = matches!(purpose, Purpose::Invitation(Attempt { number: 0, .. }));
     let id = if is_first { mail.id.clone() } else { random_id() };
     let offered = (mail.stage == Stage::Sealed).then(fairpost::now);
@@ -334,6 +339,7 @@ async fn submit(
     let mut letter = OutgoingMail {
         from: ReturnPath::Invitation(id.clone()).address(&gateway.config),
         to: mail.recipient.to_string(),
+        customer: Some(domain(&mail.sender).to_owned()),
         is_utf8: false,
         envelope_id: Some(envelope_id).filter(|_| purpose != Purpose::Reminder),
         mail: written,
@@ -358,6 +364,7 @@ pub(super) async fn invitation<'i>(
         sender: &mail.sender,
         recipient: &mail.recipient,
         options: &mail.options,
+        exchange: &mail.exchange,
         created: mail.created,
         expires: mail.expires,
         page: delivery.and_then(|delivery| page(config, &delivery.link)),

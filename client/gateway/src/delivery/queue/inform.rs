@@ -88,7 +88,7 @@ pub(super) async fn withdrawal(gateway: &Gateway, mail: Mail) -> anyhow::Result<
     if !reason.is_empty() {
         message.blocks.push(TextBlock::Facts(vec![(say("inform-withdrawn-reason"), reason.to_owned())]));
     }
-    send(gateway, &mail, &texts, message).await?;
+    send(gateway, &mail, &texts, message.about(&texts, &mail.exchange)).await?;
     Ok(TaskOutcome::Done)
 }
 
@@ -122,7 +122,7 @@ async fn send(
     let ((brand, texts), to) = (gateway.presentation(mail.customer(), texts.code()), message.to.clone());
     let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
     let from = ReturnPath::Ignored.address(&gateway.config);
-    match gateway.relay.send(Some(&from), &to, written).await {
+    match gateway.relay.send_for(&mail.sender, Some(&from), &to, written).await {
         Ok(_) => Ok(true),
         Err(smtp::Error::Permanent(reason)) => {
             tracing::warn!(mail = mail.id, reason, "Postfix refused a copy or a notice of withdrawal");

@@ -9,6 +9,7 @@
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
 //! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `answer_notices` | tells the recipient that his acceptance counts, or that his answer is incomplete |
+//! | `delays` | tells senders of invitations that have not left after an hour, whatever holds them up |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
 //!
 //! Events for programs go to [`webhooks`](crate::services::webhooks).
@@ -24,6 +25,7 @@
 
 mod answer_notices;
 pub mod cleanup;
+pub(crate) mod delays;
 pub(crate) mod deliver;
 mod inform;
 mod notify;
@@ -91,10 +93,8 @@ impl Attempts {
         if free < LEAST {
             return Capacity { total: SPARE.saturating_sub(spare as u32), bulk_mails: 0, background: 0 };
         }
-        let sends_mail = |task: &&Task| {
-            matches!(task.kind(), "deliver" | "remind" | "notify") && !matches!(task, Task::Reissue { .. })
-        };
-        let bulk_mails = allowance.saturating_sub(self.0.keys().filter(sends_mail).count() as u32);
+        let bulk_mails =
+            allowance.saturating_sub(self.0.keys().filter(|task| sends_mail(task)).count() as u32);
         Capacity { bulk_mails, ..free.min(BATCH).into() }
     }
 
@@ -114,6 +114,8 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
     // Apart from the others, so that slow tasks of this kind can't keep those from ever being free.
     let mut spare = JoinSet::new();
     let mut attempts = Attempts::default();
+    let mut watching = JoinSet::new();
+    watching.spawn(delays::watch(Arc::clone(&gateway)));
     loop {
         on_turn();
         added.mark_unchanged();
@@ -122,20 +124,21 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
             attempts.capacity(running.len(), spare.len(), gateway.relay.pace().allowance(Instant::now()));
         let yields = gateway.condition.yields_tasks.load(std::sync::atomic::Ordering::Relaxed);
         let taken = if capacity.total == 0 || yields { Vec::new() } else { take(&gateway, capacity).await };
-        let may_be_more = taken.len() == capacity.total as usize || capacity.background == 0;
+        let may_be_more = taken.len() >= capacity.total as usize || capacity.background == 0;
         let workers = if capacity.background == 0 { &mut spare } else { &mut running };
         for (taken, mail) in taken {
             attempts.start(&taken.clone(), || workers.spawn(attempt(gateway.current(), taken, mail)));
         }
         let pace = gateway.relay.pace().interval(Instant::now());
-        metrics::relay_paced(pace);
+        let slowed = gateway.relay.pace().slowed_customers().len();
+        metrics::relay_paced(pace, slowed);
         let is_ready = async {
             while running.len() > (AT_ONCE - LEAST) as usize {
                 running.join_next().await;
             }
             if !may_be_more {
                 sleep(GATHERING).await;
-                let pause = if pace.is_zero() { POLL } else { pace.max(POLL / 4) };
+                let pause = if pace.is_zero() && slowed == 0 { POLL } else { pace.max(POLL / 4) };
                 drop(timeout(pause, added.changed()).await);
             }
         };
@@ -153,7 +156,7 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
 async fn take(gateway: &Gateway, capacity: impl Into<Capacity>) -> Vec<(LeasedTask, Option<Mail>)> {
     let capacity = capacity.into();
     let taking = async {
-        let taken = gateway.store.lease_tasks(fairpost::now(), capacity).await?;
+        let taken = Box::pin(lease(gateway, capacity)).await?;
         let ids: Vec<&str> = taken.iter().map(|taken| taken.task.mail()).collect();
         let mails = gateway.store.mails_by_id(&ids).await?;
         let with_mail = |taken: LeasedTask| {
@@ -169,6 +172,25 @@ async fn take(gateway: &Gateway, capacity: impl Into<Capacity>) -> Vec<(LeasedTa
             Vec::new()
         },
     )
+}
+
+/// Customers whom the relay throttles get one mail in each of their turns, if the others leave room in the rate.
+async fn lease(gateway: &Gateway, capacity: Capacity) -> anyhow::Result<Vec<LeasedTask>> {
+    let (store, slowed) = (&gateway.store, gateway.relay.pace().slowed_customers());
+    let mut taken = store.lease_except(fairpost::now(), capacity, &slowed).await?;
+    for customer in slowed {
+        let mails = taken.iter().filter(|taken| sends_mail(&taken.task)).count();
+        let has_room =
+            mails < capacity.bulk_mails as usize && taken.len() < (capacity.total + LEAST) as usize;
+        if has_room && gateway.relay.pace().take_turn(&customer, Instant::now()) {
+            taken.extend(store.lease_mail_of(fairpost::now(), &customer).await?);
+        }
+    }
+    Ok(taken)
+}
+
+fn sends_mail(task: &Task) -> bool {
+    matches!(task.kind(), "deliver" | "remind" | "notify") && !matches!(task, Task::Reissue { .. })
 }
 
 /// Does a task once, and writes down what came of it.

@@ -5,4 +5,4 @@ mod resumable;
 pub(crate) mod zip;
 
 pub(crate) use drain::drain_unread_body;
-pub(crate) use resumable::{Download, download};
+pub(crate) use resumable::{Download, download, show_in_browser};

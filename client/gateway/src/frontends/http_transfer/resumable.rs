@@ -4,7 +4,7 @@ use std::io::{self, Read, Seek as _, SeekFrom};
 use std::ops::Range;
 
 use axum::body::{Body, Bytes};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures::stream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -45,6 +45,18 @@ pub(crate) async fn download(
     let (version, mut file) = spawn_blocking(identify).await??;
     let read_from = move |start| file.seek(SeekFrom::Start(start)).map(|_| file);
     Download { name, media_type, size, version: &version }.respond(request, read_from).await
+}
+
+/// For a PDF that its reader has uploaded herself. A browser's viewer does not run in a sandbox.
+pub(crate) fn show_in_browser(response: &mut Response) {
+    let headers = response.headers_mut();
+    let attachment = headers.get(header::CONTENT_DISPOSITION).and_then(|value| value.to_str().ok());
+    if let Some(Ok(inline)) = attachment.map(|value| value.replacen("attachment", "inline", 1).parse()) {
+        headers.insert(header::CONTENT_DISPOSITION, inline);
+        let policy =
+            HeaderValue::from_static("default-src 'none'; object-src 'self'; style-src 'unsafe-inline'");
+        headers.insert(header::CONTENT_SECURITY_POLICY, policy);
+    }
 }
 
 impl Download<'_> {

@@ -36,6 +36,7 @@ pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail:
     let letter = OutgoingMail {
         from: envelope.from.clone(),
         to: to.to_owned(),
+        customer: None,
         envelope_id: None,
         is_utf8: envelope.is_utf8,
         mail,
@@ -122,6 +123,7 @@ async fn linked(
         recipient: &terms.recipient.address,
         // The cover is not signed: its display name and Reply-To don't get this provider's layout around them.
         options: &MailOptions::default(),
+        exchange: &exchange,
         created: terms.created,
         expires: terms.expires,
         page: Some(page),

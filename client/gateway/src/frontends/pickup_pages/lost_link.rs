@@ -18,7 +18,7 @@ use serde::Deserialize;
 use super::cluster_and_smtp_calls::ReinjectionRoute;
 use super::language_and_branding::LanguageAndBranding;
 use super::{Pickup, layout};
-use crate::delivery::message::{Message, TextBlock};
+use crate::delivery::message::{Message, TextBlock, number_fact};
 use crate::frontends::pages::one_time_codes::HOUR;
 use crate::model::{MailForPickup, address_hash, random_id};
 use crate::services::smtp::ReturnPath;
@@ -131,7 +131,8 @@ fn write(
             introduction: texts.get("invitation-page"),
             url: format!("{}/m/{}", pickup.settings.url.trim_end_matches('/'), mail.link),
         };
-        [TextBlock::Paragraph(texts.format("lost-mail-entry", &facts)), link]
+        let number = TextBlock::Facts(vec![number_fact(texts, &mail.exchange)]);
+        [TextBlock::Paragraph(texts.format("lost-mail-entry", &facts)), number, link]
     };
     let message = Message {
         trace: Vec::new(),

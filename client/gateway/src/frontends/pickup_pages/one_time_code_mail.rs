@@ -36,5 +36,6 @@ pub(super) fn write(visit: &MailPageContext, code: &str) -> anyhow::Result<Spool
         ],
         attachments: Vec::new(),
     };
+    let message = message.about(&reader.texts, &visit.delivery.exchange);
     Ok(Spool::of(message.write(&reader.brand, &reader.texts)?)?)
 }

@@ -14,9 +14,14 @@ let uploads = 0;
 let isOutdated = Boolean(find("#conflict"));
 let isUnsaved = isOutdated;
 let isLeaving = false;
+const BATCH_BYTES = 4_000_000;
+const BATCH_FILES = 50;
+// The files of an upload that broke off, which a second try need not send again.
+const arrived = new Set();
+const bytes = (files) => files.reduce((sum, file) => sum + file.size, 0);
 
 // Posts the form with these files. Resolves to an error message, which is empty after a success.
-function post(files, input) {
+function post(files, input, progress) {
   const data = new FormData(form);
   for (const { name } of inputs) data.delete(name);
   for (const file of files) data.append(input.name, file);
@@ -25,8 +30,8 @@ function post(files, input) {
   request.responseType = "document";
   request.timeout = files.length ? 0 : 60_000;
   if (files.length) {
-    showProgress(input, 0);
-    request.upload.onprogress = ({ loaded, total }) => showProgress(input, loaded / total);
+    showProgress(input, progress(0));
+    request.upload.onprogress = ({ loaded, total }) => showProgress(input, progress(loaded / total));
     part(input, "upload button").onclick = () => request.abort();
   }
   isUnsaved = false;
@@ -61,13 +66,38 @@ async function save() {
   return error;
 }
 
-async function upload(files, input) {
+// Groups files into requests that a proxy lets through. A larger file goes alone.
+function batches(files) {
+  const groups = [];
+  let room = 0;
+  for (const file of files) {
+    if (file.size > room || groups.at(-1)?.length >= BATCH_FILES || !groups.length) {
+      groups.push([]);
+      room = BATCH_BYTES;
+    }
+    groups.at(-1).push(file);
+    room -= file.size;
+  }
+  return groups;
+}
+
+async function upload(chosen, input) {
+  const key = (file) => [input.name, file.name, file.size, file.lastModified].join("/");
+  const files = chosen.filter((file) => !arrived.has(key(file)));
   const { room, refusal } = part(input, "attached").dataset;
-  const isTooLarge = files.reduce((sum, file) => sum + file.size, 0) > Number(room);
+  const total = bytes(files);
   // Saving first finds an expired session before the files are sent.
-  const error = isTooLarge ? refusal : (await save()) || (await post(files, input));
+  let error = total > Number(room) ? refusal : await save();
+  let done = 0;
+  for (const batch of batches(files)) {
+    error ||= await post(batch, input, (fraction) => (done + fraction * bytes(batch)) / (total || 1));
+    if (error) break;
+    done += bytes(batch);
+    for (const file of batch) arrived.add(key(file));
+  }
   const names = files.length > 5 ? "" : `${files.map((file) => file.name).join(", ")}: `;
   if (error) part(input, "refusal").textContent = names + error;
+  else arrived.clear();
   uploads -= 1;
 }
 

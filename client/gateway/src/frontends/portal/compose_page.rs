@@ -59,15 +59,13 @@ pub(super) async fn render(
             data-failed=(user.say("portal-upload-failed")) {
             input #revision type="hidden" name="revision" value=(version.base);
             @for (name, _) in send_again::LOSSES { (form.hidden(name)) }
+            (form.hidden(send_again::COPIED_FOR))
             section.card {
                 .pair {
                     (form.select("from", "label-from", None, &senders))
                     (form.input("sender_name", "text", "portal-name", None))
                 }
                 @if !is_mailing { (form.textarea("to", 2, "label-to", Some("portal-to-hint"))) }
-                @if !is_mailing && sent.is_empty() {
-                    button.link.convert formaction={ (path) "?stay=1&mailing=1" } { (user.say("mailing-convert")) }
-                }
                 (form.input("subject", "text", "portal-subject", None))
                 (form.textarea("text", 10, "portal-text", Some("portal-text-hint")))
             }
@@ -166,8 +164,13 @@ fn attachments(user: &User, form: &FormView<'_>, path: &str, files: &[DraftFile]
 pub(super) fn file_link(user: &User, draft_path: &str, file: &DraftFile) -> Markup {
     html! {
         span {
-            a href={ (draft_path) "/files/" (file.id) } download { (file.name) } " "
+            a href={ (draft_path) "/files/" (file.id) } download[!is_pdf(file)]
+                target=[is_pdf(file).then_some("_blank")] { (file.name) } " "
             span.hint { (user.size(file.size)) }
         }
     }
+}
+
+pub(super) fn is_pdf(file: &DraftFile) -> bool {
+    file.name.to_ascii_lowercase().ends_with(".pdf")
 }

@@ -37,25 +37,26 @@ pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Resul
         doubts.extend(copies.filter_map(|copy| mistyped(user, &copy)));
         doubts.extend(preview.options.is_name_dropped.then(|| user.say("portal-doubt-name")));
     }
+    if let Some(first) = fields.filled(send_again::COPIED_FOR)
+        && letter.recipients.len() > 1
+        && !letter.files.is_empty()
+    {
+        doubts.push(user.say_with("portal-doubt-copied", "recipient", first));
+    }
     let mut names = BTreeSet::new();
     for file in &letter.files {
         if !names.insert(file.name.to_lowercase()) {
             doubts.push(user.say_with("portal-doubt-file", "name", &file.name));
         }
     }
-    let owner = match user.is_manager && domain(&letter.sender) == domain(&user.address) {
-        true => AddressOrDomain::Domain(domain(&user.address).to_owned()),
-        false => AddressOrDomain::Address(letter.sender.clone()),
-    };
     let mut twins = Vec::new();
     for (recipient, preview) in &letter.recipients {
         doubts.extend(of_address(user, &letter.sender, recipient));
-        twins
-            .extend(open_twin(user, recipient, &letter.subject, preview.options.reference.as_deref()).await?);
-        let filter = MailFilter { recipient: Some(recipient.clone()), ..MailFilter::default() };
-        let last = Search { owner: owner.clone(), filter }.page(user, None, 1).await?.mails.pop();
+        let reference = &preview.options.reference;
+        let open = open_mails(user, recipient, &letter.subject).await?;
+        twins.extend(open.into_iter().find(|mail| mail.options.reference == *reference));
         for (applies, id) in [
-            (last.is_some_and(|mail| mail.stage == Stage::Undeliverable), "portal-doubt-bounced"),
+            (has_bounced(user, &letter.sender, recipient).await?, "portal-doubt-bounced"),
             (preview.options.is_check_waived, "portal-doubt-unchecked"),
         ] {
             doubts.extend(applies.then(|| user.say_with(id, "recipient", readable(recipient.as_str()))));
@@ -89,19 +90,24 @@ fn mistyped(user: &User, address: &Address) -> Option<String> {
     Some(user.texts.format("portal-doubt-domain", &[("address", address.as_str()), ("domain", provider)]))
 }
 
-/// An open mail with this recipient, subject and reference, among all that the user may see.
-async fn open_twin(
+/// Whether the last mail to this recipient was undeliverable.
+pub(super) async fn has_bounced(user: &User, sender: &Address, recipient: &Address) -> Result<bool, Failure> {
+    let owner = match user.is_manager && domain(sender) == domain(&user.address) {
+        true => AddressOrDomain::Domain(domain(&user.address).to_owned()),
+        false => AddressOrDomain::Address(sender.clone()),
+    };
+    let filter = MailFilter { recipient: Some(recipient.clone()), ..MailFilter::default() };
+    let last = Search { owner, filter }.page(user, None, 1).await?.mails.pop();
+    Ok(last.is_some_and(|mail| mail.stage == Stage::Undeliverable))
+}
+
+/// The open mails with this recipient and subject, among all that the user may see.
+pub(super) async fn open_mails(
     user: &User,
     recipient: &Address,
     subject: &str,
-    reference: Option<&str>,
-) -> Result<Option<Mail>, Failure> {
-    let is_twin = |mail: &Mail| {
-        mail.is_open()
-            && user.now < mail.expires
-            && mail.subject == subject
-            && mail.options.reference.as_deref() == reference
-    };
+) -> Result<Vec<Mail>, Failure> {
+    let mut open = Vec::new();
     for owner in user.scopes() {
         for stage in [Stage::Sealed, Stage::Sent] {
             let filter = MailFilter {
@@ -109,11 +115,11 @@ async fn open_twin(
                 stage: Some(stage),
                 ..MailFilter::default()
             };
-            let found = Search { owner: owner.clone(), filter }.page(user, None, MAX_COMPARED).await?;
-            if let Some(twin) = found.mails.into_iter().find(is_twin) {
-                return Ok(Some(twin));
-            }
+            open.extend(user.store().mails_of(&owner, &filter, None, MAX_COMPARED).await?);
         }
     }
-    Ok(None)
+    open.retain(|mail| {
+        mail.is_open() && user.now < mail.expires && mail.subject == subject && user.may_see(mail)
+    });
+    Ok(open)
 }

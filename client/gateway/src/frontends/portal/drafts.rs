@@ -14,7 +14,8 @@ use super::form::{self, Problem};
 use super::letter::blank;
 use super::upload::Upload;
 use super::visit::{Answer, Failure, User, redirect};
-use super::{compose_page, layout, mailing, send};
+use super::{compose_page, layout, send};
+use crate::frontends::http_transfer;
 use crate::model::{display_line, random_id};
 use crate::storage::store::portal_drafts::{Draft, draft_file_name};
 
@@ -27,7 +28,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let draft = find(&user, &id).await?.unwrap_or_else(|| {
         let mut draft = blank(&user, id);
         if user.query.is_mailing() {
-            mailing::compose::convert(&mut draft.fields);
+            draft.fields.0.insert("mailing".to_owned(), "1".to_owned());
         }
         draft
     });
@@ -46,9 +47,6 @@ pub(super) async fn save(
     request: Request,
 ) -> Answer {
     let (mut fields, upload) = form::read(request).await?;
-    if user.query.is_mailing() {
-        mailing::compose::convert(&mut fields);
-    }
     let (base, replaced) = (fields.0.remove("revision"), fields.0.remove("replace"));
     let mut version = Version { base: replaced.or(base).unwrap_or_default(), newer: None };
     let (mut draft, has_files) = (Draft { fields, ..blank(&user, id) }, upload.has_more());
@@ -161,13 +159,13 @@ pub(super) async fn download(
     let personal = user.store().personal_files(&id).await?;
     let file = files.into_iter().chain(personal).find(|known| known.id == file).ok_or(Failure::NotFound)?;
     let content = user.store().files().read(&draft_file_name(&file.id)).await?.ok_or(Failure::NotFound)?;
-    Ok(crate::frontends::http_transfer::download(
-        &user.headers,
-        &file.name,
-        "application/octet-stream",
-        content,
-    )
-    .await?)
+    let (name, is_pdf) = (&file.name, compose_page::is_pdf(&file));
+    let media_type = if is_pdf { "application/pdf" } else { "application/octet-stream" };
+    let mut response = http_transfer::download(&user.headers, name, media_type, content).await?;
+    if is_pdf {
+        http_transfer::show_in_browser(&mut response);
+    }
+    Ok(response)
 }
 
 pub(super) async fn list(Extension(user): Extension<User>) -> Answer {

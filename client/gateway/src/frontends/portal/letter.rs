@@ -271,6 +271,9 @@ pub(super) fn explain(
     {
         return ("subject".to_owned(), user.say_with("portal-bad-sms-tag", "tag", tag.text));
     }
+    if let SubmissionRejection::Malware { finding } = rejection {
+        return ("files".to_owned(), user.say_with("portal-malware", "reason", finding));
+    }
     let mut size = 0;
     let (field, id) = match rejection {
         SubmissionRejection::Option { name, .. } => match name.field {
@@ -285,6 +288,7 @@ pub(super) fn explain(
         SubmissionRejection::NotPermitted { .. } => ("from", "portal-bad-sender"),
         SubmissionRejection::DailyLimit { .. } => ("", "portal-daily-limit"),
         SubmissionRejection::Quota { .. } => ("files", "portal-quota"),
+        SubmissionRejection::TooLargeToScan => ("files", "portal-too-large-to-scan"),
         SubmissionRejection::TooLargeToMail { can_waive: true, .. } => {
             ("waive", "portal-too-large-for-account")
         }

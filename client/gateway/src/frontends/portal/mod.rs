@@ -126,6 +126,7 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
         ("/mailings/{mailing}/passphrases.csv", get(mailing::downloads::passphrases)),
         ("/mailings/{mailing}/certificates.zip", get(mailing::downloads::certificates)),
         ("/mailings/{mailing}/paper.zip", get(mailing::paper::download)),
+        ("/mailings/{mailing}/copy", post(mailing::copy::create)),
         ("/mailings/{mailing}/stop", post(mailing::actions::stop)),
         ("/mailings/{mailing}/resume", post(mailing::actions::resume)),
         ("/mailings/{mailing}/dismiss", post(mailing::actions::dismiss)),

@@ -95,6 +95,7 @@ pub(super) fn invitation(
         sender,
         recipient,
         options: &preview.options,
+        exchange: "…",
         created: user.now,
         expires: preview.expires,
         page: crate::services::smtp::page(config, "…").filter(|_| preview.opens_here),

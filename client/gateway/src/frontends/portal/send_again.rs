@@ -26,6 +26,8 @@ pub(super) const LOSSES: [(&str, &str); 3] = [
     ("lost_check", "portal-again-check"),
     ("lost_options", "portal-again-options"),
 ];
+/// The hidden field with the recipient for whom the copied files were meant.
+pub(super) const COPIED_FOR: &str = "copied_for";
 
 pub(super) fn button(user: &User, mail: &Mail) -> Markup {
     html! {
@@ -94,7 +96,7 @@ async fn fill(
     store.save_draft(&filled, MAX_DRAFTS).await?.then_some(None).ok_or(Failure::NotFound)
 }
 
-fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
+pub(super) fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
     let (options, config) = (&mail.options, &user.gateway().config);
     let sender = user.mailbox(mail.sender.as_str()).unwrap_or(&user.address);
     let mut fields = letter::defaults(user, sender);
@@ -108,6 +110,7 @@ fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
         "" => set("to", &recipient),
         name => set("to", &format!("\"{name}\" <{recipient}>")),
     }
+    set(COPIED_FOR, if outline.files.is_empty() { "" } else { &recipient });
     set("subject", &mail.subject);
     set("text", &outline.text);
     set("language", &mail.language);

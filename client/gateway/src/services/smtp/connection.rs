@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use fairpost_mime::dsn::Cause;
 use smtp_proto::response::parser::ResponseReceiver;
 use smtp_proto::{
     AUTH_LOGIN, AUTH_PLAIN, EXT_8BIT_MIME, EXT_DSN, EXT_PIPELINING, EXT_SIZE, EXT_SMTP_UTF8, EXT_START_TLS,
@@ -16,20 +15,18 @@ use tokio::io::{
 };
 use tokio::time::timeout;
 
-use super::Error;
+use super::refusal::{Refusal, Reply, Step};
 use super::server::Stream;
-use crate::model::display_line;
 use crate::storage::files::SpooledBuffer;
 
 /// How many bytes of a mail are sent at a time.
 const CHUNK: usize = 64 << 10;
 /// The commands before a mail's content, with the first digit of the reply that accepts each.
-const STEPS: [(TransactionStage, u16); 3] =
-    [(TransactionStage::Sender, 2), (TransactionStage::Recipient, 2), (TransactionStage::Data, 3)];
+const STEPS: [(Step, u16); 3] = [(Step::Sender, 2), (Step::Recipient, 2), (Step::Data, 3)];
 /// The longest answer that is read.
 const MAX_ANSWER: usize = 64 << 10;
-/// How many characters of it go into logs, notifications and certificates.
-const MAX_QUOTED: usize = 900;
+/// From the tenth error without a mail in between, Postfix delays each reply by a second (`smtpd_soft_error_limit`).
+const MAX_ERRORS: usize = 8;
 
 /// A mail with its SMTP envelope.
 #[derive(Debug)]
@@ -37,6 +34,8 @@ pub(crate) struct OutgoingMail {
     /// Empty for the null sender.
     pub(crate) from: String,
     pub(crate) to: String,
+    /// The domain whose mails slow down if the relay throttles this one.
+    pub(crate) customer: Option<String>,
     /// Whether the addresses or the header contain non-ASCII characters (RFC 6531).
     pub(crate) is_utf8: bool,
     /// Requests a report of success too, which will quote this id (RFC 3461).
@@ -46,20 +45,11 @@ pub(crate) struct OutgoingMail {
     pub(crate) is_unanswered: bool,
 }
 
-/// The step of an SMTP transaction that a reply belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum TransactionStage {
-    Sender,
-    Recipient,
-    Data,
-    Content,
-}
-
 /// Why a mail was not accepted.
 #[derive(Debug)]
 pub(super) enum SmtpFailure {
     /// The server has refused it.
-    Refused(TransactionStage, Response<String>),
+    Refused(Reply),
     /// The connection broke before the mail's end was sent: the server does not have it.
     Early(io::Error),
     /// It broke after that: the server may have it.
@@ -71,11 +61,21 @@ pub(super) struct Connection<S = Box<dyn Stream>> {
     stream: BufReader<S>,
     features: EhloResponse<String>,
     patience: Duration,
+    /// How many pipelined commands still lack their replies.
+    unread: usize,
+    /// How many commands were refused since the last mail was taken.
+    errors: usize,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) fn new(stream: S, patience: Duration) -> Self {
-        Self { stream: BufReader::new(stream), features: EhloResponse::default(), patience }
+        Self {
+            stream: BufReader::new(stream),
+            features: EhloResponse::default(),
+            patience,
+            unread: 0,
+            errors: 0,
+        }
     }
 
     pub(super) async fn greet(stream: S, own: &str, patience: Duration) -> io::Result<Self> {
@@ -87,6 +87,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     pub(super) async fn hello(mut self, own: &str) -> io::Result<Self> {
         self.write(format!("EHLO {own}\r\n").as_bytes()).await?;
         let answer = self.read().await?;
+        if !answer.starts_with(b"250") {
+            return Err(unexpected(parse(&answer)?));
+        }
         self.features =
             EhloResponse::parse(&mut answer.iter()).map_err(|error| io::Error::other(error.to_string()))?;
         Ok(self)
@@ -136,21 +139,34 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Reads a reply of the handshake.
     async fn require(&mut self, code: u16) -> io::Result<()> {
-        match self.answer().await? {
-            answer if answer.code == code => Ok(()),
-            answer if answer.code / 100 == 5 => {
-                Err(io::Error::new(io::ErrorKind::PermissionDenied, shown(&answer)))
-            }
-            answer => Err(io::Error::other(shown(&answer))),
-        }
+        let answer = self.answer().await?;
+        if answer.code == code { Ok(()) } else { Err(unexpected(answer)) }
     }
 
-    /// Submits a mail. After an error the connection must not be reused.
+    /// Ends a mail that was deferred. Returns the connection if it can take another.
+    pub(super) async fn reset(mut self) -> Option<Self> {
+        self.errors += 1 + self.unread;
+        for _ in 0..std::mem::take(&mut self.unread) {
+            // After a 354 the server would take RSET for content.
+            self.answer().await.ok().filter(|answer| !matches!(answer.code, 354 | 421))?;
+        }
+        if self.errors > MAX_ERRORS {
+            drop(self.quit().await);
+            return None;
+        }
+        self.write(b"RSET\r\n").await.ok()?;
+        self.require(250).await.ok().map(|()| self)
+    }
+
+    /// Submits a mail. After an error the connection must be [reset](Self::reset) or dropped.
     pub(super) async fn send(&mut self, letter: &mut OutgoingMail) -> Result<(), SmtpFailure> {
         let commands = self.commands(letter).map_err(SmtpFailure::Early)?;
-        if self.features.has_capability(EXT_PIPELINING) {
+        // Each command behind a refused one is another error.
+        if self.features.has_capability(EXT_PIPELINING) && self.errors == 0 {
             self.write(commands.concat().as_bytes()).await.map_err(SmtpFailure::Early)?;
+            self.unread = STEPS.len();
             for (step, class) in STEPS {
+                self.unread -= 1;
                 self.expect(step, class).await?;
             }
         } else {
@@ -165,8 +181,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             self.answer().await
         };
         match ending.await {
-            Ok(answer) if answer.code / 100 == 2 => Ok(()),
-            Ok(answer) => Err(SmtpFailure::Refused(TransactionStage::Content, answer)),
+            Ok(answer) if answer.code / 100 == 2 => {
+                self.errors = 0;
+                Ok(())
+            }
+            Ok(response) => Err(SmtpFailure::Refused(Reply { step: Step::Content, response })),
             Err(error) => {
                 letter.is_unanswered = true;
                 Err(SmtpFailure::Late(error))
@@ -209,19 +228,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// The answer to a command before the mail.
-    async fn expect(&mut self, step: TransactionStage, class: u16) -> Result<(), SmtpFailure> {
+    async fn expect(&mut self, step: Step, class: u16) -> Result<(), SmtpFailure> {
         match self.answer().await {
             Ok(answer) if answer.code / 100 == class => Ok(()),
-            Ok(answer) if answer.code == 421 => Err(SmtpFailure::Early(io::Error::other(shown(&answer)))),
-            Ok(answer) => Err(SmtpFailure::Refused(step, answer)),
+            Ok(response) => Err(SmtpFailure::Refused(Reply { step, response })),
             Err(error) => Err(SmtpFailure::Early(error)),
         }
     }
 
     async fn answer(&mut self) -> io::Result<Response<String>> {
-        let answer = self.read().await?;
-        let parsed = ResponseReceiver::default().parse(&mut answer.iter());
-        parsed.map_err(|error| io::Error::other(error.to_string()))
+        parse(&self.read().await?)
     }
 
     /// One answer, with all its lines.
@@ -251,65 +267,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 }
 
 impl SmtpFailure {
-    /// For outsiders' mail, which a filter may reject in any words.
-    pub(super) fn for_inbound(self) -> Error {
+    pub(super) fn into_refusal(self, is_inbound: bool) -> Refusal {
         match self {
-            Self::Refused(TransactionStage::Content, answer)
-                if answer.code / 10 == 55 && Cause::of(&shown(&answer)) != Cause::Provider =>
-            {
-                Error::Permanent(shown(&answer))
-            }
-            other => other.into(),
+            Self::Refused(reply) => Refusal::of_reply(reply, is_inbound),
+            Self::Early(error) | Self::Late(error) => Refusal::of_break(&error),
         }
     }
 }
 
-impl From<SmtpFailure> for Error {
-    fn from(failure: SmtpFailure) -> Self {
-        match failure {
-            SmtpFailure::Refused(_, answer) if answer.code / 100 != 5 => Self::Temporary(shown(&answer)),
-            SmtpFailure::Refused(step, answer) if is_about_mail(step, &answer) => {
-                Self::Permanent(shown(&answer))
-            }
-            SmtpFailure::Refused(_, answer) => {
-                crate::common::metrics::relay_refused();
-                Self::Temporary(shown(&answer))
-            }
-            SmtpFailure::Early(error) | SmtpFailure::Late(error) => Self::Temporary(error.to_string()),
-        }
-    }
+fn parse(answer: &[u8]) -> io::Result<Response<String>> {
+    ResponseReceiver::default().parse(&mut answer.iter()).map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// Whether a 5xx reply is about this mail or its recipient. All others are about the gateway, and end when the
-/// operator has fixed Postfix: it reports a refused client, HELO or sender at RCPT (`smtpd_delay_reject`).
-fn is_about_mail(step: TransactionStage, answer: &Response<String>) -> bool {
-    // RFC 3463 §3: no such mailbox or domain, bad syntax, moved, null MX; mailbox status; non-ASCII address.
-    let is_about_recipient = || match answer.esc {
-        [5, 1, 1 | 2 | 3 | 4 | 6 | 10] | [5, 2, _] | [5, 6, 7] => true,
-        [0, ..] | [5, 0, 0] => {
-            let words = answer.message.to_ascii_lowercase();
-            answer.code != 554
-                && ["user", "mailbox", "recipient", "address"].iter().any(|word| words.contains(word))
-                && !["relay", "denied", "authenticat", "sender", "limit"]
-                    .iter()
-                    .any(|word| words.contains(word))
-        }
-        _ => false,
-    };
-    let is_about_size = answer.code == 552 || answer.esc == [5, 3, 4];
-    answer.code / 10 == 55
-        && match step {
-            TransactionStage::Sender | TransactionStage::Data => is_about_size,
-            TransactionStage::Recipient => is_about_size || is_about_recipient(),
-            TransactionStage::Content => Cause::at_relay(&shown(answer)) != Cause::Provider,
-        }
-}
-
-/// An answer in one line.
-fn shown(answer: &Response<String>) -> String {
-    let [class, subject, detail] = answer.esc;
-    let status = if class == 0 { String::new() } else { format!("{class}.{subject}.{detail} ") };
-    format!("{} {status}{}", answer.code, display_line(&answer.message, MAX_QUOTED))
+fn unexpected(response: Response<String>) -> io::Error {
+    let kind = if response.code / 100 == 5 { io::ErrorKind::PermissionDenied } else { io::ErrorKind::Other };
+    io::Error::new(kind, Reply { step: Step::Handshake, response })
 }
 
 fn has_8bit(mail: &mut SpooledBuffer) -> io::Result<bool> {

@@ -12,9 +12,20 @@ async fn send(replies: &[u8]) -> Result<(), Error> {
     let connection = Connection::greet(stream, "[127.0.0.1]", Duration::from_secs(600)).await;
     let mut connection = connection.map_err(|error| Error::Temporary(error.to_string()))?;
     let (from, to, mail) = (String::new(), "ben@example.net".to_owned(), b"text".to_vec().into());
-    Ok(connection
-        .send(&mut OutgoingMail { from, to, envelope_id: None, is_utf8: true, mail, is_unanswered: false })
-        .await?)
+    let mut letter = OutgoingMail {
+        from,
+        to,
+        customer: None,
+        envelope_id: None,
+        is_utf8: true,
+        mail,
+        is_unanswered: false,
+    };
+    let Err(failure) = connection.send(&mut letter).await else { return Ok(()) };
+    drop(connection.reset().await);
+    let refusal = failure.into_refusal(false);
+    refusal.throttling(&letter.to);
+    Err(refusal.error)
 }
 
 #[test]

@@ -13,6 +13,7 @@ pub(crate) mod dns;
 mod fuzzing;
 mod pace;
 mod probe;
+mod refusal;
 mod return_path;
 mod server;
 
@@ -27,20 +28,24 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::common::metrics;
 use crate::config::{Config, Relay as Settings};
-use crate::model::Mail;
+use crate::model::{Mail, domain};
 use crate::storage::files::SpooledBuffer;
 pub(crate) use connection::OutgoingMail;
 use connection::{Connection, SmtpFailure};
 use pace::Pace;
+pub(crate) use refusal::Refusal;
 pub use return_path::ReturnPath;
 use server::Server;
 
 /// The header field, with the gateway's domain, that marks a mail as sealed, so that it is not sealed again.
 pub(crate) const MARK: &str = "Fairpost-Gateway";
 
-/// How long, and how often, a mail that somebody waits for is offered to a relay that throttles.
+/// For how long a mail that somebody waits for is offered to a relay that throttles. The pauses grow, since such a
+/// relay may also limit logins.
 const INSISTENCE: Duration = Duration::from_secs(20);
-const RETRY: Duration = Duration::from_millis(400);
+const FIRST_PAUSE: Duration = Duration::from_millis(400);
+const LONGEST_PAUSE: Duration = Duration::from_secs(4);
+const RESET_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why Postfix did not accept a mail.
 #[derive(Debug, thiserror::Error)]
@@ -64,6 +69,7 @@ pub struct Relay {
     idle: Mutex<Vec<(Connection, Instant)>>,
     /// Whether it has accepted a mail since the last probe.
     has_accepted: AtomicBool,
+    is_closed: AtomicBool,
 }
 
 /// The right to use one connection.
@@ -107,6 +113,7 @@ impl Relay {
             pace: Mutex::new(Pace::new(settings.mails_per_minute, Instant::now())),
             idle: Mutex::default(),
             has_accepted: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
         }
     }
 
@@ -125,6 +132,18 @@ impl Relay {
         self.hand_over(envelope(from, to, mail.into())).await
     }
 
+    /// Like `send`, for a mail of the queue that this customer has caused.
+    pub(crate) async fn send_for(
+        &self,
+        customer: &Address,
+        from: Option<&str>,
+        to: &Address,
+        mail: SpooledBuffer,
+    ) -> Result<(), Error> {
+        let customer = Some(domain(customer).to_owned());
+        self.hand_over(OutgoingMail { customer, ..envelope(from, to, mail) }).await
+    }
+
     /// Like `send`, for a person who is waiting. While the relay throttles, this asks more often than any queue.
     pub(crate) async fn send_awaited(
         &self,
@@ -132,15 +151,22 @@ impl Relay {
         to: &Address,
         mail: impl Into<SpooledBuffer>,
     ) -> Result<(), Error> {
-        let (mut letter, began) = (envelope(Some(from), to, mail.into()), Instant::now());
+        let (mut letter, began, mut pause) =
+            (envelope(Some(from), to, mail.into()), Instant::now(), FIRST_PAUSE);
         loop {
-            match self.submit(self.reserve().await?, &mut letter).await {
-                Err(Error::Temporary(reply))
-                    if pace::may_be_throttling(&reply, &letter.to) && began.elapsed() < INSISTENCE => {}
-                sent => return sent,
+            let Err(refusal) = self.submit(self.reserve().await?, &mut letter).await else { return Ok(()) };
+            let left = INSISTENCE.saturating_sub(began.elapsed());
+            if left.is_zero() || refusal.throttling(&letter.to).is_none() {
+                return Err(refusal.error);
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(pause.min(left)).await;
+            pause = (pause * 3 / 2).min(LONGEST_PAUSE);
         }
+    }
+
+    /// Whether the last mail failed whoever it was for, as when the relay is down.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Relaxed)
     }
 
     pub(crate) fn pace(&self) -> MutexGuard<'_, Pace> {
@@ -157,7 +183,7 @@ impl Relay {
 
     /// Like `send`, with an envelope exactly as another server wrote it.
     pub(crate) async fn hand_over(&self, mut letter: OutgoingMail) -> Result<(), Error> {
-        self.submit(self.reserve().await?, &mut letter).await
+        self.submit(self.reserve().await?, &mut letter).await.map_err(|refusal| refusal.error)
     }
 
     /// Waits until a connection is free.
@@ -171,34 +197,52 @@ impl Relay {
         &self,
         reservation: Reservation<'_>,
         letter: &mut OutgoingMail,
-    ) -> Result<(), Error> {
-        let handed = self.attempt(letter).await;
-        let deferral = if let Err(Error::Temporary(reply)) = &handed { Some(reply.as_str()) } else { None };
-        self.pace().record(&letter.to, deferral, reservation.asked, Instant::now());
+    ) -> Result<(), Refusal> {
+        let handed = Box::pin(self.attempt(letter)).await;
+        let (refusal, customer) = (handed.as_ref().err(), letter.customer.as_deref());
+        self.is_closed.store(refusal.is_some_and(|refusal| !refusal.knows_recipient()), Ordering::Relaxed);
+        match refusal.map(|refusal| refusal.throttling(&letter.to)) {
+            None => self.pace().record_taken(customer, Instant::now()),
+            Some(Some(throttling)) => self.pace().record_throttled(
+                throttling,
+                customer,
+                &letter.to,
+                reservation.asked,
+                Instant::now(),
+            ),
+            Some(None) => {}
+        }
         metrics::relayed(reservation.asked.elapsed(), handed.is_ok());
         handed
     }
 
-    async fn attempt(&self, letter: &mut OutgoingMail) -> Result<(), Error> {
-        // Postfix may have closed it meanwhile. As long as the mail's end was not sent, another connection may be
+    async fn attempt(&self, letter: &mut OutgoingMail) -> Result<(), Refusal> {
+        // The relay may have closed it meanwhile. As long as the mail's end was not sent, another connection may be
         // tried.
         if let Some(mut connection) = self.idle() {
             match connection.send(letter).await {
                 Err(SmtpFailure::Early(_)) => {}
-                ended => return self.conclude(connection, ended),
+                Err(SmtpFailure::Refused(reply)) if reply.ends_idle_connection() => {}
+                ended => return self.conclude(connection, ended).await,
             }
         }
         let mut connection = self.server.connect(self.timeout).await?;
         let ended = connection.send(letter).await;
-        self.conclude(connection, ended)
+        self.conclude(connection, ended).await
     }
 
-    /// A connection that is still good is kept. After a refusal it may be in the middle of a mail.
-    fn conclude(&self, connection: Connection, ended: Result<(), SmtpFailure>) -> Result<(), Error> {
-        ended.map_err(if self.is_inbound { SmtpFailure::for_inbound } else { Error::from })?;
-        self.pool().push((connection, Instant::now()));
-        self.has_accepted.store(true, Ordering::Relaxed);
-        Ok(())
+    /// A connection that is still good is kept, also after a deferral: relays limit connections and logins too.
+    async fn conclude(&self, connection: Connection, ended: Result<(), SmtpFailure>) -> Result<(), Refusal> {
+        let kept = match &ended {
+            Ok(()) => Some(connection),
+            Err(SmtpFailure::Refused(reply)) if matches!(reply.response.code, 400..=420 | 422..=499) => {
+                tokio::time::timeout(RESET_TIMEOUT, connection.reset()).await.ok().flatten()
+            }
+            Err(_) => None,
+        };
+        self.pool().extend(kept.map(|connection| (connection, Instant::now())));
+        self.has_accepted.fetch_or(ended.is_ok(), Ordering::Relaxed);
+        ended.map_err(|failure| failure.into_refusal(self.is_inbound))
     }
 
     fn idle(&self) -> Option<Connection> {
@@ -212,7 +256,15 @@ impl Relay {
 
 fn envelope(from: Option<&str>, to: &Address, mail: SpooledBuffer) -> OutgoingMail {
     let from = from.unwrap_or_default().to_owned();
-    OutgoingMail { from, to: to.to_string(), envelope_id: None, is_utf8: false, mail, is_unanswered: false }
+    OutgoingMail {
+        from,
+        to: to.to_string(),
+        customer: None,
+        envelope_id: None,
+        is_utf8: false,
+        mail,
+        is_unanswered: false,
+    }
 }
 
 /// The Message-ID, without angle brackets, of the mail that carries a sealed part. It is deterministic, and does not
@@ -229,3 +281,5 @@ pub fn page(config: &Config, link: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod throttling_tests;

@@ -32,6 +32,7 @@ impl Relay {
         if self.has_accepted.swap(false, Relaxed) {
             result = Ok(());
         }
+        self.is_closed.fetch_and(result.is_err(), Relaxed);
         *due = Instant::now()
             + match self.server.refused_logins.load(Relaxed) {
                 refused if result.is_ok() || refused <= refused_before => PAUSE,
@@ -55,7 +56,7 @@ impl Relay {
 
     /// A new connection, on which the relay has accepted the gateway as a sender.
     pub(super) async fn rehearse(&self, patience: Duration) -> Result<Connection, Error> {
-        let mut connection = self.server.connect(patience).await?;
+        let mut connection = self.server.connect(patience).await.map_err(|refusal| refusal.error)?;
         let refused = |error| Error::Temporary(format!("the relay takes no mail: {error}"));
         connection.rehearse(&self.own_sender()).await.map_err(refused)?;
         Ok(connection)

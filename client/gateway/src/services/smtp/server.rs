@@ -21,8 +21,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 use zeroize::Zeroizing;
 
-use super::Error;
 use super::connection::Connection;
+use super::refusal::Refusal;
 use crate::config::{Relay as Settings, RelayTls};
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -91,13 +91,13 @@ impl Server {
         Ok(Self { address, tls, login, greeting: None, refused_logins: AtomicU32::new(0) })
     }
 
-    pub(super) async fn connect(&self, patience: Duration) -> Result<Connection, Error> {
+    pub(super) async fn connect(&self, patience: Duration) -> Result<Connection, Refusal> {
         Box::pin(self.open(patience)).await.map_err(|error| {
             // A refused login or a bad certificate lasts until the operator acts.
             if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData) {
                 crate::common::metrics::relay_refused();
             }
-            Error::Temporary(format!("the relay at {}: {error}", self.address))
+            Refusal::of_connection(&self.address, &error)
         })
     }
 

@@ -174,7 +174,8 @@ async fn a_sealed_mail_leads_to_its_page() {
         "{from}"
     );
     let parsed = mail_parser::MessageParser::new().parse(&text).unwrap();
-    assert_eq!(parsed.subject(), Some("Einschreiben von anna@example.org"));
+    let subject = format!("Einschreiben von anna@example.org - Sendungsnummer {:.16}", sent.exchange);
+    assert_eq!(parsed.subject(), Some(&*subject));
     assert_eq!(parsed.message_id(), Some(message_id(&gateway.config, &sent).as_str()));
     assert_eq!(parsed.header_raw(MARK).map(str::trim), Some("certified.example.org"));
     let page = format!("https://pickup.example.org/m/{link}");
@@ -321,20 +322,4 @@ async fn a_refused_login_pauses_only_the_probe() {
     }
     relay.send(None, &ben(), mail("code")).await.unwrap();
     relay.probe(&mut due, PATIENCE).await.unwrap().unwrap();
-}
-
-#[tokio::test]
-async fn a_code_outlasts_a_throttling_relay() {
-    for (reply, is_sent) in [("454 4.7.0 slow down\r\n", true), ("452 4.2.2 mailbox full\r\n", false)] {
-        let is_first = AtomicBool::new(true);
-        let (relay, _heard) = server(move |command| {
-            if command == "." && is_first.swap(false, Ordering::Relaxed) {
-                Some(reply)
-            } else {
-                willing(command)
-            }
-        })
-        .await;
-        assert_eq!(relay.send_awaited("", &ben(), mail("123456")).await.is_ok(), is_sent);
-    }
 }

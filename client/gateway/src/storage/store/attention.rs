@@ -15,10 +15,13 @@ impl Store {
         self.database.fetch_all(query).await?.iter().map(|row| row.try_get("id")).collect()
     }
 
+    /// A late report can mark a mail again, but must not have its letter printed again.
     pub(crate) async fn dismiss(&self, id: &str) -> Result<()> {
-        self.database
-            .execute(sqlx::query("UPDATE mails SET attention = 0 WHERE id = $1").bind(id))
-            .await
-            .map(drop)
+        let row = "UPDATE mailing_rows SET handled = 1 WHERE mail = $1 \
+                   AND EXISTS (SELECT 1 FROM mails WHERE id = $1 AND stage NOT IN ('sealed', 'sent'))";
+        for update in [row, "UPDATE mails SET attention = 0 WHERE id = $1"] {
+            self.database.execute(sqlx::query(update).bind(id)).await?;
+        }
+        Ok(())
     }
 }

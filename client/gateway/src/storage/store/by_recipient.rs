@@ -26,7 +26,8 @@ impl Store {
         let query = select!(
             deliveries,
             "WHERE lower(recipient) = $1 AND (verdict = $2 OR verdict IS NULL \
-                     AND COALESCE((SELECT stage IN ('sealed', 'sent', 'accepted') FROM mails \
+                     AND COALESCE((SELECT stage IN ('sent', 'accepted') OR stage = 'sealed' AND NOT EXISTS \
+                     (SELECT 1 FROM mailing_rows WHERE mail = mails.id AND held > 0) FROM mails \
                      WHERE mails.exchange = deliveries.exchange), expires > $3)) \
                      ORDER BY verdict IS NULL DESC, created DESC LIMIT $4"
         );

@@ -48,6 +48,7 @@ mod confirmations;
 pub mod customers;
 mod daily_counts;
 mod database;
+mod delays;
 pub(crate) mod delivery_reports;
 mod disabled_links;
 pub(crate) mod doubts;

@@ -126,8 +126,11 @@ impl Store {
             for table in ["sessions", "accounts", "drafts", "files"] {
                 data.portal_records += count(&format!("portal_{table} WHERE address = $1"), key).await?;
             }
-            data.portal_records +=
-                count("mailings WHERE lower(sender) = $1 OR lower(author) = $1", key).await?;
+            data.portal_records += count(
+                "mailings WHERE lower(sender) = $1 OR lower(author) = $1 OR lower(stopped_by) = $1",
+                key,
+            )
+            .await?;
             data.identities += count("customers WHERE hash = $1", &address_hash(address)).await?;
             data.api_keys = count("api_keys WHERE lower(owner) = $1", key).await?;
             data.webhooks = count("api_webhooks WHERE lower(owner) = $1", key).await?;

@@ -1,39 +1,57 @@
-//! Sends a mailing through the portal.
+//! A clerk who is signed in to the portal.
 
 use fairpost_tests::eventually;
+use tempfile::NamedTempFile;
 use tokio::process::Command;
 
 use super::{CONTENT, Run, SENDER};
 
-impl Run {
-    pub(super) async fn send_mailing(&self, portal: &str, recipients: &[String]) {
-        let cookies = tempfile::NamedTempFile::new().unwrap();
-        // Returns the last URL and its page.
-        let load = async |url: &str, option: &str, fields: &[String]| {
-            let mut curl = Command::new("curl");
-            curl.args(["-sL", "--fail-with-body", "-w", "%{stderr}%{url_effective}", url]);
-            curl.arg("-b").arg(cookies.path()).arg("-c").arg(cookies.path());
-            let output = curl.args(fields.iter().flat_map(|field| [option, field])).output().await.unwrap();
-            let [url, page] = [output.stderr, output.stdout].map(|bytes| String::from_utf8(bytes).unwrap());
-            assert!(output.status.success(), "{url}: {page}");
-            (url, page)
-        };
-        let revision = |page: &str| {
-            let (_, rest) = page.split_once("name=\"revision\" value=\"").unwrap_or_else(|| panic!("{page}"));
-            format!("revision={}", rest.split('"').next().unwrap())
-        };
-        let address = format!("address={SENDER}");
-        load(&format!("{portal}/sign-in"), "--data", std::slice::from_ref(&address)).await;
+pub(super) struct Clerk {
+    portal: String,
+    cookies: NamedTempFile,
+}
+
+/// What follows `before` on a page, up to the end of its attribute.
+pub(super) fn attribute<'p>(page: &'p str, before: &str) -> &'p str {
+    page.split_once(before).unwrap_or_else(|| panic!("{before}: {page}")).1.split('"').next().unwrap()
+}
+
+impl Clerk {
+    pub(super) async fn sign_in(run: &Run, portal: &str) -> Self {
+        let clerk = Self { portal: portal.to_owned(), cookies: NamedTempFile::new().unwrap() };
+        let (address, earlier) = (format!("address={SENDER}"), run.provider.relay.state().taken.len());
+        clerk.load(&format!("{portal}/sign-in"), "--data", std::slice::from_ref(&address)).await;
         let mailed = async || {
-            let state = self.provider.relay.state();
-            let mail =
-                state.taken.iter().rfind(|mail| mail.to == SENDER && mail.text.contains("Your code:"))?;
+            let state = run.provider.relay.state();
+            let mut new = state.taken[earlier..].iter();
+            let mail = new.rfind(|mail| mail.to == SENDER && mail.text.contains("Your code:"))?;
             Some(mail.text.split_once("Your code:")?.1.split_whitespace().take(3).collect::<String>())
         };
         let code = eventually("the code for the portal", mailed).await.unwrap();
-        load(&format!("{portal}/sign-in/code"), "--data", &[address, format!("code={code}")]).await;
+        clerk.load(&format!("{portal}/sign-in/code"), "--data", &[address, format!("code={code}")]).await;
+        clerk
+    }
 
-        let (draft, form) = load(&format!("{portal}/new"), "", &[]).await;
+    /// Returns the last URL and its page.
+    pub(super) async fn load(&self, url: &str, option: &str, fields: &[String]) -> (String, String) {
+        let mut curl = Command::new("curl");
+        curl.args(["-sL", "--fail-with-body", "-w", "%{stderr}%{url_effective}", url]);
+        curl.arg("-b").arg(self.cookies.path()).arg("-c").arg(self.cookies.path());
+        let output = curl.args(fields.iter().flat_map(|field| [option, field])).output().await.unwrap();
+        let [url, page] = [output.stderr, output.stdout].map(|bytes| String::from_utf8(bytes).unwrap());
+        assert!(output.status.success(), "{url}: {page}");
+        (url, page)
+    }
+
+    /// Returns the page that follows.
+    pub(super) async fn press(&self, action: &str) -> String {
+        self.load(action, "--data", &[String::new()]).await.1
+    }
+
+    /// Returns the mailing's URL.
+    pub(super) async fn send_mailing(&self, recipients: &[String]) -> String {
+        let revision = |page: &str| format!("revision={}", attribute(page, "name=\"revision\" value=\""));
+        let (draft, form) = self.load(&format!("{}/new", self.portal), "", &[]).await;
         let table = format!("table={}", recipients.join("\n"));
         let fields = [
             "mailing=1".to_owned(),
@@ -42,8 +60,9 @@ impl Run {
             table,
             revision(&form),
         ];
-        let (review, page) = load(&draft, "--form-string", &fields).await;
-        let (url, page) = load(&review, "--data", &[revision(&page), "send=1".to_owned()]).await;
+        let (review, page) = self.load(&draft, "--form-string", &fields).await;
+        let (url, page) = self.load(&review, "--data", &[revision(&page), "send=1".to_owned()]).await;
         assert!(url.contains("/mailings/"), "{url}: {page}");
+        url
     }
 }

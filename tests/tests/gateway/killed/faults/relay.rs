@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fairpost::{Span, Timestamp};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
@@ -30,8 +30,16 @@ pub(crate) struct State {
     pub(crate) delay: Duration,
     /// How many of the next senders are deferred.
     pub(crate) throttled: u32,
+    /// The domain whose invitations are deferred after their content, as by a milter.
+    pub(crate) limited: Option<&'static str>,
+    /// How many mails may begin in each `PERIOD`.
+    pub(crate) per_period: Option<u32>,
+    /// When the period began, and how many mails have begun in it.
+    period: (Instant, u32),
     pub(super) ahead: Span,
 }
+
+const PERIOD: Duration = Duration::from_secs(6);
 
 pub(crate) struct Relay {
     pub(super) address: SocketAddr,
@@ -48,6 +56,9 @@ impl Relay {
             unconfirmed: None,
             delay: Duration::ZERO,
             throttled: 0,
+            limited: None,
+            per_period: None,
+            period: (Instant::now(), 0),
             ahead: Span::from_seconds(0),
         }));
         let (address, (connections, limit)) = (listener.local_addr().unwrap(), watch::channel(usize::MAX));
@@ -88,11 +99,18 @@ async fn serve(
     }
 }
 
-async fn forward(client: TcpStream, postfix: SocketAddr, state: &Mutex<State>) -> io::Result<()> {
+async fn connect(postfix: SocketAddr) -> io::Result<(BufReader<TcpStream>, String)> {
     let postfix = TcpStream::connect(postfix).await?;
-    client.set_nodelay(true).and(postfix.set_nodelay(true))?;
-    let (mut client, mut postfix) = (BufReader::new(client), BufReader::new(postfix));
-    let (mut reply, mut to) = (ask(&mut postfix, b"").await?, String::new());
+    postfix.set_nodelay(true)?;
+    let mut postfix = BufReader::new(postfix);
+    let greeting = ask(&mut postfix, b"").await?;
+    Ok((postfix, greeting))
+}
+
+async fn forward(client: TcpStream, address: SocketAddr, state: &Mutex<State>) -> io::Result<()> {
+    client.set_nodelay(true)?;
+    let (mut client, mut to) = (BufReader::new(client), String::new());
+    let (mut postfix, mut reply) = connect(address).await?;
     loop {
         client.write_all(reply.as_bytes()).await?;
         let is_content = reply.starts_with("354");
@@ -103,6 +121,11 @@ async fn forward(client: TcpStream, postfix: SocketAddr, state: &Mutex<State>) -
         }
         let deferral = state.lock().unwrap().deferral(&text, &to);
         reply = match deferral {
+            Some(deferral) if is_content => {
+                // Only a new connection keeps Postfix from waiting for that content.
+                postfix = connect(address).await?.0;
+                ask(&mut postfix, b"EHLO relay.example.org\r\n").await.map(|_| deferral.to_owned())?
+            }
             Some(deferral) => deferral.to_owned(),
             None => ask(&mut postfix, &request).await?,
         };
@@ -121,6 +144,15 @@ impl State {
         if command.starts_with("MAIL FROM") && self.throttled > 0 {
             self.throttled -= 1;
             return Some("450 4.7.1 Error: too much mail\r\n");
+        }
+        if let Some(limit) = self.per_period.filter(|_| command.starts_with("MAIL FROM")) {
+            let (began, count) = self.period;
+            self.period = if began.elapsed() < PERIOD { (began, count + 1) } else { (Instant::now(), 1) };
+            return (self.period.1 > limit).then_some("450 4.7.1 Error: too much mail\r\n");
+        }
+        let author = command.lines().find(|line| line.starts_with("From:")).unwrap_or_default();
+        if self.limited.is_some_and(|domain| author.contains(&format!("@{domain}"))) {
+            return Some("451 4.7.1 Ratelimit exceeded\r\n");
         }
         (command.starts_with("RCPT TO") && self.greylisted.contains(to))
             .then_some("450 4.2.0 Recipient address rejected: Greylisted\r\n")

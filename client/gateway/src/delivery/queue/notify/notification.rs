@@ -191,7 +191,7 @@ impl<'n> Notification<'n> {
         };
         message.blocks.push(TextBlock::Note(texts.get("notify-footer")));
         let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
-        let sent = relay.send(from.as_deref(), &mail.sender, written).await;
+        let sent = relay.send_for(&mail.sender, from.as_deref(), &mail.sender, written).await;
         if sent.is_ok() && has_opening {
             gateway.store.mark_opening_mailed(&mail.id).await?;
         }

@@ -1,4 +1,5 @@
 mod answers;
+mod delays;
 mod evidence;
 mod growth;
 mod lost_files;

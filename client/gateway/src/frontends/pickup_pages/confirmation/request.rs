@@ -180,5 +180,5 @@ fn write_mail(
         ],
         attachments: Vec::new(),
     };
-    Ok(Spool::of(message.write(&brand, &texts)?)?)
+    Ok(Spool::of(message.about(&texts, &terms.exchange().to_string()).write(&brand, &texts)?)?)
 }

@@ -6,7 +6,7 @@
 use fairpost::Address;
 
 use crate::frontends::portal::visit::{Failure, User};
-use crate::model::mailing::{Mailing, RowContent, RowProgress, RowState, count};
+use crate::model::mailing::{Mailing, RowContent, RowProgress, RowState, Unsent, count, held_until};
 use crate::model::{Mail, Stage, is_same};
 use crate::storage::store;
 
@@ -20,7 +20,7 @@ pub(super) struct Entry {
     pub(super) row: RowProgress,
     pub(super) content: RowContent,
     pub(super) mail: Option<Mail>,
-    /// Why it was not sent; otherwise empty.
+    /// Why it was not sent, or that it was handled; otherwise empty.
     pub(super) reason: String,
 }
 
@@ -60,18 +60,26 @@ impl View {
 
     /// The failed letters that nobody has marked as handled.
     pub(super) fn unhandled(&self) -> Vec<RowProgress> {
-        self.select(RowState::needs_paper).into_iter().filter(|row| row.needs_attention).collect()
+        self.rows.iter().filter(|row| row.awaits_paper()).cloned().collect()
     }
 
-    /// The rows are sent in their author's name, so nobody else can start them again.
-    pub(super) fn may_resume(&self, user: &User) -> bool {
-        let Mailing { author, sender, has_letter, .. } = &self.mailing;
+    /// The rows that she can send after all. That happens in their author's name, so nobody else can.
+    pub(super) fn resumable(&self, user: &User) -> usize {
+        let Mailing { author, sender, .. } = &self.mailing;
         let is_author = author.as_ref().is_some_and(|author| is_same(author, &user.address));
-        *has_letter
-            && is_author
-            && user.may_send()
-            && user.owns(sender)
-            && self.count(RowState::is_unsent) > 0
+        if is_author && user.may_send() && user.owns(sender) {
+            self.count(|state| self.can_resume(state))
+        } else {
+            0
+        }
+    }
+
+    pub(super) fn can_be_withdrawn(&self) -> bool {
+        self.count(|state| state.is_undecided() || state.is_leaving() || self.can_resume(state)) > 0
+    }
+
+    pub(super) const fn can_resume(&self, state: RowState) -> bool {
+        state.is_resumable() && (self.mailing.has_letter || state.is_undecided())
     }
 
     /// Reads a page or a batch of its rows.
@@ -83,8 +91,14 @@ impl View {
         let entries = stored.into_iter().filter_map(|(stored, detail)| {
             let row = rows.iter().find(|row| row.number == stored.number)?.clone();
             let mail = mails.iter().find(|mail| row.mail.as_ref() == Some(&mail.id)).cloned();
-            let reason = match row.state {
-                RowState::Unsent(reason) => user.say_with(&reason.text_id(), "reason", detail),
+            let reason = match (row.state, &mail) {
+                (RowState::Held(Unsent::Stopped), Some(mail)) => {
+                    user.say_with("mailing-held", "time", user.texts.date(held_until(mail)))
+                }
+                (RowState::Unsent(reason) | RowState::Held(reason), _) => {
+                    user.say_with(&reason.text_id(), "reason", detail)
+                }
+                _ if row.is_handled => user.say("mailing-handled"),
                 _ => String::new(),
             };
             Some(Entry { row, content: stored.content, mail, reason })

@@ -12,7 +12,7 @@ use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::frontends::portal::form::{self, FormView, Problem};
 use crate::frontends::portal::visit::{Answer, Failure, User, redirect};
 use crate::frontends::portal::{layout, mail};
-use crate::model::mailing::{RowProgress, RowState, Unsent};
+use crate::model::mailing::{RowProgress, RowState};
 use crate::model::{Mail, display_line};
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::staff_actions::StaffAction;
@@ -20,10 +20,10 @@ use crate::storage::store::staff_actions::StaffAction;
 /// So many mails share a commit, and leave connections to others.
 const AT_ONCE: usize = 8;
 
-async fn stop_rows(user: &User, view: &View) -> Result<(), Failure> {
+async fn stop_rows(user: &User, view: &View, withdrawal: Option<&str>) -> Result<(), Failure> {
     tracing::info!(user = %user.address, mailing = view.mailing.id, "a user of the portal stops a mailing");
     let numbers: Vec<_> = view.rows.iter().map(|row| row.number).collect();
-    Ok(user.store().leave_unsent(&view.mailing.id, &numbers, Unsent::Stopped, "").await?)
+    Ok(Box::pin(user.store().stop_rows(&view.mailing, &numbers, &user.address, withdrawal)).await?)
 }
 
 async fn mails(user: &User, rows: &[RowProgress]) -> Result<Vec<Mail>, Failure> {
@@ -36,7 +36,9 @@ pub(in crate::frontends::portal) async fn stop(
     Path(id): Path<String>,
 ) -> Answer {
     let view = View::open(&user, &id).await?;
-    stop_rows(&user, &view).await?;
+    if view.count(RowState::is_leaving) > 0 {
+        stop_rows(&user, &view, None).await?;
+    }
     Ok(redirect(&view.path()))
 }
 
@@ -46,7 +48,7 @@ pub(in crate::frontends::portal) async fn resume(
 ) -> Answer {
     let view = View::open(&user, &id).await?;
     let started = view.mailing.started;
-    if view.may_resume(&user) && user.query.get("seen") == started.millis().to_string() {
+    if view.resumable(&user) > 0 && user.query.get("seen") == started.millis().to_string() {
         user.store().resume_mailing(&id, started).await?;
     }
     Ok(redirect(&view.path()))
@@ -100,9 +102,12 @@ pub(in crate::frontends::portal) async fn confirm_withdrawal(
 }
 
 fn withdrawal_page(user: &User, view: &View, fields: &Fields, problems: &[Problem]) -> Response {
+    let letters =
+        |count| if count > 0 { user.texts.counted("mailing-letter-count", count) } else { String::new() };
     let facts = [
         ("portal-subject", view.mailing.about.subject.clone()),
-        ("portal-status-sent", user.texts.counted("mailing-letter-count", view.count(RowState::is_open))),
+        ("portal-status-sent", letters(view.count(|state| state.is_open() && !state.is_leaving()))),
+        ("outcome-not-sent", letters(view.count(|state| state.is_leaving() || view.can_resume(state)))),
     ];
     let form = FormView { visit: user, fields, problems };
     let content = html! {
@@ -128,17 +133,20 @@ pub(in crate::frontends::portal) async fn withdraw(
 ) -> Answer {
     let (fields, _) = form::read(request).await?;
     let view = View::open(&user, &id).await?;
-    let notice = fields.filled("notify").map(|_| display_line(fields.get("reason"), usize::MAX));
-    if notice.as_ref().is_some_and(|reason| reason.chars().count() > MAX_REASON_CHARS) {
+    let reason = display_line(fields.get("reason"), usize::MAX);
+    let notice = fields.filled("notify").map(|_| reason.as_str());
+    if reason.chars().count() > MAX_REASON_CHARS {
         let problem = ("reason".to_owned(), user.say_with("portal-too-long", "limit", MAX_REASON_CHARS));
         return Ok(withdrawal_page(&user, &view, &fields, &[problem]));
     }
-    stop_rows(&user, &view).await?;
+    if view.can_be_withdrawn() {
+        stop_rows(&user, &view, Some(&reason)).await?;
+    }
     // Only now are all its mails known.
     let view = View::open(&user, &id).await?;
-    for rows in view.select(RowState::is_open).chunks(AT_ONCE) {
+    for rows in view.select(RowState::is_undecided).chunks(AT_ONCE) {
         let mails = mails(&user, rows).await?;
-        try_join_all(mails.into_iter().map(|mail| withdraw_one(&user, mail, notice.as_deref()))).await?;
+        try_join_all(mails.into_iter().map(|mail| withdraw_one(&user, mail, notice))).await?;
     }
     Ok(redirect(&format!("{}?done=withdrawal", view.path())))
 }

@@ -1,6 +1,6 @@
-//! Reads a draft as a mailing, and words all that keeps it from being sent or gives reason for doubt.
+//! Reads a draft as a mailing, and words all that keeps it from being sent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream};
 
@@ -8,21 +8,19 @@ use super::columns::column_name;
 use super::personal_files::MAX_MAILING_BYTES;
 use super::plan::{Fault, MAX_REFERENCE_CHARS, Plan};
 use super::table::{MAX_COLUMNS, MAX_ROWS};
-use crate::delivery::certify_mail::{self, DailyLimit, Preview, SmsTag, SubmissionRejection};
+use crate::delivery::certify_mail::{self, Preview, SmsTag, SubmissionRejection};
 use crate::delivery::mailing::submission;
 use crate::frontends::portal::form::Problem;
 use crate::frontends::portal::upload::MAX_FILES;
 use crate::frontends::portal::visit::{Failure, User};
-use crate::frontends::portal::{deadline, doubts, letter, send_again};
+use crate::frontends::portal::{deadline, letter, send_again};
 use crate::model::mailing::{About, CommonLetter, Mailing, Row};
-use crate::model::{AddressOrDomain, display_line, domain, is_same, random_id};
+use crate::model::{display_line, domain, random_id};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::{Draft, Fields};
 
-/// How many recipients' keys are looked up at once.
-const LOOKUPS: usize = 8;
-/// How many of the sender's last mailings are compared with this one.
-const COMPARED: u32 = 10;
+/// How many recipients are looked up at once.
+pub(super) const LOOKUPS: usize = 8;
 
 /// A mailing that has not been started.
 pub(super) struct Proposal {
@@ -100,6 +98,7 @@ impl Proposal {
             language: user.texts.code().to_owned(),
             is_summarized: user.gateway().config.evidence.opening_days > 0,
             has_passphrases: fields.get("factor") == "passphrase",
+            withdrawal: None,
         };
         let mailing = Mailing {
             // Unlike any draft's, since both own files by their ids, and a user can choose a draft's.
@@ -110,6 +109,7 @@ impl Proposal {
             started: user.now,
             about,
             has_letter: true,
+            stop: None,
         };
         Ok(Ok(Self { mailing, letter, plan }))
     }
@@ -134,6 +134,11 @@ impl Proposal {
     pub(super) async fn check(&self, user: &User, fields: &Fields) -> Result<Findings, Failure> {
         let Self { mailing, letter, plan } = self;
         let mut found = Findings { doubts: send_again::warnings(user, fields), ..Findings::default() };
+        for (role, columns) in &plan.undecided {
+            let names: Vec<_> = columns.iter().copied().map(column_name).collect();
+            let id = if *role == "phone" { "mailing-choose-phone" } else { "mailing-choose-address" };
+            found.add(0, user.say_with(id, "columns", names.join(", ")));
+        }
         for (row, faults) in &plan.faults {
             faults.iter().for_each(|fault| found.add(*row, describe(user, fault)));
         }
@@ -157,7 +162,6 @@ impl Proposal {
         } else {
             Box::pin(self.try_rows(user, &mut found)).await;
         }
-        self.add_doubts(user, fields, &mut found).await?;
         Ok(found)
     }
 
@@ -192,52 +196,6 @@ impl Proposal {
             }
         }
     }
-
-    async fn add_doubts(&self, user: &User, fields: &Fields, found: &mut Findings) -> Result<(), Failure> {
-        let Self { mailing, plan, .. } = self;
-        let doubts = &mut found.doubts;
-        if let Some(preview) = &found.preview {
-            let limit = DailyLimit::of(user.gateway(), &mailing.sender, &preview.options);
-            match limit.check(plan.rows.len() as u64).await {
-                Err(SubmissionRejection::DailyLimit { limit, .. }) => {
-                    doubts.push(user.say_with("mailing-doubt-limit", "limit", limit));
-                }
-                checked => checked?,
-            }
-            if deadline::is_short(user, fields) {
-                doubts.push(user.say_with("portal-doubt-deadline", "time", user.texts.date(preview.expires)));
-            }
-            doubts.extend(preview.options.warnings.iter().map(|warning| user.say(warning.text_id())));
-            doubts.extend(preview.options.is_name_dropped.then(|| user.say("portal-doubt-name")));
-        }
-        for column in (0..plan.table.width()).filter(|column| Some(*column) != plan.columns.address) {
-            if plan.table.column(column).any(|cell| super::table::address(cell).is_some()) {
-                doubts.push(user.say_with("mailing-doubt-column", "column", column_name(column)));
-            }
-        }
-        doubts.extend(
-            plan.rows.iter().flat_map(|row| doubts::of_address(user, &mailing.sender, &row.recipient)),
-        );
-        let config = &user.gateway().config;
-        let managers = config.portal_domain(domain(&mailing.sender)).map(|settings| &settings.managers);
-        for Row { recipient, .. } in plan.rows.iter().filter(|row| !is_same(&row.recipient, &user.address)) {
-            let sees_others = managers.is_some_and(|managers| managers.contains(recipient))
-                || config.may_use_mailbox(recipient, &mailing.sender);
-            if sees_others && plan.rows.len() > 1 {
-                doubts.push(user.say_with("mailing-doubt-insider", "recipient", recipient));
-            }
-        }
-        let sender = AddressOrDomain::Address(mailing.sender.clone());
-        let earlier = user.store().mailings_of(&sender, (i64::MAX, ""), COMPARED).await?;
-        let is_twin =
-            |other: &&Mailing| other.author == mailing.author && other.about.subject == mailing.about.subject;
-        if let Some(twin) = earlier.iter().find(is_twin) {
-            doubts.push(user.say_with("mailing-doubt-twin", "time", user.texts.date(twin.created)));
-        }
-        let mut said = BTreeSet::new();
-        doubts.retain(|doubt| said.insert(doubt.clone()));
-        Ok(())
-    }
 }
 
 fn describe(user: &User, fault: &Fault) -> String {
@@ -245,7 +203,7 @@ fn describe(user: &User, fault: &Fault) -> String {
         Fault::StrayQuote => user.say("mailing-stray-quote"),
         Fault::NoAddress => user.say("mailing-no-address"),
         Fault::BadAddress(cell) => user.say_with("mailing-bad-address", "entry", cell),
-        Fault::BadPhone => user.say("portal-bad-phone"),
+        Fault::BadPhone => format!("{} {}", user.say("portal-bad-phone"), user.say("mailing-lost-plus")),
         Fault::LongReference => user.say_with("mailing-long-reference", "limit", MAX_REFERENCE_CHARS),
         Fault::NoFile => user.say("mailing-no-file"),
         Fault::MissingFile(name) => user.say_with("mailing-missing-file", "name", name),

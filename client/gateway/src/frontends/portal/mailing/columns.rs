@@ -1,4 +1,6 @@
 //! Which column of a table is taken for what: a guess from its cells and headings, until the user chooses.
+//!
+//! No guess decides between two columns of addresses or of mobile numbers: that role stays open.
 
 use std::collections::BTreeSet;
 
@@ -7,14 +9,56 @@ use crate::frontends::portal::session::digest;
 use crate::model::spelling;
 use crate::storage::store::portal_drafts::Fields;
 
-const FIRST_NAMES: &[&str] = &["first", "given", "vorname", "prénom"];
-const SURNAMES: &[&str] = &["surname", "lastname", "family", "nachname", "cognome", "apellido"];
-const NAMES: &[&str] = &["name", "nom"];
-const REFERENCES: &[&str] = &["ref", "réf", "rif", "zeichen"];
+// Whole headings, and beginnings of words.
+const FIRST_NAMES: &[&str] = &["firstname", "givenname", "forename", "vorname", "prénom"];
+const SURNAMES: &[&str] =
+    &["surname", "lastname", "familyname", "familienname", "nachname", "cognome", "apellido"];
+const NAMES: &[&str] = &["name", "nom", "nome", "nombre"];
+const REFERENCES: &[&str] = &[
+    "ref",
+    "réf",
+    "rif",
+    "reference",
+    "référence",
+    "referenz",
+    "referencia",
+    "riferimento",
+    "zeichen",
+    "aktenzeichen",
+];
 const FILES: &[&str] =
     &["filename", "attachment", "datei", "anhang", "fichier", "allegato", "archivo", "adjunto"];
 const MOBILES: &[&str] = &["mobil", "handy", "natel", "sms", "portable", "cell", "móvil"];
-const PHONES: &[&str] = &["phone", "telef", "teléf"];
+const PHONES: &[&str] = &["phone", "telef", "teléf", "téléph", "teleph"];
+const EMAILS: &[&str] = &["email", "courriel"];
+
+/// The columns that could have the recipients' addresses, and their mobile numbers.
+#[derive(Default)]
+pub(super) struct Candidates {
+    pub(super) addresses: Vec<usize>,
+    pub(super) phones: Vec<usize>,
+}
+
+impl Candidates {
+    /// A column also counts by its heading alone, since the other one may be somebody else's.
+    pub(super) fn of(table: &Table, is_file: impl Fn(&str) -> bool) -> Self {
+        let all = |fits: &dyn Fn(usize) -> bool| (0..table.width()).filter(|column| fits(*column)).collect();
+        let is_headed =
+            |column: usize, words| table.headings.get(column).is_some_and(|one| mentions(one, words));
+        let is_address = |cell: &str| table::address(cell).is_some() && !is_file(cell);
+        let addresses = all(&|column| {
+            table.column(column).any(is_address)
+                || is_headed(column, EMAILS) && table.column(column).all(|cell| cell.contains('@'))
+        });
+        let is_number = |cell: &str| spelling::phone_number(cell).is_some();
+        let has_digit = |cell: &str| cell.contains(|letter: char| letter.is_ascii_digit());
+        let phones = all(&|column| {
+            table.column(column).any(is_number)
+                || is_headed(column, MOBILES) && table.column(column).all(has_digit)
+        });
+        Self { addresses, phones }
+    }
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Columns {
@@ -66,20 +110,27 @@ impl Columns {
 
     pub(super) fn guess(
         table: &Table,
+        candidates: &Candidates,
         is_file: impl Fn(&str) -> bool,
         is_uploaded: impl Fn(&str) -> bool,
     ) -> Self {
         let mut free = Free { table, columns: (0..table.width()).collect() };
         let has_digit = |cell: &str| cell.contains(|letter: char| letter.is_ascii_digit());
-        // The leftmost, since an owner's or agent's address is often more complete than the tenant's.
-        let address = free.mostly(|cell| table::address(cell).is_some());
-        let address =
-            address.or_else(|| free.first(|column| table.column(column).any(|cell| cell.contains('@'))));
+        let Candidates { addresses, phones } = candidates;
+        free.columns.retain(|column| !addresses.contains(column) && !phones.contains(column));
+        let address = match addresses.as_slice() {
+            [] => free.first(|column| table.column(column).any(|cell| cell.contains('@'))),
+            [only] => Some(*only),
+            _ => None,
+        };
         let file = free.mostly(&is_uploaded).or_else(|| free.mostly(&is_file)).or_else(|| free.headed(FILES));
         let second_file = free.mostly(&is_uploaded).or_else(|| free.mostly(&is_file));
-        let phone = free.headed(MOBILES).or_else(|| free.headed(PHONES));
+        let phone = match phones.as_slice() {
+            [] => free.headed(MOBILES).or_else(|| free.headed(PHONES)),
+            [only] => Some(*only),
+            _ => None,
+        };
         let reference = free.headed(REFERENCES);
-        let phone = phone.or_else(|| free.mostly(|cell| spelling::phone_number(cell).is_some()));
         let surname = free.headed(SURNAMES);
         let (name, surname) = match free.headed(FIRST_NAMES) {
             Some(first) => (Some(first), surname.or_else(|| free.headed(NAMES))),
@@ -95,7 +146,10 @@ impl Columns {
 }
 
 fn shape(table: &Table) -> String {
-    format!("{:.16}", digest(&[&table.width().to_string(), &table.headings.join("\t")]))
+    // Without headings, only the first row tells one table from another.
+    let first =
+        table.rows.first().filter(|_| table.headings.is_empty()).map_or(&table.headings, |row| &row.cells);
+    format!("{:.16}", digest(&[&table.width().to_string(), &first.join("\t")]))
 }
 
 /// The columns that have no role yet.
@@ -120,9 +174,23 @@ impl Free<'_> {
 
     fn headed(&mut self, words: &[&str]) -> Option<usize> {
         let headings = &self.table.headings;
-        let has_word = |heading: &String| words.iter().any(|word| table::letters(heading).contains(word));
-        self.first(|column| headings.get(column).is_some_and(has_word))
+        let is_exact = |heading: &String| words.contains(&table::letters(heading).as_str());
+        self.first(|column| headings.get(column).is_some_and(is_exact))
+            .or_else(|| self.first(|column| headings.get(column).is_some_and(|one| mentions(one, words))))
     }
+}
+
+/// Whether one of these begins where a word of the heading does. It may go on into the next, as in "Last name".
+fn mentions(heading: &str, beginnings: &[&str]) -> bool {
+    let words = heading.split(|letter: char| !letter.is_alphabetic()).filter(|word| !word.is_empty());
+    let words: Vec<_> = words.map(str::to_lowercase).collect();
+    let letters = words.concat();
+    let mut rest = letters.as_str();
+    words.iter().any(|word| {
+        let is_mentioned = beginnings.iter().any(|beginning| rest.starts_with(beginning));
+        rest = rest.get(word.len()..).unwrap_or_default();
+        is_mentioned
+    })
 }
 
 /// A column's name in a spreadsheet: A to Z, then AA.

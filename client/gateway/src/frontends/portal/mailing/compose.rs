@@ -1,34 +1,13 @@
 //! What a mailing adds to the form of a draft.
+//!
+//! No ordinary draft becomes a mailing, since its files and its reference were chosen for one person.
 
-use fairpost::Address;
 use maud::{Markup, html};
 
 use super::personal_files::{MAX_MAILING_BYTES, PersonalFiles};
 use super::table::MAX_ROWS;
 use crate::frontends::portal::form::FormView;
 use crate::frontends::portal::visit::User;
-use crate::model::{address_list, read_address_list};
-use crate::storage::store::portal_drafts::Fields;
-
-/// Makes a mailing of an ordinary draft. Its recipients begin the table, and what no rows can share is dropped.
-pub(crate) fn convert(fields: &mut Fields) {
-    let recipients = fields.0.remove("to").unwrap_or_default();
-    let table = match read_address_list(&recipients, MAX_ROWS) {
-        // A list from a mail program has one line, which would be one row.
-        Ok(list) if !recipients.trim().contains(['\n', '\t']) => {
-            let mut names = address_list::names(&recipients);
-            let row = |address: Address| {
-                let name = names.remove(&address.as_str().to_ascii_lowercase()).unwrap_or_default();
-                format!("{address}\t{name}\n")
-            };
-            list.into_iter().map(row).collect()
-        }
-        _ => recipients,
-    };
-    fields.0.entry("table".to_owned()).or_insert(table);
-    fields.0.retain(|name, _| !["copy_to", "passphrase", "phone"].contains(&name.as_str()));
-    fields.0.insert("mailing".to_owned(), "1".to_owned());
-}
 
 pub(in crate::frontends::portal) fn recipients(
     user: &User,

@@ -4,9 +4,10 @@
 //! |---|---|
 //! | `compose`, `personal_files` | the table and the files in a draft's form |
 //! | `table`, `columns`, `plan` | reads the table, and gives each row its files |
-//! | `check`, `review` | finds all problems; shows them, previews rows, and starts the mailing |
+//! | `check`, `doubts`, `review` | finds all problems and warnings; shows them, previews rows, and starts the mailing |
 //! | `access`, `list`, `page` | the mailings and rows that a user may see |
 //! | `actions`, `downloads`, `paper` | acts on all of those rows, and exports them |
+//! | `copy` | begins a new mailing with the same text |
 //!
 //! The queue sends the rows: see `delivery::mailing`.
 
@@ -15,6 +16,8 @@ pub(super) mod actions;
 mod check;
 mod columns;
 pub(super) mod compose;
+pub(super) mod copy;
+mod doubts;
 pub(super) mod downloads;
 pub(super) mod list;
 pub(super) mod page;

@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use super::access::{Entry, View};
 use super::list;
 use crate::common::idn::readable;
-use crate::delivery::mailing::filing_end;
+use crate::delivery::mailing::{filing_end, stop_notice};
 use crate::frontends::portal::layout;
 use crate::frontends::portal::visit::{Answer, User, link};
 use crate::model::mailing::{RowProgress, RowState, UNSENT_KEPT, Unsent, counts};
@@ -40,17 +40,23 @@ pub(in crate::frontends::portal) async fn show(
     ];
     let entries = view.entries(&user, &shown).await?;
     let filing_end = filing_end(user.gateway(), &view.mailing, &view.rows).await?;
-    let open = view.count(RowState::is_open);
+    let open = view.count(RowState::is_undecided);
     let title = &view.mailing.about.subject;
     let content = html! {
         (result_of_action(&user, open))
         .heading {
             div { h1 { bdi { (title) } } p.soft { (list::origin(&user, &view)) } }
-            @if open > 0 {
+            @if user.may_send() {
+                form method="post" action={ (path) "/copy" } { button.second { (user.say("mailing-copy")) } }
+            }
+            @if view.count(RowState::is_open) > 0 {
                 form method="post" action={ (path) "/remind" } { button.second { (user.say("mailing-remind")) } }
+            }
+            @if view.can_be_withdrawn() {
                 a.button.second href={ (path) "/withdraw" } { (user.say("mailing-withdraw")) }
             }
         }
+        @if let Some(notice) = stop_notice(&user.texts, &view.mailing) { p.note { bdi { (notice) } } }
         (progress(&user, &view))
         (unsent(&user, &view))
         (unhandled(&user, &view))
@@ -110,27 +116,30 @@ fn progress(user: &User, view: &View) -> Markup {
                     progress #progress max=(total) value=(sent) {}
                     p.hint { (user.say("mailing-progress-hint")) }
                 }
-                @if view.count(RowState::is_waiting) > 0 { button.second { (user.say("mailing-stop")) } }
+                button.second { (user.say("mailing-stop")) }
             }
         }
     }
 }
 
 fn unsent(user: &User, view: &View) -> Markup {
-    let count = view.count(RowState::is_unsent);
+    let (count, resumable) = (view.count(RowState::is_unsent), view.resumable(user));
     let started = view.mailing.started;
     let until = user.texts.last_whole_day(user.now, started.plus(UNSENT_KEPT));
+    let reasons = [Unsent::Restored, Unsent::Malware].map(RowState::Unsent);
+    let [restored, infected] = reasons.map(|reason| view.count(|state| state == reason));
+    let held = view.count(|state| state == RowState::Held(Unsent::Stopped));
     html! {
         @if count > 0 {
             form.warning method="post" action={ (view.path()) "/resume?seen=" (started.millis()) } {
                 span {
                     (user.texts.counted("mailing-unsent", count))
-                    @if view.count(|state| state == RowState::Unsent(Unsent::Restored)) > 0 {
-                        " " (user.say(&Unsent::Restored.text_id()))
-                    }
-                    @if view.may_resume(user) { " " (user.say_with("mailing-resume-until", "time", until)) }
+                    @if restored > 0 { " " (user.say(&Unsent::Restored.text_id())) }
+                    @if infected > 0 { " " (user.say_with("mailing-infected", "count", infected)) }
+                    @if resumable > held { " " (user.say_with("mailing-resume-until", "time", until)) }
+                    @if held > 0 { " " (user.say("mailing-held-some")) }
                 }
-                @if view.may_resume(user) { button.second { (user.texts.counted("mailing-send", count)) } }
+                @if resumable > 0 { button.second { (user.texts.counted("mailing-send", resumable)) } }
             }
         }
     }
@@ -216,7 +225,7 @@ fn table(user: &User, entries: &[Entry]) -> Markup {
                         }
                         td { (content.reference) }
                         td {
-                            @match mail {
+                            @match mail.as_ref().filter(|_| !row.state.is_unsent()) {
                                 Some(mail) => (layout::badge(user, mail, row.needs_attention)),
                                 None => span.badge.(row.state.status()) { (user.say(row.state.text_id())) },
                             }

@@ -1,4 +1,5 @@
-//! The ZIP file of the letters that have to go by post: those that expired, were declined or were undeliverable.
+//! The ZIP file of the letters that have to go by post: those that expired, were declined or were undeliverable,
+//! unless they are marked as handled.
 //!
 //! Each is read from its opening, and so is what was certified. Its files begin with its row's number, in one folder,
 //! so that all print in order. The list names every row that was not accepted, and says which are not included.
@@ -43,8 +44,9 @@ async fn write(user: &User, view: &View, mut zip: ZipStream) -> anyhow::Result<(
     let mut missing = 0;
     for rows in view.select(|state| state != RowState::Sent(Stage::Accepted)).chunks(BATCH) {
         for entry in view.entries(user, rows).await? {
-            let Some(mail) = entry.mail.as_ref().filter(|_| entry.row.state.needs_paper()) else {
-                list.add(user, &entry, &format!("{} {}", user.say("mailing-paper-listed"), entry.reason))?;
+            let Some(mail) = entry.mail.as_ref().filter(|_| entry.row.awaits_paper()) else {
+                let listed = format!("{} {}", user.say("mailing-paper-listed"), entry.reason);
+                list.add(user, &entry, if entry.row.is_handled { &entry.reason } else { listed.trim_end() })?;
                 continue;
             };
             let files = Box::pin(files(user, mail)).await.unwrap_or_else(|error| {

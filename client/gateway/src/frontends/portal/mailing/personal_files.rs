@@ -3,7 +3,7 @@
 //! A file that the draft already has is skipped, so an interrupted upload can simply be repeated. Another file of the
 //! same name replaces nothing: the review then asks which is meant.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use multer::Field;
@@ -23,14 +23,25 @@ const MAX_NAME_CHARS: usize = 255;
 
 #[derive(Default)]
 pub(in crate::frontends::portal) struct PersonalFiles {
-    digests: BTreeSet<String>,
+    /// The digests of their contents, by those of names and contents together. Version 0.5.0 stored only the latter.
+    digests: BTreeMap<String, Option<String>>,
     bytes: u64,
 }
 
 impl PersonalFiles {
     pub(in crate::frontends::portal) async fn of(user: &User, draft: &Draft) -> Result<Self, Failure> {
         let sizes = user.store().personal_digests(&draft.id).await?;
-        Ok(Self { bytes: sizes.values().sum(), digests: sizes.into_keys().collect() })
+        let split = |digests: &String| {
+            let mut parts = digests.split(' ').map(str::to_owned);
+            (parts.next().unwrap_or_default(), parts.next())
+        };
+        Ok(Self { bytes: sizes.values().sum(), digests: sizes.keys().map(split).collect() })
+    }
+
+    /// Whether there are several, all with the same content.
+    pub(super) fn are_all_equal(&self) -> bool {
+        let first = self.digests.values().next().and_then(Option::as_ref);
+        self.count() > 1 && first.is_some() && self.digests.values().all(|content| content.as_ref() == first)
     }
 
     pub(super) fn count(&self) -> usize {
@@ -59,7 +70,7 @@ impl PersonalFiles {
         let max_bytes = user.portal.settings.max_bytes;
         let mut content = user.store().files().writer(max_bytes)?;
         let mut digest = Sha256::new().chain_update(&draft.id).chain_update(Sha256::digest(&name));
-        let mut size = 0;
+        let (mut content_digest, mut size) = (Sha256::new().chain_update(&draft.id), 0);
         while let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)? {
             on_chunk();
             size += chunk.len() as u64;
@@ -67,10 +78,11 @@ impl PersonalFiles {
                 return refuse("mailing-file-too-large", max_bytes);
             }
             digest.update(&chunk);
+            content_digest.update(&chunk);
             content = spawn_blocking(move || content.write_all(&chunk).map(|()| content)).await??;
         }
-        let digest = hex::encode(digest.finalize());
-        if self.digests.contains(&digest) {
+        let [digest, content_digest] = [digest, content_digest].map(|hash| hex::encode(hash.finalize()));
+        if self.digests.contains_key(&digest) {
             return Ok(None);
         }
         if self.count() >= MAX_FILES || self.bytes + size > MAX_MAILING_BYTES {
@@ -80,10 +92,11 @@ impl PersonalFiles {
         if user.store().draft_bytes(&user.address).await? + size > room {
             return Ok(Some(user.say("portal-quota")));
         }
-        if !Box::pin(user.store().add_file(draft, &name, size, content, Some(digest.clone()))).await? {
+        let digests = Some(format!("{digest} {content_digest}"));
+        if !Box::pin(user.store().add_file(draft, &name, size, content, digests)).await? {
             return Ok(Some(user.say("portal-already-sent")));
         }
-        self.digests.insert(digest);
+        self.digests.insert(digest, Some(content_digest));
         self.bytes += size;
         Ok(None)
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::columns::Columns;
+use super::columns::{Candidates, Columns};
 use super::table::{self, Line, Table, TooLarge};
 use crate::frontends::portal::upload::MAX_FILES;
 use crate::model::mailing::{Row, RowContent, StoredFile};
@@ -42,6 +42,8 @@ pub(super) enum Fault {
 pub(super) struct Plan {
     pub(super) table: Table,
     pub(super) columns: Columns,
+    /// The roles that several columns could have, each with those. No row is read until the user has chosen.
+    pub(super) undecided: Vec<(&'static str, Vec<usize>)>,
     /// The rows without a fault.
     pub(super) rows: Vec<Row>,
     /// By the row's number.
@@ -91,16 +93,23 @@ impl Plan {
             personal_keys.contains_key(&key) || common_keys.contains_key(&key) || key.ends_with(".pdf")
         };
         let table = Table::read(fields.typed("table"), is_file)?;
-        let mut columns = Columns::saved(fields.get("columns"), &table)
-            .unwrap_or_else(|| Columns::guess(&table, is_file, is_uploaded));
-        columns.phone = columns.phone.filter(|_| fields.get("factor") == "sms");
+        let candidates = Candidates::of(&table, is_file);
+        let guess = Columns::guess(&table, &candidates, is_file, is_uploaded);
+        let mut columns = Columns::saved(fields.get("columns"), &table).unwrap_or(guess);
+        let needs_phone = fields.get("factor") == "sms";
+        (columns.address, columns.phone) =
+            (columns.address.or(guess.address), columns.phone.or(guess.phone).filter(|_| needs_phone));
+        let mut undecided = Vec::new();
+        undecided.extend(columns.address.is_none().then_some(("address", candidates.addresses)));
+        undecided.extend((needs_phone && columns.phone.is_none()).then_some(("phone", candidates.phones)));
+        undecided.retain(|(_, candidates)| candidates.len() > 1);
         let mut naming = HashMap::<_, Vec<_>>::new();
         for line in &table.rows {
             for cell in file_cells(line, columns) {
                 naming.entry(key(cell)).or_default().push(line.number);
             }
         }
-        let mut plan = Self { columns, ..Self::default() };
+        let mut plan = Self { columns, undecided, ..Self::default() };
         for file in personal {
             let key = key(&file.name);
             if !naming.contains_key(&key) {
@@ -111,7 +120,7 @@ impl Plan {
         }
         let matcher = Matcher { fields, columns, common, max_bytes, personal_keys, common_keys, naming };
         let mut seen = HashMap::new();
-        for line in &table.rows {
+        for line in table.rows.iter().filter(|_| plan.undecided.is_empty()) {
             let row = matcher.row(line).and_then(|row| {
                 let RowContent { name, reference, files, .. } = row.content.clone();
                 let files: Vec<_> = files.into_iter().map(|file| file.id).collect();
@@ -124,7 +133,20 @@ impl Plan {
                 Err(faults) => _ = plan.faults.insert(line.number, faults),
             }
         }
+        number_letters(&mut plan.rows);
         Ok(Self { table, ..plan })
+    }
+}
+
+/// Lets a recipient of several letters know how many there are.
+fn number_letters(rows: &mut [Row]) {
+    let mut by_recipient = HashMap::<_, Vec<_>>::new();
+    for Row { recipient, content, .. } in rows {
+        by_recipient.entry(recipient.as_str().to_ascii_lowercase()).or_default().push(content);
+    }
+    for letters in by_recipient.into_values().filter(|letters| letters.len() > 1) {
+        let total = letters.len() as u32;
+        letters.into_iter().zip(1..).for_each(|(letter, place)| letter.among = Some([place, total]));
     }
 }
 
@@ -179,7 +201,7 @@ impl Matcher<'_> {
             true => address_list::names(typed).into_values().next().unwrap_or_default(),
             false => name,
         };
-        let content = RowContent { name, reference, phone: phone.unwrap_or_default(), files };
+        let content = RowContent { name, reference, phone: phone.unwrap_or_default(), among: None, files };
         let recipient = recipient.filter(|_| faults.is_empty()).ok_or(faults)?;
         Ok(Row { number: line.number, recipient, content })
     }

@@ -46,7 +46,8 @@ pub(in crate::frontends::portal) async fn show(
         Ok(opened) => opened,
         Err(page) => return Ok(page),
     };
-    let found = Box::pin(proposal.check(&user, &draft.fields)).await?;
+    let mut found = Box::pin(proposal.check(&user, &draft.fields)).await?;
+    Box::pin(super::doubts::add(&user, &draft, &proposal, &mut found)).await?;
     let path = format!("/drafts/{id}");
     let plan = &proposal.plan;
     let needs_phone = matches!(proposal.letter.factor, Some(SecondFactor::Sms { .. }));
@@ -126,7 +127,9 @@ fn columns(user: &User, plan: &Plan, needs_phone: bool) -> Markup {
         let sample = heading.or_else(|| table.column(column).next()).unwrap_or_default();
         (column.to_string(), format!("{}: {}", column_name(column), display_line(sample, 40)))
     }));
-    let form = FormView { visit: user, fields: &plan.columns.fields(), problems: &[] };
+    let open: Vec<_> =
+        plan.undecided.iter().map(|(role, _)| ((*role).to_owned(), user.say("portal-choose"))).collect();
+    let form = FormView { visit: user, fields: &plan.columns.fields(), problems: &open };
     html! {
         h2 { (user.say("mailing-columns")) }
         .roles {

@@ -162,6 +162,17 @@ fn first_row(lines: &[Line], is_file: impl Fn(&str) -> bool) -> usize {
     match candidates.rev().max_by_key(|(_, line)| width(line)) {
         Some((place, _)) => place + 1,
         None if with_address == lines.len() => 0,
-        None => with_address,
+        None => {
+            let column =
+                lines.iter().find_map(|line| line.cells.iter().position(|cell| is_like_address(cell)));
+            let above = || top.iter().take(with_address).enumerate();
+            let full = lines.get(with_address).map_or(0, width);
+            // Headings in other words name the column of the addresses, which a row without an address leaves empty.
+            let named =
+                above().filter(|(_, line)| !line.cell(column).is_empty() && width(line) >= full.min(2));
+            let headings = named.rev().max_by_key(|(_, line)| width(line)).map(|(place, _)| place + 1);
+            let row = above().find(|(_, line)| width(line) >= full.saturating_sub(1).max(2));
+            headings.or(row.map(|(place, _)| place)).unwrap_or(with_address)
+        }
     }
 }

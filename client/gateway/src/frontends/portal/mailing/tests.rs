@@ -49,6 +49,9 @@ fn no_recipient_disappears_among_headings_or_quotes() {
     for (table, fault) in [
         ("Ida\t\ti.pdf\nBen\tb@example.net\tb.pdf", (1, Fault::NoAddress)),
         ("Name;E-Mail\nIda;\nBen;b@example.net", (2, Fault::NoAddress)),
+        ("Tenant;Tenant e-mail;Flat\nIda;;1\nBen;b@example.net;2", (2, Fault::NoAddress)),
+        ("Tenants\nTenant;Contact\nIda\nBen;b@example.net", (3, Fault::NoAddress)),
+        ("Ida;1;\nBen;2;b@example.net", (1, Fault::NoAddress)),
         ("Ben;b@example.net\nName;E-Mail\nIda;i@example.net", (2, Fault::BadAddress("E-Mail".to_owned()))),
         ("b@example.net\t\"top floor\ni@example.net\tcellar\n", (1, Fault::StrayQuote)),
         ("\"Ben\tb@example.net\nIda\ti@example.net\n", (1, Fault::StrayQuote)),
@@ -68,6 +71,33 @@ fn split_names_and_second_files_are_recognized() {
     let rows: Vec<_> = plan.rows.iter().map(|row| (&*row.content.name, &*row.content.files)).collect();
     assert_eq!(rows, [("Ida Berg", &files[..2]), ("Roth", &files[2..])]);
     assert_eq!((plan.faults.len(), plan.table.skipped.len()), (0, 3));
+}
+
+#[test]
+fn exact_headings_win_and_fragments_begin_words() {
+    for table in [
+        "Name;Anschrift;E-Mail;Referenz\nIda;Weg 1;i@example.net;7/1",
+        "Property name;Name;Preferred contact;E-mail;Reference\nSeaview;Ida;email;i@example.net;7/1",
+        "Refund;Tenant name;Our ref.;Mail;Reference\n12;Ida;9;i@example.net;7/1",
+    ] {
+        let content = plan(table, &[]).unwrap().rows.remove(0).content;
+        assert_eq!([content.name, content.reference], ["Ida", "7/1"], "{table}");
+    }
+}
+
+#[test]
+fn no_guess_decides_between_two_addresses() {
+    let file = [file("1", "b@example.net.pdf")];
+    for (table, is_asked) in [
+        ("Owner;Tenant\no@example.net;a@example.net", true),
+        ("a@example.net;\nb@example.net;\nc@example.net;o@example.net", true),
+        ("Owner\tE-mail\no@example.net\t", true),
+        ("Address;E-mail;By e-mail\nYard 1;a@example.net;yes", false),
+        ("b@example.net;b@example.net.pdf", false),
+    ] {
+        let plan = plan(table, &file).unwrap();
+        assert_eq!([!plan.undecided.is_empty(), plan.rows.is_empty()], [is_asked; 2], "{table}");
+    }
 }
 
 #[test]
@@ -128,7 +158,8 @@ fn random_tables_give_each_row_its_file() {
         let mut rows = Vec::new();
         let mut files = vec![file("spare", &name(20))];
         let mut spoiled = BTreeSet::new();
-        for row in 0..random.gen_range(1..12) {
+        let count = random.gen_range(1..12);
+        for row in 0..count {
             let mut address = format!("t{}@example.net", random.gen_range(0..5));
             let mut cell = respell(random, &name(row));
             files.push(file(&row.to_string(), &respell(random, &name(row))));
@@ -136,7 +167,7 @@ fn random_tables_give_each_row_its_file() {
             match random.gen_range(0..20) {
                 0 => _ = files.pop(),
                 1 => files.push(file("twin", &respell(random, &name(row)))),
-                2 if row > 0 => address.clear(),
+                2 if row + 1 < count => address.clear(),
                 3 if row > 0 => {
                     cell = respell(random, &name(0));
                     spoiled.insert(0);

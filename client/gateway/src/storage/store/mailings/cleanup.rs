@@ -15,16 +15,16 @@ pub(in crate::storage::store) const DELETE_ROW: [&str; 2] = [
 ];
 /// A row that waits in a backup may have been sent since.
 pub(in crate::storage::store) const STOP_AFTER_RESTORE: &str =
-    "UPDATE mailing_rows SET state = 'restored' WHERE state <> 'sent'";
+    "UPDATE mailing_rows SET state = 'restored' WHERE state NOT IN ('sent', 'withdrawn')";
 
 const DELETE_ALL_ROWS: &str = "DELETE FROM mailing_rows WHERE mailing = $1";
 const DELETE_MAILING: &str = "DELETE FROM mailings WHERE id = $1";
 
 impl Store {
-    /// Deletes the text and the files of a mailing whose rows have all become mails.
+    /// Deletes the text and the files of a mailing whose rows have all become mails, or were withdrawn.
     pub(crate) async fn release_mailing_letter(&self, id: &str) -> anyhow::Result<()> {
-        let update = "UPDATE mailings SET letter = NULL WHERE id = $1 \
-                      AND NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND state <> 'sent')";
+        let update = "UPDATE mailings SET letter = NULL WHERE id = $1 AND NOT EXISTS \
+                      (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND state NOT IN ('sent', 'withdrawn'))";
         if self.database.execute(sqlx::query(update).bind(id)).await? > 0 {
             self.remove_draft_files_by("draft", id).await?;
         }
@@ -78,8 +78,11 @@ impl Store {
             self.remove_draft_files_by("draft", &id).await?;
             self.delete(vec![(DELETE_MAILING, id.clone()), (DELETE_ALL_ROWS, id)]).await?;
         }
-        self.delete(vec![("UPDATE mailings SET author = '', letter = NULL WHERE lower(author) = $1", lower)])
-            .await
+        self.delete(vec![
+            ("UPDATE mailings SET author = '', letter = NULL WHERE lower(author) = $1", lower.clone()),
+            ("UPDATE mailings SET stopped_by = '' WHERE lower(stopped_by) = $1", lower),
+        ])
+        .await
     }
 
     /// Adds the missing and damaged files of mailings that can still be sent, in a database of any version.

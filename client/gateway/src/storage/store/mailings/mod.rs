@@ -7,6 +7,7 @@
 //!   once it has been stopped (`portal::tests::mailing::random`).
 //! - A sent row is deleted with its mail's content, and the mailing after its last such row.
 
+mod brake;
 mod cleanup;
 mod rows;
 mod summaries;
@@ -24,7 +25,7 @@ pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
 pub(super) use rows::claim_row;
 pub(crate) use summaries::Watch;
 
-const SELECT: &str = "SELECT id, sender, author, created, started, about, \
+const SELECT: &str = "SELECT id, sender, author, created, started, about, stopped, stopped_by, \
                       CAST(CASE WHEN letter IS NULL THEN 0 ELSE 1 END AS BIGINT) AS has_letter FROM mailings";
 const ROWS_PER_INSERT: usize = 100;
 
@@ -81,7 +82,7 @@ impl Store {
         change.await.inspect(|_| self.announce_task())
     }
 
-    /// Queues the unsent rows again. Returns `false` if the letter is gone, or the mailing was started since `started`.
+    /// Queues the unsent rows again. Returns `false` if the mailing was started since `started`.
     pub(crate) async fn resume_mailing(&self, id: &str, started: Timestamp) -> Result<bool> {
         let id = id.to_owned();
         let change = self
@@ -135,7 +136,10 @@ impl Store {
     }
 
     fn read_mailing(&self, row: &AnyRow) -> Result<Mailing> {
+        let stopped_by = row.try_get::<Option<String>, _>("stopped_by")?;
+        let stopped_by = stopped_by.and_then(|user| Address::parse(&user).ok());
         Ok(Mailing {
+            stop: row.try_get::<Option<i64>, _>("stopped")?.map(|at| (time(at), stopped_by)),
             id: row.try_get("id")?,
             sender: address(row, "sender")?,
             author: Address::parse(row.try_get("author")?).ok(),
@@ -151,15 +155,18 @@ impl Store {
 async fn start(connection: &mut AnyConnection, id: &str, last_start: Timestamp) -> Result<bool> {
     let now = fairpost::now();
     let started = millis(now).max(millis(last_start) + 1);
-    let update = "UPDATE mailings SET started = $3, watcher = 0, told = 0, told_at = $3, cleanup_due = $4 \
-                  WHERE id = $1 AND started = $2 AND letter IS NOT NULL";
+    let update = "UPDATE mailings SET started = $3, watcher = 0, told = 0, told_at = $3, cleanup_due = $4, \
+                  stopped = NULL, stopped_by = NULL WHERE id = $1 AND started = $2 AND EXISTS \
+                  (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held < 2)";
     let update = sqlx::query(update).bind(id).bind(millis(last_start)).bind(started);
     if update.bind(millis(now.plus(UNSENT_KEPT))).execute(&mut *connection).await?.rows_affected() == 0 {
         return Ok(false);
     }
     let requeue = "UPDATE mailing_rows SET state = 'waiting', detail = NULL, failing_since = NULL, told = 0 \
-                   WHERE mailing = $1 AND state NOT IN ('waiting', 'sent')";
+                   WHERE mailing = $1 AND state NOT IN ('waiting', 'sent', 'withdrawn') \
+                   AND EXISTS (SELECT 1 FROM mailings WHERE id = $1 AND letter IS NOT NULL)";
     sqlx::query(requeue).bind(id).execute(&mut *connection).await?;
+    brake::release(connection, id, now).await?;
     // No row has this number, so its task only queues the first one.
     let first = Task::SendRow { mailing: id.to_owned(), start: started.unsigned_abs(), number: 0 };
     tasks::insert(connection, &[first], now).await?;

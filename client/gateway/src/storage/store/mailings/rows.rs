@@ -11,9 +11,9 @@ use crate::storage::store::{Result, Store, address, millis, time, unreadable};
 impl Store {
     /// Of all rows, in their order.
     pub(crate) async fn mailing_progress(&self, id: &str) -> Result<Vec<RowProgress>> {
-        let query = "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, m.stage, m.expires, \
-                     m.attention, m.undecidable FROM mailing_rows r LEFT JOIN mails m ON m.id = r.mail \
-                     WHERE r.mailing = $1 ORDER BY r.number";
+        let query = "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.held, r.handled, \
+                     m.stage, m.expires, m.attention, m.undecidable FROM mailing_rows r \
+                     LEFT JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 ORDER BY r.number";
         self.database.fetch_all(sqlx::query(query).bind(id)).await?.iter().map(read_progress).collect()
     }
 
@@ -95,10 +95,14 @@ fn number(row: &AnyRow) -> Result<u32> {
 
 fn read_progress(row: &AnyRow) -> Result<RowProgress> {
     let is_undecidable = row.try_get::<Option<i64>, _>("undecidable")?.is_some();
+    let held: i64 = row.try_get("held")?;
+    let needs_attention = row.try_get::<Option<i64>, _>("attention")? == Some(1);
     let state = match row.try_get::<&str, _>("state")? {
         "waiting" => RowState::Waiting,
         "sent" => match Stage::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))? {
             stage if is_undecidable && !stage.is_end() => RowState::Undecidable,
+            Stage::Sealed if held == 1 => RowState::Held(Unsent::Stopped),
+            Stage::Sealed if held > 1 => RowState::Held(Unsent::Withdrawn),
             stage => RowState::Sent(stage),
         },
         // A later version may know more reasons.
@@ -112,7 +116,8 @@ fn read_progress(row: &AnyRow) -> Result<RowProgress> {
         state,
         mail: row.try_get("mail")?,
         expires: row.try_get::<Option<i64>, _>("expires")?.map(time),
-        needs_attention: row.try_get::<Option<i64>, _>("attention")? == Some(1),
+        needs_attention,
+        is_handled: state.needs_paper() && (!needs_attention || row.try_get::<i64, _>("handled")? == 1),
         reports: row.try_get("reports")?,
         told: row.try_get("told")?,
     })

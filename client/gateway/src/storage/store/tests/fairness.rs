@@ -58,6 +58,13 @@ async fn check_turns(database: &str, sizes: [u32; 2]) {
             assert_eq!(lease(&store, 16).await.len(), 16, "a mailing alone gets all workers");
         }
     }
+    let (slowed, mails_only) = (["example.org".to_owned()], Capacity { background: 0, ..8.into() });
+    flood(&store, "deliver", &clinic, 3).await;
+    let taken = store.lease_except(now(), mails_only, &slowed).await.unwrap();
+    assert!(taken.len() == 3 && taken.iter().all(|taken| taken.task.mail() == clinic.id));
+    for (domain, count) in [("example.org", 1), ("example.com", 0)] {
+        assert_eq!(store.lease_mail_of(now(), domain).await.unwrap().len(), count);
+    }
     for word in BULK {
         flood(&store, word, &utility, 100).await;
     }
@@ -123,4 +130,15 @@ async fn a_newer_versions_tasks_are_left_alone() {
     assert_eq!(store.take_tasks(now(), 8).await.unwrap().len(), 1);
     store.complete(&letter, &TaskOutcome::Done).await.unwrap();
     assert_eq!(sql(&store, "DELETE FROM tasks WHERE due = 0 AND tries = 0").await, 1120);
+}
+
+#[tokio::test]
+async fn every_family_of_tasks_is_leased() {
+    let provider = Provider::new();
+    let (store, [mail, _]) = customers(&provider, "").await;
+    for family in crate::model::task::family::ALL {
+        flood(&store, family.word(), &mail, 1).await;
+    }
+    store.take_tasks(now(), 64).await.unwrap();
+    assert_eq!(sql(&store, "DELETE FROM tasks WHERE tries = 0").await, 0);
 }

@@ -40,6 +40,7 @@ async fn a_manager_handles_all_rows_but_hers() {
     let path = start(&anna, &[MANAGER, MANAGER, MANAGER, BEN, BEN], &[("factor", "passphrase")]).await;
     let mails = send(&site.gateway, &path, [1, 2, 4]).await;
     site.end(&mails[1], Stage::Refused).await;
+    site.end(&mails[2], Stage::Sent).await;
     for route in routes(&path) {
         let pages = [manager.get(&route).await, manager.post(&route, &[]).await];
         assert!(pages.iter().any(|page| page.status == 200), "{route}");

@@ -1,6 +1,10 @@
 //! Mailings. A test that does not start the queue runs their tasks itself, and so chooses their order and their time.
 
 mod access;
+mod brake;
+mod copies;
+mod doubts;
+mod malware;
 mod outcomes;
 mod random;
 mod review;
@@ -59,10 +63,12 @@ async fn run_row(gateway: &Gateway, path: &str, number: u32) -> anyhow::Result<T
     Box::pin(send_row(gateway, id(path), start, number)).await
 }
 
-/// Sends these rows, and returns all mails of the mailing in their order.
+/// Sends these rows as if the relay deferred each invitation, and returns all mails of the mailing in their order.
 async fn send(gateway: &Gateway, path: &str, numbers: impl IntoIterator<Item = u32>) -> Vec<Mail> {
     for number in numbers {
         run_row(gateway, path, number).await.unwrap();
+        let defer = sqlx::query("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'");
+        defer.execute(&*gateway.store.database().pool()).await.unwrap();
     }
     let mut mails = Vec::new();
     for row in gateway.store.mailing_progress(id(path)).await.unwrap() {

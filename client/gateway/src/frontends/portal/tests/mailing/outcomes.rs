@@ -111,15 +111,13 @@ async fn only_failed_letters_are_printed() {
     anna.get(&path).await.expect(200, "Sent: 6 of 8");
     anna.post(&format!("{path}/stop"), &[])
         .await
-        .expect(200, "<b>1</b> Not sent")
+        .expect(200, "<b>2</b> Not sent")
         .expect(200, "<b>1</b> Declined");
     assert_eq!(
         anna.get(&format!("{path}?status=expired")).await.expect(200, "Flat 5").text.matches("Flat").count(),
         1
     );
     anna.post(&format!("{path}/dismiss?seen=2"), &[]).await.expect(200, "3 letters were not accepted");
-    anna.post(&format!("{path}/dismiss?seen=3"), &[]).await;
-    assert!(site.gateway.store.needing_attention(&mails).await.unwrap().is_empty());
     let later = mails[0].expires.plus(Span::from_seconds(40 * 86_400));
     Box::pin(cleanup::remove_old(&site.gateway, later)).await.unwrap();
 
@@ -137,6 +135,21 @@ async fn only_failed_letters_are_printed() {
     assert!(index.matches("Not included").count() == 4 && index.contains("Sending was stopped"), "{index}");
     site.gateway.store.files().remove(&mails[3].opening_file()).await.unwrap();
     assert!(download().await.contains_key("INCOMPLETE.txt"));
+    anna.post(&format!("{path}/dismiss?seen=3"), &[]).await.expect(200, "Handled");
+    assert!(site.gateway.store.needing_attention(&mails).await.unwrap().is_empty());
+    // A second wave, and a late report on a letter that has been posted.
+    site.end(&mails[1], Stage::Expired).await;
+    site.gateway
+        .store
+        .add_report(&mails[4].id, &DeliveryReport::FailedLate("550".to_owned()), None)
+        .await
+        .unwrap();
+    anna.get(&path).await.expect(200, "1 letter was not accepted");
+    let files = download().await;
+    assert!(files.keys().all(|name| name.starts_with("0002-") || name == "index.csv") && files.len() == 4);
+    for list in [files["index.csv"].clone(), anna.get(&format!("{path}/list.csv")).await.bytes] {
+        assert_eq!(String::from_utf8(list).unwrap().matches(",Handled\r\n").count(), 3);
+    }
     for reason in Unsent::ALL {
         assert_ne!(
             site.gateway.texts.get("en").format(&reason.text_id(), &[("reason", "")]),

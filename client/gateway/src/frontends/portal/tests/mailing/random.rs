@@ -34,6 +34,9 @@ async fn check_exactly_once(mut site: Site) {
     let path = one.path;
     let stop = format!("{path}/stop");
     for _ in 0..ROWS {
+        // As if the relay had deferred them, so that the next row need not wait.
+        let defer = sqlx::query("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'");
+        defer.execute(&*second.store.database().pool()).await.unwrap();
         let row = random.gen_range(1..=ROWS);
         let [first_waits, second_waits, delay] = [150, 150, 12].map(|most| random.gen_range(1..most));
         let stops = random.gen_bool(0.4);

@@ -1,6 +1,6 @@
 use axum::body::Body;
 
-use super::super::site::{ANNA, BEN, LETTER, MAX_BYTES, MULTIPART, Site, multipart};
+use super::super::site::{ANNA, BEN, MAX_BYTES, MULTIPART, Site, multipart};
 use super::{attachments, press_send, resume, send, start, submit, write};
 use crate::model::SecondFactor;
 
@@ -56,6 +56,7 @@ async fn only_what_the_review_showed_is_sent() {
     let site = Site::new().await;
     let anna = site.user(ANNA).await;
     let old = write(&anna, &["owner@example.net\tben@example.net"], &[]).await;
+    let old = anna.post(&old.path, &[old.revision()[0], ("address", "0"), ("file", "4")]).await;
     old.expect(200, "Column B also has").expect(200, "<b>owner@example.net");
     let new =
         anna.post(&old.path, &[old.revision()[0], ("address", "1"), ("file", "4"), ("send", "1")]).await;
@@ -68,12 +69,10 @@ async fn only_what_the_review_showed_is_sent() {
 }
 
 #[tokio::test]
-async fn an_ordinary_draft_becomes_a_mailing() {
+async fn files_without_a_column_are_doubted() {
     let site = Site::new().await;
     let anna = site.user(ANNA).await;
     let draft = anna.get("/new").await.path;
-    let fields = [LETTER[1], LETTER[2], ("to", "a@example.net; b@example.net")];
-    anna.post(&format!("{draft}?mailing=1"), &fields).await.expect(200, "Send 2 letters");
     let table = [("table", "a@example.net\nb@example.net")];
     submit(&anna, &draft, &table, &[("all-a", "A"), ("all-b", "B")])
         .await

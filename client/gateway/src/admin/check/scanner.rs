@@ -1,0 +1,61 @@
+//! Whether the malware scanner finds a test file, and says when it has not looked.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use tokio::time::timeout;
+
+use super::{Check, Finding};
+use crate::config::Config;
+use crate::services::scanner::Scanner;
+
+pub(super) async fn look(config: &Config, patience: Duration) -> Option<Finding> {
+    let settings = config.scanner.as_ref()?;
+    let (check, scanner) = (Check { name: "scanner", subject: &settings.address }, Scanner::new(settings));
+    let ask = async { anyhow::Ok((scanner.finds_test_file(0).await?, scanner.reports_its_limits().await?)) };
+    Some(match timeout(patience, Box::pin(ask)).await.context("it does not answer").flatten() {
+        Err(error) => check.fails(
+            format!("{error:#}"),
+            "no mail can be sent: start clamd, and set scanner.address to its LocalSocket, or to HOST:PORT",
+        ),
+        Ok((false, _)) => check.fails(
+            "it does not find the EICAR test file in an attachment",
+            "load its signatures with freshclam, and set `ScanMail yes` in clamd.conf",
+        ),
+        Ok((true, false)) => check.fails(
+            "it answers OK for what exceeds its limits, such as a deeply nested archive",
+            "set `AlertExceedsMax yes` in clamd.conf, and restart clamd",
+        ),
+        Ok((true, true)) => check.ok(
+            "it finds the EICAR test file, and reports exceeded limits; the age of its signatures was not checked",
+        ),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_fixtures::clamd::Clamd;
+
+    use super::*;
+    use crate::admin::check::Severity;
+    use crate::testing::Provider;
+
+    #[tokio::test]
+    #[ignore = "needs ClamAV"]
+    async fn a_blind_or_silent_scanner_fails() {
+        let (provider, patience) = (Provider::new(), Duration::from_secs(600));
+        assert!(look(&provider.config(""), patience).await.is_none());
+        for (settings, level, words) in [
+            ("AlertExceedsMax yes", Severity::Ok, "it finds"),
+            ("", Severity::Failure, "answers OK"),
+            ("AlertExceedsMax yes\nScanMail no", Severity::Failure, "does not find"),
+        ] {
+            let mut clamd = Clamd::start(settings);
+            let config = provider.config(&format!("scanner.address = '{}'", clamd.socket().display()));
+            let finding = look(&config, patience).await.unwrap();
+            assert!(finding.level == level && finding.found.contains(words), "{finding:?}");
+            clamd.kill();
+            assert_eq!(look(&config, patience).await.unwrap().level, Severity::Failure);
+        }
+    }
+}

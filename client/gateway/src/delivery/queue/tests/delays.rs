@@ -1,0 +1,89 @@
+//! What a relay's limits do to other customers, and what a sender hears of them.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use fairpost::Span;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+use crate::delivery::queue::*;
+use crate::model::{Purpose, TimelineEventKind};
+use crate::testing::smtp::{Heard, serve, willing};
+use crate::testing::{Provider, send};
+
+const ANNA: &str = "anna@example.org";
+
+/// The subjects and texts of the mails that the relay has got since the last call.
+fn news(heard: &mut UnboundedReceiver<Heard>) -> Vec<String> {
+    let read = |event| {
+        let Heard::Mail(text) = event else { return None };
+        let mail = mail_parser::MessageParser::new().parse(&text)?;
+        Some(format!("{}\n{}", mail.subject()?, mail.body_text(0)?))
+    };
+    std::iter::from_fn(|| heard.try_recv().ok()).filter_map(read).collect()
+}
+
+#[tokio::test]
+async fn delays_are_told_once_and_hourly() {
+    let (provider, (relay, mut heard)) = (Provider::new(), serve(willing).await);
+    let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
+    let mut after = async |minutes: u64| {
+        delays::report(&gateway, fairpost::now().plus(Span::from_seconds(minutes * 60))).await.unwrap();
+        news(&mut heard)
+    };
+    let mut mails = Vec::new();
+    for number in 0..24 {
+        mails.push(send(&gateway, ANNA, "ben@example.net", &format!("Bill {number}")).await);
+    }
+    // One may have left, and one is being withdrawn.
+    let (store, purpose) = (&gateway.store, Purpose::Invitation(Attempt::default()));
+    store.add_offer(&mails[0].id, &mails[0], purpose, Some(fairpost::now())).await.unwrap();
+    store.hurry(&Task::Withdraw { mail: mails[1].id.clone() }).await.unwrap();
+    assert!(after(58).await.is_empty());
+    let told = after(61).await;
+    assert!(
+        matches!(&told[..], [one] if one.contains("not yet sent (22)") && one.contains("mails: 2.")),
+        "{told:?}"
+    );
+    for (mail, is_delayed) in mails.iter().zip([false, false, true]) {
+        let timeline = store.timeline(&mail.exchange).await.unwrap();
+        assert_eq!(timeline.iter().any(|entry| entry.step == TimelineEventKind::Delayed), is_delayed);
+    }
+
+    send(&gateway, ANNA, "ida@example.net", "Later").await;
+    send(&gateway, "carl@example.com", "ida@example.net", "Other").await;
+    let told = after(120).await;
+    assert!(matches!(&told[..], [one] if one.starts_with("Delayed: Other")), "{told:?}");
+    let told = after(122).await;
+    assert!(matches!(&told[..], [one] if one.starts_with("Delayed: Later")), "{told:?}");
+    assert!(after(600).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_throttled_customer_leaves_others_the_queue() {
+    let is_limited = AtomicBool::new(false);
+    let script = move |command: &str| {
+        if command.starts_with("RCPT") {
+            is_limited.store(command.contains("tenant"), Relaxed);
+        }
+        match command {
+            "." if is_limited.load(Relaxed) => Some("451 4.7.1 Ratelimit exceeded\r\n"),
+            "QUIT" => None,
+            _ => willing(command),
+        }
+    };
+    let (provider, (relay, _heard)) = (Provider::new(), serve(script).await);
+    let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
+    for number in 0..12 {
+        let mail = send(&gateway, ANNA, &format!("tenant{number}@example.net"), "Rent").await;
+        deliver::deliver(&gateway, mail, Attempt::default()).await.unwrap_err();
+    }
+    for number in 0..4 {
+        send(&gateway, "desk@example.com", "ida@example.net", &number.to_string()).await;
+    }
+    assert_eq!(gateway.relay.pace().allowance(Instant::now()), u32::MAX);
+    let taken = take(&gateway, Capacity { background: 0, ..16.into() }).await;
+    let of = |domain| {
+        taken.iter().filter(|(_, mail)| mail.as_ref().unwrap().sender.as_str().ends_with(domain)).count()
+    };
+    assert_eq!([of("example.org"), of("example.com")], [1, 4]);
+}

@@ -1,0 +1,174 @@
+//! What the review warns of: all that a single mail's preview does, and the slips that only a table allows.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use fairpost::Address;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use unicode_normalization::UnicodeNormalization as _;
+
+use super::access::View;
+use super::check::{Findings, LOOKUPS, Proposal};
+use super::columns::column_name;
+use super::personal_files::PersonalFiles;
+use super::table;
+use crate::common::idn::readable;
+use crate::delivery::certify_mail::{DailyLimit, SubmissionRejection};
+use crate::frontends::portal::visit::{Failure, User};
+use crate::frontends::portal::{deadline, doubts};
+use crate::model::mailing::{Row, RowState};
+use crate::model::{AddressOrDomain, domain, is_same};
+use crate::storage::store::portal_drafts::Draft;
+
+/// How many of the sender's last mailings are compared with this one.
+const COMPARED: u32 = 10;
+/// How many rows a warning names.
+const MAX_NAMED: usize = 10;
+
+/// A recipient in lower case, and a reference.
+type Letter = (String, String);
+
+pub(super) async fn add(
+    user: &User,
+    draft: &Draft,
+    proposal: &Proposal,
+    found: &mut Findings,
+) -> Result<(), Failure> {
+    let (Proposal { mailing, plan, .. }, doubts) = (proposal, &mut found.doubts);
+    if let Some(preview) = &found.preview {
+        let limit = DailyLimit::of(user.gateway(), &mailing.sender, &preview.options);
+        match limit.check(plan.rows.len() as u64).await {
+            Err(SubmissionRejection::DailyLimit { limit, .. }) => {
+                doubts.push(user.say_with("mailing-doubt-limit", "limit", limit));
+            }
+            checked => checked?,
+        }
+        if deadline::is_short(user, &draft.fields) {
+            doubts.push(user.say_with("portal-doubt-deadline", "time", user.texts.date(preview.expires)));
+        }
+        doubts.extend(preview.options.warnings.iter().map(|warning| user.say(warning.text_id())));
+        doubts.extend(preview.options.is_name_dropped.then(|| user.say("portal-doubt-name")));
+    }
+    for column in
+        (0..plan.table.width()).filter(|column| plan.columns.address.is_some_and(|one| one != *column))
+    {
+        if plan.table.column(column).any(|cell| table::address(cell).is_some()) {
+            doubts.push(user.say_with("mailing-doubt-column", "column", column_name(column)));
+        }
+    }
+    doubts.extend(plan.rows.iter().flat_map(|row| doubts::of_address(user, &mailing.sender, &row.recipient)));
+    let config = &user.gateway().config;
+    let managers = config.portal_domain(domain(&mailing.sender)).map(|settings| &settings.managers);
+    for Row { recipient, .. } in plan.rows.iter().filter(|row| !is_same(&row.recipient, &user.address)) {
+        let sees_others = managers.is_some_and(|managers| managers.contains(recipient))
+            || config.may_use_mailbox(recipient, &mailing.sender);
+        if sees_others && plan.rows.len() > 1 {
+            doubts.push(user.say_with("mailing-doubt-insider", "recipient", recipient));
+        }
+    }
+    let slips = [
+        ("mailing-doubt-phone", with_shared_numbers(&plan.rows)),
+        ("mailing-doubt-sorted", with_others_files(&plan.rows)),
+    ];
+    for (id, rows) in slips.into_iter().filter(|(_, rows)| !rows.is_empty()) {
+        doubts.push(user.say_with(id, "rows", list(&rows)));
+    }
+    if plan.rows.len() > 1 && PersonalFiles::of(user, draft).await?.are_all_equal() {
+        doubts.push(user.say("mailing-doubt-equal"));
+    }
+    Box::pin(compare_with_earlier(user, proposal, doubts)).await?;
+    let mut said = BTreeSet::new();
+    doubts.retain(|doubt| said.insert(doubt.clone()));
+    Ok(())
+}
+
+fn list(rows: &[u32]) -> String {
+    let named = rows.iter().take(MAX_NAMED).map(u32::to_string);
+    named.chain((rows.len() > MAX_NAMED).then(|| "…".to_owned())).collect::<Vec<_>>().join(", ")
+}
+
+fn lower(address: &Address) -> String {
+    address.as_str().to_ascii_lowercase()
+}
+
+async fn compare_with_earlier(
+    user: &User,
+    proposal: &Proposal,
+    doubts: &mut Vec<String>,
+) -> Result<(), Failure> {
+    let Proposal { mailing, plan, .. } = proposal;
+    let (sender, subject) = (&mailing.sender, &mailing.about.subject);
+    let mut under_way = HashSet::<Letter>::new();
+    let owner = AddressOrDomain::Address(sender.clone());
+    let earlier = user.store().mailings_of(&owner, (i64::MAX, ""), COMPARED);
+    let mut twin = None;
+    for other in earlier.await?.into_iter().filter(|other| other.about.subject == *subject) {
+        let Some(view) = View::of(user, other).await? else { continue };
+        let id = if view.mailing.author == mailing.author {
+            "mailing-doubt-twin"
+        } else {
+            "mailing-doubt-colleague"
+        };
+        twin.get_or_insert_with(|| user.say_with(id, "time", user.texts.date(view.mailing.created)));
+        // Its rows that are no mails yet.
+        let waiting: Vec<_> =
+            view.select(|state| state == RowState::Waiting).iter().map(|row| row.number).collect();
+        let rows = user.store().mailing_rows(&view.mailing.id, &waiting).await?;
+        under_way.extend(rows.into_iter().map(|(row, _)| (lower(&row.recipient), row.content.reference)));
+    }
+    let recipients: BTreeMap<_, _> =
+        plan.rows.iter().map(|row| (lower(&row.recipient), &row.recipient)).collect();
+    let mut lookups = Vec::new();
+    for recipient in recipients.into_values() {
+        lookups.push(async move {
+            let open = doubts::open_mails(user, recipient, subject).await?;
+            Ok::<_, Failure>((recipient, open, doubts::has_bounced(user, sender, recipient).await?))
+        });
+    }
+    let (mut lookups, mut bounced) = (stream::iter(lookups).buffered(LOOKUPS), Vec::new());
+    while let Some((recipient, open, has_bounced)) = lookups.try_next().await? {
+        let references = open.into_iter().map(|mail| mail.options.reference.unwrap_or_default());
+        under_way.extend(references.map(|reference| (lower(recipient), reference)));
+        bounced.extend(has_bounced.then(|| readable(recipient.as_str())));
+    }
+    let is_repeated =
+        |row: &&Row| under_way.contains(&(lower(&row.recipient), row.content.reference.clone()));
+    let repeated = plan.rows.iter().filter(is_repeated).count();
+    doubts.extend((repeated > 0).then(|| user.texts.counted("mailing-doubt-open", repeated)));
+    doubts.extend(twin);
+    doubts.extend(
+        bounced.iter().map(|recipient| user.say_with("portal-doubt-bounced", "recipient", recipient)),
+    );
+    Ok(())
+}
+
+/// The rows whose mobile number also gets the codes for another address.
+fn with_shared_numbers(rows: &[Row]) -> Vec<u32> {
+    let mut addresses = HashMap::<_, HashSet<_>>::new();
+    for row in rows.iter().filter(|row| !row.content.phone.is_empty()) {
+        addresses.entry(&row.content.phone).or_default().insert(lower(&row.recipient));
+    }
+    let is_shared = |row: &&Row| addresses.get(&row.content.phone).is_some_and(|all| all.len() > 1);
+    rows.iter().filter(is_shared).map(|row| row.number).collect()
+}
+
+/// The rows with a file whose name has another row's reference, but not their own.
+fn with_others_files(rows: &[Row]) -> Vec<u32> {
+    let references: HashSet<_> = rows.iter().map(|row| words(&row.content.reference)).collect();
+    let lengths: BTreeSet<_> = references.iter().map(Vec::len).filter(|length| *length > 0).collect();
+    let has_others_file = |row: &&Row| {
+        let own = words(&row.content.reference);
+        row.content.files.iter().map(|file| words(&file.name)).any(|name| {
+            let named = || lengths.iter().flat_map(|length| name.windows(*length));
+            named().any(|part| references.contains(part)) && named().all(|part| part != own)
+        })
+    };
+    rows.iter().filter(has_others_file).map(|row| row.number).collect()
+}
+
+/// The runs of letters and those of digits, since a file's name can't have every separator.
+fn words(text: &str) -> Vec<String> {
+    let letters: Vec<_> = text.nfc().flat_map(char::to_lowercase).collect();
+    let kind = |letter: &char| (letter.is_alphabetic(), letter.is_numeric());
+    let runs = letters.chunk_by(|one, other| kind(one) == kind(other));
+    runs.filter(|run| run.iter().all(|letter| letter.is_alphanumeric())).map(String::from_iter).collect()
+}

@@ -1,0 +1,148 @@
+//! Stops and withdrawals while the relay is slow, down, or defers recipients.
+
+use std::sync::Arc;
+
+use fairpost::Span;
+
+use super::super::site::{ANNA, BEN, MANAGER, Site, address};
+use super::{id, resume, run_row, send, start, watch};
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::deliver::deliver;
+use crate::delivery::queue::{self, delays};
+use crate::model::mailing::{RowState, count};
+use crate::model::{Attempt, Mail, Stage, Task, TaskOutcome};
+use crate::testing::postgres;
+use crate::testing::smtp::{Heard, serve, willing};
+
+async fn invite(gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
+    Box::pin(deliver(gateway, mail.clone(), Attempt::default())).await
+}
+
+/// Runs these rows' tasks, and returns how many mails the mailing then has.
+async fn certify(gateway: &Gateway, path: &str, rows: std::ops::RangeInclusive<u32>) -> usize {
+    for number in rows {
+        run_row(gateway, path, number).await.unwrap();
+    }
+    send(gateway, path, []).await.len()
+}
+
+async fn check_stop(mut site: Site) {
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN; 14], &[]).await;
+    // Deferred invitations hold up no row, but waiting ones do.
+    send(&site.gateway, &path, 1..=7).await;
+    assert_eq!(certify(&site.gateway, &path, 8..=14).await, 12);
+    anna.get(&path).await.expect(200, "Stop sending");
+    let page = site.user(MANAGER).await.post(&format!("{path}/stop"), &[]).await;
+    page.expect(200, "manager@example.org stopped").expect(200, "14 letters were not sent");
+    for mail in send(&site.gateway, &path, 1..=14).await {
+        assert!(matches!(invite(&site.gateway, &mail).await.unwrap(), TaskOutcome::Again(_)));
+    }
+    let (store, now) = (&site.gateway.store, fairpost::now());
+    delays::report(&site.gateway, now.plus(Span::from_seconds(7200))).await.unwrap();
+    assert!(site.mailboxes.all().is_empty());
+    assert!(store.readable_deliveries(&address(BEN), now, 50).await.unwrap().is_empty());
+    assert!(watch(&site, &path, ANNA, 0).await.contains("manager@example.org stopped"));
+    store.erase(&address(MANAGER)).await.unwrap();
+    anna.get(&path).await.expect(200, "A former user stopped");
+
+    let wait = sqlx::query("UPDATE tasks SET due = due + 86400000 WHERE name LIKE 'deliver:%'");
+    wait.execute(&*store.database().pool()).await.unwrap();
+    resume(&anna, &path).await;
+    site.start_queue();
+    site.mail_to(ANNA, "Mailing sent").await;
+    assert_eq!([site.mailboxes.of(BEN).len(), site.mails_of(ANNA).await.len()], [14; 2]);
+    assert!(!anna.get(&path).await.text.contains("stopped"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_keeps_back_every_waiting_letter() {
+    Box::pin(check_stop(Site::new().await)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn a_stop_works_alike_on_postgresql() {
+    let server = postgres::Server::start();
+    Box::pin(check_stop(Site::with(&format!("database = '{}'", server.database("stop").await)).await)).await;
+}
+
+#[tokio::test]
+async fn rows_wait_while_the_relay_is_down() {
+    let site = Site::new().await;
+    let (relay, _heard) = serve(|_| None).await;
+    let cut_off = site.second(|config| config.relay.address = relay).await;
+    let path = start(&site.user(ANNA).await, &[BEN; 7], &[]).await;
+    invite(&cut_off, &send(&cut_off, &path, [1]).await[0]).await.unwrap_err();
+    assert_eq!(send(&cut_off, &path, 2..=7).await.len(), 5);
+
+    let after = async |minutes: u64| {
+        delays::report(&site.gateway, fairpost::now().plus(Span::from_seconds(minutes * 60))).await.unwrap();
+        site.mailboxes.of(ANNA).len()
+    };
+    assert_eq!([after(55).await, after(61).await, after(200).await], [0, 1, 1]);
+    site.mail_to(ANNA, "New rent: 7 letters").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deferred_recipients_hold_up_no_row() {
+    let site = Site::new().await;
+    let script = |command: &str| match command.starts_with("RCPT TO:<ben@") {
+        true => Some("451 4.2.0 Try again later\r\n"),
+        false => willing(command).filter(|_| command != "QUIT"),
+    };
+    let (relay, mut heard) = serve(script).await;
+    let gateway = site.second(|config| (config.relay.address, config.relay.connections) = (relay, 1)).await;
+    start(&site.user(ANNA).await, &[&[BEN; 7][..], &["ida@example.net"]].concat(), &[]).await;
+    let worker = tokio::spawn(queue::work(Arc::clone(&gateway), || ()));
+    let invitation = Heard::Command("RCPT TO:<ida@example.net>".to_owned());
+    let waiting = async { while heard.recv().await.unwrap() != invitation {} };
+    tokio::time::timeout(std::time::Duration::from_secs(120), waiting).await.unwrap();
+    worker.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawal_ends_the_mailing() {
+    let mut site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN; 4], &[]).await;
+    site.end(&send(&site.gateway, &path, 1..=2).await[0], Stage::Sent).await;
+    anna.post(&format!("{path}/stop"), &[]).await.expect(200, "Send 3 letters");
+    let store = site.gateway.store.clone();
+    let started = store.mailing(id(&path)).await.unwrap().unwrap().started;
+    site.user(MANAGER).await.post(&format!("{path}/withdraw"), &[("reason", "Mixed <up>")]).await;
+    assert!(!store.resume_mailing(id(&path), started).await.unwrap());
+    let page = anna.post(&format!("{path}/stop"), &[]).await;
+    page.expect(200, "manager@example.org withdrew").expect(200, "Reason: Mixed &lt;up&gt;");
+    assert!(
+        !page.text.contains("<button class=\"second\">Send") && site.stored_draft_files() == 0,
+        "{page:?}"
+    );
+    let summary = watch(&site, &path, ANNA, 0).await;
+    assert!(summary.starts_with("Mailing withdrawn") && summary.contains("Mixed <up>"), "{summary}");
+    site.start_queue();
+    site.mail_to(ANNA, "Mailing finished").await;
+    let rows = store.mailing_progress(id(&path)).await.unwrap();
+    assert_eq!(count(&rows, |state| state == RowState::Sent(Stage::Withdrawn)), 2);
+    assert!(site.mailboxes.of(BEN).is_empty());
+}
+
+#[tokio::test]
+async fn a_held_letter_is_withdrawn_at_half_time() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN], &[]).await;
+    let mail = send(&site.gateway, &path, [1]).await.remove(0);
+    anna.post(&format!("{path}/stop"), &[])
+        .await
+        .expect(200, "it will be withdrawn on")
+        .expect(200, "Send 1 letter");
+    let lifetime = mail.expires.distance(mail.created).millis();
+    for (age, is_withdrawn) in [(lifetime * 9 / 10, false), (lifetime * 11 / 10, true)] {
+        let created = fairpost::Timestamp::from_millis(mail.created.millis() - age).unwrap();
+        invite(&site.gateway, &Mail { created, ..mail.clone() }).await.unwrap();
+        let withdrawal = Task::Withdraw { mail: mail.id.clone() };
+        assert_eq!(site.gateway.store.has_task(&withdrawal).await.unwrap(), is_withdrawn);
+    }
+    assert!(site.mailboxes.all().is_empty());
+}

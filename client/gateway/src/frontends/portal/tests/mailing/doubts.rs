@@ -1,0 +1,68 @@
+//! Each question and warning of the review, with a table that needs none.
+
+use super::super::site::{ANNA, BEN, CLERK, PARTNER, Site};
+use super::{press_send, send, start, submit, write};
+use crate::model::Stage;
+
+#[tokio::test]
+async fn the_clerk_chooses_between_addresses_and_numbers() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let table = "Owner;E-mail;Mobile caretaker;Mobile\no@example.net;a@example.net;+41790000000;+41791111111\n\
+                 p@example.net;b@example.net;+41790000000;+41792222222";
+    let review =
+        submit(&anna, &anna.get("/new").await.path, &[("table", table), ("factor", "sms")], &[]).await;
+    review.expect(422, "addresses: A, B.").expect(422, "numbers: C, D.");
+    press_send(&anna, &review).await.expect(422, "2 problems");
+    let review = anna.post(&review.path, &[review.revision()[0], ("address", "1"), ("phone", "")]).await;
+    review.expect(422, "1 problem ");
+    let review = anna.post(&review.path, &[review.revision()[0], ("address", "1"), ("phone", "2")]).await;
+    review.expect(200, "all their codes: 2, 3.");
+    let review = anna.post(&review.path, &[review.revision()[0], ("address", "1"), ("phone", "3")]).await;
+    assert!(!review.expect(200, "Send 2 letters").text.contains("all their codes"));
+    write(&anna, &["a@example.net\t41795551020"], &[("factor", "sms")])
+        .await
+        .expect(422, "format the column as text");
+}
+
+#[tokio::test]
+async fn mixed_up_and_equal_files_are_doubted() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    for (names, contents, doubt) in [
+        (["Berg 00400.pdf", "Roth_00401.pdf"], ["A", "B"], None),
+        (["Berg 2026.pdf", "Roth 400.pdf"], ["A", "B"], None),
+        (["Berg 00401.pdf", "Roth00400.pdf"], ["A", "B"], Some("not their own: 2, 3.")),
+        (["Berg 00400.pdf", "Roth 00401.pdf"], ["A", "A"], Some("the same content")),
+    ] {
+        let table = format!(
+            "E-mail;Reference;File\na@example.net;00400;{}\nb@example.net;00401;{}",
+            names[0], names[1]
+        );
+        let files = [(names[0], contents[0]), (names[1], contents[1])];
+        let draft = anna.get("/new").await.path;
+        let review = submit(&anna, &draft, &[("table", &table)], &files).await;
+        let warnings =
+            review.expect(200, doubt.unwrap_or_default()).text.matches("class=\"warning\"").count();
+        assert_eq!(warnings, usize::from(doubt.is_some()), "{review:?}");
+        let preview = anna.get(&format!("{}/2", review.path)).await;
+        let file =
+            anna.get(&format!("{draft}/files/{}", preview.between("/files/", "\" target=\"_blank\""))).await;
+        assert_eq!(file.headers["content-type"], "application/pdf");
+        assert!(file.headers["content-disposition"].to_str().unwrap().starts_with("inline;"));
+    }
+}
+
+#[tokio::test]
+async fn a_colleagues_letters_and_bounces_are_named() {
+    let site = Site::new().await;
+    let (recipients, from) =
+        ([BEN, "ida@example.net", "urs@example.net", "eva@example.net"], [("from", PARTNER)]);
+    let partner = site.user(PARTNER).await;
+    assert!(!write(&partner, &recipients, &from).await.text.contains("class=\"warning\""));
+    let path = start(&site.user(CLERK).await, &recipients[..3], &from).await;
+    site.end(&send(&site.gateway, &path, 1..=2).await[1], Stage::Undeliverable).await;
+    let review = write(&partner, &recipients, &from).await;
+    review.expect(200, "2 of these letters are already").expect(200, "A colleague already started");
+    assert_eq!(review.expect(200, "The last mail to ida@").text.matches("The last mail to").count(), 1);
+}

@@ -1,0 +1,144 @@
+//! Why the relay has not taken a mail. Each decision rests on its reply's code, step and words.
+
+use std::{fmt, io};
+
+use fairpost_mime::dsn::Cause;
+use smtp_proto::Response;
+
+use super::Error;
+use crate::model::display_line;
+
+/// How many characters of a reply go into logs, notifications and certificates.
+const MAX_QUOTED: usize = 900;
+
+/// What a reply answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Step {
+    /// The connection, EHLO, STARTTLS or AUTH.
+    Handshake,
+    Sender,
+    Recipient,
+    Data,
+    Content,
+}
+
+/// A reply that is not the expected one.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) struct Reply {
+    pub(super) step: Step,
+    pub(super) response: Response<String>,
+}
+
+/// Whose mails a relay limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Throttling {
+    /// It knew nothing of the mail yet, or names its own limit.
+    Gateway,
+    /// Perhaps only one customer's.
+    Customer,
+}
+
+/// A mail that the relay has not taken.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    pub(crate) error: Error,
+    /// `None` if the connection failed.
+    pub(super) reply: Option<Reply>,
+}
+
+impl Refusal {
+    pub(super) fn of_connection(address: &str, error: &io::Error) -> Self {
+        let reply = error.get_ref().and_then(|inner| inner.downcast_ref()).cloned();
+        Self { error: Error::Temporary(format!("the relay at {address}: {error}")), reply }
+    }
+
+    pub(super) fn of_break(error: &io::Error) -> Self {
+        Self { error: Error::Temporary(error.to_string()), reply: None }
+    }
+
+    /// `is_inbound` for outsiders' mail, which a filter may reject in any words.
+    pub(super) fn of_reply(reply: Reply, is_inbound: bool) -> Self {
+        let (words, code) = (reply.to_string(), reply.response.code);
+        let is_filtered = is_inbound
+            && reply.step == Step::Content
+            && code / 10 == 55
+            && Cause::of(&words) != Cause::Provider;
+        let is_permanent = is_filtered || reply.is_about_mail();
+        if code / 100 == 5 && !is_permanent {
+            crate::common::metrics::relay_refused();
+        }
+        let error = if is_permanent { Error::Permanent(words) } else { Error::Temporary(words) };
+        Self { error, reply: Some(reply) }
+    }
+
+    /// The reply to the mail itself, if its code begins with this digit. Others name the provider's own hosts.
+    pub(crate) fn words(&self, class: u16) -> Option<String> {
+        let is_meant = |reply: &&Reply| reply.step > Step::Handshake && reply.response.code / 100 == class;
+        self.reply.as_ref().filter(is_meant).map(Reply::to_string)
+    }
+
+    /// Whether a mail to somebody else could have fared better.
+    pub(super) fn knows_recipient(&self) -> bool {
+        self.reply.as_ref().is_some_and(|reply| reply.step > Step::Sender)
+    }
+
+    /// `None` unless this is a 4xx reply that is not evidently about the recipient, `to`.
+    pub(super) fn throttling(&self, to: &str) -> Option<Throttling> {
+        let Reply { step, response } = self.reply.as_ref().filter(|reply| reply.response.code / 100 == 4)?;
+        let (words, to) = (response.message.to_ascii_lowercase(), to.to_ascii_lowercase());
+        let has = |parts: &[&str]| parts.iter().any(|part| words.replace(&to, "").contains(part));
+        let is_limit = has(&["rate ", "too m", "throttl", "limit"]);
+        // RFC 3463 §3.2 and §3.3. Postfix names the recipient also when a policy server limits the sender.
+        match response.esc {
+            _ if *step <= Step::Sender => Some(Throttling::Gateway),
+            [4, 2, _] if is_limit && has(&["relay"]) => Some(Throttling::Gateway),
+            [4, 2, _] if is_limit && has(&["sending", "sender"]) => Some(Throttling::Customer),
+            [4, 1 | 2, _] => None,
+            _ => (!has(&["greylist"]) && (is_limit || !words.contains(&to))).then_some(Throttling::Customer),
+        }
+    }
+}
+
+impl Reply {
+    /// Whether it may only say that a connection was idle for too long. Amazon SES and Gmail use 451 4.4.2 for that.
+    pub(super) fn ends_idle_connection(&self) -> bool {
+        self.response.code == 421 && self.step < Step::Content
+            || self.response.esc == [4, 4, 2] && self.step == Step::Sender
+    }
+
+    /// Whether this is a 5xx reply about the mail or its recipient. All others are about the gateway, and end when the
+    /// operator has fixed Postfix: it reports a refused client, HELO or sender at RCPT (`smtpd_delay_reject`).
+    fn is_about_mail(&self) -> bool {
+        let answer = &self.response;
+        // RFC 3463 §3: no such mailbox or domain, bad syntax, moved, null MX; mailbox status; non-ASCII address.
+        let is_about_recipient = || match answer.esc {
+            [5, 1, 1 | 2 | 3 | 4 | 6 | 10] | [5, 2, _] | [5, 6, 7] => true,
+            [0, ..] | [5, 0, 0] => {
+                let words = answer.message.to_ascii_lowercase();
+                answer.code != 554
+                    && ["user", "mailbox", "recipient", "address"].iter().any(|word| words.contains(word))
+                    && !["relay", "denied", "authenticat", "sender", "limit"]
+                        .iter()
+                        .any(|word| words.contains(word))
+            }
+            _ => false,
+        };
+        let is_about_size = answer.code == 552 || answer.esc == [5, 3, 4];
+        answer.code / 10 == 55
+            && match self.step {
+                Step::Handshake => false,
+                Step::Sender | Step::Data => is_about_size,
+                Step::Recipient => is_about_size || is_about_recipient(),
+                Step::Content => Cause::at_relay(&self.to_string()) != Cause::Provider,
+            }
+    }
+}
+
+/// In one line.
+impl fmt::Display for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [class, subject, detail] = self.response.esc;
+        let status = if class == 0 { String::new() } else { format!("{class}.{subject}.{detail} ") };
+        write!(f, "{} {status}{}", self.response.code, display_line(&self.response.message, MAX_QUOTED))
+    }
+}

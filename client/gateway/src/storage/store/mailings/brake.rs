@@ -1,0 +1,89 @@
+//! Stops and withdraws a mailing, and says how far its rows are ahead of the relay.
+
+use fairpost::{Address, Timestamp};
+use sqlx::{AnyConnection, Row as _};
+
+use super::rows::list;
+use crate::model::mailing::{About, Mailing, Unsent};
+use crate::storage::store::task_order::DEQUEUE;
+use crate::storage::store::tasks::LEASE;
+use crate::storage::store::{Result, Store, millis, time};
+
+impl Store {
+    /// Once this has returned, none of these rows becomes a mail, and no further invitation of theirs is offered. With
+    /// a `withdrawal`, which is its reason, that is final.
+    pub(crate) async fn stop_rows(
+        &self,
+        mailing: &Mailing,
+        numbers: &[u32],
+        user: &Address,
+        withdrawal: Option<&str>,
+    ) -> anyhow::Result<()> {
+        let (reason, held, stopped) = match withdrawal {
+            Some(_) => (Unsent::Withdrawn, 2_i64, "state <> 'sent'"),
+            None => (Unsent::Stopped, 1, "state = 'waiting'"),
+        };
+        // One statement, so that a row which becomes a mail at this moment is held.
+        let rows = format!(
+            "UPDATE mailing_rows SET state = CASE WHEN state = 'sent' THEN state ELSE $2 END, \
+             held = CASE WHEN state = 'sent' OR $3 = 2 THEN $3 ELSE held END \
+             WHERE mailing = $1 AND number IN ({}) AND held <= $3 AND (state = 'sent' OR {stopped})",
+            list(numbers)
+        );
+        let about = About { withdrawal: withdrawal.map(str::to_owned), ..mailing.about.clone() };
+        let about = withdrawal.map(|_| self.encrypt_json(&about)).transpose()?;
+        // A withdrawal's record is never replaced.
+        let record = "UPDATE mailings SET stopped = $2, stopped_by = $3, about = COALESCE($4, about) WHERE id = $1 \
+                      AND NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held = 2)";
+        let record = sqlx::query(record).bind(mailing.id.clone()).bind(millis(fairpost::now()));
+        let (record, id) = (record.bind(user.to_string()).bind(about), mailing.id.clone());
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                record.execute(&mut *connection).await?;
+                sqlx::query(&rows)
+                    .bind(&id)
+                    .bind(reason.name())
+                    .bind(held)
+                    .execute(connection)
+                    .await
+                    .map(drop)
+            })
+        });
+        change.await?;
+        self.release_mailing_letter(&mailing.id).await
+    }
+
+    pub(crate) async fn is_held(&self, mail: &str) -> Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM mailing_rows WHERE mail = $1 AND held > 0").bind(mail);
+        Ok(self.database.fetch_optional(query).await?.is_some())
+    }
+
+    /// When the mails of the last rows before this one were made whose invitations wait for their first try.
+    /// `with_failed` adds those that wait for another.
+    pub(crate) async fn rows_ahead(
+        &self,
+        id: &str,
+        number: u32,
+        with_failed: bool,
+    ) -> Result<Vec<Timestamp>> {
+        let query = "SELECT m.created FROM (SELECT mail FROM mailing_rows WHERE mailing = $1 AND number < $4 \
+                     AND state = 'sent' AND held = 0 ORDER BY number DESC LIMIT 30) AS r \
+                     JOIN tasks t ON t.name = 'deliver:' || r.mail JOIN mails m ON m.id = r.mail \
+                     WHERE CASE WHEN t.failing_since IS NULL THEN t.due <= $2 ELSE $3 = 1 END";
+        let leased = millis(fairpost::now().plus(LEASE).plus(LEASE));
+        let query =
+            sqlx::query(query).bind(id).bind(leased).bind(i64::from(with_failed)).bind(i64::from(number));
+        self.database.fetch_all(query).await?.iter().map(|row| row.try_get("created").map(time)).collect()
+    }
+}
+
+/// Lets the invitations go that a stop has kept back. A task that is running is left alone: it would be run twice.
+pub(super) async fn release(connection: &mut AnyConnection, id: &str, now: Timestamp) -> Result<()> {
+    let hurry = format!(
+        "UPDATE tasks SET due = $2, {DEQUEUE} WHERE tries = 0 AND name IN \
+         (SELECT 'deliver:' || mail FROM mailing_rows WHERE mailing = $1 AND held = 1)"
+    );
+    sqlx::query(&hurry).bind(id).bind(millis(now)).execute(&mut *connection).await?;
+    let release = sqlx::query("UPDATE mailing_rows SET held = 0 WHERE mailing = $1 AND held = 1");
+    release.bind(id).execute(connection).await.map(drop)
+}

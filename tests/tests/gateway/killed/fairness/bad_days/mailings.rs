@@ -1,0 +1,90 @@
+//! A mailing, which its clerk may stop, and then resume or withdraw.
+
+use std::time::Duration;
+
+use fairpost::Span;
+use fairpost_tests::eventually;
+use rand::Rng as _;
+
+use super::super::mailing::{Clerk, attribute};
+use super::{Day, Letter, Party};
+
+const ROWS: usize = 10;
+/// How many letters may leave after a stop.
+const IN_FLIGHT: usize = 5;
+
+impl Day {
+    pub(super) async fn send_mailing(&mut self) {
+        let rows = [false, true, false].map(|is_waiting| self.new_recipient(is_waiting));
+        Clerk::sign_in(&self.run, &self.portal).await.send_mailing(&rows).await;
+        self.record_rows(&rows).await;
+    }
+
+    async fn record_rows(&mut self, rows: &[String]) {
+        for address in rows {
+            let sent = async || self.run.mails(&format!("&to={address}")).await.pop();
+            let mail = eventually("a row's mail", sent).await.unwrap();
+            self.record.letters.push(Letter::new(&mail, true));
+        }
+    }
+
+    fn invitations(&self, rows: &[String]) -> usize {
+        self.run.provider.relay.state().taken.iter().filter(|mail| rows.contains(&mail.to)).count()
+    }
+
+    /// The relay defers the first rows, and is slow with the others.
+    pub(super) async fn stop_mailing(&mut self, is_resumed: bool) {
+        let deferred = self.run.random.gen_range(0..3);
+        let rows: Vec<_> = (0..ROWS).map(|row| self.new_recipient(row < deferred)).collect();
+        let clerk = Clerk::sign_in(&self.run, &self.portal).await;
+        let delay = std::mem::replace(&mut self.run.provider.relay.state().delay, Duration::from_secs(4));
+        let url = clerk.send_mailing(&rows).await;
+        eventually("a first invitation", async || (self.invitations(&rows) > 0).then_some(())).await.unwrap();
+        let at_click = self.invitations(&rows);
+        clerk.press(&format!("{url}/stop")).await;
+        {
+            let mut relay = self.run.provider.relay.state();
+            relay.delay = delay;
+            relay.greylisted.retain(|address| !rows.contains(address));
+        }
+        // Until each invitation has left, or has been put off without a failure.
+        let invitations = "SELECT 'deliver:' || mail FROM mailing_rows WHERE held > 0";
+        let are_settled = async || {
+            let soon = self.now().plus(Span::from_seconds(60)).millis();
+            let busy = format!(
+                "SELECT COUNT(*) FROM tasks WHERE name LIKE 'row:%' OR name IN ({invitations}) \
+                 AND (tries > 0 OR due < {soon})"
+            );
+            (self.run.provider.sql(&busy) == "0").then_some(())
+        };
+        eventually("the stop", are_settled).await.unwrap();
+        let left = self.invitations(&rows);
+        assert!(left <= at_click + IN_FLIGHT && self.invitations(&rows[..deferred]) == 0, "{at_click}, then {left}");
+        if self.run.random.gen_bool(0.5) {
+            self.restart(0).await;
+        }
+        let resume = format!("{url}/resume{}", attribute(&clerk.load(&url, "", &[]).await.1, "/resume"));
+        if is_resumed {
+            clerk.press(&resume).await;
+            for address in &rows {
+                self.run.link(address).await;
+            }
+            assert_eq!(self.invitations(&rows), ROWS);
+            return self.record_rows(&rows).await;
+        }
+        clerk.press(&format!("{url}/withdraw")).await;
+        clerk.press(&resume).await;
+        for address in &rows {
+            let has_ended = async || {
+                let mail = self.run.mails(&format!("&to={address}")).await.pop();
+                mail.as_ref().is_none_or(|mail| mail["stage"] == "withdrawn").then_some(mail)
+            };
+            if let Some(mail) = eventually("a row's withdrawal", has_ended).await.unwrap() {
+                let withdrawn = Some((self.now(), Party::Sender));
+                self.record.letters.push(Letter { withdrawn, ..Letter::new(&mail, true) });
+            }
+        }
+        assert_eq!(self.run.provider.sql("SELECT COUNT(*) FROM mailing_rows WHERE state = 'waiting'"), "0");
+        assert_eq!(self.invitations(&rows), left);
+    }
+}

@@ -1,0 +1,73 @@
+//! A relay with limits, and a malware scanner that fails.
+
+use fairpost_fixtures::clamd::{Clamd, MARKER};
+use rand::Rng as _;
+use serde_json::json;
+
+use super::{CONTENT, Day, LEAVER, SENDER};
+use crate::killed::faults::curl;
+
+impl Day {
+    pub(super) async fn limit_customer(&mut self) {
+        self.run.provider.relay.state().limited = Some("example.org");
+        let mut limited = Vec::new();
+        for _ in 0..4 {
+            limited.push(self.submit(SENDER, 3, false).await);
+        }
+        self.run.provider.site.gateway.says("fairpost_gateway_relay_slowed_customers 1").await;
+        if self.record.closed.is_none() {
+            let other = self.submit(LEAVER, 3, false).await;
+            self.run.link(&self.record.letters[other].to).await;
+        }
+        self.run.provider.relay.state().limited = None;
+        for letter in limited {
+            self.release(letter).await;
+        }
+    }
+
+    pub(super) async fn limit_period(&mut self) {
+        self.run.provider.relay.state().per_period = Some(2);
+        let mut letters = Vec::new();
+        for _ in 0..4 {
+            letters.push(self.submit(SENDER, 3, false).await);
+        }
+        for letter in letters.drain(..3) {
+            self.release(letter).await;
+        }
+        self.run.provider.relay.state().per_period = None;
+        self.release(letters[0]).await;
+    }
+
+    /// The status of the API's answer to a mail that must not be sent.
+    async fn refusal(&self, text: &str) -> u16 {
+        let mail = json!({ "from": SENDER, "to": "never@example.net", "subject": "Lease", "text": text });
+        let url = format!("http://{}/v1/mails", self.run.provider.site.mails.ports.others[3]);
+        let (authorization, mail) = (&self.run.authorization, mail.to_string());
+        curl(&["-H", authorization, "-H", "Content-Type: application/json", "--data", &mail, &url]).await.0
+    }
+
+    /// It fails for longer than a restart may take.
+    pub(super) async fn fail_scanner(&mut self) {
+        let mut clamd = Clamd::start("AlertExceedsMax yes");
+        let table = format!("[scanner]\naddress = '{}'\n[api]", clamd.socket().display());
+        self.run.provider.site.edit("[api]", &table);
+        self.restart(0).await;
+        assert_eq!(self.refusal(MARKER).await, 422);
+        let (answered, open) = (self.choose(false, None).await, self.submit(SENDER, 3, false).await);
+        if self.run.random.gen_bool(0.5) { clamd.freeze(true) } else { clamd.kill() }
+        assert_eq!(self.refusal(CONTENT).await, 503);
+        self.run.provider.site.gateway.says("fairpost_gateway_scanner_failing 1").await;
+        for _ in 0..3 {
+            self.run.provider.next_heartbeat().await;
+            self.run.provider.advance(50).await;
+        }
+        assert!(self.try_to_accept(answered).await);
+        let timeline = self.run.timeline(&json!({ "id": self.record.letters[open].id })).await;
+        assert!(timeline.iter().all(|entry| entry["type"] != "outage"), "{timeline:?}");
+        assert!(self.run.mails("&to=never@example.net").await.is_empty());
+        clamd.kill();
+        clamd.launch();
+        self.run.provider.site.gateway.says("fairpost_gateway_scanner_failing 0").await;
+        self.clamd = Some(clamd);
+    }
+}
