@@ -8,6 +8,9 @@ use super::{DelayAfterSubmission, Mail, SecondFactor, Stage, WaivedAuthFactor};
 /// For how long after a start the unsent rows can still be sent.
 pub(crate) const UNSENT_KEPT: Span = Span::from_seconds(30 * 86_400);
 
+/// How many invitations of a mailing may be on their way to the relay, and so leave after a stop.
+pub(crate) const IN_FLIGHT: usize = 5;
+
 /// The row that a mail was made of.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailingPlace {
@@ -242,6 +245,8 @@ pub(crate) struct RowProgress {
     pub(crate) needs_attention: bool,
     /// Whether it needed paper, and a user has said that she has seen to that.
     pub(crate) is_handled: bool,
+    /// Whether a download of the letters for the post has had it.
+    pub(crate) is_downloaded: bool,
     pub(crate) reports: i64,
     /// How many of its obstacles the sender has been told.
     pub(crate) told: i64,

@@ -9,21 +9,21 @@
 //!
 //! The crate clamav-client drops the reply when clamd closes a stream that is too long, which then looks like a failure.
 
+mod probes;
 #[cfg(test)]
 mod tests;
 
-use std::io::{self, Cursor, Read};
+use std::io::{self, Read};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{Semaphore, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::common::metrics;
@@ -39,8 +39,6 @@ const AT_ONCE: usize = 8;
 const SMALL_BYTES: u64 = 100_000;
 /// For how long the outcome of a test of its limits is relied on.
 const MEMORY: Duration = Duration::from_secs(600);
-/// More than clamd allows for `MaxRecursion`.
-const NESTING: usize = 300;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Scan {
@@ -111,21 +109,17 @@ impl Scanner {
 
     /// Whether it finds the EICAR test file as an attachment behind `padding` bytes of text.
     pub(crate) async fn finds_test_file(&self, padding: u64) -> anyhow::Result<bool> {
-        let head = "MIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\n";
-        let attachment = format!(
-            "\r\n--b\r\nContent-Type: application/octet-stream\r\nContent-Transfer-Encoding: base64\r\n\r\n{}\r\n--b--\r\n",
-            BASE64_STANDARD.encode(test_file())
-        );
-        let mail =
-            Read::chain(Read::chain(head.as_bytes(), Read::take(Lines, padding)), Cursor::new(attachment));
-        Ok(matches!(self.ask(mail).await?, Scan::Found(_)))
+        Ok(matches!(self.ask(probes::test_mail(padding)).await?, Scan::Found(_)))
     }
 
     /// Whether `AlertExceedsMax` is set.
     pub(crate) async fn reports_its_limits(&self) -> anyhow::Result<bool> {
-        let nested =
-            "Content-Type: message/rfc822\r\n\r\nReceived: by probe\r\n".repeat(NESTING) + "\r\nprobe\r\n";
-        Ok(self.ask(Cursor::new(nested)).await? == Scan::TooLarge)
+        Ok(self.ask(probes::nested_mail()).await? == Scan::TooLarge)
+    }
+
+    /// Whether it skips the end of a large file in an archive unnoticed, as when `MaxFileSize` is below `MaxScanSize`.
+    pub(crate) async fn truncates_archives(&self) -> anyhow::Result<bool> {
+        Ok(self.ask(spawn_blocking(probes::large_archive).await??).await? == Scan::NothingFound)
     }
 
     async fn reads_all_of(&self, size: u64) -> anyhow::Result<bool> {
@@ -197,22 +191,5 @@ async fn exchange(
             Ok(String::from_utf8_lossy(reply).into_owned())
         }
         _ => Err(written.err().unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into()).into()),
-    }
-}
-
-/// The EICAR test file, which is harmless. It is stored backwards, so that no scanner reports this program.
-pub(crate) fn test_file() -> Vec<u8> {
-    let backwards = br"*H+H$!ELIF-TSET-SURIVITNA-DRADNATS-RACIE$}7)CC7)^P(45XZP\4[PA@%P!O5X";
-    std::hint::black_box(backwards).iter().rev().copied().collect()
-}
-
-/// Endless text.
-struct Lines;
-
-impl Read for Lines {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        buffer.fill(b'x');
-        buffer.iter_mut().step_by(76).for_each(|byte| *byte = b'\n');
-        Ok(buffer.len())
     }
 }

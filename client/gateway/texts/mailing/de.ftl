@@ -149,7 +149,9 @@ mailing-former-user = Ein früherer Benutzer
 mailing-held =
     Der Versand wurde angehalten, als dieses Schreiben schon signiert war. Setzen Sie ihn nicht fort, wird es am
     { $time } zurückgezogen.
-mailing-held-some = Für bereits signierte Schreiben bleibt weniger Zeit: siehe Liste.
+mailing-held-some =
+    Bereits signierte Schreiben werden zurückgezogen, wenn Sie nicht rechtzeitig fortfahren: Ihre Zeilen nennen das
+    Datum.
 mailing-infected = Von unserem Virenscanner abgelehnte Schreiben: { $count }.
 mailing-unsent-stopped = Der Versand wurde angehalten.
 mailing-unsent-withdrawn = Der Serienbrief wurde zurückgezogen.
@@ -199,6 +201,9 @@ mailing-paper = Schreiben für den Postversand (ZIP)
 mailing-paper-hint =
     Zum Drucken: die abgelehnten, unzustellbaren und nicht rechtzeitig angenommenen, außer den erledigten, mit Liste.
 mailing-handled = Erledigt
+mailing-partly-handled =
+    Die heruntergeladenen Schreiben sind als erledigt markiert. Seither sind weitere gescheitert: Laden Sie die Datei
+    erneut herunter.
 mailing-paper-included = Enthalten. Die Dateinamen beginnen mit der Zeilennummer.
 mailing-paper-listed = Nicht enthalten.
 mailing-paper-missing = Fehlt: Unsere Kopie ist gelöscht oder nicht lesbar. Bitte drucken Sie Ihre eigene.
@@ -220,8 +225,7 @@ mailing-summary-sent =
     Ergebnis hat.
 mailing-summary-incomplete =
     Der Versand ist beendet, und Ihr Serienbrief enthält nicht gesendete Schreiben. Die Gründe stehen im Portal.
-mailing-summary-withdrawn =
-    Ihr Serienbrief wurde zurückgezogen. Es wird kein weiteres Schreiben gesendet. Dies ist der Stand:
+mailing-summary-withdrawn = Ihr Serienbrief wurde zurückgezogen. Dies ist der Stand:
 mailing-summary-obstacles = Zu Ihrem Serienbrief gibt es neue Meldungen. Das ist der aktuelle Stand:
 mailing-summary-ended = Kein Schreiben Ihres Serienbriefs ist mehr offen. Das ist das Ergebnis:
 mailing-summary-news = Neue Probleme:

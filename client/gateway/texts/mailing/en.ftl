@@ -141,7 +141,8 @@ mailing-withdrawn-by = { $user } withdrew this mailing on { $time }.
 mailing-withdrawn-because = Reason: { $reason }
 mailing-former-user = A former user
 mailing-held = Sending was stopped after this letter was signed. Unless you continue, it will be withdrawn on { $time }.
-mailing-held-some = Letters that were already signed have less time: see the list.
+mailing-held-some =
+    Letters that were already signed are withdrawn unless you continue in time: their rows name the date.
 mailing-infected = Letters that our malware scanner refused: { $count }.
 mailing-unsent-stopped = Sending was stopped.
 mailing-unsent-withdrawn = The mailing was withdrawn.
@@ -185,6 +186,8 @@ mailing-paper-hint =
     For printing: those that were declined, undeliverable or not accepted in time, unless marked as handled, with a
     list.
 mailing-handled = Handled
+mailing-partly-handled =
+    The letters that you downloaded are marked as handled. Others have failed since: download again to get them.
 mailing-paper-included = Included. The names of its files begin with the row number.
 mailing-paper-listed = Not included.
 mailing-paper-missing = Missing: our copy has been deleted or cannot be read. Please print your own.
@@ -206,7 +209,7 @@ mailing-summary-sent =
     outcome.
 mailing-summary-incomplete =
     Sending has ended, and your mailing has letters that were not sent. Its page in the portal gives the reasons.
-mailing-summary-withdrawn = Your mailing was withdrawn, and no further letter will be sent. This is its current state:
+mailing-summary-withdrawn = Your mailing was withdrawn. This is its current state:
 mailing-summary-obstacles = There are new reports on your mailing. This is its current state:
 mailing-summary-ended = No letter of your mailing is open any more. This is the result:
 mailing-summary-news = New problems:

@@ -149,7 +149,7 @@ mailing-withdrawn-by = { $user } retiró este envío el { $time }.
 mailing-withdrawn-because = Motivo: { $reason }
 mailing-former-user = Un antiguo usuario
 mailing-held = El envío se detuvo después de firmar esta carta. Si no continúa, se retirará el { $time }.
-mailing-held-some = Las cartas ya firmadas tienen menos tiempo: vea la lista.
+mailing-held-some = Las cartas ya firmadas se retirarán si no continúa a tiempo: sus filas indican la fecha.
 mailing-infected = Cartas rechazadas por nuestro antivirus: { $count }.
 mailing-unsent-stopped = Se detuvo el envío.
 mailing-unsent-withdrawn = El envío se retiró.
@@ -194,6 +194,9 @@ mailing-paper = Cartas para el correo postal (ZIP)
 mailing-paper-hint =
     Para imprimir: las rechazadas, no entregables o no aceptadas a tiempo, salvo las ya resueltas, con una lista.
 mailing-handled = Resuelta
+mailing-partly-handled =
+    Las cartas descargadas están marcadas como resueltas. Otras han fallado desde entonces: vuelva a descargar para
+    obtenerlas.
 mailing-paper-included = Incluida. Los nombres de sus archivos empiezan por el número de fila.
 mailing-paper-listed = No incluida.
 mailing-paper-missing = Falta: nuestra copia se ha eliminado o no se puede leer. Imprima la suya.
@@ -213,7 +216,7 @@ mailing-outcome-ended = Envío en serie finalizado
 mailing-summary-sent =
     Se han enviado todas las cartas. Le escribiremos si hay problemas y cuando todas tengan resultado.
 mailing-summary-incomplete = El envío ha terminado y hay cartas que no se han enviado. El portal indica los motivos.
-mailing-summary-withdrawn = Su envío se ha retirado y no se enviarán más cartas. Este es su estado:
+mailing-summary-withdrawn = Su envío se ha retirado. Este es su estado:
 mailing-summary-obstacles = Hay nuevos avisos sobre su envío. Este es su estado actual:
 mailing-summary-ended = Ya no queda ninguna carta pendiente. Este es el resultado:
 mailing-summary-news = Problemas nuevos:

@@ -151,7 +151,8 @@ mailing-withdrawn-because = Motif : { $reason }
 mailing-former-user = Un ancien utilisateur
 mailing-held =
     L'envoi a été arrêté après la signature de ce courrier. Si vous ne continuez pas, il sera retiré le { $time }.
-mailing-held-some = Les courriers déjà signés ont moins de temps : voir la liste.
+mailing-held-some =
+    Les courriers déjà signés seront retirés si vous ne continuez pas à temps : leurs lignes indiquent la date.
 mailing-infected = Courriers refusés par notre antivirus : { $count }.
 mailing-unsent-stopped = L'envoi a été arrêté.
 mailing-unsent-withdrawn = Le publipostage a été retiré.
@@ -198,6 +199,9 @@ mailing-paper = Courriers à envoyer par la poste (ZIP)
 mailing-paper-hint =
     À imprimer : ceux qui sont refusés, non distribuables ou non réclamés, sauf ceux déjà traités, avec une liste.
 mailing-handled = Traité
+mailing-partly-handled =
+    Les courriers téléchargés sont marqués comme traités. D'autres ont échoué depuis : téléchargez à nouveau pour les
+    obtenir.
 mailing-paper-included = Inclus. Les noms de ses fichiers commencent par le numéro de ligne.
 mailing-paper-listed = Non inclus.
 mailing-paper-missing = Manquant : notre copie est supprimée ou illisible. Imprimez la vôtre.
@@ -219,7 +223,7 @@ mailing-summary-sent =
     un résultat.
 mailing-summary-incomplete =
     L'envoi a pris fin, et des courriers de votre publipostage ne sont pas partis. Le portail en donne les raisons.
-mailing-summary-withdrawn = Votre publipostage a été retiré et aucun autre courrier ne sera envoyé. Voici son état :
+mailing-summary-withdrawn = Votre publipostage a été retiré. Voici son état :
 mailing-summary-obstacles = Il y a du nouveau pour votre publipostage. Voici son état actuel :
 mailing-summary-ended = Plus aucun courrier de votre publipostage n'est en attente. Voici le résultat :
 mailing-summary-news = Nouveaux problèmes :

@@ -143,7 +143,7 @@ mailing-withdrawn-because = Motivo: { $reason }
 mailing-former-user = Un ex utente
 mailing-held =
     L'invio è stato interrotto dopo la firma di questa lettera. Se non prosegue, sarà ritirata in data { $time }.
-mailing-held-some = Per le lettere già firmate resta meno tempo: veda l'elenco.
+mailing-held-some = Le lettere già firmate saranno ritirate se non prosegue in tempo: le loro righe indicano la data.
 mailing-infected = Lettere rifiutate dal nostro antivirus: { $count }.
 mailing-unsent-stopped = L'invio è stato interrotto.
 mailing-unsent-withdrawn = L'invio è stato ritirato.
@@ -188,6 +188,8 @@ mailing-paper = Lettere da spedire per posta (ZIP)
 mailing-paper-hint =
     Da stampare: quelle rifiutate, non recapitabili o non accettate in tempo, tranne quelle già gestite, con un elenco.
 mailing-handled = Gestita
+mailing-partly-handled =
+    Le lettere scaricate sono segnate come gestite. Altre sono fallite nel frattempo: scarichi di nuovo per ottenerle.
 mailing-paper-included = Inclusa. I nomi dei file iniziano con il numero di riga.
 mailing-paper-listed = Non inclusa.
 mailing-paper-missing = Mancante: la nostra copia è stata eliminata o non è leggibile. Stampi la sua.
@@ -207,7 +209,7 @@ mailing-outcome-ended = Invio in serie concluso
 mailing-summary-sent =
     Tutte le lettere del suo invio sono partite. Le scriveremo in caso di problemi e quando ognuna avrà un esito.
 mailing-summary-incomplete = L'invio è terminato e ci sono lettere che non sono partite. Il portale ne indica i motivi.
-mailing-summary-withdrawn = Il Suo invio è stato ritirato e non partiranno altre lettere. Questo è lo stato attuale:
+mailing-summary-withdrawn = Il Suo invio è stato ritirato. Questo è lo stato attuale:
 mailing-summary-obstacles = Ci sono nuove segnalazioni sul suo invio. Questo è lo stato attuale:
 mailing-summary-ended = Nessuna lettera del suo invio è più aperta. Questo è il risultato:
 mailing-summary-news = Nuovi problemi:

@@ -9,24 +9,31 @@ use super::{Check, Finding};
 use crate::config::Config;
 use crate::services::scanner::Scanner;
 
+const SILENT: &str = "it does not answer";
+
 pub(super) async fn look(config: &Config, patience: Duration) -> Option<Finding> {
     let settings = config.scanner.as_ref()?;
     let (check, scanner) = (Check { name: "scanner", subject: &settings.address }, Scanner::new(settings));
-    let ask = async { anyhow::Ok((scanner.finds_test_file(0).await?, scanner.reports_its_limits().await?)) };
-    Some(match timeout(patience, Box::pin(ask)).await.context("it does not answer").flatten() {
+    let problem = async {
+        if !timeout(patience, scanner.finds_test_file(0)).await.context(SILENT)?? {
+            let advice = "load its signatures with freshclam, and set `ScanMail yes` in clamd.conf";
+            return Ok(Some(("it does not find the EICAR test file in an attachment", advice)));
+        }
+        let skips = async { Ok(!scanner.reports_its_limits().await? || scanner.truncates_archives().await?) };
+        let skips: anyhow::Result<_> =
+            timeout(Duration::from_secs(settings.timeout_seconds), skips).await.context(SILENT)?;
+        anyhow::Ok(skips?.then_some((
+            "it answers OK for what exceeds its limits, such as a large file in an archive",
+            "in clamd.conf, set `AlertExceedsMax yes` and the same MaxFileSize as MaxScanSize, and restart clamd",
+        )))
+    };
+    Some(match Box::pin(problem).await {
         Err(error) => check.fails(
             format!("{error:#}"),
             "no mail can be sent: start clamd, and set scanner.address to its LocalSocket, or to HOST:PORT",
         ),
-        Ok((false, _)) => check.fails(
-            "it does not find the EICAR test file in an attachment",
-            "load its signatures with freshclam, and set `ScanMail yes` in clamd.conf",
-        ),
-        Ok((true, false)) => check.fails(
-            "it answers OK for what exceeds its limits, such as a deeply nested archive",
-            "set `AlertExceedsMax yes` in clamd.conf, and restart clamd",
-        ),
-        Ok((true, true)) => check.ok(
+        Ok(Some((found, advice))) => check.fails(found, advice),
+        Ok(None) => check.ok(
             "it finds the EICAR test file, and reports exceeded limits; the age of its signatures was not checked",
         ),
     })
@@ -46,7 +53,8 @@ mod tests {
         let (provider, patience) = (Provider::new(), Duration::from_secs(600));
         assert!(look(&provider.config(""), patience).await.is_none());
         for (settings, level, words) in [
-            ("AlertExceedsMax yes", Severity::Ok, "it finds"),
+            ("AlertExceedsMax yes\nMaxFileSize 9M\nMaxScanSize 9M", Severity::Ok, "it finds"),
+            ("AlertExceedsMax yes\nMaxFileSize 2M\nMaxScanSize 9M", Severity::Failure, "answers OK"),
             ("", Severity::Failure, "answers OK"),
             ("AlertExceedsMax yes\nScanMail no", Severity::Failure, "does not find"),
         ] {

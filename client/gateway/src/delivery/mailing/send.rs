@@ -3,8 +3,8 @@
 //! A row's task queues the next row whatever comes of its own, so a failing row holds up no other. The task may run any
 //! number of times, also at once: the store takes only one mail for a row.
 //!
-//! Rows stay only a few ahead of the relay, so that their deadlines don't run while they wait. A stop keeps back the
-//! invitations of those few too (`portal::tests::mailing::brake`).
+//! Rows stay only a few ahead of the relay, so that their deadlines don't run while they wait. Deferred invitations
+//! don't count. A stop keeps back all that are not being offered (`portal::tests::mailing::brake`).
 
 use fairpost::{Address, Span, Timestamp};
 use tokio::task::spawn_blocking;
@@ -13,7 +13,7 @@ use crate::delivery::certify_mail::{
     Letter, LetterFile, Mailbox, RequestedOptions, SubmissionRejection, SubmittedMail, certify,
 };
 use crate::delivery::gateway::Gateway;
-use crate::model::mailing::{CommonLetter, Mailing, Row, Unsent, held_until};
+use crate::model::mailing::{CommonLetter, IN_FLIGHT, Mailing, Row, Unsent, held_until};
 use crate::model::reference::SENT_BY;
 use crate::model::{Mail, MailingPlace, SecondFactor, Task, TaskOutcome, is_same};
 use crate::storage::files::SpooledBuffer;
@@ -22,8 +22,6 @@ use crate::storage::store::portal_drafts::draft_file_name;
 
 /// A row that has failed for so long is left unsent, so that its sender hears of it within the hour.
 const PATIENCE: Span = Span::from_seconds(20 * 60);
-/// How many invitations of a mailing may wait for the relay or be on their way to it. Deferred ones don't count.
-const AHEAD: usize = 5;
 /// A held invitation looks at its mailing so often, in case it has missed the new start.
 const HOLD_POLL: Span = Span::from_seconds(300);
 
@@ -41,7 +39,7 @@ pub(crate) async fn send_row(
         Some(row) => {
             let (ahead, now) =
                 (store.rows_ahead(id, number, gateway.relay.is_closed()).await?, fairpost::now());
-            if let Some(newest) = ahead.iter().max().filter(|_| ahead.len() >= AHEAD) {
+            if let Some(newest) = ahead.iter().max().filter(|_| ahead.len() >= IN_FLIGHT) {
                 let pause = (now.distance(*newest).millis() / 20).clamp(50, 5000);
                 return Ok(TaskOutcome::Again(now.plus(Span::from_millis(pause))));
             }
@@ -56,6 +54,24 @@ pub(crate) async fn send_row(
         None => store.release_mailing_letter(id).await?,
     }
     result.map(|()| TaskOutcome::Done)
+}
+
+/// Offers a mail's invitation. That of a row waits while [`IN_FLIGHT`] others are being offered.
+pub(crate) async fn in_turn(
+    gateway: &Gateway,
+    place: Option<MailingPlace>,
+    offer: impl Future<Output = anyhow::Result<TaskOutcome>>,
+) -> anyhow::Result<TaskOutcome> {
+    let Some(place) = place else { return offer.await };
+    if !gateway.store.begin_offer(&place).await? {
+        // Spread out, since a whole mailing may be waiting.
+        let pause = Span::from_millis(500 + rand::random::<u64>() % 10_000);
+        return Ok(TaskOutcome::Again(fairpost::now().plus(pause)));
+    }
+    let outcome = offer.await;
+    // An error here must not have the invitation sent again.
+    drop(gateway.store.end_offer(&place).await);
+    outcome
 }
 
 /// What becomes of an invitation that a stop keeps back.

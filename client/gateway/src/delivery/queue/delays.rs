@@ -44,9 +44,7 @@ pub(super) async fn watch(gateway: Arc<Gateway>) {
 }
 
 pub(crate) async fn report(gateway: &Gateway, now: Timestamp) -> anyhow::Result<()> {
-    let store = &gateway.store;
-    let before =
-        Timestamp::from_millis(now.millis().saturating_sub(DELAYED.millis())).unwrap_or(Timestamp::EPOCH);
+    let (store, before) = (&gateway.store, an_hour_before(now));
     while let mails @ [_, ..] = store.newly_delayed(now, before).await?.as_slice() {
         for mail in mails {
             let reason = if gateway.relay.is_closed() { NO_CONNECTION } else { WAITING };
@@ -80,6 +78,10 @@ pub(crate) async fn report(gateway: &Gateway, now: Timestamp) -> anyhow::Result<
         }
     }
     Ok(())
+}
+
+fn an_hour_before(now: Timestamp) -> Timestamp {
+    Timestamp::from_millis(now.millis().saturating_sub(DELAYED.millis())).unwrap_or(Timestamp::EPOCH)
 }
 
 async fn tell(
@@ -116,7 +118,7 @@ async fn tell(
     for (mailing, _) in mailings {
         store.mark_mailing_checked(&mailing.id, mailing.started).await?;
     }
-    Ok(store.mark_delays_told(to).await?)
+    Ok(store.mark_delays_told(to, an_hour_before(now)).await?)
 }
 
 /// `mails` are the first of `number`.

@@ -50,11 +50,12 @@ const LATE_FRACTION: u64 = 10;
 /// # Errors
 ///
 /// When it can't be sent now.
-pub(crate) async fn deliver(
-    gateway: &Gateway,
-    mail: Mail,
-    mut attempt: Attempt,
-) -> anyhow::Result<TaskOutcome> {
+pub(crate) async fn deliver(gateway: &Gateway, mail: Mail, attempt: Attempt) -> anyhow::Result<TaskOutcome> {
+    let place = mail.options.mailing.clone().filter(|_| mail.stage == Stage::Sealed);
+    mailing::in_turn(gateway, place, Box::pin(invite(gateway, mail, attempt))).await
+}
+
+async fn invite(gateway: &Gateway, mail: Mail, mut attempt: Attempt) -> anyhow::Result<TaskOutcome> {
     let (store, is_first, is_unsent) = (&gateway.store, attempt.number == 0, mail.stage == Stage::Sealed);
     if mail.stage.is_end()
         || mail.is_link_disabled

@@ -1,5 +1,7 @@
 //! Tests against a real clamd. `portal::tests::mailing::malware` has the pages and the API.
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use fairpost_fixtures::clamd::{Clamd, FINDING, MARKER};
 
 use super::*;

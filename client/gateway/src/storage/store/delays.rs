@@ -16,10 +16,13 @@ const IS_UNSENT: &str = "stage = 'sealed' AND expires > $1 AND detail = '' AND r
 const BATCH: u32 = 200;
 
 impl Store {
-    /// Some of the unsent mails from before `before` whose delay is not on record.
+    /// Some of the unsent mails from before `before` whose delay is not on record. A row's wait begins again when its
+    /// mailing is resumed.
     pub(crate) async fn newly_delayed(&self, now: Timestamp, before: Timestamp) -> Result<Vec<Mail>> {
         let query = format!(
-            "SELECT {MAIL} FROM mails WHERE delay = 0 AND created <= $2 AND {IS_UNSENT} LIMIT {BATCH}"
+            "SELECT {MAIL} FROM mails WHERE delay = 0 AND created <= $2 AND {IS_UNSENT} AND NOT EXISTS \
+             (SELECT 1 FROM mailing_rows r JOIN mailings g ON g.id = r.mailing WHERE r.mail = mails.id \
+             AND g.started > $2) LIMIT {BATCH}"
         );
         self.fetch_mails(sqlx::query(&query).bind(millis(now)).bind(millis(before))).await
     }
@@ -57,9 +60,10 @@ impl Store {
         Ok((self.fetch_mails(oldest).await?, count as usize))
     }
 
-    pub(crate) async fn mark_delays_told(&self, sender: &Address) -> Result<()> {
-        let update = "UPDATE mails SET delay = 2 WHERE stage = 'sealed' AND delay = 1 AND lower(sender) = $1";
-        self.database.execute(sqlx::query(update).bind(sender.as_str().to_ascii_lowercase())).await.map(drop)
+    pub(crate) async fn mark_delays_told(&self, sender: &Address, before: Timestamp) -> Result<()> {
+        let update = "UPDATE mails SET delay = 2 WHERE stage = 'sealed' AND delay = 1 AND lower(sender) = $1 AND created <= $2";
+        let update = sqlx::query(update).bind(sender.as_str().to_ascii_lowercase()).bind(millis(before));
+        self.database.execute(update).await.map(drop)
     }
 
     /// The ids of the mailings that were started before this time, and not looked at since.

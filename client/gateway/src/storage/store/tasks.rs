@@ -6,7 +6,7 @@ use sqlx::AnyConnection;
 
 use super::task_order::DEQUEUE;
 use super::{Store, mails, millis, placeholders};
-use crate::model::{MAX_REMINDERS, Stage, Task, TaskOutcome};
+use crate::model::{MAX_REMINDERS, Stage, Task, TaskOutcome, TimelineEventKind};
 
 /// The lease on a task, unless the worker [renews](Store::renew) it. Afterwards another worker may take the task.
 pub const LEASE: Span = Span::from_seconds(30);
@@ -141,7 +141,9 @@ async fn complete(
     }
     remove(connection, task).await?;
     let TaskOutcome::Reached { stage, at } = progress else { return Ok(()) };
-    let Some(advanced) = mails::advance(connection, task.mail(), *stage, *at).await? else { return Ok(()) };
+    let Some(advanced) = mails::advance(connection, task.mail(), *stage, *at).await? else {
+        return if *stage == Stage::Sent { record_overtaken(connection, task.mail()).await } else { Ok(()) };
+    };
     let (now, mail) = (fairpost::now(), || task.mail().to_owned());
     let awaits_posting = *stage == Stage::Sent
         && advanced.posted.is_none()
@@ -174,6 +176,19 @@ async fn complete(
                 .execute(&mut *connection)
                 .await?;
         }
+    }
+    Ok(())
+}
+
+/// A withdrawal can overtake the relay's answer. Its recipient has an invitation all the same, and gets the notice.
+async fn record_overtaken(connection: &mut AnyConnection, mail: &str) -> sqlx::Result<()> {
+    let record = "INSERT INTO timeline (exchange, step, happened, detail) SELECT exchange, $2, $3, '' FROM mails \
+                  WHERE id = $1 AND stage = 'withdrawn' \
+                  AND NOT EXISTS (SELECT 1 FROM timeline WHERE exchange = mails.exchange AND step = $2)";
+    let now = fairpost::now();
+    let record = sqlx::query(record).bind(mail).bind(TimelineEventKind::Invited.name()).bind(millis(now));
+    if record.execute(&mut *connection).await?.rows_affected() > 0 {
+        insert(connection, &[Task::NotifyWithdrawal { mail: mail.to_owned() }], now).await?;
     }
     Ok(())
 }

@@ -68,7 +68,7 @@ impl View {
         let Mailing { author, sender, .. } = &self.mailing;
         let is_author = author.as_ref().is_some_and(|author| is_same(author, &user.address));
         if is_author && user.may_send() && user.owns(sender) {
-            self.count(|state| self.can_resume(state))
+            self.count(|state| self.can_resume(state) && state != RowState::Unsent(Unsent::Malware))
         } else {
             0
         }

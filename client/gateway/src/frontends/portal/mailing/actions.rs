@@ -68,7 +68,7 @@ pub(in crate::frontends::portal) async fn remind(
     Ok(redirect(&format!("{}?reminded={reminded}&spared={}", view.path(), open.len() - reminded)))
 }
 
-/// An old page dismisses no failure that it has not shown.
+/// An old page dismisses no failure that it has not shown, and a download none that came after it.
 pub(in crate::frontends::portal) async fn dismiss(
     Extension(user): Extension<User>,
     Path(id): Path<String>,
@@ -77,13 +77,16 @@ pub(in crate::frontends::portal) async fn dismiss(
     if user.query.get("seen") != view.count(RowState::needs_paper).to_string() {
         return Ok(redirect(&format!("{}?done=outdated", view.path())));
     }
-    for rows in view.unhandled().chunks(AT_ONCE) {
+    let (downloaded, others): (Vec<_>, Vec<_>) =
+        view.unhandled().into_iter().partition(|row| row.is_downloaded);
+    let query = if downloaded.is_empty() || others.is_empty() { "" } else { "?done=partly" };
+    for rows in if downloaded.is_empty() { others } else { downloaded }.chunks(AT_ONCE) {
         for mail in mails(&user, rows).await? {
             mail::record(&user, &mail, StaffAction::Dismiss).await?;
             user.store().dismiss(&mail.id).await?;
         }
     }
-    Ok(redirect(&view.path()))
+    Ok(redirect(&format!("{}{query}", view.path())))
 }
 
 async fn remind_one(user: &User, mail: Mail) -> Result<bool, Failure> {

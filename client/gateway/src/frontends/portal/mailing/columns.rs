@@ -45,17 +45,31 @@ impl Candidates {
         let all = |fits: &dyn Fn(usize) -> bool| (0..table.width()).filter(|column| fits(*column)).collect();
         let is_headed =
             |column: usize, words| table.headings.get(column).is_some_and(|one| mentions(one, words));
-        let is_address = |cell: &str| table::address(cell).is_some() && !is_file(cell);
+        let has_address = |cell: &str| {
+            let mut words = cell.split([' ', ';', ',', '/']).filter(|word| word.contains('@')).take(2);
+            !is_file(cell)
+                && (table::address(cell).is_some() || words.any(|word| table::address(word).is_some()))
+        };
         let addresses = all(&|column| {
-            table.column(column).any(is_address)
-                || is_headed(column, EMAILS) && table.column(column).all(|cell| cell.contains('@'))
+            let is_meant = || {
+                table.column(column).next().is_none() || table.column(column).any(|cell| cell.contains('@'))
+            };
+            table.column(column).any(has_address) || is_headed(column, EMAILS) && is_meant()
         });
-        let is_number = |cell: &str| spelling::phone_number(cell).is_some();
-        let has_digit = |cell: &str| cell.contains(|letter: char| letter.is_ascii_digit());
-        let phones = all(&|column| {
-            table.column(column).any(is_number)
-                || is_headed(column, MOBILES) && table.column(column).all(has_digit)
-        });
+        let has_digits =
+            |column| table.column(column).any(|cell| cell.contains(|letter: char| letter.is_ascii_digit()));
+        let is_mobile = |column| {
+            is_headed(column, MOBILES) && (has_digits(column) || table.column(column).next().is_none())
+        };
+        let has_mobiles = (0..table.width()).any(is_mobile);
+        let has_number = |column, prefix: &str| {
+            table.column(column).any(|cell| spelling::phone_number(&format!("{prefix}{cell}")).is_some())
+        };
+        // Beside a column of mobile numbers, national ones are landlines. A spreadsheet may have dropped the plus sign.
+        let is_phone = |column| {
+            is_headed(column, PHONES) && has_digits(column) && (!has_mobiles || has_number(column, "+"))
+        };
+        let phones = all(&|column| has_number(column, "") || is_mobile(column) || is_phone(column));
         Self { addresses, phones }
     }
 }

@@ -28,6 +28,8 @@ pub(in crate::frontends::portal) async fn download(
     Path(id): Path<String>,
 ) -> Answer {
     let view = downloads::requested(&user, &id).await?;
+    let numbers: Vec<_> = view.unhandled().iter().map(|row| row.number).collect();
+    user.store().mark_downloaded(&id, &numbers).await?;
     let (zip, body) = ZipStream::new();
     let response = downloads::respond(&user, &view, "paper.zip", body);
     tokio::spawn(async move {

@@ -127,14 +127,17 @@ fn columns(user: &User, plan: &Plan, needs_phone: bool) -> Markup {
         let sample = heading.or_else(|| table.column(column).next()).unwrap_or_default();
         (column.to_string(), format!("{}: {}", column_name(column), display_line(sample, 40)))
     }));
-    let open: Vec<_> =
-        plan.undecided.iter().map(|(role, _)| ((*role).to_owned(), user.say("portal-choose"))).collect();
+    let open: Vec<_> = plan.undecided.iter().map(|(role, _)| ((*role).to_owned(), String::new())).collect();
+    let mut question = choices.clone();
+    question.splice(..1, [(String::new(), user.say("portal-choose"))]);
     let form = FormView { visit: user, fields: &plan.columns.fields(), problems: &open };
     html! {
         h2 { (user.say("mailing-columns")) }
         .roles {
             @for (role, label, _) in plan.columns.roles() {
-                @if role != "phone" || needs_phone { (form.select(role, label, None, &choices)) }
+                @if role != "phone" || needs_phone {
+                    (form.select(role, label, None, if form.problem(role).is_some() { &question } else { &choices }))
+                }
             }
         }
         @if !table.skipped.is_empty() {

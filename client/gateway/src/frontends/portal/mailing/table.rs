@@ -2,6 +2,8 @@
 //!
 //! No line is dropped unseen: each is empty, a row, or among those that the review shows as skipped.
 
+use std::collections::BTreeSet;
+
 use fairpost::Address;
 
 use crate::model::{display_line, read_address_list};
@@ -145,34 +147,40 @@ fn first_row(lines: &[Line], is_file: impl Fn(&str) -> bool) -> usize {
         .take(MAX_SKIPPED)
         .take_while(|line| !line.has(&is_file) && !line.has_stray_quote)
         .collect();
-    let is_headings = |line: &&Line| {
-        !line.has(is_like_address) && line.has(|cell| ADDRESS_HEADINGS.contains(&letters(cell).as_str()))
-    };
-    let with_address = top.iter().position(|line| line.has(is_like_address)).unwrap_or(top.len());
-    // A title may have the firm's own address, but is narrower than the headings.
-    let has_only_titles_above = |(place, headings): &(usize, &&Line)| {
-        top.iter()
-            .take(*place)
-            .all(|line| !line.has(is_like_address) || line.cells.len() + 1 < headings.cells.len())
+    let places = lines.iter().flat_map(|line| line.cells.iter().enumerate());
+    let columns: BTreeSet<_> =
+        places.filter(|(_, cell)| is_like_address(cell)).map(|(column, _)| column).collect();
+    let has_addresses = |column| columns.is_empty() || columns.contains(&column);
+    // Not a row that says "e-mail" in another column.
+    let is_headings = |line: &Line| {
+        let mut cells = line.cells.iter().enumerate();
+        !line.has(is_like_address)
+            && cells.any(|(column, cell)| {
+                ADDRESS_HEADINGS.contains(&letters(cell).as_str()) && has_addresses(column)
+            })
     };
     let width = |line: &Line| line.cells.len();
-    // Of several candidates, such as a title "Address: …" above the headings, the first of the widest.
-    let candidates =
-        top.iter().enumerate().filter(|(_, line)| is_headings(line)).filter(has_only_titles_above);
-    match candidates.rev().max_by_key(|(_, line)| width(line)) {
-        Some((place, _)) => place + 1,
-        None if with_address == lines.len() => 0,
-        None => {
-            let column =
-                lines.iter().find_map(|line| line.cells.iter().position(|cell| is_like_address(cell)));
-            let above = || top.iter().take(with_address).enumerate();
-            let full = lines.get(with_address).map_or(0, width);
-            // Headings in other words name the column of the addresses, which a row without an address leaves empty.
-            let named =
-                above().filter(|(_, line)| !line.cell(column).is_empty() && width(line) >= full.min(2));
-            let headings = named.rev().max_by_key(|(_, line)| width(line)).map(|(place, _)| place + 1);
-            let row = above().find(|(_, line)| width(line) >= full.saturating_sub(1).max(2));
-            headings.or(row.map(|(place, _)| place)).unwrap_or(with_address)
-        }
+    // A title may have the firm's own address, but is narrower than the headings.
+    let has_only_titles_above = |place: usize, headings: &Line| {
+        top.iter().take(place).all(|line| !line.has(is_like_address) || width(line) + 1 < width(headings))
+    };
+    // The first that is wide enough, since a title has one or two cells, and a row may have more than its headings.
+    let find = |fits: &dyn Fn(usize, &Line) -> bool| {
+        let candidates: Vec<_> = top.iter().enumerate().filter(|(place, line)| fits(*place, line)).collect();
+        let enough = candidates.iter().map(|(_, line)| width(line)).max()?.min(3);
+        candidates.iter().find(|(_, line)| width(line) >= enough).map(|(place, _)| place + 1)
+    };
+    if let Some(first) = find(&|place, line| is_headings(line) && has_only_titles_above(place, line)) {
+        return first;
     }
+    let Some(column) = lines.iter().find_map(|line| line.cells.iter().position(|cell| is_like_address(cell)))
+    else {
+        return 0;
+    };
+    let with_address = top.iter().position(|line| line.has(is_like_address)).unwrap_or(top.len());
+    let full = lines.get(with_address).map_or(0, width);
+    // Headings in other words name the column of the addresses, which a row without an address leaves empty.
+    let names_column = |line: &Line| !line.cell(Some(column)).is_empty() && width(line) >= full.min(2);
+    let row = top.iter().take(with_address).position(|line| width(line) >= full.saturating_sub(1).max(2));
+    find(&|place, line| place < with_address && names_column(line)).or(row).unwrap_or(with_address)
 }

@@ -51,6 +51,11 @@ fn no_recipient_disappears_among_headings_or_quotes() {
         ("Name;E-Mail\nIda;\nBen;b@example.net", (2, Fault::NoAddress)),
         ("Tenant;Tenant e-mail;Flat\nIda;;1\nBen;b@example.net;2", (2, Fault::NoAddress)),
         ("Tenants\nTenant;Contact\nIda\nBen;b@example.net", (3, Fault::NoAddress)),
+        ("Tenant;Tenant e-mail;By\nIda;;e-mail\nBen;b@example.net;post", (2, Fault::NoAddress)),
+        (
+            "Tenant;Contact;Flat\nIda;none;1;gone\nBen;b@example.net;2",
+            (2, Fault::BadAddress("none".to_owned())),
+        ),
         ("Ida;1;\nBen;2;b@example.net", (1, Fault::NoAddress)),
         ("Ben;b@example.net\nName;E-Mail\nIda;i@example.net", (2, Fault::BadAddress("E-Mail".to_owned()))),
         ("b@example.net\t\"top floor\ni@example.net\tcellar\n", (1, Fault::StrayQuote)),
@@ -92,10 +97,28 @@ fn no_guess_decides_between_two_addresses() {
         ("Owner;Tenant\no@example.net;a@example.net", true),
         ("a@example.net;\nb@example.net;\nc@example.net;o@example.net", true),
         ("Owner\tE-mail\no@example.net\t", true),
+        ("Owner\tTenant\no@example.net\ta@example.net; b@example.net\np@example.net\tnone", true),
+        ("E-mail;Parking\na@example.net;2 @ 80", false),
         ("Address;E-mail;By e-mail\nYard 1;a@example.net;yes", false),
         ("b@example.net;b@example.net.pdf", false),
     ] {
         let plan = plan(table, &file).unwrap();
+        assert_eq!([!plan.undecided.is_empty(), plan.rows.is_empty()], [is_asked; 2], "{table}");
+    }
+}
+
+#[test]
+fn no_guess_decides_between_two_numbers() {
+    for (headings, number, is_asked) in [
+        ("Caretaker;Tenant phone", "079 555 10 20", true),
+        ("Mobile caretaker;Tenant phone", "41795551020", true),
+        ("Caretaker;Mobile", "", true),
+        ("Mobile;Phone", "044 555 10 20", false),
+        ("Mobile;Account", "41795551020", false),
+    ] {
+        let table = format!("E-mail;{headings}\na@example.net;+41790000000;{number}");
+        let fields = [("table", &*table), ("factor", "sms")].map(|(name, value)| (name.into(), value.into()));
+        let plan = Plan::new(&Fields(fields.into()), &[], &[], 100).unwrap();
         assert_eq!([!plan.undecided.is_empty(), plan.rows.is_empty()], [is_asked; 2], "{table}");
     }
 }

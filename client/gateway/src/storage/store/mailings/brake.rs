@@ -4,10 +4,13 @@ use fairpost::{Address, Timestamp};
 use sqlx::{AnyConnection, Row as _};
 
 use super::rows::list;
-use crate::model::mailing::{About, Mailing, Unsent};
+use crate::model::mailing::{About, IN_FLIGHT, Mailing, MailingPlace, Unsent};
 use crate::storage::store::task_order::DEQUEUE;
 use crate::storage::store::tasks::LEASE;
 use crate::storage::store::{Result, Store, millis, time};
+
+/// No task takes longer, so an older offer belongs to a gateway that has died.
+const LONGEST_OFFER_MILLIS: i64 = 600_000;
 
 impl Store {
     /// Once this has returned, none of these rows becomes a mail, and no further invitation of theirs is offered. With
@@ -58,18 +61,43 @@ impl Store {
         Ok(self.database.fetch_optional(query).await?.is_some())
     }
 
-    /// When the mails of the last rows before this one were made whose invitations wait for their first try.
-    /// `with_failed` adds those that wait for another.
+    /// Returns `false` while [`IN_FLIGHT`] other invitations of the mailing are being offered, by any gateway.
+    pub(crate) async fn begin_offer(&self, place: &MailingPlace) -> Result<bool> {
+        let (id, number, now) = (place.mailing.clone(), i64::from(place.number), millis(fairpost::now()));
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                // PostgreSQL locks a row for whoever updates it.
+                let lock = sqlx::query("UPDATE mailings SET revision = revision WHERE id = $1");
+                lock.bind(&id).execute(&mut *connection).await?;
+                let others = "SELECT 1 FROM mailing_rows r JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 \
+                              AND r.offered IS NOT NULL AND r.offered > $3 AND r.number <> $2 AND m.stage = 'sealed'";
+                let others = sqlx::query(others).bind(&id).bind(number).bind(now - LONGEST_OFFER_MILLIS);
+                if others.fetch_all(&mut *connection).await?.len() >= IN_FLIGHT {
+                    return Ok(false);
+                }
+                let begin = sqlx::query("UPDATE mailing_rows SET offered = $3 WHERE mailing = $1 AND number = $2");
+                begin.bind(&id).bind(number).bind(now).execute(connection).await.map(|_| true)
+            })
+        });
+        change.await
+    }
+
+    pub(crate) async fn end_offer(&self, place: &MailingPlace) -> Result<()> {
+        let end = sqlx::query("UPDATE mailing_rows SET offered = NULL WHERE mailing = $1 AND number = $2");
+        self.database.change_with(end.bind(place.mailing.clone()).bind(i64::from(place.number))).await
+    }
+
+    /// When the mails of the rows around this one were made whose invitations wait for their first try. `with_failed`
+    /// adds those that wait for another.
     pub(crate) async fn rows_ahead(
         &self,
         id: &str,
         number: u32,
         with_failed: bool,
     ) -> Result<Vec<Timestamp>> {
-        let query = "SELECT m.created FROM (SELECT mail FROM mailing_rows WHERE mailing = $1 AND number < $4 \
-                     AND state = 'sent' AND held = 0 ORDER BY number DESC LIMIT 30) AS r \
-                     JOIN tasks t ON t.name = 'deliver:' || r.mail JOIN mails m ON m.id = r.mail \
-                     WHERE CASE WHEN t.failing_since IS NULL THEN t.due <= $2 ELSE $3 = 1 END";
+        let query = "SELECT m.created FROM mailing_rows r JOIN tasks t ON t.name = 'deliver:' || r.mail \
+                     JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 AND r.number BETWEEN $4 - 50 AND $4 + 50 \
+                     AND r.held = 0 AND CASE WHEN t.failing_since IS NULL THEN t.due <= $2 ELSE $3 = 1 END";
         let leased = millis(fairpost::now().plus(LEASE).plus(LEASE));
         let query =
             sqlx::query(query).bind(id).bind(leased).bind(i64::from(with_failed)).bind(i64::from(number));

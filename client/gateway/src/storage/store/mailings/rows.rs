@@ -12,7 +12,7 @@ impl Store {
     /// Of all rows, in their order.
     pub(crate) async fn mailing_progress(&self, id: &str) -> Result<Vec<RowProgress>> {
         let query = "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.held, r.handled, \
-                     m.stage, m.expires, m.attention, m.undecidable FROM mailing_rows r \
+                     r.downloaded, m.stage, m.expires, m.attention, m.undecidable FROM mailing_rows r \
                      LEFT JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 ORDER BY r.number";
         self.database.fetch_all(sqlx::query(query).bind(id)).await?.iter().map(read_progress).collect()
     }
@@ -55,6 +55,14 @@ impl Store {
         );
         let update = sqlx::query(&update).bind(id).bind(reason.name()).bind(self.encrypt_json(&detail)?);
         self.database.execute(update).await.map(drop)
+    }
+
+    pub(crate) async fn mark_downloaded(&self, id: &str, numbers: &[u32]) -> Result<()> {
+        let update = format!(
+            "UPDATE mailing_rows SET downloaded = 1 WHERE mailing = $1 AND number IN ({})",
+            list(numbers)
+        );
+        self.database.execute(sqlx::query(&update).bind(id)).await.map(drop)
     }
 
     /// Returns the time of the row's first failure; `None` if it no longer waits.
@@ -117,6 +125,7 @@ fn read_progress(row: &AnyRow) -> Result<RowProgress> {
         mail: row.try_get("mail")?,
         expires: row.try_get::<Option<i64>, _>("expires")?.map(time),
         needs_attention,
+        is_downloaded: row.try_get::<i64, _>("downloaded")? == 1,
         is_handled: state.needs_paper() && (!needs_attention || row.try_get::<i64, _>("handled")? == 1),
         reports: row.try_get("reports")?,
         told: row.try_get("told")?,

@@ -34,7 +34,7 @@ impl Day {
 
     /// The relay defers the first rows, and is slow with the others.
     pub(super) async fn stop_mailing(&mut self, is_resumed: bool) {
-        let deferred = self.run.random.gen_range(0..3);
+        let deferred = self.run.random.gen_range(0..8);
         let rows: Vec<_> = (0..ROWS).map(|row| self.new_recipient(row < deferred)).collect();
         let clerk = Clerk::sign_in(&self.run, &self.portal).await;
         let delay = std::mem::replace(&mut self.run.provider.relay.state().delay, Duration::from_secs(4));

@@ -48,7 +48,10 @@ async fn check_stop(mut site: Site) {
 
     let wait = sqlx::query("UPDATE tasks SET due = due + 86400000 WHERE name LIKE 'deliver:%'");
     wait.execute(&*store.database().pool()).await.unwrap();
+    let age = sqlx::query("UPDATE mails SET created = created - 4000000");
+    age.execute(&*store.database().pool()).await.unwrap();
     resume(&anna, &path).await;
+    assert!(store.newly_delayed(now, now).await.unwrap().is_empty(), "her own stop is no delay");
     site.start_queue();
     site.mail_to(ANNA, "Mailing sent").await;
     assert_eq!([site.mailboxes.of(BEN).len(), site.mails_of(ANNA).await.len()], [14; 2]);
@@ -145,4 +148,37 @@ async fn a_held_letter_is_withdrawn_at_half_time() {
         assert_eq!(site.gateway.store.has_task(&withdrawal).await.unwrap(), is_withdrawn);
     }
     assert!(site.mailboxes.all().is_empty());
+}
+
+#[tokio::test]
+async fn at_most_five_invitations_are_offered() {
+    let site = Site::new().await;
+    let path = start(&site.user(ANNA).await, &[BEN; 6], &[]).await;
+    let (mails, store) = (send(&site.gateway, &path, 1..=6).await, &site.gateway.store);
+    let place = |row: usize| mails[row].options.mailing.as_ref().unwrap();
+    for row in 0..5 {
+        assert!(store.begin_offer(place(row)).await.unwrap());
+    }
+    assert!(matches!(invite(&site.gateway, &mails[5]).await.unwrap(), TaskOutcome::Again(_)));
+    // After a crash, a row takes its own place again.
+    for row in [0, 5] {
+        assert!(matches!(invite(&site.gateway, &mails[row]).await.unwrap(), TaskOutcome::Reached { .. }));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overtaken_invitation_gets_its_notice() {
+    let mut site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN], &[]).await;
+    let (mail, store) = (send(&site.gateway, &path, [1]).await.remove(0), site.gateway.store.clone());
+    let answer = invite(&site.gateway, &mail).await.unwrap();
+    anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
+    site.start_queue();
+    site.mail_to(ANNA, "Mailing finished").await;
+    while store.has_task(&Task::NotifyWithdrawal { mail: mail.id.clone() }).await.unwrap() {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    store.complete(&Task::Deliver { mail: mail.id }, &answer).await.unwrap();
+    site.mail_to(BEN, "Wrong sum").await;
 }

@@ -135,10 +135,10 @@ async fn only_failed_letters_are_printed() {
     assert!(index.matches("Not included").count() == 4 && index.contains("Sending was stopped"), "{index}");
     site.gateway.store.files().remove(&mails[3].opening_file()).await.unwrap();
     assert!(download().await.contains_key("INCOMPLETE.txt"));
-    anna.post(&format!("{path}/dismiss?seen=3"), &[]).await.expect(200, "Handled");
-    assert!(site.gateway.store.needing_attention(&mails).await.unwrap().is_empty());
-    // A second wave, and a late report on a letter that has been posted.
+    // One more fails after the download, and a late report comes for a letter that has been posted.
     site.end(&mails[1], Stage::Expired).await;
+    anna.post(&format!("{path}/dismiss?seen=4"), &[]).await.expect(200, "Others have failed since");
+    assert_eq!(site.gateway.store.needing_attention(&mails).await.unwrap(), [mails[1].id.clone()]);
     site.gateway
         .store
         .add_report(&mails[4].id, &DeliveryReport::FailedLate("550".to_owned()), None)
