@@ -70,7 +70,7 @@ fn incoming(postfix: &Postfix, config: &Config) -> Finding {
     let check = Check { name: "Postfix", subject: "relay.inbound_address" };
     let address = config.relay.inbound_address;
     let Some(back) = postfix.way_back(address) else {
-        let advice = "add master-inbound.cf to master.cf: see docs/gateway/setup.md";
+        let advice = "add master-inbound.cf with `add-port.sh inbound`: see docs/gateway/setup.md";
         return check.fails(format!("no service in master.cf listens on {address}"), advice);
     };
     if !postfix.milters(back).is_empty() {

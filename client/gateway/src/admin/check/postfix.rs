@@ -5,6 +5,7 @@
 //! | `postconf` | reads the configuration and lookup tables |
 //! | `aliases` | aliases are expanded exactly once around each content filter |
 //! | `connector` | the connector port requires TLS, and no mail brings its own DKIM results |
+//! | `filters` | the provider's own filters still see the mail |
 //! | `outgoing` | Postfix reports the next server's reply; rules that depend on the envelope sender |
 //! | `domain` | which addresses of the gateway's domain are accepted, and where they go |
 //! | `clients` | gateways on other machines may relay, and their mail is signed |
@@ -14,6 +15,7 @@ mod aliases;
 mod connector;
 mod domain;
 pub(super) mod envelope;
+mod filters;
 pub(super) mod mynetworks;
 mod networks;
 mod outgoing;
@@ -67,6 +69,7 @@ impl Postfix {
         checks.extend(outgoing::look(self, config, limit).await);
         checks.extend(connector::look(self, config, limit).await);
         checks.extend(aliases::look(self, config));
+        checks.extend(filters::look(self, config));
         checks.extend(domain::look(self, &config.domain, gateway, limit).await);
         checks
     }
@@ -92,11 +95,13 @@ impl Postfix {
         None
     }
 
+    fn servers(&self) -> impl Iterator<Item = &str> {
+        self.services.iter().filter(|(_, program)| *program == "smtpd").map(|(name, _)| name.as_str())
+    }
+
     /// The SMTP servers whose content filter is the gateway's listener at this address.
     fn filtered_by(&self, gateway: SocketAddr) -> impl Iterator<Item = &str> {
-        let ports =
-            self.services.iter().filter(|(_, program)| *program == "smtpd").map(|(name, _)| name.as_str());
-        ports.filter(move |service| leads_to(self.value(service, "content_filter"), gateway))
+        self.servers().filter(move |service| leads_to(self.value(service, "content_filter"), gateway))
     }
 
     /// The name of the `master.cf` service for re-injection, found by the port of `relay`.

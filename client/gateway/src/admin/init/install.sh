@@ -33,7 +33,7 @@ done > /etc/postfix/before-fairpost.cf
 # shellcheck disable=SC2086
 postconf -X $lists
 { echo; cat main.cf; } >> /etc/postfix/main.cf
-{ echo; cat master.cf; } >> /etc/postfix/master.cf
+sh add-port.sh submission
 extend() {
     postconf "$1 = $(postconf -h "$1"), $2"
 }
@@ -67,5 +67,5 @@ else
 fi
 
 # A script that root runs must not stay where the gateway can change it.
-rm ../install.sh
+rm ../install.sh add-port.sh
 chown -R fairpost-gateway: ..

@@ -22,7 +22,8 @@ use crate::services::user_certificate_ca;
 use crate::storage::encryption_at_rest;
 
 /// The package's templates, which are for `example.org`.
-const POSTFIX: [(&str, &str); 4] = [
+const POSTFIX: [(&str, &str); 5] = [
+    ("add-port.sh", include_str!("../../../../../ops/postfix/add-port.sh")),
     ("main.cf", include_str!("../../../../../ops/postfix/main.cf")),
     ("master.cf", include_str!("../../../../../ops/postfix/master.cf")),
     ("fairpost-senders.regexp", include_str!("../../../../../ops/postfix/fairpost-senders.regexp")),

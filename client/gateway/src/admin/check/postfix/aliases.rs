@@ -1,6 +1,7 @@
 //! Whether aliases are expanded exactly once, although filtered mail passes through Postfix twice.
 
 use super::Postfix;
+use super::filters::is_foreign;
 use crate::admin::check::{Check, Finding, Severity};
 use crate::config::Config;
 
@@ -36,6 +37,9 @@ fn around_filter(postfix: &Postfix, before: &str, after: &str) -> Finding {
                 found,
                 &format!("give {before} `-o receive_override_options={OPTION}`"),
             )
+        }
+        [true, true] if is_foreign(postfix.value(after, "content_filter")) => {
+            check.ok(format!("{before} and {after} leave aliases to the port behind your own filter"))
         }
         [true, true] => {
             let found = format!("neither {before} nor {after} expands aliases");

@@ -53,6 +53,15 @@ impl Postfix {
         own.or_else(|| self.main.get(parameter)).map_or("", String::as_str)
     }
 
+    /// Whether any content filter or default route is this transport.
+    pub(super) fn names_transport(&self, transport: &str) -> bool {
+        let mut settings = self.main.iter().chain(&self.own);
+        settings.any(|(name, value)| {
+            (name.ends_with("content_filter") || name.ends_with("_transport"))
+                && value.split(':').next() == Some(transport)
+        })
+    }
+
     /// Whether `receive_override_options` of a service has this option.
     pub(in crate::admin::check) fn overrides(&self, service: &str, option: &str) -> bool {
         list(self.value(service, "receive_override_options"))

@@ -1,0 +1,86 @@
+//! Runs `add-port.sh` and the check on configurations with filters, with Postfix's own tools.
+
+use std::fs;
+use std::process::Command;
+
+use super::super::aliases;
+use super::*;
+use crate::testing::Provider;
+
+const PORTS: &str = "[submission]\nlisten = '127.0.0.1:10025'\ninbound_listen = '127.0.0.1:10027'\n\
+                     [connector]\nlisten = '127.0.0.1:10029'\nhost = 'localhost'\nsecrets = {}";
+const SMTP: &str = "smtp inet n - n - - smtpd";
+const AMAVIS: &str = "amavis unix - - n - 2 smtp\n127.0.0.1:10035 inet n - n - - smtpd -o content_filter=";
+const FILTER: &str = "content_filter=amavis:[127.0.0.1]:10024";
+/// What the manual of 0.5.0 did.
+const LOSE_FILTER: &str = "postconf -P 127.0.0.1:10028/inet/content_filter=";
+
+/// Runs the script, in which `add` is `add-port.sh`. Returns what is wrong with the result.
+async fn problems(main: &str, master: &str, script: &str) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let machine = "compatibility_level = 3.6\nmyhostname = mx.example.org\ninet_protocols = ipv4";
+    fs::write(directory.path().join("main.cf"), format!("{machine}\n{main}\n")).unwrap();
+    fs::write(directory.path().join("master.cf"), format!("{master}\n")).unwrap();
+    let add = format!("add() {{ sh {}/../../ops/postfix/add-port.sh \"$@\"; }}", env!("CARGO_MANIFEST_DIR"));
+    let mut shell = Command::new("sh");
+    let output = shell
+        .args(["-ec", &format!("{add}\n{script}")])
+        .env("MAIL_CONFIG", directory.path())
+        .output()
+        .unwrap();
+    assert!(output.status.success() && output.stderr.is_empty(), "{script}: {output:?}");
+    let (postfix, config) =
+        (Postfix::read(Some(directory.path())).await.unwrap(), Provider::new().config(PORTS));
+    let found = look(&postfix, &config).into_iter().chain(aliases::look(&postfix, &config));
+    found.filter(|finding| finding.level > Severity::Ok).map(|finding| finding.found + "\n").collect()
+}
+
+#[tokio::test]
+#[ignore = "needs Postfix"]
+async fn a_content_filter_stays_or_is_missed() {
+    let postscreen = "smtp inet n - n - 1 postscreen\nsmtpd pass - - n - - smtpd";
+    let unmapped = format!("{FILTER}\nreceive_override_options = no_address_mappings");
+    for (main, port, words) in [
+        (FILTER, SMTP, "that main.cf names"),
+        (&*unmapped, postscreen, "smtpd/pass bypasses"),
+        ("", &*format!("{SMTP} -o {FILTER}"), "nothing uses the transport amavis"),
+    ] {
+        let master = format!("{port}\n{AMAVIS}");
+        assert_eq!(problems(main, &master, "add inbound").await, "");
+        let found = problems(main, &master, &format!("add inbound; {LOSE_FILTER}")).await;
+        assert!(found.contains(words), "{found}");
+    }
+    assert_eq!(problems("", SMTP, "add inbound; ! add inbound 2> /dev/null").await, "");
+    let first = format!("{SMTP} -o receive_override_options=no_address_mappings\n{AMAVIS}");
+    assert_eq!(problems(FILTER, &first, "add inbound 127.0.0.1:10035/inet").await, "");
+    let looping = "add inbound; postconf -P '127.0.0.1:10028/inet/content_filter=fairpost:[127.0.0.1]:10027'";
+    assert!(problems("", SMTP, looping).await.contains("mail loop"));
+}
+
+#[tokio::test]
+#[ignore = "needs Postfix"]
+async fn customers_checks_stay_or_are_missed() {
+    let main = "smtpd_milters = inet:localhost:8891, unix:clamav\nheader_checks = regexp:{ {/exe$$/ REJECT} }\n\
+                smtpd_sender_restrictions = check_sender_access inline:{ a@example.org=REJECT }\n\
+                smtpd_recipient_restrictions = permit_sasl_authenticated, check_policy_service unix:greylist";
+    let submission = "submission inet n - n - - smtpd -o smtpd_milters=unix:rspamd \
+                      -o { smtpd_recipient_restrictions = check_policy_service unix:quota }";
+    let both = "add submission; add connector";
+    assert_eq!(problems(main, SMTP, both).await, "");
+    assert_eq!(problems(main, submission, both).await, "");
+    let as_before = "postconf -P 10587/inet/smtpd_milters= 10587/inet/smtpd_recipient_restrictions= \
+                     10588/inet/smtpd_milters=inet:127.0.0.1:8891 fairpost-connector-cleanup/unix/mime_header_checks=";
+    let found = problems(main, submission, &format!("{both}; {as_before} 2> /dev/null")).await;
+    for words in [
+        "10587/inet bypasses the milter unix:rspamd",
+        "10588/inet bypasses the milter",
+        "unix:quota",
+        "mime_",
+    ] {
+        assert!(found.contains(words), "{words}: {found}");
+    }
+    // Neither a signer nor a check that customers never reach is missed.
+    let signer = "smtpd_milters = inet:localhost:8891\n\
+                  smtpd_recipient_restrictions = permit_sasl_authenticated, check_policy_service unix:greylist";
+    assert_eq!(problems(signer, SMTP, &format!("{both}; {as_before}")).await, "");
+}
