@@ -125,6 +125,15 @@ pub(crate) fn has_issued(folder: &Path, chain: &Chain) -> anyhow::Result<bool> {
     Ok(chain.certificates().first().is_some_and(|leaf| own.has_issued(leaf)))
 }
 
+/// Whether the cluster has trusted a CA of this chain, and trusts none of them now.
+pub(crate) fn was_removed(chain: &Chain, trust: &Trust) -> bool {
+    let has_ca = |view: &View| {
+        view.anchors().iter().any(|anchor| chain.certificates().iter().any(|der| anchor.has_issued(der)))
+    };
+    !has_ca(trust.view())
+        && (0..trust.view().epoch()).rev().filter_map(|epoch| trust.view_of(epoch)).any(has_ca)
+}
+
 /// Somebody at this domain who is nobody.
 fn somebody(domain: &str) -> anyhow::Result<Identity> {
     let address = format!("nobody@{domain}");

@@ -60,6 +60,12 @@ impl IdentityIssuer {
         identity.chain().is_ok_and(|chain| chain.not_after() >= needed)
     }
 
+    /// Whether the configured CA is on this machine, and outlasts the identity's certificate by more than a rounding.
+    pub(super) fn can_prolong(&self, identity: &Identity) -> bool {
+        let Ok(own) = (ca::Ca { folder: &self.authority, hsm: None }).anchor() else { return false };
+        identity.chain().is_ok_and(|chain| chain.not_after().plus(DAY) < own.not_after())
+    }
+
     /// Whether its certificate is from another CA than the configured one. This machine may have none.
     pub(super) fn has_other_ca(&self, identity: &Identity) -> bool {
         identity

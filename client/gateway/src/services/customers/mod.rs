@@ -10,8 +10,12 @@
 //!   and say that it is not revoked (tests `new_ca_waits_for_the_clusters`, `gateway/confirmed/migration.rs`).
 //! - An identity that a cluster has revoked gets new keys, and is never renewed. The old keys are kept for the mails
 //!   that were sealed with them (test `a_replaced_identity_serves_its_old_mails`).
+//! - Keys whose CA a cluster has removed may be stolen. They are never certified again, but replaced, and so are
+//!   keys from another CA that need a renewal before the clusters agree to the change (tests `gateway/stolen.rs`,
+//!   `keys_of_a_doubtful_ca_are_not_renewed`).
 
 mod issue_certificate;
+mod replace_all;
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +31,7 @@ use tokio::task::spawn_blocking;
 
 use crate::config::{Config, CustomerDomains};
 use crate::services::clusters::ClusterPool;
+use crate::services::user_certificate_ca;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::Store;
 use crate::storage::store::customers::Customer;
@@ -54,6 +59,14 @@ struct Cached {
     has_other_ca: bool,
     /// When the clusters last failed to call it revoked. Those who ask at the same time wait for one answer.
     checked: tokio::sync::Mutex<Option<Instant>>,
+}
+
+/// What an identity needs before it signs a new mail.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    Nothing,
+    Certificate,
+    NewKeys,
 }
 
 /// Every new certificate of the customers' CA is revoked as well.
@@ -143,8 +156,16 @@ impl Customers {
                 }
                 continue;
             }
-            if !self.needs_certificate(&cached, now).await {
-                return Ok(Some(Arc::clone(&cached.identity)));
+            match self.need(&cached, now).await {
+                Need::Nothing => return Ok(Some(Arc::clone(&cached.identity))),
+                Need::Certificate => {}
+                Need::NewKeys => {
+                    if self.replace_stored(&stored, now).await? {
+                        tracing::warn!("{} got new keys, since their CA is no longer in use", stored.address);
+                    }
+                    // Not through the loop: a new certificate from a CA that is about to expire is short too.
+                    return self.stored(address).await;
+                }
             }
             let (registrar, encrypted) = (Arc::clone(&self.registrar), stored.identity.clone());
             let renewed = spawn_blocking(move || registrar.renewed(&encrypted, now)).await?;
@@ -174,7 +195,7 @@ impl Customers {
             if identity.key_id() != key {
                 continue;
             }
-            if !self.needs_certificate(&cached, fairpost::now()).await {
+            if self.need(&cached, fairpost::now()).await != Need::Certificate {
                 return Ok(Some(identity));
             }
             let renewed = self.existing(&stored.address).await?;
@@ -269,22 +290,45 @@ impl Customers {
         stored.map(|stored| Ok(Arc::clone(&self.open(&stored.identity)?.identity))).transpose()
     }
 
-    async fn needs_certificate(&self, cached: &Cached, now: Timestamp) -> bool {
+    /// Whether a cluster has removed the CA of this customer's certificate, as far as its trust file is known.
+    pub fn has_removed_ca(&self, customer: &Customer) -> bool {
+        self.open(&customer.identity).is_ok_and(|cached| self.is_ca_removed(&cached.identity))
+    }
+
+    fn is_ca_removed(&self, identity: &Identity) -> bool {
+        let Ok(chain) = identity.chain() else { return false };
+        self.clusters.trust_files().any(|trust| user_certificate_ca::was_removed(chain, &trust))
+    }
+
+    async fn need(&self, cached: &Cached, now: Timestamp) -> Need {
         let identity = &cached.identity;
-        if !self.registrar.is_lasting(identity, now) {
-            return true;
+        let is_lasting = self.registrar.is_lasting(identity, now);
+        if !cached.has_other_ca {
+            return match is_lasting {
+                true => Need::Nothing,
+                false if !self.is_ca_removed(identity) => Need::Certificate,
+                // The configured CA is the removed one, which another cluster may still trust.
+                false if self.registrar.can_prolong(identity) => Need::NewKeys,
+                false => Need::Nothing,
+            };
         }
-        // A new certificate would undo a revocation, so a silent cluster postpones a change of CA.
-        let is_due = cached.has_other_ca
-            && self.registrar.can_take_over(identity, &self.clusters, now)
-            && self.clusters.is_revoked(identity).await == Some(false);
-        if cached.has_other_ca && !is_due {
+        // A new certificate would undo a revocation, so a silent cluster postpones a change of CA. The question also
+        // updates the trust files.
+        let is_unrevoked = self.clusters.is_revoked(identity).await == Some(false);
+        let can_take_over = self.registrar.can_take_over(identity, &self.clusters, now);
+        if can_take_over && self.is_ca_removed(identity) {
+            Need::NewKeys
+        } else if can_take_over && is_unrevoked {
+            Need::Certificate
+        } else if !is_lasting {
+            Need::NewKeys
+        } else {
             tracing::warn!(
                 "{} still uses an old CA: a cluster is silent, or rejects the change",
                 identity.address()
             );
+            Need::Nothing
         }
-        is_due
     }
 
     async fn is_revoked(&self, cached: &Cached) -> bool {

@@ -112,3 +112,44 @@ async fn new_ca_waits_for_the_clusters() {
         assert_eq!(after.chain().unwrap().certificates(), before.chain().unwrap().certificates());
     }
 }
+
+#[tokio::test]
+async fn keys_of_a_doubtful_ca_are_not_renewed() {
+    let (old, new) = (Provider::new(), Provider::new());
+    let before = old.gateway().await.customers.identity(&anna()).await.unwrap();
+    // No server runs that could say whether it has removed the old CA.
+    let config = Config { authority: new.config("").authority, ..old.config("") };
+    let gateway = crate::delivery::gateway::Gateway::open(config).await.unwrap();
+    let late = before.chain().unwrap().not_after();
+    let after = gateway.customers.identity_at(&anna(), late).await.unwrap();
+    assert!(after.key_id() != before.key_id() && after.chain().unwrap().not_after() > late);
+    assert!(gateway.customers.with_key(&anna(), before.key_id()).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn replacing_all_keys_can_be_repeated() {
+    let provider = Provider::new();
+    let (gateway, mut old) = (provider.gateway().await, Vec::new());
+    for number in 0..=PAGE {
+        let address = Address::parse(&format!("user{number}@example.org")).unwrap();
+        old.push(gateway.customers.identity(&address).await.unwrap());
+    }
+    // A CA that covers nobody stands for a run that ends early.
+    let narrow = Provider::bound_to(&["example.com"]);
+    let config = Config { authority: narrow.config("").authority, ..provider.config("") };
+    let (failing, mut failed) = (crate::delivery::gateway::Gateway::open(config).await.unwrap(), 0);
+    assert_eq!(failing.customers.replace_all(|_, _| failed += 1).await.unwrap(), 0);
+    assert_eq!(failed, old.len());
+    gateway.customers.replace(old[0].address()).await.unwrap();
+
+    let count = gateway.customers.replace_all(|_, error| panic!("{error}")).await.unwrap();
+    let mut retired = Vec::new();
+    let collect =
+        |identity: anyhow::Result<Identity>| identity.map(|identity| retired.push(identity.key_id()));
+    gateway.customers.each_retired(collect).await.unwrap();
+    assert_eq!((count, retired.len()), (u64::from(PAGE) + 1, old.len() + 1));
+    for identity in old {
+        assert!(retired.contains(&identity.key_id()));
+        assert!(!retired.contains(&gateway.customers.identity(identity.address()).await.unwrap().key_id()));
+    }
+}

@@ -100,6 +100,19 @@ impl Store {
         let rows = self.database.fetch_all(query.bind(address_hash(address))).await?;
         rows.iter().map(|row| row.try_get("identity")).collect()
     }
+
+    /// The retired identities of the next `limit` addresses whose hashes come after `after`, each with that hash.
+    pub(crate) async fn retired_identities_after(
+        &self,
+        after: &str,
+        limit: u32,
+    ) -> sqlx::Result<Vec<(String, Vec<u8>)>> {
+        let query = "SELECT hash, identity FROM retired_identities WHERE hash IN \
+                     (SELECT DISTINCT hash FROM retired_identities WHERE hash > $1 ORDER BY hash LIMIT $2) \
+                     ORDER BY hash, retired";
+        let rows = self.database.fetch_all(sqlx::query(query).bind(after).bind(i64::from(limit))).await?;
+        rows.iter().map(|row| Ok((row.try_get("hash")?, row.try_get("identity")?))).collect()
+    }
 }
 
 fn bind(query: &'static str, customer: &Customer) -> super::database::Query<'static> {

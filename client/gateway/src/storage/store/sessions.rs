@@ -22,6 +22,20 @@ impl Store {
         Ok(self.database.fetch_optional(query.bind(digest).bind(link).bind(millis(now))).await?.is_some())
     }
 
+    /// Ends every session of senders and recipients, and voids the codes and logins that could start one. Returns the
+    /// number of sessions.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn end_all_sessions(&self) -> Result<u64> {
+        let delete = async |table| self.database.execute(sqlx::query(&format!("DELETE FROM {table}"))).await;
+        // Whoever has read a code could keep it valid by requesting it again.
+        delete("pickup_codes").await?;
+        delete("pickup_logins").await?;
+        Ok(delete("pickup_sessions").await? + delete("portal_sessions").await?)
+    }
+
     pub(crate) async fn remove_session(&self, digest: &str) -> Result<()> {
         let query = sqlx::query("DELETE FROM pickup_sessions WHERE cookie = $1").bind(digest);
         self.database.execute(query).await.map(drop)
