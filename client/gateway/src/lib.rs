@@ -39,6 +39,7 @@ pub use frontends::{api, lmtp, monitor, pickup_pages, portal, well_known};
 #[doc(no_inline)]
 pub use gateway::Gateway;
 pub use services::{
-    clusters, confirmers, customers, oidc, pdf_seal, recipient_keys, sms, smtp, user_certificate_ca, webhooks,
+    clusters, confirmers, customers, journal, oidc, pdf_seal, recipient_keys, sms, smtp, user_certificate_ca,
+    webhooks,
 };
 pub use storage::{encryption_at_rest, files, store};

@@ -8,6 +8,7 @@
 //! - The rows are a consistent snapshot. Files are written before the rows that refer to them, so none is missing.
 //! - `gateway.db` is renamed into place last: a backup that was interrupted has none, and is not restored.
 //! - A restore requires an empty database, and writes all rows in one transaction, after the files.
+//! - Each is recorded in the journal first. A backup and a restore go on if that fails.
 
 #[cfg(test)]
 mod tests;
@@ -23,15 +24,15 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
 use crate::config::Config;
+use crate::delivery::health::FRESH;
 use crate::model::{Outage, parse_time};
+use crate::services::journal::Action;
 use crate::storage::files::Files;
 use crate::storage::store::Database;
 use crate::storage::store::snapshot::FileReference;
 
 const DATABASE: &str = "gateway.db";
 const TAKEN: &str = "taken";
-/// A gateway renews its heartbeat within this time, even with an HSM.
-const RENEWAL: fairpost::Span = fairpost::Span::from_seconds(45);
 /// How many files are copied concurrently.
 const CONCURRENCY: usize = 16;
 
@@ -61,6 +62,12 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
     let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
     ensure!(is_empty, "{} is not empty: each backup needs a new directory", directory.display());
 
+    let journal = open_journal(config, &database).await;
+    Action::new("backup", std::path::absolute(directory)?.display()).record_or_warn(journal.as_ref()).await;
+    if let Ok(journal) = journal {
+        journal.close().await;
+    }
+
     let mut taken = File::create(directory.join(TAKEN))?;
     writeln!(taken, "{}", database.now().await?)?;
     taken.sync_all()?;
@@ -80,6 +87,12 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
     fs::rename(partial, directory.join(DATABASE))?;
     File::open(directory)?.sync_all()?;
     Ok(copied)
+}
+
+/// A backup migrates nothing.
+async fn open_journal(config: &Config, inspected: &Database) -> anyhow::Result<Database> {
+    ensure!(inspected.has_journal().await?, "its schema is from a version that kept none");
+    Database::open_unmigrated(&config.database()).await
 }
 
 /// Restores the backup in `directory` into the configured database and files. The database must be empty or missing.
@@ -123,6 +136,8 @@ pub async fn restore_after_failure(
     // Without the time, more records count as lost.
     let taken = fs::read_to_string(directory.join(TAKEN)).ok().and_then(|text| parse_time(text.trim()).ok());
     snapshot.bridge_restore(taken, failed, database.now().await?).await?;
+    let action = Action::new("restore", std::path::absolute(directory)?.display());
+    action.option("--failed-at", failed).record_or_warn(Ok(&database)).await;
     let (from, to) = (Files::read_only(&directory.join("files")), Files::open(&config.files()).await?);
     let copied = copy_files(&snapshot, &from, &to, None).await?;
     copy_trust_files(directory, &config.data)?;
@@ -147,6 +162,7 @@ pub async fn after_restore(
     );
     let database = Database::open(&config.database()).await?;
     database.expect_known_schema().await?;
+    Action::new("after-restore", "").option("--failed-at", failed).record(&database).await?;
     database.bridge_restore(None, failed, database.now().await?).await
 }
 
@@ -161,7 +177,7 @@ pub async fn expect_stopped(config: &Config) -> anyhow::Result<()> {
     }
     let database = Database::open(&config.database()).await?;
     let Some(last) = database.last_heartbeat().await? else { return Ok(()) };
-    let end = last.min(database.now().await?).plus(RENEWAL);
+    let end = last.min(database.now().await?).plus(FRESH);
     while database.now().await? < end {
         tokio::time::sleep(Duration::from_millis(250)).await;
         ensure!(

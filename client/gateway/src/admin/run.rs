@@ -27,6 +27,7 @@ use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{health, queue};
 use crate::frontends::{api, lmtp, monitor, pickup_pages, portal, well_known};
+use crate::services::journal;
 use crate::storage::files::{BucketDown, Files};
 use crate::storage::store::Database;
 pub use reload::request_reload;
@@ -150,6 +151,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
         tokio::select! {
             never = Box::pin(queue::cleanup::work(&maintained)) => match never {},
             never = Box::pin(maintained.clusters.follow(&maintained.config.data)) => match never {},
+            never = Box::pin(journal::forward(maintained.store.database())) => match never {},
             () = maintained.stopping() => ("maintenance", Ok(())),
         }
     });

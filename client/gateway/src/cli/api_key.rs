@@ -5,6 +5,7 @@ use std::io::Write as _;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use fairpost_gateway::api::keys;
+use fairpost_gateway::journal::Action;
 use fairpost_gateway::model::{AddressOrDomain, ApiKey};
 use fairpost_gateway::store::Database;
 use serde::Serialize;
@@ -54,7 +55,7 @@ impl NewApiKeyArgs {
             let database = Database::open(&config.database()).await?;
             // First, so that no error loses the secret.
             let earlier = describe_account(&database, keys::read_owner(&self.owner)?.domain()).await?;
-            Ok((keys::add(&database, &config, &self.owner, &self.name).await?.1, earlier))
+            Ok((keys::grant(&database, &config, &self.owner, &self.name).await?, earlier))
         }))?;
         print(&format!("{secret}\n"))?;
         let _ = write!(std::io::stderr(), "{earlier}");
@@ -160,6 +161,7 @@ impl Remove {
                 database.api_keys().await?.into_iter().find(|key| key.id == self.id).with_context(|| {
                     format!("there is no key {:?}: `fairpost-gateway api-key list` lists all keys", self.id)
                 })?;
+            Action::new("api-key remove", &key.id).related(&key.owner).record(&database).await?;
             database.remove_api_key(&key.id).await?;
             webhook::list(&database, Some(&key.owner)).await
         })?;

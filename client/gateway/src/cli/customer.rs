@@ -2,6 +2,7 @@
 
 mod close;
 mod remove;
+mod replace;
 mod sign_out;
 
 use std::io::Write as _;
@@ -11,12 +12,13 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use clap::{Args, Subcommand};
-use fairpost::{Identity, address};
+use fairpost::{Address, Identity, address};
 use fairpost_gateway::Gateway;
+use fairpost_gateway::journal::Action;
 use fairpost_gateway::store::customers::Customer;
 use serde::Serialize;
 
-use super::output::{OutputFormat, print};
+use super::output::OutputFormat;
 use super::{Configured, Exit, block_on, create_secret};
 
 /// The version of the JSON form.
@@ -28,7 +30,7 @@ const VERSION: u32 = 1;
 pub(super) enum Subcommands {
     List(List),
     Export(Export),
-    Replace(ReplaceKeys),
+    Replace(replace::ReplaceKeys),
     Close(close::Close),
     Remove(remove::Remove),
     SignOut(sign_out::SignOut),
@@ -71,23 +73,33 @@ struct Shown {
     ends: String,
     /// None if a cluster did not answer.
     revoked: Option<bool>,
+    ca_removed: bool,
 }
 
-impl From<(Customer, Option<bool>)> for Shown {
-    fn from((customer, revoked): (Customer, Option<bool>)) -> Self {
+impl Shown {
+    fn new(customer: Customer, revoked: Option<bool>, ca_removed: bool) -> Self {
         let Customer { address, created, renewed, ends, .. } = customer;
         let [created, renewed, ends] = [created, renewed, ends].map(|time| time.to_string());
-        Self { address: address.to_string(), created, renewed, ends, revoked }
+        Self { address: address.to_string(), created, renewed, ends, revoked, ca_removed }
     }
 }
 
 impl List {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read()?;
-        let customers = block_on(async { Gateway::open(config).await?.customers.list().await })?;
-        let report = Report { version: VERSION, customers: customers.into_iter().map(Shown::from).collect() };
-        self.form.print(&report, |report| {
-            let line = |Shown { address, ends, revoked, .. }: &Shown| match revoked {
+        let customers = block_on(Box::pin(async {
+            let gateway = Gateway::open(config).await?;
+            let shown = gateway.customers.list().await?.into_iter().map(|(customer, revoked)| {
+                let ca_removed = gateway.customers.has_removed_ca(&customer);
+                Shown::new(customer, revoked, ca_removed)
+            });
+            Ok(shown.collect())
+        }))?;
+        self.form.print(&Report { version: VERSION, customers }, |report| {
+            let line = |Shown { address, ends, revoked, ca_removed, .. }: &Shown| match revoked {
+                _ if *ca_removed => {
+                    format!("{address}  a cluster has removed its CA; a new CA will certify new keys\n")
+                }
                 Some(true) => format!("{address}  revoked; the next mail gets a new key and certificate\n"),
                 Some(false) => format!("{address}  certified until {ends}\n"),
                 None => format!("{address}  certified until {ends}; not checked for revocation\n"),
@@ -116,48 +128,20 @@ pub(super) struct Export {
 impl Export {
     fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
-        let identity = block_on(async { Gateway::open(config).await?.customers.stored(&address).await })?;
-        let identity = identity.with_context(|| {
-            format!(
-                "{address} has no identity (key and certificate) here: one is created with the first mail"
-            )
-        })?;
+        let identity = block_on(Box::pin(async {
+            let gateway = Gateway::open(config).await?;
+            Action::new("customer export", &address).record(gateway.store.database()).await?;
+            gateway.customers.stored(&address).await
+        }))?;
+        let identity = identity.with_context(|| no_identity(&address))?;
         create_secret(&self.out, identity.to_secret_text()?.as_bytes())?;
         let _ = writeln!(std::io::stderr(), "{}: the identity of {address}", self.out.display());
         Ok(Exit::Done)
     }
 }
 
-/// Give a customer new keys, and print the old certificate, with which the cluster can revoke them.
-#[derive(Debug, Args)]
-#[command(after_help = "Example:\n  fairpost-gateway customer replace anna@example.org > anna.crt\n\n\
-    Running gateways use the new identity from the next mail on, and keep the old one for the mails that were sealed \
-    with it. If the old keys were stolen, revoke them too: `fairpostctl cert revoke`.")]
-pub(super) struct ReplaceKeys {
-    #[command(flatten)]
-    config: Configured,
-    /// The customer.
-    address: String,
-}
-
-impl ReplaceKeys {
-    fn run(self) -> anyhow::Result<Exit> {
-        let (config, address) = (self.config.read()?, address::read(&self.address)?);
-        let old = block_on(async { Gateway::open(config).await?.customers.replace(&address).await })?;
-        let old = old.with_context(|| {
-            format!(
-                "{address} has no identity (key and certificate) here: one is created with the first mail"
-            )
-        })?;
-        print(&certificates(&old)?)?;
-        let (address, ends) = (old.address(), old.chain()?.not_after());
-        let _ = writeln!(
-            std::io::stderr(),
-            "{address} has a new identity (key and certificate). The old certificate is valid until {ends}, unless it \
-             is revoked."
-        );
-        Ok(Exit::Done)
-    }
+fn no_identity(address: &Address) -> String {
+    format!("{address} has no identity (key and certificate) here: one is created with the first mail")
 }
 
 /// An identity's certificate chain in PEM.

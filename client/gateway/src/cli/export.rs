@@ -8,6 +8,7 @@ use fairpost::Timestamp;
 use fairpost_gateway::Gateway;
 use fairpost_gateway::api::keys::read_owner;
 use fairpost_gateway::export::{ExportSummary, export};
+use fairpost_gateway::journal::Action;
 use fairpost_gateway::model::parse_time;
 use fairpost_gateway::store::paginated_queries::MailFilter;
 use fairpost_gateway::store::usage::{self, is_month};
@@ -66,6 +67,12 @@ impl Export {
             let gateway = Gateway::open(config).await?;
             let filter =
                 MailFilter { tenure: Some(self.account.tenure(&gateway, owner.domain()).await?), ..filter };
+            let action = Action::new("export", &owner)
+                .option("--from", self.from)
+                .option("--before", self.before)
+                .option("--former", self.account.former)
+                .flag("--without-content", self.without_content);
+            action.record(gateway.store.database()).await?;
             export(&gateway, &owner, &filter, !self.without_content, &self.out).await
         }))?;
         let report = ExportReport { version: VERSION, exported };

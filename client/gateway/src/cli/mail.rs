@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 use fairpost::{Timestamp, address};
 use fairpost_gateway::api::keys::read_owner;
 use fairpost_gateway::encryption_at_rest::StorageCipher;
+use fairpost_gateway::journal::Action;
 use fairpost_gateway::model::parse_time;
 use fairpost_gateway::store::Store;
 use fairpost_gateway::support::{self, SupportEvent, SupportMail};
@@ -75,10 +76,11 @@ pub(super) struct OneMail {
 
 impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        block_on(async {
+        block_on(Box::pin(async {
             match self {
                 Self::Find { config, recipient, all, form } => {
                     let (store, recipient) = (open(&config).await?, address::read(&recipient)?);
+                    Action::new("mail find", &recipient).flag("--all", all).record(store.database()).await?;
                     let mails = if all {
                         support::find_newest(&store, &recipient, u32::MAX).await?
                     } else {
@@ -87,11 +89,12 @@ impl Subcommands {
                     report(form, &mails)
                 }
                 Self::Show { mail: OneMail { config, id }, form } => {
-                    let mail = support::show(&open(&config).await?, &id).await?;
+                    let (_, mail) = open_and_record(&config, "mail show", &id).await?;
                     report(form, &[mail.with_context(|| format!("no mail has the id or exchange {id:?}"))?])
                 }
                 Self::Resend(OneMail { config, id }) => {
-                    support::resend(&open(&config).await?, &id).await?;
+                    let (store, _) = open_and_record(&config, "mail resend", &id).await?;
+                    support::resend(&store, &id).await?;
                     print("The invitation is queued.\n")
                 }
                 Self::Withdraw {
@@ -102,20 +105,41 @@ impl Subcommands {
                     // If a customer's file is wrong, the domain may have a new owner.
                     let is_customer = config.read().map_or(true, |config| config.customers.has(domain));
                     let tenure = Box::pin(store.choose_tenure(domain, is_customer, account.former)).await?;
+                    if !dry_run {
+                        let action = Action::new("mail withdraw", &senders)
+                            .option("--since", Some(since))
+                            .option("--former", account.former)
+                            .flag("--sender", true);
+                        action.record(store.database()).await?;
+                    }
                     let count = store.withdraw_all_in(&senders, tenure, since, dry_run).await?;
                     let verb = if dry_run { "Would withdraw" } else { "Queued the withdrawal of" };
                     print(&format!("{verb} {count} open mails of {senders} since {since}.\n"))
                 }
                 Self::Withdraw { config, id, .. } => {
-                    support::withdraw(&open(&config).await?, &id.unwrap_or_default()).await?;
+                    let id = id.unwrap_or_default();
+                    let (store, _) = open_and_record(&config, "mail withdraw", &id).await?;
+                    support::withdraw(&store, &id).await?;
                     print(
                         "The withdrawal is queued. It takes effect unless the cluster has an answer first.\n",
                     )
                 }
             }
-        })?;
+        }))?;
         Ok(Exit::Done)
     }
+}
+
+/// Finds a mail, and records the command for it in the journal.
+async fn open_and_record(
+    config: &Configured,
+    command: &str,
+    id: &str,
+) -> anyhow::Result<(Store, Option<SupportMail>)> {
+    let store = open(config).await?;
+    let mail = support::show(&store, id).await?;
+    support::action(command, id, mail.as_ref()).record(store.database()).await?;
+    Ok((store, mail))
 }
 
 pub(super) async fn open(config: &Configured) -> anyhow::Result<Store> {

@@ -11,6 +11,7 @@ mod domain;
 mod export;
 mod files;
 mod init;
+mod journal;
 mod key;
 mod log_targets;
 mod mail;
@@ -52,6 +53,7 @@ pub(crate) struct Arguments {
     command: Command,
 }
 
+// `tests/tests/gateway/journal.rs` fails until it knows whether a new subcommand is recorded in the journal.
 #[derive(Debug, Subcommand)]
 enum Command {
     Init(init::Init),
@@ -71,6 +73,7 @@ enum Command {
     Migrate(migrate::Migrate),
     Export(export::Export),
     Usage(export::BillingUsageCommand),
+    Journal(journal::Journal),
     Texts(translations::PrintTranslations),
     #[command(subcommand)]
     Customer(customer::Subcommands),
@@ -166,6 +169,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Migrate(verb) => verb.run(),
         Command::Export(verb) => verb.run(),
         Command::Usage(verb) => verb.run(),
+        Command::Journal(verb) => verb.run(),
         Command::Texts(verb) => verb.run(),
         Command::Customer(verb) => verb.run(),
         Command::ApiKey(verb) => verb.run(),

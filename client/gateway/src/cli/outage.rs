@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use fairpost::Timestamp;
+use fairpost_gateway::journal::Action;
 use fairpost_gateway::model::{Outage, OutageKind, OutageRecord, parse_time};
 use serde_json::json;
 
@@ -78,18 +79,23 @@ impl Subcommands {
                 Self::Add { config, from, until, reason, dry_run } => {
                     let outage = Outage { began: from, ended: until, reason: reason.unwrap_or_default() };
                     let store = open_for(&config, dry_run).await?;
-                    let mails = if dry_run {
-                        store.preview_outage(&outage).await?
-                    } else {
-                        store.declare_outage(&outage).await?
-                    };
+                    let mut mails = store.preview_outage(&outage).await?;
+                    if !dry_run {
+                        let action = Action::new("outage add", format!("{from}/{until}"));
+                        action.record(store.database()).await?;
+                        mails = store.declare_outage(&outage).await?;
+                    }
                     report("outage", Some((from, until)), mails, dry_run)
                 }
                 Self::Correct { config, id, from, until, reason, dry_run } => {
-                    let mails = open_for(&config, dry_run)
-                        .await?
-                        .correct_outage(&id, from.zip(until), &reason, dry_run)
-                        .await?;
+                    let store = open_for(&config, dry_run).await?;
+                    // A correction that is refused leaves no entry.
+                    let mut mails = store.correct_outage(&id, from.zip(until), &reason, true).await?;
+                    if !dry_run {
+                        let action = Action::new("outage correct", &id).option("--from", from);
+                        action.option("--until", until).record(store.database()).await?;
+                        mails = store.correct_outage(&id, from.zip(until), &reason, false).await?;
+                    }
                     report("correction", from.zip(until), mails, dry_run)
                 }
             }

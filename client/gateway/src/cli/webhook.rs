@@ -1,8 +1,9 @@
 //! `fairpost-gateway webhook`.
 
-use anyhow::ensure;
+use anyhow::Context as _;
 use clap::Subcommand;
 use fairpost_gateway::api::keys::read_owner;
+use fairpost_gateway::journal::Action;
 use fairpost_gateway::model::AddressOrDomain;
 use fairpost_gateway::store::Database;
 use fairpost_gateway::store::webhooks::Webhook;
@@ -51,10 +52,13 @@ impl Subcommands {
                     })
                 }
                 Self::Remove { config, id } => {
-                    ensure!(
-                        Database::open(&config.read_storage()?.database()).await?.remove_webhook(&id).await?,
-                        "there is no webhook {id:?}: `fairpost-gateway webhook list` lists all"
-                    );
+                    let database = Database::open(&config.read_storage()?.database()).await?;
+                    let webhook = database.webhooks().await?.into_iter().find(|webhook| webhook.id == id);
+                    let webhook = webhook.with_context(|| {
+                        format!("there is no webhook {id:?}: `fairpost-gateway webhook list` lists all")
+                    })?;
+                    Action::new("webhook remove", &id).related(&webhook.owner).record(&database).await?;
+                    database.remove_webhook(&id).await?;
                     Ok(())
                 }
             }

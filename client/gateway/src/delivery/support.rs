@@ -5,6 +5,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::model::{Mail, SecondFactor, Stage, Task, TimelineEventKind};
+use crate::services::journal::Action;
 use crate::storage::store::staff_actions::{SUPPORT, StaffAction};
 use crate::storage::store::{Result, Store};
 
@@ -139,6 +140,14 @@ pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
     let ([from, to], [created, expires]) =
         (parties.each_ref().map(Address::to_string), times.each_ref().map(Timestamp::to_string));
     Ok(Some(SupportMail { exchange, from, to, stage, created, expires, factor, history: history.collect() }))
+}
+
+/// The journal's entry for a command on the mail that [`show`] has found for `id`. An unknown `id` may be anything,
+/// such as a recipient's link, and is left out.
+pub fn action(command: &str, id: &str, mail: Option<&SupportMail>) -> Action {
+    let Some(mail) = mail else { return Action::new(command, "") };
+    let action = Action::new(command, id).related(&mail.from);
+    if id == mail.exchange { action } else { action.related(&mail.exchange) }
 }
 
 /// Queues the invitation again, for the address that the sender gave.

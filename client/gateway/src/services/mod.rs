@@ -6,6 +6,7 @@ mod circuit_breaker;
 pub mod clusters;
 pub mod confirmers;
 pub mod customers;
+pub mod journal;
 pub mod oidc;
 pub mod pdf_seal;
 pub mod recipient_keys;

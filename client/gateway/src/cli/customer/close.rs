@@ -5,6 +5,7 @@ use clap::Args;
 use fairpost::Timestamp;
 use fairpost_gateway::api::keys::read_owner;
 use fairpost_gateway::encryption_at_rest::StorageCipher;
+use fairpost_gateway::journal::Action;
 use fairpost_gateway::model::{AddressOrDomain, parse_time};
 use fairpost_gateway::store::closed_accounts::Closing;
 use serde::Serialize;
@@ -79,6 +80,10 @@ impl Close {
             );
             let identities = store.identities_to_retire(&domain, self.at).await?;
             if !self.dry_run {
+                Action::new("customer close", &domain)
+                    .option("--at", self.at)
+                    .record(store.database())
+                    .await?;
                 store.close_account_at(&domain, self.at).await?;
             }
             Ok((closing, identities))

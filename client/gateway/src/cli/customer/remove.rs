@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use clap::Args;
 use fairpost_gateway::api::keys::read_owner;
+use fairpost_gateway::journal::Action;
 use fairpost_gateway::model::AddressOrDomain;
 use fairpost_gateway::store::personal_data_erasure::PersonalData;
 use fairpost_gateway::{Config, Gateway};
@@ -115,6 +116,8 @@ impl Remove {
             identity.and_then(|identity| Some(identity.chain().ok()?.not_after().to_string()));
         if !self.dry_run {
             gateway.store.expect_own_files().await?;
+            let action = Action::new("customer remove", address).option("--former", self.account.former);
+            action.flag("--force", self.force).record(store.database()).await?;
             for name in &orphaned {
                 gateway.store.files().remove(name).await?;
             }
@@ -194,6 +197,7 @@ fn text(report: &Report) -> String {
              and revoked certificates.\n"
         ));
     }
+    text.push_str("- The journal's entries that name the address, including the one for this erasure.\n");
     text.push_str(
         "- The domain's monthly counts, without the address.\n- Earlier backups, exports and logs, and \
                    what senders and recipients got by mail.\n",

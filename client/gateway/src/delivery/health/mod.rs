@@ -42,7 +42,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 /// A gateway that has run for less may be in a crash loop.
 const WARM_UP: Duration = Duration::from_secs(15);
 /// A heartbeat of this age may come from a gateway that is still healthy.
-const FRESH: Span = Span::from_seconds(45);
+pub(crate) const FRESH: Span = Span::from_seconds(45);
 
 /// Probes for ever. The caller has made the first probe of the gateway itself.
 pub(crate) async fn watch(gateway: &Arc<Gateway>) -> Infallible {

@@ -13,6 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::config::Config;
 use crate::model::{AddressOrDomain, ApiKey, domain};
+use crate::services::journal::Action;
 use crate::storage::store::{self, Database};
 
 /// What the secret of a key begins with, so that scanners for leaked secrets know it.
@@ -33,6 +34,24 @@ pub async fn add(
     owner: &str,
     name: &str,
 ) -> anyhow::Result<(ApiKey, String)> {
+    let (key, secret) = generate(config, owner, name)?;
+    database.add_api_key(&key, &hash(&secret)).await?;
+    Ok((key, secret))
+}
+
+/// Like [`add`] for an administrator, whose action the journal gets first. Returns the secret.
+///
+/// # Errors
+///
+/// The same.
+pub async fn grant(database: &Database, config: &Config, owner: &str, name: &str) -> anyhow::Result<String> {
+    let (key, secret) = generate(config, owner, name)?;
+    Action::new("api-key new", &key.owner).related(&key.id).record(database).await?;
+    database.add_api_key(&key, &hash(&secret)).await?;
+    Ok(secret)
+}
+
+fn generate(config: &Config, owner: &str, name: &str) -> anyhow::Result<(ApiKey, String)> {
     let owner = read_owner(owner)?;
     let own_domain = match &owner {
         AddressOrDomain::Address(address) => domain(address),
@@ -54,7 +73,6 @@ pub async fn add(
     let secret = format!("{PREFIX}{}", hex::encode(secret));
     let id: String = hex::encode(id).chars().take(12).collect();
     let key = ApiKey { id: format!("key_{id}"), owner, name, created: fairpost::now(), used: None };
-    database.add_api_key(&key, &hash(&secret)).await?;
     Ok((key, secret))
 }
 

@@ -1,4 +1,5 @@
-//! The endpoints for the provider's support desk. Its token is no API key, and no API key works here.
+//! The endpoints for the provider's support desk. Its token is no API key, and no API key works here. Each use
+//! of it is recorded in the journal first.
 
 use std::time::Instant;
 
@@ -13,6 +14,7 @@ use utoipa::ToSchema;
 use super::error_response::{Code, Problem};
 use super::{Api, Settings, Shared, bearer, parameters};
 use crate::delivery::support::{self, Refusal, SupportMail};
+use crate::services::journal::Action;
 
 const MIN_TOKEN_CHARS: usize = 32;
 
@@ -59,10 +61,13 @@ pub(super) async fn find(
     headers: HeaderMap,
 ) -> Result<Json<SupportMails>, Problem> {
     authenticate(&api, &headers)?;
-    let Search { to } = parameters(&uri)?;
-    let recipient =
-        fairpost::address::read(&to).map_err(|error| Problem::field("to", format!("{error}.")))?;
-    Ok(Json(SupportMails { mails: support::find(&api.gateway.store, &recipient).await? }))
+    let recipient = parameters(&uri).and_then(|Search { to }| {
+        fairpost::address::read(&to).map_err(|error| Problem::field("to", format!("{error}.")))
+    });
+    let store = &api.gateway.store;
+    let action = Action::new("mail find", recipient.as_ref().map_or("", fairpost::Address::as_str));
+    action.record_for_support(store.database()).await?;
+    Ok(Json(SupportMails { mails: support::find(store, &recipient?).await? }))
 }
 
 /// Send an invitation again
@@ -75,7 +80,11 @@ pub(super) async fn resend(
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
     authenticate(&api, &headers)?;
-    let Err(refusal) = support::resend(&api.gateway.store, &exchange).await else {
+    let store = &api.gateway.store;
+    // No ID has a NUL, which PostgreSQL would refuse before the use is recorded.
+    let mail = if exchange.contains('\0') { None } else { support::show(store, &exchange).await? };
+    support::action("mail resend", &exchange, mail.as_ref()).record_for_support(store.database()).await?;
+    let Err(refusal) = support::resend(store, &exchange).await else {
         return Ok(StatusCode::ACCEPTED);
     };
     let code = match refusal {

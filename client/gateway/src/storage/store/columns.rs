@@ -12,6 +12,7 @@ macro_rules! columns {
     (deliveries) => {
         "link, exchange, cluster, sender, recipient, language, protocol, created, expires, identity, verdict, token"
     };
+    (journal) => { "id, happened, login, machine, command, options, target, related" };
     (mails) => {
         "mails.id, fingerprint, mails.sender, recipient, plain_subject, encrypted_subject, message_id, language, \
          cluster, exchange, protocol, mails.created, expires, stage, decided, detail, posted, archived, options, \

@@ -67,6 +67,11 @@ impl Database {
         Self::connect(address, true, TIMEOUT).await
     }
 
+    /// Opens an existing database for writing, with the schema that it has.
+    pub(crate) async fn open_unmigrated(address: &str) -> anyhow::Result<Self> {
+        Self::connect(address, true, TIMEOUT).await
+    }
+
     /// Opens the database read-only, with the schema that it has; `None` if no gateway has created it yet.
     ///
     /// # Errors
@@ -189,7 +194,7 @@ impl Database {
         self.checkpoint().await.map(drop)
     }
 
-    pub(super) async fn close(&self) {
+    pub(crate) async fn close(&self) {
         self.pool().close().await;
         if let Some((writer, _)) = &self.0.sqlite {
             writer.close().await;

@@ -24,6 +24,7 @@
 //! | `portal_drafts`, `portal_files` | a draft in the portal; one of its files |
 //! | `mailings`, `mailing_rows` | a letter to the rows of a table; one row, and the mail that it became |
 //! | `closed_accounts`, `daily_counts` | when a domain's owner left; a domain's mails of a day, if it has a limit |
+//! | `journal` | something that an administrator or the support desk did |
 //! | `cleanups` | when the cleanup last completed |
 //! | `directories` | when another provider's card directory last answered |
 //!
@@ -58,6 +59,7 @@ pub mod file_audit;
 mod group_commit;
 pub(crate) mod heartbeats;
 pub(crate) mod idempotent_requests;
+pub mod journal;
 mod key_directories;
 mod logins;
 mod mail_sizes;

@@ -37,6 +37,7 @@ impl Store {
         loop {
             let mails = self.old_mails("", before, 0).await?;
             if mails.is_empty() {
+                self.remove_old_journal_entries(before).await?;
                 return Ok(removed + self.remove_old_inbound(before).await?);
             }
             self.database.expect_known_schema().await?;

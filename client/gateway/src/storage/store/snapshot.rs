@@ -8,7 +8,7 @@ use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Executor as _, Row as _};
 
 use super::database::sqlite_address;
-use super::{Database, Result, mails, schema};
+use super::{Database, Result, journal, mails, schema};
 use crate::model::sealed_file;
 
 /// How many mails' files are listed per page.
@@ -50,12 +50,12 @@ impl Database {
         Ok(snapshot)
     }
 
-    /// Fails if any table has a row.
+    /// Fails if any table has a row. The journal may have some, which a restore keeps.
     pub(crate) async fn expect_empty(&self, snapshot: &Self) -> anyhow::Result<()> {
         for Table { name, .. } in tables(snapshot).await? {
             let row = self.fetch_optional(sqlx::query(&format!("SELECT 1 FROM {name} LIMIT 1"))).await?;
             ensure!(
-                row.is_none() || PROBE_TABLES.contains(&name.as_str()),
+                row.is_none() || PROBE_TABLES.contains(&name.as_str()) || name == journal::TABLE,
                 "the database is not empty (table {name}): stop the gateways, and move the old data away or \
                  configure a new database"
             );
@@ -171,7 +171,8 @@ async fn copy_table(table: &Table, from: &mut AnyConnection, to: &mut AnyConnect
     let names = table.columns.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
     let places = (1..=table.columns.len()).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
     let select = format!("SELECT {names} FROM {}", table.name);
-    let insert = format!("INSERT INTO {} ({names}) VALUES ({places})", table.name);
+    let if_known = if table.name == journal::TABLE { " ON CONFLICT DO NOTHING" } else { "" };
+    let insert = format!("INSERT INTO {} ({names}) VALUES ({places}){if_known}", table.name);
     let mut rows = sqlx::query(&select).fetch(from);
     while let Some(row) = rows.try_next().await? {
         bind_row(sqlx::query(&insert), table, &row)?.execute(&mut *to).await?;

@@ -3,6 +3,7 @@ mod encryption;
 mod erasure;
 mod evidence;
 mod fairness;
+mod journal;
 mod promises;
 mod schema;
 mod sessions;

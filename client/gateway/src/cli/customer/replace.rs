@@ -1,0 +1,90 @@
+//! `fairpost-gateway customer replace`.
+
+use std::io::Write as _;
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use fairpost::{Address, address};
+use fairpost_gateway::Gateway;
+use fairpost_gateway::journal::Action;
+
+use super::{certificates, no_identity};
+use crate::cli::output::print;
+use crate::cli::{Configured, Exit, block_on, text};
+
+/// Give a customer, or all, new keys, and print the old certificates, with which the cluster can revoke them.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway customer replace anna@example.org > anna.crt\n\n\
+    Running gateways use the new identity from the next mail on, and keep the old one for the mails that were sealed \
+    with it. If the old keys were stolen, revoke them too: `fairpostctl cert revoke`. If all were, follow \"A gateway \
+    or its key was stolen\" in docs/gateway/runbooks.md.")]
+pub(in crate::cli) struct ReplaceKeys {
+    #[command(flatten)]
+    config: Configured,
+    /// The customer.
+    #[arg(required_unless_present = "all")]
+    address: Option<String>,
+    /// Every customer. Prints the unexpired certificates of all keys that were ever replaced, each below its address,
+    /// so after an interruption, just repeat the command.
+    #[arg(long, conflicts_with = "address")]
+    all: bool,
+}
+
+impl ReplaceKeys {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read()?;
+        let address = self.address.as_deref().map(address::read).transpose()?;
+        block_on(Box::pin(async {
+            let gateway = Gateway::open(config).await?;
+            let action = Action::new("customer replace", address.as_ref().map_or("", Address::as_str));
+            action.flag("--all", self.all).record(gateway.store.database()).await?;
+            match &address {
+                Some(address) => replace_one(&gateway, address).await,
+                None => replace_all(&gateway).await,
+            }
+        }))?;
+        Ok(Exit::Done)
+    }
+}
+
+async fn replace_one(gateway: &Gateway, address: &Address) -> anyhow::Result<()> {
+    let old = gateway.customers.replace(address).await?.with_context(|| no_identity(address))?;
+    print(&certificates(&old)?)?;
+    let (address, ends) = (old.address(), old.chain()?.not_after());
+    let _ = writeln!(
+        std::io::stderr(),
+        "{address} has a new identity (key and certificate). The old certificate is valid until {ends}, unless it \
+         is revoked."
+    );
+    Ok(())
+}
+
+async fn replace_all(gateway: &Gateway) -> anyhow::Result<()> {
+    let mut failed = 0_u64;
+    let replacing = gateway.customers.replace_all(|address, error| {
+        failed += 1;
+        let _ = writeln!(std::io::stderr(), "{address} keeps the old keys: {}", text(error));
+    });
+    let replaced = replacing.await?;
+    let now = fairpost::now();
+    let printing = gateway.customers.each_retired(|identity| match identity {
+        Ok(old) if old.chain()?.not_after() < now => Ok(()),
+        Ok(old) => print(&format!("{}\n{}", old.address(), certificates(&old)?)),
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "an old certificate is left out: {}", text(&error));
+            Ok(())
+        }
+    });
+    printing.await?;
+    let _ = writeln!(
+        std::io::stderr(),
+        "{replaced} customers have new keys. The old ones can sign until their CA is removed from the cluster, or \
+         they are revoked."
+    );
+    ensure!(
+        failed == 0,
+        "{failed} customers keep their old keys. Repair the CA, or run `customer close` for a former customer's domain \
+         that it does not cover, and repeat this command"
+    );
+    Ok(())
+}

@@ -1,0 +1,56 @@
+//! The logs that an entry can reach. A missing or full one never stops a command.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _};
+use std::os::unix::net::UnixDatagram;
+
+use rustix::fs::OFlags;
+
+use crate::storage::store::journal::JournalEntry;
+
+/// The facility authpriv with the severity notice (RFC 5424).
+const PRIORITY: u8 = 10 * 8 + 5;
+
+/// The same in every log and log format, so that one pattern finds all entries.
+pub(super) fn line(entry: &JournalEntry) -> String {
+    // Text and lists of text always serialize.
+    format!(r#"{{"journal":{},"level":"INFO"}}"#, serde_json::to_string(entry).unwrap_or_default())
+}
+
+/// Returns whether the line was written.
+pub(super) fn to_stderr(line: &str) -> bool {
+    io::stderr().write_all(format!("{line}\n").as_bytes()).is_ok()
+}
+
+/// Returns whether syslog, or the log of the gateway's container, has taken the line.
+pub(super) fn to_system(line: &str) -> bool {
+    if std::process::id() == 1 {
+        // The log of a container for one command, which may be removed with it.
+        to_stderr(line);
+    }
+    to_syslog(line).or_else(|_| to_container(line)).is_ok()
+}
+
+fn to_syslog(line: &str) -> io::Result<()> {
+    let socket = UnixDatagram::unbound()?;
+    socket.set_nonblocking(true)?;
+    let message = format!("<{PRIORITY}>fairpost-gateway[{}]: {line}", std::process::id());
+    socket.send_to(message.as_bytes(), "/dev/log").map(drop)
+}
+
+/// What `docker exec` and `kubectl exec` print is not logged: only the first process's output is.
+fn to_container(line: &str) -> io::Result<()> {
+    const LOG: &str = "/proc/1/fd/2";
+    let arguments = fs::read_to_string("/proc/1/cmdline")?;
+    let mut arguments = arguments.split('\0');
+    let is_gateway = arguments.next().is_some_and(|program| program.ends_with("fairpost-gateway"))
+        && arguments.next() == Some("run");
+    // In a file, the gateway would write over the line.
+    if !is_gateway || !fs::metadata(LOG)?.file_type().is_fifo() {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    let mut log =
+        File::options().write(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(LOG)?;
+    log.write_all(format!("{line}\n").as_bytes())
+}

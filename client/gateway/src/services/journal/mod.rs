@@ -1,0 +1,160 @@
+//! Records what administrators and the support desk do, in the database and in a log.
+//!
+//! # Guarantees
+//!
+//! - An [`Action`] is in the database when [`Action::record`] returns, and callers act only then. The test
+//!   `gateway/journal.rs` runs every subcommand that must, and fails for one that it does not know.
+//! - Each entry reaches a log at least once, as one line of JSON: at once where the command finds a log, and otherwise
+//!   through a running gateway ([`forward`]).
+//! - No text can forge an entry or steer a terminal.
+
+mod log;
+mod origin;
+
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::time::Duration;
+
+use anyhow::Context as _;
+
+use crate::model::random_id;
+use crate::storage::store::journal::JournalEntry;
+use crate::storage::store::{self, Database};
+
+/// How often a gateway looks for entries that no log has.
+const PAUSE: Duration = Duration::from_secs(1);
+/// More than any address has.
+const MAX_CHARS: usize = 400;
+/// The `user` of the support desk's entries. No login has a space.
+const SUPPORT: &str = "support token";
+
+/// Something that is about to be done.
+#[must_use]
+pub struct Action(JournalEntry);
+
+impl Action {
+    pub fn new(command: &str, target: impl Display) -> Self {
+        Self(JournalEntry {
+            time: fairpost::now(),
+            user: String::new(),
+            machine: printable(origin::machine()),
+            command: command.to_owned(),
+            options: String::new(),
+            target: printable(target),
+            related: Vec::new(),
+            id: random_id(),
+        })
+    }
+
+    pub fn flag(mut self, name: impl Display, is_set: bool) -> Self {
+        if is_set {
+            self.0.options = format!("{} {name}", self.0.options).trim_start().to_owned();
+        }
+        self
+    }
+
+    /// Not for free text, which may be content or a secret.
+    pub fn option(self, name: &str, value: Option<impl Display>) -> Self {
+        match value {
+            Some(value) => self.flag(format!("{name} {}", printable(value)), true),
+            None => self,
+        }
+    }
+
+    /// Adds a name by which the entry is found.
+    pub fn related(mut self, name: impl Display) -> Self {
+        self.0.related.push(printable(name));
+        self
+    }
+
+    /// Records it for the person who has started this process.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written. The action must not be taken then.
+    pub async fn record(mut self, database: &Database) -> anyhow::Result<()> {
+        Box::pin(self.record_command(database)).await.context(
+            "nothing was done, because the journal in the database can't be written (`fairpost-gateway check` tests \
+             the database)",
+        )
+    }
+
+    /// For backups and restores, which are needed most when the database fails. If it does, this says so on standard
+    /// error, and only logs the entry.
+    pub async fn record_or_warn(mut self, database: Result<&Database, &anyhow::Error>) {
+        let cause = match database {
+            Ok(database) => match Box::pin(self.record_command(database)).await {
+                Ok(()) => return,
+                Err(error) => error.to_string(),
+            },
+            Err(error) => format!("{error:#}"),
+        };
+        self.0.user = printable(origin::user());
+        log::to_stderr(&format!(
+            "fairpost-gateway: this {} is not recorded in the database's journal: {cause}",
+            self.0.command
+        ));
+        let line = log::line(&self.0);
+        log::to_system(&line);
+        log::to_stderr(&line);
+    }
+
+    /// Records it for the holder of the support token, within a running gateway.
+    pub(crate) async fn record_for_support(mut self, database: &Database) -> store::Result<()> {
+        SUPPORT.clone_into(&mut self.0.user);
+        self.store(database).await?;
+        self.mark_if(log::to_stderr(&log::line(&self.0)), database).await;
+        Ok(())
+    }
+
+    async fn record_command(&mut self, database: &Database) -> store::Result<()> {
+        self.0.user = printable(origin::user());
+        self.store(database).await?;
+        self.mark_if(log::to_system(&log::line(&self.0)), database).await;
+        Ok(())
+    }
+
+    async fn store(&mut self, database: &Database) -> store::Result<()> {
+        self.0.time = database.now().await?;
+        database.add_journal_entry(&self.0).await
+    }
+
+    async fn mark_if(&self, is_logged: bool, database: &Database) {
+        if is_logged {
+            // If this fails, the entry is logged twice.
+            let _ = database.mark_logged(&self.0).await;
+        }
+    }
+}
+
+/// Writes the entries that no log has yet to this gateway's, whatever its log level is.
+pub(crate) async fn forward(database: &Database) -> Infallible {
+    loop {
+        let forwarding = async {
+            for entry in database.unlogged_journal_entries().await? {
+                if log::to_stderr(&log::line(&entry)) {
+                    database.mark_logged(&entry).await?;
+                }
+            }
+            Ok::<_, store::Error>(())
+        };
+        // The health probes report a failing database.
+        if let Err(error) = forwarding.await {
+            tracing::debug!(%error, "cannot log the journal's new entries");
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// Escapes all but letters, digits, spaces and ASCII punctuation.
+fn printable(text: impl Display) -> String {
+    let mut shown = String::new();
+    for char in text.to_string().chars().take(MAX_CHARS) {
+        if char == ' ' || char.is_ascii_graphic() || char.is_alphanumeric() {
+            shown.push(char);
+        } else {
+            shown.extend(char.escape_default());
+        }
+    }
+    shown
+}
