@@ -102,6 +102,11 @@ impl Gateway {
         eventually(line, probe).await.unwrap();
     }
 
+    /// What it has logged so far, in all its runs.
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
     pub(crate) fn pid(&self) -> u32 {
         self.process.lock().unwrap().as_ref().unwrap().id()
     }

@@ -109,6 +109,7 @@ pages! {
     evidence: ["docs/evidence/certificates.md"],
     archive: ["docs/evidence/archive.md"],
     gateway: ["docs/gateway/setup.md", "docs/gateway/customers.md"],
+    gateway_theft: ["docs/gateway/runbooks.md"],
     gateway_operation: ["docs/gateway/operation.md", "docs/gateway/support.md", "docs/gateway/outages.md"],
 }
 

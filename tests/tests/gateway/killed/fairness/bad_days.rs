@@ -16,6 +16,7 @@ use super::{CONTENT, Run, SECONDS, SENDER, authorize, number, seeds};
 /// The actions' names, separated by commas, in place of the draw.
 const CHOSEN: &str = "FAIRPOST_FAIRNESS_ACTIONS";
 const PER_SEED: usize = 5;
+const REPLACE_ALL: &str = "customer replace --all";
 /// The sender whose account is closed.
 pub(super) const LEAVER: &str = "carl@example.com";
 pub(super) const LOWER_DAYS: u64 = 5;
@@ -36,6 +37,7 @@ enum Action {
     Killed,
     Mailing,
     RecoveryWithGap,
+    ReplaceAllKeys,
 }
 
 const ACTIONS: &[Action] = &[
@@ -51,10 +53,17 @@ const ACTIONS: &[Action] = &[
     Action::Killed,
     Action::Mailing,
     Action::RecoveryWithGap,
+    Action::ReplaceAllKeys,
 ];
 /// Without a duration, the seed only orders these.
-const QUICK: &[Action] =
-    &[Action::Restore, Action::EraseRecipient, Action::ProviderWithdraws, Action::LostHsm, Action::Mailing];
+const QUICK: &[Action] = &[
+    Action::Restore,
+    Action::EraseRecipient,
+    Action::ProviderWithdraws,
+    Action::LostHsm,
+    Action::Mailing,
+    Action::ReplaceAllKeys,
+];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_agree_with_what_happened() {
@@ -87,7 +96,7 @@ fn draw(seed: u64) -> Vec<Action> {
     }
     let mut actions = if number(SECONDS).is_some() { ACTIONS } else { QUICK }.to_vec();
     actions.shuffle(&mut ChaCha8Rng::seed_from_u64(!seed));
-    actions.truncate(PER_SEED);
+    actions.truncate(if number(SECONDS).is_some() { PER_SEED } else { QUICK.len() });
     // The operators' commands run on the real clock, and so before it is advanced.
     actions.sort_by_key(|action| *action != Action::RecoveryWithGap);
     actions
@@ -167,6 +176,7 @@ impl Day {
             Action::ThrottlingRelay => self.run.provider.relay.state().throttled = 3,
             Action::LostHsm => Box::pin(self.lose_hsm()).await,
             Action::RecoveryWithGap => Box::pin(self.recover()).await,
+            Action::ReplaceAllKeys => Box::pin(self.replace_all_keys()).await,
             Action::Killed => {
                 // At the worst moment: the relay has an invitation, and has not said so.
                 let letter = self.choose(true, None).await;
@@ -237,6 +247,9 @@ impl Day {
         }
         println!("{} backup", self.now());
         self.backup = Some((self.now(), self.record.letters.len()));
+        if is_own {
+            self.record.commands.push((self.now(), "backup".to_owned()));
+        }
         self.run.provider.back_up(is_own).await;
     }
 
@@ -253,6 +266,7 @@ impl Day {
         let failed = self.kill();
         let seconds = self.draw_downtime();
         self.skip(seconds).await;
+        self.record.commands.push((self.now(), if is_own { "restore" } else { "after-restore" }.to_owned()));
         self.run.provider.restore(is_own, self.run.random.gen_bool(0.5).then_some(failed)).await;
         self.record.lost.push(taken..failed);
         self.record.letters[kept..].iter_mut().for_each(|letter| letter.is_lost = true);
@@ -267,7 +281,23 @@ impl Day {
         if self.record.closed.is_some_and(|at| taken <= at) {
             self.command("customer close example.com").await;
         }
+        if self.record.commands.iter().any(|(at, line)| taken <= *at && line == REPLACE_ALL) {
+            self.command(REPLACE_ALL).await;
+        }
         self.launch(failed).await;
+    }
+
+    /// A mail under the old keys can still be accepted, and so can one under the new keys.
+    async fn replace_all_keys(&mut self) {
+        let (old, kept) = (self.choose(false, None).await, "SELECT COUNT(*) FROM retired_identities");
+        let before: usize = self.run.provider.sql(kept).parse().unwrap();
+        self.command(REPLACE_ALL).await;
+        let customers: usize = self.run.provider.sql("SELECT COUNT(*) FROM customers").parse().unwrap();
+        assert_eq!(self.run.provider.sql(kept), (before + customers).to_string());
+        let new = self.submit(SENDER, 3, false).await;
+        for letter in [old, new] {
+            assert!(self.try_to_accept(letter).await, "{:?}", self.record.letters[letter]);
+        }
     }
 
     /// The cluster is lost, and recovered from a backup that lacks half of its log.
@@ -306,7 +336,8 @@ impl Day {
         *[OVERNIGHT, OVERNIGHT, 300].choose(&mut self.run.random).unwrap()
     }
 
-    async fn command(&self, line: &str) {
+    async fn command(&mut self, line: &str) {
+        self.record.commands.push((self.now(), line.to_owned()));
         self.run.provider.site.gateway.succeed(line).await;
     }
 
@@ -440,8 +471,8 @@ impl Day {
         self.run.provider.relay.state().greylisted.remove(&to);
     }
 
-    async fn erase(&self, letter: usize) {
-        let to = &self.record.letters[letter].to;
+    async fn erase(&mut self, letter: usize) {
+        let to = &self.record.letters[letter].to.clone();
         println!("{} {to} is erased", self.now());
         self.command(&format!("customer remove --force {to}")).await;
         self.run.provider.relay.state().greylisted.remove(to);

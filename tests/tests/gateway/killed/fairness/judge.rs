@@ -3,6 +3,7 @@
 //! - Each statement is true.
 //! - Each obstacle that the provider caused is stated, unless the evidence says that those records are lost.
 //! - No mail is withdrawn or sent against a wish.
+//! - Each of the administrator's commands has its entry in the journal, unless a restore has undone it.
 
 use std::fs;
 
@@ -34,9 +35,34 @@ const STATEMENTS: [(&str, &str, &str); 9] = [
 ];
 const MONTHS: &str = "January February March April May June July August September October November December";
 
+/// The commands that the journal lacks, in their order.
+async fn unrecorded(provider: &Provider, record: &Record) -> Vec<String> {
+    let gateway = &provider.site.gateway;
+    // Releases before 0.6.0 have no journal.
+    if gateway.release != fairpost_tests::release::Release::today() {
+        return Vec::new();
+    }
+    let journal: Value = serde_json::from_str(&gateway.succeed("journal -o json").await).unwrap();
+    let mut entries = journal["entries"].as_array().unwrap().iter();
+    let is_kept = |(at, _): &&(Timestamp, String)| !record.lost.iter().any(|lost| lost.contains(at));
+    let mut findings = Vec::new();
+    for (at, line) in record.commands.iter().filter(is_kept) {
+        let is_its_entry = |entry: &Value| {
+            let words = ["command", "options", "target"].map(|key| text(&entry[key])).join(" ");
+            let words = words.split_whitespace().collect::<Vec<_>>().join(" ");
+            words.starts_with(line.as_str()) && time(text(&entry["time"])).distance(*at) < PROBING
+        };
+        if !entries.any(is_its_entry) {
+            findings.push(format!("the journal lacks `{line}` of {at}: {journal}"));
+        }
+    }
+    findings
+}
+
 /// All that is wrong.
 pub(super) async fn findings(provider: &Provider, record: &Record) -> Vec<String> {
     let (gateway, taken) = (&provider.site.gateway, provider.relay.state().taken.clone());
+    let mut findings = unrecorded(provider, record).await;
     let (directory, mut certificates) = (tempfile::tempdir().unwrap(), Vec::new());
     for domain in ["example.org", "example.com"] {
         let out = directory.path().join(domain);
@@ -44,7 +70,6 @@ pub(super) async fn findings(provider: &Provider, record: &Record) -> Vec<String
         let files = fs::read_dir(out).unwrap().map(|entry| entry.unwrap().path().join("certificate.pdf"));
         certificates.extend(files.filter(|file| file.exists()).map(|file| words_of(&file)));
     }
-    let mut findings = Vec::new();
     for letter in record.letters.iter().filter(|letter| !letter.is_lost) {
         let shown: Value =
             serde_json::from_str(&gateway.succeed(&format!("mail show -o json {}", letter.id)).await)

@@ -22,6 +22,8 @@ pub(super) struct Record {
     pub(super) closed: Option<Timestamp>,
     /// When a gateway first started with the lower `keep_days`.
     pub(super) lowered: Option<Timestamp>,
+    /// The administrator's command lines, each with the time of its start.
+    pub(super) commands: Vec<(Timestamp, String)>,
 }
 
 impl Record {
