@@ -10,6 +10,9 @@ export_anna() {
 }
 
 thief_copies_the_gateway() {
+    # No OpenDKIM runs on this host.
+    postconf -P 127.0.0.1:10026/inet/smtpd_milters=
+    postfix reload
     submit_as_anna ben@example.net
     cp -r /etc/fairpost-gateway loot
     export_anna stolen.id
@@ -34,5 +37,5 @@ theft_has_ended() {
     sed -i 's|^data = .*|data = "data"|' loot/gateway.toml
     expect 1 'can decrypt' fairpost-gateway customer export anna@example.org --out again.id --config loot/gateway.toml
 
-    until gateway status -o json | grep -q '"undecidable_mails": 1'; do sleep 1; done
+    until grep -q '"undecidable_mails": 1' <(gateway status -o json); do sleep 1; done
 }
