@@ -183,14 +183,16 @@ program, config = sys.argv[1:]
 command = [program, "mail", "find", "--config", config]
 private = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 subprocess.run("mount -t tmpfs none /dev && mknod -m 666 /dev/null c 1 3", shell=True, check=True)
-gateway = subprocess.Popen(private + ["sh", "-c", 'ip link set lo up && exec "$@"', "sh", program, "run", "--config", config], stderr=subprocess.PIPE, text=True)
+start = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh", program, "run", "--config", config]
+gateway = subprocess.Popen(private + start, stderr=subprocess.PIPE, text=True)
 try:
     next(line for line in gateway.stderr if "listens" in line)
     first = open(f"/proc/{gateway.pid}/task/{gateway.pid}/children").read().strip()
     # Stopped, it can't forward the entry itself. It might hold the database's lock, so the command gets a copy.
     os.kill(int(first), 19)
     command[-1] = config.replace("/gateway/", "/copy/")
-    subprocess.run(["nsenter", "-t", first, "-p", "-m"] + command + ["container@example.net"], check=True, stdout=subprocess.DEVNULL)
+    enter = ["nsenter", "-t", first, "-p", "-m"]
+    subprocess.run(enter + command + ["container@example.net"], check=True, stdout=subprocess.DEVNULL)
 finally:
     gateway.kill()
 print(gateway.stderr.read())
