@@ -1,7 +1,7 @@
 # A trial setup: four members, a gateway, a mailbox, Prometheus and Grafana. Anybody who controls this machine has all
 # keys. See docs/operating/containers.md.
 #
-#   docker compose -f ops/compose/compose.yaml up -d
+#   cd ops/compose && docker compose up -d
 #
 #   Port on 127.0.0.1   Service
 #   8025                the test mailbox
@@ -16,7 +16,8 @@
 #
 # All services share the network namespace of "mailbox", which therefore publishes all ports. So the members' addresses
 # in the trust file (127.0.0.1:7401 to 7404) also work on the host, and the shipped configurations of Prometheus and
-# Grafana apply unchanged. If "mailbox" has restarted, run `docker compose down` and `up`.
+# Grafana apply unchanged. If "mailbox" has restarted, run `docker compose down` and `up`. After a reboot or a restart
+# of Docker, run `docker compose up -d`: the engine may have tried to start other services before "mailbox".
 name: fairpost
 
 x-confined: &confined
