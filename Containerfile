@@ -1,7 +1,7 @@
-# Fairpost's four programs, on glibc, libstdc++ and OpenSSL alone: no shell, no package manager. See
+# Fairpost's four programs, on glibc, libstdc++, OpenSSL and BusyBox alone: no package manager. See
 # docs/operating/containers.md.
 #
-#   docker build -f Containerfile -t localhost/fairpost:0.6.0 .      (or: podman build)
+#   DOCKER_BUILDKIT=1 docker build -f Containerfile -t localhost/fairpost:0.6.0 .      (or: podman build)
 #
 # ops/packaging/image builds the final stage from programs that are already compiled, in place of the stage "build".
 

@@ -50,6 +50,13 @@ jobs:
           git config --system --add safe.directory '*'
           rustup component add clippy rustfmt
           apt-get update -qq
+      # Docker and the kubelet need cgroups of their own, and a cgroup with processes passes no controllers on.
+      - name: Delegate the container's cgroup
+        if: github.event.schedule == '17 5 * * *'
+        run: |
+          mkdir /sys/fs/cgroup/init
+          for pid in $(cat /sys/fs/cgroup/cgroup.procs); do echo $pid >/sys/fs/cgroup/init/cgroup.procs || true; done
+          echo +cpu +cpuset +memory +pids >/sys/fs/cgroup/cgroup.subtree_control
       - run: .ci/run
         if: github.event_name != 'schedule'
       - name: Daily, all tests with the RocksDB that releases compile

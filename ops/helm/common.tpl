@@ -24,11 +24,16 @@ labels:
   {{- include "fairpost.labels" . | nindent 2 }}
 {{- end }}
 
-{{/* Helm reads every number as a float, which the programs reject. This converts whole numbers in a map, in place. */}}
-{{- define "fairpost.integers" -}}
+{{/*
+Prepares a map for TOML, in place. Helm reads every number as a float, which the programs reject, and keeps a null
+unless it replaces a default.
+*/}}
+{{- define "fairpost.normalize" -}}
 {{- range $key, $value := . -}}
   {{- if kindIs "map" $value -}}
-    {{- include "fairpost.integers" $value -}}
+    {{- include "fairpost.normalize" $value -}}
+  {{- else if kindIs "invalid" $value -}}
+    {{- $_ := unset $ $key -}}
   {{- else if and (kindIs "float64" $value) (eq (floor $value) $value) -}}
     {{- $_ := set $ $key (int64 $value) -}}
   {{- end -}}
@@ -38,7 +43,7 @@ labels:
 {{/* The user's `config` with the chart's own keys, as TOML. Arguments: both maps. */}}
 {{- define "fairpost.toml" -}}
 {{- $config := mustMergeOverwrite (deepCopy (first .)) (last .) -}}
-{{- include "fairpost.integers" $config -}}
+{{- include "fairpost.normalize" $config -}}
 {{- toToml $config -}}
 {{- end }}
 
@@ -81,24 +86,38 @@ template:
       {{- toYaml . | nindent 6 }}
       {{- end }}
   spec:
-    automountServiceAccountToken: false
-    enableServiceLinks: false
-    terminationGracePeriodSeconds: 60
-    securityContext:
-      runAsNonRoot: true
-      runAsUser: {{ int64 .Values.user }}
-      runAsGroup: {{ int64 .Values.group }}
-      fsGroup: {{ int64 .Values.group }}
-      fsGroupChangePolicy: OnRootMismatch
-      seccompProfile: {type: RuntimeDefault}
-    {{- range $key := list "imagePullSecrets" "nodeSelector" "affinity" "tolerations" "priorityClassName" }}
-    {{- with get $.Values $key }}
-    {{- dict $key . | toYaml | nindent 4 }}
-    {{- end }}
+    {{- include "fairpost.pod" . | nindent 4 }}
+    {{- with .Values.affinity }}
+    affinity:
+      {{- toYaml . | nindent 6 }}
     {{- end }}
 {{- end }}
 
-{{/* The fields that both containers share. It ends inside `env`, which the caller continues. */}}
+{{/* The fields that all pods share. */}}
+{{- define "fairpost.pod" -}}
+{{- if not .Values.group }}
+{{- fail "group must be a number: on OpenShift, the first one in the namespace's annotation supplemental-groups" }}
+{{- end -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+terminationGracePeriodSeconds: 60
+securityContext:
+  runAsNonRoot: true
+  {{- with .Values.user }}
+  runAsUser: {{ int64 . }}
+  runAsGroup: {{ int64 $.Values.group }}
+  {{- end }}
+  fsGroup: {{ int64 .Values.group }}
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- range $key := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $.Values $key }}
+{{ dict $key . | toYaml }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that all containers share. */}}
 {{- define "fairpost.container" -}}
 {{- with .Values.image -}}
 image: "{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
@@ -108,12 +127,28 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
+terminationMessagePolicy: FallbackToLogsOnError
+{{- end }}
+
+{{/* The fields that both servers' containers share. It ends inside `env`, which the caller continues. */}}
+{{- define "fairpost.server" -}}
+{{ include "fairpost.container" . }}
 resources:
   {{- toYaml .Values.resources | nindent 2 }}
-terminationMessagePolicy: FallbackToLogsOnError
 env:
   # fsGroup gives this group access to the secrets and to everything on the volume.
   - {name: FAIRPOST_SECRETS_GROUP, value: "{{ int64 .Values.group }}"}
+  {{- with .Values.extraEnv }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end }}
+
+{{/*
+Replaces a server's command, ports and probes. Without probes the pod is ready, so that the rollout reaches every
+replica. Without ports no Service leads to it.
+*/}}
+{{- define "fairpost.maintenance" -}}
+command: [sh, -c, "echo The server is stopped while maintenance=true.; trap 'exit 0' TERM; sleep 2147483647 & wait"]
 {{- end }}
 
 {{/* A network policy's rule. Arguments: peers and port names. No peers give no rule: an empty `from` admits all. */}}

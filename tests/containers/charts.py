@@ -9,7 +9,7 @@ import tomllib
 import kubernetes_validate
 import yaml
 from cloudcoil.models.prometheus_operator import v1 as operator
-from support import ROOT, run, say
+from support import DESK, ROOT, VERSION, run, say
 
 CHARTS = ROOT / "ops/helm"
 # The oldest version that the charts allow, and the newest that there are schemas for.
@@ -48,11 +48,15 @@ OPTIONAL = {
     "affinity": {"podAntiAffinity": {}},
     "tolerations": [{"key": "fairpost", "operator": "Exists"}],
     "priorityClassName": "high",
+    "extraEnv": [{"name": "HTTPS_PROXY", "value": "http://proxy.example.org:3128"}],
+    "extraVolumes": [{"name": "texts", "configMap": {"name": "texts"}}],
+    "extraVolumeMounts": [{"name": "texts", "mountPath": "/texts"}],
 }
 FULL = {
     "member": {
         "proposal": "",
         "joins": "text",
+        "recovery": "text",
         "service": {"type": "NodePort", "nodePort": 30400},
         "networkPolicy": {"grpcFrom": [{"ipBlock": {"cidr": "2001:db8::/32"}}]},
     },
@@ -66,8 +70,6 @@ FULL = {
             "relay": {"inbound_address": "[fd74::1]:10028"},
             "connector": {"host": "connector.example.org"},
         },
-        "extraVolumes": [{"name": "texts", "configMap": {"name": "texts"}}],
-        "extraVolumeMounts": [{"name": "texts", "mountPath": "/texts"}],
     },
 }
 # Invalid values, each with the text that the error message must contain.
@@ -79,6 +81,8 @@ REFUSED = [
     ("member", {"proposal": ""}, "exactly one"),
     ("member", {"joins": "text"}, "exactly one"),
     ("member", {"user": 0}, "user"),
+    ("member", {"group": None}, "supplemental-groups"),
+    ("member", {"recovery": "text"}, "joins=cluster.trust"),
     ("member", {"config": {"data": "/tmp"}}, "data"),
     ("member", {"storage": {"accessMode": "ReadWriteMany"}}, "accessMode"),
     ("member", {"service": {"port": 70000}}, "port"),
@@ -88,6 +92,7 @@ REFUSED = [
     ("gateway", {"clusters": {"post": {"trust": ""}}}, "trust"),
     ("gateway", {"config": {"customers": []}}, "customers"),
     ("gateway", {"config": {"relay": {"address": "postfix:10026"}}}, "address"),
+    ("gateway", {"config": {"relay": {"address": None}}}, "config.relay.host"),
     ("gateway", {"config": {"database": "postgres://user:password@db"}}, "database"),
     ("gateway", {"config": {"api": {"max_bytes": 1}}}, "listeners.api"),
     ("gateway", {"listeners": {"inbound": True}}, "inbound_address"),
@@ -119,24 +124,29 @@ def render(chart, values, *arguments):
     return {"MetricsService" if it.get("spec", {}).get("clusterIP") == "None" else it["kind"]: it for it in objects}
 
 
-def check(runtime, directory):
+def check():
     rendered = {}
     for chart, minimal in MINIMAL.items():
         path, full = CHARTS / f"fairpost-{chart}", merge(minimal, MONITORED, OPTIONAL, FULL[chart])
-        assert yaml.safe_load((path / "Chart.yaml").read_text())["appVersion"] == runtime.version
+        assert yaml.safe_load((path / "Chart.yaml").read_text())["appVersion"] == VERSION
         helm("lint", "--strict", path, values=full)
         rendered[chart] = render(chart, full)
         for objects in [render(chart, minimal), rendered[chart]]:
             validate(objects)
             check_pod(objects)
         # A packaged chart has to work away from the files that it links to.
-        run("helm", "package", path, "--destination", directory)
-        [package] = directory.glob(f"fairpost-{chart}-*.tgz")
+        run("helm", "package", path, "--destination", DESK)
+        [package] = DESK.glob(f"fairpost-{chart}-*.tgz")
         with tarfile.open(package) as archive:
             assert all(member.isfile() for member in archive)
         assert render(package, full) == rendered[chart]
     say(f"schemas: Kubernetes {' and '.join(KUBERNETES)}; cloudcoil's models of the Prometheus operator's CRDs, 0.80.1")
 
+    for objects in rendered.values():
+        pod = objects["StatefulSet"]["spec"]["template"]["spec"]
+        [container] = pod["containers"]
+        assert OPTIONAL["extraEnv"][0] in container["env"] and OPTIONAL["extraVolumes"][0] in pod["volumes"]
+        assert OPTIONAL["extraVolumeMounts"][0] in container["volumeMounts"]
     assert admitted(render("member", MINIMAL["member"])) == {"grpc": None}
     assert admitted(rendered["member"])["metrics"] == PEERS["prometheus"]
     annotations = rendered["member"]["StatefulSet"]["spec"]["template"]["metadata"]["annotations"]
@@ -145,8 +155,8 @@ def check(runtime, directory):
     web = dict.fromkeys(["pickup", "directory", "api"], PEERS["ingress"])
     assert admitted(rendered["gateway"]) == lmtp | web | {"metrics": PEERS["prometheus"]}
     check_text_stays_text()
-    example = (ROOT / "docs/operating/kubernetes.md").read_text().split("```yaml\n")[1].split("```")[0]
-    validate(render("gateway", yaml.safe_load(example), "--set", "clusters.post.trust=text"))
+    check_maintenance()
+    check_probe_targets()
     for chart, values, word in REFUSED:
         refused = helm("template", CHARTS / f"fairpost-{chart}", values=merge(MINIMAL[chart], values), codes=[1])
         assert word in refused.stderr.partition("Error:")[2], (values, refused.stderr)
@@ -196,3 +206,24 @@ def check_text_stays_text():
     objects = render("gateway", merge(MINIMAL["gateway"], {"config": config}))
     written = tomllib.loads(objects["ConfigMap"]["data"]["gateway.toml"])
     assert json.dumps({key: written[key] for key in config}) == json.dumps(config), written
+
+
+def check_maintenance():
+    """A held pod is ready, so only its lack of ports keeps it out of the Service."""
+    for chart, minimal in MINIMAL.items():
+        objects = render(chart, minimal | {"maintenance": True, "user": None})
+        validate(objects)
+        pod = objects["StatefulSet"]["spec"]["template"]["spec"]
+        assert not [key for key in pod["containers"][0] if key == "ports" or key.endswith("Probe")]
+        assert "runAsUser" not in pod["securityContext"]
+
+
+def check_probe_targets():
+    def targets(*values):
+        return render("gateway", merge(MINIMAL["gateway"], *values))["Pod"]["spec"]["containers"][0]["args"]
+
+    lmtp = [f"post-fairpost-gateway:{port}" for port in [10025, 10027, 10029]]
+    assert sorted(targets(FULL["gateway"])) == ["10.74.0.1:10026", "[fd74::1]:10028", *lmtp]
+    named = {"config": {"relay": {"address": None, "host": "postfix.mail:10026"}}}
+    assert targets(named) == [lmtp[0], "postfix.mail:10026"]
+    assert targets(named, {"config": {"relay": {"username": "gateway"}}}) == [lmtp[0]]

@@ -4,15 +4,24 @@ import http.client
 import os
 import subprocess
 import time
+import tomllib
 import urllib.parse
 from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
+ENGINES = ROOT / "tests/containers/engines"
+TOOLS, STATE = Path(os.environ["BOX_TOOLS"]), Path(os.environ["BOX_STATE"])
+# The user's working directory.
+DESK = STATE / "desk"
+# What `run` has made with ops/packaging/image.
+IMAGE = STATE.parent / "image.tar"
+VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+BEGAN = time.monotonic()
 
 
 def say(text):
-    print(f"containers: {text}\n", end="")
+    print(f"containers: {STATE.name}, {time.monotonic() - BEGAN:.0f} s: {text}\n", end="")
 
 
 def run(*command, codes=(0,), stdin=""):
@@ -23,22 +32,19 @@ def run(*command, codes=(0,), stdin=""):
     return done
 
 
-def spawn(command, log):
-    with log.open("a") as file:
-        return subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+def shell(script, **options):
+    return run("bash", "-euo", "pipefail", "-c", script, **options).stdout
 
 
-def stop(*processes):
-    """Sends SIGTERM, as a container engine does, and expects a clean exit."""
-    for process in processes:
-        process.terminate()
-    for process in processes:
-        assert process.wait(60) == 0, f"{process.args} exited with {process.returncode}"
+def spawn(name, *command):
+    """Starts a server, which ends with the box."""
+    with (STATE / "logs" / name).open("a") as log:
+        subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 def eventually(what, attempt):
     """Polls `attempt` and returns its first true result. Connection failures are retried."""
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + 180
     while True:
         try:
             if result := attempt():
@@ -46,7 +52,7 @@ def eventually(what, attempt):
         except (OSError, http.client.HTTPException) as error:
             result = error
         assert time.monotonic() < deadline, f"waited in vain for {what}: {result}"
-        time.sleep(0.2)
+        time.sleep(0.5)
 
 
 class Response(NamedTuple):

@@ -27,10 +27,9 @@ clusters: {}
 config:
   domain: ""
   customers: []
-  relay:
-    # Postfix's re-injection port as IP:PORT, such as the cluster IP of its Service. Names are not resolved.
-    # For a name, TLS or a login, set it to null, and set `host`: see docs/gateway/delivery.md.
-    address: ""
+  # Postfix's re-injection port: `address` as IP:PORT, such as the cluster IP of its Service. For a name, TLS or a
+  # login, set `host` instead: see docs/gateway/delivery.md.
+  relay: {}
   pickup:
     url: ""
 # The optional listeners. Submission (LMTP, 10025) and the recipients' pages (10080) always run.
@@ -42,6 +41,13 @@ listeners:
   portal: false # 10083; needs config.portal
 # An empty filter is the program's default.
 log: {filter: "", format: json}
+# Environment variables (EnvVar), such as HTTPS_PROXY, or PGPASSWORD from a Secret.
+extraEnv: []
+# Holds the gateways stopped, in a pod with its volume and settings, for `kubectl exec` and `kubectl cp`.
+maintenance: false
+# Set this after the first start. A gateway on SQLite then refuses to start on an empty volume, where it would take new
+# mail that a restore loses.
+requireData: false
 
 storage:
   size: 20Gi
@@ -84,6 +90,7 @@ resources:
 
 # "[::]" accepts IPv4 and IPv6. Use "0.0.0.0" where the kernel has no IPv6.
 listenAddress: "[::]"
+# With `user: null` the platform chooses the user, as OpenShift does. `group` must be a number.
 user: 65532
 group: 65532
 podAnnotations: {}

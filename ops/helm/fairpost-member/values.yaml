@@ -18,16 +18,25 @@ secretName: ""
 # cluster's trust file. Keep it in every upgrade.
 proposal: ""
 joins: ""
+# In a disaster recovery, beside `joins`: the approved change, with --set-file. Keep it in every upgrade.
+recovery: ""
 # Further keys of fairpostd.toml, such as {evidence_readers: [KEY_ID], raft: {heartbeat_millis: 300}}.
 config: {}
 # An empty filter is the program's default.
 log: {filter: "", format: json}
+# Environment variables (EnvVar), such as FAIRPOSTD_LIMITS__BATCH.
+extraEnv: []
+# Holds the server stopped, in a pod with its volume and settings, for `kubectl exec` and `kubectl cp`.
+maintenance: false
 
 # Never restore this volume from a snapshot or a backup: the member would forget what it has signed.
 storage:
   size: 20Gi
   className: ""
   accessMode: ReadWriteOnce
+# For an escrow file on another disk, or for a backup of the evidence.
+extraVolumes: []
+extraVolumeMounts: []
 
 # The Service behind the address on the member's node card. TLS terminates in the pod.
 service:
@@ -69,6 +78,7 @@ resources:
 
 # "[::]" accepts IPv4 and IPv6. Use "0.0.0.0" where the kernel has no IPv6.
 listenAddress: "[::]"
+# With `user: null` the platform chooses the user, as OpenShift does. `group` must be a number.
 user: 65532
 group: 65532
 podAnnotations: {}

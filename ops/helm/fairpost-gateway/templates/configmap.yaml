@@ -29,6 +29,9 @@
 {{- if and .Values.listeners.connector (not (dig "connector" "host" "" .Values.config)) }}
   {{- fail "listeners.connector requires config.connector.host" }}
 {{- end }}
+{{- if not (or .Values.config.relay.address .Values.config.relay.host) }}
+  {{- fail "set config.relay.address or config.relay.host" }}
+{{- end }}
 {{- if and .Values.listeners.inbound (not .Values.config.relay.inbound_address) }}
   {{- fail "listeners.inbound requires config.relay.inbound_address" }}
 {{- end -}}

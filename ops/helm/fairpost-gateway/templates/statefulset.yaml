@@ -11,8 +11,8 @@ spec:
   {{- include "fairpost.statefulSet" . | nindent 2 }}
       containers:
         - name: gateway
-          command: [fairpost-gateway, run]
-          {{- include "fairpost.container" . | nindent 10 }}
+          workingDir: /var/lib/fairpost-gateway
+          {{- include "fairpost.server" . | nindent 10 }}
             - {name: FAIRPOST_GATEWAY_CONFIG, value: /etc/fairpost-gateway/config/gateway.toml}
             {{- with .Values.log.filter }}
             - {name: FAIRPOST_GATEWAY_LOG, value: {{ quote . }}}
@@ -24,6 +24,24 @@ spec:
               valueFrom:
                 secretKeyRef: {name: {{ quote . }}, key: url}
             {{- end }}
+          {{- if .Values.maintenance }}
+          {{- include "fairpost.maintenance" . | nindent 10 }}
+          {{- else }}
+          {{- if and .Values.requireData (not .Values.databaseSecretName) }}
+          command:
+            - sh
+            - -c
+            - |
+              test -s /var/lib/fairpost-gateway/data/gateway.db && exec fairpost-gateway run
+              echo "The database is missing. Set maintenance=true and restore a backup, or set requireData=false." >&2
+              exit 1
+          {{- else }}
+          command: [fairpost-gateway, run]
+          {{- end }}
+          # Requests keep arriving until every node and ingress has learnt that the pod is stopping.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "5"]}
           ports:
             {{- range $name, $port := include "gateway.ports" . | fromYaml }}
             - {name: {{ $name }}, containerPort: {{ $port }}}
@@ -43,6 +61,7 @@ spec:
           readinessProbe:
             httpGet: {path: /healthz, port: metrics}
             timeoutSeconds: 6
+          {{- end }}
           volumeMounts:
             - {name: config, mountPath: /etc/fairpost-gateway/config, readOnly: true}
             - {name: keys, mountPath: /etc/fairpost-gateway/keys, readOnly: true}

@@ -14,8 +14,15 @@
 {{- fail "give exactly one of --set-file proposal=cluster.proposal and --set-file joins=cluster.trust" }}
 {{- end }}
 {{- if .Values.joins }}
-{{- /* cluster.change is not here: `fairpostctl change apply` sends it, and the member stores it. */}}
+{{- /* Only a recovery has cluster.change here. Otherwise `fairpostctl change apply` sends it. */}}
 {{- $_ := set $own "joins" (dict "change" "cluster.change" "trust" "before.trust") }}
+{{- end }}
+{{- if .Values.recovery }}
+{{- if not .Values.joins }}
+{{- fail "recovery requires --set-file joins=cluster.trust --set proposal=" }}
+{{- end }}
+{{- /* On the volume, where the server can erase the old key share. */}}
+{{- $_ := set $own.joins "share" "/var/lib/fairpost/before.share.toml" }}
 {{- end -}}
 apiVersion: v1
 kind: ConfigMap
@@ -30,4 +37,7 @@ binaryData:
   before.trust: {{ b64enc . }}
   {{- else }}
   cluster.proposal: {{ b64enc .Values.proposal }}
+  {{- end }}
+  {{- with .Values.recovery }}
+  cluster.change: {{ b64enc . }}
   {{- end }}

@@ -8,13 +8,16 @@ spec:
   {{- include "fairpost.statefulSet" . | nindent 2 }}
       containers:
         - name: fairpostd
-          command: [fairpostd, run]
-          {{- include "fairpost.container" . | nindent 10 }}
+          {{- include "fairpost.server" . | nindent 10 }}
             - {name: FAIRPOSTD_CONFIG, value: /etc/fairpost/config/fairpostd.toml}
             {{- with .Values.log.filter }}
             - {name: FAIRPOSTD_LOG, value: {{ quote . }}}
             {{- end }}
             - {name: FAIRPOSTD_LOG_FORMAT, value: {{ quote .Values.log.format }}}
+          {{- if .Values.maintenance }}
+          {{- include "fairpost.maintenance" . | nindent 10 }}
+          {{- else }}
+          command: [fairpostd, run]
           ports:
             - {name: grpc, containerPort: 7400}
             - {name: metrics, containerPort: 7500}
@@ -27,11 +30,15 @@ spec:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+          {{- end }}
           volumeMounts:
             - {name: config, mountPath: /etc/fairpost/config, readOnly: true}
             - {name: keys, mountPath: /etc/fairpost/keys, readOnly: true}
             - {name: data, mountPath: /var/lib/fairpost}
             - {name: tmp, mountPath: /tmp}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config
           configMap: {name: {{ include "fairpost.name" . }}}
@@ -39,3 +46,6 @@ spec:
           secret: {secretName: {{ quote .Values.secretName }}, defaultMode: 0440}
         - name: tmp
           emptyDir: {medium: Memory, sizeLimit: 64Mi}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
