@@ -12,7 +12,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends \
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --locked --release --workspace --bins && ops/packaging/image --files release /image
+    ops/packaging/reproducibly cargo build --locked --release --workspace --bins && \
+    ops/packaging/image --files release /image
 
 FROM scratch
 COPY --from=build /image/root/ /

@@ -78,10 +78,10 @@ bench:
 
 deb:
 	tools/setup deb
-	$(CARGO) build --locked --release --workspace --bins
+	ops/packaging/reproducibly $(CARGO) build --locked --release --workspace --bins
 	ops/packaging/deb release
 
 dist:
 	tools/setup dist
-	$(CARGO) build --locked --release --workspace --bins
-	ops/packaging/dist release
+	ops/packaging/reproducibly $(CARGO) build --locked --release --workspace --bins
+	ops/packaging/reproducibly ops/packaging/dist release

@@ -35,13 +35,14 @@ def dist(directory, fakes):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(f"#!/bin/sh -e\n{script}\n")
         path.chmod(0o755)
-    for name in ("ops/packaging/dist", "ops/packaging/sbom"):
+    for name in ("ops/packaging/dist", "ops/packaging/environment", "ops/packaging/sbom", "ops/packaging/toolchain"):
         (directory / name).symlink_to(ROOT / name)
     (directory / "target/debian").mkdir()
     (directory / "target/debian/fairpost_0.0.1-1_amd64.deb").write_text("left by an earlier build")
     environment = {
         key: value for key, value in os.environ.items() if key not in ("CARGO_TARGET_DIR", "ROCKSDB_LIB_DIR")
     }
+    environment["CARGO_DEB"] = str(ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "tools/bin/cargo-deb")
     command = [directory / "ops/packaging/dist", "debug"]
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
@@ -61,7 +62,13 @@ class Dist(unittest.TestCase):
         result = subprocess.run(["sha256sum", "-c", "SHA256SUMS"], cwd=self.out, capture_output=True, check=True)
         checked = {line.removesuffix(": OK") for line in result.stdout.decode().splitlines()}
         self.assertEqual(checked, {path.name for path in self.out.iterdir()} - {"SHA256SUMS"})
-        self.assertEqual(sorted(Path(name).suffix for name in checked), [".deb", ".json", ".tar", ".whl"])
+        self.assertEqual(sorted(Path(name).suffix for name in checked), [".deb", ".json", ".tar", ".txt", ".whl"])
+
+    def test_the_toolchain_is_recorded(self):
+        recorded = (self.out / "toolchain.txt").read_text()
+        for command in (["rustc", "--version"], ["git", "rev-parse", "HEAD"]):
+            self.assertIn(subprocess.check_output(command, cwd=ROOT, text=True).strip(), recorded)
+        self.assertRegex(recorded, r"(?m)^libssl-dev 3")
 
     def test_builders_get_their_name_for_the_profile(self):
         self.assertEqual((self.out / "fairpost_1.2.3-1_amd64.deb").read_text(), "debug\n")
