@@ -37,12 +37,28 @@ set_option() {
         *) postconf -P "$1/$2=$3" ;;
     esac
 }
+# copy FROM TO KIND PARAMETER...: those that the service FROM sets itself.
+copy() {
+    from=$1 to=$2 kind=$3
+    shift 3
+    for name; do
+        if has_option "$from" "$name"; then
+            set_option "$to" "$name" "$(value "$from" "$name")" "fairpost_${kind}_$name"
+        fi
+    done
+}
+# extend SERVICE PARAMETER MORE NAME: appends to the template's value.
+extend() {
+    own=$(value "$1" "$2")
+    [ -z "$3" ] || set_option "$1" "$2" "${own:+$own,}$3" "$4"
+}
 
 # The service that takes customers' ordinary mail, if there is one.
 model=none/inet
 for service in 465 smtps submissions 587 submission; do
     if has_service $service/inet; then model=$service/inet; fi
 done
+cleanup=$(value $model cleanup_service_name)/unix
 
 case ${1:-} in
     inbound)
@@ -53,6 +69,8 @@ case ${1:-} in
         back=127.0.0.1:10028/inet
         [ "$(postconf -Fh "$port/command" 2> /dev/null | cut -d ' ' -f 1)" = smtpd ] ||
             fail "$port is no smtpd in master.cf: give the service's name and type, such as 192.0.2.1:25/inet"
+        [ -z "$(value "$port" smtpd_proxy_filter)" ] ||
+            fail "$port has smtpd_proxy_filter: give the service on which that returns mail, such as 127.0.0.1:10035/inet"
         filter=$(value "$port" content_filter)
         options=$(value "$port" receive_override_options)
         case $filter in fairpost:*) fail "$port leads to the gateway already, and nothing was changed" ;; esac
@@ -77,6 +95,8 @@ case ${1:-} in
                 ;;
         esac
         postconf -P "$port/content_filter=fairpost:[127.0.0.1]:10027"
+        [ -z "$filter" ] || echo "$filter now runs after the gateway, and sees 127.0.0.1 as every mail's client." \
+            'If it trusts local mail, see "Your own filters" in docs/gateway/setup.md before you reload Postfix.'
         ;;
     connector)
         append master-connector.cf fairpost-connector-cleanup/unix
@@ -89,21 +109,20 @@ case ${1:-} in
         for name in header_checks mime_header_checks nested_header_checks; do
             # Expanded, since the last two default to the first. Postfix reads $$ as $.
             tables=$(postconf -hx $name | sed 's/\$/$$/g')
-            [ -n "$tables" ] || continue
-            own=$(value fairpost-connector-cleanup/unix $name)
-            set_option fairpost-connector-cleanup/unix $name "${own:+$own,}$tables" fairpost_connector_$name
+            if has_option "$cleanup" $name; then tables=$(value "$cleanup" $name); fi
+            extend fairpost-connector-cleanup/unix $name "$tables" fairpost_connector_$name
         done
+        copy "$cleanup" fairpost-connector-cleanup/unix connector body_checks
+        name=smtpd_end_of_data_restrictions
+        extend 10588/inet $name "$(postconf -h $name)" fairpost_connector_$name
         ;;
     submission)
         append master.cf 10587/inet
-        for name in smtpd_milters milter_default_action milter_macro_daemon_name smtpd_client_restrictions \
-            smtpd_helo_restrictions smtpd_recipient_restrictions smtpd_data_restrictions \
-            smtpd_end_of_data_restrictions smtpd_client_message_rate_limit smtpd_client_recipient_rate_limit \
-            smtpd_client_auth_rate_limit; do
-            if has_option $model $name; then
-                set_option 10587/inet $name "$(value $model $name)" fairpost_submission_$name
-            fi
-        done
+        copy $model 10587/inet submission smtpd_milters milter_default_action milter_macro_daemon_name \
+            smtpd_client_restrictions smtpd_helo_restrictions smtpd_recipient_restrictions smtpd_data_restrictions \
+            smtpd_client_message_rate_limit smtpd_client_recipient_rate_limit smtpd_client_auth_rate_limit
+        copy "$cleanup" fairpost-cleanup/unix submission header_checks mime_header_checks nested_header_checks \
+            body_checks
         # The port has relay restrictions of its own, and main.cf's rule for strangers must not stop customers.
         rules=$(value $model smtpd_recipient_restrictions)
         case $rules in
@@ -113,9 +132,9 @@ case ${1:-} in
                 set_option 10587/inet smtpd_recipient_restrictions "$rules" fairpost_recipient_restrictions
                 ;;
         esac
-        rules=$(value $model smtpd_sender_restrictions)
-        own=$(value 10587/inet smtpd_sender_restrictions)
-        [ -z "$rules" ] || set_option 10587/inet smtpd_sender_restrictions "$own,$rules" fairpost_sender_restrictions
+        for name in sender_restrictions end_of_data_restrictions; do
+            extend 10587/inet smtpd_$name "$(value $model smtpd_$name)" fairpost_$name
+        done
         ;;
     *) fail "say which port to add: inbound, connector or submission" ;;
 esac

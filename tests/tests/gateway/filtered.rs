@@ -35,6 +35,19 @@ fn add_gateway_to_filter(server: &MailServer, port: u16) -> anyhow::Result<()> {
         .map(drop)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn filter_action_cannot_bypass_the_gateway() {
+    let own = "-o smtpd_sender_restrictions=reject_sender_login_mismatch";
+    let rule = "-o { smtpd_sender_restrictions = check_sender_access static:{FILTER discard:} }";
+    let add = |server: &MailServer| server.edit("postfix/master.cf", |text| text.replace(own, rule));
+    let mails = MailServer::with("fairpost", add).await.unwrap();
+    let site = Site::on(Cluster::start(Settings::default()).await.unwrap(), mails, "", vec![]).await;
+    let letter = "From: anna@example.org\r\nSubject: Rent\r\n\r\nIt rises.\r\n";
+    site.mails.submit("anna@example.org", &["ben@example.net"], letter).await.unwrap();
+    assert!(!site.mails.arrived("ben@example.net", 1).await.unwrap()[0].contains("It rises."));
+    assert!(site.mails.log().contains("triggers FILTER discard:"));
+}
+
 async fn warnings(site: &Site) -> Vec<Value> {
     let postfix = site.mails.path("postfix").display().to_string();
     let checked = site.command(&["check", "--postfix", &postfix, "--timeout", "2", "-o", "json"]).await;

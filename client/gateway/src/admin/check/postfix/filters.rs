@@ -1,4 +1,5 @@
-//! Whether the gateway's ports have switched off one of the provider's own filters. `add-port.sh` keeps them.
+//! Whether the gateway's ports have switched off one of the provider's own filters, or one of these bypasses the
+//! gateway. `add-port.sh` prevents both.
 
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,8 @@ use crate::config::Config;
 const SUBMISSION: [&str; 5] = ["submission/inet", "587/inet", "submissions/inet", "smtps/inet", "465/inet"];
 /// Parts of the names that content filters' manuals give their transports.
 const TRANSPORTS: [&str; 6] = ["amavis", "clam", "filter", "scan", "spam", "virus"];
+const CONTENT_CHECKS: [&str; 4] =
+    ["header_checks", "mime_header_checks", "nested_header_checks", "body_checks"];
 /// Parts of the addresses of milters that only sign or verify.
 const SIGNERS: [&str; 4] = ["dkim", "dmarc", ":8891", ":8893"];
 
@@ -32,9 +35,64 @@ pub(super) fn look(postfix: &Postfix, config: &Config) -> Vec<Finding> {
         for port in postfix.filtered_by(gateway) {
             checks.extend(milters(postfix, port));
             checks.extend(content_checks(postfix, port));
+            checks.extend(filter_actions(postfix, port));
         }
     }
+    checks.extend(postfix.servers().filter_map(|port| proxy_filter(postfix, port)));
     checks
+}
+
+/// A port with a before-queue filter queues nothing, and so never applies its content filter.
+fn proxy_filter(postfix: &Postfix, port: &str) -> Option<Finding> {
+    let has_both = postfix.value(port, "content_filter").starts_with("fairpost:")
+        && !postfix.value(port, "smtpd_proxy_filter").is_empty();
+    has_both.then(|| {
+        Check { name: "Postfix", subject: "smtpd_proxy_filter" }.fails(
+            format!("mail to {port} goes to its smtpd_proxy_filter, and never reaches the gateway"),
+            "empty that setting for this port, or see \"Your own filters\" in docs/gateway/setup.md",
+        )
+    })
+}
+
+/// A `FILTER` action replaces the content filter, and would send a certified mail on as an ordinary one.
+fn filter_actions(postfix: &Postfix, port: &str) -> Option<Finding> {
+    let (check, cleanup) = (Check { name: "Postfix", subject: "FILTER" }, postfix.cleanup(port));
+    let mut tables = CONTENT_CHECKS.iter().flat_map(|name| list(postfix.value(&cleanup, name)));
+    if let Some(table) = tables.find(|table| has_filter_action(table)) {
+        return Some(check.fails(
+            format!("a FILTER action in {table} sends mail to {port} past the gateway, unencrypted"),
+            &format!("give {cleanup} in master.cf a copy of that table without its FILTER lines"),
+        ));
+    }
+    // Access tables can't always be read, but a later action overrides theirs.
+    let rules = |stage| postfix.value(port, &format!("smtpd_{stage}_restrictions"));
+    let stages = ["client", "helo", "sender", "recipient", "data"];
+    let has_tables = stages.into_iter().any(|stage| rules(stage).contains("check_"));
+    (has_tables && !rules("end_of_data").contains("static:{FILTER ")).then(|| {
+        check.is(
+            Severity::Warning,
+            format!(
+                "a FILTER action in your restrictions would send mail to {port} past the gateway, unencrypted"
+            ),
+            &format!(
+                "begin smtpd_end_of_data_restrictions of {port} with `check_client_access static:{{FILTER \
+                 $content_filter}}`, as the template master.cf does"
+            ),
+        )
+    })
+}
+
+/// For header and body checks, which are text: in a file, or between braces.
+fn has_filter_action(table: &str) -> bool {
+    let source =
+        table.split_once("regexp:").or_else(|| table.split_once("pcre:")).map_or("", |parts| parts.1);
+    let text = std::fs::read(source).unwrap_or_else(|_| source.into());
+    // The action's argument is TRANSPORT:DESTINATION, which tells it from the word in a pattern or a reply.
+    let is_action = |line: &str| {
+        let mut pairs = line.split_whitespace().zip(line.split_whitespace().skip(1));
+        pairs.any(|(word, next)| word.eq_ignore_ascii_case("FILTER") && next.contains(':'))
+    };
+    String::from_utf8_lossy(&text).lines().any(|line| !line.trim_start().starts_with('#') && is_action(line))
 }
 
 /// The gateway is the content filter of `port`, so the provider's own must come before that or after `back`.
@@ -108,21 +166,21 @@ fn access_checks(postfix: &Postfix, port: &str) -> Option<Finding> {
     ))
 }
 
-/// A port's cleanup service needs the tables of main.cf that inspect a mail.
+/// A port's cleanup service needs the tables that inspect customers' ordinary mail.
 fn content_checks(postfix: &Postfix, port: &str) -> Option<Finding> {
-    let cleanup = postfix.cleanup(port);
+    let (cleanup, model) = (postfix.cleanup(port), postfix.cleanup(postfix.ordinary_submission()));
     let is_lost = |parameter: &&str| {
         let present = list(postfix.value(&cleanup, parameter));
-        list(postfix.value("", parameter)).iter().any(|table| !present.contains(table))
+        list(postfix.value(&model, parameter)).iter().any(|table| !present.contains(table))
     };
-    let lost: Vec<_> = ["header_checks", "mime_header_checks", "nested_header_checks", "body_checks"]
-        .into_iter()
-        .filter(is_lost)
-        .collect();
+    let lost: Vec<_> = CONTENT_CHECKS.into_iter().filter(is_lost).collect();
     (!lost.is_empty()).then(|| {
         Check { name: "Postfix", subject: "header_checks" }.is(
             Severity::Warning,
-            format!("mail to {port} bypasses tables that main.cf has in {}", lost.join(", ")),
+            format!(
+                "mail to {port} bypasses tables in {} that customers' other mail passes",
+                lost.join(", ")
+            ),
             &format!("append them to the same options of {cleanup} in master.cf"),
         )
     })

@@ -84,3 +84,39 @@ async fn customers_checks_stay_or_are_missed() {
                   smtpd_recipient_restrictions = permit_sasl_authenticated, check_policy_service unix:greylist";
     assert_eq!(problems(signer, SMTP, &format!("{both}; {as_before}")).await, "");
 }
+
+#[tokio::test]
+#[ignore = "needs Postfix"]
+async fn the_submission_ports_body_checks_stay() {
+    let master = "submission inet n - n - - smtpd -o cleanup_service_name=own\n\
+                  own unix n - n - 0 cleanup -o { body_checks = regexp:{ {/evil/ REJECT} } }";
+    assert_eq!(problems("", master, "add submission; add connector").await, "");
+    let lost = "add submission; postconf -P fairpost-cleanup/unix/body_checks= 2> /dev/null";
+    assert!(problems("", master, lost).await.contains("body_checks"));
+}
+
+#[tokio::test]
+#[ignore = "needs Postfix"]
+async fn filters_that_bypass_the_gateway_are_found() {
+    let unguarded = "add submission; add connector; postconf -P 10587/inet/smtpd_end_of_data_restrictions= \
+                     10588/inet/smtpd_end_of_data_restrictions= 2> /dev/null";
+    assert_eq!(problems("", SMTP, unguarded).await, "");
+    let (main, both) =
+        ("smtpd_client_restrictions = check_client_access static:OK", "add submission; add connector");
+    assert_eq!(problems(main, SMTP, both).await, "");
+    assert_eq!(problems(main, SMTP, unguarded).await.matches("FILTER action in your").count(), 2);
+    let main = "body_checks = regexp:$config_directory/checks";
+    for (rule, count) in
+        [("/a/ filter scan:", 2), ("# /a/ FILTER scan:", 0), ("/a/ REJECT our filter says no", 0)]
+    {
+        let found = problems(main, SMTP, &format!("echo '{rule}' > $MAIL_CONFIG/checks; {both}")).await;
+        assert_eq!(found.matches("FILTER action in regexp:").count(), count, "{found}");
+    }
+    assert!(problems("header_checks = regexp:{ {/a/ FILTER scan:} }", SMTP, both).await.contains("FILTER"));
+    let proxied =
+        format!("{SMTP} -o smtpd_proxy_filter=127.0.0.1:10024\n127.0.0.1:10035 inet n - n - - smtpd");
+    let behind = "if add inbound 2> /dev/null; then exit 1; fi; add inbound 127.0.0.1:10035/inet";
+    assert_eq!(problems("", &proxied, behind).await, "");
+    let both = "add inbound; postconf -P smtp/inet/smtpd_proxy_filter=127.0.0.1:10024";
+    assert!(problems("", SMTP, both).await.contains("never reaches the gateway"));
+}
