@@ -33,6 +33,7 @@ mod reloaded;
 mod restored;
 mod second;
 mod sent;
+mod services;
 mod signed;
 mod site;
 mod stolen;

@@ -20,13 +20,16 @@ async fn postfixs_rate_limit_costs_few_connections() {
     site.gateway.ready().await;
     let all: Vec<_> = (0..12).map(|number| format!("r{number}@example.net")).collect();
     let to: Vec<_> = all.iter().map(String::as_str).collect();
-    site.mails.submit(ANNA, &to, &format!("From: {ANNA}\r\nSubject: Rent\r\n\r\nIt rises.\r\n")).await.unwrap();
+    site.mails
+        .submit(ANNA, &to, &format!("From: {ANNA}\r\nSubject: Rent\r\n\r\nIt rises.\r\n"))
+        .await
+        .unwrap();
     for address in to {
         site.mails.arrived(address, 1).await.unwrap();
     }
     let log = site.mails.log();
-    let [deferrals, connections] =
-        ["Message delivery request rate limit exceeded", ": connect from"].map(|words| log.matches(words).count());
+    let [deferrals, connections] = ["Message delivery request rate limit exceeded", ": connect from"]
+        .map(|words| log.matches(words).count());
     println!("{deferrals} deferrals, {connections} connections");
     // One is the submission's, and one the first.
     assert!(deferrals >= 3 && connections <= 2 + deferrals / 3 && !log.contains("lost connection"), "{log}");
@@ -40,9 +43,14 @@ async fn a_finding_bounces_and_a_failure_waits() {
     site.gateway.ready().await;
     clamd.kill();
     for (to, text) in [("ben@example.net", MARKER), ("ida@example.net", "It rises.")] {
-        site.mails.submit(ANNA, &[to], &format!("From: {ANNA}\r\nSubject: Rent\r\n\r\n{text}\r\n")).await.unwrap();
+        site.mails
+            .submit(ANNA, &[to], &format!("From: {ANNA}\r\nSubject: Rent\r\n\r\n{text}\r\n"))
+            .await
+            .unwrap();
     }
-    eventually("a deferral", async || site.mails.log().contains("status=deferred").then_some(())).await.unwrap();
+    eventually("a deferral", async || site.mails.log().contains("status=deferred").then_some(()))
+        .await
+        .unwrap();
     site.gateway.says("fairpost_gateway_scanner_failing 1").await;
     clamd.launch();
     site.mails.arrived("ida@example.net", 1).await.unwrap();

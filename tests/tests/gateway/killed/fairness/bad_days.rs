@@ -1,8 +1,12 @@
 //! Draws several things that befall a provider while invitations wait for its relay, and keeps a [`Record`] of them.
 
+mod mailings;
+mod services;
+
 use std::time::Duration;
 
 use fairpost::{Span, Timestamp};
+use fairpost_fixtures::clamd::Clamd;
 use fairpost_tests::postfix::free_ports;
 use fairpost_tests::{Cluster, eventually};
 use rand::seq::{IteratorRandom as _, SliceRandom as _};
@@ -38,6 +42,11 @@ enum Action {
     Mailing,
     RecoveryWithGap,
     ReplaceAllKeys,
+    ResumedMailing,
+    WithdrawnMailing,
+    LimitedCustomer,
+    LimitedPeriod,
+    FailingScanner,
 }
 
 const ACTIONS: &[Action] = &[
@@ -54,6 +63,11 @@ const ACTIONS: &[Action] = &[
     Action::Mailing,
     Action::RecoveryWithGap,
     Action::ReplaceAllKeys,
+    Action::ResumedMailing,
+    Action::WithdrawnMailing,
+    Action::LimitedCustomer,
+    Action::LimitedPeriod,
+    Action::FailingScanner,
 ];
 /// Without a duration, the seed only orders these.
 const QUICK: &[Action] = &[
@@ -117,6 +131,7 @@ struct Day {
     backup: Option<(Timestamp, usize)>,
     /// Its directory has the trust file and the CA that the gateway is configured with.
     lost_cluster: Option<Cluster>,
+    clamd: Option<Clamd>,
     _port: std::net::TcpListener,
 }
 
@@ -138,6 +153,7 @@ impl Day {
             leavers_authorization,
             backup: None,
             lost_cluster: None,
+            clamd: None,
             _port: reserved,
         };
         day.restart(0).await;
@@ -185,15 +201,12 @@ impl Day {
                 let seconds = self.draw_downtime();
                 self.restart(seconds).await;
             }
-            Action::Mailing => {
-                let rows = [false, true, false].map(|is_waiting| self.new_recipient(is_waiting));
-                self.run.send_mailing(&self.portal, &rows).await;
-                for address in rows {
-                    let sent = async || self.run.mails(&format!("&to={address}")).await.pop();
-                    let mail = eventually("a row's mail", sent).await.unwrap();
-                    self.record.letters.push(Letter::new(&mail, true));
-                }
-            }
+            Action::Mailing => Box::pin(self.send_mailing()).await,
+            Action::ResumedMailing => Box::pin(self.stop_mailing(true)).await,
+            Action::WithdrawnMailing => Box::pin(self.stop_mailing(false)).await,
+            Action::LimitedCustomer => Box::pin(self.limit_customer()).await,
+            Action::LimitedPeriod => Box::pin(self.limit_period()).await,
+            Action::FailingScanner => Box::pin(self.fail_scanner()).await,
         }
     }
 

@@ -59,7 +59,10 @@ impl Day {
         };
         eventually("the stop", are_settled).await.unwrap();
         let left = self.invitations(&rows);
-        assert!(left <= at_click + IN_FLIGHT && self.invitations(&rows[..deferred]) == 0, "{at_click}, then {left}");
+        assert!(
+            left <= at_click + IN_FLIGHT && self.invitations(&rows[..deferred]) == 0,
+            "{at_click}, then {left}"
+        );
         if self.run.random.gen_bool(0.5) {
             self.restart(0).await;
         }

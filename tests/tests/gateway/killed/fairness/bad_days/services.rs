@@ -54,7 +54,11 @@ impl Day {
         self.restart(0).await;
         assert_eq!(self.refusal(MARKER).await, 422);
         let (answered, open) = (self.choose(false, None).await, self.submit(SENDER, 3, false).await);
-        if self.run.random.gen_bool(0.5) { clamd.freeze(true) } else { clamd.kill() }
+        if self.run.random.gen_bool(0.5) {
+            clamd.freeze(true)
+        } else {
+            clamd.kill()
+        }
         assert_eq!(self.refusal(CONTENT).await, 503);
         self.run.provider.site.gateway.says("fairpost_gateway_scanner_failing 1").await;
         for _ in 0..3 {
