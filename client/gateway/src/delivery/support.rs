@@ -146,7 +146,7 @@ pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
 /// such as a recipient's link, and is left out.
 pub fn action(command: &str, id: &str, mail: Option<&SupportMail>) -> Action {
     let Some(mail) = mail else { return Action::new(command, "") };
-    let action = Action::new(command, id).related(&mail.from);
+    let action = Action::new(command, id).related(&mail.from).related(&mail.to);
     if id == mail.exchange { action } else { action.related(&mail.exchange) }
 }
 
