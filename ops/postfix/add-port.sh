@@ -52,6 +52,11 @@ extend() {
     own=$(value "$1" "$2")
     [ -z "$3" ] || set_option "$1" "$2" "${own:+$own,}$3" "$4"
 }
+# end_of_data PORT RULES KIND: the template's FILTER comes before them, which may permit early, and after them.
+end_of_data() {
+    name=smtpd_end_of_data_restrictions
+    extend "$1" $name "${2:+$2,$(value "$1" $name)}" "fairpost_$3_$name"
+}
 
 # The service that takes customers' ordinary mail, if there is one.
 model=none/inet
@@ -109,12 +114,13 @@ case ${1:-} in
         for name in header_checks mime_header_checks nested_header_checks; do
             # Expanded, since the last two default to the first. Postfix reads $$ as $.
             tables=$(postconf -hx $name | sed 's/\$/$$/g')
-            if has_option "$cleanup" $name; then tables=$(value "$cleanup" $name); fi
+            source=$name
+            has_option "$cleanup" $name || [ "$(postconf -h $name)" != '$header_checks' ] || source=header_checks
+            if has_option "$cleanup" $source; then tables=$(value "$cleanup" $source); fi
             extend fairpost-connector-cleanup/unix $name "$tables" fairpost_connector_$name
         done
         copy "$cleanup" fairpost-connector-cleanup/unix connector body_checks
-        name=smtpd_end_of_data_restrictions
-        extend 10588/inet $name "$(postconf -h $name)" fairpost_connector_$name
+        end_of_data 10588/inet "$(postconf -h smtpd_end_of_data_restrictions)" connector
         ;;
     submission)
         append master.cf 10587/inet
@@ -132,9 +138,9 @@ case ${1:-} in
                 set_option 10587/inet smtpd_recipient_restrictions "$rules" fairpost_recipient_restrictions
                 ;;
         esac
-        for name in sender_restrictions end_of_data_restrictions; do
-            extend 10587/inet smtpd_$name "$(value $model smtpd_$name)" fairpost_$name
-        done
+        rules=$(value $model smtpd_sender_restrictions)
+        extend 10587/inet smtpd_sender_restrictions "$rules" fairpost_sender_restrictions
+        end_of_data 10587/inet "$(value $model smtpd_end_of_data_restrictions)" submission
         ;;
     *) fail "say which port to add: inbound, connector or submission" ;;
 esac

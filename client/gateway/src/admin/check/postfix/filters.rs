@@ -1,5 +1,5 @@
 //! Whether the gateway's ports have switched off one of the provider's own filters, or one of these bypasses the
-//! gateway. `add-port.sh` prevents both.
+//! gateway. `add-port.sh` prevents most of that.
 
 #[cfg(test)]
 mod tests;
@@ -57,7 +57,7 @@ fn proxy_filter(postfix: &Postfix, port: &str) -> Option<Finding> {
 /// A `FILTER` action replaces the content filter, and would send a certified mail on as an ordinary one.
 fn filter_actions(postfix: &Postfix, port: &str) -> Option<Finding> {
     let (check, cleanup) = (Check { name: "Postfix", subject: "FILTER" }, postfix.cleanup(port));
-    let mut tables = CONTENT_CHECKS.iter().flat_map(|name| list(postfix.value(&cleanup, name)));
+    let mut tables = CONTENT_CHECKS.iter().flat_map(|name| postfix.tables(&cleanup, name));
     if let Some(table) = tables.find(|table| has_filter_action(table)) {
         return Some(check.fails(
             format!("a FILTER action in {table} sends mail to {port} past the gateway, unencrypted"),
@@ -66,17 +66,18 @@ fn filter_actions(postfix: &Postfix, port: &str) -> Option<Finding> {
     }
     // Access tables can't always be read, but a later action overrides theirs.
     let rules = |stage| postfix.value(port, &format!("smtpd_{stage}_restrictions"));
-    let stages = ["client", "helo", "sender", "recipient", "data"];
-    let has_tables = stages.into_iter().any(|stage| rules(stage).contains("check_"));
-    (has_tables && !rules("end_of_data").contains("static:{FILTER ")).then(|| {
+    let stages = ["client", "helo", "sender", "recipient", "data", "end_of_data"].map(rules).join(",");
+    let (_, last) = stages.rsplit_once("check_")?;
+    let is_guarded = last.contains("static:{FILTER fairpost:") && rules("end_of_data").ends_with(last);
+    (!is_guarded).then(|| {
         check.is(
             Severity::Warning,
             format!(
                 "a FILTER action in your restrictions would send mail to {port} past the gateway, unencrypted"
             ),
             &format!(
-                "begin smtpd_end_of_data_restrictions of {port} with `check_client_access static:{{FILTER \
-                 $content_filter}}`, as the template master.cf does"
+                "begin and end smtpd_end_of_data_restrictions of {port} with `check_client_access \
+                 static:{{FILTER $content_filter}}`, as the template master.cf does"
             ),
         )
     })
@@ -170,8 +171,8 @@ fn access_checks(postfix: &Postfix, port: &str) -> Option<Finding> {
 fn content_checks(postfix: &Postfix, port: &str) -> Option<Finding> {
     let (cleanup, model) = (postfix.cleanup(port), postfix.cleanup(postfix.ordinary_submission()));
     let is_lost = |parameter: &&str| {
-        let present = list(postfix.value(&cleanup, parameter));
-        list(postfix.value(&model, parameter)).iter().any(|table| !present.contains(table))
+        let present = postfix.tables(&cleanup, parameter);
+        postfix.tables(&model, parameter).iter().any(|table| !present.contains(table))
     };
     let lost: Vec<_> = CONTENT_CHECKS.into_iter().filter(is_lost).collect();
     (!lost.is_empty()).then(|| {
@@ -195,6 +196,14 @@ impl Postfix {
     /// Empty, which stands for main.cf, if there is no such service.
     fn ordinary_submission(&self) -> &'static str {
         SUBMISSION.into_iter().find(|name| self.services.contains_key(*name)).unwrap_or_default()
+    }
+
+    /// One of [`CONTENT_CHECKS`]. Those for MIME and nested headers default to the service's own `header_checks`.
+    fn tables(&self, cleanup: &str, name: &str) -> Vec<&str> {
+        let is_default = name.ends_with("_header_checks")
+            && !self.sets(cleanup, name)
+            && self.value("", name) == self.value("", "header_checks");
+        list(self.value(cleanup, if is_default { "header_checks" } else { name }))
     }
 
     /// A transport that is named like a filter's, and that no setting mentions.

@@ -53,6 +53,10 @@ impl Postfix {
         own.or_else(|| self.main.get(parameter)).map_or("", String::as_str)
     }
 
+    pub(super) fn sets(&self, service: &str, parameter: &str) -> bool {
+        self.own.contains_key(&format!("{service}/{parameter}"))
+    }
+
     /// Whether any content filter or default route is this transport.
     pub(super) fn names_transport(&self, transport: &str) -> bool {
         let mut settings = self.main.iter().chain(&self.own);

@@ -87,12 +87,17 @@ async fn customers_checks_stay_or_are_missed() {
 
 #[tokio::test]
 #[ignore = "needs Postfix"]
-async fn the_submission_ports_body_checks_stay() {
-    let master = "submission inet n - n - - smtpd -o cleanup_service_name=own\n\
-                  own unix n - n - 0 cleanup -o { body_checks = regexp:{ {/evil/ REJECT} } }";
-    assert_eq!(problems("", master, "add submission; add connector").await, "");
-    let lost = "add submission; postconf -P fairpost-cleanup/unix/body_checks= 2> /dev/null";
-    assert!(problems("", master, lost).await.contains("body_checks"));
+async fn the_submission_ports_own_checks_stay() {
+    for (own, lost) in [("body_checks", "body_checks"), ("header_checks", "mime_header_checks")] {
+        let master = format!(
+            "submission inet n - n - - smtpd -o cleanup_service_name=own\n\
+             own unix n - n - 0 cleanup -o {{ {own} = regexp:{{ {{/evil/ REJECT}} }} }}"
+        );
+        let both = "add submission; add connector";
+        assert_eq!(problems("", &master, both).await, "");
+        let lose = format!("{both}; postconf -P fairpost-connector-cleanup/unix/{lost}= 2> /dev/null");
+        assert!(problems("", &master, &lose).await.contains(lost));
+    }
 }
 
 #[tokio::test]
@@ -113,6 +118,11 @@ async fn filters_that_bypass_the_gateway_are_found() {
         assert_eq!(found.matches("FILTER action in regexp:").count(), count, "{found}");
     }
     assert!(problems("header_checks = regexp:{ {/a/ FILTER scan:} }", SMTP, both).await.contains("FILTER"));
+    let late = "smtpd_end_of_data_restrictions = check_policy_service unix:quota";
+    assert_eq!(problems(&format!("{late}\nsmtpd_proxy_filter = 127.0.0.1:10024"), SMTP, both).await, "");
+    let appended = "add submission; postconf \"$(postconf fairpost_submission_smtpd_end_of_data_restrictions), \
+                    check_policy_service unix:new\"";
+    assert!(problems(late, SMTP, appended).await.contains("FILTER action in your"));
     let proxied =
         format!("{SMTP} -o smtpd_proxy_filter=127.0.0.1:10024\n127.0.0.1:10035 inet n - n - - smtpd");
     let behind = "if add inbound 2> /dev/null; then exit 1; fi; add inbound 127.0.0.1:10035/inet";
