@@ -24,9 +24,9 @@ pub(super) fn nested_mail() -> impl Read {
     )
 }
 
-/// With a ZIP file of about a megabyte, whose only file is a large [`test_mail`]. clamd checks no CRC.
+/// With a ZIP file that is itself below any usable limit, whose only file is a large [`test_mail`]. clamd checks no CRC.
 pub(super) fn large_archive() -> io::Result<impl Read> {
-    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
+    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
     let size = io::copy(&mut b"Received: by probe\r\n".chain(test_mail(ARCHIVED_BYTES)), &mut encoder)?;
     let (deflated, number) = (encoder.finish()?, |value: usize| (value as u32).to_le_bytes());
     // APPNOTE.TXT §4.3.7, §4.3.12 and §4.3.16: from the version that is needed, up to the name.

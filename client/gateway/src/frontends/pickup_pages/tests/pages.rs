@@ -105,7 +105,9 @@ async fn the_language_is_the_readers() {
     assert_eq!(sent.header("location"), format!("{link}?lang=de"));
     let (_, mail) = world.outside.mails.lock().unwrap()[0].clone();
     let mail = mail_parser::MessageParser::new().parse(&mail).unwrap().into_owned();
-    assert_eq!(mail.subject(), Some("Ihr Code für die E-Mail von o'neil&anna@example.org"));
+    let number = &delivery.exchange[..16];
+    let subject = format!("Ihr Code für die E-Mail von o'neil&anna@example.org - Sendungsnummer {number}");
+    assert_eq!(mail.subject(), Some(&*subject));
     assert!(mail.body_text(0).unwrap().contains(&format!("https://pickup.example.org{link}")));
 }
 

@@ -74,7 +74,9 @@ pub(in crate::frontends::portal) async fn dismiss(
     Path(id): Path<String>,
 ) -> Answer {
     let view = View::open(&user, &id).await?;
-    if user.query.get("seen") != view.count(RowState::needs_paper).to_string() {
+    // A second click must not dismiss what the first has left. A page of 0.5.0 has no such count.
+    let is_repeated = user.query.get("open").parse().is_ok_and(|open: usize| open != view.unhandled().len());
+    if is_repeated || user.query.get("seen") != view.count(RowState::needs_paper).to_string() {
         return Ok(redirect(&format!("{}?done=outdated", view.path())));
     }
     let (downloaded, others): (Vec<_>, Vec<_>) =

@@ -147,10 +147,10 @@ fn unsent(user: &User, view: &View) -> Markup {
 }
 
 fn unhandled(user: &User, view: &View) -> Markup {
-    let count = view.unhandled().len();
+    let (count, seen) = (view.unhandled().len(), view.count(RowState::needs_paper));
     html! {
         @if count > 0 {
-            form.warning method="post" action={ (view.path()) "/dismiss?seen=" (view.count(RowState::needs_paper)) } {
+            form.warning method="post" action={ (view.path()) "/dismiss?seen=" (seen) "&open=" (count) } {
                 span { (user.texts.counted("mailing-failed", count)) }
                 button.second { (user.say("portal-dismiss")) }
             }

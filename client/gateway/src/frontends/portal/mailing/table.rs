@@ -85,9 +85,10 @@ impl Table {
         self.rows.iter().map(|line| line.cells.len()).max().unwrap_or(0).max(self.headings.len())
     }
 
-    /// The cells of a column that are not empty.
+    /// The cells of a column that are not empty, except in rows that a quotation mark has garbled.
     pub(super) fn column(&self, column: usize) -> impl Iterator<Item = &str> {
-        self.rows.iter().map(move |line| line.cell(Some(column))).filter(|cell| !cell.is_empty())
+        let rows = self.rows.iter().filter(|line| !line.has_stray_quote);
+        rows.map(move |line| line.cell(Some(column))).filter(|cell| !cell.is_empty())
     }
 }
 

@@ -137,7 +137,10 @@ async fn only_failed_letters_are_printed() {
     assert!(download().await.contains_key("INCOMPLETE.txt"));
     // One more fails after the download, and a late report comes for a letter that has been posted.
     site.end(&mails[1], Stage::Expired).await;
-    anna.post(&format!("{path}/dismiss?seen=4"), &[]).await.expect(200, "Others have failed since");
+    let button = anna.get(&path).await.between("/dismiss", "\"").replace("&amp;", "&");
+    for answer in ["Others have failed since", "out of date"] {
+        anna.post(&format!("{path}/dismiss{button}"), &[]).await.expect(200, answer);
+    }
     assert_eq!(site.gateway.store.needing_attention(&mails).await.unwrap(), [mails[1].id.clone()]);
     site.gateway
         .store
