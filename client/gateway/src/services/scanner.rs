@@ -7,7 +7,7 @@
 //!   mail counts only if clamd reports exceeded limits, or finds the test file at the end of a mail as large.
 //! - While clamd hangs, only the probe waits for it, and scans fail at once.
 //!
-//! The crate clamav-client drops the reply when clamd closes a stream that is too long, which then looks like a failure.
+//! The crate clamav-client drops the reply when clamd closes an oversized stream, which then looks like a failure.
 
 mod probes;
 #[cfg(test)]
@@ -83,7 +83,9 @@ impl Scanner {
         let scanned = tokio::select! {
             biased;
             _ = hangs.wait_for(|hangs| *hangs) => Err(anyhow::anyhow!("it does not answer")),
-            scanned = timeout(self.timeout, Box::pin(scanning)) => scanned.context("it did not answer in time").flatten(),
+            scanned = timeout(self.timeout, Box::pin(scanning)) => {
+                scanned.context("it did not answer in time").flatten()
+            }
         };
         metrics::scanned(match &scanned {
             Ok(Scan::NothingFound) => "passed",

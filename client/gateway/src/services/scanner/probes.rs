@@ -24,7 +24,7 @@ pub(super) fn nested_mail() -> impl Read {
     )
 }
 
-/// With a ZIP file that is itself below any usable limit, whose only file is a large [`test_mail`]. clamd checks no CRC.
+/// With a ZIP file, itself below any usable limit, whose only file is a large [`test_mail`]. clamd checks no CRC.
 pub(super) fn large_archive() -> io::Result<impl Read> {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::default());
     let size = io::copy(&mut b"Received: by probe\r\n".chain(test_mail(ARCHIVED_BYTES)), &mut encoder)?;

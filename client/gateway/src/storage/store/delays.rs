@@ -61,7 +61,8 @@ impl Store {
     }
 
     pub(crate) async fn mark_delays_told(&self, sender: &Address, before: Timestamp) -> Result<()> {
-        let update = "UPDATE mails SET delay = 2 WHERE stage = 'sealed' AND delay = 1 AND lower(sender) = $1 AND created <= $2";
+        let update = "UPDATE mails SET delay = 2 WHERE stage = 'sealed' AND delay = 1 \
+                      AND lower(sender) = $1 AND created <= $2";
         let update = sqlx::query(update).bind(sender.as_str().to_ascii_lowercase()).bind(millis(before));
         self.database.execute(update).await.map(drop)
     }

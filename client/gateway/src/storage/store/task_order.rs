@@ -155,7 +155,8 @@ impl Dialect {
              lanes AS MATERIALIZED (\
                  SELECT lane, class, COALESCE(\
                      (SELECT turn FROM tasks WHERE lane = named.lane ORDER BY turn DESC LIMIT 1), \
-                     (SELECT turn FROM tasks WHERE class = named.class {is_free} ORDER BY turn LIMIT 1), 0) AS last_turn \
+                     (SELECT turn FROM tasks WHERE class = named.class {is_free} ORDER BY turn LIMIT 1), 0) \
+                     AS last_turn \
                  FROM (SELECT DISTINCT lane, CAST(substr(lane, 1, 1) AS BIGINT) AS class FROM arrived) AS named) \
              INSERT INTO tasks (name, due, tries, class, lane, turn) \
              SELECT name, due, 0, class, lane, \
