@@ -220,7 +220,8 @@ await test("a manager files and resends a clerk's mail", async () => {
   await press(page, "Send again");
   await shows(page, "Delivery options");
   assert.deepEqual([await page.inputValue("#from"), await page.inputValue("#text")], ["manager@example.org", TEXT]);
-  assert.ok(readFileSync(await download(page, LEASE.name)).equals(LEASE.buffer));
+  const copy = await page.request.get(await page.getByRole("link", { name: LEASE.name }).getAttribute("href"));
+  assert.ok((await copy.body()).equals(LEASE.buffer));
   await page.context().close();
 });
 
