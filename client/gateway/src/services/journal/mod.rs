@@ -5,7 +5,7 @@
 //! - An [`Action`] is in the database when [`Action::record`] returns, and callers act only then. The test
 //!   `gateway/journal.rs` runs every subcommand that must, and fails for one that it does not know.
 //! - Each entry reaches a log at least once, as one line of JSON: at once where the command finds a log, and otherwise
-//!   through a running gateway ([`forward`]).
+//!   through a running gateway (`forward`).
 //! - No text can forge an entry or steer a terminal.
 
 mod log;
