@@ -241,14 +241,16 @@ impl ReconfigurationDriver {
     }
 
     /// Prepares the epoch that a quorum has agreed on. Here its reconfiguration may have been cancelled or replaced by
-    /// another, and the server would then join without its new share.
-    fn prepare_agreed(&self, next: &Trust) -> Result<(), Error> {
+    /// another, and the server would then join without its new share. Returns whether the epoch is prepared.
+    ///
+    /// # Errors
+    ///
+    /// If the epoch's files can't be read or written.
+    pub fn prepare_agreed(&self, next: &Trust) -> Result<bool, Error> {
         let signed = self.ending.files.asked()?.and_then(|asked| ApprovedChange::parse(&asked.change).ok());
         let mut known = self.successor.last_prepared(self.level())?.into_iter().chain(signed);
-        if let Some(change) = known.find(|known| known.change().leads_to(next)) {
-            self.successor.prepare(&change, self.level())?;
-        }
-        Ok(())
+        let Some(change) = known.find(|known| known.change().leads_to(next)) else { return Ok(false) };
+        Ok(self.successor.prepare(&change, self.level())?)
     }
 
     /// Tells the other servers of this epoch and all of the next one, each until it has heard it.

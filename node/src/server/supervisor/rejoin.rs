@@ -2,7 +2,8 @@
 //!
 //! # Specification
 //!
-//! If the member still has the secrets of that epoch's resharing, it begins the epoch as if it had been told in time.
+//! If the member still has the secrets of that epoch's resharing, it begins the epoch as if it had been told in time,
+//! even if the change was cancelled here (e2e test `a_reinstatement_completes_a_half_cancelled_change`).
 //! Otherwise it cannot know what it has signed there. It then follows the epoch without a key share: it casts no vote
 //! on a mail or in an election, gives no closing, and denies no verdict. The next resharing gives it a share.
 //!
@@ -93,8 +94,13 @@ impl Rejoiner {
         if begun.is_after_loss() {
             return Err("a disaster recovery has replaced this server, so stop it and wipe its disk".into());
         }
+        let (was_prepared, mut has_agreed_change) = (succession.is_prepared(epoch), false);
         if let Some(before) = self.engines.get(epoch - 1) {
-            Arc::clone(&before.member).take_next(begun.clone()).await?;
+            let (member, next) = (Arc::clone(&before.member), trust.clone());
+            Arc::clone(&member).take_next(begun.clone()).await?;
+            // The driver does this only in the background, which may be after the secrets are destroyed below. If it
+            // fails, as for a damaged change file, the member must still rejoin.
+            has_agreed_change = spawn_blocking(move || member.prepare_agreed(&next).unwrap_or(false)).await?;
         }
         match self.engines.pending() {
             Some(PendingEpoch { joining: Some(joining), done, .. })
@@ -103,10 +109,10 @@ impl Rejoiner {
                 spawn_blocking(move || joining.begin(&begun)).await??;
                 done.send_replace(true);
             }
+            None if was_prepared => return Err("that fails to start, and its log says why".into()),
+            // The supervisor is about to open its directory.
+            _ if has_agreed_change => {}
             Some(_) => spawn_blocking(move || succession.abandon_prepared(epoch)).await??,
-            None if succession.is_prepared(epoch) => {
-                return Err("that fails to start, and its log says why".into());
-            }
             None => {
                 spawn_blocking(move || {
                     succession.abandon_prepared(epoch - 1).and_then(|()| succession.rejoin(&begun))
