@@ -8,7 +8,7 @@ use fairpost_proto::evidence::{MailReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue_cluster::level;
-use fairpost_tests::{Cluster, Parties, call, envelope, mail, open, prove, request};
+use fairpost_tests::{Cluster, Parties, call, envelope, mail, open, prove, request, within};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
@@ -21,13 +21,27 @@ fn nodes(cluster: &Cluster) -> Vec<Channel> {
     (0..4).map(|node| cluster.channel(node).unwrap()).collect()
 }
 
+/// Asks until the request is admitted. If a busy node sheds it, waits as long as that says, like the SDK.
+async fn admitted(node: Channel, method: Method, message: PartyRequest) -> Outcome {
+    loop {
+        let status = match call(&node, method, message.clone()).await {
+            Ok(outcome) => return outcome,
+            Err(status) => status,
+        };
+        let reason = status.get_details_error_info().map(|info| info.reason);
+        assert_eq!(reason.as_deref(), Some("OVERLOADED"), "{status:?}");
+        let delay = status.get_details_retry_info().and_then(|info| info.retry_delay);
+        tokio::time::sleep(delay.unwrap()).await;
+    }
+}
+
 /// Asks all at once; gives the answers.
 async fn all(calls: impl Iterator<Item = (Channel, Method, PartyRequest)>) -> Vec<Outcome> {
     let mut running = JoinSet::new();
     for (node, method, message) in calls {
-        running.spawn(async move { call(&node, method, message).await });
+        running.spawn(admitted(node, method, message));
     }
-    running.join_all().await.into_iter().map(Result::unwrap).collect()
+    within("an answer to every request", running.join_all()).await.unwrap()
 }
 
 /// That all answers are the same, but for the time; gives the verdict.
