@@ -372,8 +372,10 @@ async fn a_member_without_its_data_is_named_so() {
         eventually(command, says_so).await.unwrap();
     };
     lose_data(&mut cluster, 1);
+    let no_data = "it has no data, and waits for a first key ceremony. If the cluster has its key already, \
+        replace this member";
     for command in ["status", "health", "storage status"] {
-        says(&cluster, command, "it has no data, and waits for a first key ceremony").await;
+        says(&cluster, command, no_data).await;
     }
     let refused = ceremony(&cluster, &[]).await;
     assert!(refused.code == Some(1) && refused.err.contains("has its key already"), "{refused:?}");
