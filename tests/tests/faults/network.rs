@@ -101,7 +101,7 @@ scenario!(halves_decide_nothing_and_together_they_go_on, async {
 
 /// A way around the world: a quarter of a second there and back.
 const FAR: Link = Link { delay: Duration::from_millis(125), ..Link::CLEAR };
-/// What docs/operating/sizing.md has for that.
+/// Timeouts for that, shorter than those that docs/operating/sizing.md recommends.
 const AROUND_THE_WORLD: &str =
     "\n[raft]\nheartbeat_millis = 500\nelection_min_millis = 2000\nelection_max_millis = 3000\n";
 /// What the product comes with.
