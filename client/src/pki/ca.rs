@@ -461,7 +461,7 @@ mod tests {
     #[test]
     fn a_key_of_another_kind_is_refused() {
         let (folder, _, now) = ca();
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let request = CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
         let refused = issue(folder.path(), &address("alice@example.org"), &request, 30, now);
         assert!(matches!(refused, Err(Error::Algorithm)));

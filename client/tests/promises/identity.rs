@@ -37,7 +37,7 @@ fn named(name: &str) -> (CertificateParams, KeyPair) {
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     parameters.use_authority_key_identifier_extension = true;
-    (parameters, KeyPair::generate().unwrap())
+    (parameters, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
 }
 
 fn der(authority: &Authority) -> Vec<u8> {
@@ -301,7 +301,7 @@ fn an_authority_for_other_domains_is_named() {
 fn what_is_no_certificate_is_named() {
     let office = Office::new();
     let request = office.anna.request_csr().unwrap();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut card_holder = identity("anna@example.org");
     let certificate = issue(&office.people, &card_holder.request_csr().unwrap());
     card_holder.install(&pem(&[&certificate]), fairpost::now()).unwrap();

@@ -16,7 +16,8 @@ use crate::helpers::ctl;
 
 /// A CA with a P-256 key, and two certificates for `person` that differ only in their signatures. All are PEM.
 fn certify_twice(person: &Identity) -> (String, [String; 2]) {
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let (mut params, key) =
+        (CertificateParams::default(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let (authority, issuer) = (params.self_signed(&key).unwrap().pem(), Issuer::new(params, key));
     let mut request = CertificateSigningRequestParams::from_pem(&person.request_csr().unwrap()).unwrap();

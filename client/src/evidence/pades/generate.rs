@@ -41,7 +41,10 @@ pub(super) fn for_timestamps(name: &str) -> Result<TestCertificate, Error> {
 
 fn with_extensions(name: &str, extensions: Vec<CustomExtension>) -> Result<TestCertificate, Error> {
     let make = || {
-        let (ca_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
+        let (ca_key, key) = (
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        );
         let mut ca =
             parameters(&format!("{name} CA"), &[KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign]);
         ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

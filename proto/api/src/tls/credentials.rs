@@ -234,7 +234,11 @@ mod tests {
     fn certificate(extensions: Vec<CustomExtension>) -> CertificateDer<'static> {
         let mut parameters = CertificateParams::default();
         parameters.custom_extensions = extensions;
-        parameters.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+        parameters
+            .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap()
+            .der()
+            .clone()
     }
 
     fn extension(content: Vec<u8>) -> CustomExtension {

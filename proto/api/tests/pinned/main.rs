@@ -119,7 +119,7 @@ impl Server {
 
 /// A certificate for a fresh key, with the binding that `bind` makes for it, if any; and that key.
 fn certified(bind: impl FnOnce(KeyId) -> Option<Signed<TlsKeyBinding>>) -> CertifiedKey {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut parameters = CertificateParams::default();
     if let Some(binding) = bind(KeyId::new(*Digest::of(&key.subject_public_key_info()).as_bytes())) {
         let content = OctetStringRef::new(binding.bytes()).unwrap().to_der().unwrap();

@@ -27,7 +27,8 @@ pub(crate) struct Holder {
 
 impl Holder {
     fn new(name: &str, end: Timestamp, is_ca: bool, issuer: Option<&Self>) -> Self {
-        let (mut parameters, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let (mut parameters, key) =
+            (CertificateParams::default(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         parameters.distinguished_name.push(DnType::CommonName, name);
         parameters.not_after = crate::pki::x509::date(end);
         if is_ca {

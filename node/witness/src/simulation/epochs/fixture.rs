@@ -102,7 +102,8 @@ struct EcdsaAuthority(Issuer<'static, KeyPair>, Vec<u8>);
 
 impl EcdsaAuthority {
     fn new() -> Self {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let (mut params, key) =
+            (CertificateParams::default(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "P-256");
         let certificate = params.signed_by(&key, &authority(|_| {}).1).unwrap();
