@@ -126,6 +126,7 @@ pub struct Node {
     /// What its process is started by, if not directly.
     under: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
+    pub(crate) has_own_disk: bool,
 }
 
 impl Node {
@@ -230,6 +231,7 @@ impl Cluster {
             process: None,
             under: vec![],
             environment: vec![],
+            has_own_disk: false,
         });
         let nodes = nodes.collect();
         let mut cluster = Self { trust, nodes, operator, folder, _ports: ports };
@@ -260,8 +262,11 @@ impl Cluster {
         ensure!(node.process.is_none(), "{} runs already", node.name);
         let log = File::options().create(true).append(true).open(&node.log)?;
         let mut words = node.under.iter().cloned().chain([node.program.clone().into()]);
+        // Only a server with a disk of its own can fill it. The oldest release does not know the setting.
+        let has_no_reserve = !node.has_own_disk && node.program == binary("fairpostd");
         let process = Command::new(words.next().unwrap_or_default())
             .args(words)
+            .envs(has_no_reserve.then_some(("FAIRPOSTD_DISK__RESERVE_BYTES", "0")))
             .args(["run", "--config"])
             .arg(&node.config)
             .envs(node.environment.iter().map(|(name, value)| (name, value)))

@@ -82,8 +82,12 @@ impl DiskReserve {
         fs::metadata(self.path()).map_or(0, kept).min(self.bytes)
     }
 
-    /// Allocates as much of the reserve as fits, but leaves some space for writes in progress.
+    /// Allocates as much of the reserve as fits, but leaves some space for writes in progress. Frees what a larger
+    /// reserve has left.
     pub fn keep(&self) -> Result<(), Error> {
+        if fs::metadata(self.path()).is_ok_and(|file| file.len() > self.bytes) {
+            self.change(|file| file.set_len(self.bytes))?;
+        }
         let (kept, free) = (self.kept(), self.space()?.free);
         let most = kept.saturating_add(free.saturating_sub(self.bytes / 8)).min(self.bytes);
         let is_worth_it = most == self.bytes || most >= kept.saturating_add(STEP);
@@ -140,8 +144,9 @@ mod tests {
             reserve.release_most().unwrap();
             assert_eq!(reserve.kept(), 4 * MIB);
         }
-        let none = DiskReserve::new(folder.path(), Some(0)).unwrap();
-        none.keep().unwrap();
-        assert_eq!((none.kept(), reserve.kept()), (0, 4 * MIB));
+        for smaller in [2 * MIB, 0] {
+            DiskReserve::new(folder.path(), Some(smaller)).unwrap().keep().unwrap();
+            assert_eq!(reserve.kept(), smaller);
+        }
     }
 }

@@ -120,6 +120,7 @@ impl Cluster {
                 process: None,
                 under: vec![],
                 environment: vec![],
+                has_own_disk: false,
             });
         }
         let cards = cards.iter().flat_map(|card| ["--card", card]);
@@ -162,6 +163,7 @@ impl Cluster {
             process: None,
             under: vec![],
             environment: vec![],
+            has_own_disk: false,
         });
         Ok(dir.join("node.card"))
     }

@@ -67,6 +67,7 @@ impl FaultCluster {
         for (index, node) in cluster.nodes.iter_mut().enumerate() {
             let image = root.join(format!("{}.img", node.name));
             disks.push(Disk::make(&image, &root.join(&node.name).join("data"), disk_mebibytes)?);
+            node.has_own_disk = true;
             let clock = Clock::make(&root.join(format!("{}.clock", node.name)))?;
             let namespace = format!("--net=/run/netns/{}", Network::namespace(index));
             node.run_under(["nsenter", &namespace, "--"], clock.environment());
