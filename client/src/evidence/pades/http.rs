@@ -26,8 +26,17 @@ pub(super) fn describe(service: &str, url: &Url) -> String {
 
 impl HttpClient {
     pub(super) fn new() -> Result<Self, Error> {
-        let client = reqwest::Client::builder().timeout(TIMEOUT).build();
-        client
+        Self::build(reqwest::Client::builder())
+    }
+
+    pub(super) fn without_proxy() -> Result<Self, Error> {
+        Self::build(reqwest::Client::builder().no_proxy())
+    }
+
+    fn build(builder: reqwest::ClientBuilder) -> Result<Self, Error> {
+        builder
+            .timeout(TIMEOUT)
+            .build()
             .map(Self)
             .map_err(|error| Error::Configuration(format!("cannot set up an HTTP client: {error}")))
     }

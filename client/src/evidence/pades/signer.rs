@@ -166,6 +166,17 @@ impl PdfSigner {
         Ok(Self { timestamp_url: Some(url), units: Arc::default(), ..self })
     }
 
+    /// Reaches the services of [`PdfSigner::with_timestamps`] directly, whatever proxy the environment names. Call it
+    /// after that function.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Configuration`] if no HTTP client can be set up.
+    pub fn without_proxy(mut self) -> Result<Self, Error> {
+        self.collector.http = self.collector.http.map(|_| HttpClient::without_proxy()).transpose()?;
+        Ok(self)
+    }
+
     /// Asks the time-stamp service for this policy, such as `0.4.0.2023.1.1`.
     ///
     /// # Errors
