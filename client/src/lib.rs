@@ -104,7 +104,7 @@ pub use self::commands::interrupt;
 #[doc(hidden)]
 pub use self::commands::path_args;
 #[doc(hidden)]
-pub use self::commands::{diagnostic_report, local_cluster, sandbox};
+pub use self::commands::{diagnostic_report, local_cluster, sandbox, wrapped_command};
 pub use self::evidence::{content_proof, output_guard};
 #[cfg(feature = "pdf")]
 pub use self::evidence::{delivery_certificate, evidence_bundle, pades};

@@ -2,6 +2,7 @@
 
 use std::{fs, io};
 
+use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Waits for a termination signal. After the first call, such signals no longer terminate the process by default.
@@ -11,9 +12,8 @@ use tokio::signal::unix::{SignalKind, signal};
 /// If the signal handlers can't be installed.
 pub async fn wait() -> io::Result<()> {
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     // What nohup has started outlives its terminal.
-    let mut hangup = if ignores_hangup(&status) { None } else { Some(signal(SignalKind::hangup())?) };
+    let mut hangup = if is_ignored(Signal::HUP) { None } else { Some(signal(SignalKind::hangup())?) };
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
@@ -22,12 +22,17 @@ pub async fn wait() -> io::Result<()> {
     Ok(())
 }
 
-/// Whether a text of the form of `/proc/self/status` says that SIGHUP is ignored.
-fn ignores_hangup(status: &str) -> bool {
+/// Whether this process ignores the signal.
+pub(super) fn is_ignored(signal: Signal) -> bool {
+    ignores(&fs::read_to_string("/proc/self/status").unwrap_or_default(), signal)
+}
+
+/// Whether a text of the form of `/proc/self/status` says that the signal is ignored.
+fn ignores(status: &str, signal: Signal) -> bool {
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|signals| u64::from_str_radix(signals.trim(), 16).ok());
     // The lowest bit stands for signal 1.
-    ignored.is_some_and(|signals| signals & 1 == 1)
+    ignored.is_some_and(|signals| (signals >> (signal.as_raw() - 1)) & 1 == 1)
 }
 
 #[cfg(test)]
@@ -37,8 +42,9 @@ mod tests {
     #[test]
     fn what_nohup_has_started_is_told_apart() {
         let status = |ignored: &str| format!("SigBlk:\t0000000000000001\nSigIgn:\t{ignored}\nSigCgt:\t0\n");
-        assert!(ignores_hangup(&status("0000000000001001")));
-        assert!(!ignores_hangup(&status("0000000000001000")));
-        assert!(!ignores_hangup(""));
+        assert!(ignores(&status("0000000000001001"), Signal::HUP));
+        assert!(!ignores(&status("0000000000001000"), Signal::HUP));
+        assert!(ignores(&status("0000000000001000"), Signal::PIPE));
+        assert!(!ignores("", Signal::HUP));
     }
 }

@@ -1,5 +1,6 @@
 //! Runs servers on this machine, for the demos of `fairpost` and `fairpost-gateway`. Not part of the SDK.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;
@@ -9,11 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use fairpost_api::tls::{
-    ChannelOptions, ConnectError, ExpectedPeer, Target, channel, client_config, connect_error,
+    ChannelOptions, ConnectError, ExpectedPeer, Target, channel_through, client_config, connect_error,
 };
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::trust::Trust;
 use rand::Rng as _;
+use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -27,6 +29,9 @@ const METRICS: u16 = 100;
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// The interval between connection attempts: nothing signals that a server has started listening.
 const RETRY: Duration = Duration::from_millis(50);
+/// A development cluster reserves no disk space, and has the smallest write buffers, for which RocksDB allocates files.
+const SMALL: [(&str, &str); 2] =
+    [("FAIRPOSTD_DISK__RESERVE_BYTES", "0"), ("FAIRPOSTD_DISK__CACHE_BYTES", "33554432")];
 
 /// The running servers. They are killed when this is dropped.
 #[derive(Default)]
@@ -39,16 +44,28 @@ struct Server {
     _reaper: Reaper,
 }
 
-/// Kills a child if this process ends without dropping the reaper, as after SIGKILL.
+/// Cleans up if this process ends without dropping the reaper, as after SIGKILL.
 ///
 /// It is a shell that waits for a pipe to close, because `PR_SET_PDEATHSIG` needs unsafe code and Linux.
 pub struct Reaper(Child);
 
 impl Reaper {
-    /// Watches over the child with this ID, and over its process group if it leads one.
+    /// Kills the child with this ID, and its process group if it leads one.
     pub fn of(child: u32) -> anyhow::Result<Self> {
+        Self::start("kill -s KILL -- -$0 $0", child.to_string().as_ref())
+    }
+
+    /// Removes a temporary directory, in which the servers write until their own reapers have killed them.
+    pub fn of_directory(temporary: &TempDir) -> anyhow::Result<Self> {
+        Self::start(
+            r#"for try in 1 2 3; do sleep 1; rm -rf -- "$0" && break; done"#,
+            temporary.path().as_ref(),
+        )
+    }
+
+    fn start(script: &str, argument: &OsStr) -> anyhow::Result<Self> {
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", "read -r line; kill -s KILL -- -$0 $0", &child.to_string()]).process_group(0);
+        shell.args(["-c", &format!("read -r line; {script}")]).arg(argument).process_group(0);
         shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         Ok(Self(shell.spawn().context("/bin/sh")?))
     }
@@ -70,6 +87,8 @@ impl Servers {
         command.args(["run", "--config"]).arg(directory.join(name).join("fairpostd.toml"));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
         clear_settings(&mut command);
+        // A terminal's Ctrl-C must not reach it: a developer's command may still need it.
+        command.envs(SMALL).process_group(0);
         let mut process = command.spawn().with_context(|| program.display().to_string())?;
         let id = process.id();
         let reaper = Reaper::of(id).inspect_err(|_| drop(process.kill()))?;
@@ -118,7 +137,7 @@ impl Server {
     async fn ready(&mut self, member: &Member) -> anyhow::Result<()> {
         let target: Target = member.address.parse()?;
         let config = client_config(ExpectedPeer::Identity(member.identity), None)?;
-        let mut health = HealthClient::new(channel(&target, config, ChannelOptions::default()));
+        let mut health = HealthClient::new(channel_through(None, &target, config, ChannelOptions::default()));
         loop {
             if let Some(status) = self.process.try_wait()? {
                 bail!("{} exited ({status}); it logged:\n{}", self.name, self.log_tail());
@@ -134,10 +153,9 @@ impl Server {
                     }
                 }
                 Err(status) => match connect_error(&status) {
-                    // It is not listening yet.
-                    Some(ConnectError::Tcp { .. }) => {}
-                    Some(other) => bail!("{}: {other}", self.name),
-                    None => tracing::debug!(
+                    Some(refused @ ConnectError::Refused { .. }) => bail!("{}: {refused}", self.name),
+                    // It is not listening yet, or has bound its port and is still opening its databases.
+                    _ => tracing::debug!(
                         target: "fairpost::local_cluster",
                         node = self.name, %status, "health check failed"
                     ),
@@ -168,13 +186,19 @@ pub fn sibling_program(name: &str) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// Removes the user's `FAIRPOST*` variables, which could point a command at another cluster.
+/// Removes the user's `FAIRPOST*` variables, which could point a command at another cluster, and any proxy.
 pub fn clear_settings(command: &mut Command) {
+    command.env("no_grpc_proxy", "*");
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("FAIRPOST") {
             command.env_remove(name);
         }
     }
+}
+
+/// Keeps a new directory's private keys out of the project that it is in.
+pub fn hide_from_git(directory: &Path) -> std::io::Result<()> {
+    std::fs::write(directory.join(".gitignore"), "*\n")
 }
 
 /// A base port for which the ports of this many servers are free. They are below 32768, outside the ephemeral range.
@@ -187,4 +211,26 @@ pub fn free_base_port(servers: u16) -> anyhow::Result<u16> {
         }
     }
     bail!("cannot find {} free ports between 20000 and 32100", 2 * servers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_is_slow_to_answer_is_asked_again() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let identity = ed25519_dalek::SigningKey::from_bytes(&[1; 32]).verifying_key();
+        let member =
+            Member { name: "n1".to_owned(), address: listener.local_addr().unwrap().to_string(), identity };
+        let process = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        let reaper = Reaper::of(process.id()).unwrap();
+        let mut server = Server { name: member.name.clone(), process, log: PathBuf::new(), _reaper: reaper };
+        let twice = async { (listener.accept().await.unwrap(), listener.accept().await.unwrap()) };
+        tokio::select! {
+            ready = Box::pin(server.ready(&member)) => panic!("{ready:?}"),
+            _ = twice => {}
+        }
+        server.kill();
+    }
 }

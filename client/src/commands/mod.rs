@@ -12,3 +12,5 @@ pub mod local_cluster;
 pub mod path_args;
 #[doc(hidden)]
 pub mod sandbox;
+#[doc(hidden)]
+pub mod wrapped_command;

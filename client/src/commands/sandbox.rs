@@ -3,14 +3,12 @@
 //! # Guarantees
 //!
 //! - A directory is used only if it is empty or the same command has made it, and by one process at a time. Its keys
-//!   and proofs are kept.
+//!   and proofs are kept, unless it is a temporary one, which is removed even after SIGKILL.
 //! - The file `env` appears, whole, when everything is ready, and is removed at the end.
 //!
 //! The tests are in `tests/tests/e2e/demo.rs`.
 
-use std::ffi::OsString;
 use std::fs::{self, File};
-use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -18,7 +16,9 @@ use anyhow::{Context as _, bail, ensure};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::local_cluster::{COUNT, Reaper, Servers, clear_settings, free_base_port, sibling_program};
+use super::local_cluster::{
+    COUNT, Reaper, Servers, clear_settings, free_base_port, hide_from_git, sibling_program,
+};
 use crate::files::secret_file;
 use crate::pki::trust;
 
@@ -28,7 +28,7 @@ const READY_FILE: &str = "env";
 pub struct Sandbox {
     path: PathBuf,
     _lock: File,
-    _temporary: Option<TempDir>,
+    _temporary: Option<(TempDir, Reaper)>,
 }
 
 impl Sandbox {
@@ -38,7 +38,8 @@ impl Sandbox {
             Some(directory) => (directory.to_owned(), None),
             None => {
                 let temporary = tempfile::Builder::new().prefix(&format!("{name}-")).tempdir()?;
-                (temporary.path().to_owned(), Some(temporary))
+                let reaper = Reaper::of_directory(&temporary)?;
+                (temporary.path().to_owned(), Some((temporary, reaper)))
             }
         };
         let lock = lock(&path, name).with_context(|| path.display().to_string())?;
@@ -98,11 +99,15 @@ impl Drop for Sandbox {
 fn lock(directory: &Path, name: &str) -> anyhow::Result<File> {
     fs::create_dir_all(directory)?;
     let path = directory.join(format!("{name}.lock"));
+    let is_new = !path.try_exists()?;
     ensure!(
-        path.try_exists()? || fairpost_api::container_environment::first_entry(directory)?.is_none(),
+        !is_new || fairpost_api::container_environment::first_entry(directory)?.is_none(),
         "the directory is not empty, and this command has not made it: choose another one"
     );
     let file = File::create(path)?;
+    if is_new {
+        hide_from_git(directory)?;
+    }
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(fs::TryLockError::WouldBlock) => {
@@ -129,17 +134,7 @@ impl Settings {
         values.chain([("version", 1.into())]).collect()
     }
 
-    /// Runs a program with the variables, and returns its exit code as a shell would. Without one, it never returns.
-    pub async fn run(&self, command: &[OsString]) -> anyhow::Result<i32> {
-        let Some((program, arguments)) = command.split_first() else { return std::future::pending().await };
-        let child = Command::new(program).args(arguments).envs(self.variables()).kill_on_drop(true).spawn();
-        let mut child = child.with_context(|| format!("cannot run {}", program.display()))?;
-        let _reaper = child.id().map(Reaper::of).transpose()?;
-        let status = child.wait().await?;
-        Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()))
-    }
-
-    fn variables(&self) -> impl Iterator<Item = (String, &String)> {
+    pub(super) fn variables(&self) -> impl Iterator<Item = (String, &String)> {
         self.0.iter().map(|(name, value)| (format!("FAIRPOST_{}", name.to_uppercase()), value))
     }
 }

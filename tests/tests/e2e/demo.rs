@@ -5,6 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use fairpost::{Identity, ca};
 use fairpost_tests::{binary, ended};
 
 /// Starts a demo and returns its output lines. `hangup` sets the disposition of SIGHUP, since the tests themselves may
@@ -113,8 +114,7 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
     let mut first = dev(&folder, &["-o", "json"]);
     let line = BufReader::new(first.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     let ready: serde_json::Value = serde_json::from_str(&line).unwrap();
-    let files =
-        || ["cluster", "sender", "recipient"].map(|key| fs::read(ready[key].as_str().unwrap()).unwrap());
+    let files = || ["cluster", "sender"].map(|key| fs::read(ready[key].as_str().unwrap()).unwrap());
     let before = files();
     let running = processes_in(&folder);
     let refused = [&folder, parent.path()].map(|taken| ended(dev(taken, &["--", "true"])).unwrap());
@@ -134,6 +134,14 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
 
+    // As 0.5.0 leaves a directory, shortly before its certificates expire.
+    let (ben, authority) = (folder.join("ben.id"), folder.join("cluster/ca"));
+    let (mut identity, now) = (Identity::load(&ben).unwrap(), fairpost::now());
+    let short = ca::issue_for_key(&authority, identity.address(), &identity.verifying_key(), 1, now).unwrap();
+    identity.install(&short, now).unwrap();
+    identity.save(&ben).unwrap();
+    fs::write(folder.join("cluster/n1/data/reserve"), vec![0; 64 << 20]).unwrap();
+
     let script = r#"cd "$FAIRPOST_CA/../.." && . ./env && export FAIRPOST_IDENTITY="$FAIRPOST_SENDER" &&
         echo 'Subject: a' | "$0" seal --to "$FAIRPOST_RECIPIENT_CARD" --expires 1s | "$0" watch; exit 7"#;
     let output =
@@ -141,4 +149,15 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
     assert!(String::from_utf8_lossy(&output.stdout).to_lowercase().contains("expired"), "{output:?}");
     assert_eq!((output.status.code(), processes_in(&folder), files()), (Some(7), 0, before));
     assert!(!folder.join("env").exists());
+
+    let end = ca::Ca { folder: &authority, hsm: None }.anchor().unwrap().not_after();
+    let [anna, ben] = [folder.join("anna.id"), ben].map(|path| Identity::load(&path).unwrap());
+    assert_eq!(ben.key_id(), identity.key_id());
+    for identity in [anna, ben] {
+        assert!(end.seconds() - identity.chain().unwrap().not_after().seconds() <= 86_400);
+    }
+    let used =
+        String::from_utf8(Command::new("du").arg("-sm").arg(&folder).output().unwrap().stdout).unwrap();
+    assert!(used.split('\t').next().unwrap().parse::<u32>().unwrap() < 60, "MiB: {used}");
+    assert_eq!(fs::read_to_string(folder.join(".gitignore")).unwrap(), "*\n");
 }

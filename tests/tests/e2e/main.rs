@@ -19,6 +19,7 @@ mod cli;
 mod damage;
 mod decade;
 mod demo;
+mod dev_command;
 mod epochs;
 mod exchange;
 mod helpers;

@@ -1,15 +1,25 @@
 //! `fairpost-gateway demo`.
 
 use std::ffi::OsString;
-use std::io::Write as _;
+use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 use fairpost::sandbox::Settings;
 use fairpost_gateway::demo::{self, DemoMode, Options};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::writer::OptionalWriter;
+use tracing_subscriber::prelude::*;
+use tracing_subscriber::{EnvFilter, fmt};
 
+use super::log_targets::{WithoutDirectory, with_directories};
 use super::output::{OutputFormat, print};
 use super::{Exit, block_on};
+
+/// With a line for each request to the API, so that every `Request-Id` can be looked up.
+const LOG: &str = "info,fairpost_gateway::api=debug";
 
 /// Run a demo on this machine, with its own cluster and mail server, and an HTTP API to develop against.
 #[derive(Debug, Args)]
@@ -37,9 +47,13 @@ pub(super) struct Demo {
     /// Send all events to this URL on this machine. The demo calls no other host or port.
     #[arg(long, value_name = "URL")]
     webhook: Option<url::Url>,
+    /// What to write to DIR/gateway.log: a level, or levels by module. Warnings and errors also go to standard error.
+    #[arg(long, env = "FAIRPOST_GATEWAY_LOG", default_value = LOG, value_name = "FILTER")]
+    log: String,
     #[command(flatten)]
     output: OutputFormat,
-    /// Run this command with the variables instead of printing them. Then stop, and exit with its code.
+    /// Run this command with the variables instead of printing them. It gets all signals. When it has ended, stop,
+    /// and exit with its code.
     #[arg(last = true)]
     command: Vec<OsString>,
 }
@@ -48,11 +62,13 @@ impl Demo {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let form = if self.story { DemoMode::Story } else { DemoMode::Browser };
         let api_port = self.api_port.unwrap_or_default();
-        let options = Options { folder: self.dir, api_port, webhook: self.webhook, command: self.command };
+        let log = start_log(&self.log)?;
+        let options =
+            Options { folder: self.dir, api_port, webhook: self.webhook, command: self.command, log };
         let is_json = self.output.is_json();
         // Whoever closed the output has seen enough.
         let tell = |text: &str| match is_json || !options.command.is_empty() {
-            true => drop(writeln!(std::io::stderr(), "{text}")),
+            true => drop(writeln!(io::stderr(), "{text}")),
             false => drop(print(&format!("{text}\n"))),
         };
         let announce = |settings: &Settings| match is_json {
@@ -61,4 +77,20 @@ impl Demo {
         };
         std::process::exit(block_on(Box::pin(demo::run_with(&options, form, tell, announce)))?)
     }
+}
+
+/// Returns the place for the log's file, whose directory may not exist yet.
+fn start_log(filter: &str) -> anyhow::Result<Arc<OnceLock<File>>> {
+    let file = Arc::new(OnceLock::<File>::new());
+    let place = Arc::clone(&file);
+    let writer =
+        move || WithoutDirectory(OptionalWriter::from(file.get().and_then(|it| it.try_clone().ok())));
+    // Whoever reads the log may go away: that must not panic who logs.
+    let all = fmt::layer().with_ansi(false).log_internal_errors(false).with_writer(writer);
+    let problems = fmt::layer().with_ansi(false).log_internal_errors(false).with_writer(io::stderr);
+    tracing_subscriber::registry()
+        .with(all.with_filter(EnvFilter::try_new(with_directories(filter))?))
+        .with(problems.without_time().with_target(false).with_filter(LevelFilter::WARN))
+        .init();
+    Ok(place)
 }

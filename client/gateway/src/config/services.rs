@@ -44,6 +44,9 @@ pub struct PdfSigningConfig {
     pub timestamp_policy: Option<String>,
     /// By default, the highest that the certificates allow.
     pub level: Option<SealLevel>,
+    /// Set by the demo, whose own time-stamp authority no proxy could reach.
+    #[serde(skip)]
+    pub is_direct: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]

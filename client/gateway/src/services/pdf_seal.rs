@@ -47,6 +47,9 @@ impl PdfSealer {
         let mut sealer = PdfSigner::from_file(key, chain.as_deref()).with_context(name)?;
         if let Some(url) = &settings.timestamp_url {
             sealer = sealer.with_timestamps(url).context("timestamp_url")?;
+            if settings.is_direct {
+                sealer = sealer.without_proxy()?;
+            }
         } else if settings.level.is_some() || settings.timestamp_policy.is_some() {
             bail!("`level` and `timestamp_policy` require `timestamp_url`");
         }

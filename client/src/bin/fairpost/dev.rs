@@ -3,14 +3,18 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use anyhow::ensure;
+use anyhow::Context as _;
 use clap::Args;
-use fairpost::sandbox::{Sandbox, Settings, output, sibling};
-use fairpost::{Identity, interrupt, trust};
+use fairpost::ca::{self, Ca, Role};
+use fairpost::sandbox::{Sandbox, Settings};
+use fairpost::{Address, Identity, trust, wrapped_command};
+use tokio::sync::oneshot;
 
 use crate::exit::Exit;
 use crate::files::{block_on, named};
 use crate::output::OutputFormat;
+
+const DAY: u64 = 86_400;
 
 /// Run a cluster to develop against: four servers on loopback, a trust file and two identities.
 #[derive(Debug, Args)]
@@ -27,33 +31,23 @@ pub(crate) struct Dev {
     dir: Option<PathBuf>,
     #[command(flatten)]
     form: OutputFormat,
-    /// Run this command with the variables instead of printing them. Then stop, and exit with its code.
+    /// Run this command with the variables instead of printing them. It gets all signals. When it has ended, stop,
+    /// and exit with its code.
     #[arg(last = true)]
     command: Vec<OsString>,
 }
 
 impl Dev {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
-        let code = block_on(async {
-            tokio::select! {
-                biased;
-                ended = interrupt::wait() => {
-                    ended?;
-                    ensure!(self.command.is_empty(), "interrupted before the command had ended");
-                    Ok(0)
-                }
-                code = Box::pin(self.serve()) => code,
-            }
-        })?;
-        std::process::exit(code)
+        std::process::exit(block_on(wrapped_command::run(&self.command, |ready| self.serve(ready)))?)
     }
 
-    async fn serve(&self) -> anyhow::Result<i32> {
+    async fn serve(&self, ready: oneshot::Sender<Settings>) -> anyhow::Result<()> {
         let sandbox = Sandbox::open(self.dir.as_deref(), "fairpost-dev")?;
         say!("Starting a development cluster in {}.", sandbox.path().display());
         let _servers = sandbox.start_cluster().await?;
-        add_user(&sandbox, "anna", "anna@example.org").await?;
-        add_user(&sandbox, "ben", "ben@example.net").await?;
+        add_user(&sandbox, "anna", "anna@example.org")?;
+        add_user(&sandbox, "ben", "ben@example.net")?;
         let trust_file = sandbox.file("cluster/cluster.trust");
         let trust = trust::load(Path::new(&trust_file))?;
         let server = trust.view().members().first().map(|member| member.address.to_string());
@@ -70,15 +64,27 @@ impl Dev {
             self.form.print_line(&settings.json(), |_| settings.exports())?;
             say!("The cluster is ready. Ctrl-C stops it.");
         }
-        settings.run(&self.command).await
+        let _ = ready.send(settings);
+        std::future::pending().await
     }
 }
 
-async fn add_user(sandbox: &Sandbox, name: &str, address: &str) -> anyhow::Result<()> {
-    let path = sandbox.path().join(format!("{name}.id"));
-    if !path.try_exists()? {
-        let arguments = ["identity", "new", address, "--ca", "cluster/ca", "--out"];
-        output(sibling("fairpost")?.args(arguments).arg(&path).current_dir(sandbox.path())).await?;
+/// Creates the identity if it is missing, and certifies it for as long as the CA lasts.
+fn add_user(sandbox: &Sandbox, name: &str, address: &str) -> anyhow::Result<()> {
+    let (path, folder) = (sandbox.path().join(format!("{name}.id")), sandbox.path().join("cluster/ca"));
+    let (is_new, now) = (!path.try_exists()?, fairpost::now());
+    let mut identity =
+        if is_new { Identity::generate(Address::parse(address)?) } else { Identity::load(&path)? };
+    let authority = Ca { folder: &folder, hsm: None };
+    let end = authority.anchor()?.not_after().seconds();
+    // Certificates last whole days.
+    if !identity.chain().is_ok_and(|chain| chain.not_after().seconds() + DAY >= end) {
+        let days = u32::try_from(end.saturating_sub(now.seconds() + 1) / DAY)?;
+        let certificate =
+            authority.issue(identity.address(), &identity.verifying_key(), Role::User, days, now);
+        let certificate = certificate.context("cannot certify the identities: start in a new directory")?;
+        identity.install(&(certificate + &std::fs::read_to_string(folder.join(ca::CERTIFICATE))?), now)?;
+        if is_new { identity.create(&path) } else { identity.save(&path) }?;
     }
-    Ok(std::fs::write(path.with_extension("card"), Identity::load(&path)?.card(fairpost::now())?)?)
+    Ok(std::fs::write(path.with_extension("card"), identity.card(now)?)?)
 }

@@ -12,7 +12,8 @@
 //! # Guarantees
 //!
 //! Everything listens on loopback addresses only, no mail or webhook leaves the machine, and all that the demo starts
-//! stops with it. `tests/consumers/api` tests it as applications use it.
+//! stops with it. `tests/consumers/api` tests it as applications use it, and `tests/tests/gateway/demo.rs` when
+//! something is wrong.
 
 mod application;
 pub(crate) mod mailboxes;
@@ -28,12 +29,12 @@ use std::future::pending;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use fairpost::pades::testing::TimestampServer;
 use fairpost::sandbox::{self, Sandbox, Settings};
-use fairpost::{interrupt, pades};
+use fairpost::{pades, wrapped_command};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
@@ -75,6 +76,8 @@ pub struct Options {
     pub webhook: Option<url::Url>,
     /// A program to run with the settings. The demo ends with it.
     pub command: Vec<OsString>,
+    /// Gets the gateway's log file, once the directory exists.
+    pub log: Arc<OnceLock<fs::File>>,
 }
 
 /// Runs the demo, with its files in `folder` if that is given. `tell` receives the output for the user.
@@ -91,22 +94,14 @@ pub async fn run(folder: Option<PathBuf>, form: DemoMode, tell: impl Fn(&str)) -
 ///
 /// # Errors
 ///
-/// Also when the command is interrupted.
+/// Also when it is interrupted before the command has started.
 pub async fn run_with(
     options: &Options,
     form: DemoMode,
     tell: impl Fn(&str),
     announce: impl Fn(&Settings),
 ) -> anyhow::Result<i32> {
-    tokio::select! {
-        biased;
-        ended = interrupt::wait() => {
-            ended?;
-            ensure!(options.command.is_empty(), "interrupted before the command had ended");
-            Ok(0)
-        }
-        ended = Box::pin(play(options, form, &tell, &announce)) => ended,
-    }
+    wrapped_command::run(&options.command, |started| play(options, form, &tell, &announce, started)).await
 }
 
 async fn play(
@@ -114,10 +109,13 @@ async fn play(
     form: DemoMode,
     tell: &impl Fn(&str),
     announce: &impl Fn(&Settings),
-) -> anyhow::Result<i32> {
+    started: oneshot::Sender<Settings>,
+) -> anyhow::Result<()> {
     let origin = options.webhook.as_ref().map(application::local_origin).transpose()?;
     let sandbox = Sandbox::open(options.folder.as_deref(), "fairpost-gateway")?;
     let folder = sandbox.path();
+    let log = folder.join("gateway.log");
+    let _ = options.log.set(fs::File::create(&log).with_context(|| log.display().to_string())?);
     let api = TcpListener::bind((Ipv4Addr::LOCALHOST, options.api_port)).await;
     let api = api
         .with_context(|| format!("cannot listen on port {}; choose another --api-port", options.api_port))?;
@@ -125,7 +123,7 @@ async fn play(
     let _servers = Box::pin(sandbox.start_cluster()).await.context("cannot start the cluster")?;
     let (incoming, web) = (here().await?, here().await?);
     let ports = free_ports(incoming.local_addr()?).await?;
-    let (postfix, door) = match postfix::is_there() {
+    let (postfix, door) = match postfix::is_there(folder) {
         Ok(()) => {
             let postfix = Postfix::start(&folder.join("postfix"), ports.postfix).await.context("Postfix")?;
             (Some(postfix), DemoMailSubmitter::Postfix(ports.postfix.certified))
@@ -136,6 +134,9 @@ async fn play(
                     "Postfix is not installed (apt-get install postfix): mails go to the gateway directly."
                 }
                 PostfixUnavailable::Root => "Postfix starts only as root: mails go to the gateway directly.",
+                PostfixUnavailable::Directory => {
+                    "Postfix's own user may not enter a parent of this directory: mails go to the gateway directly."
+                }
             });
             (None, DemoMailSubmitter::Gateway(ports.postfix.gateway))
         }
@@ -157,7 +158,7 @@ async fn play(
         is_ready.await?;
         let desk = PageState { mailboxes, door, gateway: Box::pin(Gateway::open(config.clone())).await? };
         if form == DemoMode::Story {
-            return Box::pin(without_browser::play(folder, &desk, tell)).await.map(|()| 0);
+            return Box::pin(without_browser::play(folder, &desk, tell)).await;
         }
         let settings =
             Box::pin(application::settings(&sandbox, &desk.gateway, address, options.webhook.as_ref()))
@@ -169,18 +170,17 @@ async fn play(
         ));
         tell(&format!("Anna reads her mail:           http://{address}/mailbox/{ANNA}"));
         tell(&format!("Anybody checks a certificate:  http://{}/verify", ports.pickup));
+        tell(&format!("The gateway's log:             {}", log.display()));
         if options.command.is_empty() {
             announce(&settings);
             tell("Ctrl-C stops everything.");
         }
-        tokio::select! {
-            served = axum::serve(web, pages::routes(desk)).into_future() => Ok(served.map(|()| 0)?),
-            code = settings.run(&options.command) => code,
-        }
+        let _ = started.send(settings);
+        Ok(axum::serve(web, pages::routes(desk)).await?)
     };
     tokio::select! {
         shown = Box::pin(showing) => shown,
-        ended = Box::pin(run::run(config.clone(), is_serving, pending())) => ended.map(|()| 0),
+        ended = Box::pin(run::run(config.clone(), is_serving, pending())) => ended,
     }
 }
 
@@ -262,5 +262,7 @@ fn configure(
          [seal]\nlevel = \"B-T\"\ncertificate = \"seal.crt\"\nkey = \"seal.key\"\ntimestamp_url = \"{timestamp_url}\"\n"
     );
     fs::write(&path, text)?;
-    Ok(Config { is_demo: true, ..Config::read(&path)? })
+    let mut config = Config { is_demo: true, ..Config::read(&path)? };
+    config.seal.iter_mut().for_each(|seal| seal.is_direct = true);
+    Ok(config)
 }

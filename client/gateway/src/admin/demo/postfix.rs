@@ -1,6 +1,7 @@
 //! The demo's private Postfix: the packaged configuration without logins, in its own directory, on loopback addresses.
 
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -73,15 +74,22 @@ pub(super) enum PostfixUnavailable {
     Program,
     /// Postfix starts as root only.
     Root,
+    /// A parent of the demo's directory, such as `/root`, is closed to Postfix's own user.
+    Directory,
 }
 
-/// Checks whether Postfix can be run on this machine, by this user.
-pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
+/// Checks whether Postfix can be run on this machine, by this user, in the demo's directory.
+pub(super) fn is_there(folder: &Path) -> Result<(), PostfixUnavailable> {
     let places = ["/usr/sbin/postfix", "/usr/local/sbin/postfix"];
     if !places.iter().any(|place| Path::new(place).exists()) {
         return Err(PostfixUnavailable::Program);
     }
-    if loopback_and_user::user() == Some(0) { Ok(()) } else { Err(PostfixUnavailable::Root) }
+    if loopback_and_user::user() != Some(0) {
+        return Err(PostfixUnavailable::Root);
+    }
+    let is_open =
+        |parent: &Path| parent.metadata().is_ok_and(|found| found.permissions().mode() & 0o001 != 0);
+    if folder.ancestors().skip(1).all(is_open) { Ok(()) } else { Err(PostfixUnavailable::Directory) }
 }
 
 impl Postfix {
@@ -102,22 +110,27 @@ impl Postfix {
 }
 
 fn prepare(folder: &Path, ports: Ports) -> anyhow::Result<()> {
-    use std::os::unix::fs::PermissionsExt as _;
+    // Whatever the umask is.
+    let set_mode = |path: &Path, mode| std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode));
     std::fs::create_dir_all(folder)?;
     // Postfix's processes run as another user. What is secret of the demo lies elsewhere.
     for folder in folder.ancestors().take(2) {
-        std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o711))?;
+        set_mode(folder, 0o711)?;
     }
-    for name in ["queue", "data"] {
+    for (name, mode) in [("queue", 0o755), ("data", 0o700)] {
         std::fs::create_dir_all(folder.join(name))?;
+        set_mode(&folder.join(name), mode)?;
     }
     let passwords = std::fs::read_to_string("/etc/passwd")?;
     let line = passwords.lines().find_map(|line| line.strip_prefix("postfix:"));
     let id =
         line.and_then(|line| line.split(':').nth(1)?.parse().ok()).context("there is no user postfix")?;
     std::os::unix::fs::chown(folder.join("data"), Some(id), None)?;
-    std::fs::write(folder.join("main.cf"), main(folder, ports))?;
-    Ok(std::fs::write(folder.join("master.cf"), master(ports))?)
+    for (name, text) in [("main.cf", main(folder, ports)), ("master.cf", master(ports))] {
+        std::fs::write(folder.join(name), text)?;
+        set_mode(&folder.join(name), 0o644)?;
+    }
+    Ok(())
 }
 
 fn main(folder: &Path, ports: Ports) -> String {

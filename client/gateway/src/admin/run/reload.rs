@@ -45,7 +45,8 @@ pub async fn request_reload(pid: u32) -> anyhow::Result<String> {
 
 /// Listens at once, and then serves one request at a time.
 pub(super) fn listen(gateway: Arc<Gateway>) -> io::Result<impl Future<Output = Infallible>> {
-    let mut hangup = signal(SignalKind::hangup())?;
+    // In the demo, SIGHUP means a closed terminal, and a handler would undo nohup for the developer's command.
+    let mut hangup = (!gateway.config.is_demo).then(|| signal(SignalKind::hangup())).transpose()?;
     let listener = UnixListener::bind(socket(std::process::id()));
     let listener =
         listener.inspect_err(|error| tracing::warn!(%error, "only SIGHUP can reload this gateway")).ok();
@@ -55,7 +56,7 @@ pub(super) fn listen(gateway: Arc<Gateway>) -> io::Result<impl Future<Output = I
         loop {
             tokio::select! {
                 _ = rehearsals.tick() => rehearse(&gateway).await,
-                _ = hangup.recv() => drop(reload(&gateway).await),
+                Some(()) = async { hangup.as_mut()?.recv().await } => drop(reload(&gateway).await),
                 Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => match accepted {
                     Ok((stream, _)) => drop(answer(&gateway, stream).await),
                     // Usually there are too many open files.

@@ -154,6 +154,13 @@ impl Webhooks {
             self.endpoints.note_success(&endpoint).await?;
             return Ok(self.endpoints.set_due(call, None).await?);
         };
+        let (webhook, event, reason) = (&endpoint.id, &call.event, &failure.reason);
+        // A provider can't repair a customer's endpoint, but in the demo they are the same person.
+        if self.is_demo {
+            tracing::warn!(url = endpoint.url, event, reason, "a webhook call failed");
+        } else {
+            tracing::info!(webhook, event, reason, "a webhook call failed");
+        }
         self.endpoints.note_failure(&endpoint.id, &failure.reason, now).await?;
         let since = endpoint.failing.unwrap_or(now);
         if failure.is_gone || now >= since.plus(LONGEST_FAILURE) {

@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::interrupt;
+use fairpost::local_cluster::{Reaper, hide_from_git};
 
 use self::narrated_commands::DemoRun;
 use crate::exit::Exit;
@@ -51,6 +52,7 @@ impl Demo {
                 (directory.path().to_owned(), Some(directory))
             }
         };
+        let _reaper = temporary.as_ref().map(Reaper::of_directory).transpose()?;
         let scene = DemoRun::new(&directory, self.all);
         let finished = block_on(async {
             tokio::select! {
@@ -81,5 +83,6 @@ fn empty(directory: &Path) -> anyhow::Result<PathBuf> {
     if fairpost_api::container_environment::first_entry(directory).with_context(named)?.is_some() {
         bail!("{} is not empty; choose another directory, or remove this one first", directory.display());
     }
+    hide_from_git(directory).with_context(named)?;
     directory.canonicalize().with_context(named)
 }

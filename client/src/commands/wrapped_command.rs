@@ -1,0 +1,207 @@
+//! Runs a developer's command beside the servers of `fairpost dev` or the gateway's demo. Not part of the SDK.
+//!
+//! # Guarantees
+//!
+//! - The command stays in this process group, so terminals, pipes and job control treat it as if it ran alone.
+//! - It gets each signal once, whether that was sent to this process or to the group, and decides what it means. The
+//!   servers have process groups of their own, and run until it has ended.
+//! - If it fails after a signal for this process, the processes that it has left behind get SIGTERM.
+//!
+//! The tests are in `tests/tests/e2e/dev_command.rs`.
+
+use std::convert::Infallible;
+use std::ffi::OsString;
+use std::future::poll_fn;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::Stdio;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use anyhow::{Context as _, ensure};
+use rustix::process::{Pid, Signal, getpgid, getpgrp, kill_process};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::process::{Child, Command};
+use tokio::signal::unix::{self, SignalKind};
+use tokio::sync::oneshot;
+
+use super::interrupt;
+use super::local_cluster::Reaper;
+use super::sandbox::Settings;
+
+/// How long the processes that a command has left behind get for freeing their ports.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// Runs `serve`, and `command` as soon as `serve` has sent the settings. Returns the command's exit code as a shell
+/// would. Without a command, it returns 0 after a termination signal.
+pub async fn run<F: Future<Output = anyhow::Result<()>>>(
+    command: &[OsString],
+    serve: impl FnOnce(oneshot::Sender<Settings>) -> F,
+) -> anyhow::Result<i32> {
+    let mut signals = Signals::listen(!command.is_empty())?;
+    let (ready, is_ready) = oneshot::channel();
+    let running = async {
+        let started = async { Some((command.split_first()?, is_ready.await.ok()?)) };
+        tokio::select! {
+            biased;
+            _ = signals.next() => {
+                ensure!(command.is_empty(), "interrupted before the command had started");
+                Ok(0)
+            }
+            Some(((program, arguments), settings)) = started => {
+                let child = Command::new(program).args(arguments).envs(settings.variables()).kill_on_drop(true).spawn();
+                let child = child.with_context(|| format!("cannot run {}", program.display()))?;
+                Box::pin(wait(child, &mut signals)).await
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        code = Box::pin(running) => code,
+        served = Box::pin(serve(ready)) => served.map(|()| 0),
+    }
+}
+
+async fn wait(mut child: Child, signals: &mut Signals) -> anyhow::Result<i32> {
+    let id = child.id().context("the command has no process ID")?;
+    let pid = Pid::from_raw(id.try_into()?).context("the command has no process ID")?;
+    let (_reaper, mut descendants) = (Reaper::of(id)?, Vec::new());
+    let status = tokio::select! {
+        status = child.wait() => status?,
+        Err(error) = Box::pin(forward(signals, pid, &mut descendants)) => return Err(error).context("/bin/sh"),
+    };
+    if !status.success() {
+        terminate(descendants).await;
+    }
+    Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()))
+}
+
+/// Passes on each signal that has not reached the command already, and notes the command's descendants before.
+async fn forward(
+    signals: &mut Signals,
+    command: Pid,
+    descendants: &mut Vec<Process>,
+) -> io::Result<Infallible> {
+    let mut canary = Canary::start()?;
+    loop {
+        let signal = signals.next().await;
+        if !canary.is_alive().await {
+            canary = Canary::start()?;
+            // Some programs, such as `timeout`, leave the group.
+            if getpgid(Some(command)) == Ok(getpgrp()) {
+                continue;
+            }
+        }
+        descendants.retain(Process::is_running);
+        descendants.extend(Process::descendants(command));
+        // It may have exited already.
+        let _ = kill_process(command, signal);
+    }
+}
+
+/// npm, for one, passes a signal only to the shell that runs its script, and the script keeps its port.
+async fn terminate(mut processes: Vec<Process>) {
+    processes.retain(Process::is_running);
+    processes.sort_by_key(|process| process.pid.as_raw_nonzero());
+    processes.dedup_by_key(|process| process.pid);
+    for process in &processes {
+        let _ = kill_process(process.pid, Signal::TERM);
+    }
+    let began = Instant::now();
+    // Only its parent can wait for a process.
+    while began.elapsed() < GRACE && processes.iter().any(Process::is_running) {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// The signals that would otherwise end this process.
+struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    fn listen(has_command: bool) -> io::Result<Self> {
+        let further: &[Signal] = if has_command {
+            &[Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2]
+        } else {
+            &[Signal::HUP]
+        };
+        // A command inherits an ignored signal, as from nohup, only while there is no handler for it.
+        let further = further.iter().copied().filter(|signal| !interrupt::is_ignored(*signal));
+        let listen = |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
+        [Signal::INT, Signal::TERM]
+            .into_iter()
+            .chain(further)
+            .map(listen)
+            .collect::<io::Result<_>>()
+            .map(Self)
+    }
+
+    async fn next(&mut self) -> Signal {
+        poll_fn(|context| {
+            let mut listeners = self.0.iter_mut();
+            let found =
+                listeners.find_map(|(signal, it)| it.poll_recv(context).is_ready().then_some(*signal));
+            found.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}
+
+/// A `cat` in this process group. A signal does not say whether it was sent to the whole group, as a terminal's Ctrl-C
+/// is, but only then does it kill the canary. Linux signals a group's newest members first.
+struct Canary(Child);
+
+impl Canary {
+    fn start() -> io::Result<Self> {
+        let mut shell = Command::new("/bin/sh");
+        // SIGQUIT must leave no core file, and the user's PATH may lack cat.
+        shell.args(["-c", "ulimit -c 0; PATH=/usr/bin:/bin:$PATH exec cat"]).kill_on_drop(true);
+        shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().map(Self)
+    }
+
+    /// A process with a fatal signal pending can't answer any more.
+    async fn is_alive(&mut self) -> bool {
+        let (Some(input), Some(output)) = (&mut self.0.stdin, &mut self.0.stdout) else { return false };
+        input.write_u8(b'\n').await.is_ok() && output.read_u8().await.is_ok()
+    }
+}
+
+/// A process that has not exited, as `/proc` describes it.
+#[derive(Clone, Copy)]
+struct Process {
+    pid: Pid,
+    parent: i32,
+    group: i32,
+    /// Tells it from a later process with the same ID.
+    started: u64,
+}
+
+impl Process {
+    fn read(pid: Pid) -> Option<Self> {
+        let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        // The program's name, in parentheses, may contain anything.
+        let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+        fields.next().filter(|state| *state != "Z")?;
+        let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+        Some(Self { pid, parent, group, started: fields.nth(16)?.parse().ok()? })
+    }
+
+    fn is_running(&self) -> bool {
+        Self::read(self.pid).is_some_and(|now| now.started == self.started)
+    }
+
+    /// Those in its own process group. Others, such as a build tool's daemon, are meant to outlive it.
+    fn descendants(ancestor: Pid) -> Vec<Self> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
+        let all: Vec<Self> = pids.filter_map(Self::read).collect();
+        let (mut found, mut parents) = (Vec::new(), Vec::from_iter(Self::read(ancestor)));
+        while let Some(Self { pid, group, .. }) = parents.pop() {
+            let children =
+                all.iter().filter(|it| (it.parent, it.group) == (pid.as_raw_nonzero().get(), group));
+            parents.extend(children.clone());
+            found.extend(children);
+        }
+        found
+    }
+}

@@ -1,0 +1,80 @@
+//! Tests `fairpost-gateway demo` on a developer's machine on which something is in its way.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use fairpost_tests::{binary, ended};
+
+/// Sends a mail, accepts it, and fetches its certificate. Its webhook endpoint answers with the given status.
+const APPLICATION: &str = r#"
+import http.server, json, os, signal, sys, threading, time, urllib.error, urllib.request
+class Endpoint(http.server.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(int(sys.argv[1]))
+        self.end_headers()
+        called.set()
+    def log_message(self, *_): pass
+called = threading.Event()
+threading.Thread(target=http.server.HTTPServer(("127.0.0.1", 3000), Endpoint).serve_forever, daemon=True).start()
+def call(url, body=None):
+    headers = {"Authorization": "Bearer " + os.environ["FAIRPOST_API_KEY"], "Content-Type": "application/json"}
+    return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(urllib.request.Request(url, body, headers))
+
+assert signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
+# As a test's teardown after Ctrl-C, the rest needs the gateway, Postfix and the cluster.
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+os.killpg(0, signal.SIGINT)
+mails = os.environ["FAIRPOST_API"] + "/v1/mails"
+sent = call(mails, b'{"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "I quit."}')
+mail = json.load(sent)["id"]
+call(f"{os.environ['FAIRPOST_DEMO']}/mails/{mail}/accept", b"")
+assert call(f"{mails}/{mail}/certificate").read().startswith(b"%PDF")
+called.wait()
+while sys.argv[1] != "200" and "webhook call failed" not in open("demo/gateway.log").read():
+    time.sleep(0.05)
+print(sent.headers["Request-Id"])
+"#;
+
+/// Runs the demo under nohup, with a strict umask and a proxy that is down. Returns its standard error.
+fn run(parent: &Path, mode: u32, status: &str) -> String {
+    fs::set_permissions(parent, fs::Permissions::from_mode(mode)).unwrap();
+    let mut command = Command::new("unshare");
+    command.args([
+        "--net",
+        "sh",
+        "-c",
+        r#"ip link set lo up && umask 077 && trap "" HUP && exec setsid -w "$@""#,
+        "sh",
+    ]);
+    command.arg(binary("fairpost-gateway")).args([
+        "demo",
+        "--dir",
+        "demo",
+        "--webhook",
+        "http://127.0.0.1:3000/",
+    ]);
+    command.args(["--", "python3", "-c", APPLICATION, status]).current_dir(parent);
+    command.envs(["http_proxy", "https_proxy"].map(|name| (name, "http://127.0.0.1:3128")));
+    command.env_remove("no_proxy").env_remove("NO_PROXY");
+    let demo = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let output = ended(demo).unwrap();
+    let [request, errors] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    assert!(output.status.success() && request.starts_with("req_"), "{errors}");
+    assert!(fs::read_to_string(parent.join("demo/gateway.log")).unwrap().contains(request.trim()));
+    errors
+}
+
+#[test]
+fn it_warns_of_a_failing_webhook_and_of_nothing_else() {
+    let parent = tempfile::tempdir().unwrap();
+    let errors = run(parent.path(), 0o711, "200");
+    assert!(!["WARN", "ERROR", "directly"].iter().any(|word| errors.contains(word)), "{errors}");
+
+    let errors = run(parent.path(), 0o700, "308");
+    let is_told =
+        |line: &str| ["WARN", "evt_", "308", "redirects are not followed"].iter().all(|it| line.contains(it));
+    assert!(errors.lines().any(is_told) && errors.contains("may not enter"), "{errors}");
+}
