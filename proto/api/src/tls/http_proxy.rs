@@ -60,8 +60,9 @@ impl HttpProxy {
             values.find(|(_, value)| !value.is_empty())
         };
         let ((variable, url), (_, exceptions)) = (first(proxy)?, first(exceptions).unwrap_or_default());
-        let find =
-            |exceptions: &str| Matcher::builder().all(&url).no(exceptions).build().intercept(&target.uri);
+        let find = |exceptions: &str| {
+            Matcher::builder().all(&url).no(exceptions).build_lossy().intercept(&target.uri)
+        };
         let url = find("");
         // The matcher applies `*` to names only.
         if exceptions == "*" || url.is_some() && find(&exceptions).is_none() {
