@@ -16,7 +16,7 @@ const ANNA = "anna@example.org";
 const TEXT = "Please find enclosed your service charge statement for 2026.";
 const NAMES = ["Meier, Ben", "Berg, Ida", "Roth, Urs", "Keller, Zoë"];
 // Each file is one line of base64 in its mail.
-const pdf = (name) => ({ name, mimeType: "application/pdf", buffer: randomBytes(57) });
+const pdf = (name) => ({ name, mimeType: "application/pdf", buffer: randomBytes(57).fill("%PDF-", 0, 5) });
 const RULES = pdf("House rules.pdf");
 const tenants = Array.from({ length: ROWS }, (_, index) => ({
   address: `tenant${index + 1}@example.net`,

@@ -11,6 +11,7 @@ import { demo, directory, inspect, issuer, mailTo, newPage, portal, run, stop } 
 
 const ANNA = "anna@example.org";
 const LEASE = { name: "Lease – Hafenstraße 12.pdf", mimeType: "application/pdf", buffer: randomBytes(640_000) };
+LEASE.buffer.write("%PDF-");
 const TEXT = "Dear Sir or Madam,\n\nWe hereby terminate the lease with effect from 30 June.\n\nYours faithfully";
 const anna = await newPage();
 const dora = await newPage();

@@ -495,6 +495,9 @@ notify-linked-file =
     Wichtig: Ihre Nachricht verweist auf eine Datei in einem Cloud-Dienst. Nachgewiesen wird nur der Link, nicht die
     Datei. Um ihren Inhalt nachzuweisen, senden Sie die Datei als Anhang.
 notify-empty-attachment = Wichtig: Diese Anhänge Ihrer Nachricht sind leer (0 Byte): { $files }
+notify-invalid-pdf =
+    Wichtig: Diese Anhänge sind als PDF bezeichnet, haben aber einen anderen Inhalt. Sie lassen sich möglicherweise
+    nicht öffnen: { $files }
 notify-encrypted-content =
     Wichtig: Ihre Nachricht war bereits verschlüsselt oder rechtegeschützt. Nachgewiesen werden nur die verschlüsselten
     Daten, nicht ihr Inhalt. Um den Inhalt nachzuweisen, senden Sie die Nachricht ohne diesen Schutz.

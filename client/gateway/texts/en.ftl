@@ -449,6 +449,9 @@ notify-linked-file =
     Important: your mail links to a file in a cloud service. Only the link is certified, not the file. To prove its
     content, send the file as an attachment.
 notify-empty-attachment = Important: these attachments of your mail are empty (0 bytes): { $files }
+notify-invalid-pdf =
+    Important: these attachments are labelled as PDF, but have other content. The recipient may be unable to open
+    them: { $files }
 notify-encrypted-content =
     Important: your mail was already encrypted or rights-protected. Only the encrypted data is certified, not what it
     says. To prove the content, send the mail without that protection.

@@ -451,6 +451,9 @@ notify-linked-file =
     Importante: su mensaje enlaza a un archivo en la nube. Solo se certifica el enlace, no el archivo. Para acreditar su
     contenido, envíelo como adjunto.
 notify-empty-attachment = Importante: estos adjuntos de su mensaje están vacíos (0 bytes): { $files }
+notify-invalid-pdf =
+    Importante: estos adjuntos figuran como PDF, pero tienen otro contenido. Es posible que no se puedan
+    abrir: { $files }
 notify-encrypted-content =
     Importante: su mensaje ya estaba cifrado o protegido. Solo se certifican los datos cifrados, no su contenido. Para
     acreditarlo, envíe el mensaje sin esa protección.

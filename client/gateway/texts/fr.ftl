@@ -473,6 +473,9 @@ notify-linked-file =
     Important : votre courrier renvoie à un fichier hébergé en ligne. Seul le lien est certifié, pas le fichier. Pour en
     prouver le contenu, envoyez-le en pièce jointe.
 notify-empty-attachment = Important : ces pièces jointes de votre courrier sont vides (0 octet) : { $files }
+notify-invalid-pdf =
+    Important : ces pièces jointes sont présentées comme des PDF, mais ont un autre contenu. Elles risquent de ne pas
+    s'ouvrir : { $files }
 notify-encrypted-content =
     Important : votre courrier était déjà chiffré ou protégé. Seules les données chiffrées sont certifiées, pas leur
     contenu. Pour le prouver, envoyez le courrier sans cette protection.

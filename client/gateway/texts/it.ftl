@@ -456,6 +456,9 @@ notify-linked-file =
     Importante: il messaggio rimanda a un file in un servizio cloud. È certificato solo il link, non il file. Per
     provarne il contenuto, lo invii come allegato.
 notify-empty-attachment = Importante: questi allegati del messaggio sono vuoti (0 byte): { $files }
+notify-invalid-pdf =
+    Importante: questi allegati sono indicati come PDF, ma hanno un altro contenuto. Potrebbe non essere possibile
+    aprirli: { $files }
 notify-encrypted-content =
     Importante: il messaggio era già cifrato o protetto. Sono certificati solo i dati cifrati, non il loro contenuto.
     Per provarlo, invii il messaggio senza questa protezione.

@@ -12,14 +12,14 @@ use super::cover_text::CoverText;
 use super::{Addressee, Sealed};
 use crate::files::secret_file::{self, OutputPath};
 use crate::files::spool::Spool;
-use crate::messages::draft::{self, Draft, Warning};
+use crate::messages::draft::{self, Draft, FileKind, Warning};
 use crate::messages::file_import::secret::Secret;
 use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::messages::mail::{self, CoverMail};
 use crate::messages::sealed_mail::{self, SealedMail};
 use crate::pki::identity::Identity;
 
-/// How many empty attachments are remembered.
+/// How many attachments are remembered for a warning.
 const MAX_NAMES: usize = 100;
 
 /// Why a letter was not sealed.
@@ -194,7 +194,7 @@ fn inspect(draft: &mut (impl Read + Seek), as_is: bool) -> Result<Vec<Warning>, 
     draft.by_ref().take(mail::MAGIC.len() as u64).read_to_end(&mut start)?;
     draft.rewind()?;
     let mut found =
-        Findings { is_sealed: start == mail::MAGIC, has_secret: secret.is_some(), empty: Vec::new() };
+        Findings { is_sealed: start == mail::MAGIC, has_secret: secret.is_some(), ..Findings::default() };
     // A letter that the parser refuses can still be sealed, and sealing reports one that can't be read.
     let _ = mime_walk::walk(&mut *draft, &mut found);
     draft.rewind()?;
@@ -202,14 +202,17 @@ fn inspect(draft: &mut (impl Read + Seek), as_is: bool) -> Result<Vec<Warning>, 
         found.is_sealed.then_some(Warning::AlreadySealed),
         found.has_secret.then_some(Warning::HasSecret),
         (!found.empty.is_empty()).then_some(Warning::EmptyAttachments { names: found.empty }),
+        (!found.invalid_pdfs.is_empty()).then_some(Warning::InvalidPdfs { names: found.invalid_pdfs }),
     ];
     Ok(warnings.into_iter().flatten().collect())
 }
 
+#[derive(Default)]
 struct Findings {
     is_sealed: bool,
     has_secret: bool,
     empty: Vec<String>,
+    invalid_pdfs: Vec<String>,
 }
 
 impl Visitor for Findings {
@@ -219,6 +222,13 @@ impl Visitor for Findings {
             self.has_secret |= Secret::of_head(&leaf.head).is_some();
             if leaf.head.is_empty() && self.empty.len() < MAX_NAMES {
                 self.empty.push(name.clone());
+            }
+            // The traversal does not decode uuencode.
+            if FileKind::lacks_pdf_header(name, leaf.media_type.as_deref().unwrap_or_default(), &leaf.head)
+                && !leaf.head.trim_ascii_start().starts_with(b"begin ")
+                && self.invalid_pdfs.len() < MAX_NAMES
+            {
+                self.invalid_pdfs.push(name.clone());
             }
         }
         Ok(PartVisitResult::All)

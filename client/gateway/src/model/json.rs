@@ -83,15 +83,20 @@ pub(crate) struct MailObject {
     #[schema(example = false)]
     archived: bool,
     /// Content that the evidence does not cover: `linked_file` (the mail links to a file in a cloud service) or
-    /// `encrypted_content` (it was encrypted or rights-protected before it was submitted). Or
-    /// `empty_attachment`. The response to a repeated mail may add `options_ignored`, or `options_not_compared` if the
-    /// first one is from before version 0.5.0. Later versions may add warnings.
+    /// `encrypted_content` (it was encrypted or rights-protected before it was submitted). Or a likely mistake:
+    /// `empty_attachment`, `invalid_pdf`, or `missing_picture` (the HTML has a `cid:` URL that no part matches). The
+    /// response to a repeated mail may add `options_ignored`, or `options_not_compared` if the first one is from before
+    /// version 0.5.0. Later versions may add warnings.
     #[schema(value_type = Vec<String>, example = json!(["linked_file"]))]
     warnings: Vec<Warning>,
     /// With the warning `empty_attachment`: the names of the files of 0 bytes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(example = json!(["notice.pdf"]))]
     empty_attachments: Vec<String>,
+    /// With the warning `invalid_pdf`: the names of the files that are PDFs by name or type, but lack a PDF's header.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(example = json!(["notice.pdf"]))]
+    invalid_pdfs: Vec<String>,
     /// With the warning `options_ignored`: the options in which this request differs from the one that sent the mail.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schema(example = json!(["days"]))]
@@ -109,6 +114,8 @@ pub(crate) struct MailObject {
 #[serde(rename_all = "snake_case")]
 enum Warning {
     EmptyAttachment,
+    InvalidPdf,
+    MissingPicture,
     OptionsIgnored,
     OptionsNotCompared,
     #[serde(untagged)]
@@ -148,6 +155,11 @@ impl MailObject {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let empty_attachments = mail.options.empty_attachments();
         let warnings = mail.options.warnings.iter().copied().map(Warning::Content);
+        let mistakes = [
+            empty_attachments.first().map(|_| Warning::EmptyAttachment),
+            mail.options.invalid_pdfs.first().map(|_| Warning::InvalidPdf),
+            mail.options.has_missing_picture.then_some(Warning::MissingPicture),
+        ];
         Self {
             id: mail.id.clone(),
             stage: mail.stage.name(),
@@ -179,8 +191,9 @@ impl MailObject {
             reference: mail.options.reference.clone(),
             metadata: mail.options.metadata.clone(),
             archived: mail.is_archived,
-            warnings: warnings.chain(empty_attachments.first().map(|_| Warning::EmptyAttachment)).collect(),
+            warnings: warnings.chain(mistakes.into_iter().flatten()).collect(),
             empty_attachments,
+            invalid_pdfs: mail.options.invalid_pdfs.clone(),
             ignored_options: Vec::new(),
             timeline: Vec::new(),
             generated_passphrase: None,

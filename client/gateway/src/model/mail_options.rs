@@ -29,9 +29,15 @@ pub struct MailOptions {
     /// The language in which the sender used the portal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sender_language: Option<String>,
-    /// What the evidence does not cover.
+    /// What the evidence does not cover. An older gateway fails on a new variant, whereas it ignores a new field.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<ContentWarning>,
+    /// The names of the attachments that are labelled as PDF, but lack its header.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub invalid_pdfs: Vec<String>,
+    /// Whether the HTML has a `cid:` URL that no part of the mail matches.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_missing_picture: bool,
     /// Where replies to the invitation go.
     pub reply_to: Option<String>,
     /// When reminders go out, in ascending order.

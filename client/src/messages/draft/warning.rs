@@ -14,6 +14,8 @@ const LONG: u64 = 20_000_000;
 /// The maximum number of names listed in a warning.
 const LISTED: usize = 5;
 
+const PDF_HEADER: &[u8] = b"%PDF-";
+
 /// A warning for the sender of a mail. No warning prevents sealing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -78,6 +80,11 @@ pub enum Warning {
     ReplacesCertificate {
         /// The file.
         path: PathBuf,
+    },
+    /// Attachments are PDF files by their names or types, but lack a PDF's header.
+    InvalidPdfs {
+        /// Their names.
+        names: Vec<String>,
     },
 }
 
@@ -144,6 +151,12 @@ impl fmt::Display for Warning {
             Self::EmptyAttachments { names } => {
                 write!(f, "the recipient will sign for attachments of 0 bytes: {}", listed(names))
             }
+            Self::InvalidPdfs { names } => write!(
+                f,
+                "these attachments are labelled as PDF, but have other content, so the recipient may be unable to \
+                 open them: {}",
+                listed(names)
+            ),
             Self::ReplacesMail { path, recipient, exchange } => write!(
                 f,
                 "the output replaces {}, the sealed mail to {recipient} with exchange ID {exchange}. Without \
@@ -179,6 +192,24 @@ pub enum FileKind {
 }
 
 impl FileKind {
+    /// How many of a file's bytes `lacks_pdf_header` needs: PDF readers skip up to 1024 before the header.
+    #[doc(hidden)]
+    pub const PDF_HEAD_BYTES: usize = 1024 + PDF_HEADER.len();
+
+    /// Whether an attachment that is labelled as a PDF starts like something else. An empty one has its own warning.
+    /// The gateway uses this too. `media_type` is in lower case.
+    #[doc(hidden)]
+    pub fn lacks_pdf_header(name: &str, media_type: &str, head: &[u8]) -> bool {
+        // These parts only describe or contain the file whose name they have.
+        let is_wrapper = ["application/applefile", "application/mac-binhex40", "message/", "multipart/"]
+            .iter()
+            .any(|wrapper| media_type.starts_with(*wrapper));
+        let has_extension = name.rsplit_once('.').is_some_and(|(_, end)| end.eq_ignore_ascii_case("pdf"));
+        let is_labelled = media_type == "application/pdf" || (has_extension && !is_wrapper);
+        let head = head.get(..Self::PDF_HEAD_BYTES).unwrap_or(head);
+        is_labelled && !head.is_empty() && !head.windows(PDF_HEADER.len()).any(|bytes| bytes == PDF_HEADER)
+    }
+
     pub(super) const fn of(first: &[u8]) -> Self {
         match first {
             [0xd0, 0xcf, 0x11, 0xe0, 0xa1, 0xb1, 0x1a, 0xe1, ..] => Self::Outlook,

@@ -156,6 +156,29 @@ fn slips_in_sealing_get_their_messages() {
 }
 
 #[test]
+fn only_a_pdf_without_its_header_gets_a_warning() {
+    let desk = Desk::new();
+    let late = |offset: usize| format!("{}%PDF-1.7", "x".repeat(offset));
+    for (field, content, is_warned) in [
+        ("application/pdf; name=a", "<html>Not found</html>", true),
+        ("application/octet-stream; name=a.PDF", "JVBERi0xLjcK", true),
+        ("application/pdf; name=a.pdf", late(1025).as_str(), true),
+        ("application/pdf; name=a.pdf", late(1024).as_str(), false),
+        ("application/pdf; name=a.pdf\nContent-Transfer-Encoding: base64", "JVBERi0xLjcK", false),
+        ("application/pdf; name=a.pdf\nContent-Transfer-Encoding: x-uuencode", "begin 644 a.pdf", false),
+        ("application/applefile; name=a.pdf", "resources", false),
+        ("text/html; name=a.pdf.html", "<html>Notice</html>", false),
+    ] {
+        let part = format!("--b\nContent-Type: {field}\n\n{content}\n--b--\n");
+        let mail = format!("Subject: a\nContent-Type: multipart/mixed; boundary=b\n\n{part}");
+        desk.write("attached.eml", mail.as_bytes());
+        let output = desk.run(&format!("{SEAL} attached.eml"));
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && said.contains("labelled as PDF") == is_warned, "{field}: {said}");
+    }
+}
+
+#[test]
 fn one_call_makes_email_and_opening() {
     let desk = Desk::new();
     let letter = Cursor::new("From: sender@example.org\nBcc: lawyer@example.com\n\nJune.\n");

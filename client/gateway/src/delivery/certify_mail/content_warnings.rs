@@ -1,14 +1,18 @@
-//! Finds content that stays with another service. It is a heuristic, which only ever adds a warning.
+//! Finds content that stays with another service, and files and pictures that the recipient can't open. These are
+//! heuristics, which only ever add a warning.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
+use fairpost::draft::FileKind;
 use fairpost_mime::mime::{Encoding, Entity, TransferDecoder};
 
-use crate::model::ContentWarning;
+use crate::model::{ContentWarning, display_line};
 
 /// How much of a mail's texts is searched.
 const MAX_TEXT_BYTES: u64 = 2 << 20;
+const MAX_NAMES: usize = 100;
+const MAX_NAME_CHARS: usize = 255;
 /// The markup with which mail programs replace an attachment, and the links of file sharing services.
 #[rustfmt::skip]
 const LINKS: &[&str] = &[
@@ -20,14 +24,28 @@ const LINKS: &[&str] = &[
 ];
 const PROTECTED: &[&str] = &["-----begin pgp message-----", "//confidential-mail.google.com/"];
 
+/// What stands before a `cid:` URL in HTML, and the characters that end the URL then.
+const CID_DELIMITERS: [(&str, &str); 4] = [("\"", "\""), ("'", "'"), ("url(", ")"), ("src=", "> \t\r\n")];
+
+pub(super) struct Findings {
+    pub(super) warnings: Vec<ContentWarning>,
+    pub(super) invalid_pdfs: Vec<String>,
+    pub(super) has_missing_picture: bool,
+}
+
 /// Leaves the mail at its start.
-pub(super) fn find(mail: &mut (impl Read + Seek)) -> io::Result<Vec<ContentWarning>> {
+pub(super) fn find(mail: &mut (impl Read + Seek)) -> io::Result<Findings> {
     let mut pending = Vec::from_iter(Entity::read(BufReader::with_capacity(64 << 10, &mut *mail))?);
     let (mut found, mut room) = (BTreeSet::new(), MAX_TEXT_BYTES);
+    let mut invalid_pdfs = Vec::new();
+    let mut cited_ids = BTreeSet::new();
+    let mut content_ids = BTreeSet::new();
     while let Some(Entity { header, body, parts }) = pending.pop() {
         pending.extend(parts.into_iter().rev());
-        let (media, name) =
-            (header.content_type(), header.file_name(None).unwrap_or_default().to_lowercase());
+        content_ids.extend(header.content_id().map(|id| normalized(id.as_bytes())));
+        let media = header.content_type();
+        let file_name = header.file_name(None).unwrap_or_default();
+        let name = file_name.to_lowercase();
         let mut text = Vec::new();
         if name.is_empty() && matches!(media.value.as_str(), "" | "text/plain" | "text/html") {
             mail.seek(SeekFrom::Start(body.start))?;
@@ -35,9 +53,23 @@ pub(super) fn find(mail: &mut (impl Read + Seek)) -> io::Result<Vec<ContentWarni
             room -= length;
             TransferDecoder::new(mail.by_ref().take(length), header.encoding().unwrap_or(Encoding::Plain))
                 .read_to_end(&mut text)?;
+        } else if !name.is_empty()
+            && invalid_pdfs.len() < MAX_NAMES
+            && let Some(encoding) = header.encoding()
+        {
+            mail.seek(SeekFrom::Start(body.start))?;
+            let mut head = Vec::new();
+            TransferDecoder::new(mail.by_ref().take(body.end - body.start), encoding)
+                .take(FileKind::PDF_HEAD_BYTES as u64)
+                .read_to_end(&mut head)?;
+            if FileKind::lacks_pdf_header(&file_name, &media.value, &head) {
+                invalid_pdfs.push(display_line(&file_name, MAX_NAME_CHARS));
+            }
         }
-        // Link scanners wrap a URL into one of their own.
-        let text = percent_encoding::percent_decode(&text).decode_utf8_lossy().to_ascii_lowercase();
+        let text = normalized(&text);
+        if media.value == "text/html" {
+            cited_ids.extend(cid_urls(&text).map(str::to_owned));
+        }
         let has = |marks: &[&str]| marks.iter().any(|mark| text.contains(mark));
         if has(LINKS) || media.value == "message/external-body" {
             found.insert(ContentWarning::LinkedFile);
@@ -52,5 +84,20 @@ pub(super) fn find(mail: &mut (impl Read + Seek)) -> io::Result<Vec<ContentWarni
         }
     }
     mail.rewind()?;
-    Ok(found.into_iter().collect())
+    let has_missing_picture = !cited_ids.is_subset(&content_ids);
+    Ok(Findings { warnings: found.into_iter().collect(), invalid_pdfs, has_missing_picture })
+}
+
+/// Link scanners wrap a URL into one of their own, and `cid:` URLs are percent-encoded too (RFC 2392).
+fn normalized(text: &[u8]) -> String {
+    percent_encoding::percent_decode(text).decode_utf8_lossy().to_ascii_lowercase()
+}
+
+/// The Content-IDs that HTML refers to. It skips a URL that `MAX_TEXT_BYTES` has cut off.
+fn cid_urls(html: &str) -> impl Iterator<Item = &str> {
+    html.split("cid:").zip(html.split("cid:").skip(1)).filter_map(|(before, after)| {
+        let (_, ends) = CID_DELIMITERS.into_iter().find(|(start, _)| before.ends_with(*start))?;
+        let (id, _) = after.split_once(|character: char| ends.contains(character))?;
+        Some(id.trim_matches(['<', '>']))
+    })
 }

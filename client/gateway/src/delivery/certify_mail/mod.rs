@@ -216,7 +216,9 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
         })?;
     let mut options = MailOptions {
         sender_name: examined.sender_name.clone().unwrap_or_default(),
-        warnings: examined.warnings.clone(),
+        warnings: examined.findings.warnings.clone(),
+        invalid_pdfs: examined.findings.invalid_pdfs.clone(),
+        has_missing_picture: examined.findings.has_missing_picture,
         requested: Some(examined.digests.clone()),
         is_name_dropped: examined.sender_name.is_none(),
         reply_to: examined.reply_to.as_ref().map(Address::to_string),

@@ -13,7 +13,7 @@ use super::sms_tag::SmsTag;
 use super::{SubmissionRejection, SubmittedMail};
 use crate::common::i18n::Catalog;
 use crate::config::{Config, MAX_BYTES};
-use crate::model::{ContentWarning, OptionDigests, domain, random_id};
+use crate::model::{OptionDigests, domain, random_id};
 use crate::services::smtp::MARK;
 use crate::storage::files::SpooledBuffer;
 
@@ -35,7 +35,7 @@ pub(super) struct ValidatedMail {
     /// The display name; `None` if it imitates an address.
     pub(super) sender_name: Option<String>,
     pub(super) reply_to: Option<Address>,
-    pub(super) warnings: Vec<ContentWarning>,
+    pub(super) findings: super::content_warnings::Findings,
     /// In one line.
     pub(super) subject: String,
     /// With angle brackets; empty if there is none.
@@ -101,7 +101,7 @@ pub(super) fn examine(
         other => SubmissionRejection::Later(other.into()),
     })?;
 
-    let warnings = super::content_warnings::find(&mut draft)?;
+    let findings = super::content_warnings::find(&mut draft)?;
     let message_id = message_id(&parsed);
     let distinct = match key {
         Some(key) => format!("key {key}"),
@@ -126,7 +126,7 @@ pub(super) fn examine(
         sms_tag,
         sender_name: display_name(name, &sender),
         reply_to,
-        warnings,
+        findings,
         subject: one_line(&fairpost_mime::mime::subject(&bytes)),
         sender,
         sent_by,

@@ -84,6 +84,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
             p.warning { (advice(&user, &mail)) }
         }
         @for warning in &mail.options.warnings { p.warning { (user.say(warning.text_id())) } }
+        @if !mail.options.invalid_pdfs.is_empty() {
+            p.warning { (user.say_with("notify-invalid-pdf", "files", mail.options.invalid_pdfs.join(", "))) }
+        }
         @if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = factor {
             p.note { (user.say_with("notify-passphrase", "recipient", &mail.recipient)) " " code { (passphrase) } }
         }

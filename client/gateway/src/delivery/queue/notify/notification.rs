@@ -98,6 +98,9 @@ impl<'n> Notification<'n> {
         if !empty.is_empty() {
             self.say_with("notify-empty-attachment", "files", &empty.join(", "));
         }
+        if !options.invalid_pdfs.is_empty() {
+            self.say_with("notify-invalid-pdf", "files", &options.invalid_pdfs.join(", "));
+        }
     }
 
     /// Says how long the gateway keeps the opening.

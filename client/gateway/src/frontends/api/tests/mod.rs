@@ -13,6 +13,7 @@ mod polling;
 mod postgresql;
 mod repetition;
 mod site;
+mod slips;
 mod spreadsheets;
 mod submit;
 mod support;

@@ -128,7 +128,7 @@ async fn a_reused_key_names_the_batchs_mails() {
 async fn an_empty_attachment_only_warns() {
     let mut mail = new_mail();
     mail["attachments"] =
-        json!([{"name": "notice.pdf", "content": ""}, {"name": "full.pdf", "content": "QQ=="}]);
+        json!([{"name": "notice.pdf", "content": ""}, {"name": "full.txt", "content": "QQ=="}]);
     let sent = Site::new().await.post("/v1/mails", &mail).await.json();
     assert_eq!(
         [&sent["warnings"], &sent["empty_attachments"]],

@@ -171,6 +171,11 @@ async fn senders_are_warned_of_content_elsewhere() {
         ),
         (outlook.to_owned(), json!(["linked_file"]), "Only the link"),
         (outlook.replace("point.com", "holder.example"), json!([]), "We keep a copy"),
+        (
+            outlook.replace("text/html", "application/pdf; name=a.pdf"),
+            json!(["invalid_pdf"]),
+            "labelled as PDF",
+        ),
     ] {
         let mail = office.postfix.certify(&office.gateway, BEN[0], &mail).await;
         assert_eq!(office.shown(&mail).await["warnings"], warnings);

@@ -1,0 +1,64 @@
+//! Tests of the mistakes that programs commonly make in a request.
+
+use axum::http::Method;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::json;
+
+use super::Site;
+use super::features::mail;
+
+const PDF: &str = "%PDF-1.7\n";
+
+#[tokio::test]
+async fn only_a_pdf_without_its_header_gets_a_warning() {
+    let site = Site::new().await;
+    let late = |offset: usize| format!("{}{PDF}", "x".repeat(offset));
+    for (name, media_type, content, is_warned) in [
+        ("Notice", "application/pdf", BASE64_STANDARD.encode(PDF), true),
+        ("Notice.PDF", "application/octet-stream", "<html>Not found</html>".to_owned(), true),
+        ("a.pdf", "application/pdf", late(1025), true),
+        ("a.pdf", "application/pdf", late(1024), false),
+        ("a.pdf", "application/pdf", PDF.to_owned(), false),
+        ("a.zip", "application/zip", "PK".to_owned(), false),
+    ] {
+        let file = json!({"name": name, "type": media_type, "content": BASE64_STANDARD.encode(&content)});
+        let as_json = site.post("/v1/mails", &mail(json!({"attachments": [file]}))).await;
+        let part = "--b\r\nContent-Disposition: form-data; name=";
+        let form = format!(
+            "{part}mail\r\n\r\n{}\r\n{part}file; filename={name}\r\nContent-Type: {media_type}\r\n\r\n\
+             {content}\r\n--b--\r\n",
+            mail(json!({}))
+        );
+        let headers = [("content-type", "multipart/form-data; boundary=b")];
+        let as_form = site.ask(Method::POST, "/v1/mails", &headers, form).await;
+        let expected = if is_warned { json!([["invalid_pdf"], [name]]) } else { json!([[], null]) };
+        for sent in [as_json.json(), as_form.json()] {
+            assert_eq!(json!([sent["warnings"], sent["invalid_pdfs"]]), expected, "{name}: {sent}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn only_a_picture_without_its_part_gets_a_warning() {
+    let site = Site::new().await;
+    let file = json!({"name": "plan.png", "content": "QQ=="});
+    let attached = mail(json!({"html": "<img src=\"cid:plan.png\">", "attachments": [file]}));
+    assert_eq!(site.post("/v1/mails", &attached).await.json()["warnings"], json!(["missing_picture"]));
+    for (html, is_warned) in [
+        ("<img src='cid:other'>", true),
+        ("<img src=cid:other alt=Plan>", true),
+        ("<p style=\"background: url(cid:other)\">", true),
+        ("<img src=\"CID:Plan%40example.org\"><img src=cid:Plan@example.org>", false),
+        ("<p>Formic acid: 5 ml (cid:12)</p>", false),
+    ] {
+        let whole = format!(
+            "From: anna@example.org\r\nSubject: Plan\r\nContent-Type: multipart/related; boundary=b\r\n\r\n\
+             --b\r\nContent-Type: text/html\r\n\r\n{html}\r\n\
+             --b\r\nContent-Type: image/png\r\nContent-ID: <Plan@example.org>\r\n\r\nPNG\r\n--b--\r\n"
+        );
+        let headers = [("content-type", "message/rfc822")];
+        let sent = site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, whole).await.json();
+        let expected = if is_warned { json!(["missing_picture"]) } else { json!([]) };
+        assert_eq!(sent["warnings"], expected, "{html}: {sent}");
+    }
+}
