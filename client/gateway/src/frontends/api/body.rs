@@ -137,10 +137,14 @@ fn named(error: serde_path_to_error::Error<serde_json::Error>) -> Problem {
         .collect::<Vec<_>>()
         .join(".");
     let mut problem = unreadable(error.inner());
+    if field.is_empty() || !error.inner().is_data() {
+        return problem;
+    }
+    problem.detail = format!("`{field}`: {}", problem.detail);
     if field == "to" && text.starts_with("invalid type: sequence") {
         problem.detail = "`to` must be a single address here. Use `POST /v1/batches` for a list.".to_owned();
     }
-    Problem { field: Some(field).filter(|field| !field.is_empty() && error.inner().is_data()), ..problem }
+    Problem { field: Some(field), ..problem }
 }
 
 fn unreadable(error: &serde_json::Error) -> Problem {

@@ -45,9 +45,8 @@ pub(super) struct NewMail {
     #[schema(example = "<p>Dear Ben,<br>our contract ends in June.</p>")]
     html: Option<String>,
     /// The attachments.
-    #[serde(default)]
     #[schema(example = json!([{"name": "contract.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"}]))]
-    attachments: Vec<Attachment>,
+    attachments: Option<Vec<Attachment>>,
     /// How many days the recipient has to accept. The default is your provider's, or else three.
     #[schema(example = 7)]
     pub(super) days: Option<u32>,
@@ -73,6 +72,7 @@ pub(super) struct NewMail {
     confirmer: Option<String>,
     /// What to give up if the mail has a second factor and the recipient has a card (a public key): `card` or `factor`.
     /// Without this, such a mail is refused.
+    #[serde(default, deserialize_with = "super::mail_options::waived_factor")]
     #[schema(value_type = Option<String>, example = "card")]
     waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail.
@@ -81,15 +81,14 @@ pub(super) struct NewMail {
     /// Up to ten addresses that get the outcome by mail, and need not accept. They see the content only if the
     /// recipient has accepted. `cc` is another name for this field.
     #[serde(default, alias = "cc", deserialize_with = "super::mail_options::one_or_many")]
-    #[schema(example = json!(["counsel@example.com"]))]
+    #[schema(value_type = Option<Vec<String>>, example = json!(["counsel@example.com"]))]
     copy_to: Vec<String>,
     /// Your own reference, by which mails can be listed. The recipient does not see it.
     #[schema(example = "claim-1027")]
     reference: Option<String>,
     /// Up to 50 keys and values of your own, which are returned with the mail and its events.
-    #[serde(default)]
     #[schema(example = json!({"customer": "4711"}))]
-    metadata: BTreeMap<String, String>,
+    metadata: Option<BTreeMap<String, String>>,
 }
 
 /// An attachment.
@@ -129,7 +128,7 @@ impl NewMail {
             notify: self.notify,
             copy_to: std::mem::take(&mut self.copy_to),
             reference: self.reference.take(),
-            metadata: std::mem::take(&mut self.metadata),
+            metadata: self.metadata.take().unwrap_or_default(),
             ..RequestedOptions::default()
         })
     }
@@ -140,9 +139,9 @@ impl NewMail {
         mut large: Contents,
         uploaded: Vec<LetterFile>,
     ) -> Result<Vec<LetterFile>, Problem> {
-        check_file_count(self.attachments.len() + uploaded.len())?;
-        let own =
-            self.attachments.drain(..).enumerate().map(|(index, file)| file.into_file(index, &mut large));
+        let attachments = self.attachments.take().unwrap_or_default();
+        check_file_count(attachments.len() + uploaded.len())?;
+        let own = attachments.into_iter().enumerate().map(|(index, file)| file.into_file(index, &mut large));
         let files = own.chain(uploaded.into_iter().map(Ok)).collect::<Result<Vec<_>, _>>()?;
         for (index, file) in files.iter().enumerate() {
             let field = format!("attachments[{index}].name");

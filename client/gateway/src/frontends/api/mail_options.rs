@@ -7,6 +7,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::error_response::Problem;
+use crate::delivery::certify_mail::WaivedAuthFactor;
 use crate::model::SecondFactor;
 
 /// The second factor that the recipient needs besides access to the mailbox: set one of these fields.
@@ -61,4 +62,11 @@ pub(super) fn one_or_many<'de, D: serde::Deserializer<'de>>(input: D) -> Result<
         Addresses::One(one) => one.into_iter().collect(),
         Addresses::Many(many) => many,
     })
+}
+
+/// Read directly from JSON text, an enum of the wrong type is a syntax error, which names no field.
+pub(super) fn waived_factor<'de, D: serde::Deserializer<'de>>(
+    input: D,
+) -> Result<Option<WaivedAuthFactor>, D::Error> {
+    serde_json::from_value(serde_json::Value::deserialize(input)?).map_err(serde::de::Error::custom)
 }

@@ -22,8 +22,10 @@ const MAX_WITHDRAWAL_BYTES: usize = 1 << 20;
 #[derive(Debug, Deserialize, ToSchema)]
 pub(super) struct Withdrawal {
     /// Whether the recipient gets a notice by mail.
-    #[schema(example = true)]
-    notify_recipient: bool,
+    // Null is allowed, but a body that has this name only elsewhere is a mistake.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required, example = true)]
+    notify_recipient: Option<bool>,
     /// A reason for that notice, of up to 500 characters. It is not encrypted.
     #[schema(example = "A corrected notice follows.")]
     reason: Option<String>,
@@ -164,13 +166,12 @@ async fn withdrawal_notice(body: Body) -> Result<Option<String>, Problem> {
     if !text.contains("notify_recipient") {
         return Ok(None);
     }
-    let Withdrawal { notify_recipient, reason } = serde_json::from_str(&text)
-        .map_err(|error| Problem::new(Code::InvalidRequest, format!("The JSON can't be read: {error}.")))?;
+    let Withdrawal { notify_recipient, reason } = super::body::parse(text.as_bytes())?;
     let reason = reason.unwrap_or_default();
     if reason.chars().count() > MAX_REASON_CHARS {
         return Err(Problem::field("reason", format!("The limit is {MAX_REASON_CHARS} characters.")));
     }
-    Ok(notify_recipient.then_some(reason))
+    Ok(notify_recipient.unwrap_or_default().then_some(reason))
 }
 
 /// Remind the recipient

@@ -90,6 +90,7 @@ pub(super) fn document() -> Value {
             set(&mut document, &responses, &status, json!({"description": description, "content": content}));
         }
     }
+    allow_null_factor(&mut document);
     describe_batch(&mut document);
     describe_large_files(&mut document);
     add_examples(&mut document);
@@ -189,6 +190,16 @@ fn describe_headers(document: &mut Value) {
         [("mails", 201), ("batches", 201), ("webhooks", 201), ("webhooks~1{id}~1roll-secret", 200)]
     {
         set(document, &format!("/paths/~1v1~1{path}/post/responses/{status}"), "headers", headers.clone());
+    }
+}
+
+/// For an `Option`, utoipa would move the field's description into the alternative.
+fn allow_null_factor(document: &mut Value) {
+    let factor = document.pointer_mut("/components/schemas/NewMail/properties/factor");
+    if let Some(Value::Object(factor)) = factor
+        && let Some(reference) = factor.remove("$ref")
+    {
+        factor.insert("oneOf".to_owned(), json!([{"$ref": reference}, {"type": "null"}]));
     }
 }
 

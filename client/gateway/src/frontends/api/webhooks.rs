@@ -32,9 +32,8 @@ pub(super) struct NewWebhook {
     #[schema(format = "uri", example = "https://example.org/fairpost")]
     url: String,
     /// The event types to subscribe to. The default is all.
-    #[serde(default)]
     #[schema(example = json!(["mail.accepted", "mail.refused"]))]
-    events: Vec<String>,
+    events: Option<Vec<String>>,
 }
 
 /// A webhook endpoint.
@@ -117,7 +116,7 @@ pub(super) async fn add(
         return Err(Problem::field("url", "The URL has a NUL character: remove it."));
     }
     let kinds = Event::kinds();
-    if let Some(unknown) = new.events.iter().find(|event| !kinds.contains(event)) {
+    if let Some(unknown) = new.events.iter().flatten().find(|event| !kinds.contains(event)) {
         let detail = format!("{unknown:?} is not one of {}.", kinds.join(", "));
         return Err(Problem::field("events", detail));
     }
@@ -128,7 +127,7 @@ pub(super) async fn add(
         let endpoint = Endpoint {
             id: format!("whk_{}", hex::encode(id)),
             url: new.url,
-            events: new.events,
+            events: new.events.unwrap_or_default(),
             secret: api.gateway.vault.encrypt(secret.as_bytes()).map_err(Problem::internal)?,
             old_secret: None,
             created: fairpost::now(),

@@ -212,9 +212,10 @@ fn the_manual_has_the_current_description() {
 fn assembled(document: &Value, schema: &Value) -> Value {
     let schema = document.pointer(&schema["$ref"].as_str().unwrap()[1..]).unwrap();
     let fields = schema["properties"].as_object().unwrap().iter().map(|(name, field)| {
+        let inner = &field["oneOf"][0];
         (
             name.clone(),
-            if field["$ref"].is_string() { assembled(document, field) } else { field["example"].clone() },
+            if inner["$ref"].is_string() { assembled(document, inner) } else { field["example"].clone() },
         )
     });
     fields.filter(|(_, value)| !value.is_null()).collect()

@@ -2,10 +2,12 @@
 
 use axum::http::Method;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Site;
 use super::features::mail;
+use crate::frontends::api::openapi;
+use crate::model::Stage;
 
 const PDF: &str = "%PDF-1.7\n";
 
@@ -60,5 +62,58 @@ async fn only_a_picture_without_its_part_gets_a_warning() {
         let sent = site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, whole).await.json();
         let expected = if is_warned { json!(["missing_picture"]) } else { json!([]) };
         assert_eq!(sent["warnings"], expected, "{html}: {sent}");
+    }
+}
+
+/// Adds null for each field that `body` lacks, and asserts that the description allows it.
+fn with_nulls(schema: &str, mut body: Value) -> Value {
+    let document = openapi::document();
+    for (name, field) in document["components"]["schemas"][schema]["properties"].as_object().unwrap() {
+        if body.get(name).is_none() {
+            assert!(field["type"][1] == "null" || field["oneOf"][1]["type"] == "null", "{schema}.{name}");
+            body[name] = Value::Null;
+        }
+    }
+    body
+}
+
+#[tokio::test]
+async fn null_means_absent() {
+    let site = Site::with(super::repetition::PICKUP).await;
+    let nested = json!({
+        "attachments": [with_nulls("Attachment", json!({"name": "a.txt", "content": "QQ=="}))],
+        "factor": with_nulls("SecondFactorRequest", json!({"passphrase": "blue harbour"})),
+    });
+    let open = site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    let withdraw = format!("/v1/mails/{}/withdraw", open.id);
+    for (path, schema, body) in [
+        ("/v1/mails", "NewMail", mail(json!({}))),
+        ("/v1/mails", "NewMail", mail(nested)),
+        ("/v1/batches", "NewBatch", mail(json!({"to": ["ben@example.net"]}))),
+        ("/v1/webhooks", "NewWebhook", json!({"url": "https://example.org/hook"})),
+        (withdraw.as_str(), "Withdrawal", json!({})),
+    ] {
+        let answer = site.post(path, &with_nulls(schema, body)).await;
+        assert!(answer.status < 300, "{schema}: {}", answer.json());
+    }
+}
+
+#[tokio::test]
+async fn a_type_error_names_its_field() {
+    let site = Site::new().await;
+    let open = site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    let withdraw = format!("/v1/mails/{}/withdraw", open.id);
+    for (path, body, field) in [
+        ("/v1/mails", mail(json!({"subject": null})), "subject"),
+        ("/v1/mails", mail(json!({"metadata": {"flat": 4}})), "metadata.flat"),
+        ("/v1/mails", mail(json!({"waive": true})), "waive"),
+        ("/v1/batches", mail(json!({"to": ["ben@example.net"], "days": "3"})), "days"),
+        ("/v1/webhooks", json!({"url": "https://example.org/hook", "events": "mail.sent"}), "events"),
+        (withdraw.as_str(), json!({"notify_recipient": "yes"}), "notify_recipient"),
+        (withdraw.as_str(), json!({"options": {"notify_recipient": true}}), "notify_recipient"),
+    ] {
+        let answer = site.post(path, &body).await;
+        assert_eq!((answer.status, answer.text("field").as_str()), (400, field));
+        assert!(answer.text("detail").starts_with(&format!("`{field}`")), "{}", answer.json());
     }
 }
