@@ -59,8 +59,17 @@ impl Secret {
 
 /// Opens the regular file at `path`, if there is one. Reading a pipe would block, or take another reader's bytes.
 pub(crate) fn existing_file(path: &Path) -> io::Result<Option<File>> {
+    let explained = |error: io::Error| {
+        let message = format!(
+            "{error}: a file is read before it is overwritten, in case it has a key or an opening. Choose another \
+             file name, or remove the file"
+        );
+        io::Error::new(error.kind(), message)
+    };
     match fs::metadata(path) {
-        Ok(found) => (found.is_file() && found.len() > 0).then(|| File::open(path)).transpose(),
+        Ok(found) => {
+            (found.is_file() && found.len() > 0).then(|| File::open(path).map_err(explained)).transpose()
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

@@ -87,6 +87,26 @@ async fn a_write_protected_file_is_not_replaced_and_nothing_is_signed() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs user namespaces"]
+async fn an_unreadable_output_is_refused_with_the_reason() {
+    let (desk, _nodes) = served([Honest; 4]);
+    desk.seal("cmp2");
+    desk.write("mail.out", b"keep this");
+    fs::set_permissions(desk.folder.join("mail.out"), fs::Permissions::from_mode(0o200)).unwrap();
+    let opened = Command::new("unshare")
+        .args(["--map-root-user", "setpriv", "--bounding-set", "-dac_override,-dac_read_search"])
+        .arg(env!("CARGO_BIN_EXE_fairpost"))
+        .args(format!("open --output mail.out {RECIPIENT}").split_whitespace())
+        .current_dir(&desk.folder)
+        .output()
+        .unwrap();
+    let message = String::from_utf8(opened.stderr).unwrap();
+    assert_eq!(opened.status.code(), Some(1), "{message}");
+    assert!(message.contains("mail.out: Permission denied"), "{message}");
+    assert!(message.contains("read before it is overwritten"), "{message}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs user namespaces"]
 async fn a_file_that_is_a_mount_point_is_refused_before_anything_is_signed() {
     let (desk, _nodes) = served([Honest; 4]);
     desk.seal("cmp2");
