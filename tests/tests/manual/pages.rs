@@ -103,9 +103,10 @@ pages! {
         "test: auditors_run_their_commands",
         "docs/operating/recovery.md",
     ],
-    guide: ["docs/developing/rust.md"],
-    grpc_guide: ["docs/developing/grpc.md"],
-    http_guide: ["docs/developing/http-api.md"],
+    // A developer runs an example again in the same directory.
+    guide: ["docs/developing/rust.md", "docs/developing/rust.md"],
+    grpc_guide: ["docs/developing/grpc.md", "docs/developing/grpc.md"],
+    http_guide: ["docs/developing/http-api.md", "docs/developing/http-api.md"],
     evidence: ["docs/evidence/certificates.md"],
     archive: ["docs/evidence/archive.md"],
     gateway: ["docs/gateway/setup.md", "docs/gateway/customers.md"],
