@@ -7,8 +7,8 @@ use std::path::Path;
 
 use fairpost::{Card, Identity, Span, Timestamp, seal, trust};
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::sealed_mail_header;
 use fairpost_proto::mail_sealing::{self, Access, Salt, Sealing};
+use fairpost_proto::sealed_mail_header;
 
 fn main() -> anyhow::Result<()> {
     let trust = trust::load(Path::new("cluster/cluster.trust"))?;
