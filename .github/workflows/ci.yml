@@ -38,7 +38,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: /var/cache/ci
-          key: ci-${{ hashFiles('Cargo.lock', 'tools/setup') }}
+          key: ci-${{ hashFiles('Cargo.lock', 'tools/setup', 'tests/src/release.rs') }}
           restore-keys: ci-
       # For cargo-deny, Helm and other tools that Debian does not have.
       - uses: mamba-org/setup-micromamba@v2
@@ -59,6 +59,10 @@ jobs:
           echo +cpu +cpuset +memory +pids >/sys/fs/cgroup/cgroup.subtree_control
       - run: .ci/run
         if: github.event_name != 'schedule'
+        # The first run compiles the latest release for the rolling upgrade, and the cache keeps its programs.
+        env:
+          CI_COMPILE_RELEASES: 1
+          CI_SECONDS: 7200
       - name: Daily, all tests with the RocksDB that releases compile
         if: github.event.schedule == '17 5 * * *'
         run: make --keep-going test test-system

@@ -4,6 +4,7 @@ import contextlib
 import io
 import os
 import select
+import subprocess
 import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
@@ -38,6 +39,16 @@ class TierRules(unittest.TestCase):
         tiers = Tiers((ROOT / "tests/tiers.txt").read_text())
         for script in ["public-api", *(f"released-{path.name}" for path in (ROOT / "tests/released").iterdir())]:
             self.assertIn("ci", tiers.of("script", script), script)
+
+    def test_ci_can_ask_for_a_release_without_compiling_it(self) -> None:
+        with tempfile.TemporaryDirectory() as cache:
+            command = [ROOT / "tools/released", "--cached", "61fdaeb"]
+            environment = os.environ | {"XDG_CACHE_HOME": cache}
+            self.assertEqual(subprocess.run(command, env=environment, check=False).returncode, 4)
+            (kept := Path(cache, "fairpost-released/61fdaeb")).mkdir(parents=True)
+            for program in ("fairpost", "fairpostd", "fairpostctl", "fairpost-gateway"):
+                (kept / program).touch(0o700)
+            self.assertEqual(subprocess.check_output(command, env=environment, text=True), f"{kept}\n")
 
 
 class Selection(unittest.TestCase):
