@@ -81,6 +81,12 @@ jobs:
       - name: Weekly, libFuzzer
         if: ${{ !cancelled() && github.event.schedule == '17 12 * * 6' }}
         run: make fuzz
+      - name: Weekly, the oldest Rust that Cargo.toml allows
+        if: ${{ !cancelled() && github.event.schedule == '17 12 * * 6' }}
+        run: |
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+          rustup toolchain install "$version" --profile minimal
+          cargo "+$version" check --locked --workspace --all-targets
       - name: Keep the fuzzers' failing inputs
         if: ${{ failure() && github.event.schedule == '17 12 * * 6' }}
         uses: actions/upload-artifact@v4
