@@ -39,7 +39,7 @@ pub async fn run<F: Future<Output = anyhow::Result<()>>>(
     serve: impl FnOnce(oneshot::Sender<Settings>) -> F,
 ) -> anyhow::Result<i32> {
     let mut signals = Signals::listen(!command.is_empty())?;
-    let (ready, is_ready) = oneshot::channel();
+    let (ready, is_ready) = oneshot::channel::<Settings>();
     let running = async {
         let started = async { Some((command.split_first()?, is_ready.await.ok()?)) };
         tokio::select! {
