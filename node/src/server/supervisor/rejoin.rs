@@ -98,9 +98,15 @@ impl Rejoiner {
         if let Some(before) = self.engines.get(epoch - 1) {
             let (member, next) = (Arc::clone(&before.member), trust.clone());
             Arc::clone(&member).take_next(begun.clone()).await?;
-            // The driver does this only in the background, which may be after the secrets are destroyed below. If it
-            // fails, as for a damaged change file, the member must still rejoin.
-            has_agreed_change = spawn_blocking(move || member.prepare_agreed(&next).unwrap_or(false)).await?;
+            // The driver does this only in the background, which may be after the secrets are destroyed below.
+            has_agreed_change = match spawn_blocking(move || member.prepare_agreed(&next)).await? {
+                Ok(is_prepared) => is_prepared,
+                Err(error) if may_pass(&error) => return Err(error.into()),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot prepare the agreed epoch: joining it without a key share");
+                    false
+                }
+            };
         }
         match self.engines.pending() {
             Some(PendingEpoch { joining: Some(joining), done, .. })
@@ -138,5 +144,30 @@ impl Rejoiner {
                 return Some(begun);
             }
         }
+    }
+}
+
+/// Whether the disk has failed, as opposed to a file being damaged or lost. Giving up then would destroy a key share.
+fn may_pass(error: &(dyn std::error::Error + 'static)) -> bool {
+    use std::io::ErrorKind::{InvalidData, NotFound};
+    let mut causes = std::iter::successors(Some(error), |error| error.source());
+    causes.any(|it| {
+        it.downcast_ref::<std::io::Error>().is_some_and(|it| ![InvalidData, NotFound].contains(&it.kind()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind::{InvalidData, NotFound, StorageFull};
+
+    use crate::reconfiguration::{driver, epoch_files};
+
+    #[test]
+    fn only_a_failing_disk_is_waited_for() {
+        let io =
+            |kind: std::io::ErrorKind| epoch_files::Error::Io { path: "asked".into(), source: kind.into() };
+        let damaged = epoch_files::Error::Damaged { path: "asked".into(), problem: "too short".to_owned() };
+        let errors = [io(StorageFull), io(InvalidData), io(NotFound), damaged].map(driver::Error::from);
+        assert_eq!(errors.map(|error| super::may_pass(&error)), [true, false, false, false]);
     }
 }
