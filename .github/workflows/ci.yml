@@ -38,8 +38,14 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: /var/cache/ci
-          key: ci-${{ hashFiles('Cargo.lock', 'tools/setup', 'tests/src/release.rs') }}
+          key: ci-${{ hashFiles('Cargo.lock', 'tools/setup') }}
           restore-keys: ci-
+      # The releases' programs. Only the daily job compiles and saves them.
+      - uses: actions/cache/restore@v4
+        id: released
+        with:
+          path: /var/cache/ci/fairpost-released
+          key: released-${{ hashFiles('tests/src/release.rs') }}
       # For cargo-deny, Helm and other tools that Debian does not have.
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -59,15 +65,16 @@ jobs:
           echo +cpu +cpuset +memory +pids >/sys/fs/cgroup/cgroup.subtree_control
       - run: .ci/run
         if: github.event_name != 'schedule'
-        # The first run compiles the latest release for the rolling upgrade, and the cache keeps its programs.
-        env:
-          CI_COMPILE_RELEASES: 1
-          CI_SECONDS: 7200
       - name: Daily, all tests with the RocksDB that releases compile
         if: github.event.schedule == '17 5 * * *'
         run: make --keep-going test test-system
         env:
           ROCKSDB_COMPILE: 1
+      - uses: actions/cache/save@v4
+        if: github.event.schedule == '17 5 * * *' && steps.released.outputs.cache-hit != 'true'
+        with:
+          path: /var/cache/ci/fairpost-released
+          key: ${{ steps.released.outputs.cache-primary-key }}
       - name: Weekly, the long tier, shortened for the limit of six hours
         if: github.event.schedule == '17 12 * * 6'
         run: make test-long
