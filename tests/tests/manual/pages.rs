@@ -104,9 +104,9 @@ pages! {
         "docs/operating/recovery.md",
     ],
     // A developer runs an example again in the same directory.
-    guide: ["docs/developing/rust.md", "docs/developing/rust.md"],
-    grpc_guide: ["docs/developing/grpc.md", "docs/developing/grpc.md"],
-    http_guide: ["docs/developing/http-api.md", "docs/developing/http-api.md"],
+    guide: ["docs/developing/rust.md", "test: stop_development_servers", "docs/developing/rust.md"],
+    grpc_guide: ["docs/developing/grpc.md", "test: stop_development_servers", "docs/developing/grpc.md"],
+    http_guide: ["docs/developing/http-api.md", "test: stop_development_servers", "docs/developing/http-api.md"],
     evidence: ["docs/evidence/certificates.md"],
     archive: ["docs/evidence/archive.md"],
     gateway: ["docs/gateway/setup.md", "docs/gateway/customers.md"],
