@@ -3,8 +3,9 @@
 //! # Guarantees
 //!
 //! - The command stays in this process group, so terminals, pipes and job control treat it as if it ran alone.
-//! - It gets each signal once, whether that was sent to this process or to the group, and decides what it means. The
-//!   servers have process groups of their own, and run until it has ended.
+//! - It gets each of [`FORWARDED`], whether that was sent to this process or to the group, and decides what it means.
+//!   Only the second of two signals to the group within milliseconds can arrive twice.
+//! - The servers have process groups of their own, and run until it has ended. If they fail, it still runs to its end.
 //! - If it fails after a signal for this process, the processes that it has left behind get SIGTERM.
 //!
 //! The tests are in `tests/tests/e2e/dev_command.rs`.
@@ -14,6 +15,7 @@ use std::ffi::OsString;
 use std::future::poll_fn;
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -29,6 +31,9 @@ use super::interrupt;
 use super::local_cluster::Reaper;
 use super::sandbox::Settings;
 
+/// The signals with which people and programs end a process.
+pub const FORWARDED: [Signal; 6] =
+    [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 /// How long the processes that a command has left behind get for freeing their ports.
 const GRACE: Duration = Duration::from_secs(5);
 
@@ -40,7 +45,8 @@ pub async fn run<F: Future<Output = anyhow::Result<()>>>(
 ) -> anyhow::Result<i32> {
     let mut signals = Signals::listen(!command.is_empty())?;
     let (ready, is_ready) = oneshot::channel::<Settings>();
-    let running = async {
+    let has_started = AtomicBool::new(false);
+    let mut running = Box::pin(async {
         let started = async { Some((command.split_first()?, is_ready.await.ok()?)) };
         tokio::select! {
             biased;
@@ -51,15 +57,21 @@ pub async fn run<F: Future<Output = anyhow::Result<()>>>(
             Some(((program, arguments), settings)) = started => {
                 let child = Command::new(program).args(arguments).envs(settings.variables()).kill_on_drop(true).spawn();
                 let child = child.with_context(|| format!("cannot run {}", program.display()))?;
+                has_started.store(true, Ordering::Relaxed);
                 Box::pin(wait(child, &mut signals)).await
             }
         }
-    };
-    tokio::select! {
+    });
+    let served = tokio::select! {
         biased;
-        code = Box::pin(running) => code,
-        served = Box::pin(serve(ready)) => served.map(|()| 0),
+        code = &mut running => return code,
+        served = Box::pin(serve(ready)) => served,
+    };
+    if has_started.load(Ordering::Relaxed) {
+        tracing::error!("the servers have stopped: the reason follows when the command has ended");
+        running.await?;
     }
+    served.map(|()| 0)
 }
 
 async fn wait(mut child: Child, signals: &mut Signals) -> anyhow::Result<i32> {
@@ -86,9 +98,9 @@ async fn forward(
     loop {
         let signal = signals.next().await;
         if !canary.is_alive().await {
-            canary = Canary::start()?;
+            let cause = std::mem::replace(&mut canary, Canary::start()?).0.wait().await?.signal();
             // Some programs, such as `timeout`, leave the group.
-            if getpgid(Some(command)) == Ok(getpgrp()) {
+            if cause == Some(signal.as_raw()) && getpgid(Some(command)) == Ok(getpgrp()) {
                 continue;
             }
         }
@@ -119,20 +131,13 @@ struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
     fn listen(has_command: bool) -> io::Result<Self> {
-        let further: &[Signal] = if has_command {
-            &[Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2]
-        } else {
-            &[Signal::HUP]
-        };
         // A command inherits an ignored signal, as from nohup, only while there is no handler for it.
-        let further = further.iter().copied().filter(|signal| !interrupt::is_ignored(*signal));
+        let is_wanted = |signal: &Signal| match (has_command, *signal) {
+            (true, _) | (false, Signal::HUP) => !interrupt::is_ignored(*signal),
+            (false, other) => [Signal::INT, Signal::TERM].contains(&other),
+        };
         let listen = |signal: Signal| Ok((signal, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
-        [Signal::INT, Signal::TERM]
-            .into_iter()
-            .chain(further)
-            .map(listen)
-            .collect::<io::Result<_>>()
-            .map(Self)
+        FORWARDED.into_iter().filter(is_wanted).map(listen).collect::<io::Result<_>>().map(Self)
     }
 
     async fn next(&mut self) -> Signal {

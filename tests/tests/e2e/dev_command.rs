@@ -29,9 +29,9 @@ struct Dev {
 
 impl Dev {
     /// Starts it as a shell starts a job: in a process group of its own.
-    fn start(temporary: &Path, hangup: &str, further_signals: &[&str]) -> Self {
+    fn start(temporary: &Path, dispositions: &str, further_signals: &[&str]) -> Self {
         let mut command = Command::new("env");
-        command.args(["--default-signal", hangup]).arg(binary("fairpost"));
+        command.args(["--default-signal", dispositions]).arg(binary("fairpost"));
         command.args(["dev", "--", "python3", "-c", COMMAND]).args(further_signals).env("TMPDIR", temporary);
         command.process_group(0).kill_on_drop(true).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
@@ -102,12 +102,15 @@ async fn the_command_decides_what_a_signal_means() {
 }
 
 #[tokio::test]
-async fn nohup_holds_for_the_command_and_sigkill_leaves_nothing() {
+async fn ignored_signals_stay_so_and_sigkill_leaves_nothing() {
     let temporary = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(temporary.path(), "--ignore-signal=HUP", &[]);
-    assert_eq!(dev.evaluate("signal.getsignal(signal.SIGHUP).name").await.as_deref(), Some("SIG_IGN"));
+    let mut dev = Dev::start(temporary.path(), "--ignore-signal=HUP,INT", &[]);
+    for name in ["HUP", "INT"] {
+        let disposition = dev.evaluate(&format!("signal.getsignal(signal.SIG{name}).name")).await;
+        assert_eq!(disposition.as_deref(), Some("SIG_IGN"), "{name}");
+    }
     dev.signal("HUP", "-");
-    dev.is_signalled_once("INT", "-").await;
+    dev.is_signalled_once("TERM", "-").await;
     assert_eq!(servers_in(temporary.path()), 4);
 
     dev.signal("KILL", "");

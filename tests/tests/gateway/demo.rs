@@ -9,16 +9,17 @@ use fairpost_tests::{binary, ended};
 
 /// Sends a mail, accepts it, and fetches its certificate. Its webhook endpoint answers with the given status.
 const APPLICATION: &str = r#"
-import http.server, json, os, signal, sys, threading, time, urllib.error, urllib.request
+import http.server, json, os, select, signal, sys, threading, time, urllib.error, urllib.request
 class Endpoint(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
+        event = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.send_response(int(sys.argv[1]))
         self.end_headers()
-        called.set()
+        if event["type"] == "mail.accepted": called.set()
     def log_message(self, *_): pass
 called = threading.Event()
-threading.Thread(target=http.server.HTTPServer(("127.0.0.1", 3000), Endpoint).serve_forever, daemon=True).start()
+endpoint = http.server.HTTPServer(("127.0.0.1", 3000), Endpoint)
+threading.Thread(target=endpoint.serve_forever, daemon=True).start()
 def call(url, body=None):
     headers = {"Authorization": "Bearer " + os.environ["FAIRPOST_API_KEY"], "Content-Type": "application/json"}
     return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(urllib.request.Request(url, body, headers))
@@ -33,9 +34,15 @@ mail = json.load(sent)["id"]
 call(f"{os.environ['FAIRPOST_DEMO']}/mails/{mail}/accept", b"")
 assert call(f"{mails}/{mail}/certificate").read().startswith(b"%PDF")
 called.wait()
-while sys.argv[1] != "200" and "webhook call failed" not in open("demo/gateway.log").read():
+while sys.argv[1] != "200" and "redirects are not followed" not in open("demo/gateway.log").read():
     time.sleep(0.05)
-print(sent.headers["Request-Id"])
+print(sent.headers["Request-Id"], flush=True)
+# A copy of this process keeps the endpoint up until the demo has ended, so that no late call fails.
+demo = os.pidfd_open(os.getppid())
+if os.fork() == 0:
+    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+    select.select([demo], [], [])
+os._exit(0)
 "#;
 
 /// Runs the demo under nohup, with a strict umask and a proxy that is down. Returns its standard error.

@@ -32,7 +32,7 @@ const LOG: &str = "info,fairpost_gateway::api=debug";
                         for its end.\n\n\
                         Needs fairpostd and fairpostctl in the same directory as this program, and uses Postfix \
                         if it is installed: a private one, with its own configuration and queue, that only this \
-                        machine reaches. Ctrl-C stops everything.")]
+                        machine reaches. Without a command, Ctrl-C stops everything.")]
 pub(super) struct Demo {
     /// The directory for all files, which is kept; it must be new, empty or an earlier demo's [default: a temporary
     /// directory, removed at the end].
@@ -52,8 +52,8 @@ pub(super) struct Demo {
     log: String,
     #[command(flatten)]
     output: OutputFormat,
-    /// Run this command with the variables instead of printing them. It gets all signals. When it has ended, stop,
-    /// and exit with its code.
+    /// Run this command with the variables instead of printing them. Ctrl-C, SIGTERM and SIGHUP then go to it. When it
+    /// has ended, stop, and exit with its code.
     #[arg(last = true)]
     command: Vec<OsString>,
 }

@@ -20,7 +20,8 @@ const DAY: u64 = 86_400;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  fairpost dev --dir dev\n  fairpost dev -- cargo test\n\n\
                         When the cluster is ready, it prints variables with the files' paths, and writes them to \
-                        DIR/env for a shell. With -o json it prints one line. Ctrl-C or SIGTERM stops the servers.\n\n\
+                        DIR/env for a shell. With -o json it prints one line. Without a command, Ctrl-C or SIGTERM \
+                        stops the servers.\n\n\
                         A deadline may be as short as one second, and a mail expires three seconds after it. All \
                         keys lie in one directory, so the proofs are good only for tests. Requires fairpostd and \
                         fairpostctl in the same directory as this program.")]
@@ -31,8 +32,8 @@ pub(crate) struct Dev {
     dir: Option<PathBuf>,
     #[command(flatten)]
     form: OutputFormat,
-    /// Run this command with the variables instead of printing them. It gets all signals. When it has ended, stop,
-    /// and exit with its code.
+    /// Run this command with the variables instead of printing them. Ctrl-C, SIGTERM and SIGHUP then go to it. When it
+    /// has ended, stop, and exit with its code.
     #[arg(last = true)]
     command: Vec<OsString>,
 }

@@ -167,11 +167,8 @@ impl PdfSigner {
     }
 
     /// Reaches the services of [`PdfSigner::with_timestamps`] directly, whatever proxy the environment names. Call it
-    /// after that function.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Configuration`] if no HTTP client can be set up.
+    /// after that function. For the gateway's demo.
+    #[doc(hidden)]
     pub fn without_proxy(mut self) -> Result<Self, Error> {
         self.collector.http = self.collector.http.map(|_| HttpClient::without_proxy()).transpose()?;
         Ok(self)

@@ -140,7 +140,7 @@ fn named(error: serde_path_to_error::Error<serde_json::Error>) -> Problem {
     if field.is_empty() || !error.inner().is_data() {
         return problem;
     }
-    problem.detail = format!("`{field}`: {}", problem.detail);
+    problem.detail = format!("`{field}`: {text}. /v1/openapi.json lists all fields, with examples.");
     if field == "to" && text.starts_with("invalid type: sequence") {
         problem.detail = "`to` must be a single address here. Use `POST /v1/batches` for a list.".to_owned();
     }
