@@ -270,7 +270,7 @@ impl OutputFileArgs {
     /// or is one of `inputs`.
     pub(crate) fn find(&self, inputs: &[&Path]) -> anyhow::Result<Option<OutputPath>> {
         not_in_place(self.file().unwrap_or(Path::new("-")), inputs)?;
-        Ok(self.file().map(OutputPath::find).transpose()?)
+        self.file().map(find_output).transpose()
     }
 
     /// Like `find`, for a proof or a certificate. Also fails if the file is a key or an opening.
@@ -302,6 +302,18 @@ impl OutputFileArgs {
     }
 }
 
+/// Like [`OutputPath::find`], and explains why a file is refused although its directory would allow replacing it.
+pub(crate) fn find_output(path: &Path) -> anyhow::Result<OutputPath> {
+    OutputPath::find(path).map_err(|error| match fs::OpenOptions::new().write(true).open(path) {
+        Err(denied) if denied.kind() == io::ErrorKind::PermissionDenied && path.is_file() => anyhow::anyhow!(
+            "{}: {denied}: you need the right to write this file, which is also read before it is overwritten, in \
+             case it has a key or an opening. Choose another file name, or remove the file",
+            path.display()
+        ),
+        _ => error.into(),
+    })
+}
+
 /// Writes all of `result` to `to`, or to standard output.
 pub(crate) fn write(to: Option<OutputPath>, result: &mut impl Read) -> anyhow::Result<()> {
     if let Some(to) = to {
@@ -314,7 +326,7 @@ pub(crate) fn write(to: Option<OutputPath>, result: &mut impl Read) -> anyhow::R
 /// Writes `result` to a file, unless that is a key or an opening.
 pub(crate) fn write_guarded(path: &Path, result: &mut Spool) -> anyhow::Result<()> {
     warn(output_guard::check_for(path, result)?);
-    write(Some(OutputPath::find(path)?), result)
+    write(Some(find_output(path)?), result)
 }
 
 /// Copies byte for byte, except to a terminal, where a mail could inject escape sequences.

@@ -5,7 +5,6 @@ use std::path::Path;
 use clap::Args;
 use fairpost::delivery_certificate::Certificate;
 use fairpost::identity::Identity;
-use fairpost::secret_file::OutputPath;
 use fairpost::{Client, PostingProof, SealedMail, Trust, client};
 use fairpost_proto::proof_of_posting::VerifiedPosting;
 use serde::Serialize;
@@ -67,7 +66,7 @@ pub(crate) fn post(identity: &Identity, trust: &Trust, mail: &SealedMail, path: 
         let client = CachingClient(Client::new(trust.clone(), client::Options::default())?);
         prove(&client, identity, mail).await
     })?;
-    write(Some(OutputPath::find(path)?), &mut proof.to_bytes().as_slice())?;
+    write(Some(crate::files::find_output(path)?), &mut proof.to_bytes().as_slice())?;
     tell(&posted);
     Ok(())
 }

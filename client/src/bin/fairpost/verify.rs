@@ -16,7 +16,6 @@ use fairpost::authentication::Authentication;
 use fairpost::evidence_bundle::EvidenceBundle;
 use fairpost::identification::Parties;
 use fairpost::pades::TrustedCas;
-use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::trust::Trust;
 use fairpost::{PostingProof, confirmation, content_proof, file_import};
@@ -256,7 +255,7 @@ impl VerifyArgs {
             }
         };
         let part = self.sealed_part(evidence)?;
-        self.output.as_deref().map(OutputPath::find).transpose()?;
+        self.output.as_deref().map(crate::files::find_output).transpose()?;
         let mut opened = part.as_ref().map(|_| Spool::new()).transpose()?;
         let (report, judgement) = match &mut opened {
             Some(mail) => judge(&proof, trust, part, mail),

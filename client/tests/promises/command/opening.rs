@@ -91,18 +91,20 @@ async fn an_unreadable_output_is_refused_with_the_reason() {
     let (desk, _nodes) = served([Honest; 4]);
     desk.seal("cmp2");
     desk.write("mail.out", b"keep this");
-    fs::set_permissions(desk.folder.join("mail.out"), fs::Permissions::from_mode(0o200)).unwrap();
-    let opened = Command::new("unshare")
-        .args(["--map-root-user", "setpriv", "--bounding-set", "-dac_override,-dac_read_search"])
-        .arg(env!("CARGO_BIN_EXE_fairpost"))
-        .args(format!("open --output mail.out {RECIPIENT}").split_whitespace())
-        .current_dir(&desk.folder)
-        .output()
-        .unwrap();
-    let message = String::from_utf8(opened.stderr).unwrap();
-    assert_eq!(opened.status.code(), Some(1), "{message}");
-    assert!(message.contains("mail.out: Permission denied"), "{message}");
-    assert!(message.contains("read before it is overwritten"), "{message}");
+    for mode in [0o200, 0o000] {
+        fs::set_permissions(desk.folder.join("mail.out"), fs::Permissions::from_mode(mode)).unwrap();
+        let opened = Command::new("unshare")
+            .args(["--map-root-user", "setpriv", "--bounding-set", "-dac_override,-dac_read_search"])
+            .arg(env!("CARGO_BIN_EXE_fairpost"))
+            .args(format!("open --output mail.out {RECIPIENT}").split_whitespace())
+            .current_dir(&desk.folder)
+            .output()
+            .unwrap();
+        let message = String::from_utf8(opened.stderr).unwrap();
+        assert_eq!(opened.status.code(), Some(1), "{message}");
+        assert!(message.contains("mail.out: Permission denied"), "{message}");
+        assert!(message.contains("read before it is overwritten"), "{message}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

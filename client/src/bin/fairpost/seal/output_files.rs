@@ -51,7 +51,7 @@ impl OutputDestination {
             return Err(UsageError(message.to_owned()).into());
         }
         not_in_place(file.unwrap_or(Path::new("-")), inputs)?;
-        Ok(Self::One(file.map(OutputPath::find).transpose()?))
+        Ok(Self::One(file.map(crate::files::find_output).transpose()?))
     }
 
     /// Like `find`, for the openings of those mails. `outputs` are the command's other output paths.
