@@ -78,10 +78,13 @@ fn run(parent: &Path, mode: u32, status: &str) -> String {
 fn it_warns_of_a_failing_webhook_and_of_nothing_else() {
     let parent = tempfile::tempdir().unwrap();
     let errors = run(parent.path(), 0o711, "200");
+    let log = || fs::read_to_string(parent.path().join("demo/gateway.log")).unwrap();
+    let first_log = log();
     assert!(!["WARN", "ERROR", "directly"].iter().any(|word| errors.contains(word)), "{errors}");
 
     let errors = run(parent.path(), 0o700, "308");
     let is_told =
         |line: &str| ["WARN", "evt_", "308", "redirects are not followed"].iter().all(|it| line.contains(it));
     assert!(errors.lines().any(is_told) && errors.contains("may not enter"), "{errors}");
+    assert!(log().starts_with(&first_log));
 }

@@ -71,7 +71,8 @@ impl PdfSealer {
         let SealedPdf { pdf, level, gaps, .. } =
             sealed.context("cannot sign (seal) a PDF delivery certificate")?;
         if self.logged.lock().await.replace(level) != Some(level) {
-            if level == Level::LongTerm {
+            // Level B-T has no gaps only if the configuration asks for it.
+            if level >= Level::Timestamped && gaps.is_empty() {
                 tracing::info!("PDFs are sealed at level {level}");
             } else {
                 tracing::warn!(?gaps, "PDFs are sealed at level {level}, without complete revocation data");

@@ -115,7 +115,8 @@ async fn play(
     let sandbox = Sandbox::open(options.folder.as_deref(), "fairpost-gateway")?;
     let folder = sandbox.path();
     let log = folder.join("gateway.log");
-    let _ = options.log.set(fs::File::create(&log).with_context(|| log.display().to_string())?);
+    let file = fs::File::options().append(true).create(true).open(&log);
+    let _ = options.log.set(file.with_context(|| log.display().to_string())?);
     let api = TcpListener::bind((Ipv4Addr::LOCALHOST, options.api_port)).await;
     let api = api
         .with_context(|| format!("cannot listen on port {}; choose another --api-port", options.api_port))?;

@@ -181,15 +181,16 @@ impl Webhooks {
         event: &str,
         body: &str,
     ) -> anyhow::Result<Result<(), Failure>> {
-        let (client, url, is_allowed) = match self.caller.client(&endpoint.url) {
-            Ok(found) => found,
-            Err(reason) => return Ok(Err(Failure::new(reason))),
-        };
-        if self.is_demo && !self.caller.is_internal(&url) {
+        let found = self.caller.client(&endpoint.url);
+        if self.is_demo && !found.as_ref().is_ok_and(|(_, url, _)| self.caller.is_internal(url)) {
             return Ok(Err(Failure::new(
                 "The demo calls only the host and port of its --webhook.".to_owned(),
             )));
         }
+        let (client, url, is_allowed) = match found {
+            Ok(found) => found,
+            Err(reason) => return Ok(Err(Failure::new(reason))),
+        };
         // The receiver compares it with its own clock: a later try has a later time.
         let (now, mut signatures) = (fairpost::now(), Vec::new());
         let seconds = now.seconds();
