@@ -49,7 +49,7 @@ pub(super) enum Subcommands {
     Withdraw {
         #[command(flatten)]
         config: Configured,
-        /// The mail's id or exchange.
+        /// The mail's id, its exchange, or the number that its pages show.
         #[arg(required_unless_present = "sender", conflicts_with_all = ["sender", "since", "dry_run", "former"])]
         id: Option<String>,
         /// Withdraw the open mails of this address or domain, and stop its mailings.
