@@ -1,5 +1,8 @@
 //! Has a ClamAV daemon scan a mail, with the command INSTREAM of clamd(8).
 //!
+//! While mails of more than 100 kB are scanned, clamd's limits are tested every ten minutes, and more often if
+//! `AlertExceedsMax` is missing. Up to eight scans and a probe run at once.
+//!
 //! # Guarantees
 //!
 //! - A mail is streamed, so memory does not grow with it.

@@ -1,6 +1,9 @@
 //! Takes requests to reload: SIGHUP, or a connection from `fairpost-gateway reload`, which waits for the result.
 //!
 //! The socket is abstract and named after the process, so that it needs no setting, and a wrong file can't hide it.
+//!
+//! Every five minutes, the gateway also reads its settings, keys, trust files, texts and logos on trial, so that a file
+//! that would stop the next start raises an alert.
 
 use std::convert::Infallible;
 use std::io;

@@ -1,6 +1,10 @@
 //! Finds a tag such as `[SMS +44 7700 900123]` in a subject, for senders who can add no header field.
 //!
 //! A mistyped number is a tag too, to be refused: ignoring it would send the mail without its second factor.
+//!
+//! A tag counts only if it has something like a phone number, so `(SMS + MMS)`, a date with its punctuation and a file
+//! number such as `2026-00417` are plain text. In square brackets, any other nine digits without a letter between them
+//! count as a number, and so do eight that begin with 0 or `+`.
 
 use unicode_normalization::UnicodeNormalization as _;
 

@@ -1,5 +1,9 @@
 //! Probes what recipients need in order to answer, and reports it to the store, which derives the outages.
 //!
+//! The gateway probes itself every 5 seconds, or every 30 with a bucket, and each cluster every 30. The first 15
+//! seconds after a start count as downtime. Each probe that reaches a cluster also has its oldest open mail polled,
+//! because a disaster recovery loses that mail before any other.
+//!
 //! # Guarantees
 //!
 //! - A gateway is healthy while it can use its own database, files and keys. The relay and the clusters don't count:

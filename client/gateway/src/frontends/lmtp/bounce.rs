@@ -9,6 +9,13 @@
 //!
 //! The bounce of a reminder, a code or a notification is reported, and ends nothing. A report goes to the timeline, the
 //! API, the webhooks and the sender.
+//!
+//! A server that is not known as the recipient's MX, such as Postfix's `relayhost`, may refuse a mail before the
+//! recipient's server has seen it. If it does so after the mail's data, it has refused the provider, unless the reply
+//! is clearly about size, content, an address, or a full mailbox that it names.
+//!
+//! A success counts only if it quotes the secret envelope ID, which the sender never sees, and has no `Received` field
+//! that names a client.
 
 use std::io::{Read as _, Seek as _};
 

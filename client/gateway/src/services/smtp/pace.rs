@@ -2,6 +2,9 @@
 //!
 //! A deferral that may be about one customer slows only that customer. Every mail counts, but only the queue asks
 //! before it sends. So a one-time code never waits here.
+//!
+//! A customer is slowed once its mails to different recipients are deferred. Deferrals of several customers also slow
+//! all mails briefly.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

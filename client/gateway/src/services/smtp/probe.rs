@@ -1,4 +1,7 @@
 //! Finds out whether the relay works, with the connections that the mails use.
+//!
+//! After 30 seconds without an accepted mail, the probe goes as far as `MAIL FROM`. After a refused login it pauses for
+//! up to five minutes, so that the relay does not ban the gateway.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};

@@ -1,4 +1,11 @@
 //! Why the relay has not taken a mail. Each decision rests on its reply's code, step and words.
+//!
+//! A 5xx reply ends a mail only if it is clearly about that mail or its recipient. Any other is about the provider, and
+//! the mail is retried.
+//!
+//! A 4xx reply throttles the whole gateway if it answers the connection, the login or the sender, or names the relay's
+//! own limit. One about the recipient, such as greylisting or a full mailbox, throttles nothing. Any other may be about
+//! one customer.
 
 use std::{fmt, io};
 

@@ -3,6 +3,8 @@
 //! A row of `heartbeats` says since when a service has not been seen working, by the database's clock. Healthy gateways
 //! keep renewing theirs; a relay or a cluster has one only while it fails. A row that is older than a restart is an
 //! outage that still lasts, so a mail that expires before anybody has recorded the outage has it too.
+//!
+//! Two outages with the same reason become one if only one successful probe separates them.
 
 use fairpost::Timestamp;
 use sqlx::{AnyConnection, Row as _};

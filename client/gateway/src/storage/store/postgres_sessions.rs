@@ -1,5 +1,8 @@
 //! Limits that PostgreSQL itself puts on a gateway's sessions, since a client that gives up or vanishes ends nothing on
 //! the server (`tests::sessions`).
+//!
+//! While the synchronous replica is away, a gateway's commits wait in at most 16 sessions, and it closes any further
+//! one at once.
 
 use std::time::Duration;
 

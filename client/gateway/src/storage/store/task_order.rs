@@ -4,6 +4,9 @@
 //! A task that has fallen due joins a *lane* of its customer's domain. Its *turn* is one step after its lane's last, or
 //! after the first of its class if the lane is empty. So a long lane delays only itself, and a lease reads only the
 //! heads of an index. Tasks of a newer version are not touched.
+//!
+//! Lanes belong to three classes: tasks that a person waits for; invitations, reminders and other notifications; and
+//! the rest, such as polls. Each class gets one worker, and they share the others as 8 to 2 to 1.
 
 use std::sync::LazyLock;
 

@@ -1,5 +1,7 @@
 //! Mails that their cluster can no longer decide. They keep their stage, and everything that a late proof needs
 //! (`queue::tests::undecidable`).
+//!
+//! A mail is marked once more servers report this than can be Byzantine.
 
 use fairpost::{Address, Timestamp};
 
