@@ -90,7 +90,10 @@ impl Subcommands {
                 }
                 Self::Show { mail: OneMail { config, id }, form } => {
                     let (_, mail) = open_and_record(&config, "mail show", &id).await?;
-                    report(form, &[mail.with_context(|| format!("no mail has the id or exchange {id:?}"))?])
+                    report(
+                        form,
+                        &[mail.with_context(|| format!("no mail has the id, exchange or number {id:?}"))?],
+                    )
                 }
                 Self::Resend(OneMail { config, id }) => {
                     let (store, _) = open_and_record(&config, "mail resend", &id).await?;
