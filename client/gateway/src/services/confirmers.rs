@@ -184,7 +184,8 @@ impl Confirmer {
 
     fn request(&self, cas: &[Digest]) -> reqwest::RequestBuilder {
         let cas: Vec<_> = cas.iter().map(ToString::to_string).collect();
-        self.client.post(self.url.clone()).query(&[("cas", cas.join(","))]).bearer_auth(self.token.as_str())
+        let request = self.client.post(self.url.clone()).query(&[("cas", cas.join(","))]);
+        super::bearer::with_token(request, &self.token)
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! May use: `storage`, `config`, `model`, `common`.
 
+mod bearer;
 mod circuit_breaker;
 pub mod clusters;
 pub mod confirmers;

@@ -53,7 +53,7 @@ impl SmsService {
         let mut request =
             self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/json").body(body);
         if let Some(token) = &self.token {
-            request = request.bearer_auth(token.trim());
+            request = super::bearer::with_token(request, token.trim());
         }
         let mut response = request.send().await.map_err(|error| {
             let may_be_sent = !error.is_connect() && !error.is_builder();

@@ -82,7 +82,8 @@ async fn spelling_makes_no_other_request() {
     let site = Site::new().await;
     let mail = |byte: u8, is_reversed: bool| {
         let mut mail = new_mail();
-        mail["attachments"][0]["content"] = BASE64_STANDARD.encode(vec![byte; 60_000]).into();
+        mail["attachments"][0]["content"] =
+            BASE64_STANDARD.encode([&b"%PDF-"[..], &vec![byte; 60_000]].concat()).into();
         let reversed =
             mail.as_object().unwrap().iter().rev().map(|(name, value)| format!("{name:?} : {value:#}"));
         if is_reversed {

@@ -352,7 +352,7 @@ impl Browser {
             request = request.header("content-type", "application/x-www-form-urlencoded");
         }
         if let Some(cookie) = &self.cookie {
-            request = request.header("cookie", cookie);
+            request = request.header("cookie", cookie.as_bytes());
         }
         let mut request = request.body(Body::from(form.to_owned())).unwrap();
         for (name, value) in &self.headers {

@@ -1,0 +1,27 @@
+//! Sends a configured token, which need not be ASCII.
+
+use reqwest::RequestBuilder;
+use reqwest::header::{AUTHORIZATION, HeaderValue};
+
+/// Like `bearer_auth`, which takes only ASCII.
+pub(super) fn with_token(request: RequestBuilder, token: &str) -> RequestBuilder {
+    match HeaderValue::from_bytes(format!("Bearer {token}").as_bytes()) {
+        Ok(mut value) => {
+            value.set_sensitive(true);
+            request.header(AUTHORIZATION, value)
+        }
+        // That makes the request fail, and says why.
+        Err(_) => request.bearer_auth(token),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_token_may_have_umlauts_but_no_line_break() {
+        let client = reqwest::Client::new();
+        let request = |token| super::with_token(client.get("http://127.0.0.1/"), token).build();
+        assert_eq!(request("grün").unwrap().headers()["authorization"].as_bytes(), "Bearer grün".as_bytes());
+        assert!(request("a\nb").is_err());
+    }
+}
