@@ -26,7 +26,7 @@ def call(url, body=None):
 
 assert signal.getsignal(signal.SIGHUP) == signal.SIG_IGN
 # As a test's teardown after Ctrl-C, the rest needs the gateway, Postfix and the cluster.
-signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+signal.signal(signal.SIGINT, lambda *_: None)
 os.killpg(0, signal.SIGINT)
 mails = os.environ["FAIRPOST_API"] + "/v1/mails"
 sent = call(mails, b'{"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "I quit."}')
