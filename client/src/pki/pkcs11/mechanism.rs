@@ -81,7 +81,9 @@ fn mechanisms(scheme: Scheme, hash: Hash, message: &[u8]) -> Vec<(Mechanism<'sta
                 ]),
                 s_len: std::ffi::c_ulong::from(salt).into(),
             };
-            let hashing = hash.select([M::Sha256RsaPkcsPss, M::Sha384RsaPkcsPss, M::Sha512RsaPkcsPss]);
+            // Rust 1.89 does not infer this type.
+            let all: [fn(_) -> _; 3] = [M::Sha256RsaPkcsPss, M::Sha384RsaPkcsPss, M::Sha512RsaPkcsPss];
+            let hashing = hash.select(all);
             vec![(hashing(parameters), message), (M::RsaPkcsPss(parameters), digest)]
         }
     }
