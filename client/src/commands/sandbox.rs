@@ -8,6 +8,7 @@
 //!
 //! The tests are in `tests/tests/e2e/demo.rs`.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -132,6 +133,15 @@ impl Settings {
     pub fn json(&self) -> serde_json::Value {
         let values = self.0.iter().map(|(name, value)| (*name, serde_json::Value::from(value.as_str())));
         values.chain([("version", 1.into())]).collect()
+    }
+
+    /// Runs a program with the variables, beside servers that are ready: see `wrapped_command::run`.
+    pub async fn run(&self, command: &[OsString]) -> anyhow::Result<i32> {
+        let running = super::wrapped_command::run(command, |ready| {
+            let _ = ready.send(Self(self.0.clone()));
+            std::future::pending()
+        });
+        Box::pin(running).await
     }
 
     pub(super) fn variables(&self) -> impl Iterator<Item = (String, &String)> {
