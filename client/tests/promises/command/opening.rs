@@ -64,16 +64,16 @@ async fn where_no_mail_can_be_written_nothing_is_signed_and_it_can_be_opened_aga
     assert_eq!(desk.expect(0, &format!("open {RECIPIENT}")), MAIL);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs user namespaces"]
-async fn a_write_protected_file_is_not_replaced_and_nothing_is_signed() {
+/// Opens a mail into an existing file of this mode. Returns the refusal, and how often the servers were asked.
+fn refusal_of_output(mode: u32) -> (String, usize) {
     let (desk, _nodes) = served([Honest; 4]);
     desk.seal("cmp2");
     desk.write("mail.out", b"keep this");
-    fs::set_permissions(desk.folder.join("mail.out"), fs::Permissions::from_mode(0o444)).unwrap();
-    // Root may write it all the same, unless it gives that up.
+    let set_mode = |mode| fs::set_permissions(desk.folder.join("mail.out"), fs::Permissions::from_mode(mode));
+    set_mode(mode).unwrap();
+    // Root may use it all the same, unless it gives that up.
     let opened = Command::new("unshare")
-        .args(["--map-root-user", "setpriv", "--bounding-set", "-dac_override"])
+        .args(["--map-root-user", "setpriv", "--bounding-set", "-dac_override,-dac_read_search"])
         .arg(env!("CARGO_BIN_EXE_fairpost"))
         .args(format!("open --output mail.out {RECIPIENT}").split_whitespace())
         .current_dir(&desk.folder)
@@ -82,27 +82,22 @@ async fn a_write_protected_file_is_not_replaced_and_nothing_is_signed() {
     let message = String::from_utf8(opened.stderr).unwrap();
     assert_eq!(opened.status.code(), Some(1), "{message}");
     assert!(message.contains("mail.out: Permission denied"), "{message}");
-    assert_eq!((desk.read("mail.out").as_slice(), desk.world.asked()), (&b"keep this"[..], vec![]));
+    set_mode(0o600).unwrap();
+    assert_eq!(desk.read("mail.out"), b"keep this");
+    (message, desk.world.asked().len())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs user namespaces"]
+async fn a_write_protected_file_is_not_replaced_and_nothing_is_signed() {
+    let (message, requests) = refusal_of_output(0o444);
+    assert!(requests == 0 && message.contains("the right to write"), "{requests} requests: {message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs user namespaces"]
 async fn an_unreadable_output_is_refused_with_the_reason() {
-    let (desk, _nodes) = served([Honest; 4]);
-    desk.seal("cmp2");
-    desk.write("mail.out", b"keep this");
-    for mode in [0o200, 0o000] {
-        fs::set_permissions(desk.folder.join("mail.out"), fs::Permissions::from_mode(mode)).unwrap();
-        let opened = Command::new("unshare")
-            .args(["--map-root-user", "setpriv", "--bounding-set", "-dac_override,-dac_read_search"])
-            .arg(env!("CARGO_BIN_EXE_fairpost"))
-            .args(format!("open --output mail.out {RECIPIENT}").split_whitespace())
-            .current_dir(&desk.folder)
-            .output()
-            .unwrap();
-        let message = String::from_utf8(opened.stderr).unwrap();
-        assert_eq!(opened.status.code(), Some(1), "{message}");
-        assert!(message.contains("mail.out: Permission denied"), "{message}");
+    for (message, _) in [0o200, 0o000].map(refusal_of_output) {
         assert!(message.contains("read before it is overwritten"), "{message}");
     }
 }
