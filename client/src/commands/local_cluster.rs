@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_server_that_is_slow_to_answer_is_asked_again() {
+    async fn a_slow_server_is_asked_again() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let identity = ed25519_dalek::SigningKey::from_bytes(&[1; 32]).verifying_key();
         let member =

@@ -75,7 +75,7 @@ fn run(parent: &Path, mode: u32, status: &str) -> String {
 }
 
 #[test]
-fn it_warns_of_a_failing_webhook_and_of_nothing_else() {
+fn only_a_failing_webhook_causes_warnings() {
     let parent = tempfile::tempdir().unwrap();
     let errors = run(parent.path(), 0o711, "200");
     let log = || fs::read_to_string(parent.path().join("demo/gateway.log")).unwrap();

@@ -18,7 +18,7 @@ pub(super) fn with_token(request: RequestBuilder, token: &str) -> RequestBuilder
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_token_may_have_umlauts_but_no_line_break() {
+    fn tokens_may_have_umlauts_but_no_newline() {
         let client = reqwest::Client::new();
         let request = |token| super::with_token(client.get("http://127.0.0.1/"), token).build();
         assert_eq!(request("grün").unwrap().headers()["authorization"].as_bytes(), "Bearer grün".as_bytes());

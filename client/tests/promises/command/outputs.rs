@@ -156,7 +156,7 @@ fn slips_in_sealing_get_their_messages() {
 }
 
 #[test]
-fn only_a_pdf_without_its_header_gets_a_warning() {
+fn only_false_pdfs_get_a_warning() {
     let desk = Desk::new();
     let late = |offset: usize| format!("{}%PDF-1.7", "x".repeat(offset));
     for (field, content, is_warned) in [

@@ -12,7 +12,7 @@ use crate::model::Stage;
 const PDF: &str = "%PDF-1.7\n";
 
 #[tokio::test]
-async fn only_a_pdf_without_its_header_gets_a_warning() {
+async fn only_false_pdfs_get_a_warning() {
     let site = Site::new().await;
     let late = |offset: usize| format!("{}{PDF}", "x".repeat(offset));
     for (name, media_type, content, is_warned) in [
@@ -41,7 +41,7 @@ async fn only_a_pdf_without_its_header_gets_a_warning() {
 }
 
 #[tokio::test]
-async fn only_a_picture_without_its_part_gets_a_warning() {
+async fn only_missing_pictures_get_a_warning() {
     let site = Site::new().await;
     let file = json!({"name": "plan.png", "content": "QQ=="});
     let attached = mail(json!({"html": "<img src=\"cid:plan.png\">", "attachments": [file]}));
