@@ -64,7 +64,7 @@ impl HttpProxy {
             Matcher::builder().all(&url).no(exceptions).build_lossy().intercept(&target.uri)
         };
         let url = find("");
-        // The matcher applies `*` to names only.
+        // `*` also switches off a proxy whose URL the matcher can't read.
         if exceptions == "*" || url.is_some() && find(&exceptions).is_none() {
             return None;
         }
