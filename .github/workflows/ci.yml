@@ -27,6 +27,7 @@ jobs:
       options: --privileged --init
       volumes:
         - /dev:/dev
+        - /lib/modules:/lib/modules:ro
     env:
       XDG_CACHE_HOME: /var/cache/ci
     steps:
@@ -57,12 +58,14 @@ jobs:
           rustup component add clippy rustfmt
           apt-get update -qq
       # Docker and the kubelet need cgroups of their own, and a cgroup with processes passes no controllers on.
-      - name: Delegate the container's cgroup
+      - name: Prepare for Docker and Kubernetes
         if: github.event.schedule == '17 5 * * *'
         run: |
           mkdir /sys/fs/cgroup/init
           for pid in $(cat /sys/fs/cgroup/cgroup.procs); do echo $pid >/sys/fs/cgroup/init/cgroup.procs || true; done
           echo +cpu +cpuset +memory +pids >/sys/fs/cgroup/cgroup.subtree_control
+          apt-get install -y -qq kmod
+          modprobe br_netfilter
       - run: .ci/run
         if: github.event_name != 'schedule'
       - name: Daily, all tests with the RocksDB that releases compile

@@ -50,7 +50,7 @@ def install():
 
     Path("gw/customers/law.example.toml").write_text('name = "Law Example"\n')
     PAGE.run("kubectl replace")
-    execute(POD, "fairpost-gateway api-key new --name billing law.example")
+    Path("api.key").write_text(execute(POD, "fairpost-gateway api-key new --name billing law.example").strip())
     check_report(POD, "fairpost-gateway check", about_the_test=["name"])
     objects = charts.render("gateway", charts.merge(charts.MINIMAL["gateway"], charts.MONITORED))
     alerts.check(objects, POD, "gateway", "FairpostGatewayDown", [])

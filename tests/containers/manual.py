@@ -5,7 +5,7 @@ The pages fence their commands as `bash`, which tests/tests/manual leaves alone.
 
 import re
 
-from support import ROOT, shell
+from support import ROOT, run, shell
 
 
 class Page:
@@ -27,6 +27,10 @@ class Page:
 
     def run(self, words, *replacements, **options):
         return shell(self.block(words, *replacements), **options)
+
+    def refusal(self, words, *replacements):
+        """The message of a block that must fail."""
+        return run("bash", "-euo", "pipefail", "-c", self.block(words, *replacements), codes=[1]).stderr
 
     def assert_all_used(self):
         assert not self.unused, f"no test uses these blocks: {self.unused}"

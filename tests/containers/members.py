@@ -69,6 +69,18 @@ def start(name):
     PAGE.run("maintenance=false\nfairpostctl health", as_member(name))
 
 
+def check_escrow_file():
+    """Fetches n2's file, and has two operators open it."""
+    PAGE.run("cat share.escrow", as_member("n2"))
+    return shell(
+        """for name in ada ben; do
+            rm -f $name.part; fairpostctl share key-part --operator $name.key --out $name.part n2.copy
+        done
+        fairpostctl share check --key-part ada.part --key-part ben.part n2.copy""",
+        codes=[0, 1, 2],
+    )
+
+
 def install():
     for name in FOUNDERS:
         PAGE.run("node init --dir n1", as_member(name), port(name))
@@ -95,13 +107,16 @@ def operate():
     assert len(get("pv,pvc,secret --selector velero.io/exclude-from-backup=true")["items"]) == len(FOUNDERS) + 2
     PAGE.run("kubectl patch pvc")
 
+    old = shell("fairpostctl cert show n1")
     PAGE.run("cert renew")
     healthy()
-    assert shell("fairpostctl cert show n1").strip() in Path("n1/tls.pem").read_text()
-    assert get("secret/n1-keys")["metadata"]["labels"]
+    new = shell("fairpostctl cert show n1")
+    assert "BEGIN CERTIFICATE" in new and new != old and new.strip() in Path("n1/tls.pem").read_text()
+    assert get("secret/n1-keys")["metadata"]["labels"]["velero.io/exclude-from-backup"] == "true"
 
     PAGE.run("config.share_escrow", as_member("n2"))
     healthy()
+    assert "n2 for epoch 0" in check_escrow_file()
     # `doctor` warns of the missing backup.
     PAGE.run("debug bundle", codes=[0, 2])
     with tarfile.open("bundle.tar") as bundle:
@@ -112,7 +127,8 @@ def operate():
 
 
 def rebuild_a_ledger():
-    PAGE.run("storage rebuild", codes=[1])
+    refusal = PAGE.refusal("storage rebuild")
+    assert "stop it" in refusal, refusal
     stop("n1")
     assert "old copy" in PAGE.run("storage rebuild")
     execute("fairpost-n1-0", "fairpostctl storage copy --data data --out proofs")
@@ -131,15 +147,4 @@ def replace_one():
     shell("fairpostctl member replace n5 --with n4.card > cluster.change")
     approve_and_apply()
     remove("n5")
-
-    def escrowed():
-        PAGE.run("cat share.escrow", as_member("n2"))
-        return shell(
-            """for name in ada ben; do
-                rm -f $name.part; fairpostctl share key-part --operator $name.key --out $name.part n2.copy
-            done
-            fairpostctl share check --key-part ada.part --key-part ben.part n2.copy""",
-            codes=[0, 1, 2],
-        )
-
-    eventually("the renewed escrow file", lambda: "for epoch 2" in escrowed())
+    eventually("the renewed escrow file", lambda: "n2 for epoch 2" in check_escrow_file())

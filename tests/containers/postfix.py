@@ -19,7 +19,7 @@ def install():
     Path("postfix-policy.yaml").write_text(PAGE.block("kind: NetworkPolicy"))
     PAGE.run("kubectl apply -f postfix-policy.yaml")
     PAGE.run("MTA ORIGINATING")
-    shell(f"""kubectl --namespace mail create configmap settings --from-file gw/postfix
+    shell(f"""kubectl --namespace mail create secret generic settings --from-file gw/postfix
         kubectl --namespace mail wait serviceaccount/default --for create
         kubectl create --filename {HERE}/postfix.yaml""")
 

@@ -18,7 +18,7 @@ kind: Pod
 metadata: {name: postfix, namespace: mail, labels: {app: postfix}}
 spec:
   automountServiceAccountToken: false
-  volumes: [{name: settings, configMap: {name: settings}}]
+  volumes: [{name: settings, secret: {secretName: settings}}]
   containers:
     - name: postfix
       image: localhost/postfix:1

@@ -32,6 +32,8 @@ def lose_three_members():
         execute("fairpost-n3-0", f"fairpostctl share {action} {CONFIG} --passphrase-file -", stdin=PASSPHRASE)
     mail.exchange("second")
     shell("fairpostctl backup save --operator backup.key post.backup")
+    # Uninstalling deletes Helm's history, which `recover` searches.
+    Path("stored-before").write_text(stored_in_kubernetes())
     for_each(NAMES[1:], members.remove)
 
 
@@ -62,7 +64,14 @@ def restore(name):
 def recover():
     shell("fairpostctl backup save post.backup", codes=[2])
     shell("cp post.backup/cluster.trust cluster.trust")
-    shares = for_each(NAMES, set_up)
+    # What the members' files have in common is public.
+    found = [long_words(share) for share in for_each(NAMES, set_up)[:3]]
+    secrets = set.union(*found) - set.intersection(*found)
+
+    def has_old_share(name):
+        return bool(secrets & long_words(volume_text(name)))
+
+    assert all(map(has_old_share, NAMES[:3])), "the search finds nothing"
     shell(f"fairpostctl change new --loss 0s {' '.join(f'--card {name}.card' for name in NAMES)} > cluster.change")
     shell("for name in ada ben; do fairpostctl change approve --operator $name.key cluster.change; done")
     for_each(NAMES, restore)
@@ -71,14 +80,9 @@ def recover():
         mail.prove(name)
     mail.exchange("third")
 
-    # What the members' files have in common is public.
-    found = [long_words(share) for share in shares[:3]]
-    secrets = set.union(*found) - set.intersection(*found)
-    assert len(secrets) >= 3
-    for name in NAMES[:3]:
-        eventually("the old share's erasure", lambda name=name: not secrets & long_words(volume_text(name)))
+    eventually("the old shares' erasure", lambda: not any(map(has_old_share, NAMES)))
     parts = [line for name in ["ada", "ben"] for line in Path(f"{name}.part").read_text().splitlines()[1:2]]
-    stored = stored_in_kubernetes()
+    stored = Path("stored-before").read_text() + stored_in_kubernetes()
     assert Path("cluster.change").read_text().splitlines()[-2] in stored, "the search finds nothing"
     assert not [secret for secret in [*secrets, *parts, PASSPHRASE] if secret in stored]
     assert not list(Path("/dev/shm").rglob("*share.toml")) and not list(Path().glob("n?/*share.toml"))

@@ -12,6 +12,11 @@ RELEASE = "61fdaeb"
 NAMED_RELAY = "--set config.relay.address=null,config.relay.host=postfix.mail:10026"
 
 
+def is_stopped(name):
+    [server] = get(f"--namespace released statefulset/{name}")["spec"]["template"]["spec"]["containers"]
+    return "The server is stopped" in str(server.get("command"))
+
+
 def upgrade():
     shell(f"""mkdir released
         git -C {ROOT} -c safe.directory='*' archive {RELEASE} ops/helm ops/alerts | tar -xC released
@@ -24,7 +29,9 @@ def upgrade():
             shell(f"{helm} install {name} released/{path} --values values.json")
             # This keeps the old chart's defaults, which lack the new values.
             shell(f"{helm} upgrade --reuse-values {name} {path}")
+            assert not is_stopped(name)
             shell(f"{helm} upgrade --reuse-values {name} {path} --set maintenance=true")
+            assert is_stopped(name)
         shell(f"{helm} upgrade --reset-then-reuse-values {name} {path} {NAMED_RELAY}")
         shell(f"{helm} install {name}-named released/{path} --values values.json {NAMED_RELAY}")
         for release in [name, f"{name}-named"]:

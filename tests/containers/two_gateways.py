@@ -3,12 +3,12 @@
 import base64
 import http.client
 import json
-import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import gateway
+import mail
 import postfix
 from cluster import PAGE, get
 from support import STATE, eventually, request, run, shell, spawn
@@ -29,9 +29,15 @@ def start_postgresql():
 
 def start_s3():
     keys = {"name": "gateway", "credentials": [{"accessKey": "key", "secretKey": "secret"}], "actions": ["Admin"]}
-    Path("s3.json").write_text(json.dumps({"identities": [keys]}))
-    options = ["-s3.config=s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-master.volumeSizeLimitMB=64"]
-    spawn("weed", "weed", "server", "-filer", "-s3", f"-ip={NODE}", f"-dir={tempfile.mkdtemp()}", *options)
+    Path("/run/s3/data").mkdir(parents=True)
+    Path("/run/s3/s3.json").write_text(json.dumps({"identities": [keys]}))
+    # It insists on sockets in /tmp. A /tmp of its own may hide the checkout, and so it runs from a copy.
+    script = f"""cd /run/s3
+        cp "$(command -v weed)" .
+        mount -t tmpfs tmpfs /tmp
+        TMPDIR=/tmp exec ./weed server -filer -s3 -ip={NODE} -dir=data -s3.config=s3.json -s3.port.iceberg=0 \
+            -master.telemetry=false -master.volumeSizeLimitMB=64"""
+    spawn("weed", "unshare", "--mount", "sh", "-ec", script)
     eventually("S3", lambda: "Start Seaweed S3 API Server" in (STATE / "logs/weed").read_text() and request(S3))
     shell(f"curl -sS --fail-with-body -X PUT --aws-sigv4 aws:amz:eu:s3 --user key:secret {S3}/certified")
 
@@ -47,8 +53,25 @@ def move_to_postgresql():
     PAGE.run("--set replicas=2")
 
 
+def repeat(until, pause, attempt):
+    """The status, or the error, of each request."""
+    answers = []
+    while not until():
+        try:
+            answers.append(attempt(len(answers)).status)
+        except (OSError, http.client.HTTPException) as error:
+            answers.append(error)
+        time.sleep(pause)
+    return answers
+
+
 def upgrade_under_load():
-    link = gateway.link("cleo@example.net")
+    link, api = gateway.link("cleo@example.net"), f"{gateway.url(10082)}/v1/mails"
+    headers = {"Authorization": f"Bearer {Path('api.key').read_text()}", "Content-Type": "application/json"}
+
+    def send(number):
+        letter = {"from": "office@law.example", "to": f"client{number}@example.net", "subject": "Notice", "text": "No."}
+        return request(api, json.dumps(letter), headers)
 
     def pods():
         return {pod["metadata"]["uid"] for pod in get("pods -l app.kubernetes.io/name=fairpost-gateway")["items"]}
@@ -58,18 +81,17 @@ def upgrade_under_load():
     script = f"""helm upgrade --reset-then-reuse-values fairpost-gateway ops/helm/fairpost-gateway \
             --set image.tag=next {relay}
         kubectl rollout status statefulset/fairpost-gateway"""
-    before, answers = pods(), []
+    before = pods()
     with ThreadPoolExecutor() as pool:
         upgrade = pool.submit(shell, script)
-        while not upgrade.done():
-            try:
-                answers.append(request(link).status)
-            except (OSError, http.client.HTTPException) as error:
-                answers.append(error)
-            time.sleep(0.02)
+        sending = pool.submit(repeat, upgrade.done, 0.5, send)
+        pages, mails = repeat(upgrade.done, 0.02, lambda _: request(link)), sending.result()
         upgrade.result()
-    failed = [answer for answer in answers if answer != 200]
-    assert len(answers) > 50 and not failed, f"{len(failed)} of {len(answers)} requests failed: {failed}"
+    for answers, status, least in [(pages, 200, 50), (mails, 201, 5)]:
+        failed = [answer for answer in answers if answer != status]
+        assert len(answers) > least and not failed, f"{len(failed)} of {len(answers)} requests failed: {failed}"
+    for number in range(len(mails)):
+        mail.invitation(postfix.MAILPIT, f"client{number}@example.net")
     assert len(before) == 2 and len(pods() - before) == 2
 
     postfix.submit("dora@example.net")
