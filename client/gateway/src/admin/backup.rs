@@ -121,6 +121,8 @@ pub async fn restore_after_failure(
         "{} is missing: this is not a backup, or the backup was interrupted",
         file.display()
     );
+    // SQLite would take it for a new database.
+    ensure!(file.metadata()?.len() > 0, "{} is empty: copy the backup again", file.display());
     create_private(&config.data)?;
     // The backup itself stays as it is, and may be read-only.
     let scratch = tempfile::tempdir_in(&config.data)?;

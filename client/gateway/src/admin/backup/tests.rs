@@ -71,6 +71,33 @@ async fn released_data_is_saved_without_being_migrated() {
 }
 
 #[tokio::test]
+async fn a_damaged_database_is_called_damaged() {
+    let (directory, config) = released_gateway();
+    let backup = directory.path().join("backup");
+    Box::pin(save(&config, &backup)).await.unwrap();
+    let intact = fs::read(backup.join(DATABASE)).unwrap();
+    let empty = Config { data: directory.path().join("restored"), ..config.clone() };
+    let overwritten = [&[7; 100], &intact[100..]].concat();
+    for damaged in [&intact[..200], &intact[..intact.len() / 2], &overwritten] {
+        fs::write(backup.join(DATABASE), damaged).unwrap();
+        let error = Box::pin(restore(&empty, &backup)).await.unwrap_err();
+        assert!(format!("{error:#}").contains("database is damaged"), "{error:#}");
+
+        // A gateway waits for the end of an outage.
+        let own = Config { data: backup.clone(), ..config.clone() };
+        let error = Database::open(&own.database()).await.err().unwrap();
+        assert!(
+            error.to_string().contains("database is damaged") && !Database::is_outage(&error),
+            "{error:#}"
+        );
+    }
+    fs::write(backup.join(DATABASE), "").unwrap();
+    assert!(Box::pin(restore(&empty, &backup)).await.unwrap_err().to_string().contains("is empty"));
+    fs::write(backup.join(DATABASE), intact).unwrap();
+    assert_eq!(Box::pin(restore(&empty, &backup)).await.unwrap().mails, 10);
+}
+
+#[tokio::test]
 async fn gaps_and_overwrites_are_named() {
     let provider = Provider::new();
     let (config, backup) = (provider.config(NO_CARDS), provider.folder.path().join("backup"));

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use fairpost::Timestamp;
 use futures::future::BoxFuture;
 use sqlx::any::{AnyArguments, AnyConnectOptions, AnyPoolOptions, AnyRow, install_default_drivers};
 use sqlx::{Any, AnyConnection, AnyPool, Executor as _, Transaction};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::group_commit::{GroupCommit, IMMEDIATELY};
@@ -102,18 +103,32 @@ impl Database {
             "PRAGMA busy_timeout = 30000; PRAGMA query_only = ON"
         };
         let sessions = Sessions { owner: rand::random::<u32>() >> 1, generation: 0, timeout };
+        // The pool repeats a failed set-up until it times out, and then reports only the timeout.
+        let (damage, mut found_damage) = mpsc::channel(1);
         let options = if is_sqlite {
             AnyPoolOptions::new().test_before_acquire(false).after_connect(move |connection, _| {
-                Box::pin(async move { connection.execute(setup).await.map(drop) })
+                let damage = damage.clone();
+                Box::pin(async move {
+                    let result = connection.execute(setup).await.map(drop);
+                    if let Some(message) = result.as_ref().err().and_then(sqlite_damage) {
+                        let _ = damage.try_send(message);
+                    }
+                    result
+                })
             })
         } else {
             sessions.pool()
         };
         // The address of a PostgreSQL server holds a password.
         let name = if is_sqlite { address } else { "the PostgreSQL database" };
-        let connect = async |count| {
-            let options = options.clone().max_connections(count);
-            options.connect(address).await.map_err(|error| {
+        let mut connect = async |count| {
+            let pool = tokio::select! {
+                pool = options.clone().max_connections(count).connect(address) => pool,
+                Some(why) = found_damage.recv() => {
+                    bail!("the database is damaged ({why}): set it aside, and restore an intact backup")
+                }
+            };
+            pool.map_err(|error| {
                 match PostgresUrl::parse(address).and_then(|url| url.unreadable_file(&error)) {
                     Some(problem) => anyhow::Error::msg(problem),
                     None => anyhow::Error::new(error).context(format!("{name} can't be opened")),
@@ -344,6 +359,12 @@ pub(super) async fn clock(connection: &mut AnyConnection) -> Result<Timestamp> {
 pub(super) fn sqlite_address(path: &Path) -> String {
     let path = path.display().to_string().replace('%', "%25").replace('?', "%3F").replace('#', "%23");
     format!("sqlite://{path}?mode=rwc")
+}
+
+/// SQLite's message, if the error is `SQLITE_CORRUPT` or `SQLITE_NOTADB`.
+fn sqlite_damage(error: &Error) -> Option<String> {
+    let error = error.as_database_error()?;
+    matches!(error.code()?.parse::<u32>().ok()? & 0xff, 11 | 26).then(|| error.message().to_owned())
 }
 
 fn sqlite_path(address: &str) -> Option<PathBuf> {
