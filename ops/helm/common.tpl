@@ -138,6 +138,10 @@ resources:
 env:
   # fsGroup gives this group access to the secrets and to everything on the volume.
   - {name: FAIRPOST_SECRETS_GROUP, value: "{{ int64 .Values.group }}"}
+  {{- if .Values.maintenance }}
+  # The manual's scripts move a server's data only if this is set.
+  - {name: MAINTENANCE, value: "true"}
+  {{- end }}
   {{- with .Values.extraEnv }}
   {{- toYaml . | nindent 2 }}
   {{- end }}

@@ -64,11 +64,22 @@ def refusal():
 def restore():
     """Loses the volume with Ben's open mail. Cleo's mail arrives before the restore, and must not be lost."""
     PAGE.run("backup --out monday")
+    backup = Path("monday.tar").read_bytes()
+    PAGE.refuses("No such file", "backup --out monday", ("backup --out monday", "--version"))
+    assert Path("monday.tar").read_bytes() == backup, "a failed backup has replaced the last one"
+    PAGE.refuses("not found", "restore $0", ("ops/helm/", "./elsewhere/"))
+    PAGE.refuses("stop the gateway first", "restore $0", ("maintenance=true", "maintenance=false"))
+    assert "old-" not in execute(POD, "ls")
+
     shell(f"kubectl delete --wait=false pvc/data-{POD}; kubectl delete pod/{POD}")
     eventually("the gateway's refusal to start", refusal)
     postfix.submit("cleo@example.net")
 
-    PAGE.run("restore monday")
+    Path("cut.tar").write_bytes(backup[: len(backup) // 2 + 100])
+    PAGE.refuses("tar:", "restore $0", ("monday.tar", "cut.tar"))
+    for attempt in ["first", "second"]:
+        PAGE.run("restore $0", ("old-", f"old-{attempt}-"))
+    execute(POD, "sh -c 'test -s old-second-*/data/gateway.db'")
     assert "ben@example.net" in execute(POD, "fairpost-gateway mail find ben@example.net")
     execute(POD, "fairpost-gateway migrate")
     PAGE.run("fairpost-gateway --set maintenance=false")

@@ -28,9 +28,10 @@ class Page:
     def run(self, words, *replacements, **options):
         return shell(self.block(words, *replacements), **options)
 
-    def refusal(self, words, *replacements):
-        """The message of a block that must fail."""
-        return run("bash", "-euo", "pipefail", "-c", self.block(words, *replacements), codes=[1]).stderr
+    def refuses(self, message, words, *replacements):
+        """Asserts that the block fails, in a shell that goes on after errors, as an operator's does."""
+        said = run("bash", "-c", self.block(words, *replacements), codes=[1, 2]).stderr
+        assert message in said, said
 
     def assert_all_used(self):
         assert not self.unused, f"no test uses these blocks: {self.unused}"

@@ -72,6 +72,7 @@ def start(name):
 def check_escrow_file():
     """Fetches n2's file, and has two operators open it."""
     PAGE.run("cat share.escrow", as_member("n2"))
+    assert Path("n2.copy").stat().st_mode & 0o077 == 0
     return shell(
         """for name in ada ben; do
             rm -f $name.part; fairpostctl share key-part --operator $name.key --out $name.part n2.copy
@@ -127,8 +128,7 @@ def operate():
 
 
 def rebuild_a_ledger():
-    refusal = PAGE.refusal("storage rebuild")
-    assert "stop it" in refusal, refusal
+    PAGE.refuses("stop it", "storage rebuild")
     stop("n1")
     assert "old copy" in PAGE.run("storage rebuild")
     execute("fairpost-n1-0", "fairpostctl storage copy --data data --out proofs")

@@ -40,8 +40,11 @@ def lose_three_members():
 def set_up(name):
     """Steps 2 and 3. Returns the file with the member's old share."""
     if name == "n1":
+        PAGE.refuses("stop the server first", "storage paths")
         members.stop(name)
-        PAGE.run("mkdir old")
+        PAGE.run("storage paths")
+        PAGE.refuses("File exists", "storage paths")
+        PAGE.run("storage paths", ("' old", "' again"))
     else:
         differences = {
             "n2": [("--passphrase-file copy.passphrase", "--key-part ada.part --key-part ben.part")],
@@ -54,6 +57,8 @@ def set_up(name):
 
 
 def restore(name):
+    # What an interrupted copy has left.
+    execute(f"fairpost-{name}-0", "mkdir post.backup")
     PAGE.run("backup restore", as_member(name))
     PAGE.run("rm -r post.backup", as_member(name))
     shell(
