@@ -239,8 +239,9 @@ impl Day {
     /// Waits for the end of every mail, and of these tasks. Only standing still fails, however slow the machine is.
     async fn drain(&self, tasks: &str) {
         let open = "SELECT COUNT(*) FROM mails WHERE decided IS NULL AND undecidable IS NULL";
-        // The gateway keeps asking for an undecidable mail.
-        let polls = "SELECT 'follow:' || id FROM mails WHERE undecidable IS NOT NULL";
+        // The gateway keeps asking for an undecidable mail. If its invitation has never left, the withdrawal asks.
+        let polls = "SELECT CASE stage WHEN 'sealed' THEN 'withdraw:' ELSE 'follow:' END || id FROM mails \
+                     WHERE undecidable IS NOT NULL";
         let count = format!(
             "SELECT (SELECT COUNT(*) FROM tasks WHERE {tasks} AND name NOT IN ({polls})) + 10 * ({open})"
         );
