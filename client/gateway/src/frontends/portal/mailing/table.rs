@@ -179,7 +179,7 @@ fn first_row(lines: &[Line], is_file: impl Fn(&str) -> bool) -> usize {
         return 0;
     };
     let with_address = top.iter().position(|line| line.has(is_like_address)).unwrap_or(top.len());
-    let full = lines.get(with_address).map_or(0, width);
+    let full = lines.iter().find(|line| line.has(is_like_address)).map_or(0, width);
     // Headings in other words name the column of the addresses, which a row without an address leaves empty.
     let names_column = |line: &Line| !line.cell(Some(column)).is_empty() && width(line) >= full.min(2);
     let row = top.iter().take(with_address).position(|line| width(line) >= full.saturating_sub(1).max(2));

@@ -56,6 +56,7 @@ fn no_recipient_disappears_among_headings_or_quotes() {
             "Tenant;Contact;Flat\nIda;none;1;gone\nBen;b@example.net;2",
             (2, Fault::BadAddress("none".to_owned())),
         ),
+        ("Tenants;March\n1;Ida;i.pdf;\n2;Ben;b.pdf;b@example.net", (2, Fault::NoAddress)),
         ("Ida;1;\nBen;2;b@example.net", (1, Fault::NoAddress)),
         ("Ben;b@example.net\nName;E-Mail\nIda;i@example.net", (2, Fault::BadAddress("E-Mail".to_owned()))),
         ("b@example.net\t\"top floor\ni@example.net\tcellar\n", (1, Fault::StrayQuote)),
