@@ -68,6 +68,7 @@ impl Case {
             .args(line.split_whitespace())
             .current_dir(self.world.folder.path())
             .env_clear()
+            .envs(crate::fake_clock::variables())
             .stdin(Stdio::null())
             .output();
         child.unwrap()

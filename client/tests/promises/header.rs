@@ -103,6 +103,7 @@ fn run(world: &World, line: &str, input: Stdio) -> Output {
         .args(line.split_whitespace())
         .current_dir(world.folder.path())
         .env_clear()
+        .envs(crate::fake_clock::variables())
         .stdin(input)
         .output();
     command.unwrap()

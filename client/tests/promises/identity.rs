@@ -116,6 +116,7 @@ fn run(folder: &Path, environment: &[(&str, &str)], line: &str) -> Output {
         .args(line.split_whitespace())
         .current_dir(folder)
         .env_clear()
+        .envs(crate::fake_clock::variables())
         .envs(environment.iter().copied())
         .output()
         .unwrap()

@@ -15,6 +15,8 @@ mod departed;
 #[cfg(test)]
 mod evidence;
 #[cfg(test)]
+mod fake_clock;
+#[cfg(test)]
 mod guide;
 #[cfg(test)]
 mod header;

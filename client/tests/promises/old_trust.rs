@@ -112,6 +112,7 @@ async fn every_command_works_with_the_first_trust() {
             .args(line.split(' '))
             .current_dir(&folder)
             .env_clear()
+            .envs(crate::fake_clock::variables())
             .env("FAIRPOST_CLUSTER", "cluster.trust");
         command.env("XDG_STATE_HOME", folder.join(state)).output().await.unwrap()
     };

@@ -269,7 +269,13 @@ impl Desk {
 
     fn run(&self, line: &str) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_fairpost"));
-        command.args(line.split_whitespace()).current_dir(&self.folder).env_clear().output().unwrap()
+        command
+            .args(line.split_whitespace())
+            .current_dir(&self.folder)
+            .env_clear()
+            .envs(crate::fake_clock::variables())
+            .output()
+            .unwrap()
     }
 
     /// Runs a command that must end with this code; gives what it said.

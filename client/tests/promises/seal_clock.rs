@@ -86,6 +86,7 @@ impl Scene {
             .arg("mail.eml")
             .current_dir(self.folder.path())
             .env_clear()
+            .envs(crate::fake_clock::variables())
             .output()
             .await
             .unwrap();

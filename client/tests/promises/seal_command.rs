@@ -34,6 +34,7 @@ impl Desk {
             .args(arguments)
             .current_dir(&self.folder)
             .env_clear()
+            .envs(crate::fake_clock::variables())
             .output()
             .unwrap()
     }

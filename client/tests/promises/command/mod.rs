@@ -65,6 +65,7 @@ impl Desk {
             .args(line.split_whitespace())
             .current_dir(&self.folder)
             .env_clear()
+            .envs(crate::fake_clock::variables())
             // The nodes here tell no time, and `seal` would wait for it.
             .env("FAIRPOST_OFFLINE", "1")
             .stdin(Stdio::piped())

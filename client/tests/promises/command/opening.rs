@@ -147,7 +147,11 @@ async fn no_result_takes_the_place_of_what_it_is_made_from() {
     for streams in ["--output sealed.eml < sealed.eml", "sealed.eml >> sealed.eml"] {
         let line = format!("exec \"$0\" open --identity recipient.id --cluster cluster.trust {streams}");
         let mut opening = Command::new("/bin/sh");
-        opening.args(["-c", &line, env!("CARGO_BIN_EXE_fairpost")]).current_dir(&desk.folder).env_clear();
+        opening
+            .args(["-c", &line, env!("CARGO_BIN_EXE_fairpost")])
+            .current_dir(&desk.folder)
+            .env_clear()
+            .envs(crate::fake_clock::variables());
         assert_eq!(opening.status().unwrap().code(), Some(64), "{streams}");
         assert!(desk.read("sealed.eml") == before, "{streams}");
     }
@@ -163,6 +167,7 @@ async fn a_full_disk_after_the_receipt_is_no_fault_of_the_mail() {
         .args("--identity recipient.id --cluster cluster.trust sealed.eml".split_whitespace())
         .current_dir(&desk.folder)
         .env_clear()
+        .envs(crate::fake_clock::variables())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()

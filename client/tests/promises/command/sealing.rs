@@ -114,6 +114,7 @@ fn what_goes_to_standard_output_by_name_goes_between_what_others_write_there() {
         .args(["--output", "/dev/stdout", "mail.eml"])
         .current_dir(&desk.folder)
         .env_clear()
+        .envs(crate::fake_clock::variables())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
