@@ -1,6 +1,7 @@
 """Installs, backs up and restores the gateway as the manual says."""
 
 import re
+import smtplib
 import urllib.parse
 from pathlib import Path
 
@@ -46,6 +47,8 @@ def install():
     assert execute(POD, "cat /proc/1/cmdline") == "fairpost-gateway\0run\0"
     eventually("the Service", lambda: request(f"{url(10082)}/v1/openapi.json").status == 200)
     assert request(f"{url(10081)}/").status == 404
+    with smtplib.LMTP(urllib.parse.urlsplit(url(10027)).hostname, 10027, "box", timeout=60) as inbound:
+        assert inbound.ehlo()[0] == 250
     shell("kubectl --namespace mail wait pod/postfix --for condition=Ready --timeout 240s")
 
     Path("gw/customers/law.example.toml").write_text('name = "Law Example"\n')
@@ -66,6 +69,9 @@ def restore():
     PAGE.run("backup --out monday")
     backup = Path("monday.tar").read_bytes()
     PAGE.refuses("No such file", "backup --out monday", ("backup --out monday", "--version"))
+    execute(POD, "mkdir -p monday/left")
+    PAGE.refuses("is not empty", "backup --out monday")
+    execute(POD, "rm -r monday")
     assert Path("monday.tar").read_bytes() == backup, "a failed backup has replaced the last one"
     PAGE.refuses("not found", "restore $0", ("ops/helm/", "./elsewhere/"))
     PAGE.refuses("stop the gateway first", "restore $0", ("maintenance=true", "maintenance=false"))
@@ -75,10 +81,10 @@ def restore():
     eventually("the gateway's refusal to start", refusal)
     postfix.submit("cleo@example.net")
 
+    PAGE.run("restore $0")
     Path("cut.tar").write_bytes(backup[: len(backup) // 2 + 100])
-    PAGE.refuses("tar:", "restore $0", ("monday.tar", "cut.tar"))
-    for attempt in ["first", "second"]:
-        PAGE.run("restore $0", ("old-", f"old-{attempt}-"))
+    PAGE.refuses("tar:", "restore $0", ("monday.tar", "cut.tar"), ("old-", "old-cut-"))
+    PAGE.run("restore $0", ("old-", "old-second-"))
     execute(POD, "sh -c 'test -s old-second-*/data/gateway.db'")
     assert "ben@example.net" in execute(POD, "fairpost-gateway mail find ben@example.net")
     execute(POD, "fairpost-gateway migrate")
@@ -89,3 +95,8 @@ def restore():
     execute(POD, "fairpost-gateway export --out evidence example.org")
     shell(f"kubectl cp {POD}:evidence evidence")
     assert mail.BEN in "".join(path.read_text() for path in Path("evidence").rglob("*.csv"))
+
+    # Neither backups nor the move to PostgreSQL stop at a missing file.
+    execute(POD, "sh -c 'rm data/files/proofs/*'")
+    assert "missing: proofs/" in PAGE.run("backup --out monday")
+    assert Path("monday.tar").read_bytes() != backup

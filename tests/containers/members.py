@@ -140,7 +140,7 @@ def rebuild_a_ledger():
 
 
 def replace_one():
-    """A member joins while no object of the others changes, and n2 renews its escrow file."""
+    """A member joins while a mail is open and no object of the others changes. n2 renews its escrow file."""
     PAGE.run("node init --dir n1", as_member("n4"))
     add("n4", "joins=cluster.trust")
     shell("kubectl wait pod/fairpost-n4-0 --for create --for jsonpath={.status.phase}=Running --timeout 240s")
@@ -148,3 +148,5 @@ def replace_one():
     approve_and_apply()
     remove("n5")
     eventually("the renewed escrow file", lambda: "n2 for epoch 2" in check_escrow_file())
+    shell("kubectl delete pod fairpost-n4-0")
+    healthy()
