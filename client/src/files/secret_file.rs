@@ -8,7 +8,7 @@
 //!   `/dev/stdout`, is kept and written through ([`OutputPath`]; tests `a_link_stays_one_and_its_target_changes`,
 //!   `a_pipe_stays_one_and_its_reader_gets_all`, `what_a_process_has_open_is_added_to`).
 //! - A write-protected file is not replaced, even if its directory would allow it ([`OutputPath::find`]; test
-//!   `a_write_protected_file_is_not_replaced_and_nothing_is_signed`).
+//!   `a_write_protected_file_is_refused_before_signing`).
 //! - A file that can't be replaced because it is a mount point is rejected before anything is done (`is_mounted`; test
 //!   `a_file_that_is_a_mount_point_is_refused_before_anything_is_signed`).
 //! - No partial file is left behind if the process is killed while writing, if the system supports unnamed files

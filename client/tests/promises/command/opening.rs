@@ -89,7 +89,7 @@ fn refusal_of_output(mode: u32) -> (String, usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs user namespaces"]
-async fn a_write_protected_file_is_not_replaced_and_nothing_is_signed() {
+async fn a_write_protected_file_is_refused_before_signing() {
     let (message, requests) = refusal_of_output(0o444);
     assert!(requests == 0 && message.contains("the right to write"), "{requests} requests: {message}");
 }
