@@ -139,7 +139,7 @@ env:
   # fsGroup gives this group access to the secrets and to everything on the volume.
   - {name: FAIRPOST_SECRETS_GROUP, value: "{{ int64 .Values.group }}"}
   {{- if .Values.maintenance }}
-  # The manual's scripts move a server's data only if this is set.
+  # The manual's restore and recovery refuse to run without this.
   - {name: MAINTENANCE, value: "true"}
   {{- end }}
   {{- with .Values.extraEnv }}

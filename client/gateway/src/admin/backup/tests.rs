@@ -83,7 +83,7 @@ async fn a_damaged_database_is_called_damaged() {
         let error = Box::pin(restore(&empty, &backup)).await.unwrap_err();
         assert!(format!("{error:#}").contains("database is damaged"), "{error:#}");
 
-        // A gateway waits for the end of an outage.
+        // If it counted as an outage, a starting gateway would wait for its end.
         let own = Config { data: backup.clone(), ..config.clone() };
         let error = Database::open(&own.database()).await.err().unwrap();
         assert!(
