@@ -123,9 +123,8 @@ pub(super) async fn posting_certificate(
 
 /// Fetch the opening
 ///
-/// The mail with the salt of its commitment. With any proof of this mail it shows what was written. It is kept for
-/// seven days, unless your provider has set another period: from submission if it was mailed to the sender, and
-/// otherwise from the outcome.
+/// The mail with the salt of its commitment. With any proof of this mail it shows what was written. By default it is
+/// kept until seven days after the outcome, and for a letter of a mailing until 90 days after the deadline.
 #[utoipa::path(get, path = "/v1/mails/{id}/opening", operation_id = "get_opening", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The opening.", content_type = "application/octet-stream")))]
