@@ -7,6 +7,7 @@ use super::{Check, Finding, Severity, there};
 
 use crate::common::loopback_and_user;
 use crate::config::Config;
+use crate::frontends::api::support;
 use crate::services::user_certificate_ca;
 use crate::storage::encryption_at_rest::StorageCipher;
 
@@ -18,6 +19,7 @@ pub(super) async fn look(config: &Config) -> Vec<Finding> {
     let mut checks = vec![keys(config), recovery(config)];
     checks
         .extend(user_certificate_ca::all(config).map(|(certified, folder)| ends(config, certified, folder)));
+    checks.extend(support_token(config));
     checks.push(data(config));
     if checks.last().is_some_and(|data| data.level <= Severity::Note) {
         checks.extend(super::database::look(config).await);
@@ -50,6 +52,18 @@ fn recovery(config: &Config) -> Finding {
         );
     }
     check.ok(format!("{} recovery keys can decrypt the secrets in the database", config.recovery.len()))
+}
+
+fn support_token(config: &Config) -> Option<Finding> {
+    let check = Check { name: "support_token", subject: "" };
+    Some(match support::read_token(config.api.as_ref()?).transpose()? {
+        Ok(_) => check.ok("the token is readable, and long enough"),
+        Err(error) => {
+            let advice = "put a random token into api.support_token_file, with mode 0600 and the gateway's user \
+                          as its owner: the gateway does not start without it";
+            check.fails(format!("{error:#}"), advice)
+        }
+    })
 }
 
 fn ends(config: &Config, certified: user_certificate_ca::CertifiedUserGroup, folder: &Path) -> Finding {
@@ -87,7 +101,7 @@ fn data(config: &Config) -> Finding {
             .fails("the data directory cannot be inspected", "run this command as the gateway's user");
     };
     if Some(found.uid()) != loopback_and_user::user() {
-        let advice = "run the check as the gateway's user, who owns the database: `runuser -u fairpost -- \
+        let advice = "run the check as the gateway's user, who owns the database: `runuser -u fairpost-gateway -- \
                       fairpost-gateway check …`";
         return check.is(Severity::Warning, format!("{} is owned by another user", folder.display()), advice);
     }

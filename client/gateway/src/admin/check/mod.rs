@@ -8,7 +8,7 @@
 //!
 //! | where | what is checked |
 //! |---|---|
-//! | `files` | the configuration, keys and their modes, CAs, database and files |
+//! | `files` | the configuration, keys and their modes, the support token, CAs, database and files |
 //! | `operator_id` | whether all CAs have the same one, and shared settings name no customer |
 //! | `bucket` | who can read the S3 credentials, and whether they have the permissions to read |
 //! | `clusters` | whether they are reachable, and whether this machine's clock agrees |

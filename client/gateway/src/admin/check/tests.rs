@@ -408,3 +408,26 @@ fn the_manual_names_every_key() {
     let missing: Vec<_> = all.iter().filter(|key| !manual.contains(&format!("`{key}`"))).collect();
     assert!(all.len() > 25 && missing.is_empty(), "{missing:?} of {all:?}");
 }
+
+#[tokio::test]
+async fn an_unusable_support_token_is_found() {
+    let (provider, file) = (Provider::new(), tempfile::NamedTempFile::new().unwrap());
+    let api = "[api]\nlisten = '127.0.0.1:10082'";
+    let with_token = provider.config(&format!("{api}\nsupport_token_file = {:?}", file.path()));
+    let level = async |config: &Config| {
+        let found = files::look(config).await;
+        found.iter().find(|finding| finding.check == "support_token").map(|finding| finding.level)
+    };
+    assert_eq!(level(&provider.config(api)).await, None);
+    for (token, mode, expected) in [
+        ("x".repeat(32), 0o600, Severity::Ok),
+        ("x".repeat(31), 0o600, Severity::Failure),
+        ("x".repeat(32), 0o644, Severity::Failure),
+    ] {
+        std::fs::write(&file, token).unwrap();
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
+        assert_eq!(level(&with_token).await, Some(expected));
+    }
+    file.close().unwrap();
+    assert_eq!(level(&with_token).await, Some(Severity::Failure));
+}

@@ -40,7 +40,7 @@ mod raw_message;
 mod request_digest;
 mod strict_input;
 mod submit;
-mod support;
+pub(crate) mod support;
 mod turns;
 mod upload;
 mod usage;

@@ -31,7 +31,7 @@ struct Search {
     to: String,
 }
 
-pub(super) fn read_token(settings: &Settings) -> anyhow::Result<Option<Digest>> {
+pub(crate) fn read_token(settings: &Settings) -> anyhow::Result<Option<Digest>> {
     let Some(path) = &settings.support_token_file else { return Ok(None) };
     let token = secret_file::read(path)?;
     anyhow::ensure!(
