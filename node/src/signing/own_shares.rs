@@ -2,6 +2,8 @@
 //!
 //! They save work twice. A hedging client makes several contacts request the same share. And a token is verified
 //! against the share, so that no member hashes a message to the curve again (`each_member_hashes_a_message_once`).
+//! Caching the hash would save the same work, but signing a cached hash would copy the key share out of the library
+//! that wipes it.
 
 use std::sync::Arc;
 
