@@ -74,7 +74,10 @@ def restore():
     execute(POD, "rm -r monday")
     assert Path("monday.tar").read_bytes() == backup, "a failed backup has replaced the last one"
     PAGE.refuses("not found", "restore $0", ("ops/helm/", "./elsewhere/"))
-    PAGE.refuses("stop the gateway first", "restore $0", ("maintenance=true", "maintenance=false"))
+    running = [("maintenance=true", "maintenance=false"), ("kubectl exec", "timeout 240 kubectl exec")]
+    large = ("< monday.tar", "< <(head -c 32M /dev/zero && touch all-read)")
+    PAGE.refuses("stop the gateway first", "restore $0", *running, large)
+    assert Path("all-read").exists(), "containerd may never end an exec that leaves input unread"
     assert "old-" not in execute(POD, "ls")
 
     shell(f"kubectl delete --wait=false pvc/data-{POD}; kubectl delete pod/{POD}")
