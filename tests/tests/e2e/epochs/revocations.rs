@@ -123,17 +123,17 @@ async fn a_recovery_keeps_the_revocations() {
         fs::write(copy, run("fairpostctl", words, b"").await.unwrap().out).unwrap();
     }
 
-    // One survivor is enough for a backup.
+    // One survivor is enough for a backup, although it cannot show that the others have no more.
     (1..4).for_each(|node| lost.kill(node).unwrap());
     let (dir, backup) = (text(&lost.path()), text(&lost.path().join("backup")));
     let save = ["backup", "save", "--timeout", "20", "--dir", &dir, &backup];
-    assert!(ctl(0, &save).await.contains("1 certificate revocations"));
+    assert!(ctl(2, &save).await.contains("1 certificate revocations"));
     fs::write(lost.path().join("backup/revocations"), "damaged").unwrap();
     let verified =
         run("fairpostctl", ["backup", "verify", "--cluster", &format!("{dir}/cluster.trust"), &backup], b"")
             .await;
     assert!(String::from_utf8_lossy(&verified.unwrap().out).contains("NOT valid"));
-    ctl(0, &save).await;
+    ctl(2, &save).await;
     lost.kill(0).unwrap();
 
     let names = copies.iter().map(|(name, copy)| (*name, Some(copy.as_path()))).chain([("n5", None)]);
