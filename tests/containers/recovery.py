@@ -61,9 +61,9 @@ def restore(name):
     execute(f"fairpost-{name}-0", "mkdir post.backup")
     PAGE.run("backup restore", as_member(name))
     PAGE.run("rm -r post.backup", as_member(name))
-    shell(
-        f"kubectl wait pod/fairpost-{name}-0 --for create --for jsonpath={{.spec.containers[0].ports}} --timeout 240s"
-    )
+    # `kubectl wait --for create` would be content with the old pod, and then fail when that is deleted.
+    ports = f"kubectl get pod/fairpost-{name}-0 --ignore-not-found --output jsonpath={{.spec.containers[0].ports}}"
+    eventually("the server's pod", lambda: shell(ports))
 
 
 def recover():
