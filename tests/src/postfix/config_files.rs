@@ -78,7 +78,8 @@ pub(super) fn master_cf(folder: &Path, ports: &Ports) -> anyhow::Result<String> 
     let own = format!(
         "{} inet n - n - - smtpd -o {}
 cleanup unix n - n - 0 cleanup
-qmgr unix n - n 300 1 qmgr
+# If a retry finds its queue file still locked, only this timer finds the mail again, after a minute.
+qmgr unix n - n 5 1 qmgr
 tlsmgr unix - - n 1000? 1 tlsmgr
 rewrite unix - - n - - trivial-rewrite
 bounce unix - - n - 0 bounce
