@@ -62,13 +62,18 @@ pub fn table(report: &Report) -> String {
     for problem in backups.into_iter().flatten().chain(report.escrow_problems()) {
         text.push_str(&format!("backup   {problem}\n"));
     }
-    for Alarm { text: alarm, acknowledged_until, .. } in &report.alarm_details {
-        let known = acknowledged_until.as_deref().map(|until| format!(" (acknowledged until {until})"));
-        text.push_str(&format!("alarm    {alarm}{}\n", known.unwrap_or_default()));
+    for alarm in &report.alarm_details {
+        let known = alarm.acknowledged_until.as_deref().map(|until| format!(" (acknowledged until {until})"));
+        text.push_str(&format!("alarm    {}{}\n", with_name(alarm), known.unwrap_or_default()));
     }
     text.push('\n');
     text.push_str(&table::text(std::iter::once(HEAD.map(str::to_owned)).chain(report.nodes.iter().map(row))));
     text
+}
+
+/// The alarm's text, and the name by which the runbooks and `alarm acknowledge` know it.
+fn with_name(Alarm { alarm, text, .. }: &Alarm) -> String {
+    alarm.map_or_else(|| text.clone(), |name| format!("{text} [{name}]"))
 }
 
 fn hand_over(
@@ -88,13 +93,17 @@ fn hand_over(
 }
 
 fn history(
-    ReplicationStatus { epoch, holders, verdicts, fetching, .. }: &ReplicationStatus,
+    ReplicationStatus { epoch, holders, verdicts, fetching, is_lost, is_disputed }: &ReplicationStatus,
     members: usize,
 ) -> String {
-    let mut text = format!(
-        "history  epoch {epoch}: {} of {members} members store it, {verdicts} verdicts",
-        holders.len()
-    );
+    let mut text = if *is_lost || *is_disputed {
+        format!("history  epoch {epoch}: records are missing, {verdicts} verdicts are left")
+    } else {
+        format!(
+            "history  epoch {epoch}: {} of {members} members store it, {verdicts} verdicts",
+            holders.len()
+        )
+    };
     for FetchProgress { member, verdicts, expected_verdicts, seconds_left } in fetching {
         text.push_str(&format!("; {member} is fetching it, {verdicts} of {expected_verdicts}"));
         match seconds_left {
@@ -111,7 +120,7 @@ pub fn line(report: &Report) -> String {
     let ready = report.nodes.iter().filter(|node| node.ready).count();
     let loud = report.alarm_details.iter().find(|alarm| alarm.acknowledged_until.is_none());
     let first = match loud {
-        Some(alarm) => format!("; {}", alarm.text),
+        Some(alarm) => format!("; {}", with_name(alarm)),
         None if report.is_acknowledged() => "; all alarms are acknowledged".into(),
         None => String::new(),
     };

@@ -38,10 +38,14 @@ pub struct ReplicationStatus {
     pub epoch: u32,
     /// The current members that have a complete copy.
     pub holders: Vec<String>,
-    /// The most verdicts that a member has archived.
+    /// The most verdicts that a member has archived. Of a lost or disputed epoch, the most that `f + 1` have, so that
+    /// no single member sets the extent of a loss.
     pub verdicts: u64,
     /// Whether none of the responding members has a complete copy, or is about to get one.
     pub is_lost: bool,
+    /// Whether more than `f` members know of missing records, while others claim a complete copy, or expect one.
+    #[serde(skip)]
+    pub is_disputed: bool,
     pub fetching: Vec<FetchProgress>,
 }
 
@@ -133,10 +137,19 @@ impl<'a> Answers<'a> {
         });
         let is_coming =
             [HoldingState::Fetching, HoldingState::HandingOver].map(|state| self.is_any(epoch, state));
+        let is_unclaimed = holders.is_empty() && is_coming == [false; 2];
+        let is_lost = is_unclaimed && self.all.len() >= quorum.q();
+        let partial_copies =
+            holdings.iter().filter(|holding| holding.state() == HoldingState::Partial).count();
+        let is_disputed = !is_unclaimed && partial_copies > quorum.f() && holders.len() < quorum.q();
+        let mut counts = Vec::from_iter(holdings.iter().map(|holding| holding.verdicts));
+        counts.sort_unstable();
+        let ignored_counts = if is_lost || is_disputed { quorum.f() } else { 0 };
         ReplicationStatus {
             epoch,
-            verdicts: holdings.iter().map(|holding| holding.verdicts).max().unwrap_or_default(),
-            is_lost: holders.is_empty() && is_coming == [false; 2] && self.all.len() >= quorum.q(),
+            verdicts: counts.into_iter().nth_back(ignored_counts).unwrap_or_default(),
+            is_lost,
+            is_disputed,
             holders,
             fetching: fetching.collect(),
         }
@@ -196,25 +209,59 @@ impl<'a> Answers<'a> {
         })
     }
 
+    /// The names of the members that report missing records of the epoch, and those of the others.
+    fn names_by_gap(&self, epoch: u32) -> [String; 2] {
+        let has_gap = |status: &NodeStatus| {
+            holding(status, epoch)
+                .is_some_and(|it| matches!(it.state(), HoldingState::Missing | HoldingState::Partial))
+        };
+        [true, false].map(|expected| {
+            let members = self.all.iter().filter(|(_, status)| has_gap(status) == expected);
+            Vec::from_iter(members.map(|(member, _)| member.name.as_str())).join(", ")
+        })
+    }
+
     fn alarm(&self, history: &ReplicationStatus) -> Option<Finding> {
         let (epoch, held, needed) = (history.epoch, history.holders.len(), self.view.quorum().q());
         let late = if epoch + 1 == self.view.epoch() { self.not_taken_over() } else { Vec::new() };
+        let [with_gap, without_gap] = self.names_by_gap(epoch);
         let text = if history.is_lost {
-            let what = if self.is_any(epoch, HoldingState::Partial) { "a part of " } else { "" };
+            let loss = if self.is_any(epoch, HoldingState::Partial) {
+                format!(
+                    "no member has all records of epoch {epoch}: {} verdicts are left, and only the other mails can't \
+                     be opened or proved",
+                    history.verdicts
+                )
+            } else {
+                format!("no member has a copy of epoch {epoch}, so its mails can't be opened or proved")
+            };
             let text = format!(
-                "no member has a copy of {what}epoch {epoch}, so its mails can't be opened or proved: start a machine \
-                 that has it, or run `fairpostctl backup restore` on one member"
+                "{loss}: start a machine that has them, run `fairpostctl backup restore` on one member, or else \
+                 acknowledge the loss"
             );
             return Some((AlarmKind::HistoryLost, None, text));
+        } else if history.is_disputed {
+            format!(
+                "the copies of epoch {epoch} disagree: records are missing according to {with_gap}, but not according \
+                 to {without_gap}. If that lasts, restore the same backup, the newest, on {without_gap} and then on \
+                 the others: `fairpostctl backup restore`"
+            )
         } else if !late.is_empty() {
             format!(
                 "the servers of epoch {epoch} have not handed their pending mails over to {} yet: keep them running",
                 late.join(", ")
             )
         } else if held < needed {
+            let repair = if with_gap.is_empty() || without_gap.is_empty() {
+                String::new()
+            } else {
+                format!(
+                    ". If {with_gap} cannot fetch it from {without_gap}, restore the same backup on all of them"
+                )
+            };
             format!(
                 "{held} members have a copy of the log of epoch {epoch}, but {needed} are required: keep \
-                 the machines of former members running"
+                 the machines of former members running{repair}"
             )
         } else {
             return None;
@@ -282,5 +329,40 @@ mod tests {
         let outage = report([Archived; 4], |probes| (1..3).for_each(|place| down(probes, place)));
         let earlier = &outage.earlier_epochs[0];
         assert_eq!((earlier.is_handed_over, &earlier.shares_left[..]), (true, &["n4".to_owned()][..]));
+    }
+
+    fn report_with_counts(states: [HoldingState; 4], counts: [u64; 4]) -> Report {
+        report(states, |probes| {
+            for (index, count) in counts.into_iter().enumerate() {
+                answer(probes, index).status.history.as_mut().unwrap().epochs[0].verdicts = count;
+            }
+        })
+    }
+
+    #[test]
+    fn the_alarm_names_disagreeing_copies() {
+        for claim in [Archived, InLedger, Fetching, HandingOver] {
+            for gap in [Partial, Missing] {
+                let disputed = report([gap, gap, gap, claim], |_| ());
+                let text = &disputed.alarm_details[0].text;
+                assert!(
+                    ["n1, n2, n3", " n4", "restore the same backup"].iter().all(|it| text.contains(it)),
+                    "{text}"
+                );
+            }
+        }
+        assert!(alarms(&report([Archived, Archived, Archived, Partial], |_| ())).is_empty());
+    }
+
+    #[test]
+    fn no_single_count_sets_a_loss() {
+        for (state, lie) in [(Partial, 0), (Partial, u64::MAX), (Archived, u64::MAX)] {
+            let states = [Partial, Partial, Partial, state];
+            let loss = HistoryLoss::of(&report_with_counts(states, [477, 477, 477, lie]).history).unwrap();
+            assert!(loss.covers_copy(0, 477) && !loss.covers_copy(0, 476), "{loss}");
+            assert!(!loss.covers(&report_with_counts(states, [9, 9, 9, lie]).history[0]), "a further loss");
+        }
+        let lost = report_with_counts([Partial; 4], [477; 4]);
+        assert!(lost.alarm_details[0].text.contains("477 verdicts are left"), "{lost:?}");
     }
 }

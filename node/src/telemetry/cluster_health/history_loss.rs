@@ -13,10 +13,11 @@ const PREFIX: &str = "(verdicts left by epoch: ";
 pub struct HistoryLoss(Vec<(RangeInclusive<u32>, u64)>);
 
 impl HistoryLoss {
-    /// `None` if no epoch is lost.
+    /// `None` if no epoch is lost or disputed.
     pub fn of(history: &[ReplicationStatus]) -> Option<Self> {
-        let mut lost =
-            Vec::from_iter(history.iter().filter(|it| it.is_lost).map(|it| (it.epoch, it.verdicts)));
+        let mut lost = Vec::from_iter(
+            history.iter().filter(|it| it.is_lost || it.is_disputed).map(|it| (it.epoch, it.verdicts)),
+        );
         lost.sort_unstable();
         let runs = lost.chunk_by(|one, next| (one.0 + 1, one.1) == *next);
         let runs = runs.filter_map(|run| Some((run.first()?.0..=run.last()?.0, run.first()?.1)));
@@ -63,6 +64,7 @@ mod tests {
             epoch,
             verdicts,
             is_lost: true,
+            is_disputed: false,
             holders: Vec::new(),
             fetching: Vec::new(),
         };

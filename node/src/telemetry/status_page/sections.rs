@@ -137,6 +137,9 @@ impl Display for Alarms<'_> {
         )?;
         for alarm in self.0.iter().take(ALARMS) {
             write!(f, "<li>{}", EscapedText(&alarm.text))?;
+            if let Some(name) = alarm.alarm {
+                write!(f, " [{name}]")?;
+            }
             if let Some(until) = &alarm.acknowledged_until {
                 write!(f, "<small>acknowledged until {}</small>", DateElement(until))?;
             }
