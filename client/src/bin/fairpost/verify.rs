@@ -506,7 +506,7 @@ impl VerdictReport {
             let (result, detail) = match (&failed, report) {
                 (Some((at, error)), _) if *at == place => ("failed", error.clone()),
                 (Some((at, _)), _) if *at < place => ("not done", String::new()),
-                (_, Some(report)) => passed(place, report),
+                (_, Some(report)) => passed(place, proof, report),
                 _ => ("passed", String::new()),
             };
             Step { name, result, detail }
@@ -540,7 +540,7 @@ impl VerdictReport {
 }
 
 /// How a step ended that did not fail.
-fn passed(place: usize, report: &Report) -> (&'static str, String) {
+fn passed(place: usize, proof: &Proof, report: &Report) -> (&'static str, String) {
     let terms = &report.terms;
     let detail = match (place, &report.opening) {
         (0, _) => format!("cluster {}", report.cluster),
@@ -558,10 +558,12 @@ fn passed(place: usize, report: &Report) -> (&'static str, String) {
             format!("the sealed content differs from what the sender signed: {garbage}")
         }
         (_, ContentCheck::NotShown) if report.verdict == Verdict::Released => {
-            return (
-                "not done",
-                "content not shown: give --mail, and a proof that discloses the mail's key".to_owned(),
-            );
+            let advice = if terms.protocol == fairpost::Protocol::Cmp2 && proof.disclosure.is_none() {
+                "this proof lacks the mail's key, so only the sender's opening (--opening) can show it"
+            } else {
+                "give --mail"
+            };
+            return ("not done", format!("content not shown: {advice}"));
         }
         (_, ContentCheck::NotShown) => return ("not done", "nothing to open".to_owned()),
     };

@@ -96,6 +96,7 @@ async fn stale_share_copies_lose_no_epoch_silently() {
         run("fairpost", desk.words("verify --cluster @backup/cluster.trust @late.proof"), b"").await.unwrap();
     // Without the sealed mail, the content is not shown.
     assert_eq!(verified.code, Some(5), "{verified:?}");
+    says(&String::from_utf8_lossy(&verified.out), "only the sender's opening (--opening)");
     says(&desk.fails(1, &format!("{SAVE} @backup")).await, "if a recovery has abandoned that epoch");
     // Also if only its trust file tells of that epoch.
     fs::create_dir(desk.path("emptied")).unwrap();
