@@ -39,6 +39,8 @@ use crate::reconfiguration::sign_next_config::SignatureRequester;
 use crate::reconfiguration::{fetch_previous_epoch_votes, sign_next_config};
 
 const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun yet";
+const OTHER_BRANCH: &str = "this cluster configuration does not continue the server's own, because a disaster \
+    recovery has abandoned one of them: stop the servers from before that recovery";
 /// An epoch that begins sooner than this starts its engine without delay.
 const STAGGERED_START_LEAD: Span = Span::from_seconds(10);
 
@@ -244,6 +246,10 @@ impl Epochs for ReconfigurationService {
             ClusterSignedConfig::new(trust, starts).map_err(|error| malformed("starts", &error))
         });
         let begun = begun.await?;
+        // A server without an epoch may have heard of either branch, and goes by its approved change.
+        if self.engines.newest().is_some() && begun.trust.conflicts_with(&self.history.trust()) {
+            return Err(not_now(&OTHER_BRANCH));
+        }
         let epoch = begun.trust.view().epoch();
         let mut delay = Duration::ZERO;
         if let Some(before) = self.engines.get(epoch - 1) {

@@ -35,8 +35,10 @@ pub struct Peer {
 }
 
 impl Peer {
+    /// A former member speaks for no epoch after its last: an old server would mean an abandoned one of that number.
     pub fn holding(&self, epoch: u32) -> Option<&Holding> {
-        self.holdings.as_ref()?.epochs.get(epoch as usize).filter(|holding| holding.epoch == epoch)
+        let holding = self.holdings.as_ref()?.epochs.get(epoch as usize)?;
+        (holding.epoch == epoch && epoch <= self.epoch).then_some(holding)
     }
 
     async fn ask_holdings(self) -> Self {
@@ -58,12 +60,14 @@ impl Peer {
 }
 
 impl HistoryReplicator {
-    /// Adopts this trust if it extends the newest one known.
+    /// Adopts this trust if it continues the newest one known, and any recovery that this server waits for.
     pub fn learn(&self, trust: &Trust) {
         self.0.options.newest.send_if_modified(|newest| {
-            let (known, epoch) = (newest.view().digest(), newest.view().epoch());
-            let is_newer =
-                trust.view().epoch() > epoch && trust.view_of(epoch).map(View::digest) == Some(known);
+            let epoch = newest.view().epoch();
+            let recovery = self.0.recovery.get().filter(|change| change.epoch() > epoch);
+            let is_abandoned = recovery
+                .is_some_and(|change| trust.at(change.epoch()).is_some_and(|it| !change.leads_to(&it)));
+            let is_newer = trust.continues(newest) && trust.view().epoch() > epoch && !is_abandoned;
             if is_newer {
                 *newest = Arc::new(trust.clone());
             }
@@ -72,16 +76,23 @@ impl HistoryReplicator {
         self.list_peers();
     }
 
+    /// Adopts the trust of an epoch that starts here. While it waited, the server may have heard of another branch.
+    pub(crate) fn learn_own_epoch(&self, own: &Arc<Trust>) {
+        self.0.options.newest.send_if_modified(|newest| {
+            let is_missing = newest.cluster() == own.cluster() && !newest.continues(own);
+            if is_missing {
+                *newest = Arc::clone(own);
+            }
+            is_missing
+        });
+    }
+
     /// Asks the members of the newest known view for a newer one.
     pub async fn refresh_trust(&self) {
         let (known, peers) = (self.trust(), self.peers());
         let asked: Vec<_> =
             peers.iter().filter(|peer| peer.is_current).map(|peer| peer.ask_trust(&known)).collect();
-        let recovery = self.0.recovery.get().filter(|change| change.epoch() > known.view().epoch());
-        let is_abandoned = |trust: &Trust| {
-            recovery.is_some_and(|change| trust.at(change.epoch()).is_some_and(|it| !change.leads_to(&it)))
-        };
-        for trust in join_all(asked).await.into_iter().flatten().filter(|trust| !is_abandoned(trust)) {
+        for trust in join_all(asked).await.into_iter().flatten() {
             self.learn(&trust);
         }
     }
@@ -146,6 +157,10 @@ impl HistoryReplicator {
     /// Records which members have erased their key share of this view's epoch, as reported by the member itself or by
     /// more than `f` members.
     pub(super) fn record_erasures(&self, view: &View) -> Result<(), store::Error> {
+        // Until an epoch runs here, `view` may be an abandoned one.
+        if self.engines().is_empty() {
+            return Ok(());
+        }
         let (epoch, peers, faults) = (view.epoch(), self.peers(), self.trust().view().quorum().f());
         let erased = (0_u16..).zip(view.members()).filter(|(index, member)| {
             let says =

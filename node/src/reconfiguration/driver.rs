@@ -212,18 +212,17 @@ impl ReconfigurationDriver {
     async fn adopt(self: Arc<Self>, begun: ClusterSignedConfig, delay: Duration) -> Result<(), Error> {
         let own = Arc::clone(&self);
         let (begun, is_new) =
-            spawn_blocking(move || own.put_next(&begun).map(|is_new| (begun, is_new))).await??;
+            spawn_blocking(move || own.store_next_view(&begun).map(|is_new| (begun, is_new))).await??;
         if is_new {
             tokio::spawn(self.tell(begun, delay));
         }
         Ok(())
     }
 
-    /// Whether that is new.
-    fn put_next(&self, begun: &ClusterSignedConfig) -> Result<bool, Error> {
+    /// Stores the next epoch's view. Returns false if it is stored already, or does not follow this epoch.
+    fn store_next_view(&self, begun: &ClusterSignedConfig) -> Result<bool, Error> {
         let (own, next) = (&self.ending.trust, begun.trust.view());
-        if begun.trust.cluster() != own.cluster() || next.epoch() != own.view().epoch() + 1 {
-            // One of a later epoch, or this one's own: nothing is to be done.
+        if !begun.follows(own) {
             return Ok(false);
         }
         let _writing = self.ending.writing.lock();

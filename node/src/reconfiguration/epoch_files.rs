@@ -29,14 +29,16 @@ pub enum Error {
 }
 
 /// Truncates `trust` to the epoch of the data directory `data`. A server keeps running that epoch even if it was given
-/// a newer trust file.
+/// a newer trust file, or one of another branch.
 ///
 /// # Errors
 ///
 /// If the epoch's files can't be read.
 pub fn at_own_epoch(data: &Path, trust: Trust) -> Result<Trust, Error> {
-    let own = EpochFilePaths::new(data).own(&trust)?.map_or(0, |own| own.trust.view().epoch());
-    Ok(trust.at(own).unwrap_or(trust))
+    Ok(match EpochFilePaths::new(data).own(&trust)? {
+        Some(own) if own.trust.conflicts_with(&trust) => own.trust,
+        own => trust.at(own.map_or(0, |own| own.trust.view().epoch())).unwrap_or(trust),
+    })
 }
 
 /// Reads and writes the files that record an epoch's reconfiguration state.
@@ -188,7 +190,9 @@ impl EpochFilePaths {
 
     /// The next epoch, once its view is signed. Views that are in `known` are not verified again.
     pub fn next(&self, known: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
-        begun(&self.next, |bytes| Trust::parse_after(bytes, known))
+        let next = begun(&self.next, |bytes| Trust::parse_after(bytes, known))?;
+        // Versions before 0.7.0 may have stored an abandoned view.
+        Ok(next.filter(|next| !next.trust.conflicts_with(known)))
     }
 
     pub fn put_next(&self, next: &ClusterSignedConfig) -> Result<(), Error> {
@@ -386,7 +390,34 @@ fn put(path: &Path, bytes: &[u8]) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::cluster::token_of;
+    use fairpost_proto::epoch::{EpochStart, write_starts};
+
     use super::*;
+    use crate::testing::World;
+
+    #[test]
+    fn stored_views_of_another_branch_are_ignored() {
+        let (world, data) = (World::new(), tempfile::tempdir().unwrap());
+        let followed_by = |trust: &Trust, root: &[u8]| {
+            let view =
+                trust.view().successor(world.view.constitution().clone(), 1, Digest::of(root)).unwrap();
+            let starts = [0, 1, 2].map(|member| world.sign(member, EpochStart::new(&view, Timestamp::EPOCH)));
+            let (token, mut trust) = (token_of(&world.shares, &view.message()), trust.clone());
+            trust.extend(view, token).unwrap();
+            ClusterSignedConfig::new(trust, write_starts(&starts)).unwrap()
+        };
+        let (own, abandoned) =
+            (followed_by(&world.trust(), b"own"), followed_by(&world.trust(), b"abandoned"));
+        let files = EpochFilePaths::new(data.path());
+        files.put_own(&own).unwrap();
+        for (branch, is_next) in [(&own, true), (&abandoned, false)] {
+            let next = followed_by(&branch.trust, b"next");
+            files.put_next(&next).unwrap();
+            assert_eq!(files.next(&own.trust).unwrap().is_some(), is_next);
+            assert_eq!(at_own_epoch(data.path(), next.trust).unwrap().to_bytes(), own.trust.to_bytes());
+        }
+    }
 
     #[test]
     fn a_recovered_start_outlasts_its_own_file() {

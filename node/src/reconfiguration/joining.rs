@@ -459,7 +459,8 @@ impl JoiningServer {
                 view.epoch()
             )));
         }
-        if !self.0.change.change().leads_to(&begun.trust) {
+        let change = self.0.change.change();
+        if !change.leads_to(&begun.trust) || change.loss().is_some() && !begun.is_after_loss() {
             return Err(Error::Begun(
                 "the cluster has applied a different reconfiguration than this server's".into(),
             ));

@@ -103,6 +103,7 @@ impl EpochRuntime {
     ) -> Result<Self, Error> {
         describe_metrics();
         let trust = Arc::new(at_own_epoch(&config.data, load_trust(&config, Some(&host.history.trust()))?)?);
+        host.history.learn_own_epoch(&trust);
         let view = trust.view();
         let found = view.parameters().feature_level;
         FeatureLevel::new(found).ok_or(Error::Level { found })?;

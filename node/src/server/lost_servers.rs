@@ -12,7 +12,7 @@ use fairpost_api::tls::Credentials;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::conditions_client::ConditionsClient;
 use fairpost_api::v1::{GetConditionsRequest, GetTrustRequest};
-use fairpost_proto::cluster_config::{Member, View};
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use tokio::task::spawn_blocking;
@@ -40,7 +40,7 @@ pub(super) async fn watch(own: LocalStatus, credentials: Credentials) {
     };
     let epoch = recovered.view().epoch().saturating_sub(1);
     let Some(lost) = recovered.view_of(epoch) else { return };
-    let (own, recovered, credentials) = (&own, recovered.view(), &credentials);
+    let (own, recovered, credentials) = (&own, &recovered, &credentials);
     let watch_one = |old| async move {
         let Member { name, address, .. }: &Member = old;
         loop {
@@ -62,7 +62,7 @@ pub(super) async fn watch(own: LocalStatus, credentials: Credentials) {
 /// A new server may have the old one's address and identity, so an answer alone proves nothing. `None` without one.
 async fn runs_old_epoch(
     old: &Member,
-    recovered: &View,
+    recovered: &Trust,
     known: Arc<Trust>,
     credentials: &Credentials,
 ) -> Option<bool> {
@@ -74,11 +74,11 @@ async fn runs_old_epoch(
     let mut public = ClusterClient::new(channel.clone()).max_decoding_message_size(trust::MAX_BYTES);
     let bytes = answered(ANSWER, public.get_trust(GetTrustRequest {})).await.ok()?.trust;
     let theirs = spawn_blocking(move || Trust::parse_for(&bytes, known.cluster())).await.ok()?.ok()?;
-    if theirs.view_of(recovered.epoch()).map(View::digest) != Some(recovered.digest()) {
+    if !theirs.continues(recovered) {
         return Some(true);
     }
     // An old server that has heard of the recovery goes on all the same. Only a running epoch answers, or refuses.
-    let mut lost = ConditionsClient::new(for_epoch(channel, recovered.epoch().checked_sub(1)?))
+    let mut lost = ConditionsClient::new(for_epoch(channel, recovered.view().epoch().checked_sub(1)?))
         .max_decoding_message_size(limits::STATUS);
     let answer = within(ANSWER, lost.get_conditions(GetConditionsRequest {})).await;
     Some(answer.err().is_none_or(|status| status.code() == Code::PermissionDenied))

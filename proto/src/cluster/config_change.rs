@@ -424,7 +424,11 @@ impl Change {
         let view = trust.view();
         let commitment = view.constitution().commitment.clone();
         view.previous().is_some_and(|log| {
-            let expected = self.view(trust, commitment, log.log_size, log.log_root);
+            // An abandoned key refresh can have the same members as the recovery.
+            let expected = match self.loss {
+                Some(_) => self.view_after_loss(trust, commitment),
+                None => self.view(trust, commitment, log.log_size, log.log_root),
+            };
             expected.is_ok_and(|expected| expected.digest() == view.digest())
         })
     }

@@ -120,7 +120,8 @@ impl Trust {
     }
 
     /// Combines [`Trust::parse_after`] and [`Trust::parse_for`], for a trust file received from a server of the `known`
-    /// cluster.
+    /// cluster. The result may be of another branch, whose proofs stay valid: adopt it only if it
+    /// [continues](Trust::continues) `known`.
     pub fn parse_update(bytes: &[u8], known: &Self) -> Result<Self, Error> {
         Self::read(bytes, Some(known.cluster()), &known.views)
     }
@@ -191,6 +192,20 @@ impl Trust {
     fn push(&mut self, view: View, token: Token) {
         self.current = view.clone();
         self.views.push((view, token));
+    }
+
+    /// Whether this trust has all views of `known`, and perhaps later ones. Only then may it replace `known`.
+    ///
+    /// A higher epoch does not show that: a recovery from stale key shares forks the chain of views, and both branches
+    /// have valid signatures.
+    pub fn continues(&self, known: &Self) -> bool {
+        // A view's digest covers its predecessor's.
+        self.view_of(known.current.epoch()).is_some_and(|view| view.digest() == known.current.digest())
+    }
+
+    /// Whether the two are different branches of one cluster. Nothing in them shows which one is abandoned.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        self.cluster() == other.cluster() && !self.continues(other) && !other.continues(self)
     }
 
     /// This trust as it was in `epoch`; `None` if it has no such epoch.

@@ -35,6 +35,23 @@ fn views_follow_one_another() {
 }
 
 #[test]
+fn only_the_same_branch_continues_a_trust() {
+    let followed_by = |trust: &Trust, skew| {
+        let view = successor(trust.view(), |draft| draft.parameters.skew = Span::from_seconds(skew));
+        let ((view, token), mut next) = (sealed(view), trust.clone());
+        next.extend(view, token).unwrap();
+        next
+    };
+    let (genesis, foreign) = (&world().trust, &foreign_trust(world()));
+    let (recovered, abandoned) = (&followed_by(genesis, 7), &followed_by(genesis, 8));
+    let all =
+        [genesis, recovered, &followed_by(recovered, 7), abandoned, &followed_by(abandoned, 8), foreign];
+    assert_eq!(all.map(|it| it.continues(genesis)), [true, true, true, true, true, false]);
+    assert_eq!(all.map(|it| it.continues(recovered)), [false, true, true, false, false, false]);
+    assert_eq!(all.map(|it| it.conflicts_with(recovered)), [false, false, false, true, true, false]);
+}
+
+#[test]
 fn known_views_change_no_result() {
     let (genesis, second) = (&world().trust, second_view());
     let fork = successor(&world().genesis, |draft| draft.parameters.skew = Span::from_seconds(7));

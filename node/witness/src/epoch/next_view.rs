@@ -95,6 +95,11 @@ impl ClusterSignedConfig {
         Ok(Self { trust, starts, from })
     }
 
+    /// Whether this view ends the newest epoch of `own`, whose members then freeze and erase their key shares.
+    pub fn follows(&self, own: &Trust) -> bool {
+        self.trust.continues(own) && self.trust.view().epoch() == own.view().epoch() + 1
+    }
+
     /// The latest time at which an exchange of the previous epoch can expire.
     pub fn last_deadline_before(&self) -> Timestamp {
         epoch::last_deadline(self.trust.view(), self.from)

@@ -35,6 +35,8 @@ pub(super) enum DisabledSafetyRule {
     Freeze,
     /// The choice of the next view is forgotten.
     NextView,
+    /// Any signed view with the next number ends an epoch, as in release 6b4504e0.
+    Predecessor,
     /// A start need not be later than that of the member's own epoch.
     Boundary,
     /// A start may be anywhere after that.

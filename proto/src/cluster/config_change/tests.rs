@@ -249,4 +249,10 @@ fn what_was_lost_stays_undecided() {
     assert!(matches!(begins(&ordinary, &[41, 42]), Err(epoch::Error::NoLoss)));
     let other = Change::after_loss(&cluster.trust, draft(&[1, 2, 3, 5], 1), end(), loss).unwrap();
     assert!(matches!(begins(&other, &[41, 42]), Err(epoch::Error::NoLoss)));
+    // A key refresh has the same members, but is not the recovery.
+    let commitment = view.constitution().commitment.clone();
+    let refresh = ordinary.view(&cluster.trust, commitment, 1, Digest::of(b"log")).unwrap();
+    let mut abandoned = cluster.trust.clone();
+    abandoned.extend(refresh.clone(), sign(&cluster.shares, &refresh)).unwrap();
+    assert!(ordinary.leads_to(&abandoned) && !change.leads_to(&abandoned));
 }

@@ -1,9 +1,12 @@
-//! A disaster recovery, with any time of loss, and a backup of any age on each server.
+//! A disaster recovery, with any time of loss, and a backup of any age on each server. The views that it
+//! abandons are announced again in every later epoch.
 
 use std::rc::Rc;
 
+use fairpost_fixtures::cluster::token_of;
 use fairpost_proto::config_change::{ApprovedChange, Change};
-use fairpost_proto::ids::Span;
+use fairpost_proto::epoch::{EpochStart, write_starts};
+use fairpost_proto::ids::{Digest, Span};
 use fairpost_proto::trust::Trust;
 use rand::Rng as _;
 
@@ -17,7 +20,35 @@ use crate::simulation::LIAR;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::testing::{after, signing_key};
 
+/// Views that the lost servers had signed after the epoch whose shares were recovered.
+pub(super) struct AbandonedBranch {
+    fork_epoch: usize,
+    views: Vec<Rc<ClusterSignedConfig>>,
+}
+
 impl Cluster<'_> {
+    /// Lets each abandoned branch be one view longer than the cluster's, and announces all its views to all members.
+    pub(super) fn replay_abandoned_views(&mut self) {
+        let (newest, now) = (self.newest(), self.now());
+        for AbandonedBranch { fork_epoch, views } in &mut self.abandoned {
+            let (fork, world) = (&*self.plan[*fork_epoch].trust, &self.plan[*fork_epoch].stage.world);
+            while *fork_epoch + views.len() <= newest {
+                let mut trust = views.last().map_or(fork, |last| &last.trust).clone();
+                let config = fork.view().constitution().clone();
+                let view = trust.view().successor(config, 1, Digest::of(b"abandoned")).unwrap();
+                let starts = HONEST.map(|member| world.sign(member, EpochStart::new(&view, now)));
+                let token = token_of(&world.shares, &view.message());
+                trust.extend(view, token).unwrap();
+                views.push(Rc::new(ClusterSignedConfig::new(trust, write_starts(&starts)).unwrap()));
+            }
+        }
+        for seat in (self.oldest..=newest).flat_map(|epoch| HONEST.map(|member| (epoch, member))) {
+            for view in self.abandoned.iter().flat_map(|branch| &branch.views) {
+                self.announce_view(seat, view);
+            }
+        }
+    }
+
     /// All servers stop, and the next epoch begins at once.
     pub(super) fn recover(&mut self, fork: bool) {
         self.rush_some();
@@ -52,6 +83,7 @@ impl Cluster<'_> {
         let revocations: RevocationList = seats.flat_map(|seat| self.revoked_at(seat)).collect();
         self.histories.values_mut().for_each(|history| *history = History::default());
         (self.oldest, self.recovered) = (new, new);
+        self.abandoned.push(AbandonedBranch { fork_epoch: old, views: Vec::new() });
         self.start_epoch(fork, starts.to_vec());
         for member in HONEST {
             self.member((new, member)).place.disk(|disk| {

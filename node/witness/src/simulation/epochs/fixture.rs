@@ -17,6 +17,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::log_entry::ClientCommand;
+use fairpost_proto::merkle;
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold_signing::{
     KeyShare, Message, Polynomial, Token, reshared_commitment, reshared_share,
@@ -214,7 +215,8 @@ impl Fixture {
         let mut change = ApprovedChange::new(Change::new(&trust, draft, after(100_000)).unwrap());
         change.approve(&trust, &signing_key(OPERATOR)).unwrap();
         let (shares, proved) = reshare(old, change.change(), random);
-        let logs = [b"one", b"two"].map(|root| (1, Digest::of(root)));
+        // With an empty log, a disaster recovery can lead to the planned view too.
+        let logs = [(0, merkle::empty_root()), (1, Digest::of(b"rival"))];
         let view = change.change().view(&trust, proved.commitment().clone(), logs[0].0, logs[0].1).unwrap();
         trust.extend(view.clone(), token_of(&old.shares, &view.message())).unwrap();
         let proposals = logs.map(|log| ProposedView::new(change.clone(), proved.clone(), log));

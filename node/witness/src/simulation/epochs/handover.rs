@@ -120,6 +120,25 @@ impl Cluster<'_> {
         }
         self.runs.push(run);
         self.starts.push(starts);
+        self.replay_abandoned_views();
+    }
+
+    /// Announces a view to the member. Returns the next view that it has stored afterwards.
+    pub(super) fn announce_view(
+        &self,
+        seat: Seat,
+        announced: &Rc<ClusterSignedConfig>,
+    ) -> Option<Rc<ClusterSignedConfig>> {
+        let is_next = match self.mutant {
+            Some(DisabledSafetyRule::Predecessor) => announced.trust.view().epoch() as usize == seat.0 + 1,
+            _ => announced.follows(&self.plan[seat.0].trust),
+        };
+        self.member(seat).place.disk(|disk| {
+            if is_next {
+                disk.epoch.next.get_or_insert(Rc::clone(announced));
+            }
+            disk.epoch.next.clone()
+        })
     }
 
     /// The member learns of the next epoch, and freezes if that has begun.
@@ -128,7 +147,9 @@ impl Cluster<'_> {
             return;
         };
         let member = self.member(seat);
-        let next = member.place.disk(|disk| Rc::clone(disk.epoch.next.get_or_insert(Rc::clone(next))));
+        let next = self.announce_view(seat, next).expect("the next view is refused");
+        let planned = self.plan[seat.0 + 1].trust.view();
+        assert_eq!(next.trust.view().digest(), planned.digest(), "an abandoned view ends an epoch");
         member.place.tenure().end_with(member.place.successor().unwrap().as_ref(), Some(&next));
         let is_over = member.now(self.clock).clock > next.from;
         if is_over && !next.has_closings() {

@@ -32,6 +32,7 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
+use self::disaster::AbandonedBranch;
 use self::events::{Event, WEIGHTS};
 use self::fixture::{ACTS, CREATED, Fixture, Mail, PlannedEpoch, SEEDS};
 use self::storage::History;
@@ -77,6 +78,8 @@ struct Cluster<'f> {
     disasters: f64,
     /// The first epoch after the last disaster.
     recovered: usize,
+    /// For each disaster, the branch of views that it has abandoned.
+    abandoned: Vec<AbandonedBranch>,
     /// Some member takes the mails that were created up to this time for older than a disaster.
     lost_until: Timestamp,
     /// The certificates whose revocation an operator has submitted.
@@ -111,6 +114,7 @@ impl<'f> Cluster<'f> {
             lies: [0.0; 7],
             disasters: if seed.is_multiple_of(DISASTROUS) { 0.5 } else { 0.05 },
             recovered: 0,
+            abandoned: Vec::new(),
             lost_until: Timestamp::EPOCH,
             submitted: BTreeSet::new(),
             revoked: BTreeMap::new(),

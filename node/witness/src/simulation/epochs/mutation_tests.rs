@@ -18,8 +18,12 @@ fn is_found_from(first: u64, mutant: DisabledSafetyRule, violation: &str) -> u64
         }
         play(&fixture, Some(mutant), *seed).is_err_and(|it| it.contains(violation))
     };
-    let needs_disaster =
-        matches!(mutant, DisabledSafetyRule::StartAfterLoss | DisabledSafetyRule::CertifiedAfterLoss);
+    let needs_disaster = matches!(
+        mutant,
+        DisabledSafetyRule::StartAfterLoss
+            | DisabledSafetyRule::CertifiedAfterLoss
+            | DisabledSafetyRule::Predecessor
+    );
     let seeds = (first..).filter(|seed| !needs_disaster || seed.is_multiple_of(DISASTROUS));
     let seed = seeds.take(3_000).find(fails).expect("no seed shows the violation");
     assert_eq!(play(&fixture, None, seed).err(), None);
@@ -55,6 +59,11 @@ fn a_lifted_freeze_is_found() {
 #[test]
 fn a_second_next_view_is_found() {
     is_found(DisabledSafetyRule::NextView, "two next views");
+}
+
+#[test]
+fn an_adopted_abandoned_view_is_found() {
+    is_found(DisabledSafetyRule::Predecessor, "an abandoned view ends an epoch");
 }
 
 #[test]
