@@ -183,6 +183,19 @@ impl Error {
         Self::Rejected(Rejection { code, reason, message })
     }
 
+    /// The end of this error's text, if that reports the servers' answers.
+    pub(super) fn last_message_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::NotReached { failures }
+            | Self::NoQuorum { failures }
+            | Self::NotBelieved { failures }
+            | Self::NotEnough { failures, .. }
+            | Self::TooFewShares { failures, .. } => failures.last_mut().map(|failure| &mut failure.message),
+            Self::Rejected(rejection) => Some(&mut rejection.message),
+            _ => None,
+        }
+    }
+
     /// Whether the same call can succeed later without any change by the caller. Retrying is always safe; this says
     /// whether it can help.
     pub const fn is_retryable(&self) -> bool {

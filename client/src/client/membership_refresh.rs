@@ -10,6 +10,9 @@
 //! A newer view needs one answer, since it is signed by the cluster's key. A view is confirmed when a quorum of its
 //! members knows none newer, or nobody is left to ask. Unless that happens quickly, the addresses in earlier views are
 //! asked too: one of them may be the only one that still answers.
+//!
+//! A view is newer only if it [continues](Trust::continues) the client's. One of another branch is never adopted and
+//! confirms nothing, but calls that fail report it (tests in `tests/promises/old_trust.rs`).
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,6 +31,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::nodes::{Node, NodeList};
 use super::{Client, Error};
 use crate::messages::sealed_mail::SealedMail;
+use crate::pki::trust::ViewConflict;
 
 /// How long a view is used without asking for a newer one.
 pub(crate) const FRESH: Duration = Duration::from_secs(60);
@@ -44,11 +48,12 @@ pub(super) struct LatestClusterConfig {
     refreshed: Mutex<Refreshed>,
 }
 
-/// When its members were last asked for a newer view.
+/// When its members were last asked for a newer view, and the last answer from another branch.
 #[derive(Default)]
 struct Refreshed {
     started: Option<Instant>,
     confirmed: Option<Instant>,
+    conflict: Option<ViewConflict>,
 }
 
 /// What a server knows of the cluster's views.
@@ -77,10 +82,10 @@ impl LatestClusterConfig {
         is_due
     }
 
-    /// Switches to `trust`, unless a concurrent call has already reached that epoch.
+    /// Switches to `trust`, unless a concurrent call has already reached that epoch, or taken another branch.
     fn adopt(&self, trust: Trust, roster: NodeList) {
         self.view.send_if_modified(|known| {
-            let is_newer = trust.view().epoch() > known.0.view().epoch();
+            let is_newer = trust.continues(&known.0) && trust.view().epoch() > known.0.view().epoch();
             if is_newer {
                 *known = (Arc::new(trust), Arc::new(roster));
                 *self.refreshed() = Refreshed::default();
@@ -112,6 +117,19 @@ impl Client {
     /// The newest trust file that this client and its clones have learned of. Sends no request.
     pub fn known_trust(&self) -> Arc<Trust> {
         Arc::clone(&self.newest.view.borrow().0)
+    }
+
+    /// The last server whose trust file has conflicted with [`Client::known_trust`], if any. Sends no request.
+    pub fn view_conflict(&self) -> Option<ViewConflict> {
+        self.newest.refreshed().conflict.clone()
+    }
+
+    /// Appends the advice for a conflict, if there was one, to an error that the servers' answers have caused.
+    pub(super) fn with_view_conflict(&self, mut error: Error) -> Error {
+        if let Some((message, conflict)) = error.last_message_mut().zip(self.view_conflict()) {
+            message.push_str(&format!(". Also, {conflict}"));
+        }
+        error
     }
 
     /// Returns a copy of this client, pinned to the newest view that it knows.
@@ -208,13 +226,14 @@ impl Client {
 
     /// The first trust file from any server that is newer than this client's.
     async fn newer_trust(&self) -> Option<Trust> {
-        let known = self.trust.to_bytes().len();
+        let known = &self.trust.to_bytes();
+        let members = self.trust.view().members().iter().zip(&self.roster.nodes);
         let mut members: FuturesUnordered<_> =
-            self.roster.nodes.iter().map(|node| self.trust_of(node, known)).collect();
+            members.map(|(member, node)| self.trust_of(member, node, known)).collect();
         let ask_former = |member| async move {
             sleep(HEAD_START).await;
             let Ok(node) = Node::new(member, self.options) else { return Reply::Failed };
-            self.trust_of(&node, known).await
+            self.trust_of(member, &node, known).await
         };
         let mut former: FuturesUnordered<_> =
             former_members(&self.trust).into_iter().map(ask_former).collect();
@@ -237,21 +256,23 @@ impl Client {
         None
     }
 
-    /// Asks one server. This client's own trust has `known` bytes.
-    async fn trust_of(&self, node: &Node, known: usize) -> Reply {
+    /// Asks one server. `known` is the encoding of this client's trust.
+    async fn trust_of(&self, member: &Member, node: &Node, known: &[u8]) -> Reply {
         let mut cluster =
             ClusterClient::new(node.channel.clone()).max_decoding_message_size(trust::MAX_BYTES + 16);
         let Ok(Ok(given)) = timeout(self.options.attempt, cluster.get_trust(GetTrustRequest {})).await else {
             return Reply::Failed;
         };
-        let (given, cluster) = (given.into_inner().trust, self.trust.cluster());
-        // Views are only appended, so the usual answer costs no signature check.
-        if given.len() <= known {
+        let given = given.into_inner().trust;
+        if given == known {
             return Reply::NoneNewer;
         }
         match Trust::parse_update(&given, &self.trust) {
-            Ok(trust) if trust.cluster() == cluster && trust.view().epoch() > self.trust.view().epoch() => {
-                Reply::Newer(Box::new(trust))
+            Ok(trust) if self.trust.continues(&trust) => Reply::NoneNewer,
+            Ok(trust) if trust.continues(&self.trust) => Reply::Newer(Box::new(trust)),
+            Ok(trust) if trust.conflicts_with(&self.trust) => {
+                self.newest.refreshed().conflict = Some(ViewConflict::new(member));
+                Reply::Failed
             }
             _ => Reply::Failed,
         }

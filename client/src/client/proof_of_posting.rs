@@ -39,7 +39,9 @@ impl Client {
         let end = Instant::now() + self.options.deadline;
         let ask = |client: Self| async move { client.ask_for_postings(identity, mail, end).await };
         // Members of a view that has ended can still sign, so no result stands until the view is confirmed.
-        self.following(Duration::ZERO, end, ask, |_| false).await
+        self.following(Duration::ZERO, end, ask, |_| false)
+            .await
+            .map_err(|error| self.with_view_conflict(error))
     }
 
     async fn ask_for_postings(

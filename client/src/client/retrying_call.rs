@@ -94,7 +94,9 @@ impl Client {
             }
             async move { client.ask_members(question, tally, |given| judge(&client.trust, given)).await }
         };
-        self.following(FRESH, end, ask, |result| matches!(result, Ok(Some(_)))).await
+        self.following(FRESH, end, ask, |result| matches!(result, Ok(Some(_))))
+            .await
+            .map_err(|error| self.with_view_conflict(error))
     }
 
     async fn ask_members<R: FromCombinedSignature, T>(

@@ -101,7 +101,9 @@ impl Client {
         let digests = digests.chain(keys).take(MOST_DIGESTS).map(|digest| digest.as_bytes().to_vec());
         let request = &GetRevokedRequest { certificates: digests.collect() };
         let ask = |client: Self| async move { client.ask_for_revocation(request).await };
-        self.following(FRESH, Instant::now() + self.options.deadline, ask, |_| false).await
+        self.following(FRESH, Instant::now() + self.options.deadline, ask, |_| false)
+            .await
+            .map_err(|error| self.with_view_conflict(error))
     }
 
     async fn ask_for_revocation(

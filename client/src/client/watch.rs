@@ -292,7 +292,8 @@ impl Watch<'_> {
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
         self.alone += self.left.elapsed();
         let waiting = Waiting(self);
-        waiting.0.event().await
+        let event = waiting.0.event().await;
+        event.map_err(|error| waiting.0.client.with_view_conflict(error))
     }
 
     async fn event(&mut self) -> Result<Option<Event>, Error> {

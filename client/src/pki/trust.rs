@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::armor;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::trust as proto;
 
 pub use fairpost_proto::trust::Trust;
@@ -38,6 +39,25 @@ pub enum Error {
     /// The trust file does not verify.
     #[error("cannot verify the trust file: {0}")]
     Trust(#[from] proto::Error),
+}
+
+/// A server has answered with a trust file that [conflicts](Trust::conflicts_with) with the caller's. Only the
+/// cluster's operators know which one is current, so the text advises asking them.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "server {name} at {address} has a cluster configuration that conflicts with your trust file, so a disaster \
+     recovery has abandoned one of the two: ask the cluster's operators for the current trust file"
+)]
+pub struct ViewConflict {
+    name: String,
+    address: String,
+}
+
+impl ViewConflict {
+    /// The conflict with this server.
+    pub fn new(server: &Member) -> Self {
+        Self { name: server.name.clone(), address: server.address.clone() }
+    }
 }
 
 /// Reads and checks the trust file at `path`, or the one in a mail that was saved there.
@@ -76,11 +96,7 @@ pub fn kept(folder: &Path, trust: &Trust) -> PathBuf {
 /// Returns `trust`, or the same cluster's trust file that [`keep`] has cached in the directory, if that continues it
 /// with later views. One that has other views is from epochs that a disaster recovery has abandoned.
 pub fn newest(folder: &Path, trust: Trust) -> Trust {
-    let (epoch, view) = (trust.view().epoch(), trust.view().digest());
-    let newer = |kept: &Trust| {
-        kept.view().epoch() > epoch && kept.view_of(epoch).is_some_and(|it| it.digest() == view)
-    };
-    load(&kept(folder, &trust)).ok().filter(newer).unwrap_or(trust)
+    load(&kept(folder, &trust)).ok().filter(|cached| cached.continues(&trust)).unwrap_or(trust)
 }
 
 /// Caches a trust file in the directory, for [`newest`], so that a trust file from years ago still leads to today's

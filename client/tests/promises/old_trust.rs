@@ -1,4 +1,5 @@
-//! Tests that an outdated trust file of a cluster gives the same results as the newest one.
+//! Tests that an outdated trust file of a cluster gives the same results as the newest one, and that no client
+//! moves to another branch of views.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::sync::Arc;
@@ -137,4 +138,66 @@ async fn every_command_works_with_the_first_trust() {
     for line in ["verify --mail sealed.eml proof", "verify --mail sealed.eml posting"] {
         assert!(run(line, "none").await.status.success(), "{line}");
     }
+}
+
+const ADVICE: &str = "ask the cluster's operators for the current trust file";
+
+#[tokio::test]
+async fn no_client_adopts_an_abandoned_view() {
+    // The abandoned branch is shorter than the recovered one, as long, or longer.
+    for length in 1..=3 {
+        let first = World::new();
+        let second = first.successor();
+        let recovered = second.successor();
+        let abandoned = (0..length).fold(Arc::clone(&first), |world, _| world.successor());
+        first.tell(&abandoned.trust);
+        let _nodes =
+            [first.serve([Honest, Dead, Dead, Dead]), second.serve([Dead; 4]), recovered.serve([Dead; 4])];
+        let options = Options { deadline: Duration::from_millis(200), ..Options::default() };
+        let client = Client::new(recovered.trust.clone(), options).unwrap();
+        assert_eq!(client.latest_trust().await.to_bytes(), recovered.trust.to_bytes());
+        let (sender, mail) = (&recovered.sender, recovered.sealed_mail(Protocol::Cmp2));
+        for error in [
+            client.redeem(&recovered.recipient, &mail).await.unwrap_err(),
+            client.post(sender, &mail).await.unwrap_err(),
+            client.revocation(sender).await.unwrap_err(),
+            client.watch(sender, &mail).unwrap().next().await.unwrap_err(),
+        ] {
+            assert!(error.is_retryable() && error.to_string().ends_with(ADVICE), "{error}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lagging_server_is_no_conflict() {
+    let first = World::new();
+    let next = first.successor();
+    first.tell(&first.trust);
+    let _nodes = [first.serve([Honest; 4]), next.serve([Dead; 4])];
+    let client = client(&next.trust);
+    client.latest_trust().await;
+    assert_eq!(client.view_conflict(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_installed_trust_file_replaces_the_abandoned() {
+    let first = World::new();
+    let (abandoned, recovered) = (first.successor(), first.successor());
+    let _nodes = [first.serve([Honest; 4]), abandoned.serve([Dead; 4]), recovered.serve([Honest; 4])];
+    let folder = recovered.write_files();
+    std::fs::write(folder.join("sealed"), recovered.seal(Protocol::Cmp2).1).unwrap();
+    let open_with = async |trust: &Trust| {
+        trust::save(&folder.join("cluster.trust"), trust).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_fairpost"));
+        command
+            .args("open --cluster cluster.trust --identity recipient.id sealed".split(' '))
+            .current_dir(&folder);
+        command.env_clear().envs(crate::fake_clock::variables()).env("XDG_STATE_HOME", &folder);
+        let output = command.output().await.unwrap();
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).contains(ADVICE))
+    };
+    assert_eq!(open_with(&abandoned.trust).await, (false, true));
+    std::fs::create_dir_all(folder.join("fairpost")).unwrap();
+    trust::keep(&folder.join("fairpost"), &abandoned.successor().trust).unwrap();
+    assert_eq!(open_with(&recovered.trust).await, (true, false));
 }

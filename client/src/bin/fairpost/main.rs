@@ -91,6 +91,9 @@ fn main() -> ExitCode {
         Ok(exit) => exit.into(),
         Err(error) => {
             say!("fairpost: {}", exit::text(&error));
+            if let Some(advice) = trust_cache::conflict_advice(&error) {
+                say!("fairpost: {advice}");
+            }
             exit::of(&error).into()
         }
     }

@@ -1,21 +1,30 @@
 //! Caches the latest trust file of each cluster, so that a trust file from years ago still leads to today's servers.
 //!
 //! It is cached in the user's state directory (XDG Base Directory Specification) under the cluster's id. The trust file
-//! itself is never changed. The cache can only add later views: it must have the same cluster key.
+//! itself is never changed. The cache can only add later views: it must continue the trust file.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::Duration;
 use std::{env, fs};
 
 use fairpost::client::{Client, Options};
-use fairpost::trust::{self, Trust};
+use fairpost::trust::{self, Trust, ViewConflict};
 use tokio::time::timeout;
 
 use crate::files::{block_on, load_trust};
 
 /// How long a command that also works offline waits for the cluster.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The first conflict that a client of this command has seen.
+static VIEW_CONFLICT: OnceLock<ViewConflict> = OnceLock::new();
+
+/// Advice for a failed command, unless `error` has it. An abandoned view also fails offline checks, such as a CA's.
+pub(crate) fn conflict_advice(error: &anyhow::Error) -> Option<String> {
+    VIEW_CONFLICT.get().map(ToString::to_string).filter(|advice| !format!("{error:#}").contains(advice))
+}
 
 fn folder() -> Option<PathBuf> {
     let named = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
@@ -65,6 +74,9 @@ impl Deref for CachingClient {
 
 impl Drop for CachingClient {
     fn drop(&mut self) {
+        if let Some(conflict) = self.view_conflict() {
+            VIEW_CONFLICT.get_or_init(|| conflict);
+        }
         let known = self.known_trust();
         if known.view().epoch() > self.trust().view().epoch()
             && let Some(folder) = folder()
