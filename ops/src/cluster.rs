@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fairpost::client::{self, Client};
+use fairpost::trust::ViewConflict;
 use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::audit_client::AuditClient;
@@ -174,37 +175,40 @@ pub async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
 /// Like `latest_trust`, but for a command that is about to call the members: each call times out after `patience`, and
 /// the slowest `f` members are not awaited.
 pub async fn newest_trust(trust: Trust, patience: Duration) -> Trust {
-    newest_trust_from(None, trust, patience).await
+    newest_trust_from(None, trust, patience).await.0
 }
 
-/// Like [`newest_trust`], but asks these `servers`, if given, in place of the members.
-pub(crate) async fn newest_trust_from(
+/// Like [`newest_trust`], but asks these `servers`, if given, in place of the members. Also returns a server that has
+/// answered with another branch of views.
+pub async fn newest_trust_from(
     servers: Option<&[Member]>,
     mut trust: Trust,
     patience: Duration,
-) -> Trust {
+) -> (Trust, Option<ViewConflict>) {
     loop {
-        let (known, bytes, quorum) = (trust.view(), trust.to_bytes(), trust.view().quorum());
-        let asked = servers.unwrap_or(known.members()).iter().map(|member| async move {
+        let (known, quorum) = (&trust, trust.view().quorum());
+        let asked = servers.unwrap_or(known.view().members()).iter().map(|member| async move {
             let mut client = public(member, patience)?.max_decoding_message_size(trust::MAX_BYTES);
-            Some(timeout(patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?.into_inner().trust)
+            let response = timeout(patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?;
+            Some((member, Trust::parse_update(&response.get_ref().trust, known).ok()?))
         });
         let (mut asked, mut current, mut newer) = (asked.collect::<FuturesUnordered<_>>(), 0, None);
+        let mut conflict = None;
         while newer.is_none() && current < quorum.n() - quorum.f() {
             match asked.next().await {
-                Some(Some(said)) if said.len() > bytes.len() => {
-                    let extends =
-                        |new: &Trust| new.view_of(known.epoch()).map(View::digest) == Some(known.digest());
-                    newer = Trust::parse_update(&said, &trust).ok().filter(extends);
+                Some(Some((_, found))) if known.continues(&found) => current += 1,
+                Some(Some((_, found))) if found.continues(known) => newer = Some(found),
+                Some(Some((member, found))) if found.conflicts_with(known) => {
+                    conflict = Some(ViewConflict::new(member))
                 }
-                Some(said) => current += usize::from(said.is_some()),
+                Some(_) => {}
                 None => break,
             }
         }
         drop(asked);
         match newer {
             Some(newer) => trust = newer,
-            None => return trust,
+            None => return (trust, conflict),
         }
     }
 }

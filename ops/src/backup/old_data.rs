@@ -6,7 +6,6 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use fairpost_node::store::{NO_TOKEN, PastEpochStore, read_stored_proofs};
-use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::Token;
@@ -158,9 +157,7 @@ fn read_backup(
     take: &mut dyn FnMut(Result<VerdictRecord, String>),
 ) -> Result<(), Error> {
     // It may have abandoned epochs, or be another cluster's. Those proofs must not go unseen.
-    let is_unknown =
-        |own: &Trust| trust.view_of(own.view().epoch()).map(View::digest) != Some(own.view().digest());
-    let own = read_trust(&folder.join(TRUST)).ok().filter(is_unknown);
+    let own = read_trust(&folder.join(TRUST)).ok().filter(|own| !trust.continues(own));
     let trust = own.as_ref().unwrap_or(trust);
     for path in evidence_files(folder)? {
         if numbers_in(&file_name(&path)).0 > Some(trust.view().epoch()) {

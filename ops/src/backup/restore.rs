@@ -191,11 +191,9 @@ pub fn restore_as(
     summary.open = import.count_open()?;
     epochs.extend(&import.salvaged_epochs);
     for &past in epochs.range(..epoch) {
-        let mut gap = finish(&history, &saved, &backups, past, contradicted > 0)?;
-        if let Some(gap) = gap.as_mut().filter(|_| import.salvaged_epochs.contains(&past)) {
-            gap.reason.push_str(", except for what still verifies in the damaged files");
-        }
-        restored.gaps.extend(gap);
+        let is_salvaged = import.salvaged_epochs.contains(&past);
+        let gap = finish(&history, &saved, &backups, past, contradicted > 0, is_salvaged)?;
+        restored.gaps.extend(gap.map(|gap| with_extent(gap, &backups, history.state(past).verdicts)));
         summary.exchanges += history.state(past).verdicts;
     }
     history.database().flush_logs()?;
@@ -247,6 +245,7 @@ fn finish(
     backups: &[Contents<'_>],
     epoch: u32,
     is_forked: bool,
+    is_salvaged: bool,
 ) -> Result<Option<IncompleteEpoch>, Error> {
     // The log of another branch does not fill a hole.
     let sizes =
@@ -256,6 +255,7 @@ fn finish(
         let lost = || backup.lost_of(epoch).find(|lost| !backups.iter().any(|it| it.is_replaced(lost, size)));
         backup
             .missing_leaves(epoch, size)
+            .map(|ranges| if is_salvaged { "its log is damaged".to_owned() } else { ranges })
             .or_else(|| Some(format!("{} may have had more verdicts", lost()?.name)))
     });
     let on_servers = backups
@@ -295,6 +295,18 @@ fn finish(
     };
     let lack = lack.or_else(earlier).filter(|_| state.completeness != EpochImportStatus::Complete);
     Ok(lack.map(|reason| IncompleteEpoch { epoch, reason }))
+}
+
+/// Adds how much is restored, and how much of the listed log is lost. The latter is an upper bound, because a mail can
+/// have several log records.
+fn with_extent(mut gap: IncompleteEpoch, backups: &[Contents<'_>], verdicts: u64) -> IncompleteEpoch {
+    let listed = backups.iter().map(|backup| backup.known_size(gap.epoch)).max().unwrap_or_default();
+    let restored = backups.iter().map(|backup| backup.leaves(gap.epoch)).fold(verdicts, u64::max);
+    gap.reason.push_str(&format!("; the verdicts of {verdicts} mails are restored"));
+    if let lost @ 1.. = listed.saturating_sub(restored) {
+        gap.reason.push_str(&format!(", and up to {lost} of the backup's {listed} log records are lost"));
+    }
+    gap
 }
 
 /// The size that the log has reached at least. An unlisted part that is damaged counts with its first leaf.
@@ -345,7 +357,7 @@ impl Branch {
         };
         let found = folders.iter().filter_map(|folder| settings::read_trust(&folder.join(TRUST)).ok());
         let found = found.filter(|it| it.cluster() == own.cluster());
-        let saved = found.filter(|it| it.view().epoch() > own.view().epoch() || differs(it).is_some());
+        let saved = found.filter(|it| !own.continues(it));
         let saved = saved.max_by_key(|it| it.view().epoch()).unwrap_or_else(|| own.clone());
         // A member that lags, or joins late, gets the later epochs from its peers.
         let follows_backup = match &stage {

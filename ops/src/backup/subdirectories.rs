@@ -34,7 +34,7 @@ fn has_more(folder: &Path, inner: &Path, is_apart: bool) -> Result<bool, Error> 
     let (own, other) = (read_trust(&folder.join(TRUST))?, read_trust(&inner.join(TRUST))?);
     let (inventory, is_whole) = Inventory::of(&other, evidence_files(inner)?)?;
     Ok(!is_whole
-        || other.view().epoch() > own.view().epoch()
+        || !own.continues(&other)
         || revocations::has_more(inner, folder)?
         || inventory.exceeds(&Inventory::of(&own, evidence_files(folder)?)?.0, is_apart)?)
 }

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use fairpost_ops::cluster::{Cluster, newest_trust};
+use fairpost_ops::cluster::{Cluster, newest_trust_from};
 use fairpost_ops::settings;
 use fairpost_proto::trust::Trust;
 
-use super::{ExitError, block_on};
+use super::{ExitError, block_on, warn};
 
 /// The default timeout for a call to one member.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -60,17 +60,24 @@ pub(crate) struct ClusterFileArgs {
     pub(crate) operator: Option<PathBuf>,
 }
 
+/// Extends `trust` with the cluster's newer views, and warns of a member that is on another branch.
+fn follow_views(trust: Trust, timeout: Duration) -> anyhow::Result<Trust> {
+    let (trust, conflict) = block_on(newest_trust_from(None, trust, timeout))?;
+    conflict.into_iter().for_each(warn);
+    Ok(trust)
+}
+
 impl ClusterFileArgs {
     pub(crate) fn open(&self, patience: Duration) -> anyhow::Result<Cluster> {
         let files = self.or_exported();
         let cluster = Cluster::open(&files.trust()?, &files.operator()?, patience)?;
-        Ok(Cluster { trust: block_on(newest_trust(cluster.trust, patience))?, ..cluster })
+        Ok(Cluster { trust: follow_views(cluster.trust, patience)?, ..cluster })
     }
 
     /// Reads the trust file, and extends it with any newer epochs that the cluster reports.
     pub(crate) fn newest_trust(&self) -> anyhow::Result<Trust> {
         let trust = settings::read_trust(&self.or_exported().trust()?)?;
-        Ok(block_on(newest_trust(trust, DEFAULT_TIMEOUT))?)
+        follow_views(trust, DEFAULT_TIMEOUT)
     }
 
     /// Fills in omitted options from environment variables. Clap's own `env` treats a variable like a flag, so one that

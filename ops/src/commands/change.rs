@@ -125,7 +125,7 @@ pub(crate) enum ReconfigurationCommand {
         #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         timeout: u64,
         /// Afterwards, wait up to this many seconds until the cluster is healthy but for acknowledged losses, so that
-        /// departed members can be shut down.
+        /// departed members can be shut down. A recovery that has lost records waits only until all are ready.
         #[arg(long, value_name = "SECONDS", conflicts_with = "dry_run")]
         #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
         wait: Option<u64>,
@@ -133,9 +133,9 @@ pub(crate) enum ReconfigurationCommand {
         #[arg(value_name = "FILE", required = true)]
         copies: Vec<PathBuf>,
     },
-    /// Replace your trust file with the cluster's newest one, after verifying that it has the same cluster key.
+    /// Replace your trust file with the cluster's newest one, after verifying that it continues yours.
     #[command(after_help = "Example:\n  fairpostctl change fetch --cluster cluster.trust\n\n\
-            Exit codes: 0 the trust file is up to date, 1 it can't be read or written, 64 wrong usage.")]
+            Exit codes: 0 done, 1 the trust file can't be read or written, 64 wrong usage.")]
     Fetch {
         #[command(flatten)]
         files: ClusterFileArgs,
@@ -324,8 +324,15 @@ fn trust_for(files: &ClusterFileArgs, change: &ApprovedChange) -> anyhow::Result
 /// Replaces the trust file with the cluster's newest one.
 fn fetch(path: &Path) -> anyhow::Result<String> {
     let trust = settings::read_trust(path)?;
-    let newest = block_on(cluster::latest_trust(trust.clone()))??;
+    let (newest, conflict) = block_on(async {
+        let client = fairpost::Client::new(trust.clone(), fairpost::client::Options::default())?;
+        anyhow::Ok((client.latest_trust().await, client.view_conflict()))
+    })??;
+    conflict.iter().for_each(warn);
     let (epoch, before) = (newest.view().epoch(), trust.view().epoch());
+    if epoch == before && conflict.is_some() {
+        return Ok(format!("No server continues epoch {epoch}: {} is unchanged.\n", path.display()));
+    }
     if epoch == before {
         return Ok(format!("No server knows of an epoch after {epoch}: {} is up to date.\n", path.display()));
     }
@@ -395,7 +402,8 @@ fn apply(
         Cluster { trust: applied.trust.clone(), operator: operator.clone(), patience: DEFAULT_TIMEOUT };
     block_on(Box::pin(reconfiguration::follow_up(&cluster, &acknowledged)))?.into_iter().for_each(warn);
     let Some(seconds) = wait else { return Ok(ExitCode::SUCCESS) };
-    let (line, code) = health::wait_after_change(applied.trust, operator, seconds)?;
+    let (line, code) =
+        health::wait_after_change(applied.trust, operator, seconds, change.change().loss().is_some())?;
     print(&line)?;
     Ok(code)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Parser;
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
-use fairpost_ops::status::{self, Report};
+use fairpost_ops::status::{self, ClusterHealth, Report};
 use fairpost_proto::trust::Trust;
 use tokio::time::{Instant, sleep};
 
@@ -36,17 +36,20 @@ pub(crate) struct Health {
 impl RunCommand for Health {
     fn run(self) -> anyhow::Result<ExitCode> {
         let is_good_enough = |report: &Report| self.acknowledged && report.is_acknowledged();
-        let (report, code) = check(self.cluster.glance()?, is_good_enough, self.wait.unwrap_or_default())?;
+        let (report, code) =
+            check(self.cluster.glance()?, is_good_enough, |_| false, self.wait.unwrap_or_default())?;
         print(&format!("{}\n", status::line(&report)))?;
         status::unrecoverable(&report).into_iter().for_each(warn);
         Ok(code.into())
     }
 }
 
-/// Polls for up to `seconds` until the exit code is 0. Returns the last report, and its code.
+/// Polls for up to `seconds` until the exit code is 0 or the report is final.
+/// Returns the last report, and its code.
 fn check(
     mut cluster: Cluster,
     is_good_enough: impl Fn(&Report) -> bool,
+    is_final: impl Fn(&Report) -> bool,
     seconds: u64,
 ) -> anyhow::Result<(Report, u8)> {
     block_on(async {
@@ -54,7 +57,7 @@ fn check(
         loop {
             let report = status::survey(&cluster).await?;
             let code = if is_good_enough(&report) { 0 } else { report.state.exit_code() };
-            if code == 0 || Instant::now() >= until {
+            if code == 0 || is_final(&report) || Instant::now() >= until {
                 return Ok((report, code));
             }
             sleep(EVERY).await;
@@ -68,16 +71,27 @@ pub(crate) fn wait_after_change(
     trust: Trust,
     operator: OperatorCredentials,
     seconds: u64,
+    is_recovery: bool,
 ) -> anyhow::Result<(String, ExitCode)> {
     tell("waiting until the cluster is healthy; `fairpostctl status` shows the progress");
     let cluster = Cluster { trust, operator, patience: DEFAULT_TIMEOUT };
-    let (report, code) = check(cluster, status::has_only_acknowledged_losses, seconds)?;
+    // After a recovery, no former member is left to supply the records.
+    let is_final = |report: &Report| {
+        is_recovery
+            && report.state == ClusterHealth::Degraded
+            && report.nodes.iter().all(|node| node.ready)
+            && report.history.iter().any(|past| past.is_lost)
+    };
+    let (report, code) = check(cluster, status::has_only_acknowledged_losses, is_final, seconds)?;
     let line = format!("{}\n", status::line(&report));
     if code == 0 {
         return Ok((line, ExitCode::SUCCESS));
     }
-    tell(
-        "done, but the cluster is not healthy yet: keep all servers running, and use `fairpostctl health --wait`",
-    );
+    tell(if is_final(&report) {
+        "done: the cluster decides new mails, but has lost records, so `history-lost` keeps it degraded: see \
+         docs/operating/runbooks-lost-records.md"
+    } else {
+        "done, but the cluster is not healthy yet: keep all servers running, and use `fairpostctl health --wait`"
+    });
     Ok((line, DEGRADED.into()))
 }

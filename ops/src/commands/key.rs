@@ -126,7 +126,7 @@ impl RunCommand for ClusterKeyCommand {
                 write_trust(&out, &made)?;
                 output.show(&made, |made| words(made, &out))?;
                 if let Some(seconds) = wait {
-                    let (line, code) = health::wait_after_change(made.trust, operator, seconds)?;
+                    let (line, code) = health::wait_after_change(made.trust, operator, seconds, false)?;
                     if output.is_for_people() {
                         print(&line)?;
                     }

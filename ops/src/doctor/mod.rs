@@ -95,7 +95,9 @@ pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
             && let Ok(mut cluster) = Cluster::open(&config.trust, &config.identity, subject.patience)
         {
             cluster.trust = settings::own_trust(&config).unwrap_or(cluster.trust);
-            if own.as_ref().is_none_or(|own| own.view().epoch() < cluster.view().epoch()) {
+            if own.as_ref().is_none_or(|own| {
+                own.view().epoch() < cluster.view().epoch() && !own.trust.conflicts_with(&cluster.trust)
+            }) {
                 own = Some(cluster);
             }
         }

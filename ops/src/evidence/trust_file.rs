@@ -15,17 +15,49 @@ pub(crate) const TRUST: &str = "cluster.trust";
 /// Returns the trust file in this directory if it extends `trust`, and otherwise `trust`. Every view is signed by the
 /// cluster's key and names its predecessor, so the directory need not be trusted.
 pub fn newer_trust(trust: &Trust, directory: &Path) -> Trust {
-    let known = trust.view();
-    let extends =
-        |found: &Trust| found.view_of(known.epoch()).is_some_and(|view| view.digest() == known.digest());
-    settings::read_trust(&directory.join(TRUST)).ok().filter(extends).unwrap_or_else(|| trust.clone())
+    settings::read_trust(&directory.join(TRUST))
+        .ok()
+        .filter(|found| found.continues(trust))
+        .unwrap_or_else(|| trust.clone())
 }
 
-/// Writes `trust` into this directory, unless the trust file there is at least as new.
+/// Writes `trust` into this directory, unless the trust file there is at least as new, or of another branch: it
+/// may be the last one that verifies the abandoned logs.
 pub(crate) fn keep(trust: &Trust, directory: &Path) -> io::Result<()> {
     let path = directory.join(TRUST);
-    if settings::read_trust(&path).is_ok_and(|found| found.view().epoch() >= trust.view().epoch()) {
+    let is_needed =
+        |found: Trust| found.view().epoch() >= trust.view().epoch() || found.conflicts_with(trust);
+    if settings::read_trust(&path).is_ok_and(is_needed) {
         return Ok(());
     }
     atomic_file::write(&path, armor::encode(armor::TRUST, &trust.to_bytes()).as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_fixtures::cluster::{dealt, token_of};
+    use fairpost_proto::ids::Digest;
+
+    use super::*;
+
+    #[test]
+    fn branches_do_not_replace_each_other() {
+        let ((genesis, shares), directory) = (dealt("test", |_| {}), tempfile::tempdir().unwrap());
+        let branch = |name: &[u8], epochs: u32| {
+            let mut trust = genesis.clone();
+            for _ in 0..epochs {
+                let view =
+                    trust.view().successor(trust.view().constitution().clone(), 1, Digest::of(name)).unwrap();
+                trust.extend(view.clone(), token_of(&shares, &view.message())).unwrap();
+            }
+            trust
+        };
+        let (abandoned, recovered) = (branch(b"abandoned", 2), branch(b"recovered", 1));
+        for trust in [&genesis, &abandoned, &branch(b"recovered", 3)] {
+            keep(trust, directory.path()).unwrap();
+        }
+        for (given, expected) in [(&genesis, &abandoned), (&recovered, &recovered)] {
+            assert_eq!(newer_trust(given, directory.path()).to_bytes(), expected.to_bytes());
+        }
+    }
 }

@@ -239,7 +239,7 @@ async fn applied_before(
         let is_other = |trust: &Trust| trust.at(change.epoch()).is_some_and(|it| !change.leads_to(&it));
         let have_gone_on = is_other(&trust);
         let known = if have_gone_on { plan.trust.clone() } else { trust };
-        trust = cluster::newest_trust_from(Some(change.next().members()), known, CONNECT_TIMEOUT).await;
+        trust = cluster::newest_trust_from(Some(change.next().members()), known, CONNECT_TIMEOUT).await.0;
         // Old servers that run a later epoch are a matter for the recovery's checks.
         if have_gone_on && is_other(&trust) {
             return Ok(None);

@@ -258,12 +258,26 @@ async fn a_damaged_file_costs_only_its_proofs() {
     flip(&fresh_copy(&desk).join(SECOND));
     let mut cluster = Box::pin(lost.recovered(&["n1"])).await.unwrap();
     let into_n1 = format!("backup restore --config {}", text(&cluster.nodes[0].config));
-    says(&desk.expect(2, &format!("{into_n1} @copy")).await, "1 records of the damaged files still verify");
+    let restored = desk.expect(2, &format!("{into_n1} @copy")).await;
+    says(&restored, "1 records of the damaged files still verify");
+    says(
+        &restored,
+        "damaged; the verdicts of 5 mails are restored, and up to 1 of the backup's 6 log records",
+    );
     says(&desk.expect(2, &format!("{into_n1} @early")).await, "another backup has shown 6");
     cluster.launch(0).unwrap();
-    begun(&lost.apply(&mut cluster).await.unwrap()).await;
-    cluster.ready(0).await.unwrap();
+    // The test's timeout ends a command that waits for the loss to pass.
+    let new = text(&cluster.path());
+    let applied = desk
+        .run(&format!("change apply --wait 86400 --dir % --out {new}/cluster.trust {new}/cluster.change"))
+        .await;
+    assert!(applied.code == Some(2) && applied.err.contains("runbooks-lost-records.md"), "{applied:?}");
+    begun(&applied).await;
+    cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     desk.cluster = cluster.path();
+    let status = desk.expect(2, "status --dir %").await;
+    says(&status, "epoch 0: records are missing, 5 verdicts are left");
+    says(&status, "[history-lost]");
     for kept in [0, 1, 3, 4, 5] {
         prove(&cluster.client(0).unwrap(), &people, &mut mails[kept]).await.unwrap();
     }
