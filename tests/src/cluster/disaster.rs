@@ -30,12 +30,21 @@ impl Cluster {
 
     /// Like [`Self::after_loss`], with the copies in `directory`, however old. This cluster gets their trust file.
     pub async fn after_loss_with_copies(&mut self, directory: &Path) -> anyhow::Result<Self> {
+        self.after_loss_with_copies_in_place(directory, &[]).await
+    }
+
+    /// Like [`Self::after_loss_with_copies`]. The members with the indexes `in_place` keep their addresses.
+    pub async fn after_loss_with_copies_in_place(
+        &mut self,
+        directory: &Path,
+        in_place: &[usize],
+    ) -> anyhow::Result<Self> {
         fs::copy(directory.join("cluster.trust"), self.path().join("cluster.trust"))?;
         self.trust = fairpost::trust::load(&self.path().join("cluster.trust"))?;
         let copies: Vec<PathBuf> = self.nodes.iter().map(|node| directory.join(&node.name)).collect();
         let servers =
             self.nodes.iter().zip(&copies).map(|(node, copy)| (node.name.as_str(), Some(copy.as_path())));
-        self.after_loss(&Vec::from_iter(servers), directory).await
+        self.after_loss_in_place(&Vec::from_iter(servers), directory, in_place).await
     }
 
     /// Kills all servers, and recovers from a backup that has lost the second half of the current epoch's log. All

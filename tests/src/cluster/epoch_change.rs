@@ -61,7 +61,7 @@ impl Cluster {
                 |config| vec!["--after".into(), config],
             )
         });
-        self.next_epoch(&names.iter().copied().zip(joins).collect::<Vec<_>>(), options).await
+        self.next_epoch(&names.iter().copied().zip(joins).collect::<Vec<_>>(), options, &[]).await
     }
 
     /// Like [`Self::successor`], for recovery after all current servers are lost. Each server either has a backup of
@@ -70,6 +70,16 @@ impl Cluster {
         &self,
         names: &[(&str, Option<&Path>)],
         passphrase: &Path,
+    ) -> anyhow::Result<Self> {
+        self.after_loss_in_place(names, passphrase, &[]).await
+    }
+
+    /// Like [`Self::after_loss`]. The members with the indexes `in_place` keep their addresses.
+    pub(super) async fn after_loss_in_place(
+        &self,
+        names: &[(&str, Option<&Path>)],
+        passphrase: &Path,
+        in_place: &[usize],
     ) -> anyhow::Result<Self> {
         let text = |path: &Path| path.display().to_string();
         let trust = text(&self.path().join("cluster.trust"));
@@ -84,18 +94,27 @@ impl Cluster {
             }
             (*name, joins)
         });
-        self.next_epoch(&servers.collect::<Vec<_>>(), &["--loss", "0s"]).await
+        self.next_epoch(&servers.collect::<Vec<_>>(), &["--loss", "0s"], in_place).await
     }
 
     /// Servers with these names and arguments, and a change to them.
-    async fn next_epoch(&self, servers: &[(&str, Vec<String>)], options: &[&str]) -> anyhow::Result<Self> {
+    async fn next_epoch(
+        &self,
+        servers: &[(&str, Vec<String>)],
+        options: &[&str],
+        in_place: &[usize],
+    ) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("cluster");
         let (base, ports) = free_ports(servers.len())?;
         let trust = self.path().join("cluster.trust").display().to_string();
         let (mut nodes, mut cards) = (Vec::new(), Vec::new());
         for (port, (name, joins)) in (base + 1..).zip(servers) {
-            let (dir, address) = (path.join(name), format!("127.0.0.1:{port}"));
+            let dir = path.join(name);
+            let address = match self.trust.view().member_by_name(name) {
+                Some((index, old)) if in_place.contains(&index.into()) => old.address.clone(),
+                _ => format!("127.0.0.1:{port}"),
+            };
             let shown = dir.display().to_string();
             let made = [
                 "node",

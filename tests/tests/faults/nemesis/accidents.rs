@@ -6,6 +6,7 @@
 mod backup_files;
 mod files;
 mod judge;
+mod old_servers;
 mod plan;
 mod procedures;
 mod slips;

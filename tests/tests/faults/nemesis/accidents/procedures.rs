@@ -14,7 +14,7 @@ use super::plan::{Accident, Lasts, Procedure};
 
 impl Site {
     /// Runs `fairpostctl`.
-    async fn operate(&mut self, line: &str) -> anyhow::Result<Output> {
+    pub(super) async fn operate(&mut self, line: &str) -> anyhow::Result<Output> {
         let mut command = Command::new(binary("fairpostctl"));
         command.args(line.split(' ')).stdin(Stdio::null()).kill_on_drop(true);
         match self.plan.accident {
@@ -80,7 +80,7 @@ impl Site {
         Ok(self.succeeds(&format!("change approve --dir {dir} {file}")).await? && self.apply(&apply).await?)
     }
 
-    async fn apply(&mut self, arguments: &str) -> anyhow::Result<bool> {
+    pub(super) async fn apply(&mut self, arguments: &str) -> anyhow::Result<bool> {
         let is_applied = self.succeeds(&format!("change apply {arguments}")).await?;
         if is_applied {
             self.cluster.trust = fairpost::trust::load(&self.cluster.path().join("cluster.trust"))?;
