@@ -44,6 +44,22 @@ class Crate:
         found = self.json["paths"].get(str(number))
         return (found["kind"], *found["path"]) if found else ("private", "", "?")
 
+    def member_names(self, path: str, item: Json) -> Iterator[str]:
+        """The paths of an item's public fields, variants, methods and associated items."""
+        kind, inner = tagged(item["inner"])
+        if kind not in ("struct", "enum", "variant", "trait"):
+            return
+        _, shape = tagged(inner.get("kind", "unit"))
+        fields = shape["fields"] if isinstance(shape, dict) else shape or []
+        numbers = [*fields, *inner.get("variants", []), *inner.get("items", [])]
+        for number in inner.get("impls", []):
+            implementation = self.item(number)["inner"]["impl"]
+            if not implementation["trait"]:
+                numbers += implementation["items"]
+        for member in (self.item(number) for number in numbers if number is not None):
+            yield (member_path := f"{path}::{member['name']}")
+            yield from self.member_names(member_path, member)
+
 
 class Api:
     """The items of some crates, with all their public paths."""
@@ -89,6 +105,14 @@ class Api:
             if kind == "unit" or (kind == "tuple" and None not in fields):
                 return key
         return target
+
+    def names(self) -> Iterator[str]:
+        """Every public path of an item or of one of its members."""
+        for key, paths in self.paths.items():
+            yield from paths
+            if key in self.items:
+                crate, item = self.items[key]
+                yield from (name for path in paths for name in crate.member_names(path, item))
 
     def listing(self, released: Iterable[str] = ()) -> set[str]:
         """Describes each item under the name that it has in the listing `released`, if that name still leads to it."""
