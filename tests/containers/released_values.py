@@ -1,4 +1,4 @@
-"""Upgrades the last release's charts to these, with Helm 3 and Helm 4. No node runs the pods."""
+"""Upgrades released charts to these, with Helm 3 and Helm 4. No node runs the pods."""
 
 import json
 from pathlib import Path
@@ -7,7 +7,7 @@ import charts
 from cluster import get
 from support import ROOT, TOOLS, shell
 
-# Version 0.5.0.
+# Version 0.5.0, whose charts lack values that all later ones have.
 RELEASE = "61fdaeb"
 NAMED_RELAY = "--set config.relay.address=null,config.relay.host=postfix.mail:10026"
 

@@ -18,8 +18,10 @@ pub const BEFORE_CONFIRMATIONS: &str = "a84b2e0";
 pub const BEFORE_OPERATOR_IDS: &str = "704580e";
 /// The commit of version 0.4.0, which knows no reinstatements.
 pub const BEFORE_REINSTATEMENTS: &str = "822a0e8";
+/// The commit of version 0.5.0, whose gateway has no journal.
+pub const BEFORE_JOURNAL: &str = "61fdaeb";
 /// The commit of the latest release.
-pub const LATEST: &str = "61fdaeb";
+pub const LATEST: &str = "6b4504e";
 
 /// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,11 +1,11 @@
-//! Tests that a gateway of the last release keeps working while a new one migrates their database and runs beside it.
+//! Tests that a gateway of an earlier release keeps working while a new one migrates their database and runs beside it.
 
 use std::net::Ipv4Addr;
 
 use fairpost_fixtures::postgres;
 use fairpost_tests::fault_injection::command;
 use fairpost_tests::postfix::MailServer;
-use fairpost_tests::release::{LATEST, Release};
+use fairpost_tests::release::{BEFORE_JOURNAL, LATEST, Release};
 use fairpost_tests::{Cluster, Settings, eventually};
 
 use crate::browser::Browser;
@@ -34,11 +34,20 @@ async fn told(site: &Site, to: &str, words: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_release_works_beside_this_one() {
+    Box::pin(run_beside(LATEST, "The provider states that it disabled")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_of_0_5_keeps_working() {
+    Box::pin(run_beside(BEFORE_JOURNAL, "The provider states that its service had an outage")).await;
+}
+
+async fn run_beside(commit: &str, disabled_link_statement: &str) {
     let database = postgres::Server::start();
     let keys = format!("database = '{}'", database.address("postgres"));
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let mut site = Site::stopped(cluster, MailServer::start().await.unwrap(), &keys, vec![]).await;
-    site.gateway.release = Release::of(LATEST).unwrap();
+    site.gateway.release = Release::of(commit).unwrap();
     site.gateway.launch();
     for to in ["early@example.net", "erased@example.net"] {
         send(&site, to).await;
@@ -67,7 +76,7 @@ async fn the_last_release_works_beside_this_one() {
     let files =
         std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path().join("certificate.pdf"));
     for words in files.filter(|file| file.exists()).map(|file| words_of(&file)) {
-        let has_obstacle = words.contains("The provider states that its service had an outage");
+        let has_obstacle = words.contains(disabled_link_statement);
         assert_eq!(has_obstacle, words.contains("erased@example.net"), "{words}");
     }
     let history = new.succeed("mail find erased@example.net").await;

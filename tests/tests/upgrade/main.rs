@@ -19,7 +19,7 @@ mod site;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_tests::Cluster;
 use fairpost_tests::release::{
-    BEFORE_CONFIRMATIONS, BEFORE_OPERATOR_IDS, BEFORE_REINSTATEMENTS, LATEST, Release,
+    BEFORE_CONFIRMATIONS, BEFORE_JOURNAL, BEFORE_OPERATOR_IDS, BEFORE_REINSTATEMENTS, LATEST, Release,
 };
 
 use site::ctl;
@@ -30,19 +30,25 @@ async fn servers_change_their_version_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn servers_skip_a_version_under_load() {
+async fn servers_of_0_5_upgrade_under_load() {
+    let old = Release::of(BEFORE_JOURNAL).unwrap();
+    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_of_0_4_upgrade_under_load() {
     let old = Release::of(BEFORE_REINSTATEMENTS).unwrap();
     Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn servers_skip_two_versions_under_load() {
+async fn servers_of_0_3_upgrade_under_load() {
     let old = Release::of(BEFORE_OPERATOR_IDS).unwrap();
     Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn servers_skip_three_versions_under_load() {
+async fn servers_of_0_2_upgrade_under_load() {
     let old = Release::of(BEFORE_CONFIRMATIONS).unwrap();
     Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
 }
@@ -53,17 +59,22 @@ async fn released_clients_outlive_their_servers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn earlier_clients_outlive_their_servers() {
+async fn clients_of_0_5_outlive_their_servers() {
+    Box::pin(clients_outlive_their_servers(BEFORE_JOURNAL)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_0_4_outlive_their_servers() {
     Box::pin(clients_outlive_their_servers(BEFORE_REINSTATEMENTS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn older_clients_outlive_their_servers() {
+async fn clients_of_0_3_outlive_their_servers() {
     Box::pin(clients_outlive_their_servers(BEFORE_OPERATOR_IDS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn much_older_clients_outlive_their_servers() {
+async fn clients_of_0_2_outlive_their_servers() {
     Box::pin(clients_outlive_their_servers(BEFORE_CONFIRMATIONS)).await;
 }
 
