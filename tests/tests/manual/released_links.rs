@@ -1,7 +1,7 @@
 //! Tests that the pages and headings still exist to which the alerts, dashboards, systemd units and messages of
-//! the releases up to 61fdaeb9 link, and the files that their manuals' commands name.
+//! the releases up to 6b4504e0 link, and the files that their manuals' commands name.
 
-use crate::page::anchor;
+use crate::page::{anchor, section};
 use crate::pages::read;
 
 /// Anchors in `docs/incidents.md`.
@@ -23,6 +23,7 @@ const ANCHORS: &str = "\
     fairpostoverloaded fairpostproofslost fairpostproofsmissing fairpostquorummarginzero fairpostrejectedspike \
     fairpostrestarts fairpostscruboverdue fairpostsharebackupstale fairpostshareclosed fairpostsharenoterased \
     fairpostshareusedup fairpostslowfsync fairpostslowrelease fairpostsnapshotfork lost-history \
+    fairpostbackuprepaired fairpostgatewayscannerfails \
 ";
 const PAGES: &str = "gateway gateway-configuration metrics operating operators/day-2 runbooks";
 /// Release 8b220a6 had a page for each of these.
@@ -51,6 +52,14 @@ fn released_page_names_lead_on() {
     let alerts = ALERTS.split_whitespace().map(|alert| format!("runbooks/Fairpost{alert}"));
     for page in PAGES.split_whitespace().map(str::to_owned).chain(alerts) {
         assert!(read(&format!("docs/{page}.md")).starts_with("Moved to ["), "{page}");
+    }
+}
+
+#[test]
+fn released_anchors_lead_to_the_vulnerabilities() {
+    let section = section(&read("SECURITY.md"), "known-vulnerabilities").unwrap();
+    for name in ["operators-mistakes-and-wrong-clocks", "two-verdicts-after-a-reconfiguration"] {
+        assert!(section.contains(&format!("<a id=\"{name}\">")), "{name}");
     }
 }
 
