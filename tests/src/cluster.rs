@@ -45,11 +45,9 @@ const RETRY: Duration = Duration::from_millis(25);
 /// The longest pause between two polls.
 const LONGEST_RETRY: Duration = Duration::from_millis(500);
 
-/// Returns the path of the executable `name` in the test's build directory. An absolute path is returned unchanged.
+/// Returns the path of the workspace's program `name`. An absolute path is returned unchanged.
 pub fn binary(name: &str) -> PathBuf {
-    let own = std::env::current_exe().unwrap_or_default();
-    let folder = own.parent().and_then(Path::parent).unwrap_or(Path::new("."));
-    let path = folder.join(name);
+    let path = fairpost_fixtures::files::program_directory().join(name);
     assert!(path.is_file(), "{} is missing: run `cargo build --workspace` first", path.display());
     path
 }

@@ -187,6 +187,5 @@ pub fn command<'a>(name: &str, arguments: impl IntoIterator<Item = &'a str>) -> 
 
 /// Returns the directory for the logs of failed tests, `target/faults`.
 pub fn kept() -> PathBuf {
-    let own = std::env::current_exe().unwrap_or_default();
-    own.ancestors().nth(3).unwrap_or(Path::new(".")).join("faults")
+    fairpost_fixtures::files::in_target("faults")
 }

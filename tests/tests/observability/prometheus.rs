@@ -15,9 +15,7 @@ use tokio::net::TcpStream;
 
 /// The program of this name: as `tools/setup test` has unpacked it, or installed.
 fn program(name: &str) -> PathBuf {
-    let own = std::env::current_exe().unwrap();
-    let target = own.ancestors().nth(3).unwrap();
-    let unpacked = target.join("prometheus/usr/bin").join(name);
+    let unpacked = fairpost_fixtures::files::in_target("prometheus/usr/bin").join(name);
     if unpacked.is_file() {
         return unpacked;
     }

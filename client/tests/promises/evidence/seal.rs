@@ -15,7 +15,7 @@ use super::{Case, Outcome, assert_has, attached, keep, replaced, run};
 const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
 pub(super) fn python() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("pyhanko/bin/python")
+    fairpost_fixtures::files::in_target("pyhanko/bin/python")
 }
 
 fn pyhanko(case: &Case, line: &str) -> Outcome {

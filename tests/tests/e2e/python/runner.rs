@@ -79,8 +79,7 @@ async fn environment() -> PathBuf {
     let asked = done("asking Python its version", command("python3").args(["-VV"]), RUN).await;
     let list = fs::read(&requirements).unwrap();
     let digest = Digest::of_parts(&[&list, &asked]).to_string();
-    let own = std::env::current_exe().unwrap();
-    let target = own.ancestors().nth(3).unwrap().join("python");
+    let target = fairpost_fixtures::files::in_target("python");
     let place = target.join(digest.get(..16).unwrap());
     let interpreter = place.join("bin/python");
     if interpreter.exists() {
