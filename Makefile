@@ -1,16 +1,20 @@
-# Nothing outside this directory is changed, except for caches and the packages that tools/setup may install.
+# Only `make install` writes outside this directory, apart from caches and the packages that tools/setup may install.
 # Debug builds use a prebuilt RocksDB if they can, unless ROCKSDB_COMPILE=1: see tools/prebuilt-rocksdb.
 
 CARGO ?= cargo
+INSTALL ?= install
+PREFIX ?= /usr/local
+PROGRAMS = fairpost fairpostd fairpostctl fairpost-gateway
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 DENY = $(TARGET)/tools/bin/cargo-deny --locked check
 
-.PHONY: help setup build demo gateway check test test-system test-long fuzz lint deny advisories docs bench deb dist
+.PHONY: help setup build install demo gateway check test test-system test-long fuzz lint deny advisories docs bench deb dist
 
 help:
 	@echo "make demo        start a four-server cluster and send certified mails through it, step by step"
 	@echo "make gateway     start the mail gateway, to send and read certified mails in a browser"
 	@echo "make build       build all programs into $(TARGET)/debug"
+	@echo "make install     build all programs for release, and copy them to $(PREFIX)/bin; takes PREFIX and DESTDIR"
 	@echo "make check       run the lints and the quick tests; needs no root"
 	@echo "make test        test each part of the product, with real clusters; needs no root"
 	@echo "make test-system run all other tests; needs root, and installs Postfix, PostgreSQL, Chromium and more"
@@ -29,6 +33,11 @@ setup:
 # The demo and the tests share one profile, so nothing is compiled twice.
 build: setup
 	$(CARGO) build --locked --workspace --bins
+
+install:
+	@tools/setup install
+	$(CARGO) build --locked --release --workspace $(PROGRAMS:%=--bin=%)
+	$(INSTALL) -D -m 0755 -t "$(DESTDIR)$(PREFIX)/bin" $(foreach program,$(PROGRAMS),"$(TARGET)/release/$(program)")
 
 # Without the gateway. With --workspace, the libraries get the same features as in `make build`.
 demo: setup
