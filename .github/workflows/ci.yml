@@ -73,8 +73,13 @@ jobs:
         run: make --keep-going test test-system
         env:
           ROCKSDB_COMPILE: 1
+      # Also after a failed test. A saved cache can't be completed later, so it must have the release that pushes need.
+      - name: Daily, look for the latest release's programs
+        id: latest
+        if: ${{ !cancelled() && github.event.schedule == '17 5 * * *' && steps.released.outputs.cache-hit != 'true' }}
+        run: tools/released --cached "$(sed -n 's/^pub const LATEST.*"\(.*\)";/\1/p' tests/src/release.rs)"
       - uses: actions/cache/save@v4
-        if: github.event.schedule == '17 5 * * *' && steps.released.outputs.cache-hit != 'true'
+        if: ${{ !cancelled() && steps.latest.outcome == 'success' }}
         with:
           path: /var/cache/ci/fairpost-released
           key: ${{ steps.released.outputs.cache-primary-key }}
@@ -105,6 +110,22 @@ jobs:
           path: |
             target/fuzz/*/*/*-*
             tests/corpus/*/found-*
+
+  # The README's commands as a newcomer runs them: with the current Rust, without root and without caches.
+  stable:
+    if: github.event.schedule == '17 12 * * 6' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    env:
+      RUSTUP_TOOLCHAIN: stable
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt --no-self-update
+      - run: make demo test
+      - run: make lint
+        if: ${{ !cancelled() }}
 
   advisories:
     runs-on: ubuntu-24.04
