@@ -80,10 +80,15 @@ def builds(programs: list[Program]) -> Iterator[list[str]]:
         yield ["build", "--workspace", *(f"--bin={command}" for command in commands)]
     for kind in ("lib", "bin", "test"):
         if chosen := [program for program in programs if program.kind == kind]:
-            # tools/features/Cargo.toml explains the first package.
-            packages = ["fairpost-features", *sorted({program.package for program in chosen})]
-            targets = sorted({"--lib" if kind == "lib" else f"--{kind}={program.target}" for program in chosen})
-            yield ["test", "--no-run", *(f"--package={package}" for package in packages), *targets]
+            yield test_build(chosen)
+
+
+def test_build(programs: list[Program]) -> list[str]:
+    """The arguments of one cargo command. It applies each target's option to all of these programs' packages."""
+    # tools/features/Cargo.toml explains the first package.
+    packages = ["fairpost-features", *sorted({program.package for program in programs})]
+    targets = {"--lib" if program.kind == "lib" else f"--{program.kind}={program.target}" for program in programs}
+    return ["test", "--no-run", *(f"--package={package}" for package in packages), *sorted(targets)]
 
 
 def cargo(arguments: list[str]) -> dict[Path, str]:

@@ -2,7 +2,7 @@
 
 from fnmatch import fnmatchcase
 
-MARKS = ("system", "long", "random", "ci")
+MARKS = ("system", "slow", "long", "random", "ci")
 
 
 class Tiers:
@@ -20,6 +20,8 @@ class Tiers:
         marks = {rule[0] for rule in matching} | ({"system"} & set(test.split("::")[:-1]))
         if is_ignored:
             marks.add("system")
+        if "slow" in marks:
+            marks |= {"system", "ci"}
         if "long" in marks:
             return ["long"]
         tiers = ["system" if "system" in marks else "default"]
@@ -32,7 +34,9 @@ class Tiers:
     def excludes(self, tier: str, program: str) -> bool:
         """Whether the rules alone show that the program has no test in this tier."""
         marks = {rule[0] for rule in self.rules if fnmatchcase(program, rule[1]) and rule[2] == "*"}
-        return (tier in ("default", "system", "ci") and "long" in marks) or (tier == "default" and "system" in marks)
+        if tier == "default":
+            return bool(marks & {"system", "slow", "long"})
+        return tier in ("system", "ci") and "long" in marks
 
     def check_all_used(self) -> None:
         if self.unused:

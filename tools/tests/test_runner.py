@@ -3,6 +3,7 @@
 import contextlib
 import io
 import os
+import runpy
 import select
 import subprocess
 import tempfile
@@ -25,6 +26,9 @@ class TierRules(unittest.TestCase):
         self.assertEqual(tiers.of("q", "c::system::d"), ["system"])
         self.assertEqual(tiers.of("q", "b"), ["default"])
         tiers.check_all_used()
+
+    def test_ci_runs_slow_tests(self) -> None:
+        self.assertEqual(Tiers("slow p a").of("p", "a"), ["system", "ci"])
 
     def test_an_ignored_test_always_has_a_tier(self):
         tiers = Tiers("ci p a\nlong p b")
@@ -65,6 +69,13 @@ class Selection(unittest.TestCase):
         commands, tests = self.builds("open_mails_outlive_the_old_servers")
         self.assertEqual(commands[2:], ["--bin=fairpost", "--bin=fairpostctl", "--bin=fairpostd"])
         self.assertEqual(tests[3:], ["--package=fairpost-tests", "--test=e2e"])
+
+    def test_make_test_compiles_only_its_suites(self) -> None:
+        plan = runpy.run_path(str(ROOT / "tools/test"))["plan"]
+        _, (tests, commands) = plan("default", [], Tiers("system *:faults *\nslow *:abuse *\nslow *:e2e a*"), [])
+        self.assertIn("--test=e2e", tests)
+        self.assertFalse({"--test=faults", "--test=abuse", "--benches", "--package=fairpost-python"} & set(tests))
+        self.assertEqual(commands, ["build", "--workspace", "--bins"])
 
 
 class Results(unittest.TestCase):
