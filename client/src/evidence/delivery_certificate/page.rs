@@ -336,6 +336,9 @@ impl PageContentBuilder<'_> {
         if facts.mail == EmbeddedMailKind::Committed && facts.verdict.is_none() {
             sentences.push(texts.get("mail-pending"));
         }
+        if matches!(facts.mail, EmbeddedMailKind::Opened | EmbeddedMailKind::Committed) {
+            sentences.push(texts.get("mail-shown"));
+        }
         sentences.join(" ")
     }
 

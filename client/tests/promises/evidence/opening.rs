@@ -109,7 +109,9 @@ async fn commands_prove_an_unanswered_mail() {
     let evidence = "--posting posting --opening posted.pdf";
     case.fairpost(&format!("proof --pdf {evidence} --time-zone Asia/Tokyo --output final.pdf sealed.eml"))
         .expect(0);
-    assert_has(&case.words(&case.read("final.pdf")), &["JST (UTC+09:00)", "notice.pdf"]);
+    let words = case.words(&case.read("final.pdf"));
+    assert_has(&words, &["JST (UTC+09:00)", "notice.pdf", "The verification page shows and prints"]);
+    assert!(!words.contains("lease ends"), "{words}");
     let said = case.fairpost("verify --output proved.eml final.pdf").expect(0);
     assert_has(
         &said,

@@ -212,6 +212,7 @@ certificate-file-mail = die versiegelte E-Mail
 certificate-file-opening = die E-Mail mit ihrer Offenlegung
 certificate-mail-absent = Die E-Mail ist nicht enthalten.
 certificate-mail-readable = Wer diese Datei hat, kann die E-Mail lesen.
+certificate-mail-shown = Die Prüfseite zeigt und druckt den Text der E-Mail.
 certificate-mail-locked = Diese Datei öffnet die E-Mail nicht.
 certificate-mail-pending = Geben Sie sie nicht dem Empfänger: Er könnte die E-Mail sonst lesen, ohne sie anzunehmen.
 

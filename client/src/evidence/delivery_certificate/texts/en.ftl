@@ -203,6 +203,7 @@ certificate-file-mail = the sealed mail
 certificate-file-opening = the mail with the opening of its commitment
 certificate-mail-absent = The mail is not inside.
 certificate-mail-readable = Whoever has this file can read the mail.
+certificate-mail-shown = The verification page shows and prints the mail's text.
 certificate-mail-locked = This file does not open the mail.
 certificate-mail-pending = Do not give it to the recipient, who could then read the mail without accepting it.
 

@@ -206,6 +206,7 @@ certificate-file-mail = el correo sellado
 certificate-file-opening = el correo con la apertura de su compromiso
 certificate-mail-absent = El correo no está incluido.
 certificate-mail-readable = Quien tenga este archivo puede leer el correo.
+certificate-mail-shown = La página de verificación muestra e imprime el texto del correo.
 certificate-mail-locked = Este archivo no abre el correo.
 certificate-mail-pending = No se lo dé al destinatario, que podría leer el correo sin aceptarlo.
 

@@ -208,6 +208,7 @@ certificate-file-mail = l'e-mail scellé
 certificate-file-opening = l'e-mail avec l'ouverture de son engagement
 certificate-mail-absent = L'e-mail n'y figure pas.
 certificate-mail-readable = Quiconque détient ce fichier peut lire l'e-mail.
+certificate-mail-shown = La page de vérification affiche et imprime le texte de l'e-mail.
 certificate-mail-locked = Ce fichier n'ouvre pas l'e-mail.
 certificate-mail-pending = Ne le remettez pas au destinataire, qui pourrait lire l'e-mail sans l'accepter.
 

@@ -208,6 +208,7 @@ certificate-file-mail = l'e-mail sigillata
 certificate-file-opening = l'e-mail con l'apertura del suo impegno
 certificate-mail-absent = L'e-mail non è inclusa.
 certificate-mail-readable = Chi ha questo file può leggere l'e-mail.
+certificate-mail-shown = La pagina di verifica mostra e stampa il testo dell'e-mail.
 certificate-mail-locked = Il file non apre l'e-mail.
 certificate-mail-pending = Non va dato al destinatario, che potrebbe leggere l'e-mail senza accettarla.
 
