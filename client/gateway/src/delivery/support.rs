@@ -157,8 +157,8 @@ pub fn action(command: &str, id: &str, mail: Option<&SupportMail>) -> Action {
 /// Any [`Refusal`].
 pub async fn resend(store: &Store, id: &str) -> Result<(), Refusal> {
     let (mail, now) = (open_mail(store, id).await?, fairpost::now());
-    if mail.is_link_disabled {
-        return Err(Refusal::LinkDisabled);
+    if !mail.may_invite(now) {
+        return Err(if mail.is_link_disabled { Refusal::LinkDisabled } else { Refusal::Ended });
     }
     let mut recent = store.timeline(&mail.exchange).await?;
     recent.retain(|entry| {
@@ -190,8 +190,8 @@ pub async fn withdraw(store: &Store, id: &str) -> Result<(), Refusal> {
 
 async fn open_mail(store: &Store, id: &str) -> Result<Mail, Refusal> {
     let mail = sent_mail(store, id).await?.ok_or(Refusal::Unknown)?;
-    let is_open = mail.is_open() && mail.detail.is_empty() && fairpost::now() < mail.expires;
-    is_open.then_some(mail).ok_or(Refusal::Ended)
+    // After a bounce, the withdrawal is queued already.
+    (mail.is_answerable(fairpost::now()) && !mail.has_bounced()).then_some(mail).ok_or(Refusal::Ended)
 }
 
 async fn sent_mail(store: &Store, id: &str) -> Result<Option<Mail>> {

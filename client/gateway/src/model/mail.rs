@@ -99,19 +99,9 @@ pub struct Mail {
 }
 
 impl Mail {
-    /// Whether a verdict is still to be expected.
-    pub const fn is_open(&self) -> bool {
-        !self.stage.is_end() && self.undecidable.is_none()
-    }
-
     /// The sender, unless her account has been closed: her domain's settings and users may then be a new owner's.
     pub fn customer(&self) -> Option<&Address> {
         (!self.options.is_account_closed).then_some(&self.sender)
-    }
-
-    /// `None` if it is open, or has a verdict after all.
-    pub fn undecidable_since(&self) -> Option<Timestamp> {
-        self.undecidable.filter(|_| !self.stage.is_end())
     }
 
     /// The language of the notifications. `language` is that of the invitation and the certificates.

@@ -8,6 +8,7 @@ mod delivery_report;
 mod json;
 mod mail;
 mod mail_options;
+pub(crate) mod mail_state;
 pub(crate) mod mailing;
 pub(crate) mod mistyped_domain;
 mod outage;

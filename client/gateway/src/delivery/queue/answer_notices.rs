@@ -101,7 +101,7 @@ pub(super) async fn unfinished(gateway: &Gateway, exchange: &str) -> anyhow::Res
     if let Some(delivery) = gateway.store.delivery_by_exchange(exchange).await?
         && delivery.verdict.is_none()
         && fairpost::now() < delivery.expires
-        && mail.as_ref().is_none_or(|mail| mail.is_open())
+        && mail.as_ref().is_none_or(Mail::awaits_recipient)
     {
         send(gateway, &delivery, mail.as_ref(), "answer-unfinished", None).await?;
     }

@@ -21,7 +21,7 @@ use crate::model::mailing::{Mailing, RowState, count};
 use crate::model::{DeliveryReport, Mail, random_id};
 use crate::services::smtp;
 use crate::storage::store::delivery_reports::NewReport;
-use crate::storage::store::one_time_codes::CodeRecord;
+use crate::storage::store::rate_limits::RateLimit;
 
 const PAUSE: Duration = Duration::from_secs(10);
 /// The pause after a notice that the relay has not taken.
@@ -92,12 +92,7 @@ async fn tell(
     now: Timestamp,
 ) -> anyhow::Result<()> {
     let (store, key) = (&gateway.store, format!("delays {}", hex::encode(Sha256::digest(key))));
-    let take_turn = move |record: &mut CodeRecord| {
-        let is_due = record.closed_until <= now;
-        record.closed_until = if is_due { now.plus(RETRY) } else { record.closed_until };
-        Ok(is_due)
-    };
-    if !store.change_code_record(&key, take_turn).await? {
+    if !store.pass_rate_limit(&key, RateLimit::OncePer(RETRY), now).await? {
         return Ok(());
     }
     let sent = match (store.untold_delays(to, now, MAX_LISTED).await?, mailings.is_empty()) {
@@ -112,9 +107,7 @@ async fn tell(
         Some(smtp::Error::Permanent(_)) => Ok(()),
         _ => Err(error),
     })?;
-    let close =
-        move |record: &mut CodeRecord| Ok(std::mem::replace(&mut record.closed_until, now.plus(DELAYED)));
-    store.change_code_record(&key, close).await?;
+    store.reopen_rate_limit(&key, now.plus(DELAYED)).await?;
     for (mailing, _) in mailings {
         store.mark_mailing_checked(&mailing.id, mailing.started).await?;
     }

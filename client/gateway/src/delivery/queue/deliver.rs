@@ -57,10 +57,8 @@ pub(crate) async fn deliver(gateway: &Gateway, mail: Mail, attempt: Attempt) -> 
 
 async fn invite(gateway: &Gateway, mail: Mail, mut attempt: Attempt) -> anyhow::Result<TaskOutcome> {
     let (store, is_first, is_unsent) = (&gateway.store, attempt.number == 0, mail.stage == Stage::Sealed);
-    if mail.stage.is_end()
-        || mail.is_link_disabled
-        || !is_unsent && (is_first || !mail.is_open() || !mail.detail.is_empty())
-    {
+    // A missed deadline has consequences of its own, below.
+    if !mail.awaits_recipient() || is_first && !is_unsent {
         return Ok(TaskOutcome::Done);
     }
     let doubt = store.invitation_doubt(&mail).await?;
@@ -149,7 +147,7 @@ async fn miss_deadline(gateway: &Gateway, mail: &Mail, doubt: Option<Doubt>) -> 
 /// Sends the invitation again on request: as a link if possible, since a filter may have dropped the first one.
 pub(super) async fn resend(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     let now = fairpost::now();
-    if mail.stage == Stage::Sent && mail.is_open() && mail.detail.is_empty() && now < mail.expires {
+    if mail.stage == Stage::Sent && mail.may_invite(now) {
         if gateway.store.invitation_doubt(&mail).await?.is_some()
             && Box::pin(is_settled(gateway, &mail)).await?
         {
@@ -227,7 +225,7 @@ async fn give_up(gateway: &Gateway, mail: &Mail, cause: Cause, reason: String) -
     // The advice to the sender is derived from this text, and a relay's words alone may read like a full mailbox.
     let detail = if cause == Cause::Provider { format!("{NEVER_SENT}: {reason}") } else { reason.clone() };
     Ok(gateway.store.mark_undeliverable(&mail.id, &detail).await?
-        || mail.detail.is_empty()
+        || !mail.has_bounced()
             && gateway.store.add_report(&mail.id, &DeliveryReport::FailedLate(reason), None).await?)
 }
 

@@ -107,8 +107,11 @@ impl MailOutcomeQuery<'_> {
                  it: {error:#}"
             );
         }
-        let ended =
-            Mail { stage: stage(report.verdict, &current.detail), decided: Some(report.time), ..current };
+        let ended = Mail {
+            stage: stage(report.verdict, current.has_bounced()),
+            decided: Some(report.time),
+            ..current
+        };
         if matches!(ended.stage, Stage::Accepted | Stage::Expired)
             && gateway.store.delivery_by_exchange(&mail.exchange).await?.is_some()
             && files.read_usable(&mail.sealed_file()).await?.is_none()
@@ -129,13 +132,13 @@ impl MailOutcomeQuery<'_> {
     }
 }
 
-/// The final stage for a verdict. `detail` says why the mail could not be delivered, if it could not.
-const fn stage(verdict: Verdict, detail: &str) -> Stage {
+/// The final stage for a verdict.
+const fn stage(verdict: Verdict, has_bounced: bool) -> Stage {
     match verdict {
         Verdict::Released => Stage::Accepted,
         Verdict::Refused => Stage::Refused,
         Verdict::Expired => Stage::Expired,
-        Verdict::Withdrawn if detail.is_empty() => Stage::Withdrawn,
+        Verdict::Withdrawn if !has_bounced => Stage::Withdrawn,
         Verdict::Withdrawn => Stage::Undeliverable,
     }
 }
@@ -147,9 +150,9 @@ mod tests {
 
     #[test]
     fn what_never_arrived_is_undeliverable() {
-        assert_eq!(stage(Verdict::Withdrawn, ""), Stage::Withdrawn);
-        assert_eq!(stage(Verdict::Withdrawn, "550 no such user"), Stage::Undeliverable);
+        assert_eq!(stage(Verdict::Withdrawn, false), Stage::Withdrawn);
+        assert_eq!(stage(Verdict::Withdrawn, true), Stage::Undeliverable);
         // Who has accepted has the mail, whatever a mail server says.
-        assert_eq!(stage(Verdict::Released, "550 no such user"), Stage::Accepted);
+        assert_eq!(stage(Verdict::Released, true), Stage::Accepted);
     }
 }

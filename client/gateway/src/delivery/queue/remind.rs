@@ -20,7 +20,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
     let timeline = store.steps(&mail.exchange).await?;
     let is_sent =
         timeline.iter().any(|entry| entry.step == TimelineEventKind::Reminded && entry.detail == detail);
-    if !mail.is_open() || !mail.detail.is_empty() || mail.expires <= now || is_overtaken || is_sent {
+    if !mail.may_invite(now) || is_overtaken || is_sent {
         return Ok(TaskOutcome::Done);
     }
     if mail.stage == Stage::Sealed {

@@ -19,7 +19,7 @@ pub(crate) enum Reminder {
 }
 
 pub(crate) async fn remind(store: &Store, mail: &Mail, now: Timestamp) -> Result<Reminder> {
-    if !mail.is_open() || mail.is_link_disabled || mail.expires <= now {
+    if !mail.may_invite(now) {
         return Ok(Reminder::Ended);
     }
     let mut sent = store.steps(&mail.exchange).await?;

@@ -22,7 +22,7 @@ use crate::delivery::message::{Message, TextBlock, number_fact};
 use crate::frontends::pages::one_time_codes::HOUR;
 use crate::model::{MailForPickup, address_hash, random_id};
 use crate::services::smtp::ReturnPath;
-use crate::storage::store::one_time_codes::CodeRecord;
+use crate::storage::store::rate_limits::RateLimit;
 
 /// How many requests are worked on at a time.
 pub(super) const AT_ONCE: usize = 64;
@@ -90,14 +90,7 @@ async fn send(pickup: &Pickup, reader: &LanguageAndBranding, address: &Address) 
         let tenure = store.tenure(crate::model::domain(address), 0).await?;
         mails.retain(|mail| mail.created >= tenure.from);
     }
-    let take_turn = move |record: &mut CodeRecord| {
-        let is_due = now >= record.closed_until;
-        if is_due {
-            record.closed_until = now.plus(HOUR);
-        }
-        Ok(is_due)
-    };
-    if mails.is_empty() || !store.change_code_record(&key, take_turn).await? {
+    if mails.is_empty() || !store.pass_rate_limit(&key, RateLimit::OncePer(HOUR), now).await? {
         return Ok(());
     }
     // Each link goes where its invitation went: a mail server may tell `Ben` from `ben`.
@@ -108,9 +101,7 @@ async fn send(pickup: &Pickup, reader: &LanguageAndBranding, address: &Address) 
         let mail = write(pickup, reader, to, group)?;
         if let Err(error) = pickup.outside.send(ReinjectionRoute::Signed(ReturnPath::Ignored), to, mail).await
         {
-            let give_back =
-                |record: &mut CodeRecord| Ok(std::mem::replace(&mut record.closed_until, Timestamp::EPOCH));
-            store.change_code_record(&key, give_back).await?;
+            store.reopen_rate_limit(&key, Timestamp::EPOCH).await?;
             return Err(error.into());
         }
     }

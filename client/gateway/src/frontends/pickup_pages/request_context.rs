@@ -114,7 +114,7 @@ impl MailPageContext {
             Some(Stage::Refused) => MailState::Ended(Verdict::Refused),
             Some(Stage::Expired) => MailState::Ended(Verdict::Expired),
             Some(Stage::Withdrawn | Stage::Undeliverable) => MailState::Ended(Verdict::Withdrawn),
-            _ if self.mail.as_ref().is_some_and(|mail| mail.undecidable.is_some()) => MailState::Undecidable,
+            _ if self.mail.as_ref().and_then(Mail::undecidable_since).is_some() => MailState::Undecidable,
             _ if self.now < delivery.expires => MailState::Open,
             // Whoever has accepted a mail had an identity before.
             _ if delivery.identity.is_some() || delivery.protocol == Protocol::Cmp2 => MailState::Late,

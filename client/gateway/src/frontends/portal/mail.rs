@@ -39,13 +39,11 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         ("label-to", readable(mail.recipient.as_str()).to_string()),
         ("portal-recipient-name", mail.options.recipient_name.clone()),
     ];
-    let can_be_accepted = is_open && user.now < mail.expires;
+    let can_be_accepted = mail.is_answerable(user.now);
     facts.extend(option_facts(&user, mail.created, mail.expires, &mail.options).map(|fact| match fact {
         ("label-until", time) if !can_be_accepted => ("portal-deadline", time),
         // The timeline has those that were sent.
-        (label @ "portal-reminders", _) if !can_be_accepted || mail.is_link_disabled => {
-            (label, String::new())
-        }
+        (label @ "portal-reminders", _) if !mail.may_invite(user.now) => (label, String::new()),
         fact => fact,
     }));
     let files: Vec<_> =
@@ -68,7 +66,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
                 (send_again::button(&user, &mail))
             }
             @if can_be_accepted && !is_withdrawing {
-                @if !mail.is_link_disabled {
+                @if mail.may_invite(user.now) {
                     form method="post" action={ (path) "/remind" } { button.second { (user.say("portal-remind")) } }
                 }
                 a.button.second href={ (path) "/withdraw" } { (user.say("portal-withdraw")) }

@@ -1,4 +1,18 @@
 //! The first words of tasks' names. A word exists only together with its priority, and the queue leases all of them.
+//!
+//! A name is `WORD:ID` or `WORD:ID:DETAIL`. Statements build and parse names only with the SQL expressions here.
+
+/// The word and the ID of the column `name`.
+pub(crate) const POSTGRES_PARTS: [&str; 2] = ["split_part(name, ':', 1)", "split_part(name, ':', 2)"];
+pub(crate) const SQLITE_PARTS: [&str; 2] = [
+    "substr(name, 1, instr(name, ':') - 1)",
+    "substr(name, instr(name, ':') + 1, instr(substr(name, instr(name, ':') + 1) || ':', ':') - 1)",
+];
+/// Whether the detail of `name` is a stage that the recipient's answer leads to.
+pub(crate) const IS_ABOUT_ANSWER: &str = "(name LIKE '%:accepted' OR name LIKE '%:refused')";
+/// The detail of [`NotifyCertificate`](super::Task::NotifyCertificate).
+pub(crate) const CERTIFICATE: &str = "certificate";
+const MAIL_ID_CHARS: usize = 32;
 
 /// What a task competes with.
 #[derive(Clone, Copy)]
@@ -21,6 +35,35 @@ pub(crate) struct Family {
 impl Family {
     pub(crate) const fn word(self) -> &'static str {
         self.word
+    }
+
+    /// The name with these SQL expressions as its ID and any detail.
+    pub(crate) fn name_sql(self, parts: &[&str]) -> String {
+        format!("'{}:' || {}", self.word, parts.join(" || ':' || "))
+    }
+
+    /// Whether the column `name` is of this family.
+    pub(crate) fn contains_sql(self) -> String {
+        format!("name LIKE '{}:%'", self.word)
+    }
+
+    /// The ID and any detail of such a name.
+    pub(crate) fn parts_sql(self) -> String {
+        format!("substr(name, length('{}:') + 1)", self.word)
+    }
+
+    /// Selects the IDs of the mails that have such a task.
+    pub(crate) fn mails_sql(self) -> String {
+        format!(
+            "SELECT substr({}, 1, {MAIL_ID_CHARS}) FROM tasks WHERE {}",
+            self.parts_sql(),
+            self.contains_sql()
+        )
+    }
+
+    /// The `LIKE` pattern for a mail's tasks with any detail.
+    pub(crate) fn pattern(self, mail: &str) -> String {
+        format!("{}:{mail}:%", self.word)
     }
 
     /// How the names of its lanes begin.

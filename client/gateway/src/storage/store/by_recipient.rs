@@ -23,15 +23,15 @@ impl Store {
         now: Timestamp,
         limit: u32,
     ) -> Result<Vec<MailForPickup>> {
-        let query = select!(
-            deliveries,
-            "WHERE lower(recipient) = $1 AND (verdict = $2 OR verdict IS NULL \
-                     AND COALESCE((SELECT stage IN ('sent', 'accepted') OR stage = 'sealed' AND NOT EXISTS \
-                     (SELECT 1 FROM mailing_rows WHERE mail = mails.id AND held > 0) FROM mails \
-                     WHERE mails.exchange = deliveries.exchange), expires > $3)) \
-                     ORDER BY verdict IS NULL DESC, created DESC LIMIT $4"
+        let query = format!(
+            "SELECT {} FROM deliveries WHERE lower(recipient) = $1 AND (verdict = $2 OR verdict IS NULL \
+             AND COALESCE((SELECT stage IN ('sent', 'accepted') OR stage = 'sealed' AND {} FROM mails \
+             WHERE mails.exchange = deliveries.exchange), expires > $3)) \
+             ORDER BY verdict IS NULL DESC, created DESC LIMIT $4",
+            columns!(deliveries),
+            super::mailings::may_leave_sql()
         );
-        let query = sqlx::query(query).bind(recipient.as_str().to_ascii_lowercase());
+        let query = sqlx::query(&query).bind(recipient.as_str().to_ascii_lowercase());
         let query = query.bind(i64::from(Verdict::Released.code())).bind(millis(now));
         self.fetch_deliveries(query.bind(i64::from(limit))).await
     }

@@ -7,36 +7,50 @@ use super::columns::MAIL;
 use super::{Result, Store, address, millis, number};
 use crate::model::Mail;
 
-/// Of a mail whose invitation is known not to have left, although it should. `$1` is the time.
-const IS_UNSENT: &str = "stage = 'sealed' AND expires > $1 AND detail = '' AND restored = 0 AND link_disabled = 0 \
-    AND undecidable IS NULL \
-    AND NOT EXISTS (SELECT 1 FROM return_paths WHERE mail = mails.id AND offered IS NOT NULL) \
-    AND NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mail = mails.id AND held > 0) \
-    AND NOT EXISTS (SELECT 1 FROM tasks WHERE name = 'withdraw:' || mails.id)";
 const BATCH: u32 = 200;
+
+/// The values of `mails.delay`.
+enum Delay {
+    Unrecorded = 0,
+    NoticeDue = 1,
+    /// The sender has been notified, or needs no notice.
+    Settled = 2,
+}
+
+/// The SQL condition that an invitation is known not to have left, although it should. `$1` is the time.
+fn is_unsent(delay: Delay) -> String {
+    format!(
+        "delay = {} AND stage = 'sealed' AND restored = 0 AND {} AND {} \
+         AND NOT EXISTS (SELECT 1 FROM return_paths WHERE mail = mails.id AND offered IS NOT NULL)",
+        delay as i64,
+        Mail::may_invite_sql("$1"),
+        super::mailings::may_leave_sql()
+    )
+}
 
 impl Store {
     /// Some of the unsent mails from before `before` whose delay is not on record. A row's wait begins again when its
     /// mailing is resumed.
     pub(crate) async fn newly_delayed(&self, now: Timestamp, before: Timestamp) -> Result<Vec<Mail>> {
         let query = format!(
-            "SELECT {MAIL} FROM mails WHERE delay = 0 AND created <= $2 AND {IS_UNSENT} AND NOT EXISTS \
+            "SELECT {MAIL} FROM mails WHERE created <= $2 AND {} AND NOT EXISTS \
              (SELECT 1 FROM mailing_rows r JOIN mailings g ON g.id = r.mailing WHERE r.mail = mails.id \
-             AND g.started > $2) LIMIT {BATCH}"
+             AND g.started > $2) LIMIT {BATCH}",
+            is_unsent(Delay::Unrecorded)
         );
         self.fetch_mails(sqlx::query(&query).bind(millis(now)).bind(millis(before))).await
     }
 
     pub(crate) async fn record_delay(&self, mail: &Mail, is_to_be_told: bool) -> Result<()> {
-        let update = sqlx::query("UPDATE mails SET delay = $2 WHERE id = $1 AND delay = 0");
-        self.database
-            .change_with(update.bind(mail.id.clone()).bind(if is_to_be_told { 1_i64 } else { 2 }))
-            .await
+        let delay = if is_to_be_told { Delay::NoticeDue } else { Delay::Settled };
+        let update =
+            sqlx::query("UPDATE mails SET delay = $2 WHERE id = $1 AND delay = $3").bind(mail.id.clone());
+        self.database.change_with(update.bind(delay as i64).bind(Delay::Unrecorded as i64)).await
     }
 
     /// The senders who have not heard of a delay.
     pub(crate) async fn untold_senders(&self, now: Timestamp) -> Result<Vec<Address>> {
-        let query = format!("SELECT DISTINCT sender FROM mails WHERE delay = 1 AND {IS_UNSENT}");
+        let query = format!("SELECT DISTINCT sender FROM mails WHERE {}", is_unsent(Delay::NoticeDue));
         let rows = self.database.fetch_all(sqlx::query(&query).bind(millis(now))).await?;
         rows.iter().map(|row| address(row, "sender")).collect()
     }
@@ -48,7 +62,7 @@ impl Store {
         now: Timestamp,
         limit: usize,
     ) -> Result<(Vec<Mail>, usize)> {
-        let mails = format!("FROM mails WHERE delay = 1 AND lower(sender) = $2 AND {IS_UNSENT}");
+        let mails = format!("FROM mails WHERE lower(sender) = $2 AND {}", is_unsent(Delay::NoticeDue));
         let queries = [
             format!("SELECT {MAIL} {mails} ORDER BY created, id LIMIT {limit}"),
             format!("SELECT COUNT(*) AS number {mails}"),
@@ -61,10 +75,13 @@ impl Store {
     }
 
     pub(crate) async fn mark_delays_told(&self, sender: &Address, before: Timestamp) -> Result<()> {
-        let update = "UPDATE mails SET delay = 2 WHERE stage = 'sealed' AND delay = 1 \
+        let update = "UPDATE mails SET delay = $3 WHERE stage = 'sealed' AND delay = $4 \
                       AND lower(sender) = $1 AND created <= $2";
         let update = sqlx::query(update).bind(sender.as_str().to_ascii_lowercase()).bind(millis(before));
-        self.database.execute(update).await.map(drop)
+        self.database
+            .execute(update.bind(Delay::Settled as i64).bind(Delay::NoticeDue as i64))
+            .await
+            .map(drop)
     }
 
     /// The ids of the mailings that were started before this time, and not looked at since.

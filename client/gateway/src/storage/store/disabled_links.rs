@@ -7,14 +7,16 @@ use super::delivery_reports::{Consequences, NewReport};
 use super::retention::delivery_deletions;
 use super::staff_actions::{SUPPORT, StaffAction};
 use super::{Result, Store, millis};
+use crate::model::task::family;
 use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, Obstacle, Outage, OutageKind, RESTART, Task};
 
 /// The SQL condition for the rows of `deliveries` whose mails can still be answered.
 pub(super) fn is_answerable() -> String {
     format!(
         "verdict IS NULL AND expires > {} AND NOT EXISTS (SELECT 1 FROM mails WHERE mails.exchange = \
-         deliveries.exchange AND (stage NOT IN ('sealed', 'sent') OR undecidable IS NOT NULL))",
-        millis(fairpost::now())
+         deliveries.exchange AND NOT ({}))",
+        millis(fairpost::now()),
+        Mail::is_open_sql()
     )
 }
 
@@ -28,7 +30,7 @@ impl Store {
         statements.push(("UPDATE mails SET link_disabled = 1 WHERE id = $1", id()));
         statements.extend(moot.iter().map(|task| ("DELETE FROM tasks WHERE name = $1", task.name())));
         // A gateway of 0.5.0 would perform these.
-        statements.push(("DELETE FROM tasks WHERE name LIKE $1", format!("retry:{}:%", mail.id)));
+        statements.push(("DELETE FROM tasks WHERE name LIKE $1", family::RETRY.pattern(&mail.id)));
         // Of all that 0.5.0 can state, only this is true of a recipient who has not tried to answer.
         let reason = "the provider disabled the recipient's link".to_owned();
         let outage = Outage { began: now, ended: mail.expires, reason };

@@ -10,6 +10,7 @@ use super::{
     Store, address, evidence, mails_for_pickup, millis, padded, placeholders, protocol, tasks, time,
     unreadable, usage,
 };
+use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, TimelineEventKind, domain};
 
 impl Store {
@@ -134,15 +135,15 @@ impl Store {
     /// When the database can't be written.
     pub async fn mark_undeliverable(&self, id: &str, reason: &str) -> sqlx::Result<bool> {
         let update =
-            "UPDATE mails SET detail = $2 WHERE id = $1 AND stage IN ('sealed', 'sent') RETURNING exchange";
-        let update = sqlx::query(update).bind(id.to_owned()).bind(reason.to_owned());
-        let (withdraw, reason) = ([Task::Withdraw { mail: id.to_owned() }], reason.to_owned());
+            format!("UPDATE mails SET detail = $2 WHERE id = $1 AND {LACKS_VERDICT} RETURNING exchange");
+        let (id, reason) = (id.to_owned(), reason.to_owned());
         let change = self.database.change(|connection| {
             Box::pin(async move {
+                let update = sqlx::query(&update).bind(&id).bind(&reason);
                 let Some(row) = update.fetch_optional(&mut *connection).await? else { return Ok(false) };
                 evidence::record(connection, row.try_get("exchange")?, TimelineEventKind::Bounced, &reason)
                     .await?;
-                tasks::insert(connection, &withdraw, fairpost::now()).await?;
+                tasks::insert(connection, &[Task::Withdraw { mail: id }], fairpost::now()).await?;
                 Ok(true)
             })
         });
@@ -245,14 +246,14 @@ pub(super) async fn advance(
     stage: Stage,
     decided: Option<Timestamp>,
 ) -> sqlx::Result<Option<Mail>> {
-    let from = if stage == Stage::Sent { "('sealed')" } else { "('sealed', 'sent')" };
+    let from = if stage == Stage::Sent { "stage = 'sealed'" } else { LACKS_VERDICT };
     let attention = match stage {
         Stage::Sealed | Stage::Sent => "attention",
         Stage::Accepted | Stage::Withdrawn => "0",
         Stage::Refused | Stage::Expired | Stage::Undeliverable => "1",
     };
     let query = format!(
-        "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND stage IN {from} \
+        "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND {from} \
          RETURNING {MAIL}"
     );
     let changed = sqlx::query(&query).bind(id).bind(stage.name()).bind(decided.map(millis));

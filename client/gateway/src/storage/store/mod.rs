@@ -78,6 +78,7 @@ pub(crate) mod portal_sessions;
 mod postgres_sessions;
 pub(crate) mod postgres_url;
 pub(crate) mod probe;
+pub(crate) mod rate_limits;
 mod references;
 mod restore;
 mod retention;

@@ -3,6 +3,7 @@
 use sqlx::Row as _;
 
 use super::{Result, Store};
+use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::{Stage, Task};
 
 impl Store {
@@ -25,8 +26,10 @@ impl Store {
             None => serde_json::Map::new(),
         };
         options.insert("withdrawal_notice".to_owned(), reason.into());
-        let update =
-            sqlx::query("UPDATE mails SET options = $2 WHERE id = $1 AND stage IN ('sealed', 'sent')");
-        self.database.execute(update.bind(id).bind(self.encrypt_json(&options)?)).await.map(drop)
+        let update = format!("UPDATE mails SET options = $2 WHERE id = $1 AND {LACKS_VERDICT}");
+        self.database
+            .execute(sqlx::query(&update).bind(id).bind(self.encrypt_json(&options)?))
+            .await
+            .map(drop)
     }
 }

@@ -8,6 +8,7 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::database::{POSTGRES_NOW, Query, clock};
 use super::{Result, Store, millis, number, time};
+use crate::model::task::family;
 use crate::model::{Outage, OutageKind, OutageRecord, RESTART, display_line};
 
 const MAX_REASON_CHARS: usize = 150;
@@ -197,9 +198,10 @@ async fn insert(connection: &mut AnyConnection, new: &OutageRecord, now: Timesta
 
 async fn reissue(connection: &mut AnyConnection, record: &OutageRecord, now: Timestamp) -> Result<u64> {
     let insert = format!(
-        "INSERT INTO tasks (name, due, tries) SELECT 'reissue:' || id || $4, $5, 0 {ENDED} ON CONFLICT DO NOTHING"
+        "INSERT INTO tasks (name, due, tries) SELECT {}, $5, 0 {ENDED} ON CONFLICT DO NOTHING",
+        family::REISSUE.name_sql(&["id", "$4"])
     );
-    let insert = about(record, &insert).bind(format!(":{}", now.millis())).bind(millis(fairpost::now()));
+    let insert = about(record, &insert).bind(now.millis().to_string()).bind(millis(fairpost::now()));
     Ok(insert.execute(connection).await?.rows_affected())
 }
 

@@ -8,7 +8,9 @@ use sqlx::{AnyConnection, Row as _};
 use super::heartbeats::{Service, start_clock, stop_clock};
 use super::task_order::DEQUEUE;
 use super::{Database, Result, mailings, millis, outages, time};
+use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::retention::days;
+use crate::model::task::family::{DELIVER, FOLLOW, REINVITE, RESEND, RETRY, UNFINISHED};
 use crate::model::{Attempt, Outage, OutageKind, OutageRecord, RESTART};
 
 /// People note times in whole seconds.
@@ -90,23 +92,27 @@ fn lost_period(
 async fn doubt_pending_work(connection: &mut AnyConnection, since: Timestamp) -> Result<()> {
     let (now, first) = (millis(fairpost::now()), Attempt::default());
     let recently = millis(since) - millis(Timestamp::EPOCH.plus(BOUNCE_PERIOD));
+    let [is_first, is_retry, is_unfinished] =
+        [DELIVER, RETRY, UNFINISHED].map(|family| family.contains_sql());
     let statements = [
-        "UPDATE mails SET restored = 1 WHERE stage = 'sealed' OR stage = 'sent' AND id IN \
-         (SELECT substr(name, 7, 32) FROM tasks WHERE name LIKE 'retry:%' \
-         UNION SELECT substr(name, 8) FROM tasks WHERE name LIKE 'resend:%')"
-            .to_owned(),
+        format!(
+            "UPDATE mails SET restored = 1 WHERE stage = 'sealed' OR stage = 'sent' AND id IN ({} UNION {})",
+            RETRY.mails_sql(),
+            RESEND.mails_sql()
+        ),
         // Under a name that gateways of 0.5.0 leave alone.
         format!(
-            "INSERT INTO tasks (name, due, tries) SELECT 'reinvite:' || CASE WHEN name LIKE 'retry:%' \
-             THEN substr(name, 7) ELSE substr(name, 9) || ':{first}' END, {now}, 0 FROM tasks \
-             WHERE name LIKE 'deliver:%' OR name LIKE 'retry:%' ON CONFLICT DO NOTHING"
+            "INSERT INTO tasks (name, due, tries) SELECT CASE WHEN {is_retry} THEN {} ELSE {} END, {now}, 0 \
+             FROM tasks WHERE {is_first} OR {is_retry} ON CONFLICT DO NOTHING",
+            REINVITE.name_sql(&[&RETRY.parts_sql()]),
+            REINVITE.name_sql(&[&DELIVER.parts_sql(), &format!("'{first}'")])
         ),
         // An unfinished answer may have been finished.
-        "DELETE FROM tasks WHERE name LIKE 'deliver:%' OR name LIKE 'retry:%' OR name LIKE 'unfinished:%'"
-            .to_owned(),
+        format!("DELETE FROM tasks WHERE {is_first} OR {is_retry} OR {is_unfinished}"),
         format!(
-            "INSERT INTO tasks (name, due, tries) SELECT 'follow:' || id, {now}, 0 FROM mails \
-             WHERE stage IN ('sealed', 'sent') ON CONFLICT (name) DO UPDATE SET due = excluded.due, {DEQUEUE}"
+            "INSERT INTO tasks (name, due, tries) SELECT {}, {now}, 0 FROM mails \
+             WHERE {LACKS_VERDICT} ON CONFLICT (name) DO UPDATE SET due = excluded.due, {DEQUEUE}",
+            FOLLOW.name_sql(&["id"])
         ),
         // If the notification with an opening has bounced meanwhile, this is the last copy.
         format!(

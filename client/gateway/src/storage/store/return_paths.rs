@@ -1,5 +1,7 @@
 //! What was sent with each return path. Only the first invitation's id, which is the mail's, is known to both parties.
 
+use std::sync::LazyLock;
+
 use fairpost::Timestamp;
 use sqlx::Row as _;
 
@@ -29,8 +31,8 @@ impl Store {
         self.database.change_returning(query).await?.map(|row| row.try_get("envelope_id")).transpose()
     }
 
-    /// Like `add_return_path`, for a mail that leads the recipient to his link. `None` if that link or the mail is
-    /// gone. An offer with a time casts a [doubt](super::doubts) until it is taken back.
+    /// Like `add_return_path`, for a mail that leads the recipient to his link. `None` if the mail no longer
+    /// awaits him. An offer with a time casts a [doubt](super::doubts) until it is taken back.
     pub(crate) async fn add_offer(
         &self,
         id: &str,
@@ -38,10 +40,15 @@ impl Store {
         purpose: Purpose,
         at: Option<Timestamp>,
     ) -> Result<Option<String>> {
-        let query = "INSERT INTO return_paths (id, mail, purpose, envelope_id, offered) SELECT $1, id, $3, $4, $5 \
-                     FROM mails WHERE id = $2 AND link_disabled = 0 ON CONFLICT (id) \
-                     DO UPDATE SET purpose = $3, offered = COALESCE(return_paths.offered, $5) RETURNING envelope_id";
-        let query = sqlx::query(query).bind(id.to_owned()).bind(mail.id.clone());
+        static INSERT: LazyLock<String> = LazyLock::new(|| {
+            format!(
+                "INSERT INTO return_paths (id, mail, purpose, envelope_id, offered) SELECT $1, id, $3, $4, $5 \
+                 FROM mails WHERE id = $2 AND {} ON CONFLICT (id) \
+                 DO UPDATE SET purpose = $3, offered = COALESCE(return_paths.offered, $5) RETURNING envelope_id",
+                Mail::awaits_recipient_sql()
+            )
+        });
+        let query = sqlx::query(INSERT.as_str()).bind(id.to_owned()).bind(mail.id.clone());
         let query = query.bind(purpose.name()).bind(random_id()).bind(at.map(millis));
         self.database.change_returning(query).await?.map(|row| row.try_get("envelope_id")).transpose()
     }

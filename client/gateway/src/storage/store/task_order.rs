@@ -17,7 +17,7 @@ use super::database::Query;
 use super::tasks::{LEASE, LeasedTask};
 use super::{Result, Store, millis};
 use crate::model::Task;
-use crate::model::task::family;
+use crate::model::task::family::{self, Family, IS_ABOUT_ANSWER};
 
 /// How many tasks one statement puts into lanes.
 const BATCH: u64 = 1000;
@@ -31,9 +31,11 @@ static KIND: LazyLock<String> = LazyLock::new(|| {
         .iter()
         .map(|family| format!("WHEN '{}' THEN '{}'", family.word(), family.lane()))
         .collect();
+    let [withdraw, follow, notify, call] =
+        [family::WITHDRAW, family::FOLLOW, family::NOTIFY, family::CALL].map(Family::word);
     format!(
-        "CASE WHEN awaited = 1 AND {{word}} IN ('withdraw', 'follow') \
-         OR {{word}} IN ('notify', 'call') AND (name LIKE '%:accepted' OR name LIKE '%:refused') THEN '01' \
+        "CASE WHEN awaited = 1 AND {{word}} IN ('{withdraw}', '{follow}') \
+         OR {{word}} IN ('{notify}', '{call}') AND {IS_ABOUT_ANSWER} THEN '01' \
          ELSE CASE {{word}} {} END END",
         cases.join(" ")
     )
@@ -128,20 +130,13 @@ struct Dialect {
 }
 
 const POSTGRES: Dialect = Dialect {
-    words: ["split_part(name, ':', 1)", "split_part(name, ':', 2)"],
+    words: family::POSTGRES_PARTS,
     lock: "FOR UPDATE SKIP LOCKED",
     is_in: ["= ANY (ARRAY(", "))"],
     find: "strpos",
 };
-const SQLITE: Dialect = Dialect {
-    words: [
-        "substr(name, 1, instr(name, ':') - 1)",
-        "substr(name, instr(name, ':') + 1, instr(substr(name, instr(name, ':') + 1) || ':', ':') - 1)",
-    ],
-    lock: "",
-    is_in: ["IN (", ")"],
-    find: "instr",
-};
+const SQLITE: Dialect =
+    Dialect { words: family::SQLITE_PARTS, lock: "", is_in: ["IN (", ")"], find: "instr" };
 
 impl Dialect {
     /// The upsert only updates. Unlike a join, it always finds its rows by their key. A new lane does not begin

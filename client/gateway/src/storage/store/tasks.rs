@@ -6,6 +6,8 @@ use sqlx::AnyConnection;
 
 use super::task_order::DEQUEUE;
 use super::{Store, mails, millis, placeholders};
+use crate::model::mail_state::LACKS_VERDICT;
+use crate::model::task::family;
 use crate::model::{MAX_REMINDERS, Stage, Task, TaskOutcome, TimelineEventKind};
 
 /// The lease on a task, unless the worker [renews](Store::renew) it. Afterwards another worker may take the task.
@@ -224,8 +226,9 @@ pub(super) async fn follow(
     due: Timestamp,
 ) -> sqlx::Result<()> {
     let query = format!(
-        "INSERT INTO tasks (name, due, tries, awaited) SELECT 'follow:' || id, $2, 0, 1 FROM mails \
-         WHERE exchange = $1 AND stage IN ('sealed', 'sent') {}",
+        "INSERT INTO tasks (name, due, tries, awaited) SELECT {}, $2, 0, 1 FROM mails \
+         WHERE exchange = $1 AND {LACKS_VERDICT} {}",
+        family::FOLLOW.name_sql(&["id"]),
         or_hurry()
     );
     sqlx::query(&query).bind(exchange).bind(millis(due)).execute(connection).await.map(|_| ())

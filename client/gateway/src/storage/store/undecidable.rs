@@ -10,9 +10,10 @@ use super::delivery_reports::NewReport;
 use super::retention::BATCH;
 use super::tasks::LEASE;
 use super::{Database, Result, Store, mails, millis, number};
+use crate::model::mail_state::IS_UNDECIDABLE;
+use crate::model::task::family;
 use crate::model::{DeliveryReport, Mail, Obstacle, Task, TaskOutcome};
 
-const UNDECIDABLE: &str = "FROM mails WHERE undecidable IS NOT NULL AND decided IS NULL";
 /// How many other mails are polled for each one that is found, so that the search ends with the last of them.
 const NEIGHBOURS: i64 = 100;
 
@@ -21,10 +22,12 @@ impl Store {
     pub(crate) async fn mark_undecidable(&self, exchange: &str) -> Result<()> {
         self.complete(&Task::NotifyUnfinished { exchange: exchange.to_owned() }, &TaskOutcome::Done).await?;
         // The sender needs the opening to send the mail again.
-        let mark = "UPDATE mails SET undecidable = $2, opening_days = CASE WHEN opening_days = 0 THEN 0 END, \
-                    opening_expires = CASE WHEN opening_days = 0 THEN opening_expires ELSE 0 END \
-                    WHERE exchange = $1 AND undecidable IS NULL AND stage IN ('sealed', 'sent')";
-        self.database.execute(sqlx::query(mark).bind(exchange).bind(millis(fairpost::now()))).await?;
+        let mark = format!(
+            "UPDATE mails SET undecidable = $2, opening_days = CASE WHEN opening_days = 0 THEN 0 END, \
+             opening_expires = CASE WHEN opening_days = 0 THEN opening_expires ELSE 0 END WHERE exchange = $1 AND {}",
+            Mail::is_open_sql()
+        );
+        self.database.execute(sqlx::query(&mark).bind(exchange).bind(millis(fairpost::now()))).await?;
         let report = NewReport::new(DeliveryReport::Blocked(Obstacle::Undecidable, String::new()), &[]);
         if let Some(mail) = self.mail_by_exchange(exchange).await?
             && let Some(at) = mail.undecidable_since()
@@ -38,10 +41,13 @@ impl Store {
 
     /// Brings forward the polls of a cluster's oldest open mails, except those that may be running.
     pub(crate) async fn poll_oldest(&self, cluster: &str, count: i64) -> Result<()> {
-        let update = "UPDATE tasks SET due = $3 WHERE due + 0 > $4 AND name IN (SELECT 'follow:' || id FROM mails \
-                      WHERE cluster = $1 AND undecidable IS NULL AND stage = 'sent' ORDER BY created LIMIT $2)";
+        let update = format!(
+            "UPDATE tasks SET due = $3 WHERE due + 0 > $4 AND name IN (SELECT {} FROM mails \
+             WHERE cluster = $1 AND undecidable IS NULL AND stage = 'sent' ORDER BY created LIMIT $2)",
+            family::FOLLOW.name_sql(&["id"])
+        );
         let now = fairpost::now();
-        let update = sqlx::query(update).bind(cluster).bind(count).bind(millis(now));
+        let update = sqlx::query(&update).bind(cluster).bind(count).bind(millis(now));
         self.database.execute(update.bind(millis(now.plus(LEASE).plus(LEASE)))).await.map(drop)
     }
 
@@ -52,7 +58,7 @@ impl Store {
         is_due: impl Fn(&Mail) -> bool,
     ) -> anyhow::Result<()> {
         let query = format!(
-            "SELECT {MAIL} {UNDECIDABLE} AND id > $1 AND opening_erased = 0 AND expires + 0 < $2 ORDER BY id LIMIT $3"
+            "SELECT {MAIL} FROM mails WHERE {IS_UNDECIDABLE} AND id > $1 AND opening_erased = 0 AND expires + 0 < $2 ORDER BY id LIMIT $3"
         );
         let mut after = String::new();
         loop {
@@ -77,7 +83,11 @@ impl Database {
     ///
     /// When the database can't be read, or has a schema before 13.
     pub async fn count_undecidable(&self) -> Result<u64> {
-        number(&self.scan(sqlx::query(&format!("SELECT COUNT(*) AS number {UNDECIDABLE}"))).await?)
+        number(
+            &self
+                .scan(sqlx::query(&format!("SELECT COUNT(*) AS number FROM mails WHERE {IS_UNDECIDABLE}")))
+                .await?,
+        )
     }
 
     /// The newest of these mails, of one sender or of all, without their subjects.
@@ -87,7 +97,8 @@ impl Database {
     /// The same.
     pub async fn undecidable_mails(&self, sender: Option<&Address>, limit: u32) -> Result<Vec<Mail>> {
         let query = format!(
-            "SELECT * {UNDECIDABLE} AND $1 IN ('', lower(sender)) ORDER BY created DESC, id LIMIT $2"
+            "SELECT * FROM mails WHERE {IS_UNDECIDABLE} AND $1 IN ('', lower(sender)) \
+             ORDER BY created DESC, id LIMIT $2"
         );
         let query = sqlx::query(&query).bind(sender.map_or("", Address::as_str).to_ascii_lowercase());
         self.scan(query.bind(i64::from(limit))).await?.iter().map(mails::without_subject).collect()

@@ -130,7 +130,7 @@ fn is_about_content(reason: &str) -> bool {
 async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyhow::Result<Notification<'n>> {
     let mut notification = Notification::new(gateway, mail, Stage::Sent.name(), "outcome-sent");
     notification.say("notify-sent");
-    if mail.is_open() && !mail.is_link_disabled {
+    if mail.awaits_recipient() {
         notification.say("notify-sent-until");
     }
     notification.show_passphrase_and_warnings();

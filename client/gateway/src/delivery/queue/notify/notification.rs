@@ -177,11 +177,8 @@ impl<'n> Notification<'n> {
         }
         if let Some(url) = gateway.config.portal_mail_url(mail) {
             let label = texts.get("notify-portal-button");
-            let introduction = texts.get(if mail.is_open() && !mail.is_link_disabled {
-                "notify-portal"
-            } else {
-                "notify-portal-ended"
-            });
+            let introduction =
+                texts.get(if mail.awaits_recipient() { "notify-portal" } else { "notify-portal-ended" });
             message.blocks.push(TextBlock::Link { label, introduction, url });
         }
         let from = if is_tracked {

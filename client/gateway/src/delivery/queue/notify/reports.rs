@@ -118,7 +118,7 @@ pub(in crate::delivery::queue) async fn report(
     if is_undecidable && gateway.store.files().exists(&mail.opening_file()).await? {
         notification.state_deletion_of_opening();
     }
-    if mail.is_open() && !mail.is_link_disabled && report != DeliveryReport::CertificateRejected {
+    if mail.awaits_recipient() && report != DeliveryReport::CertificateRejected {
         notification.say("report-still-open");
     }
     if is_reissued && let Some(pdf) = evidence::certificate_without_mail(gateway, &mail).await? {
@@ -207,7 +207,7 @@ pub(super) async fn explain_silence(
     }
     let mut reports = gateway.store.reports(&mail.id).await?;
     reports.dedup_by(|one, other| one.recurs() && one.kind() == other.kind());
-    reports.extend((!mail.detail.is_empty()).then(|| DeliveryReport::FailedLate(mail.detail.clone())));
+    reports.extend(mail.has_bounced().then(|| DeliveryReport::FailedLate(mail.detail.clone())));
     let has_arrived =
         reports.iter().any(|report| matches!(report, DeliveryReport::Accepted { is_recipients: true, .. }));
     for report in &reports {

@@ -27,7 +27,7 @@ use crate::model::{address_hash, random_id};
 use crate::services::clusters::Cluster;
 use crate::services::confirmers::Refusal;
 use crate::services::smtp::ReturnPath;
-use crate::storage::store::one_time_codes::CodeRecord;
+use crate::storage::store::rate_limits::RateLimit;
 
 /// How many mails one provider can have sent to one recipient in an hour.
 const MAX_MAILS: u32 = 20;
@@ -135,18 +135,8 @@ async fn advance(
 
 /// Counts a mail. Each provider has its own count, so that none can block another's recipients.
 async fn may_mail(gateway: &Gateway, provider: &str, recipient: &Address) -> anyhow::Result<bool> {
-    let now = fairpost::now();
-    let count = move |record: &mut CodeRecord| {
-        if now >= record.counted_from.plus(HOUR) {
-            (record.counted_from, record.sent) = (now, 0);
-        }
-        (record.made, record.sent) = (now, record.sent.saturating_add(1));
-        Ok(record.sent <= MAX_MAILS)
-    };
-    gateway
-        .store
-        .change_code_record(&format!("confirm-to:{provider}:{}", address_hash(recipient)), count)
-        .await
+    let key = format!("confirm-to:{provider}:{}", address_hash(recipient));
+    gateway.store.pass_rate_limit(&key, RateLimit::TimesPer(MAX_MAILS, HOUR), fairpost::now()).await
 }
 
 fn write_mail(

@@ -5,12 +5,31 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::rows::list;
 use crate::model::mailing::{About, IN_FLIGHT, Mailing, MailingPlace, Unsent};
+use crate::model::task::family;
 use crate::storage::store::task_order::DEQUEUE;
 use crate::storage::store::tasks::LEASE;
-use crate::storage::store::{Result, Store, millis, time};
+use crate::storage::store::{Result, Store, millis, time, withdrawals};
 
 /// No task takes longer, so an older offer belongs to a gateway that has died.
 const LONGEST_OFFER_MILLIS: i64 = 600_000;
+
+/// The values of `mailing_rows.held`, which keeps back an invitation that has not left.
+#[derive(Clone, Copy)]
+pub(super) enum Hold {
+    None = 0,
+    /// Until a user continues the mailing.
+    Stopped = 1,
+    Withdrawn = 2,
+}
+
+/// The SQL condition that neither a hold nor a withdrawal keeps back the invitation of a row of `mails`.
+pub(in crate::storage::store) fn may_leave_sql() -> String {
+    format!(
+        "NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mail = mails.id AND held <> {}) AND NOT EXISTS ({})",
+        Hold::None as i64,
+        withdrawals::task_sql()
+    )
+}
 
 impl Store {
     /// Once this has returned, none of these rows becomes a mail, and no further invitation of theirs is offered. With
@@ -22,31 +41,33 @@ impl Store {
         user: &Address,
         withdrawal: Option<&str>,
     ) -> anyhow::Result<()> {
-        let (reason, held, stopped) = match withdrawal {
-            Some(_) => (Unsent::Withdrawn, 2_i64, "state <> 'sent'"),
-            None => (Unsent::Stopped, 1, "state = 'waiting'"),
+        // The rows that it stops, and those of them that get the hold.
+        let (reason, hold, is_stopped, is_held) = match withdrawal {
+            Some(_) => (Unsent::Withdrawn, Hold::Withdrawn, "true", "true"),
+            None => (Unsent::Stopped, Hold::Stopped, "state IN ('waiting', 'sent')", "state = 'sent'"),
         };
         // One statement, so that a row which becomes a mail at this moment is held.
         let rows = format!(
             "UPDATE mailing_rows SET state = CASE WHEN state = 'sent' THEN state ELSE $2 END, \
-             held = CASE WHEN state = 'sent' OR $3 = 2 THEN $3 ELSE held END \
-             WHERE mailing = $1 AND number IN ({}) AND held <= $3 AND (state = 'sent' OR {stopped})",
+             held = CASE WHEN {is_held} THEN $3 ELSE held END \
+             WHERE mailing = $1 AND number IN ({}) AND held <= $3 AND {is_stopped}",
             list(numbers)
         );
         let about = About { withdrawal: withdrawal.map(str::to_owned), ..mailing.about.clone() };
         let about = withdrawal.map(|_| self.encrypt_json(&about)).transpose()?;
         // A withdrawal's record is never replaced.
         let record = "UPDATE mailings SET stopped = $2, stopped_by = $3, about = COALESCE($4, about) WHERE id = $1 \
-                      AND NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held = 2)";
+                      AND NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held = $5)";
         let record = sqlx::query(record).bind(mailing.id.clone()).bind(millis(fairpost::now()));
-        let (record, id) = (record.bind(user.to_string()).bind(about), mailing.id.clone());
+        let record = record.bind(user.to_string()).bind(about).bind(Hold::Withdrawn as i64);
+        let id = mailing.id.clone();
         let change = self.database.change(move |connection| {
             Box::pin(async move {
                 record.execute(&mut *connection).await?;
                 sqlx::query(&rows)
                     .bind(&id)
                     .bind(reason.name())
-                    .bind(held)
+                    .bind(hold as i64)
                     .execute(connection)
                     .await
                     .map(drop)
@@ -95,23 +116,29 @@ impl Store {
         number: u32,
         with_failed: bool,
     ) -> Result<Vec<Timestamp>> {
-        let query = "SELECT m.created FROM mailing_rows r JOIN tasks t ON t.name = 'deliver:' || r.mail \
-                     JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 AND r.number BETWEEN $4 - 50 AND $4 + 50 \
-                     AND r.held = 0 AND CASE WHEN t.failing_since IS NULL THEN t.due <= $2 ELSE $3 = 1 END";
+        let query = format!(
+            "SELECT m.created FROM mailing_rows r JOIN tasks t ON t.name = {} \
+             JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 AND r.number BETWEEN $4 - 50 AND $4 + 50 \
+             AND r.held = {} AND CASE WHEN t.failing_since IS NULL THEN t.due <= $2 ELSE $3 = 1 END",
+            family::DELIVER.name_sql(&["r.mail"]),
+            Hold::None as i64
+        );
         let leased = millis(fairpost::now().plus(LEASE).plus(LEASE));
         let query =
-            sqlx::query(query).bind(id).bind(leased).bind(i64::from(with_failed)).bind(i64::from(number));
+            sqlx::query(&query).bind(id).bind(leased).bind(i64::from(with_failed)).bind(i64::from(number));
         self.database.fetch_all(query).await?.iter().map(|row| row.try_get("created").map(time)).collect()
     }
 }
 
 /// Lets the invitations go that a stop has kept back. A task that is running is left alone: it would be run twice.
 pub(super) async fn release(connection: &mut AnyConnection, id: &str, now: Timestamp) -> Result<()> {
+    let is_stopped = format!("mailing = $1 AND held = {}", Hold::Stopped as i64);
     let hurry = format!(
         "UPDATE tasks SET due = $2, {DEQUEUE} WHERE tries = 0 AND name IN \
-         (SELECT 'deliver:' || mail FROM mailing_rows WHERE mailing = $1 AND held = 1)"
+         (SELECT {} FROM mailing_rows WHERE {is_stopped})",
+        family::DELIVER.name_sql(&["mail"])
     );
     sqlx::query(&hurry).bind(id).bind(millis(now)).execute(&mut *connection).await?;
-    let release = sqlx::query("UPDATE mailing_rows SET held = 0 WHERE mailing = $1 AND held = 1");
-    release.bind(id).execute(connection).await.map(drop)
+    let release = format!("UPDATE mailing_rows SET held = {} WHERE {is_stopped}", Hold::None as i64);
+    sqlx::query(&release).bind(id).execute(connection).await.map(drop)
 }

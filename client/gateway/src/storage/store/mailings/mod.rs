@@ -21,6 +21,8 @@ use super::portal_drafts::{Draft, Fields, Progress};
 use super::{Result, Store, address, millis, tasks, time};
 use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_KEPT, Unsent};
 use crate::model::{AddressOrDomain, Task, domain};
+use brake::Hold;
+pub(super) use brake::may_leave_sql;
 pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
 pub(super) use rows::claim_row;
 pub(crate) use summaries::Watch;
@@ -157,9 +159,10 @@ async fn start(connection: &mut AnyConnection, id: &str, last_start: Timestamp) 
     let started = millis(now).max(millis(last_start) + 1);
     let update = "UPDATE mailings SET started = $3, watcher = 0, told = 0, told_at = $3, cleanup_due = $4, \
                   stopped = NULL, stopped_by = NULL WHERE id = $1 AND started = $2 AND EXISTS \
-                  (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held < 2)";
+                  (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held <> $5)";
     let update = sqlx::query(update).bind(id).bind(millis(last_start)).bind(started);
-    if update.bind(millis(now.plus(UNSENT_KEPT))).execute(&mut *connection).await?.rows_affected() == 0 {
+    let update = update.bind(millis(now.plus(UNSENT_KEPT))).bind(Hold::Withdrawn as i64);
+    if update.execute(&mut *connection).await?.rows_affected() == 0 {
         return Ok(false);
     }
     let requeue = "UPDATE mailing_rows SET state = 'waiting', detail = NULL, failing_since = NULL, told = 0 \

@@ -4,6 +4,7 @@ use fairpost::Timestamp;
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
+use super::Hold;
 use crate::model::mailing::{Row, RowProgress, RowState, Unsent};
 use crate::model::{Mail, Stage};
 use crate::storage::store::{Result, Store, address, millis, time, unreadable};
@@ -103,14 +104,14 @@ fn number(row: &AnyRow) -> Result<u32> {
 
 fn read_progress(row: &AnyRow) -> Result<RowProgress> {
     let is_undecidable = row.try_get::<Option<i64>, _>("undecidable")?.is_some();
-    let held: i64 = row.try_get("held")?;
+    let hold: i64 = row.try_get("held")?;
     let needs_attention = row.try_get::<Option<i64>, _>("attention")? == Some(1);
     let state = match row.try_get::<&str, _>("state")? {
         "waiting" => RowState::Waiting,
         "sent" => match Stage::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))? {
             stage if is_undecidable && !stage.is_end() => RowState::Undecidable,
-            Stage::Sealed if held == 1 => RowState::Held(Unsent::Stopped),
-            Stage::Sealed if held > 1 => RowState::Held(Unsent::Withdrawn),
+            Stage::Sealed if hold == Hold::Stopped as i64 => RowState::Held(Unsent::Stopped),
+            Stage::Sealed if hold != Hold::None as i64 => RowState::Held(Unsent::Withdrawn),
             stage => RowState::Sent(stage),
         },
         // A later version may know more reasons.
