@@ -260,7 +260,9 @@ impl RowProgress {
     /// Its reports, and one more for a failure.
     pub(crate) fn obstacles(&self) -> i64 {
         let has_failed = match self.state {
-            RowState::Unsent(reason) => !matches!(reason, Unsent::Stopped | Unsent::Withdrawn),
+            RowState::Unsent(reason) | RowState::Held(reason) => {
+                !matches!(reason, Unsent::Stopped | Unsent::Withdrawn)
+            }
             state => matches!(state, RowState::Sent(Stage::Refused | Stage::Undeliverable)),
         };
         self.reports + i64::from(has_failed)

@@ -111,13 +111,15 @@ fn text(Report { domain, closed, closing, certificates, .. }: &Report, has_new_o
         identities,
         mails,
         open_mails,
+        unsent_letters,
     } = closing;
     let mut text = format!(
         "{} for {domain}:\n{api_keys:>8}  API keys\n{webhooks:>8}  webhooks\n{sessions:>8}  portal sessions\n\
          {linked_accounts:>8}  linked accounts\n{drafts:>8}  drafts\n\
          {mailings:>8}  mailings, except their sent letters\n\n\
          Kept, and hidden from a later owner:\n{identities:>8}  identities\n{mails:>8}  mails\n\
-         {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\n\
+         {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\
+         {unsent_letters:>8}  signed letters of mailings that have not left: they are withdrawn\n\n\
          `fairpost-gateway export{former}` hands over the evidence, and `customer remove{former} {domain}` \
          erases it.\n",
         if *closed { "Removed" } else { "Would remove" }

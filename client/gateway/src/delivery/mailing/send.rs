@@ -17,6 +17,7 @@ use crate::model::mailing::{CommonLetter, IN_FLIGHT, Mailing, Row, Unsent, held_
 use crate::model::reference::SENT_BY;
 use crate::model::{Mail, MailingPlace, SecondFactor, Task, TaskOutcome, is_same};
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::doubts::Doubt;
 use crate::storage::store::millis;
 use crate::storage::store::portal_drafts::draft_file_name;
 
@@ -77,7 +78,8 @@ pub(crate) async fn in_turn(
 /// What becomes of an invitation that a stop keeps back.
 pub(crate) async fn hold(gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
     let (now, until) = (fairpost::now(), held_until(mail));
-    if until <= now {
+    // After a restore the invitation may have left, so its recipient keeps all his time.
+    if until <= now && gateway.store.invitation_doubt(mail).await? != Some(Doubt::Restored) {
         gateway.store.hurry(&Task::Withdraw { mail: mail.id.clone() }).await?;
     }
     Ok(TaskOutcome::Again(now.plus(HOLD_POLL).min(if now < until { until } else { mail.expires })))

@@ -7,7 +7,8 @@ use serde::Serialize;
 use sqlx::Row as _;
 
 use super::usage::SHARDS;
-use super::{Database, Result, Store, millis, number, time};
+use super::{Database, Result, Store, millis, number, time, withdrawals};
+use crate::model::Mail;
 
 /// Closing waits for so long at most, until the time of the domain's newest mail has passed.
 const MAX_SKEW: Span = Span::from_seconds(60);
@@ -41,8 +42,10 @@ pub struct Closing {
     pub identities: u64,
     /// Mails that are kept.
     pub mails: u64,
-    /// Those of them that have no verdict yet.
+    /// Those of them that stay open.
     pub open_mails: u64,
+    /// The mailings' letters that are signed but have not left. They are withdrawn.
+    pub unsent_letters: u64,
 }
 
 /// The SQL condition that a column has the domain `$1`, or an address in it.
@@ -53,6 +56,15 @@ pub(super) fn in_domain(column: &str) -> String {
 /// The SQL condition that a column's time is not after `at`, if there is one.
 fn until(column: &str, at: Option<Timestamp>) -> String {
     format!("{column} <= {}", at.map_or(i64::MAX, millis))
+}
+
+/// The SQL condition for the signed, unsent letters of the mailings that closing deletes.
+fn is_unsent_letter(at: Option<Timestamp>) -> String {
+    format!(
+        "stage = 'sealed' AND id IN (SELECT mail FROM mailing_rows WHERE state = 'sent' AND mailing IN \
+         (SELECT id FROM mailings WHERE domain = $1 AND {}))",
+        until("created", at)
+    )
 }
 
 impl Store {
@@ -121,6 +133,7 @@ impl Store {
         let ([owner, address], created) = (["owner", "address"].map(in_domain), until("created", at));
         let (owner, tenure) = (format!("{owner} AND {created}"), self.tenure(domain, 0).await?);
         let sent = format!("domain = $1 AND {}", Tenure { closed: at, ..tenure }.contains("created"));
+        let is_unsent = is_unsent_letter(at);
         Ok(Closing {
             api_keys: count("api_keys", &owner).await?,
             webhooks: count("api_webhooks", &owner).await?,
@@ -131,7 +144,9 @@ impl Store {
             mailings: count("mailings", &format!("domain = $1 AND {created}")).await?,
             identities: count("customers", &format!("{address} AND {created}")).await?,
             mails: count("mails", &sent).await?,
-            open_mails: count("mails", &format!("{sent} AND stage IN ('sealed', 'sent')")).await?,
+            open_mails: count("mails", &format!("{sent} AND {} AND NOT ({is_unsent})", Mail::is_open_sql()))
+                .await?,
+            unsent_letters: count("mails", &is_unsent).await?,
         })
     }
 
@@ -214,6 +229,9 @@ impl Store {
         };
         let month: String = at.map_or("9999-99".to_owned(), |at| at.to_string().chars().take(7).collect());
         let closed = closed.millis();
+        let letters = format!("{} AND NOT EXISTS ({})", is_unsent_letter(at), withdrawals::task_sql());
+        let [record_withdrawals, queue_withdrawals] =
+            withdrawals::by_provider_sql(&letters, &now.millis().to_string());
         let mut statements = vec![
             format!("INSERT INTO closed_accounts (closed_domain, closed) VALUES ($1, {closed})"),
             format!("DELETE FROM api_keys WHERE {owner}"),
@@ -226,6 +244,8 @@ impl Store {
             format!("DELETE FROM portal_sessions WHERE {address}"),
             format!("DELETE FROM portal_accounts WHERE {address}"),
             format!("DELETE FROM portal_drafts WHERE {address} AND {}", until("changed", at)),
+            record_withdrawals,
+            queue_withdrawals,
             format!("DELETE FROM mailing_rows WHERE mailing IN (SELECT id {mailings})"),
             format!("DELETE {mailings}"),
             format!(

@@ -41,6 +41,8 @@ impl Database {
             "DELETE FROM portal_sessions",
             "UPDATE retention SET lowered_to = NULL, lowered_from = NULL",
             mailings::STOP_AFTER_RESTORE,
+            // A mailing may have been stopped since.
+            &mailings::hold_sql("true"),
         ] {
             sqlx::query(statement).execute(&mut *transaction).await?;
         }

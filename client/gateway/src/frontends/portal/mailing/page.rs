@@ -127,8 +127,9 @@ fn unsent(user: &User, view: &View) -> Markup {
     let (count, resumable) = (view.count(RowState::is_unsent), view.resumable(user));
     let started = view.mailing.started;
     let until = user.texts.last_whole_day(user.now, started.plus(UNSENT_KEPT));
-    let reasons = [Unsent::Restored, Unsent::Malware].map(RowState::Unsent);
-    let [restored, infected] = reasons.map(|reason| view.count(|state| state == reason));
+    let [restored, infected] =
+        [Unsent::Restored, Unsent::Malware].map(|reason| view.count(|state| state.unsent() == Some(reason)));
+    let signed = view.count(|state| matches!(state, RowState::Held(_)));
     let held = view.count(|state| state == RowState::Held(Unsent::Stopped));
     html! {
         @if count > 0 {
@@ -137,7 +138,7 @@ fn unsent(user: &User, view: &View) -> Markup {
                     (user.texts.counted("mailing-unsent", count))
                     @if restored > 0 { " " (user.say(&Unsent::Restored.text_id())) }
                     @if infected > 0 { " " (user.say_with("mailing-infected", "count", infected)) }
-                    @if resumable > held { " " (user.say_with("mailing-resume-until", "time", until)) }
+                    @if resumable > signed { " " (user.say_with("mailing-resume-until", "time", until)) }
                     @if held > 0 { " " (user.say("mailing-held-some")) }
                 }
                 @if resumable > 0 { button.second { (user.texts.counted("mailing-send", resumable)) } }

@@ -4,6 +4,7 @@ use fairpost::{Address, Timestamp};
 use sqlx::{AnyConnection, Row as _};
 
 use super::rows::list;
+use crate::model::Attempt;
 use crate::model::mailing::{About, IN_FLIGHT, Mailing, MailingPlace, Unsent};
 use crate::model::task::family;
 use crate::storage::store::task_order::DEQUEUE;
@@ -28,6 +29,16 @@ pub(in crate::storage::store) fn may_leave_sql() -> String {
         "NOT EXISTS (SELECT 1 FROM mailing_rows WHERE mail = mails.id AND held <> {}) AND NOT EXISTS ({})",
         Hold::None as i64,
         withdrawals::task_sql()
+    )
+}
+
+/// The statement that holds the signed, unsent letters of the mailings that meet a condition.
+pub(in crate::storage::store) fn hold_sql(condition: &str) -> String {
+    format!(
+        "UPDATE mailing_rows SET held = {} WHERE held = {} AND mail IN (SELECT id FROM mails WHERE stage = 'sealed') \
+         AND mailing IN (SELECT id FROM mailings WHERE {condition})",
+        Hold::Stopped as i64,
+        Hold::None as i64
     )
 }
 
@@ -77,9 +88,10 @@ impl Store {
         self.release_mailing_letter(&mailing.id).await
     }
 
+    /// Whether a mailing's letter must not leave. Its row is the permission, so deleting the row sends nothing.
     pub(crate) async fn is_held(&self, mail: &str) -> Result<bool> {
-        let query = sqlx::query("SELECT 1 FROM mailing_rows WHERE mail = $1 AND held > 0").bind(mail);
-        Ok(self.database.fetch_optional(query).await?.is_some())
+        let query = sqlx::query("SELECT 1 FROM mailing_rows WHERE mail = $1 AND held = $2").bind(mail);
+        Ok(self.database.fetch_optional(query.bind(Hold::None as i64)).await?.is_none())
     }
 
     /// Returns `false` while [`IN_FLIGHT`] other invitations of the mailing are being offered, by any gateway.
@@ -135,10 +147,16 @@ pub(super) async fn release(connection: &mut AnyConnection, id: &str, now: Times
     let is_stopped = format!("mailing = $1 AND held = {}", Hold::Stopped as i64);
     let hurry = format!(
         "UPDATE tasks SET due = $2, {DEQUEUE} WHERE tries = 0 AND name IN \
-         (SELECT {} FROM mailing_rows WHERE {is_stopped})",
-        family::DELIVER.name_sql(&["mail"])
+         (SELECT {} FROM mailing_rows WHERE {is_stopped} UNION SELECT {} FROM mailing_rows WHERE {is_stopped})",
+        family::DELIVER.name_sql(&["mail"]),
+        family::REINVITE.name_sql(&["mail", &format!("'{}'", Attempt::default())])
     );
     sqlx::query(&hurry).bind(id).bind(millis(now)).execute(&mut *connection).await?;
-    let release = format!("UPDATE mailing_rows SET held = {} WHERE {is_stopped}", Hold::None as i64);
+    // A summary may have counted the hold as an obstacle, which must not hide the next one.
+    let release = format!(
+        "UPDATE mailing_rows SET held = {}, told = CASE WHEN told > reports THEN reports ELSE told END \
+         WHERE {is_stopped}",
+        Hold::None as i64
+    );
     sqlx::query(&release).bind(id).execute(connection).await.map(drop)
 }

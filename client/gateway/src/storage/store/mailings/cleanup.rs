@@ -17,7 +17,8 @@ pub(in crate::storage::store) const DELETE_ROW: [&str; 2] = [
 pub(in crate::storage::store) const STOP_AFTER_RESTORE: &str =
     "UPDATE mailing_rows SET state = 'restored' WHERE state NOT IN ('sent', 'withdrawn')";
 
-const DELETE_ALL_ROWS: &str = "DELETE FROM mailing_rows WHERE mailing = $1";
+/// The other rows, and their holds, stay as long as their mails.
+const DELETE_UNSIGNED_ROWS: &str = "DELETE FROM mailing_rows WHERE mailing = $1 AND state <> 'sent'";
 const DELETE_MAILING: &str = "DELETE FROM mailings WHERE id = $1";
 
 impl Store {
@@ -56,7 +57,7 @@ impl Store {
                     if expire.execute(&mut *connection).await?.rows_affected() > 0
                         && sent.bind(&id).fetch_optional(&mut *connection).await?.is_none()
                     {
-                        for statement in [DELETE_ALL_ROWS, DELETE_MAILING] {
+                        for statement in [DELETE_UNSIGNED_ROWS, DELETE_MAILING] {
                             sqlx::query(statement).bind(&id).execute(&mut *connection).await?;
                         }
                     }
@@ -76,7 +77,7 @@ impl Store {
         for row in self.database.fetch_all(own).await? {
             let id: String = row.try_get("id")?;
             self.remove_draft_files_by("draft", &id).await?;
-            self.delete(vec![(DELETE_MAILING, id.clone()), (DELETE_ALL_ROWS, id)]).await?;
+            self.delete(vec![(DELETE_MAILING, id.clone()), (DELETE_UNSIGNED_ROWS, id)]).await?;
         }
         self.delete(vec![
             ("UPDATE mailings SET author = '', letter = NULL WHERE lower(author) = $1", lower.clone()),

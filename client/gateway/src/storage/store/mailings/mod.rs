@@ -22,7 +22,7 @@ use super::{Result, Store, address, millis, tasks, time};
 use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_KEPT, Unsent};
 use crate::model::{AddressOrDomain, Task, domain};
 use brake::Hold;
-pub(super) use brake::may_leave_sql;
+pub(super) use brake::{hold_sql, may_leave_sql};
 pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
 pub(super) use rows::claim_row;
 pub(crate) use summaries::Watch;
@@ -93,20 +93,22 @@ impl Store {
         change.await.inspect(|_| self.announce_task())
     }
 
-    /// Stops, in the provider's name, all mailings from or by these senders, and returns how many rows stay unsent
-    /// because of that. No further mail of them is stored once it has returned.
+    /// Stops, in the provider's name, all mailings from or by these senders, and returns how many rows stay unsigned
+    /// because of that. No further mail of them is stored or offered once it has returned.
     ///
     /// # Errors
     ///
     /// When the database can't be written.
     pub async fn stop_mailings(&self, owner: &AddressOrDomain) -> Result<u64> {
+        let is_theirs = format!("({} = $1 OR lower(author) = $1)", owner_column(owner, "lower(sender)"));
         let update = format!(
             "UPDATE mailing_rows SET state = $2 WHERE state = 'waiting' AND mailing IN \
-             (SELECT id FROM mailings WHERE letter IS NOT NULL AND ({} = $1 OR lower(author) = $1))",
-            owner_column(owner, "lower(sender)")
+             (SELECT id FROM mailings WHERE letter IS NOT NULL AND {is_theirs})"
         );
-        let update = sqlx::query(&update).bind(owner.to_string().to_ascii_lowercase());
-        self.database.execute(update.bind(Unsent::StoppedByProvider.name())).await
+        let owner = owner.to_string().to_ascii_lowercase();
+        let update = sqlx::query(&update).bind(&owner).bind(Unsent::StoppedByProvider.name());
+        let unsigned = self.database.execute(update).await?;
+        self.database.execute(sqlx::query(&hold_sql(&is_theirs)).bind(&owner)).await.map(|_| unsigned)
     }
 
     pub(crate) async fn mailing(&self, id: &str) -> Result<Option<Mailing>> {
