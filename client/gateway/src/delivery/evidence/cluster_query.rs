@@ -90,6 +90,15 @@ pub(crate) async fn proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Opti
     Ok((!bytes.is_empty()).then(|| bytes.into()))
 }
 
+/// Like [`proof`], parsed. `None` also if the file is no proof of this mail.
+pub(crate) async fn parsed_proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Proof>> {
+    let Some(mut file) = Box::pin(proof(gateway, mail)).await? else { return Ok(None) };
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    let trust = Origin::of(&bytes, &mail.exchange).and_then(|origin| origin.trust(&gateway.clusters));
+    Ok(trust.ok().and_then(|trust| Proof::parse_with(&bytes, &trust).ok()))
+}
+
 async fn fetch_again(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Vec<u8>> {
     let query = MailOutcomeQuery::open(gateway, mail).await?;
     // Somebody may be waiting for a download.

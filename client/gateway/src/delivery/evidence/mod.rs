@@ -33,7 +33,7 @@ use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 pub(crate) use certificate_pdf::{SealUnavailable, method, promptly};
-pub(crate) use cluster_query::{MailOutcomeQuery, proof};
+pub(crate) use cluster_query::{MailOutcomeQuery, parsed_proof, proof};
 pub(crate) use origin::Origin;
 pub(crate) use statements::is_certified_here;
 

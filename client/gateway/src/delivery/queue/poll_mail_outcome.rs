@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use fairpost::{Timestamp, Verdict};
+use fairpost::verify::{Report, verify};
+use fairpost::{Proof, Timestamp, Verdict};
 
 use super::schedule::{self, PollSchedule};
 use crate::common::metrics;
@@ -28,6 +29,13 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOu
         None => MailOutcomeQuery::open(gateway, &mail).await?,
     };
     let polled = Box::pin(ask(gateway, &mail, &state, &question)).await;
+    // After a crash or a restore, the files may have a proof that the cluster no longer supplies.
+    if polled.is_err()
+        && let Some(proof) = evidence::parsed_proof(gateway, &mail).await?
+        && let Ok(report) = verify(&proof, &question.cluster.trust())
+    {
+        return Box::pin(question.settle_with(gateway, &mail, proof, report)).await;
+    }
     if let Some(error) = polled.as_ref().err().and_then(|error| error.downcast_ref())
         && question.cluster.has_given_up(error, &question.header).await
     {
@@ -90,8 +98,18 @@ pub(super) async fn last_answer(gateway: &Gateway, exchange: &str) -> anyhow::Re
 impl MailOutcomeQuery<'_> {
     /// Stores the proof and the delivery certificate, and returns the final stage that they prove.
     pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
-        let Self { cluster, identity, header } = self;
         let (proof, report) = self.prove().await?;
+        Box::pin(self.settle_with(gateway, mail, proof, report)).await
+    }
+
+    async fn settle_with(
+        &self,
+        gateway: &Gateway,
+        mail: &Mail,
+        proof: Proof,
+        report: Report,
+    ) -> anyhow::Result<TaskOutcome> {
+        let Self { cluster, identity, header } = self;
         gateway.store.void_acts_after(mail, report.time).await?;
         let files = gateway.store.files();
         files.put(&mail.proof_file(), proof.to_bytes()).await?;

@@ -18,6 +18,7 @@ use super::second_factor::{self, SecondFactorResult};
 use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
 use super::{layout, one_time_code_mail, sessions};
 use crate::common::metrics;
+use crate::delivery::evidence;
 use crate::frontends::pages::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use crate::model::{Obstacle, Purpose, SecondFactor, TimelineEventKind};
 use crate::services::smtp::{self, ReturnPath};
@@ -116,7 +117,7 @@ async fn decide(
         SecondFactorResult::Passed(authentication) => authentication,
         SecondFactorResult::Pending(page) => return Ok(page),
     };
-    if visit.delivery.token.is_some() && standing == MailState::Accepted {
+    if standing == MailState::Accepted && (visit.delivery.token.is_some() || copy_token(visit).await?) {
         return begin_reading(visit).await;
     }
     if request == RecipientRequest::Decline && typed.sure != "yes" {
@@ -131,7 +132,7 @@ async fn decide(
             Obtained::Pending(page) => return Ok(page),
         }
     }
-    // The verdict is known, and only its token is missing, as after a restore.
+    // The verdict is known, but its token and its proof are lost.
     let asked = if standing == MailState::Accepted { RecipientRequest::Ask } else { request };
     let answered =
         sign_receipt_or_refusal::answer(visit.pickup.clone(), visit.delivery.clone(), asked, credentials)
@@ -166,6 +167,17 @@ async fn decide(
     let mut response = note(visit, status, id, &retry);
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("30"));
     Ok(response)
+}
+
+/// Stores the token from the sender's proof, since the page has none if it did not see the acceptance, as after a
+/// restore. Returns `false` without that proof.
+async fn copy_token(visit: &MailPageContext) -> anyhow::Result<bool> {
+    let gateway = &visit.pickup.gateway;
+    let Some(mail) = &visit.mail else { return Ok(false) };
+    let Some(proof) = evidence::parsed_proof(gateway, mail).await? else { return Ok(false) };
+    let verdict = proof.certificate.leaf().verdict;
+    gateway.store.keep_verdict(&visit.delivery.link, verdict.code(), &proof.token.to_bytes()).await?;
+    Ok(true)
 }
 
 /// Why an authenticated recipient's answer did not count, unless that has been reported already.

@@ -13,6 +13,7 @@
 //!   twice, or again after a crash, signs the same receipt.
 //! - Nothing is signed before the cluster has answered a withdrawal that the sender or the support desk has asked for.
 //! - The verdict is stored as soon as it is known, even if the browser has disconnected.
+//! - With its token, a mail opens without the cluster and without a CA.
 
 use std::io::{BufWriter, Seek as _};
 use std::sync::Arc;
@@ -104,8 +105,7 @@ async fn decide(
     let Some(part) = pickup.gateway.store.files().read_usable(&delivery.sealed_file()).await? else {
         return Ok(AcceptOrDeclineResult::Gone);
     };
-    let mail =
-        spawn_blocking(|| SealedMail::read(part)).await?.context("cannot parse a stored encrypted mail")?;
+    let mail = parse(part).await?;
     // The notice of acceptance must not depend on the file.
     let store = &pickup.gateway.store;
     if store.sealed_header(&delivery.exchange).await?.is_none() {
@@ -198,7 +198,7 @@ async fn undecided(
     Ok(answered)
 }
 
-/// The identity with which this mail is answered and opened; none if it is sealed for a key that is not here. One that
+/// The identity with which this mail is answered and proved; none if it is sealed for a key that is not here. One that
 /// has no certificate yet gets it only with `credentials`.
 async fn identity(
     pickup: &Pickup,
@@ -244,7 +244,7 @@ async fn identity(
 
 /// The proof of the verdict on a mail that was answered here.
 pub(super) async fn prove(pickup: &Pickup, delivery: &MailForPickup) -> anyhow::Result<Proof> {
-    let (mail, identity) = accepted(pickup, delivery, sealed_file(pickup, delivery).await?).await?;
+    let (mail, identity) = accepted(pickup, delivery).await?;
     Ok(pickup.outside.prove(&delivery.cluster, &identity, &mail).await?)
 }
 
@@ -255,16 +255,16 @@ pub(super) async fn sealed_file(
     pickup.gateway.store.files().read_usable(&delivery.sealed_file()).await?.ok_or(DecryptMailError::Gone)
 }
 
+async fn parse(part: SpooledBuffer) -> anyhow::Result<SealedMail> {
+    spawn_blocking(|| SealedMail::read(part)).await?.context("cannot parse a stored encrypted mail")
+}
+
 /// The sealed mail, and the identity with which it was accepted.
 async fn accepted(
     pickup: &Pickup,
     delivery: &MailForPickup,
-    part: SpooledBuffer,
 ) -> Result<(SealedMail, Arc<Identity>), DecryptMailError> {
-    let mail = spawn_blocking(|| SealedMail::read(part))
-        .await
-        .context("the task that reads an encrypted mail failed")?;
-    let mail = mail.context("cannot parse a stored encrypted mail")?;
+    let mail = parse(sealed_file(pickup, delivery).await?).await?;
     let identity = identity(pickup, delivery, &mail, None).await?;
     Ok((mail, identity.ok_or(DecryptMailError::Gone)?))
 }
@@ -275,7 +275,7 @@ pub(super) async fn prove_fraud(
     pickup: &Pickup,
     delivery: &MailForPickup,
 ) -> Result<Proof, DecryptMailError> {
-    let (mail, identity) = accepted(pickup, delivery, sealed_file(pickup, delivery).await?).await?;
+    let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
 }
@@ -290,7 +290,20 @@ pub(super) async fn open(
         delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;
     let token =
         Token::parse(token).context("cannot parse the mail's decryption token stored in the database")?;
-    let (mail, identity) = accepted(pickup, delivery, sealed).await?;
+    let mail = parse(sealed).await?;
+    let gateway = &pickup.gateway;
+    let identity = match (mail.terms().recipient.key, &delivery.identity) {
+        // Under CMP1 the token alone decrypts, so any key will do.
+        (None, _) => Arc::new(Identity::generate(delivery.recipient.clone())),
+        (Some(_), Some(encrypted)) => Arc::new(
+            gateway.vault.decrypt_identity(encrypted).context("cannot decrypt a recipient's stored keys")?,
+        ),
+        (Some(key), None) => gateway
+            .customers
+            .stored_with_key(&delivery.recipient, key)
+            .await?
+            .ok_or(DecryptMailError::Gone)?,
+    };
     let opened = spawn_blocking(move || unlock(mail, &identity, &token));
     opened.await.context("the task that decrypts a mail failed")?
 }

@@ -201,7 +201,17 @@ impl Customers {
             let renewed = self.existing(&stored.address).await?;
             return Ok(renewed.filter(|renewed| renewed.key_id() == key).or(Some(identity)));
         }
-        for encrypted in self.store.retired_identities(address).await? {
+        self.stored_with_key(address, key).await
+    }
+
+    /// Like `with_key`, but it renews no certificate, and so needs neither CA nor cluster.
+    pub(crate) async fn stored_with_key(
+        &self,
+        address: &Address,
+        key: KeyId,
+    ) -> anyhow::Result<Option<Arc<Identity>>> {
+        let current = self.store.customers_at(address).await?.into_iter().map(|customer| customer.identity);
+        for encrypted in current.chain(self.store.retired_identities(address).await?) {
             let identity = Arc::clone(&self.open(&encrypted)?.identity);
             if identity.key_id() == key {
                 return Ok(Some(identity));
