@@ -72,6 +72,9 @@ answer-accepted =
     Ihre Annahme des Einschreibens von { $sender } wurde verzeichnet, und der Absender erhält einen Nachweis darüber.
     Sie gilt ab dem unten genannten Zeitpunkt, auch wenn die Seite einen Fehler angezeigt hat. Falls Sie die E-Mail noch
     nicht gelesen haben, tun Sie das bitte jetzt.
+answer-unrecorded =
+    Wir haben keine Aufzeichnung Ihres Besuchs auf unseren Seiten. Falls Sie dieses Einschreiben nicht angenommen haben,
+    teilen Sie das bitte dem Absender und unserem Support mit.
 answer-readable-until = Abrufbar bis
 answer-reply = Eine Antwort geht als gewöhnliche E-Mail an { $address }, ohne Zustellnachweis.
 answer-unfinished-subject = Bitte schließen Sie Ihre Antwort auf das Einschreiben von { $sender } ab
@@ -364,6 +367,9 @@ outcome-problem = Zustellproblem
 notify-sent = Ihr E-Mail-Einschreiben an { $recipient } ist versiegelt und unterwegs.
 notify-sent-until = Es kann bis { $until } angenommen werden. Wir benachrichtigen Sie über das Ergebnis.
 notify-accepted = { $recipient } hat Ihr E-Mail-Einschreiben angenommen: { $decided }.
+notify-unrecorded =
+    Wir haben keine Aufzeichnung dieser Antwort. Sie wurde mit einem Schlüssel signiert, den unser Dienst zertifiziert
+    hat. Wie der Empfänger identifiziert wurde, können wir nicht bestätigen.
 notify-refused = { $recipient } hat Ihr E-Mail-Einschreiben abgelehnt: { $decided }. Es ist nicht mehr abrufbar.
 notify-expired =
     Für Ihr E-Mail-Einschreiben an { $recipient } wurde keine rechtzeitige Annahme verzeichnet. Die Frist endete:

@@ -68,6 +68,9 @@ answer-accepted-subject = You have accepted the certified mail from { $sender }
 answer-accepted =
     Your acceptance of the certified mail from { $sender } has been recorded, and the sender receives proof of it. It
     counts from the time below, even if the page showed an error. If you have not read the mail yet, please do so now.
+answer-unrecorded =
+    We have no record of your visit to our pages. If you did not accept this mail, please tell the sender and our
+    support.
 answer-readable-until = Can be read until
 answer-reply = A reply goes to { $address } as an ordinary e-mail, without proof of delivery.
 answer-unfinished-subject = Please complete your answer to the certified mail from { $sender }
@@ -336,6 +339,9 @@ outcome-problem = Delivery problem
 notify-sent = Your certified mail to { $recipient } is sealed and on its way.
 notify-sent-until = It can be accepted until { $until }. We will notify you of the outcome.
 notify-accepted = { $recipient } accepted your certified mail: { $decided }.
+notify-unrecorded =
+    We have no record of this answer, which was signed with a key that our service certified. So we cannot confirm how
+    the recipient was identified.
 notify-refused = { $recipient } declined your certified mail: { $decided }. It can no longer be accepted.
 notify-expired =
     No acceptance of your certified mail to { $recipient } was recorded in time. The deadline was { $until }. You can

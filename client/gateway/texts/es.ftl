@@ -69,6 +69,9 @@ answer-accepted-subject = Ha aceptado el correo certificado de { $sender }
 answer-accepted =
     Su aceptación del correo certificado de { $sender } ha quedado registrada y el remitente recibe la prueba. Cuenta
     desde el momento indicado abajo, aunque la página mostrara un error. Si aún no ha leído el correo, hágalo ahora.
+answer-unrecorded =
+    No tenemos registro de su visita a nuestras páginas. Si no aceptó este correo, comuníqueselo al remitente y a
+    nuestro servicio de asistencia.
 answer-readable-until = Disponible hasta el
 answer-reply = Una respuesta llega a { $address } como correo ordinario, sin prueba de entrega.
 answer-unfinished-subject = Complete su respuesta al correo certificado de { $sender }
@@ -334,6 +337,9 @@ outcome-problem = Problema de entrega
 notify-sent = Su correo certificado a { $recipient } está sellado y en camino.
 notify-sent-until = Se puede aceptar hasta el { $until }. Le comunicaremos el resultado.
 notify-accepted = { $recipient } ha aceptado su correo certificado: { $decided }.
+notify-unrecorded =
+    No tenemos registro de esta respuesta, firmada con una clave certificada por nuestro servicio. Por ello no podemos
+    confirmar cómo se identificó al destinatario.
 notify-refused = { $recipient } ha rechazado su correo certificado: { $decided }. Ya no puede aceptarse.
 notify-expired =
     No se registró a tiempo ninguna aceptación de su correo certificado a { $recipient }. El plazo terminó el

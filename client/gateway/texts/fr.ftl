@@ -72,6 +72,9 @@ answer-accepted =
     Votre acceptation du recommandé de { $sender } a été enregistrée, et l'expéditeur en reçoit la preuve. Elle vaut à
     partir de la date ci-dessous, même si la page a affiché une erreur. Si vous n'avez pas encore lu le courrier,
     veuillez le faire maintenant.
+answer-unrecorded =
+    Nous n’avons aucune trace de votre visite sur nos pages. Si vous n’avez pas accepté ce courrier, veuillez en
+    informer l’expéditeur et notre assistance.
 answer-readable-until = Consultable jusqu'au
 answer-reply = Une réponse est envoyée à { $address } par e-mail ordinaire, sans preuve de remise.
 answer-unfinished-subject = Veuillez terminer votre réponse au recommandé de { $sender }
@@ -348,6 +351,9 @@ outcome-problem = Problème de distribution
 notify-sent = Votre recommandé pour { $recipient } est scellé et en route.
 notify-sent-until = Il peut être accepté jusqu'au { $until }. Nous vous informerons du résultat.
 notify-accepted = { $recipient } a accepté votre recommandé : { $decided }.
+notify-unrecorded =
+    Nous n’avons aucune trace de cette réponse, signée avec une clé certifiée par notre service. Nous ne pouvons donc
+    pas confirmer comment le destinataire a été identifié.
 notify-refused = { $recipient } a refusé votre recommandé : { $decided }. Il ne peut plus être accepté.
 notify-expired =
     Aucune acceptation de votre recommandé pour { $recipient } n'a été enregistrée à temps. Le délai a pris fin le

@@ -71,6 +71,9 @@ answer-accepted =
     La Sua accettazione della raccomandata di { $sender } è stata registrata e il mittente ne riceve la prova. Vale dal
     momento indicato sotto, anche se la pagina ha mostrato un errore. Se non ha ancora letto il messaggio, La preghiamo
     di farlo ora.
+answer-unrecorded =
+    Non abbiamo registrazioni della Sua visita alle nostre pagine. Se non ha accettato questo messaggio, lo comunichi al
+    mittente e alla nostra assistenza.
 answer-readable-until = Consultabile fino al
 answer-reply = Una risposta arriva a { $address } come e-mail ordinaria, senza prova di consegna.
 answer-unfinished-subject = Completi la Sua risposta alla raccomandata di { $sender }
@@ -342,6 +345,9 @@ outcome-problem = Problema di consegna
 notify-sent = La Sua e-mail raccomandata a { $recipient } è stata sigillata e inviata.
 notify-sent-until = Può essere accettata fino al { $until }. Le comunicheremo l'esito.
 notify-accepted = { $recipient } ha accettato la Sua e-mail raccomandata: { $decided }.
+notify-unrecorded =
+    Non abbiamo registrazioni di questa risposta, firmata con una chiave certificata dal nostro servizio. Non possiamo
+    quindi confermare come sia stato identificato il destinatario.
 notify-refused = { $recipient } ha rifiutato la Sua e-mail raccomandata: { $decided }. Non può più essere accettata.
 notify-expired =
     Non è stata registrata in tempo alcuna accettazione della Sua e-mail raccomandata a { $recipient }. La scadenza era

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use fairpost_proto::ids::Verdict;
 
 use super::page::{LayoutBlock, PageContentBuilder, Row, shortened};
-use super::{Event, EventKind};
+use super::{Event, EventKind, Statement};
 
 /// The most events that are listed.
 pub(super) const MAX_EVENTS: usize = 60;
@@ -20,7 +20,9 @@ impl PageContentBuilder<'_> {
             let found = events.iter().filter(|event| kinds.contains(&event.kind));
             found.max_by_key(|event| event.time).map(|event| event.kind)
         };
+        let is_stated = |statement| self.options.statements.contains(&statement);
         let mut sentences = Vec::new();
+        sentences.extend(is_stated(Statement::AnswerNotOnRecord).then(|| texts.get("obstacle-unrecorded")));
         match self.facts.verdict?.0 {
             Verdict::Expired | Verdict::Withdrawn => {
                 sentences.extend(last_of(&[EventKind::ChoseToAccept, EventKind::ChoseToDecline]).map(
@@ -40,7 +42,9 @@ impl PageContentBuilder<'_> {
             }
             Verdict::Released => {
                 let has = |kind: EventKind| events.iter().any(|event| event.kind == kind);
-                let has_failed = has(EventKind::DisplayFailed) && !has(EventKind::Displayed);
+                let has_failed = has(EventKind::DisplayFailed)
+                    && !has(EventKind::Displayed)
+                    && !is_stated(Statement::ReadingMayBeLost);
                 sentences.extend(has_failed.then(|| texts.get("obstacle-display")));
             }
             Verdict::Refused => {}

@@ -272,7 +272,8 @@ impl<'c> Certificate<'c> {
         Self { statements, ..self }
     }
 
-    /// States how a recipient who signed was authenticated, unless the recipient's X.509 certificate does.
+    /// States that the provider has authenticated the recipient who signed. A method in the recipient's X.509
+    /// certificate replaces this one. Without this call, the page attributes that method to the CA.
     #[must_use]
     pub const fn authentication(self, authentication: Method) -> Self {
         Self { authentication: Some(authentication), ..self }

@@ -281,7 +281,9 @@ impl PageContentBuilder<'_> {
             }
         }
         rows.extend((!names.is_empty()).then(|| self.attachment_names(&names, unlisted)));
-        if let Some(authentication) = &facts.authentication {
+        if let Some(authentication) = &facts.authentication
+            && self.options.authentication.is_some()
+        {
             rows.push(
                 self.row("authenticated", texts.get(&format!("method-{}", authentication.method.code()))),
             );

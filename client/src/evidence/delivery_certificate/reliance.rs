@@ -28,6 +28,14 @@ impl PageContentBuilder<'_> {
             None if self.facts.verdict.is_some() => rows.push(self.row("recipient", texts.get("nobody"))),
             None => {}
         }
+        // A login that the provider states is among its own statements.
+        if let Some(authentication) = &self.facts.authentication
+            && self.options.authentication.is_none()
+        {
+            let method = texts.get(&format!("method-{}", authentication.method.code()));
+            rows.push(self.row("ca-states", texts.with("ca-authenticated", &[("method", &method)])));
+            rows.extend(authentication.name.clone().map(|name| self.row("verified-name", name)));
+        }
         if parties.have_same_ca() {
             rows.push(self.row("caution", texts.get("ca-same")));
         }

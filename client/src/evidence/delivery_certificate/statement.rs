@@ -34,6 +34,10 @@ pub enum Statement {
     },
     /// How many further attachments that mail has.
     MoreAttachments(usize),
+    /// The recipient's answer was signed under one of the provider's CAs, but the provider has no record of it.
+    AnswerNotOnRecord,
+    /// The record of a first reading may be lost, so a failure to show the mail does not mean that it was never shown.
+    ReadingMayBeLost,
 }
 
 impl Statement {
@@ -45,6 +49,8 @@ impl Statement {
 
     pub(super) fn rows(&self, texts: &Texts) -> Vec<Row> {
         let (id, value) = match self {
+            // These bear on the text below the verdict.
+            Self::AnswerNotOnRecord | Self::ReadingMayBeLost => return Vec::new(),
             Self::MessageId(id) => ("message-id", id.clone()),
             Self::Reference(reference) => ("reference", reference.clone()),
             Self::ContentInPosting => ("content-proof", texts.get("content-in-posting")),

@@ -13,6 +13,7 @@ use fairpost::{Address, PostingProof, Proof, Timestamp};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
+use super::answer_record::AnswerRecord;
 use super::{Origin, statements};
 use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, MailForPickup, Stage, TimelineEventKind};
@@ -110,11 +111,12 @@ pub(super) async fn write(
         Err(error) => return give_up(&error),
     };
     stated.extend(case.submission.map(|_| Statement::HeldSenderKey));
-    if let Some(proof) = &proof
-        && Box::pin(statements::holds_recipient_key(gateway, proof)).await?
-    {
-        stated.push(Statement::HeldRecipientKey);
-    }
+    let answer = match &proof {
+        Some(proof) => Box::pin(AnswerRecord::of(gateway, proof, case.submission.is_none())).await?,
+        None => AnswerRecord::default(),
+    };
+    stated.extend(answer.is_key_held.then_some(Statement::HeldRecipientKey));
+    stated.extend(answer.is_missing.then_some(Statement::AnswerNotOnRecord));
     stated.extend(statements::cluster(gateway, &trust));
     let size = |file: &Option<SpooledBuffer>| file.as_ref().map_or(Ok(0), SpooledBuffer::size);
     // Each file, its encoding, and the PDF with it.
@@ -129,10 +131,11 @@ pub(super) async fn write(
     let submitted = case.submission.map(|(_, created)| Event::new(created, EventKind::Submitted));
     let events: Vec<Event> =
         submitted.into_iter().chain(timeline.iter().filter_map(super::timeline::event)).collect();
-    let method = timeline
-        .iter()
-        .rfind(|entry| entry.step == TimelineEventKind::Authenticated)
-        .map(|entry| method(&entry.detail));
+    if let Some(failure) = timeline.iter().find(|entry| entry.step == TimelineEventKind::DisplayFailed)
+        && gateway.store.may_have_lost_reading(case.decided, failure.at).await?
+    {
+        stated.push(Statement::ReadingMayBeLost);
+    }
     let (brand, texts) =
         gateway.presentation(case.submission.and_then(|(customer, _)| customer), case.language);
     let (page, will_be_sealed) = (gateway.config.verification_page(), gateway.seal.is_some());
@@ -160,7 +163,7 @@ pub(super) async fn write(
         }
         certificate = customer.iter().fold(certificate, Certificate::customer);
         certificate = page.as_deref().into_iter().fold(certificate, Certificate::verification_page);
-        certificate = method.into_iter().fold(certificate, Certificate::authentication);
+        certificate = answer.login.into_iter().fold(certificate, Certificate::authentication);
         if is_undeliverable && proof.is_some() {
             certificate = certificate.undeliverable();
         }

@@ -12,6 +12,7 @@
 //!   again when it is next needed.
 //! - A recipient gets the full certificate only if the verdict is *Released*.
 
+mod answer_record;
 mod certificate_pdf;
 mod cluster_query;
 mod origin;
@@ -31,11 +32,11 @@ use crate::model::retention::Setting;
 use crate::model::{Mail, MailForPickup, Stage};
 use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
+pub(crate) use answer_record::is_answer_unrecorded;
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 pub(crate) use certificate_pdf::{SealUnavailable, method, promptly};
 pub(crate) use cluster_query::{MailOutcomeQuery, parsed_proof, proof};
 pub(crate) use origin::Origin;
-pub(crate) use statements::is_certified_here;
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
 const MAX_EMBEDDED_OPENING: u64 = 4 << 20;

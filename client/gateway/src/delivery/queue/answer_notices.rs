@@ -3,21 +3,21 @@
 //! A notice has the link, which needs a new code, and no subject, proof or attachment. Nothing here signs a receipt
 //! (`tests::answers`).
 
-use std::io::{BufReader, Read as _};
+use std::io::BufReader;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use fairpost::client::ContentDisclosure;
-use fairpost::{Proof, SealedMail, Timestamp, Verdict};
+use fairpost::{SealedMail, Timestamp, Verdict};
 use sha2::{Digest as _, Sha256};
 
+use super::poll_mail_outcome::last_answer;
 use super::schedule::{self, PollSchedule};
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
 use crate::model::{
-    DeliveryReport, Mail, MailForPickup, Obstacle, Purpose, TaskOutcome, TimelineEventKind, random_id,
-    without_secrets,
+    DeliveryReport, Mail, MailForPickup, Obstacle, Purpose, TaskOutcome, random_id, without_secrets,
 };
 use crate::services::smtp::{self, ReturnPath};
 use crate::storage::files::SpooledBuffer;
@@ -29,28 +29,20 @@ pub(super) async fn acceptance(gateway: &Gateway, exchange: &str) -> anyhow::Res
     let Some(mail) = store.mail_by_exchange(exchange).await? else {
         return Box::pin(follow_inbound(gateway, &delivery)).await;
     };
+    let has_visited = last_answer(gateway, exchange).await?.is_some();
+    // A recorded visit is reason enough, so its notice waits for no file.
+    let is_unrecorded = match evidence::is_answer_unrecorded(gateway, &mail).await {
+        Err(_) if has_visited => false,
+        found => found?,
+    };
     if let Some(decided) = mail.decided
-        && was_answered_here(gateway, &mail).await?
-        && let Some(reason) = send_acceptance(gateway, &delivery, Some(&mail), decided).await?
+        && (has_visited || is_unrecorded || gateway.config.is_customer(&mail.recipient))
+        && let Some(reason) = send(gateway, &delivery, Some(&mail), Some(decided), is_unrecorded).await?
     {
         let reason = without_secrets(&reason);
         store.add_report(&mail.id, &DeliveryReport::Blocked(Obstacle::Notice, reason), None).await?;
     }
     Ok(TaskOutcome::Done)
-}
-
-async fn was_answered_here(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
-    let timeline = gateway.store.steps(&mail.exchange).await?;
-    // A restored database may have forgotten the visit. Then the key or its certificate tells.
-    if timeline.iter().any(|entry| entry.step == TimelineEventKind::Authenticated)
-        || gateway.config.is_customer(&mail.recipient)
-    {
-        return Ok(true);
-    }
-    let Some(mut file) = evidence::proof(gateway, mail).await? else { return Ok(false) };
-    let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes)?;
-    evidence::is_certified_here(gateway, &Proof::parse(&bytes)?)
 }
 
 /// No other task asks for the verdict on another provider's mail.
@@ -71,8 +63,7 @@ async fn follow_inbound(gateway: &Gateway, delivery: &MailForPickup) -> anyhow::
         (None, None) => None,
     };
     let (now, grace) = (fairpost::now(), cluster.trust().view().parameters().grace);
-    let since =
-        super::poll_mail_outcome::last_answer(gateway, &delivery.exchange).await?.unwrap_or(delivery.created);
+    let since = last_answer(gateway, &delivery.exchange).await?.unwrap_or(delivery.created);
     let later =
         TaskOutcome::Again(schedule::next(PollSchedule::ELSEWHERE, now, since, delivery.expires, grace));
     let Some(identity) = identity else {
@@ -90,7 +81,7 @@ async fn follow_inbound(gateway: &Gateway, delivery: &MailForPickup) -> anyhow::
     if outcome.verdict == Verdict::Released {
         let (_, report) =
             Box::pin(cluster.client.proof(&identity, &header, ContentDisclosure::Acceptance)).await?;
-        send_acceptance(gateway, delivery, None, report.time).await?;
+        send(gateway, delivery, None, Some(report.time), false).await?;
     }
     Ok(TaskOutcome::Done)
 }
@@ -103,18 +94,9 @@ pub(super) async fn unfinished(gateway: &Gateway, exchange: &str) -> anyhow::Res
         && fairpost::now() < delivery.expires
         && mail.as_ref().is_none_or(Mail::awaits_recipient)
     {
-        send(gateway, &delivery, mail.as_ref(), "answer-unfinished", None).await?;
+        send(gateway, &delivery, mail.as_ref(), None, false).await?;
     }
     Ok(TaskOutcome::Done)
-}
-
-async fn send_acceptance(
-    gateway: &Gateway,
-    delivery: &MailForPickup,
-    mail: Option<&Mail>,
-    decided: Timestamp,
-) -> anyhow::Result<Option<String>> {
-    send(gateway, delivery, mail, "answer-accepted", Some(decided)).await
 }
 
 /// Returns the relay's reason if it refuses the notice for good. A retry has the same Message-ID.
@@ -122,9 +104,10 @@ async fn send(
     gateway: &Gateway,
     delivery: &MailForPickup,
     mail: Option<&Mail>,
-    id: &str,
     accepted: Option<Timestamp>,
+    is_unrecorded: bool,
 ) -> anyhow::Result<Option<String>> {
+    let id = if accepted.is_some() { "answer-accepted" } else { "answer-unfinished" };
     let (brand, texts) = gateway.presentation(mail.and_then(Mail::customer), &delivery.language);
     let (domain, sender) = (&gateway.config.domain, [("sender", delivery.sender.as_str())]);
     let subject = texts.format(&format!("{id}-subject"), &sender);
@@ -140,6 +123,7 @@ async fn send(
     };
     let reply_to = delivery.reply_address(mail);
     let mut blocks = vec![TextBlock::Paragraph(texts.format(id, &sender)), TextBlock::Facts(facts)];
+    blocks.extend(is_unrecorded.then(|| TextBlock::Paragraph(texts.get("answer-unrecorded"))));
     blocks.extend(smtp::page(&gateway.config, &delivery.link).map(|url| TextBlock::Link {
         label: texts.get("invitation-button"),
         introduction: texts.get("invitation-page"),

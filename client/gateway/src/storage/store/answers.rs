@@ -27,7 +27,7 @@ impl Store {
         let change = self.database.change(move |connection| {
             Box::pin(async move {
                 if is_new {
-                    evidence::record(connection, &exchange, choice, "").await?;
+                    evidence::record(connection, &exchange, choice, "", now).await?;
                 }
                 let unfinished = Task::NotifyUnfinished { exchange: exchange.clone() };
                 tasks::insert(connection, &[unfinished], now.plus(pause)).await?;
@@ -74,10 +74,12 @@ impl Store {
                 .await?;
         }
         let Some(mail) = mail else {
-            return self.record(&delivery.exchange, report.timeline_entry().0, "").await;
+            return self.record_at(&delivery.exchange, report.timeline_entry().0, "", at).await;
         };
         // Link scanners meet outages too, so the sender of an open mail is not alarmed.
-        let is_quiet = was_shown || !is_accepted && !mail.stage.is_end();
+        let is_quiet = was_shown
+            || is_accepted && self.may_have_lost_reading(mail.decided, at).await?
+            || !is_accepted && !mail.stage.is_end();
         let remedy = Some((Task::reissue(&mail.id), at));
         self.file_report(&mail.id, NewReport { at, is_quiet, remedy, ..NewReport::new(report, &occasion) })
             .await
@@ -88,6 +90,18 @@ impl Store {
     pub(crate) async fn mark_shown(&self, exchange: &str) -> Result<()> {
         let update = sqlx::query("UPDATE deliveries SET shown = $2 WHERE exchange = $1 AND shown IS NULL");
         self.database.change_with(update.bind(exchange.to_owned()).bind(millis(fairpost::now()))).await
+    }
+
+    /// Whether a restore has lost records between a mail's acceptance and a failure to show it.
+    pub(crate) async fn may_have_lost_reading(
+        &self,
+        accepted: Option<Timestamp>,
+        failed: Timestamp,
+    ) -> Result<bool> {
+        let query =
+            sqlx::query("SELECT 1 FROM outages WHERE is_gap = 1 AND recorded > $1 AND began < $2 LIMIT 1");
+        let query = query.bind(millis(accepted.unwrap_or(failed))).bind(millis(failed));
+        Ok(self.database.fetch_optional(query).await?.is_some())
     }
 
     async fn was_shown(&self, exchange: &str) -> Result<bool> {

@@ -70,6 +70,8 @@ certificate-relies = Die Identifizierungsstellen (Zertifizierungsstellen, CAs), 
 certificate-ca-powers = Was diese CA kann
 certificate-ca-as-sender = Ihr Betreiber hätte im Namen des Absenders signieren können.
 certificate-ca-as-recipient = Ihr Betreiber hätte im Namen des Empfängers signieren können.
+certificate-ca-states = Was diese CA angibt
+certificate-ca-authenticated = Sie hat den Empfänger authentifiziert durch { $method }.
 certificate-ca-any = Sie darf jede Adresse zertifizieren.
 certificate-ca-only = Sie darf nur { $domains } zertifizieren.
 certificate-ca-only-more = Sie darf nur bestimmte Domains zertifizieren: { $domain } und { $count } weitere.
@@ -156,6 +158,9 @@ certificate-obstacle-accept =
     Laut Anbieter wählte der Empfänger die Annahme, doch diese Antwort wurde nicht abgeschlossen.
 certificate-obstacle-decline =
     Laut Anbieter wählte der Empfänger die Ablehnung, doch diese Antwort wurde nicht abgeschlossen.
+certificate-obstacle-unrecorded =
+    Laut Anbieter hat er keine Aufzeichnung dieser Antwort. Sie wurde mit einem Schlüssel signiert, den eine seiner
+    eigenen CAs zertifiziert hat.
 certificate-obstacle-display =
     Laut Anbieter verhinderte eine Störung die Anzeige der angenommenen E-Mail. Siehe seine Angaben unten.
 certificate-obstacle =

@@ -68,6 +68,8 @@ certificate-relies = The identity services (certificate authorities, CAs) that t
 certificate-ca-powers = What this CA can do
 certificate-ca-as-sender = Its operator could have signed in the sender's name.
 certificate-ca-as-recipient = Its operator could have signed in the recipient's name.
+certificate-ca-states = What this CA states
+certificate-ca-authenticated = It authenticated the recipient by { $method }.
 certificate-ca-any = It may certify any address.
 certificate-ca-only = It may certify only { $domains }.
 certificate-ca-only-more = It may certify only certain domains: { $domain } and { $count } more.
@@ -149,6 +151,9 @@ certificate-obstacle-accept =
     The provider states that the recipient chose to accept this mail, but that this answer was not completed.
 certificate-obstacle-decline =
     The provider states that the recipient chose to decline this mail, but that this answer was not completed.
+certificate-obstacle-unrecorded =
+    The provider states that it has no record of this answer, which was signed with a key that one of its own CAs
+    certified.
 certificate-obstacle-display =
     The provider states that a technical fault kept it from showing the accepted mail. See its statements below.
 certificate-obstacle =

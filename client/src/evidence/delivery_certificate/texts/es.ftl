@@ -68,6 +68,8 @@ certificate-relies = Los servicios de identificación (autoridades de certificac
 certificate-ca-powers = Qué puede hacer esta AC
 certificate-ca-as-sender = Su operador podría haber firmado en nombre del remitente.
 certificate-ca-as-recipient = Su operador podría haber firmado en nombre del destinatario.
+certificate-ca-states = Qué declara esta AC
+certificate-ca-authenticated = Autenticó al destinatario con { $method }.
 certificate-ca-any = Puede certificar cualquier dirección.
 certificate-ca-only = Solo puede certificar { $domains }.
 certificate-ca-only-more = Solo puede certificar ciertos dominios: { $domain } y { $count } más.
@@ -153,6 +155,9 @@ certificate-obstacle-mail =
     Según el proveedor, su copia del correo faltaba o estaba dañada, lo que pudo impedir una respuesta.
 certificate-obstacle-accept = Según el proveedor, el destinatario eligió aceptar, pero esa respuesta no se completó.
 certificate-obstacle-decline = Según el proveedor, el destinatario eligió rechazar, pero esa respuesta no se completó.
+certificate-obstacle-unrecorded =
+    Según el proveedor, no tiene registro de esta respuesta, firmada con una clave certificada por una de sus propias
+    AC.
 certificate-obstacle-display =
     Según el proveedor, un fallo técnico impidió mostrar el correo aceptado. Véanse sus declaraciones.
 certificate-obstacle =

@@ -69,6 +69,8 @@ certificate-relies = Les services d'identification (autorités de certification,
 certificate-ca-powers = Ce que peut cette AC
 certificate-ca-as-sender = Son exploitant aurait pu signer au nom de l'expéditeur.
 certificate-ca-as-recipient = Son exploitant aurait pu signer au nom du destinataire.
+certificate-ca-states = Ce que déclare cette AC
+certificate-ca-authenticated = Elle a authentifié le destinataire par { $method }.
 certificate-ca-any = Elle peut certifier toute adresse.
 certificate-ca-only = Elle ne peut certifier que { $domains }.
 certificate-ca-only-more = Elle ne peut certifier que certains domaines : { $domain } et { $count } de plus.
@@ -154,6 +156,9 @@ certificate-obstacle-accept =
     Selon le prestataire, le destinataire a choisi d'accepter, mais cette réponse n'a pas été menée à terme.
 certificate-obstacle-decline =
     Selon le prestataire, le destinataire a choisi de refuser, mais cette réponse n'a pas été menée à terme.
+certificate-obstacle-unrecorded =
+    Selon le prestataire, il n'a aucune trace de cette réponse, signée avec une clé certifiée par l'une de ses propres
+    AC.
 certificate-obstacle-display =
     Selon le prestataire, un incident technique a empêché l'affichage du courrier accepté. Voir ses déclarations.
 certificate-obstacle =

@@ -69,6 +69,8 @@ certificate-relies = I servizi di identificazione (autorità di certificazione, 
 certificate-ca-powers = Che cosa può fare la CA
 certificate-ca-as-sender = Il suo gestore avrebbe potuto firmare a nome del mittente.
 certificate-ca-as-recipient = Il suo gestore avrebbe potuto firmare a nome del destinatario.
+certificate-ca-states = Che cosa dichiara la CA
+certificate-ca-authenticated = Ha autenticato il destinatario con { $method }.
 certificate-ca-any = Può certificare qualsiasi indirizzo.
 certificate-ca-only = Può certificare solo { $domains }.
 certificate-ca-only-more = Può certificare solo determinati domini: { $domain } e { $count } in più.
@@ -155,6 +157,9 @@ certificate-obstacle-accept =
     Secondo il fornitore, il destinatario ha scelto di accettare, ma la risposta non è stata completata.
 certificate-obstacle-decline =
     Secondo il fornitore, il destinatario ha scelto di rifiutare, ma la risposta non è stata completata.
+certificate-obstacle-unrecorded =
+    Il fornitore dichiara di non avere registrazioni di questa risposta, firmata con una chiave certificata da una delle
+    sue CA.
 certificate-obstacle-display =
     Secondo il fornitore, un guasto ha impedito di mostrare il messaggio accettato. Vedere le sue dichiarazioni.
 certificate-obstacle =

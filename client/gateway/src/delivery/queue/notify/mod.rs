@@ -51,7 +51,7 @@ pub(super) async fn certificate(gateway: &Gateway, mail: Mail) -> anyhow::Result
     update_certificates(gateway, mail).await?;
     let write = |is_small| async move {
         let mut notification = Notification::new(gateway, mail, "certificate", "outcome-certificate");
-        notification.say(end_texts(mail.stage).1);
+        notification.state_outcome(end_texts(mail.stage).1).await?;
         attach_certificate(gateway, mail, &mut notification, false, is_small).await?;
         Ok(notification)
     };
@@ -203,7 +203,7 @@ async fn end<'n>(
 ) -> anyhow::Result<Notification<'n>> {
     let (outcome, text, _) = end_texts(stage);
     let mut notification = Notification::new(gateway, mail, stage.name(), outcome);
-    notification.say(text);
+    notification.state_outcome(text).await?;
     if stage == Stage::Undeliverable {
         notification.quote(&mail.detail);
         notification.say(reports::advice(&mail.detail));

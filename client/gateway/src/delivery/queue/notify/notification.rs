@@ -7,6 +7,7 @@ use tokio::task::spawn_blocking;
 
 use crate::common::i18n::LocalizedTexts;
 use crate::delivery::brand::Brand;
+use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
 use crate::model::{Mail, Purpose, SecondFactor, Stage, display_line, random_id, reference};
@@ -77,6 +78,15 @@ impl<'n> Notification<'n> {
     pub(super) fn say_with(&mut self, id: &str, variable: &str, value: &str) {
         let value = display_line(value, MAX_QUOTE_CHARS);
         self.message.blocks.push(TextBlock::Paragraph(self.text(id, Some((variable, &value)))));
+    }
+
+    /// Says the text with this id, and whether the recipient's answer is missing from the provider's records.
+    pub(super) async fn state_outcome(&mut self, id: &str) -> anyhow::Result<()> {
+        self.say(id);
+        if Box::pin(evidence::is_answer_unrecorded(self.gateway, self.mail)).await? {
+            self.say("notify-unrecorded");
+        }
+        Ok(())
     }
 
     /// Quotes a mail server.

@@ -112,7 +112,8 @@ pub(in crate::delivery::queue) async fn report(
     notification.is_tracked = is_reissued;
     describe(&mut notification, &report);
     if is_lost_notification {
-        notification.say(if mail.stage.is_end() { super::end_texts(mail.stage).1 } else { "notify-sent" });
+        let text = if mail.stage.is_end() { super::end_texts(mail.stage).1 } else { "notify-sent" };
+        notification.state_outcome(text).await?;
         notification.show_passphrase_and_warnings();
     }
     if is_undecidable && gateway.store.files().exists(&mail.opening_file()).await? {
