@@ -225,7 +225,7 @@ pub enum TaskOutcome {
     /// The task is done, and its mail has reached this stage. Separate tasks notify the sender and call the webhooks.
     Reached {
         stage: Stage,
-        /// When the verdict was recorded, if the stage is final.
+        /// When the verdict was recorded, or the invitation was offered to the relay.
         at: Option<Timestamp>,
     },
     /// The task must run again, not before this time.

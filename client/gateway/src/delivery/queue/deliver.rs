@@ -9,8 +9,8 @@
 //! An invitation that [may have left already](Doubt) is never called late or unsent, and its mail is not withdrawn: it
 //! gets the cluster's own verdict (`tests::restored`).
 
-use fairpost::Span;
 use fairpost::client::Reason;
+use fairpost::{Span, Timestamp};
 use fairpost_mime::dsn::Cause;
 use tokio::task::spawn_blocking;
 
@@ -74,10 +74,8 @@ async fn invite(gateway: &Gateway, mail: Mail, mut attempt: Attempt) -> anyhow::
         // Servers drop a Message-ID that they have seen.
         (message.id, message.date) = (format!("{attempt}.{}", message.id), fairpost::now());
     }
-    // A gateway that is frozen meanwhile reads the answer long after the invitation has left.
-    let offered = fairpost::now();
-    let answer = match submit(gateway, &mail, message, Purpose::Invitation(attempt)).await? {
-        Submission::Offered(answer) => answer,
+    let (offered, answer) = match submit(gateway, &mail, message, Purpose::Invitation(attempt)).await? {
+        Submission::Offered(at, answer) => (at, answer),
         Submission::Withheld(outcome) => return Ok(outcome),
     };
     match answer {
@@ -88,14 +86,18 @@ async fn invite(gateway: &Gateway, mail: Mail, mut attempt: Attempt) -> anyhow::
                 let report = DeliveryReport::Blocked(Obstacle::LateInvitation, String::new());
                 match doubt {
                     Some(doubt) => store.state_doubt(&mail, doubt).await?,
-                    None => _ = store.add_report(&mail.id, &report, None).await?,
+                    None => {
+                        _ = store
+                            .file_report(&mail.id, NewReport { at: offered, ..NewReport::new(report, &[]) })
+                            .await?
+                    }
                 }
             }
             // The change of stage records the first invitation.
             if attempt.is_link_only || !is_unsent {
-                record_invitation(gateway, &mail, attempt.is_link_only).await?;
+                record_invitation(gateway, &mail, attempt.is_link_only, offered).await?;
             }
-            Ok(TaskOutcome::Reached { stage: Stage::Sent, at: None })
+            Ok(TaskOutcome::Reached { stage: Stage::Sent, at: Some(offered) })
         }
         Err(Refusal { error: Error::Permanent(reason), .. }) => {
             let cause = match Cause::of(&reason) {
@@ -156,8 +158,8 @@ pub(super) async fn resend(gateway: &Gateway, mail: Mail) -> anyhow::Result<Task
         let message = compose(gateway, &mail, true).await?;
         let (id, is_link_only) =
             (format!("again{}.{}", now.millis(), message.id), message.attachments.is_empty());
-        if submit_reminder(gateway, &mail, Message { id, date: now, ..message }).await? {
-            record_invitation(gateway, &mail, is_link_only).await?;
+        if let Some(offered) = submit_reminder(gateway, &mail, Message { id, date: now, ..message }).await? {
+            record_invitation(gateway, &mail, is_link_only, offered).await?;
         }
     }
     Ok(TaskOutcome::Done)
@@ -248,9 +250,14 @@ pub(crate) async fn has_remedy(
     })
 }
 
-async fn record_invitation(gateway: &Gateway, mail: &Mail, is_link_only: bool) -> anyhow::Result<()> {
+async fn record_invitation(
+    gateway: &Gateway,
+    mail: &Mail,
+    is_link_only: bool,
+    offered: Timestamp,
+) -> anyhow::Result<()> {
     let step = if is_link_only { TimelineEventKind::LinkSent } else { TimelineEventKind::Invited };
-    Ok(gateway.store.record(&mail.exchange, step, "").await?)
+    Ok(gateway.store.record_at(&mail.exchange, step, "", offered).await?)
 }
 
 /// A mail that can't be opened here is always attached.
@@ -274,25 +281,25 @@ async fn compose(gateway: &Gateway, mail: &Mail, prefers_link: bool) -> anyhow::
     Ok(if is_link_only { invitation.link_only() } else { invitation.message(sealed) })
 }
 
-/// Submits a mail whose refusal is reported, but ends nothing. Returns whether Postfix took it.
+/// Submits a mail whose refusal is reported, but ends nothing. Returns when it was offered, if Postfix took it.
 pub(super) async fn submit_reminder(
     gateway: &Gateway,
     mail: &Mail,
     message: Message,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Option<Timestamp>> {
     match submit(gateway, mail, message, Purpose::Reminder).await? {
-        Submission::Withheld(_) => Ok(false),
-        Submission::Offered(Err(Refusal { error: Error::Permanent(reason), .. })) => {
+        Submission::Withheld(_) => Ok(None),
+        Submission::Offered(_, Err(Refusal { error: Error::Permanent(reason), .. })) => {
             gateway.store.add_report(&mail.id, &DeliveryReport::ReminderFailed(reason), None).await?;
-            Ok(false)
+            Ok(None)
         }
-        Submission::Offered(sent) => Ok(sent.map(|()| true).map_err(|refusal| refusal.error)?),
+        Submission::Offered(at, sent) => Ok(sent.map(|()| Some(at)).map_err(|refusal| refusal.error)?),
     }
 }
 
 enum Submission {
-    /// Postfix's answer.
-    Offered(Result<(), Refusal>),
+    /// The time of the offer, and Postfix's answer, which may come long after the mail has left.
+    Offered(Timestamp, Result<(), Refusal>),
     /// The mail has ended, is being withdrawn, has lost its link, or belongs to a mailing that was stopped.
     Withheld(TaskOutcome),
 }
@@ -331,7 +338,8 @@ async fn submit(
     }
     let is_first = matches!(purpose, Purpose::Invitation(Attempt { number: 0, .. }));
     let id = if is_first { mail.id.clone() } else { random_id() };
-    let offered = (mail.stage == Stage::Sealed).then(fairpost::now);
+    let now = fairpost::now();
+    let offered = (mail.stage == Stage::Sealed).then_some(now);
     let Some(envelope_id) = gateway.store.add_offer(&id, mail, purpose, offered).await? else {
         return Ok(Submission::Withheld(TaskOutcome::Done));
     };
@@ -348,7 +356,7 @@ async fn submit(
     if let Some(offered) = offered.filter(|_| answer.is_err() && !letter.is_unanswered) {
         gateway.store.take_back_offer(&id, offered).await?;
     }
-    Ok(Submission::Offered(answer))
+    Ok(Submission::Offered(now, answer))
 }
 
 pub(super) async fn invitation<'i>(

@@ -32,8 +32,8 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
     }
     let (_, texts) = gateway.presentation(mail.customer(), &mail.language);
     let reminder = invitation(gateway, &mail, &texts).await?.reminder(number, now);
-    if submit_reminder(gateway, &mail, reminder).await? {
-        store.record(&mail.exchange, TimelineEventKind::Reminded, &detail).await?;
+    if let Some(offered) = submit_reminder(gateway, &mail, reminder).await? {
+        store.record_at(&mail.exchange, TimelineEventKind::Reminded, &detail, offered).await?;
     }
     Ok(TaskOutcome::Done)
 }

@@ -163,6 +163,8 @@ fn to_report(purpose: Purpose, class: Classification) -> Option<DeliveryReport> 
 async fn accepted(gateway: &Gateway, mail: &Mail, id: &str, acceptance: Acceptance) -> anyhow::Result<bool> {
     let (Acceptance { host, reply, is_delivered, time }, now) = (acceptance, fairpost::now());
     let waited = time.and_then(Timestamp::from_seconds).filter(|time| time.plus(PROMPT) < now);
+    // The report's time is cut to whole seconds. The end of that second can't precede the invitation.
+    let waited = waited.map(|time| time.plus(Span::from_millis(999)));
     let is_recipients = is_delivered
         || dns::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await;
     let report = NewReport::new(DeliveryReport::Accepted { host, reply, is_recipients }, id.as_bytes());

@@ -47,15 +47,13 @@ async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
             if visit.standing() == MailState::Open {
                 gateway.store.add_return_path(&return_id, exchange, Purpose::Code).await?;
             }
+            let offered = fairpost::now();
             match visit.pickup.outside.send(route, &visit.delivery.recipient, mail).await {
                 Ok(()) => {
                     metrics::code_sent();
                     // Codes for reading again are no part of the delivery.
                     if visit.standing() == MailState::Open {
-                        gateway
-                            .store
-                            .record(&visit.delivery.exchange, TimelineEventKind::CodeSent, "")
-                            .await?;
+                        gateway.store.record_at(exchange, TimelineEventKind::CodeSent, "", offered).await?;
                     }
                     return Ok(parts::go(visit, ""));
                 }

@@ -88,6 +88,7 @@ async fn send_sms(
         IssueResult::Closed(until) => return Ok(Some(visit.wait_until("factor-closed", until))),
     };
     let text = texts.format("factor-sms-text", &[("code", &code), ("sender", delivery.sender.as_str())]);
+    let offered = fairpost::now();
     let sent = match &gateway.sms {
         Some(service) => service.send(number, &text).await,
         None => Err(SmsFailure {
@@ -110,7 +111,7 @@ async fn send_sms(
         };
         return Ok(Some((StatusCode::SERVICE_UNAVAILABLE, visit.say(text))));
     }
-    gateway.store.record(&delivery.exchange, TimelineEventKind::SmsSent, "").await?;
+    gateway.store.record_at(&delivery.exchange, TimelineEventKind::SmsSent, "", offered).await?;
     gateway.store.count_sms(&delivery.sender).await?;
     Ok(None)
 }

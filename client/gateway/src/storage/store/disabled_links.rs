@@ -8,7 +8,7 @@ use super::retention::delivery_deletions;
 use super::staff_actions::{SUPPORT, StaffAction};
 use super::{Result, Store, millis};
 use crate::model::task::family;
-use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, Obstacle, Outage, OutageKind, RESTART, Task};
+use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, Obstacle, Outage, OutageKind, Task};
 
 /// The SQL condition for the rows of `deliveries` whose mails can still be answered.
 pub(super) fn is_answerable() -> String {
@@ -59,11 +59,11 @@ impl Store {
         if self.database.fetch_optional(acts(&select, verdict)).await?.is_none() {
             return Ok(());
         }
-        // The cluster's clock may be behind this one, but not by as much as a restore takes.
+        // The verdict's time is the cluster's, so an act that is merely dated later may still have caused it.
         let outages = self.outages_of(&mail.exchange).await?;
         let restores = outages.iter().filter(|(kind, _)| *kind == OutageKind::RecordsLost);
         let ends = restores.map(|(_, lost)| lost.ended).filter(|ended| verdict < *ended);
-        let since = ends.fold(verdict.plus(RESTART), Timestamp::min);
+        let Some(since) = ends.min() else { return Ok(()) };
         let report = "DELETE FROM reports WHERE mail = $1 AND kind = 'link_disabled' AND happened >= $2";
         self.database.execute(sqlx::query(report).bind(&mail.id).bind(millis(since))).await?;
         self.database.execute(acts(&delete, since)).await.map(drop)

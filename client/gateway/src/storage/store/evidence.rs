@@ -62,11 +62,22 @@ impl Store {
 
     /// Adds an entry with the current time to an exchange's timeline.
     pub(crate) async fn record(&self, exchange: &str, step: TimelineEventKind, detail: &str) -> Result<()> {
+        self.record_at(exchange, step, detail, fairpost::now()).await
+    }
+
+    /// A message is dated when it is handed over, since its effects can overtake the server's answer.
+    pub(crate) async fn record_at(
+        &self,
+        exchange: &str,
+        step: TimelineEventKind,
+        detail: &str,
+        at: Timestamp,
+    ) -> Result<()> {
         let insert = "INSERT INTO timeline (exchange, step, happened, detail) VALUES ($1, $2, $3, $4) \
                       ON CONFLICT DO NOTHING \
                       RETURNING (SELECT COUNT(*) FROM timeline WHERE exchange = $1 AND step = $2) AS number";
         let query = |text| sqlx::query(text).bind(exchange.to_owned()).bind(step.name());
-        let insert = query(insert).bind(millis(fairpost::now())).bind(detail.to_owned());
+        let insert = query(insert).bind(millis(at)).bind(detail.to_owned());
         if let Some(row) = self.database.change_returning(insert).await?
             && row.try_get::<i64, _>("number")? >= MAX_PER_STEP
         {
@@ -116,10 +127,10 @@ pub(super) async fn record(
     exchange: &str,
     step: TimelineEventKind,
     detail: &str,
+    at: Timestamp,
 ) -> Result<()> {
     let insert = "INSERT INTO timeline (exchange, step, happened, detail) VALUES ($1, $2, $3, $4) ON CONFLICT DO \
                   NOTHING";
-    let insert =
-        sqlx::query(insert).bind(exchange).bind(step.name()).bind(millis(fairpost::now())).bind(detail);
+    let insert = sqlx::query(insert).bind(exchange).bind(step.name()).bind(millis(at)).bind(detail);
     insert.execute(connection).await.map(drop)
 }

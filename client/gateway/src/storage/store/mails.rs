@@ -141,8 +141,14 @@ impl Store {
             Box::pin(async move {
                 let update = sqlx::query(&update).bind(&id).bind(&reason);
                 let Some(row) = update.fetch_optional(&mut *connection).await? else { return Ok(false) };
-                evidence::record(connection, row.try_get("exchange")?, TimelineEventKind::Bounced, &reason)
-                    .await?;
+                evidence::record(
+                    connection,
+                    row.try_get("exchange")?,
+                    TimelineEventKind::Bounced,
+                    &reason,
+                    fairpost::now(),
+                )
+                .await?;
                 tasks::insert(connection, &[Task::Withdraw { mail: id }], fairpost::now()).await?;
                 Ok(true)
             })
@@ -244,7 +250,7 @@ pub(super) async fn advance(
     connection: &mut AnyConnection,
     id: &str,
     stage: Stage,
-    decided: Option<Timestamp>,
+    at: Option<Timestamp>,
 ) -> sqlx::Result<Option<Mail>> {
     let from = if stage == Stage::Sent { "stage = 'sealed'" } else { LACKS_VERDICT };
     let attention = match stage {
@@ -256,7 +262,8 @@ pub(super) async fn advance(
         "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND {from} \
          RETURNING {MAIL}"
     );
-    let changed = sqlx::query(&query).bind(id).bind(stage.name()).bind(decided.map(millis));
+    let changed =
+        sqlx::query(&query).bind(id).bind(stage.name()).bind(at.filter(|_| stage.is_end()).map(millis));
     let Some(row) = changed.fetch_optional(&mut *connection).await? else { return Ok(None) };
     let mail = without_subject(&row)?;
     let event = sqlx::query(
@@ -265,7 +272,8 @@ pub(super) async fn advance(
     let event = event.bind(id).bind(stage.name()).bind(mail.sender.as_str().to_ascii_lowercase());
     event.bind(domain(&mail.sender)).bind(millis(fairpost::now())).execute(&mut *connection).await?;
     if stage == Stage::Sent {
-        evidence::record(connection, &mail.exchange, TimelineEventKind::Invited, "").await?;
+        let offered = at.unwrap_or_else(fairpost::now);
+        evidence::record(connection, &mail.exchange, TimelineEventKind::Invited, "", offered).await?;
     }
     Ok(Some(mail))
 }

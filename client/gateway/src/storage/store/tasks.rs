@@ -144,7 +144,11 @@ async fn complete(
     remove(connection, task).await?;
     let TaskOutcome::Reached { stage, at } = progress else { return Ok(()) };
     let Some(advanced) = mails::advance(connection, task.mail(), *stage, *at).await? else {
-        return if *stage == Stage::Sent { record_overtaken(connection, task.mail()).await } else { Ok(()) };
+        return if *stage == Stage::Sent {
+            record_overtaken(connection, task.mail(), *at).await
+        } else {
+            Ok(())
+        };
     };
     let (now, mail) = (fairpost::now(), || task.mail().to_owned());
     let awaits_posting = *stage == Stage::Sent
@@ -183,12 +187,19 @@ async fn complete(
 }
 
 /// A withdrawal can overtake the relay's answer. Its recipient has an invitation all the same, and gets the notice.
-async fn record_overtaken(connection: &mut AnyConnection, mail: &str) -> sqlx::Result<()> {
+async fn record_overtaken(
+    connection: &mut AnyConnection,
+    mail: &str,
+    offered: Option<Timestamp>,
+) -> sqlx::Result<()> {
     let record = "INSERT INTO timeline (exchange, step, happened, detail) SELECT exchange, $2, $3, '' FROM mails \
                   WHERE id = $1 AND stage = 'withdrawn' \
                   AND NOT EXISTS (SELECT 1 FROM timeline WHERE exchange = mails.exchange AND step = $2)";
     let now = fairpost::now();
-    let record = sqlx::query(record).bind(mail).bind(TimelineEventKind::Invited.name()).bind(millis(now));
+    let record = sqlx::query(record)
+        .bind(mail)
+        .bind(TimelineEventKind::Invited.name())
+        .bind(millis(offered.unwrap_or(now)));
     if record.execute(&mut *connection).await?.rows_affected() > 0 {
         insert(connection, &[Task::NotifyWithdrawal { mail: mail.to_owned() }], now).await?;
     }

@@ -138,7 +138,7 @@ async fn without_quorum_the_posting_follows_later() {
     let task = |stage| Task::Notify { mail: mail.id.clone(), stage };
     let sent =
         perform(&post.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone())).await.unwrap();
-    assert_eq!(sent, TaskOutcome::Reached { stage: Stage::Sent, at: None });
+    assert!(matches!(sent, TaskOutcome::Reached { stage: Stage::Sent, .. }));
     perform(&post.gateway, &task(Stage::Sent), Some(mail.clone())).await.unwrap();
     let first = post.mails_for("anna@").remove(0);
     assert!(
