@@ -555,6 +555,9 @@ report-undecidable =
     bescheinigen, es nicht mehr bearbeiten können. Das liegt nicht am Empfänger. Bitte senden Sie es erneut: Wir tun das
     nicht für Sie. Ob es bereits angenommen war, können wir nicht nachweisen. Wird ein Nachweis wiederhergestellt,
     senden wir ihn Ihnen.
+report-undecidable-save =
+    Bitte sichern Sie Ihre Nachricht und deren Anhänge. Nach dem { $date } bewahren wir keinen Inhalt dieses
+    Einschreibens mehr auf, und ein später ausgestellter Nachweis enthält ihn nicht.
 report-undecidable-opening =
     Unsere Kopie der Datei message.opening, die den Inhalt Ihrer Nachricht nachweist, wird am { $date } gelöscht.
 report-was-undecidable = Aus technischen Gründen hatten wir keine Antwort auf dieses Einschreiben mehr entgegengenommen.

@@ -504,6 +504,9 @@ report-undecidable =
     Your certified mail to { $recipient } can no longer be accepted, because the servers that certify deliveries can no
     longer process it. This is not the recipient’s doing. Please send it again: we do not do that for you. We cannot
     prove whether it had already been accepted. If a proof is recovered, we will send it to you.
+report-undecidable-save =
+    Please save your message and its attachments. We keep no content of this mail after { $date }, and a certificate
+    that we issue later will not contain it.
 report-undecidable-opening =
     Our copy of the file message.opening, which proves what you wrote, will be deleted on { $date }.
 report-was-undecidable = For technical reasons, we had stopped taking an answer to this mail.

@@ -509,6 +509,9 @@ report-undecidable =
     Su correo certificado a { $recipient } ya no se puede aceptar, porque los servidores que certifican las entregas ya
     no pueden tramitarlo. No se debe al destinatario. Envíelo de nuevo: no lo hacemos por usted. No podemos acreditar si
     ya había sido aceptado. Si se recupera una prueba, se la enviaremos.
+report-undecidable-save =
+    Guarde su mensaje y sus adjuntos. No conservamos ningún contenido de este correo después del { $date }, y un
+    certificado emitido más tarde no lo incluirá.
 report-undecidable-opening =
     Nuestra copia del archivo message.opening, que acredita el contenido del mensaje, se eliminará el { $date }.
 report-was-undecidable = Por motivos técnicos, habíamos dejado de admitir una respuesta a este correo.

@@ -532,6 +532,9 @@ report-undecidable =
     Votre recommandé pour { $recipient } ne peut plus être accepté, car les serveurs qui certifient les distributions ne
     peuvent plus le traiter. Le destinataire n’y est pour rien. Veuillez le renvoyer, car nous ne le faisons pas à votre
     place. Nous ne pouvons pas prouver s’il avait déjà été accepté. Si une preuve est retrouvée, nous vous l’enverrons.
+report-undecidable-save =
+    Veuillez enregistrer votre message et ses pièces jointes. Nous ne conservons aucun contenu de ce courrier après le
+    { $date }, et un certificat établi plus tard ne le contiendra pas.
 report-undecidable-opening =
     Notre copie du fichier message.opening, qui prouve le contenu de votre courrier, sera supprimée le { $date }.
 report-was-undecidable = Pour des raisons techniques, nous ne recevions plus de réponse à ce courrier.

@@ -515,6 +515,9 @@ report-undecidable =
     La Sua e-mail raccomandata a { $recipient } non può più essere accettata, perché i server che certificano le
     consegne non possono più elaborarla. Ciò non dipende dal destinatario. La invii di nuovo: non lo facciamo al posto
     Suo. Non possiamo provare se fosse già stata accettata. Se una prova viene recuperata, Gliela invieremo.
+report-undecidable-save =
+    Salvi il Suo messaggio e gli allegati. Dopo il { $date } non ne conserviamo alcun contenuto, e un certificato emesso
+    in seguito non lo includerà.
 report-undecidable-opening =
     La nostra copia del file message.opening, che prova il contenuto del messaggio, sarà eliminata il { $date }.
 report-was-undecidable = Per motivi tecnici non accoglievamo più una risposta a questo messaggio.

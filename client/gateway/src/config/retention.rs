@@ -58,7 +58,9 @@ impl Config {
 
     pub(crate) fn content_kept_until(&self, mail: &Mail) -> Timestamp {
         let own = mail.expires.plus(days(mail.options.keep_days.unwrap_or(0)));
-        own.max(self.period_end(Setting::ContentDays, mail.expires))
+        // The sender of an undecidable mail needs time to save it, however late she is told.
+        let notice_end = mail.undecidable_since().map_or(Timestamp::EPOCH, |since| since.plus(NOTICE));
+        own.max(self.period_end(Setting::ContentDays, mail.expires)).max(notice_end)
     }
 
     /// `None` until the provider sets a period.
@@ -82,9 +84,8 @@ impl Config {
     /// it does not have yet. `Store::remove_old_openings` applies the same rule.
     pub fn opening_kept_until(&self, mail: &Mail) -> Option<Timestamp> {
         let (opening, end) = (mail.options.opening, self.content_kept_until(mail));
-        if let Some(since) = mail.undecidable_since().filter(|_| opening.days.is_none()) {
-            // A sender who is told only after the end still needs time to fetch it.
-            return Some(if since < end { end } else { since.plus(NOTICE) });
+        if mail.undecidable_since().is_some() && opening.days.is_none() {
+            return Some(end);
         }
         let current = self.evidence.opening_days;
         let period = opening.days.filter(|_| !self.keeps_content_of(mail))?.max(current);

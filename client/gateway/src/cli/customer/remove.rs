@@ -96,10 +96,17 @@ impl Remove {
              customers, and --former selects a closed account"
         );
         ensure!(
-            self.dry_run || self.force || data.open_mails == 0,
+            self.dry_run || self.force || data.open_mails <= data.undecidable_mails,
             "cannot remove the customer: {} mails from {address} are still pending. Wait for their deadline, \
              withdraw them, or use --force",
-            data.open_mails
+            data.open_mails - data.undecidable_mails
+        );
+        ensure!(
+            self.dry_run || self.force || data.undecidable_mails == 0,
+            "cannot remove the customer: {} mails from {address} can no longer be decided, and count as pending until \
+             their content is deleted, keep_days after their deadline. Wait for that, or save them with \
+             `fairpost-gateway export`, and use --force",
+            data.undecidable_mails
         );
         ensure!(
             self.dry_run || self.force || data.open_received_mails == 0,

@@ -122,24 +122,22 @@ async fn remove_files(steps: &mut Steps<'_>, now: Timestamp) {
         .map(|(name, _)| name.as_str())
         .collect();
     if steps.run("prolonging openings", store.prolong_openings(days, &keeping)).await.is_some() {
-        let is_due = |mail: &Mail| config.opening_kept_until(mail).is_some_and(|until| until < now);
-        steps.run("removing openings", store.remove_undecidable_openings(content_end, is_due)).await;
         steps.run("removing openings", store.remove_old_openings(now, days)).await;
     }
     let evidence_end = config.evidence_days().map_or(Timestamp::EPOCH, days_ago);
-    let removed = steps.run("removing evidence", store.remove_old(evidence_end)).await.unwrap_or(0);
+    let removed = steps.run("removing evidence", store.remove_old_at(evidence_end, now)).await.unwrap_or(0);
     let inbound =
         steps.run("removing incoming mails", store.remove_old_inbound(content_end)).await.unwrap_or(0);
     let (archived, skipped) =
-        steps.run("archiving", archive(steps.gateway, content_end)).await.unwrap_or_default();
+        steps.run("archiving", archive(steps.gateway, content_end, now)).await.unwrap_or_default();
     (steps.mails, steps.skipped) = (removed + inbound + archived, skipped);
 }
 
 /// Returns how many mails were archived, and how many could not be.
-async fn archive(gateway: &Gateway, before: Timestamp) -> anyhow::Result<(usize, i64)> {
+async fn archive(gateway: &Gateway, before: Timestamp, now: Timestamp) -> anyhow::Result<(usize, i64)> {
     let (store, mut count, mut skipped) = (&gateway.store, 0, 0);
     loop {
-        let mails = store.mails_to_archive(before, skipped).await?;
+        let mails = store.mails_to_archive(before, now, skipped).await?;
         if mails.is_empty() {
             return Ok((count, skipped));
         }

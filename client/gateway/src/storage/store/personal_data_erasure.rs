@@ -9,6 +9,7 @@ use super::columns::MAIL;
 use super::disabled_links::is_answerable;
 use super::retention::BATCH;
 use super::{Result, Store, number, usage};
+use crate::model::mail_state::{IS_UNDECIDABLE, LACKS_VERDICT};
 use crate::model::{AddressOrDomain, address_hash, domain};
 
 /// What the gateway keeps about one address, in any letter case.
@@ -18,8 +19,10 @@ pub struct PersonalData {
     pub identities: u64,
     /// Mails that the customer sent, with their proofs and certificates.
     pub sent_mails: u64,
-    /// Sent mails that have no verdict yet.
+    /// Sent mails that have no verdict yet, and are not archived.
     pub open_mails: u64,
+    /// Those of them that their cluster can no longer decide.
+    pub undecidable_mails: u64,
     /// Links to mails that the customer received.
     pub received_mails: u64,
     /// Those of them that can still be answered.
@@ -111,11 +114,13 @@ impl Store {
             number(&self.database.scan(sqlx::query(&query).bind(key)).await?)
         };
         let (sent, received, retired, key) = (scope.sent(), scope.received(), scope.retired(), &scope.key);
+        let pending = format!("mails WHERE {sent} AND {LACKS_VERDICT} AND archived = 0");
         let mut data = PersonalData {
             portal_records: count(&format!("timeline WHERE {}", scope.acted()), key).await?,
             identities: count(&retired.0, &retired.1).await?,
             sent_mails: count(&format!("mails WHERE {sent}"), key).await?,
-            open_mails: count(&format!("mails WHERE {sent} AND stage IN ('sealed', 'sent')"), key).await?,
+            open_mails: count(&pending, key).await?,
+            undecidable_mails: count(&format!("{pending} AND {IS_UNDECIDABLE}"), key).await?,
             received_mails: count(&format!("deliveries WHERE {received}"), key).await?,
             open_received_mails: count(&format!("deliveries WHERE {received} AND {}", is_answerable()), key)
                 .await?,

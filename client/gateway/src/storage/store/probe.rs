@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use sqlx::Row as _;
 
 use super::{Store, millis, time};
+use crate::model::mail_state::HAS_VERDICT;
 use crate::model::{proof_file, random_id, sealed_file};
 use crate::storage::files::probe_name;
 
@@ -122,7 +123,10 @@ impl Store {
         for query in [
             "SELECT exchange, archived FROM mails WHERE archived = 0 ORDER BY created DESC LIMIT $1",
             "SELECT exchange, archived FROM mails WHERE archived = 0 ORDER BY created LIMIT $1",
-            "SELECT exchange, archived FROM mails ORDER BY expires LIMIT $1",
+            // An archived mail without a verdict has no file.
+            &format!(
+                "SELECT exchange, archived FROM mails WHERE archived = 0 OR {HAS_VERDICT} ORDER BY expires LIMIT $1"
+            ),
             "SELECT exchange FROM deliveries ORDER BY expires LIMIT $1",
         ] {
             for row in self.database.fetch_all(sqlx::query(query).bind(SAMPLE)).await? {

@@ -170,10 +170,14 @@ impl Store {
 
     /// Erases what a mail's row says about its content, except, on request, what its firm files it by.
     pub(super) async fn mark_archived(&self, mail: &Mail, keeps_reference: bool) -> Result<()> {
+        let is_undecidable = mail.undecidable_since().is_some();
         let kept = MailOptions {
             reference: mail.options.reference.clone().filter(|_| keeps_reference),
             sent_by: reference::sent_by(mail).filter(|_| keeps_reference).map(str::to_owned),
             recipient_name: if keeps_reference { mail.options.recipient_name.clone() } else { String::new() },
+            // For the notification of a late proof, which no mailing's summary can replace any more.
+            is_silent: is_undecidable && mail.options.is_silent && mail.options.mailing.is_none(),
+            sender_language: mail.options.sender_language.clone().filter(|_| is_undecidable),
             ..MailOptions::default()
         };
         let hash = match &kept.reference {

@@ -1,11 +1,14 @@
 //! Removes mails some time after their deadline, or archives them, which keeps only their evidence. An open mail is
-//! kept regardless of its age.
+//! kept regardless of its age, but an undecidable one is not.
 
 use fairpost::{Span, Timestamp};
 use sqlx::Row as _;
 
 use super::columns::MAIL;
 use super::{Store, millis};
+use crate::model::mail_state::{HAS_VERDICT, IS_UNDECIDABLE};
+use crate::model::retention::NOTICE;
+use crate::model::task::family::{CERTIFICATE, NOTIFY, REPORT};
 use crate::model::{EventTopic, Mail, MailForPickup, OpeningRetention, Stage, TimelineEventKind};
 
 /// How many mails are removed per batch, so that others can write in between.
@@ -13,10 +16,18 @@ pub(super) const BATCH: i64 = 100;
 /// How much longer a mail is kept while its final notification is pending.
 const NOTIFICATION_GRACE: Span = Span::from_seconds(365 * 86_400);
 
-/// Mails that have ended, with a deadline before `$1`; of those whose last notification is pending, before `$2`.
-const IS_OLD: &str = "held_until = 0 AND expires < $1 AND stage NOT IN ('sealed', 'sent') AND (expires < $2 \
-                      OR NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
-                      ('notify:' || mails.id || ':' || mails.stage, 'notify:' || mails.id || ':certificate')))";
+/// The SQL condition for mails that are no longer open, with a deadline before `$1`; if their last notification is
+/// pending, before `$2`. An undecidable mail must have been marked before `$5`.
+fn is_old() -> String {
+    let undecidable = super::undecidable::REPORT.id(None);
+    format!(
+        "held_until = 0 AND expires < $1 AND ({HAS_VERDICT} OR {IS_UNDECIDABLE} AND undecidable < $5) \
+         AND (expires < $2 OR NOT EXISTS (SELECT 1 FROM tasks WHERE name IN ({}, {}, {})))",
+        NOTIFY.name_sql(&["mails.id", "mails.stage"]),
+        NOTIFY.name_sql(&["mails.id", &format!("'{CERTIFICATE}'")]),
+        REPORT.name_sql(&["mails.id", &format!("'{undecidable}'")])
+    )
+}
 
 impl Store {
     /// Subjects the mails whose domain's own period has ended to the provider's retention.
@@ -33,9 +44,13 @@ impl Store {
     ///
     /// When database or files can't be written. What is left is removed the next time.
     pub async fn remove_old(&self, before: Timestamp) -> anyhow::Result<usize> {
+        self.remove_old_at(before, fairpost::now()).await
+    }
+
+    pub(crate) async fn remove_old_at(&self, before: Timestamp, now: Timestamp) -> anyhow::Result<usize> {
         let mut removed = 0;
         loop {
-            let mails = self.old_mails("", before, 0).await?;
+            let mails = self.old_mails("", before, now, 0).await?;
             if mails.is_empty() {
                 self.remove_old_journal_entries(before).await?;
                 return Ok(removed + self.remove_old_inbound(before).await?);
@@ -103,9 +118,10 @@ impl Store {
              AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) \
              OR CASE WHEN opening_unmailed = 1 OR opening_from_outcome = 1 THEN decided ELSE created END \
              + CASE WHEN opening_days > $3 THEN opening_days ELSE $3 END * 86400000 < $1) \
-             AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
-             ('notify:' || mails.id || ':sent', 'notify:' || mails.id || ':' || mails.stage)) \
-             ORDER BY {start} LIMIT $2"
+             AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN ({}, {})) \
+             ORDER BY {start} LIMIT $2",
+            NOTIFY.name_sql(&["mails.id", "'sent'"]),
+            NOTIFY.name_sql(&["mails.id", "mails.stage"])
         );
         loop {
             let mails = self
@@ -126,17 +142,29 @@ impl Store {
     }
 
     /// One batch of the mails with a deadline before this time that still have their content, after `skip` of them.
-    pub(crate) async fn mails_to_archive(&self, before: Timestamp, skip: i64) -> sqlx::Result<Vec<Mail>> {
-        self.old_mails("archived = 0 AND", before, skip).await
+    pub(crate) async fn mails_to_archive(
+        &self,
+        before: Timestamp,
+        now: Timestamp,
+        skip: i64,
+    ) -> sqlx::Result<Vec<Mail>> {
+        self.old_mails("archived = 0 AND", before, now, skip).await
     }
 
-    async fn old_mails(&self, condition: &str, before: Timestamp, skip: i64) -> sqlx::Result<Vec<Mail>> {
+    async fn old_mails(
+        &self,
+        condition: &str,
+        before: Timestamp,
+        now: Timestamp,
+        skip: i64,
+    ) -> sqlx::Result<Vec<Mail>> {
         let query = format!(
-            "SELECT {MAIL} FROM mails WHERE {condition} {IS_OLD} ORDER BY expires, id LIMIT $3 OFFSET $4"
+            "SELECT {MAIL} FROM mails WHERE {condition} {} ORDER BY expires, id LIMIT $3 OFFSET $4",
+            is_old()
         );
         let long_before = millis(before) - millis(Timestamp::EPOCH.plus(NOTIFICATION_GRACE));
-        self.fetch_mails(sqlx::query(&query).bind(millis(before)).bind(long_before).bind(BATCH).bind(skip))
-            .await
+        let query = sqlx::query(&query).bind(millis(before)).bind(long_before).bind(BATCH).bind(skip);
+        self.fetch_mails(query.bind(millis(now) - millis(Timestamp::EPOCH.plus(NOTICE)))).await
     }
 
     /// Removes everything of a mail except its evidence: addresses, times, proofs, timeline, and the delivery
@@ -156,6 +184,7 @@ impl Store {
         }
         let mut deletions = content_deletions(mail);
         deletions.push(("DELETE FROM mails WHERE id = $1", mail.id.clone()));
+        deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
         deletions.push((super::references::DELETE, mail.id.clone()));
         deletions.push(("DELETE FROM postings WHERE exchange = $1", mail.exchange.clone()));
         deletions.push((DELETE_HEADER, mail.exchange.clone()));
@@ -212,7 +241,8 @@ const DELETE_TIMELINE: &str = "DELETE FROM timeline WHERE exchange = $1";
 fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
     let mut deletions = delivery_deletions(&mail.exchange);
     deletions.push((super::mail_sizes::DELETE, mail.exchange.clone()));
-    deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
+    // That report has no content, and the next poll would file it and mail it again.
+    deletions.push(("DELETE FROM reports WHERE mail = $1 AND kind <> 'undecidable'", mail.id.clone()));
     deletions.push(("DELETE FROM return_paths WHERE mail = $1", mail.id.clone()));
     deletions.extend(super::mailings::DELETE_ROW.map(|statement| (statement, mail.id.clone())));
     // The queue drops tasks whose mail is gone, but nothing would drop their webhook calls.

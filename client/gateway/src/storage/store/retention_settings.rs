@@ -6,6 +6,7 @@ use fairpost::Timestamp;
 use sqlx::Row as _;
 
 use super::{Database, Result, millis, number, time, unreadable};
+use crate::model::Mail;
 use crate::model::retention::{Record, Setting};
 
 impl Database {
@@ -42,7 +43,8 @@ impl Database {
         };
         let query = format!(
             "SELECT COUNT(*) AS number FROM mails WHERE {condition} AND held_until < $1 \
-             AND expires < $1 - $2 * 86400000 AND stage NOT IN ('sealed', 'sent')"
+             AND expires < $1 - $2 * 86400000 AND NOT ({})",
+            Mail::is_open_sql()
         );
         number(&self.scan(sqlx::query(&query).bind(millis(at)).bind(i64::from(value))).await?)
     }

@@ -4,6 +4,7 @@ use fairpost::{Address, Span, Timestamp};
 use sqlx::Row as _;
 
 use super::{Database, Result, mails, millis, number};
+use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::{Mail, Stage, Task};
 
 /// A task is overdue this long after it was due.
@@ -84,15 +85,19 @@ impl Database {
         Ok(Stage::ALL.into_iter().map(|stage| (stage, count(stage))).collect())
     }
 
-    /// The clusters that have open mails, with their numbers.
+    /// The clusters that have open mails, with their numbers. Undecidable mails count until they are archived.
     ///
     /// # Errors
     ///
     /// When the database can't be read.
     pub async fn open_mails_by_cluster(&self) -> Result<Vec<(String, u64)>> {
-        let query = "SELECT cluster AS name, COUNT(*) AS number FROM mails WHERE stage IN ('sealed', 'sent') \
-                     GROUP BY cluster ORDER BY cluster";
-        self.counts(query).await
+        let schema = self.schema_version().await.map_err(|error| sqlx::Error::Decode(error.into()))?;
+        let has_content = if schema < 13 { "true" } else { "archived = 0" };
+        let query = format!(
+            "SELECT cluster AS name, COUNT(*) AS number FROM mails WHERE {LACKS_VERDICT} AND {has_content} \
+             GROUP BY cluster ORDER BY cluster"
+        );
+        self.counts(&query).await
     }
 
     /// The newest mails of a sender, or of everybody, without their subjects.

@@ -1,19 +1,18 @@
-//! Mails that their cluster can no longer decide. They keep their stage, and everything that a late proof needs
-//! (`queue::tests::undecidable`).
+//! Mails that their cluster can no longer decide. They keep their stage. Retention treats them like ended mails, so
+//! their headers and polls, which a late proof needs, last as long as evidence (`queue::tests::undecidable`).
 //!
 //! A mail is marked once more servers report this than can be Byzantine.
 
-use fairpost::{Address, Timestamp};
+use fairpost::Address;
 
-use super::columns::MAIL;
 use super::delivery_reports::NewReport;
-use super::retention::BATCH;
 use super::tasks::LEASE;
 use super::{Database, Result, Store, mails, millis, number};
 use crate::model::mail_state::IS_UNDECIDABLE;
 use crate::model::task::family;
 use crate::model::{DeliveryReport, Mail, Obstacle, Task, TaskOutcome};
 
+pub(super) const REPORT: DeliveryReport = DeliveryReport::Blocked(Obstacle::Undecidable, String::new());
 /// How many other mails are polled for each one that is found, so that the search ends with the last of them.
 const NEIGHBOURS: i64 = 100;
 
@@ -28,7 +27,7 @@ impl Store {
             Mail::is_open_sql()
         );
         self.database.execute(sqlx::query(&mark).bind(exchange).bind(millis(fairpost::now()))).await?;
-        let report = NewReport::new(DeliveryReport::Blocked(Obstacle::Undecidable, String::new()), &[]);
+        let report = NewReport::new(REPORT, &[]);
         if let Some(mail) = self.mail_by_exchange(exchange).await?
             && let Some(at) = mail.undecidable_since()
             && self.file_report(&mail.id, NewReport { at, ..report }).await?
@@ -50,44 +49,17 @@ impl Store {
         let update = sqlx::query(&update).bind(cluster).bind(count).bind(millis(now));
         self.database.execute(update.bind(millis(now.plus(LEASE).plus(LEASE)))).await.map(drop)
     }
-
-    /// Deletes the openings that are due, among those of mails with a deadline before this time.
-    pub(crate) async fn remove_undecidable_openings(
-        &self,
-        before: Timestamp,
-        is_due: impl Fn(&Mail) -> bool,
-    ) -> anyhow::Result<()> {
-        let query = format!(
-            "SELECT {MAIL} FROM mails WHERE {IS_UNDECIDABLE} AND id > $1 AND opening_erased = 0 AND expires + 0 < $2 ORDER BY id LIMIT $3"
-        );
-        let mut after = String::new();
-        loop {
-            let mails =
-                self.fetch_mails(sqlx::query(&query).bind(after).bind(millis(before)).bind(BATCH)).await?;
-            let Some(last) = mails.last() else { return Ok(()) };
-            after = last.id.clone();
-            for mail in mails {
-                if is_due(&mail) {
-                    self.files.remove(&mail.opening_file()).await?;
-                    self.delete(vec![("UPDATE mails SET opening_erased = 1 WHERE id = $1", mail.id)]).await?;
-                }
-            }
-        }
-    }
 }
 
 impl Database {
-    /// How many mails their clusters can no longer decide.
+    /// How many mails their clusters can no longer decide, without the archived ones.
     ///
     /// # Errors
     ///
     /// When the database can't be read, or has a schema before 13.
     pub async fn count_undecidable(&self) -> Result<u64> {
-        number(
-            &self
-                .scan(sqlx::query(&format!("SELECT COUNT(*) AS number FROM mails WHERE {IS_UNDECIDABLE}")))
-                .await?,
-        )
+        let query = format!("SELECT COUNT(*) AS number FROM mails WHERE {IS_UNDECIDABLE} AND archived = 0");
+        number(&self.scan(sqlx::query(&query)).await?)
     }
 
     /// The newest of these mails, of one sender or of all, without their subjects.
@@ -97,7 +69,7 @@ impl Database {
     /// The same.
     pub async fn undecidable_mails(&self, sender: Option<&Address>, limit: u32) -> Result<Vec<Mail>> {
         let query = format!(
-            "SELECT * FROM mails WHERE {IS_UNDECIDABLE} AND $1 IN ('', lower(sender)) \
+            "SELECT * FROM mails WHERE {IS_UNDECIDABLE} AND archived = 0 AND $1 IN ('', lower(sender)) \
              ORDER BY created DESC, id LIMIT $2"
         );
         let query = sqlx::query(&query).bind(sender.map_or("", Address::as_str).to_ascii_lowercase());

@@ -221,6 +221,10 @@ async fn end<'n>(
     {
         notification.say("notify-certificate-later");
     }
+    if mail.is_archived {
+        // The proof of an undecidable mail has come after its opening was deleted.
+        return Ok(notification);
+    }
     if is_first {
         attach_opening(gateway, mail, &mut notification, is_small).await?;
     } else if stage != Stage::Accepted {

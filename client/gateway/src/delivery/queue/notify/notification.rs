@@ -134,9 +134,13 @@ impl<'n> Notification<'n> {
         }
     }
 
-    pub(super) fn state_deletion_of_opening(&mut self) {
+    /// Says when an undecidable mail loses its content.
+    pub(super) fn ask_to_save(&mut self, has_opening: bool) {
+        let config = &self.gateway.config;
+        let end = config.content_kept_until(self.mail).max(self.message.date);
+        self.say_with("report-undecidable-save", "date", &self.texts.date(end));
         if let Some(until) =
-            self.gateway.config.opening_kept_until(self.mail).filter(|until| self.message.date < *until)
+            config.opening_kept_until(self.mail).filter(|until| has_opening && self.message.date < *until)
         {
             self.say_with("report-undecidable-opening", "date", &self.texts.date(until));
         }

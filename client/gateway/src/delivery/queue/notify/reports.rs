@@ -116,8 +116,8 @@ pub(in crate::delivery::queue) async fn report(
         notification.state_outcome(text).await?;
         notification.show_passphrase_and_warnings();
     }
-    if is_undecidable && gateway.store.files().exists(&mail.opening_file()).await? {
-        notification.state_deletion_of_opening();
+    if is_undecidable {
+        notification.ask_to_save(gateway.store.files().exists(&mail.opening_file()).await?);
     }
     if mail.awaits_recipient() && report != DeliveryReport::CertificateRejected {
         notification.say("report-still-open");
