@@ -93,6 +93,9 @@ async fn invite(gateway: &Gateway, mail: Mail, mut attempt: Attempt) -> anyhow::
                     }
                 }
             }
+            if doubt.is_some() {
+                store.confirm_first_offer(&mail, Some(offered)).await?;
+            }
             // The change of stage records the first invitation.
             if attempt.is_link_only || !is_unsent {
                 record_invitation(gateway, &mail, attempt.is_link_only, offered).await?;

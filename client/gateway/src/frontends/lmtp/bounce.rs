@@ -168,10 +168,12 @@ async fn accepted(gateway: &Gateway, mail: &Mail, id: &str, acceptance: Acceptan
     let is_recipients = is_delivered
         || dns::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await;
     let report = NewReport::new(DeliveryReport::Accepted { host, reply, is_recipients }, id.as_bytes());
-    Ok(gateway
-        .store
-        .file_report(&mail.id, NewReport { at: waited.unwrap_or(now).max(mail.created), ..report })
-        .await?)
+    let at = waited.unwrap_or(now).max(mail.created);
+    let is_new = gateway.store.file_report(&mail.id, NewReport { at, ..report }).await?;
+    if waited.is_some() {
+        gateway.store.confirm_first_offer(mail, None).await?;
+    }
+    Ok(is_new)
 }
 
 struct Parsed {

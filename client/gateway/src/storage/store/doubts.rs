@@ -29,6 +29,19 @@ impl Store {
         Ok(row.try_get::<Option<i64>, _>("offered")?.map(|at| Doubt::Unanswered(time(at))))
     }
 
+    /// Records the unanswered first offer as an invitation, if it had an effect before the invitation was `repeated`.
+    /// The timeline has that time once the repetition is on record.
+    pub(crate) async fn confirm_first_offer(&self, mail: &Mail, repeated: Option<Timestamp>) -> Result<()> {
+        let first = "SELECT MIN(happened) FROM timeline WHERE exchange = $2 AND step";
+        let insert = format!(
+            "INSERT INTO timeline (exchange, step, happened, detail) SELECT $2, 'invited', offered, '' \
+             FROM return_paths WHERE id = $1 AND ({first} IN ('server_accepted', 'relayed', 'code_sent')) \
+             BETWEEN offered AND COALESCE(({first} = 'invited'), $3) - 1 ON CONFLICT DO NOTHING"
+        );
+        let insert = sqlx::query(&insert).bind(&mail.id).bind(&mail.exchange).bind(repeated.map(millis));
+        self.database.execute(insert).await.map(drop)
+    }
+
     /// Puts the doubt into the timeline, in place of a statement that it rules out. A restore has done so already.
     pub(crate) async fn state_doubt(&self, mail: &Mail, doubt: Doubt) -> Result<()> {
         let Doubt::Unanswered(began) = doubt else { return Ok(()) };
