@@ -80,15 +80,19 @@ fn has_own_ca(gateway: &Gateway, proof: &Proof, signer: &Chain, customer: Option
     let Some(Parties { sender, recipient: Some(recipient), .. }) = Parties::of_proof(proof) else {
         return false;
     };
+    let newer = gateway.clusters.trust_files().find(|known| {
+        known.cluster() == proof.trust.cluster() && known.view().epoch() > proof.trust.view().epoch()
+    });
+    let trust = newer.as_deref().unwrap_or(&proof.trust);
     let last_epoch = |ca: &TrustedCa| {
         let has_ca =
             |view: &View| view.anchors().iter().any(|anchor| Digest::of(anchor.der()) == ca.fingerprint);
-        (0..=proof.trust.view().epoch()).rfind(|epoch| proof.trust.view_of(*epoch).is_some_and(has_ca))
+        (0..=trust.view().epoch()).rfind(|epoch| trust.view_of(*epoch).is_some_and(has_ca))
     };
     let is_related = |customer: &Chain| {
         let epoch = last_epoch(&recipient.ca);
         recipient.ca.is_same(&sender.ca) && customer.certificates().get(1..) == signer.certificates().get(1..)
-            || epoch == last_epoch(&sender.ca) && epoch != Some(proof.trust.view().epoch())
+            || epoch == last_epoch(&sender.ca) && epoch != Some(trust.view().epoch())
     };
     let config = &gateway.config;
     // A CA that is not on this machine must not hold up a certificate.
