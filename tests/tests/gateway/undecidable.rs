@@ -38,6 +38,12 @@ async fn a_removed_ca_is_reported() {
     let [old, new] = [site.cluster.ca(), next].map(|ca| ca.join("ca.crt").display().to_string());
     begun(&site.cluster.change(&["authority", "remove", &old, "--with", &new]).await.unwrap()).await;
     expect_reports(&site).await;
+
+    let refusal = site.command(&["customer", "remove", ANNA]).await.err;
+    assert!(refusal.contains("can no longer be decided") && !refusal.contains("withdraw"), "{refusal}");
+    let directory = tempfile::tempdir().unwrap();
+    site.gateway.succeed(&format!("export {ANNA} --out {}", directory.path().display())).await;
+    site.gateway.succeed(&format!("customer remove --force {ANNA}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

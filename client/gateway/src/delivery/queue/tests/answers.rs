@@ -1,6 +1,5 @@
 //! Tests that a recipient learns what became of his answer, with real pages and an in-process cluster.
 
-use fairpost::{Identity, SealedMail, ca};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use tokio::net::TcpListener;
 
@@ -37,7 +36,7 @@ impl Post {
             .collect()
     }
 
-    async fn delivery(&self, mail: &Mail) -> MailForPickup {
+    pub(super) async fn delivery(&self, mail: &Mail) -> MailForPickup {
         self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap()
     }
 
@@ -109,21 +108,6 @@ async fn an_unseen_acceptance_is_noticed_and_mailed() {
         );
         assert!(post.accept(&mail).await.contains("The lease ends."));
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_program_that_accepts_gets_no_notice() {
-    let (mut post, mail) = Post::invited("", "").await;
-    let (mut ben, now, gateway) =
-        (Identity::generate(mail.recipient.clone()), fairpost::now(), &post.gateway);
-    let certificate =
-        ca::issue_for_key(&gateway.config.authority, ben.address(), &ben.verifying_key(), 30, now);
-    ben.install(&certificate.unwrap(), now).unwrap();
-    let sealed =
-        SealedMail::read(stored_file(gateway, &mail.sealed_file()).await.unwrap().as_slice()).unwrap();
-    gateway.clusters.get("one").unwrap().client.redeem(&ben, &sealed).await.unwrap();
-    post.wait(2).await;
-    assert!(post.current(&mail).await.stage == Stage::Accepted && post.mails_for("ben@").is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,6 +10,7 @@ mod restored;
 mod retention;
 mod runner;
 mod undecidable;
+mod unrecorded;
 mod upgrade;
 mod verdicts;
 mod withdrawals;

@@ -77,6 +77,8 @@ async fn the_sender_learns_who_withdrew() {
             "provider" => _ = store.withdraw_all(&sender, Timestamp::EPOCH, false).await.unwrap(),
             _ => requests::withdraw(store, &mail, None).await.unwrap(),
         }
+        // As if the gateway's clock were ahead of the cluster's.
+        post.sql("UPDATE timeline SET happened = happened + 600000").await;
         post.run_due().await;
         let is_told = post.mails_for("anna@").iter().any(|told| told.text.contains("We, as your provider"));
         let is_stated = post.steps(&mail).await.contains(&"provider_withdrew");

@@ -15,13 +15,13 @@ use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::{cleanup, deliver, perform, requests};
 use crate::delivery::support;
-use crate::model::{Attempt, DeliveryReport, Mail, Obstacle, Stage, Task};
+use crate::model::{Attempt, DeliveryReport, Mail, Obstacle, Stage, Task, TimelineEventKind};
 use crate::testing::smtp::{serve as serve_relay, willing};
 use crate::testing::{Provider, postgres, send};
 
 impl Post {
     /// Takes a backup, runs `meanwhile`, and continues with the restored backup.
-    async fn lose(&mut self, meanwhile: impl AsyncFnOnce(&mut Self)) {
+    pub(super) async fn lose(&mut self, meanwhile: impl AsyncFnOnce(&mut Self)) {
         let mut config = Config::clone(&self.gateway.config);
         let directory = config.data.with_file_name("backup");
         Box::pin(backup::save(&config, &directory)).await.unwrap();
@@ -208,4 +208,25 @@ async fn other_tools_restores_cast_the_same_doubt() {
     post.run_due().await;
     assert_eq!(post.mails_for("ben@").len(), 1);
     assert!(post.has_asked(Method::Status) && !post.has_asked(Method::Withdraw));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invitation_precedes_its_effects() {
+    for (is_repeated, expected) in
+        [(false, &["invited", "relayed"][..]), (true, &["invited", "relayed", "invited"])]
+    {
+        let (post, mail) = unsent().await;
+        let (store, task) = (&post.gateway.store, Task::Deliver { mail: mail.id.clone() });
+        let outcome = Box::pin(perform(&post.gateway, &task, Some(mail.clone()))).await.unwrap();
+        store.record(&mail.exchange, TimelineEventKind::Relayed, "").await.unwrap();
+        let reported = fairpost::now();
+        while fairpost::now() == reported {
+            tokio::task::yield_now().await;
+        }
+        if !is_repeated {
+            store.complete(&task, &outcome).await.unwrap();
+        }
+        post.run_due().await;
+        assert_eq!(post.steps(&mail).await, expected);
+    }
 }

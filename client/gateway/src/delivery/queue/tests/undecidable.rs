@@ -23,7 +23,7 @@ async fn all_senders_are_told_once() {
     assert!(told.len() == 2 && told.iter().all(|told| told.subject.starts_with("Must be sent again")));
     let date = post.gateway.texts.get("en").date(post.gateway.config.content_kept_until(&mail));
     assert!(told.iter().any(|told| told.text.contains(&format!("deleted on {date}"))));
-    assert!(told.iter().all(|told| !told.text.contains("stays open")));
+    assert!(told.iter().all(|told| !told.text.contains("stays open") && told.text.contains("Please save")));
     let shown = serde_json::to_value(MailObject::new(&post.current(&other).await)).unwrap();
     assert!(shown["stage"] == "sent" && shown["undecidable_since"].is_string());
 
@@ -33,23 +33,61 @@ async fn all_senders_are_told_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_proof_outlasts_the_opening() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.accept(&mail).await;
-    *post.world.without_epoch.lock().unwrap() = 4;
-    post.run(Task::Follow { mail: mail.id.clone() }).await;
+async fn a_late_proof_outlasts_the_content() {
     for (day, is_kept) in [(92, true), (94, false)] {
+        let (mut post, mail) = Post::invited("[evidence]\nkeep_days = 400", "").await;
+        let store = post.gateway.store.clone();
+        post.sql(&format!("DELETE FROM mails WHERE id <> '{}'", mail.id)).await;
+        post.accept(&mail).await;
+        *post.world.without_epoch.lock().unwrap() = 4;
+        post.run(Task::Follow { mail: mail.id.clone() }).await;
+        post.mails_for("");
         cleanup::remove_old(&post.gateway, days_later(day)).await.unwrap();
-        assert_eq!(post.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept);
-    }
-    assert_eq!(
-        post.gateway.store.database().undecidable_mails(Some(&mail.sender), 9).await.unwrap().len(),
-        1
-    );
+        for file in [mail.opening_file(), mail.sealed_file()] {
+            assert_eq!(store.files().exists(&file).await.unwrap(), is_kept);
+        }
+        post.wait(24 * 60).await;
+        assert!(post.mails_for("").is_empty(), "no second notice");
+        let current = post.current(&mail).await;
+        assert_eq!((current.stage, current.subject.is_empty()), (Stage::Sent, !is_kept));
+        let data = store.personal_data(&mail.sender).await.unwrap();
+        let listed = store.database().undecidable_mails(Some(&mail.sender), 9).await.unwrap().len() as u64;
+        let clusters = store.database().open_mails_by_cluster().await.unwrap().len() as u64;
+        assert_eq!([data.open_mails, data.undecidable_mails, listed, clusters], [u64::from(is_kept); 4]);
+        store.expect_own_files().await.unwrap();
 
-    *post.world.without_epoch.lock().unwrap() = 0;
+        post.gateway.customers.replace(&mail.sender).await.unwrap();
+        *post.world.without_epoch.lock().unwrap() = 0;
+        post.wait(24 * 60).await;
+        assert_eq!(post.current(&mail).await.stage, Stage::Accepted);
+        let notification = post.mails_for("anna@").pop().unwrap();
+        assert_eq!(super::evidence::contents(&notification.files[0].1).sealed.is_some(), is_kept);
+        assert_eq!(store.database().count_undecidable().await.unwrap(), 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasure_waits_for_mark_notice_and_week() {
+    let (post, mail) = Post::invited("", "").await;
+    let store = &post.gateway.store;
+    let is_kept_on = async |day| {
+        cleanup::remove_old(&post.gateway, days_later(day)).await.unwrap();
+        store.files().exists(&mail.sealed_file()).await.unwrap()
+    };
+    assert!(is_kept_on(1000).await, "the cluster may only be unreachable");
+    store.mark_undecidable(&mail.exchange).await.unwrap();
+    assert!(is_kept_on(140).await, "the notice has not left");
+    post.run_due().await;
+    post.sql(&format!(
+        "UPDATE mails SET undecidable = {} WHERE id = '{}'",
+        days_later(140).millis(),
+        mail.id
+    ))
+    .await;
+    assert!(is_kept_on(146).await && !is_kept_on(148).await);
     post.wait(24 * 60).await;
-    assert_eq!(post.current(&mail).await.stage, Stage::Accepted);
-    assert!(super::evidence::contents(&post.mails_for("anna@").pop().unwrap().files[0].1).sealed.is_some());
-    assert_eq!(post.gateway.store.database().count_undecidable().await.unwrap(), 0);
+    assert!(
+        store.mail(&mail.id).await.unwrap().is_none() && store.reports(&mail.id).await.unwrap().is_empty()
+    );
+    assert!(!store.has_task(&Task::Follow { mail: mail.id.clone() }).await.unwrap());
 }

@@ -45,7 +45,15 @@ pub(super) struct Post {
 impl Post {
     /// `most` is the mail server's message size limit, in bytes.
     pub(super) async fn new(behaviours: [Behaviour; 4], lifetime: u64, most: usize) -> Self {
-        let world = World::new();
+        Box::pin(Self::in_world(World::new(), behaviours, lifetime, most)).await
+    }
+
+    pub(super) async fn in_world(
+        world: Arc<World>,
+        behaviours: [Behaviour; 4],
+        lifetime: u64,
+        most: usize,
+    ) -> Self {
         let mut servers = world.serve(behaviours);
         let folder = world.write_files();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

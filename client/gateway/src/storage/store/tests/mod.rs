@@ -4,6 +4,7 @@ mod erasure;
 mod evidence;
 mod fairness;
 mod journal;
+mod mail_state;
 mod promises;
 mod schema;
 mod sessions;

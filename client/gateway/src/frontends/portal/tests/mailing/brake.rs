@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fairpost::Span;
 
-use super::super::site::{ANNA, BEN, MANAGER, Site, address};
+use super::super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
 use super::{id, resume, run_row, send, start, watch};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::deliver;
@@ -181,4 +181,61 @@ async fn an_overtaken_invitation_gets_its_notice() {
     }
     store.complete(&Task::Deliver { mail: mail.id }, &answer).await.unwrap();
     site.mail_to(BEN, "Wrong sum").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_withdraws_stopped_letters_and_sends_none() {
+    for (is_rejected, has_time) in [(false, false), (false, true), (true, false)] {
+        let site = Site::new().await;
+        let anna = site.user(ANNA).await;
+        let path = start(&anna, &[BEN; 2], &[]).await;
+        let (mails, store) = (send(&site.gateway, &path, 1..=2).await, &site.gateway.store);
+        site.end(&mails[0], Stage::Sent).await;
+        anna.post(&format!("{path}/stop"), &[]).await;
+        let closing = store.preview_closing("example.org").await.unwrap();
+        assert_eq!([closing.open_mails, closing.unsent_letters], [1, 1]);
+        store.close_account_at("example.org", has_time.then(fairpost::now)).await.unwrap();
+        for (mail, is_withdrawn) in mails.iter().zip([false, true]) {
+            assert_eq!(
+                store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await.unwrap(),
+                is_withdrawn
+            );
+        }
+        *site.world.without_epoch.lock().unwrap() = if is_rejected { 4 } else { 0 };
+        assert_eq!(invite(&site.gateway, &mails[1]).await.unwrap() == TaskOutcome::Done, !is_rejected);
+        assert!(site.mailboxes.all().is_empty());
+        assert_eq!(store.readable_deliveries(&address(BEN), fairpost::now(), 9).await.unwrap().len(), 1);
+    }
+}
+
+#[tokio::test]
+async fn erasing_the_author_holds_signed_letters() {
+    let site = Site::new().await;
+    let path = start(&site.user(CLERK).await, &[BEN], &[("from", PARTNER)]).await;
+    let mail = send(&site.gateway, &path, [1]).await.remove(0);
+    site.gateway.store.erase(&address(CLERK)).await.unwrap();
+    assert!(matches!(invite(&site.gateway, &mail).await.unwrap(), TaskOutcome::Again(_)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_holds_signed_letters() {
+    let mut site = Site::new().await;
+    let path = start(&site.user(ANNA).await, &[BEN], &[]).await;
+    let (mail, store) = (send(&site.gateway, &path, [1]).await.remove(0), site.gateway.store.clone());
+    store.database().bridge_restore(None, None, fairpost::now()).await.unwrap();
+    // Not even after half its time is it withdrawn, since it may have left.
+    invite(&site.gateway, &Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() }).await.unwrap();
+    assert!(
+        site.mailboxes.all().is_empty() && !store.has_task(&Task::Withdraw { mail: mail.id }).await.unwrap()
+    );
+    assert!(watch(&site, &path, ANNA, 0).await.contains(BEN));
+
+    let anna = site.user(ANNA).await;
+    anna.get(&path).await.expect(200, "1 letter was not sent. Our data was restored");
+    let wait = sqlx::query("UPDATE tasks SET due = due + 86400000");
+    wait.execute(&*store.database().pool()).await.unwrap();
+    resume(&anna, &path).await;
+    assert_eq!(store.mailing_progress(id(&path)).await.unwrap()[0].told, 0);
+    site.start_queue();
+    site.mail_to(BEN, "/m/").await;
 }
