@@ -60,6 +60,7 @@ pub(super) struct Provider {
     postgres: Option<postgres::Server>,
     pub(super) relay: Relay,
     clock: Clock,
+    gateway_clock: Clock,
     slow_clock: Clock,
     ahead: Span,
     _disk: Mount,
@@ -101,6 +102,8 @@ impl Provider {
         }
         let database = postgres.iter().map(|server| format!("database = '{}'", server.address("postgres")));
         let keys = format!("data = '{}'\n{}", disk.0, database.collect::<String>());
+        let gateway_clock = Clock::make(&folder.path().join("gateway-clock")).unwrap();
+        environment.push(("FAKETIME_TIMESTAMP_FILE".into(), folder.path().join("gateway-clock").into()));
         environment.push(("SOFTHSM2_CONF".into(), folder.path().join(hsm::SETTINGS).into()));
         let site = Site::stopped(cluster, MailServer::start().await.unwrap(), &keys, environment).await;
         let relay = Relay::start(site.mails.ports.sealed).await;
@@ -123,6 +126,7 @@ impl Provider {
             postgres,
             relay,
             clock,
+            gateway_clock,
             slow_clock,
             ahead: Span::from_seconds(0),
             _disk: disk,
@@ -147,9 +151,15 @@ impl Provider {
         let ahead = i64::try_from(self.ahead.millis()).unwrap();
         self.relay.state().ahead = self.ahead;
         self.clock.set(ahead).unwrap();
+        self.gateway_clock.set(ahead).unwrap();
         self.slow_clock.set(ahead - SLOW_MILLIS).unwrap();
         // Until every process's cached offset has expired.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    }
+
+    /// Advances only the gateway and its commands, until the next `advance`.
+    pub(super) fn advance_gateway(&self, seconds: u64) {
+        self.gateway_clock.set((self.ahead.millis() + seconds * 1000).try_into().unwrap()).unwrap();
     }
 
     pub(super) fn begin(&self, fault: Fault) -> Cause {

@@ -1,6 +1,7 @@
 //! Draws several things that befall a provider while invitations wait for its relay, and keeps a [`Record`] of them.
 
 mod mailings;
+mod restores;
 mod services;
 
 use std::time::Duration;
@@ -23,6 +24,8 @@ const PER_SEED: usize = 5;
 const REPLACE_ALL: &str = "customer replace --all";
 /// The sender whose account is closed.
 pub(super) const LEAVER: &str = "carl@example.com";
+const LEAVERS_PORTAL: &str = "domains.'example.com'.code = true";
+const CLOCK_OFFSET_SECONDS: u64 = 150;
 pub(super) const LOWER_DAYS: u64 = 5;
 /// Longer than some letters' deadlines, and shorter than others'.
 const OVERNIGHT: u64 = 25 * 3600;
@@ -47,6 +50,8 @@ enum Action {
     LimitedCustomer,
     LimitedPeriod,
     FailingScanner,
+    Theft,
+    ClockAhead,
 }
 
 const ACTIONS: &[Action] = &[
@@ -68,6 +73,8 @@ const ACTIONS: &[Action] = &[
     Action::LimitedCustomer,
     Action::LimitedPeriod,
     Action::FailingScanner,
+    Action::Theft,
+    Action::ClockAhead,
 ];
 /// Without a duration, the seed only orders these.
 const QUICK: &[Action] = &[
@@ -91,10 +98,11 @@ async fn statements_agree_with_what_happened() {
             if let Some(distance) = next.filter(|_| day.backup.is_none())
                 && day.run.random.gen_range(0..=distance) == 0
             {
-                Box::pin(day.back_up(actions[place + distance] == Action::Restore)).await;
+                Box::pin(day.back_up(actions[place + distance] != Action::RestoreWithOtherTools)).await;
             }
             println!("{} {action:?}", day.now());
             Box::pin(day.act(*action)).await;
+            day.try_invitations(&day.record.stopped).await;
             Box::pin(day.go_on()).await;
         }
         Box::pin(day.end()).await;
@@ -110,15 +118,19 @@ fn draw(seed: u64) -> Vec<Action> {
     }
     let mut actions = if number(SECONDS).is_some() { ACTIONS } else { QUICK }.to_vec();
     actions.shuffle(&mut ChaCha8Rng::seed_from_u64(!seed));
+    // `replace_ca` knows only the first cluster, and no HSM.
+    if actions.iter().take(PER_SEED).any(|action| *action == Action::Theft) {
+        actions.retain(|action| !matches!(action, Action::RecoveryWithGap | Action::LostHsm));
+    }
     actions.truncate(if number(SECONDS).is_some() { PER_SEED } else { QUICK.len() });
     // The operators' commands run on the real clock, and so before it is advanced.
-    actions.sort_by_key(|action| *action != Action::RecoveryWithGap);
+    actions.sort_by_key(|action| !matches!(action, Action::RecoveryWithGap | Action::Theft));
     actions
 }
 
 impl Action {
     const fn is_restore(self) -> bool {
-        matches!(self, Self::Restore | Self::RestoreWithOtherTools)
+        matches!(self, Self::Restore | Self::RestoreWithOtherTools | Self::Theft)
     }
 }
 
@@ -132,6 +144,8 @@ struct Day {
     /// Its directory has the trust file and the CA that the gateway is configured with.
     lost_cluster: Option<Cluster>,
     clamd: Option<Clamd>,
+    /// The URL and the recipients of the mailing that no clerk has stopped.
+    mailing: Option<(String, Vec<String>)>,
     _port: std::net::TcpListener,
 }
 
@@ -143,7 +157,7 @@ impl Day {
         let table = format!(
             "[portal]\nlisten = '{portal}'\nurl = 'http://{portal}'\ndomains.'example.org'.code = true"
         );
-        site.edit("[api]", &format!("{table}\n[api]"));
+        site.edit("[api]", &format!("{table}\n{LEAVERS_PORTAL}\n[api]"));
         let leavers_authorization = authorize(&run.provider, "example.com").await;
         let portal = format!("http://{portal}");
         let mut day = Self {
@@ -154,6 +168,7 @@ impl Day {
             backup: None,
             lost_cluster: None,
             clamd: None,
+            mailing: None,
             _port: reserved,
         };
         day.restart(0).await;
@@ -178,6 +193,8 @@ impl Day {
             }
             Action::ProviderWithdraws => self.withdraw(Party::Provider).await,
             Action::CloseCustomer => {
+                Box::pin(self.abandon_mailing(LEAVER, async |_| {})).await;
+                self.run.provider.site.edit(LEAVERS_PORTAL, "");
                 self.run.provider.reload("['example.org', 'example.com']", "['example.org']", 0).await;
                 self.command("customer close example.com").await;
                 self.record.closed = Some(self.now());
@@ -193,6 +210,16 @@ impl Day {
             Action::LostHsm => Box::pin(self.lose_hsm()).await,
             Action::RecoveryWithGap => Box::pin(self.recover()).await,
             Action::ReplaceAllKeys => Box::pin(self.replace_all_keys()).await,
+            Action::Theft => Box::pin(self.end_theft()).await,
+            Action::ClockAhead => {
+                let letter = self.choose(false, None).await;
+                self.run.provider.advance_gateway(CLOCK_OFFSET_SECONDS);
+                self.withdraw_letter(letter, Party::Provider).await;
+                // The journal has the gateway's time.
+                let (at, _) = self.record.commands.last_mut().unwrap();
+                *at = at.plus(Span::from_seconds(CLOCK_OFFSET_SECONDS));
+                self.skip(CLOCK_OFFSET_SECONDS).await;
+            }
             Action::Killed => {
                 // At the worst moment: the relay has an invitation, and has not said so.
                 let letter = self.choose(true, None).await;
@@ -234,14 +261,27 @@ impl Day {
         // A mailing's summary waits for further outcomes.
         self.skip(3600).await;
         self.drain("1 = 1").await;
+        self.read_again().await;
+    }
+
+    async fn read_again(&mut self) {
+        for Letter { id, to, .. } in self.record.letters.iter().filter(|letter| letter.erased.is_none()) {
+            if self.run.provider.sql(&format!("SELECT stage FROM mails WHERE id = '{id}' AND archived = 0"))
+                == "accepted"
+            {
+                let (status, page) = self.run.answer(to, &self.run.link(to).await, None, "accept").await;
+                let has_read = String::from_utf8_lossy(&page).contains(CONTENT);
+                self.record.locked_out.extend((!has_read).then(|| (to.clone(), status)));
+            }
+        }
     }
 
     /// Waits for the end of every mail, and of these tasks. Only standing still fails, however slow the machine is.
     async fn drain(&self, tasks: &str) {
         let open = "SELECT COUNT(*) FROM mails WHERE decided IS NULL AND undecidable IS NULL";
-        // The gateway keeps asking for an undecidable mail. If its invitation has never left, the withdrawal asks.
-        let polls = "SELECT CASE stage WHEN 'sealed' THEN 'withdraw:' ELSE 'follow:' END || id FROM mails \
-                     WHERE undecidable IS NOT NULL";
+        // The gateway keeps asking for an undecidable mail, also with a withdrawal that was queued.
+        let polls = "SELECT 'follow:' || id FROM mails WHERE undecidable IS NOT NULL \
+                     UNION SELECT 'withdraw:' || id FROM mails WHERE undecidable IS NOT NULL";
         let count = format!(
             "SELECT (SELECT COUNT(*) FROM tasks WHERE {tasks} AND name NOT IN ({polls})) + 10 * ({open})"
         );
@@ -252,53 +292,6 @@ impl Day {
             left =
                 fewer.unwrap_or_else(|_| panic!("{} stays", self.run.provider.sql("SELECT name FROM tasks")));
         }
-    }
-
-    async fn back_up(&mut self, is_own: bool) {
-        // One that outlasts the night, and one that does not.
-        for days in [1, 3] {
-            self.submit(SENDER, days, true).await;
-        }
-        println!("{} backup", self.now());
-        self.backup = Some((self.now(), self.record.letters.len()));
-        if is_own {
-            self.record.commands.push((self.now(), "backup".to_owned()));
-        }
-        self.run.provider.back_up(is_own).await;
-    }
-
-    async fn restore(&mut self, is_own: bool) {
-        let (taken, kept) = self.backup.take().unwrap();
-        let waiting = self.candidates(true, None);
-        for letter in [kept - 2, kept - 1].into_iter().filter(|letter| waiting.contains(letter)) {
-            self.release(letter).await;
-        }
-        // The service works for longer than a restart may take.
-        self.skip(110).await;
-        self.withdraw(Party::Sender).await;
-        self.accept().await;
-        let failed = self.kill();
-        let seconds = self.draw_downtime();
-        self.skip(seconds).await;
-        self.record.commands.push((self.now(), if is_own { "restore" } else { "after-restore" }.to_owned()));
-        self.run.provider.restore(is_own, self.run.random.gen_bool(0.5).then_some(failed)).await;
-        self.record.lost.push(taken..failed);
-        self.record.letters[kept..].iter_mut().for_each(|letter| letter.is_lost = true);
-        // As the manual says.
-        for letter in 0..kept {
-            if self.record.letters[letter].erased.is_some_and(|at| taken <= at)
-                && !self.record.letters[letter].is_lost
-            {
-                self.erase(letter).await;
-            }
-        }
-        if self.record.closed.is_some_and(|at| taken <= at) {
-            self.command("customer close example.com").await;
-        }
-        if self.record.commands.iter().any(|(at, line)| taken <= *at && line == REPLACE_ALL) {
-            self.command(REPLACE_ALL).await;
-        }
-        self.launch(failed).await;
     }
 
     /// A mail under the old keys can still be accepted, and so can one under the new keys.
@@ -466,6 +459,10 @@ impl Day {
     async fn withdraw(&mut self, party: Party) {
         let is_waiting = self.run.random.gen_bool(0.7);
         let letter = self.choose(is_waiting, (party == Party::Sender).then_some(SENDER)).await;
+        self.withdraw_letter(letter, party).await;
+    }
+
+    async fn withdraw_letter(&mut self, letter: usize, party: Party) {
         let Letter { id, to, .. } = self.record.letters[letter].clone();
         println!("{} {party:?} withdraws for {to}", self.now());
         match party {

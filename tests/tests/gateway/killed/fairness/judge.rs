@@ -2,7 +2,9 @@
 //!
 //! - Each statement is true.
 //! - Each obstacle that the provider caused is stated, unless the evidence says that those records are lost.
-//! - No mail is withdrawn or sent against a wish.
+//! - No mail is withdrawn or sent against a wish, and no stopped letter leaves.
+//! - Each delivered mail that is still kept opens, unless its link was disabled.
+//! - Among the events that the gateway has dated, no effect precedes its cause.
 //! - Each of the administrator's commands has its entry in the journal, unless a restore has undone it.
 
 use std::fs;
@@ -32,6 +34,12 @@ const STATEMENTS: [(&str, &str, &str); 9] = [
     ("link_disabled", "link disabled by the provider", "We have disabled the link"),
     ("provider_withdrew", "Withdrawal requested by the provider", "We, as your provider, requested"),
     ("answer_failed", "answer could not be recorded", "prevented us from confirming the answer"),
+];
+/// Causes, each with its effects.
+const EFFECTS: [(&str, &[&str]); 3] = [
+    ("invited", &["server_accepted", "relayed", "reminded", "code_sent"]),
+    ("code_sent", &["authenticated"]),
+    ("authenticated", &["chose_to_accept", "answer_failed"]),
 ];
 const MONTHS: &str = "January February March April May June July August September October November December";
 
@@ -79,7 +87,7 @@ pub(super) async fn findings(provider: &Provider, record: &Record) -> Vec<String
         let certificate = certificate.map_or("", String::as_str);
         let mail = &shown["mails"][0];
         let case = Case { record, letter, taken: &taken, mail, certificate };
-        let found = [case.falsehoods(), case.omissions(), case.wrong_acts()].concat();
+        let found = [case.falsehoods(), case.omissions(), case.wrong_acts(), case.reversals()].concat();
         if !found.is_empty() {
             findings.push(format!(
                 "{}: {}\n    {letter:?}\n    {}",
@@ -89,6 +97,10 @@ pub(super) async fn findings(provider: &Provider, record: &Record) -> Vec<String
             ));
         }
     }
+    let escaped = taken.iter().filter(|mail| record.stopped.contains(&mail.to));
+    findings.extend(escaped.map(|mail| format!("a stopped letter left for {} at {}", mail.to, mail.at)));
+    findings
+        .extend(record.locked_out.iter().map(|(to, status)| format!("{to} can't read his mail: {status}")));
     let late = |mail: &&Taken| record.closed.is_some_and(|closed| closed.plus(IN_FLIGHT) < mail.at);
     let told = taken.iter().filter(late).find(|mail| mail.to == LEAVER);
     findings.extend(told.map(|mail| format!("a closed account got mail at {}", mail.at)));
@@ -199,6 +211,14 @@ impl Case<'_> {
         let mut texts = self.notifications().chain([self.certificate]);
         found.extend(texts.any(|text| text.contains(" eras")).then(|| "an erasure is disclosed".to_owned()));
         found.extend(self.broken_promise());
+        let has_login = self.has("authenticated");
+        for (words, is_true) in [
+            ("Recipient authenticated", has_login),
+            ("no record of this answer", self.has("accepted") && !has_login),
+        ] {
+            let is_wrong = self.certificate.contains(words) != is_true;
+            found.extend(is_wrong.then(|| format!("the certificate is wrong about {words:?}")));
+        }
         found
     }
 
@@ -282,6 +302,21 @@ impl Case<'_> {
         }
         if !is_unanswered && self.certificate.matches("held by the provider").count() < 2 {
             found.push("the certificate does not say who held both keys".to_owned());
+        }
+        found
+    }
+
+    fn reversals(&self) -> Vec<String> {
+        let first = |kind: &str| {
+            let entries = self.entries().filter(|(found, _)| *found == kind);
+            entries.map(|(_, entry)| text(&entry["time"]).trim_end_matches('Z')).min()
+        };
+        let mut found = Vec::new();
+        for (cause, effects) in EFFECTS {
+            // The entry may be a repetition of one that the timeline states as lost.
+            let earliest = first(cause).map(|at| first("records_lost").map_or(at, |lost| lost.min(at)));
+            let early = effects.iter().filter(|effect| first(effect).is_some_and(|at| Some(at) < earliest));
+            found.extend(early.map(|effect| format!("{effect} precedes {cause}")));
         }
         found
     }

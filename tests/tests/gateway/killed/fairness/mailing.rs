@@ -4,7 +4,7 @@ use fairpost_tests::eventually;
 use tempfile::NamedTempFile;
 use tokio::process::Command;
 
-use super::{CONTENT, Run, SENDER};
+use super::{CONTENT, Run};
 
 pub(super) struct Clerk {
     portal: String,
@@ -17,14 +17,14 @@ pub(super) fn attribute<'p>(page: &'p str, before: &str) -> &'p str {
 }
 
 impl Clerk {
-    pub(super) async fn sign_in(run: &Run, portal: &str) -> Self {
+    pub(super) async fn sign_in(run: &Run, portal: &str, user: &str) -> Self {
         let clerk = Self { portal: portal.to_owned(), cookies: NamedTempFile::new().unwrap() };
-        let (address, earlier) = (format!("address={SENDER}"), run.provider.relay.state().taken.len());
+        let (address, earlier) = (format!("address={user}"), run.provider.relay.state().taken.len());
         clerk.load(&format!("{portal}/sign-in"), "--data", std::slice::from_ref(&address)).await;
         let mailed = async || {
             let state = run.provider.relay.state();
             let mut new = state.taken[earlier..].iter();
-            let mail = new.rfind(|mail| mail.to == SENDER && mail.text.contains("Your code:"))?;
+            let mail = new.rfind(|mail| mail.to == user && mail.text.contains("Your code:"))?;
             Some(mail.text.split_once("Your code:")?.1.split_whitespace().take(3).collect::<String>())
         };
         let code = eventually("the code for the portal", mailed).await.unwrap();

@@ -18,6 +18,10 @@ pub(super) struct Record {
     /// From each backup that was restored until its gateway was stopped.
     pub(super) lost: Vec<Period>,
     pub(super) kills: Vec<Timestamp>,
+    /// The recipients of signed letters that a clerk has stopped, and nobody has continued.
+    pub(super) stopped: Vec<String>,
+    /// The recipients whose delivered mails did not open at the end, each with the page's status.
+    pub(super) locked_out: Vec<(String, u16)>,
     /// When example.com's account was closed.
     pub(super) closed: Option<Timestamp>,
     /// When a gateway first started with the lower `keep_days`.
@@ -45,7 +49,7 @@ pub(super) struct Letter {
     pub(super) is_row: bool,
     /// Whether it was submitted after a backup that was restored.
     pub(super) is_lost: bool,
-    /// Whether it was open when the cluster was lost.
+    /// Whether it was open when the cluster was lost, or the CA removed.
     pub(super) is_undecidable: bool,
     /// When its withdrawal was confirmed, and who had asked for it.
     pub(super) withdrawn: Option<(Timestamp, Party)>,

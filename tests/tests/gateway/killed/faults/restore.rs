@@ -1,10 +1,10 @@
-//! The manual's two ways to back up and restore the gateway, and the cluster's recovery.
+//! The manual's two ways to back up and restore the gateway, the cluster's recovery, and the change of CAs.
 
 use std::fs;
 
 use fairpost::Timestamp;
-use fairpost_tests::Cluster;
 use fairpost_tests::fault_injection::command;
+use fairpost_tests::{Cluster, begun};
 
 use super::Provider;
 
@@ -29,15 +29,28 @@ impl Provider {
     pub(crate) async fn recover_cluster(&mut self) -> Cluster {
         let (mut next, _) = Box::pin(self.site.cluster.recover_with_acknowledged_gap()).await.unwrap();
         // It needs the test's clock.
+        let mut environment = self.site.gateway.environment().clone();
+        environment.push(("FAKETIME_TIMESTAMP_FILE".into(), self.folder.path().join("clock").into()));
         for node in 0..4 {
             next.kill(node).unwrap();
-            next.nodes[node].run_under([""; 0], self.site.gateway.environment().clone());
+            next.nodes[node].run_under([""; 0], environment.clone());
             next.launch(node).unwrap();
         }
         for node in 0..4 {
             next.ready(node).await.unwrap();
         }
         std::mem::replace(&mut self.site.cluster, next)
+    }
+
+    /// Has the cluster replace the provider's CA, and configures the new one.
+    pub(crate) async fn replace_ca(&mut self) {
+        let (old_ca, new_ca) = (self.site.cluster.ca(), self.folder.path().join("next-ca"));
+        fairpost::ca::init(&new_ca, "Next CA", self.now()).unwrap();
+        let [old, new] = [&old_ca, &new_ca].map(|ca| ca.join("ca.crt").display().to_string());
+        begun(&self.site.cluster.change(&["authority", "remove", &old, "--with", &new]).await.unwrap()).await;
+        for copy in [old_ca, self.folder.path().join("ca")] {
+            self.site.edit(&format!("'{}'", copy.display()), &format!("'{}'", new_ca.display()));
+        }
     }
 
     /// The gateway must be stopped. After the database's tools, the files are those of a later time.
@@ -55,6 +68,7 @@ impl Provider {
         if is_own {
             fs::remove_dir_all(self.data("files")).unwrap();
             self.site.gateway.succeed(&format!("restore {path}{option}")).await;
+            fs::remove_dir_all(path).unwrap();
             return;
         }
         match &self.postgres {

@@ -7,7 +7,7 @@ use fairpost_tests::eventually;
 use rand::Rng as _;
 
 use super::super::mailing::{Clerk, attribute};
-use super::{Day, Letter, Party};
+use super::{Day, Letter, Party, SENDER};
 
 const ROWS: usize = 10;
 /// How many letters may leave after a stop.
@@ -16,8 +16,59 @@ const IN_FLIGHT: usize = 5;
 impl Day {
     pub(super) async fn send_mailing(&mut self) {
         let rows = [false, true, false].map(|is_waiting| self.new_recipient(is_waiting));
-        Clerk::sign_in(&self.run, &self.portal).await.send_mailing(&rows).await;
+        let url = Clerk::sign_in(&self.run, &self.portal, SENDER).await.send_mailing(&rows).await;
+        self.mailing = Some((url, rows.to_vec()));
         self.record_rows(&rows).await;
+    }
+
+    /// A restore has stopped that mailing, unless it has lost it.
+    pub(super) async fn continue_mailing(&self) {
+        let Some((url, rows)) = &self.mailing else { return };
+        if self.record.letters.iter().any(|letter| letter.to == rows[0] && !letter.is_lost) {
+            self.try_invitations(rows).await;
+            let clerk = Clerk::sign_in(&self.run, &self.portal, SENDER).await;
+            let page = clerk.load(url, "", &[]).await.1;
+            if page.contains("/resume") {
+                clerk.press(&format!("{url}/resume{}", attribute(&page, "/resume"))).await;
+            }
+        }
+    }
+
+    /// Has two letters signed, which the relay defers. After `meanwhile`, their clerk stops them and never continues.
+    pub(super) async fn abandon_mailing(&mut self, user: &str, meanwhile: impl AsyncFnOnce(&mut Self)) {
+        let rows = [true; 2].map(|is_waiting| self.new_recipient(is_waiting));
+        let clerk = Clerk::sign_in(&self.run, &self.portal, user).await;
+        let url = clerk.send_mailing(&rows).await;
+        let signed = format!("SELECT COUNT(*) FROM mails WHERE recipient IN ('{}')", rows.join("', '"));
+        eventually("two letters", async || (self.run.provider.sql(&signed) == "2").then_some(()))
+            .await
+            .unwrap();
+        meanwhile(self).await;
+        clerk.press(&format!("{url}/stop")).await;
+        self.try_invitations(&rows).await;
+        self.run.provider.relay.state().greylisted.retain(|address| !rows.contains(address));
+        self.record.stopped.extend(rows);
+    }
+
+    /// Makes these rows' invitations due, and waits until each has left, or has been put off without a failure.
+    pub(super) async fn try_invitations(&self, rows: &[String]) {
+        let is_theirs = format!(
+            "EXISTS (SELECT 1 FROM mails WHERE recipient IN ('{}') \
+             AND (name = 'deliver:' || id OR name LIKE 'reinvite:' || id || '%'))",
+            rows.join("', '")
+        );
+        let after_leases = || self.now().plus(Span::from_seconds(35)).millis();
+        self.run
+            .provider
+            .sql(&format!("UPDATE tasks SET due = 0 WHERE {is_theirs} AND due > {}", after_leases()));
+        let are_settled = async || {
+            let busy = format!(
+                "SELECT COUNT(*) FROM tasks WHERE name LIKE 'row:%' OR {is_theirs} AND (tries > 0 OR due < {})",
+                after_leases()
+            );
+            (self.run.provider.sql(&busy) == "0").then_some(())
+        };
+        eventually("the stop", are_settled).await.unwrap();
     }
 
     async fn record_rows(&mut self, rows: &[String]) {
@@ -36,7 +87,7 @@ impl Day {
     pub(super) async fn stop_mailing(&mut self, is_resumed: bool) {
         let deferred = self.run.random.gen_range(0..8);
         let rows: Vec<_> = (0..ROWS).map(|row| self.new_recipient(row < deferred)).collect();
-        let clerk = Clerk::sign_in(&self.run, &self.portal).await;
+        let clerk = Clerk::sign_in(&self.run, &self.portal, SENDER).await;
         let delay = std::mem::replace(&mut self.run.provider.relay.state().delay, Duration::from_secs(4));
         let url = clerk.send_mailing(&rows).await;
         eventually("a first invitation", async || (self.invitations(&rows) > 0).then_some(())).await.unwrap();
@@ -47,17 +98,7 @@ impl Day {
             relay.delay = delay;
             relay.greylisted.retain(|address| !rows.contains(address));
         }
-        // Until each invitation has left, or has been put off without a failure.
-        let invitations = "SELECT 'deliver:' || mail FROM mailing_rows WHERE held > 0";
-        let are_settled = async || {
-            let soon = self.now().plus(Span::from_seconds(60)).millis();
-            let busy = format!(
-                "SELECT COUNT(*) FROM tasks WHERE name LIKE 'row:%' OR name IN ({invitations}) \
-                 AND (tries > 0 OR due < {soon})"
-            );
-            (self.run.provider.sql(&busy) == "0").then_some(())
-        };
-        eventually("the stop", are_settled).await.unwrap();
+        self.try_invitations(&rows).await;
         let left = self.invitations(&rows);
         assert!(
             left <= at_click + IN_FLIGHT && self.invitations(&rows[..deferred]) == 0,
