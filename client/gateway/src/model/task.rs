@@ -111,7 +111,7 @@ impl Task {
             Self::Resend { .. } => (family::RESEND, String::new()),
             Self::CallReport { report, .. } => (family::CALL_REPORT, format!(":{report}")),
             Self::Post { .. } => (family::POST, String::new()),
-            Self::NotifyCertificate { .. } => (family::NOTIFY, ":certificate".to_owned()),
+            Self::NotifyCertificate { .. } => (family::NOTIFY, format!(":{}", family::CERTIFICATE)),
             Self::NotifyPosted { .. } => (family::NOTIFY, ":posted".to_owned()),
             Self::NotifyCopy { number, .. } => (family::COPY, format!(":{number}")),
             Self::NotifyWithdrawal { .. } => (family::NOTIFY, ":recipient".to_owned()),
@@ -143,7 +143,7 @@ impl Task {
             ("resend", None) => Self::Resend { mail },
             ("call-report", _) => Self::CallReport { mail, report: last?.to_owned() },
             ("post", None) => Self::Post { mail },
-            ("notify", None) if last == Some("certificate") => Self::NotifyCertificate { mail },
+            ("notify", None) if last == Some(family::CERTIFICATE) => Self::NotifyCertificate { mail },
             ("notify", None) if last == Some("posted") => Self::NotifyPosted { mail },
             ("copy", None) => Self::NotifyCopy { mail, number: last?.parse().ok()? },
             ("notify", None) if last == Some("recipient") => Self::NotifyWithdrawal { mail },
@@ -225,7 +225,7 @@ pub enum TaskOutcome {
     /// The task is done, and its mail has reached this stage. Separate tasks notify the sender and call the webhooks.
     Reached {
         stage: Stage,
-        /// When the verdict was recorded, if the stage is final.
+        /// When the verdict was recorded, or the invitation was offered to the relay.
         at: Option<Timestamp>,
     },
     /// The task must run again, not before this time.

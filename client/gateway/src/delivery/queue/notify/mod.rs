@@ -51,7 +51,7 @@ pub(super) async fn certificate(gateway: &Gateway, mail: Mail) -> anyhow::Result
     update_certificates(gateway, mail).await?;
     let write = |is_small| async move {
         let mut notification = Notification::new(gateway, mail, "certificate", "outcome-certificate");
-        notification.say(end_texts(mail.stage).1);
+        notification.state_outcome(end_texts(mail.stage).1).await?;
         attach_certificate(gateway, mail, &mut notification, false, is_small).await?;
         Ok(notification)
     };
@@ -130,7 +130,7 @@ fn is_about_content(reason: &str) -> bool {
 async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyhow::Result<Notification<'n>> {
     let mut notification = Notification::new(gateway, mail, Stage::Sent.name(), "outcome-sent");
     notification.say("notify-sent");
-    if mail.is_open() && !mail.is_link_disabled {
+    if mail.awaits_recipient() {
         notification.say("notify-sent-until");
     }
     notification.show_passphrase_and_warnings();
@@ -203,7 +203,7 @@ async fn end<'n>(
 ) -> anyhow::Result<Notification<'n>> {
     let (outcome, text, _) = end_texts(stage);
     let mut notification = Notification::new(gateway, mail, stage.name(), outcome);
-    notification.say(text);
+    notification.state_outcome(text).await?;
     if stage == Stage::Undeliverable {
         notification.quote(&mail.detail);
         notification.say(reports::advice(&mail.detail));
@@ -220,6 +220,10 @@ async fn end<'n>(
         .await?
     {
         notification.say("notify-certificate-later");
+    }
+    if mail.is_archived {
+        // The proof of an undecidable mail has come after its opening was deleted.
+        return Ok(notification);
     }
     if is_first {
         attach_opening(gateway, mail, &mut notification, is_small).await?;
