@@ -1,6 +1,7 @@
 //! Test fixtures: a mail provider's files, and a cluster that has a known key but no running servers.
 #![allow(dead_code, reason = "each part's tests use what they need")]
 
+pub(crate) mod mime;
 pub(crate) mod smtp;
 
 use std::collections::BTreeMap;

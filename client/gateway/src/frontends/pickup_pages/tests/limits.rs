@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::World;
 use super::shown::{GIF, binary, multipart, part, read};
-use super::wrappers::cms;
+use crate::testing::mime::cms;
 
 fn picture(size: usize) -> Vec<u8> {
     [GIF, &vec![0; size]].concat()

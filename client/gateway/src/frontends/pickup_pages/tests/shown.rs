@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use axum::http::StatusCode;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 
 use super::{Page, World};
 use crate::common::i18n::Catalog;
+pub(super) use crate::testing::mime::{binary, multipart, part};
 
 /// Returns the English text `read-{id}` of the page that shows an opened mail.
 pub(super) fn read(id: &str) -> &'static str {
@@ -82,22 +81,4 @@ impl Shown {
 pub(super) fn input(name: &str) -> Vec<u8> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../mime/samples");
     std::fs::read(directory.join(format!("{name}.eml"))).unwrap()
-}
-
-/// `content_type` may be followed by further header fields.
-pub(super) fn part(content_type: &str, body: &str) -> String {
-    format!("Content-Type: {content_type}\r\n\r\n{body}")
-}
-
-pub(super) fn binary(content_type: &str, body: &[u8]) -> String {
-    let body = STANDARD.encode(body);
-    let lines: Vec<&str> = body.as_bytes().chunks(76).map(|line| str::from_utf8(line).unwrap()).collect();
-    part(&format!("{content_type}\r\nContent-Transfer-Encoding: base64"), &lines.join("\r\n"))
-}
-
-pub(super) fn multipart(subtype: &str, parts: &[String]) -> String {
-    // Longer parts enclose shorter ones, so the length is a boundary that none of them has.
-    let boundary = parts.concat().len();
-    let body: String = parts.iter().map(|part| format!("--{boundary}\r\n{part}\r\n")).collect();
-    part(&format!("multipart/{subtype}; boundary={boundary}"), &format!("{body}--{boundary}--\r\n"))
 }

@@ -2,22 +2,10 @@
 
 use super::World;
 use super::shown::{GIF, PDF, binary, input, multipart, part, read};
+use crate::testing::mime::{cms, tnef, with_length};
 
 const TNEF: &str = "application/ms-tnef; name=winmail.dat";
 const SMIME: &str = "application/pkcs7-mime; name=smime.p7m";
-
-fn with_length(bytes: &[u8]) -> Vec<u8> {
-    [&u32::try_from(bytes.len()).unwrap().to_le_bytes(), bytes].concat()
-}
-
-/// A TNEF stream of attributes, by their ids.
-fn tnef(attributes: &[(u32, Vec<u8>)]) -> Vec<u8> {
-    let attributes = attributes.iter().flat_map(|(id, value)| {
-        let checksum = value.iter().fold(0_u16, |sum, byte| sum.wrapping_add(u16::from(*byte)));
-        [&[1][..], &id.to_le_bytes(), &with_length(value), &checksum.to_le_bytes()].concat()
-    });
-    b"\x78\x9f\x3e\x22\x01\x00".iter().copied().chain(attributes).collect()
-}
 
 /// A list of MAPI properties of variable length, by their tags, after a named one of fixed length.
 fn properties(properties: &[(u32, &[u8])]) -> Vec<u8> {
@@ -32,19 +20,6 @@ fn properties(properties: &[(u32, &[u8])]) -> Vec<u8> {
 
 fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect()
-}
-
-/// Builds a CMS message of PKCS #7 type `kind` as streaming clients do: with indefinite lengths and segmented content.
-pub(super) fn cms(kind: u8, content: &[u8]) -> Vec<u8> {
-    let oid = |kind| [&b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07"[..], &[kind]].concat();
-    let mut ber =
-        [b"\x30\x80", &oid(kind)[..], b"\xa0\x80\x30\x80\x02\x01\x01\x31\x80\x30\x00\0\0\x30\x80"].concat();
-    ber.extend([&oid(1)[..], b"\xa0\x80\x24\x80"].concat());
-    for segment in content.chunks(100) {
-        ber.extend([&[4, u8::try_from(segment.len()).unwrap()], segment].concat());
-    }
-    ber.extend(b"\0\0\0\0\0\0\x31\x00\0\0\0\0\0\0");
-    ber
 }
 
 #[tokio::test]
