@@ -1,11 +1,13 @@
 //! Has a ClamAV daemon scan a mail, with the command INSTREAM of clamd(8).
 //!
-//! While mails of more than 100 kB are scanned, clamd's limits are tested every ten minutes, and more often if
-//! `AlertExceedsMax` is missing. Up to eight scans and a probe run at once.
+//! clamd's settings are tested at the start, after each failure and every ten minutes. Without `AlertExceedsMax`, a
+//! mail of more than 100 kB may need a test of its own. Up to eight scans or tests, and a probe, run at once.
 //!
 //! # Guarantees
 //!
-//! - A mail is streamed, so memory does not grow with it.
+//! - clamd gets the raw mail, and then each file that the recipient's page offers, decoded by that page's code. Its own
+//!   MIME parser misses some of them (`tests::files_are_found_however_they_are_wrapped`).
+//! - Both are streamed, so memory stays within the viewer's limits.
 //! - Beyond its limits, clamd answers OK without having looked, unless `AlertExceedsMax` is set. So an OK for a large
 //!   mail counts only if clamd reports exceeded limits, or finds the test file at the end of a mail as large.
 //! - While clamd hangs, only the probe waits for it, and scans fail at once.
@@ -16,11 +18,13 @@ mod probes;
 #[cfg(test)]
 mod tests;
 
+use std::convert::Infallible;
 use std::io::{self, Read};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use fairpost_mime::mail_viewer::{Attachment, MailStructure, TempFileRange};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
@@ -29,8 +33,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::common::i18n::LocalizedTexts;
 use crate::common::metrics;
-use crate::config::ScannerConfig;
+use crate::config::{ScannerConfig, Unscanned};
 use crate::model::display_line;
 
 const CHUNK: usize = 64 << 10;
@@ -41,7 +46,8 @@ const AT_ONCE: usize = 8;
 /// No limit of clamd is taken to be lower.
 const SMALL_BYTES: u64 = 100_000;
 /// For how long the outcome of a test of its limits is relied on.
-const MEMORY: Duration = Duration::from_secs(600);
+const RETEST_INTERVAL: Duration = Duration::from_secs(600);
+const NO_ANSWER: &str = "it does not answer";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Scan {
@@ -52,12 +58,26 @@ pub(crate) enum Scan {
     TooLarge,
 }
 
+/// A fault of clamd's set-up, in the words of `check` and of the log.
+pub(crate) struct SetupFault {
+    pub(crate) symptom: String,
+    pub(crate) advice: &'static str,
+}
+
+/// The result of the last probe.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Health {
+    Working,
+    Failing,
+    Hanging,
+}
+
 pub(crate) struct Scanner {
     address: String,
     timeout: Duration,
-    room: Semaphore,
-    /// Whether the last probe got no answer.
-    hangs: watch::Sender<bool>,
+    too_large: Unscanned,
+    permits: Semaphore,
+    health: watch::Sender<Health>,
     /// The size up to which an OK counts, and when that was found out.
     trusted: Mutex<Option<(u64, Instant)>>,
 }
@@ -67,26 +87,20 @@ impl Scanner {
         Self {
             address: settings.address.clone(),
             timeout: Duration::from_secs(settings.timeout_seconds),
-            room: Semaphore::new(AT_ONCE),
-            hangs: watch::Sender::new(false),
+            too_large: settings.too_large,
+            permits: Semaphore::new(AT_ONCE),
+            health: watch::Sender::new(Health::Working),
             trusted: Mutex::default(),
         }
     }
 
-    /// Scans a mail of `size` bytes.
-    pub(crate) async fn scan(&self, mail: impl Read, size: u64) -> anyhow::Result<Scan> {
-        let scanning = async {
-            let _place = self.room.acquire().await?;
-            Ok(match self.ask(mail).await? {
-                Scan::NothingFound if !self.reads_all_of(size).await? => Scan::TooLarge,
-                scan => scan,
-            })
-        };
-        let mut hangs = self.hangs.subscribe();
+    /// Scans a mail and its files, within one timeout. The viewer needs `texts` only to name the files.
+    pub(crate) async fn scan(&self, mail: TempFileRange, texts: LocalizedTexts) -> anyhow::Result<Scan> {
+        let mut health = self.health.subscribe();
         let scanned = tokio::select! {
             biased;
-            _ = hangs.wait_for(|hangs| *hangs) => Err(anyhow::anyhow!("it does not answer")),
-            scanned = timeout(self.timeout, Box::pin(scanning)) => {
+            _ = health.wait_for(|health| *health == Health::Hanging) => Err(anyhow::anyhow!(NO_ANSWER)),
+            scanned = timeout(self.timeout, Box::pin(self.scan_mail_and_files(mail, texts))) => {
                 scanned.context("it did not answer in time").flatten()
             }
         };
@@ -99,12 +113,50 @@ impl Scanner {
         scanned.with_context(|| self.name())
     }
 
+    async fn scan_mail_and_files(&self, mail: TempFileRange, texts: LocalizedTexts) -> anyhow::Result<Scan> {
+        let _permit = self.permits.acquire().await?;
+        let mut result = self.scan_stream(as_mail(mail.clone()), mail.len()).await?;
+        if self.refuses(&result) {
+            return Ok(result);
+        }
+        let files = spawn_blocking(move || offered_files(&mail, &texts)).await?;
+        for (file, size) in files.context("the gateway cannot unpack a mail for it")? {
+            match self.scan_stream(file.read_from(0)?, size).await? {
+                Scan::NothingFound => {}
+                scan if self.refuses(&scan) => return Ok(scan),
+                scan => result = scan,
+            }
+        }
+        Ok(result)
+    }
+
+    /// Whether this result stops the mail, whatever its other files contain.
+    pub(crate) fn refuses(&self, scan: &Scan) -> bool {
+        match scan {
+            Scan::NothingFound => false,
+            Scan::Found(_) => true,
+            Scan::TooLarge => self.too_large == Unscanned::Refuse,
+        }
+    }
+
+    async fn scan_stream(&self, content: impl Read, size: u64) -> anyhow::Result<Scan> {
+        Ok(match self.ask(content).await? {
+            Scan::NothingFound if !self.reads_all_of(size).await? => Scan::TooLarge,
+            scan => scan,
+        })
+    }
+
     /// Scans a harmless mail. While that gets no answer, no other waits for one.
-    pub(crate) async fn probe(&self, patience: Duration) -> anyhow::Result<()> {
-        let answer =
-            timeout(patience.min(self.timeout), self.ask(&b"Subject: probe\r\n\r\nprobe\r\n"[..])).await;
-        self.hangs.send_replace(answer.is_err());
-        let probed = answer.context("it does not answer").flatten().with_context(|| self.name());
+    pub(crate) async fn probe(&self, probe_timeout: Duration) -> anyhow::Result<()> {
+        let mail = as_mail(&b"Subject: probe\r\n\r\nprobe\r\n"[..]);
+        let answer = timeout(probe_timeout.min(self.timeout), self.ask(mail)).await;
+        let health = match answer {
+            Ok(Ok(_)) => Health::Working,
+            Ok(Err(_)) => Health::Failing,
+            Err(_) => Health::Hanging,
+        };
+        self.health.send_if_modified(|previous| std::mem::replace(previous, health) != health);
+        let probed = answer.context(NO_ANSWER).flatten().with_context(|| self.name());
         if probed.is_err() {
             // It may come back with other settings.
             *self.trusted.lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -112,24 +164,67 @@ impl Scanner {
         probed.map(drop)
     }
 
+    /// Tests whether clamd finds a test file, and says when it has not looked. An error means that it scans nothing.
+    pub(crate) async fn find_setup_fault(
+        &self,
+        probe_timeout: Duration,
+    ) -> anyhow::Result<Option<SetupFault>> {
+        let _permit = self.permits.acquire().await?;
+        if !timeout(probe_timeout, self.finds_test_file(0)).await.context(NO_ANSWER)?? {
+            return Ok(Some(SetupFault {
+                symptom: "it does not find the EICAR test file in an attachment".to_owned(),
+                advice: "load its signatures with freshclam, and set `ScanMail yes` in clamd.conf",
+            }));
+        }
+        let skips =
+            async { anyhow::Ok(!self.reports_its_limits().await? || self.truncates_archives().await?) };
+        let symptom = match timeout(self.timeout, skips).await.context(NO_ANSWER).flatten() {
+            Ok(false) => return Ok(None),
+            Ok(true) => {
+                "it answers OK for what exceeds its limits, such as a large file in an archive".to_owned()
+            }
+            Err(error) => format!("it fails on a large test mail, and may skip parts of others: {error:#}"),
+        };
+        // A full disk has either symptom, and clamd caches a wrong OK until it restarts.
+        let advice = "in clamd.conf, set `AlertExceedsMax yes` and the same MaxFileSize as MaxScanSize, make room in \
+                      its TemporaryDirectory, and restart clamd";
+        Ok(Some(SetupFault { symptom, advice }))
+    }
+
+    /// Logs a fault of the set-up for as long as it lasts. It stops no mail.
+    pub(crate) async fn watch_setup(&self, probe_timeout: Duration) -> Infallible {
+        let mut health = self.health.subscribe();
+        loop {
+            drop(health.wait_for(|health| *health == Health::Working).await);
+            match self.find_setup_fault(probe_timeout).await {
+                Ok(None) => tracing::debug!("{} has passed its tests", self.name()),
+                Ok(Some(SetupFault { symptom, advice })) => {
+                    tracing::warn!("{}: {symptom}: {advice}", self.name())
+                }
+                Err(error) => tracing::warn!("cannot test {}: {error:#}", self.name()),
+            }
+            let _ = timeout(RETEST_INTERVAL, health.changed()).await;
+        }
+    }
+
     /// Whether it finds the EICAR test file as an attachment behind `padding` bytes of text.
-    pub(crate) async fn finds_test_file(&self, padding: u64) -> anyhow::Result<bool> {
-        Ok(matches!(self.ask(probes::test_mail(padding)).await?, Scan::Found(_)))
+    async fn finds_test_file(&self, padding: u64) -> anyhow::Result<bool> {
+        Ok(matches!(self.ask(as_mail(probes::test_mail(padding))).await?, Scan::Found(_)))
     }
 
     /// Whether `AlertExceedsMax` is set.
-    pub(crate) async fn reports_its_limits(&self) -> anyhow::Result<bool> {
-        Ok(self.ask(probes::nested_mail()).await? == Scan::TooLarge)
+    async fn reports_its_limits(&self) -> anyhow::Result<bool> {
+        Ok(self.ask(as_mail(probes::nested_mail())).await? == Scan::TooLarge)
     }
 
     /// Whether it skips the end of a large file in an archive unnoticed, as when `MaxFileSize` is below `MaxScanSize`.
-    pub(crate) async fn truncates_archives(&self) -> anyhow::Result<bool> {
-        Ok(self.ask(spawn_blocking(probes::large_archive).await??).await? == Scan::NothingFound)
+    async fn truncates_archives(&self) -> anyhow::Result<bool> {
+        Ok(self.ask(as_mail(spawn_blocking(probes::large_archive).await??)).await? == Scan::NothingFound)
     }
 
     async fn reads_all_of(&self, size: u64) -> anyhow::Result<bool> {
         let trusted = || self.trusted.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = trusted().filter(|(_, since)| since.elapsed() < MEMORY).map(|(bytes, _)| bytes);
+        let known = trusted().filter(|(_, since)| since.elapsed() < RETEST_INTERVAL).map(|(bytes, _)| bytes);
         if size <= known.unwrap_or(SMALL_BYTES) {
             return Ok(true);
         }
@@ -150,13 +245,13 @@ impl Scanner {
         Ok(true)
     }
 
-    async fn ask(&self, mail: impl Read) -> anyhow::Result<Scan> {
+    async fn ask(&self, content: impl Read) -> anyhow::Result<Scan> {
         let reply = if self.address.starts_with('/') {
-            exchange(UnixStream::connect(&self.address).await?, mail).await?
+            exchange(UnixStream::connect(&self.address).await?, content).await?
         } else {
             let stream = TcpStream::connect(&self.address).await?;
             stream.set_nodelay(true)?;
-            exchange(stream, mail).await?
+            exchange(stream, content).await?
         };
         Ok(match reply.strip_prefix("stream: ").and_then(|rest| rest.strip_suffix(" FOUND")) {
             Some(name) if name.starts_with("Heuristics.Limits.Exceeded") => Scan::TooLarge,
@@ -172,15 +267,26 @@ impl Scanner {
     }
 }
 
+/// Only for mails: in front of a file, the field would change its hash and hide its type.
+fn as_mail(mail: impl Read) -> impl Read {
+    Read::chain(FIRST_FIELD, mail)
+}
+
+/// The files of the recipient's page, with their decoded sizes. It offers none of a mail with too many parts.
+fn offered_files(mail: &TempFileRange, texts: &LocalizedTexts) -> io::Result<Vec<(Attachment, u64)>> {
+    let files = MailStructure::read(mail, texts)?.unwrap_or_default().files;
+    files.iter().map(|file| Ok((file.clone(), file.index()?.size))).collect()
+}
+
 async fn exchange(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    mail: impl Read,
+    mut content: impl Read,
 ) -> anyhow::Result<String> {
-    let (mut mail, mut frame) = (Read::chain(FIRST_FIELD, mail), b"zINSTREAM\0".to_vec());
+    let mut frame = b"zINSTREAM\0".to_vec();
     let mut chunk = Vec::with_capacity(CHUNK);
     let written = loop {
         chunk.clear();
-        let length = Read::take(&mut mail, CHUNK as u64).read_to_end(&mut chunk)?;
+        let length = Read::take(&mut content, CHUNK as u64).read_to_end(&mut chunk)?;
         frame.extend((length as u32).to_be_bytes());
         frame.extend_from_slice(&chunk);
         match stream.write_all(&frame).await {

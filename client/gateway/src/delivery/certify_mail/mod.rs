@@ -126,7 +126,7 @@ pub(crate) async fn submit(
     }
     check_quota(gateway, domain(&examined.sender), examined.size, 1).await?;
     let plan = Box::pin(plan(gateway, &mut examined)).await?;
-    Box::pin(malware::scan(gateway, &mut examined)).await?;
+    let examined = Box::pin(malware::scan(gateway, examined)).await?;
     let limit = DailyLimit::of(gateway, &examined.sender, &plan.options);
     Box::pin(limit.reserve()).await?;
     let stored = Box::pin(seal_and_store(gateway, examined, plan)).await;

@@ -104,8 +104,13 @@ pub(crate) async fn watch(gateway: &Arc<Gateway>) -> Infallible {
             sleep(PAUSE).await;
         }
     };
+    let scanner_setup = async {
+        let Some(scanner) = &gateway.scanner else { return std::future::pending().await };
+        Box::pin(scanner.watch_setup(PATIENCE)).await
+    };
     tokio::select! {
         never = scanner => never,
+        never = scanner_setup => never,
         never = own => never,
         never = visits => never,
         never = relay => never,

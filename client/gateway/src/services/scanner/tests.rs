@@ -1,12 +1,18 @@
 //! Tests against a real clamd. `portal::tests::mailing::malware` has the pages and the API.
 
+use std::fs;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairpost_fixtures::clamd::{Clamd, FINDING, MARKER};
+use rand::Rng as _;
+use sha2::{Digest as _, Sha256};
 
 use super::*;
 use crate::delivery::certify_mail::SubmissionRejection;
-use crate::testing::{Provider, submit};
+use crate::delivery::health;
+use crate::testing::mime::{binary, cms, multipart, part, tnef};
+use crate::testing::{Provider, seeded, submit};
 use crate::{Config, Gateway};
 
 const LIMITS: &str = "MaxFileSize 1M\nMaxScanSize 4M\nStreamMaxLength 3M\n";
@@ -79,4 +85,174 @@ async fn a_failing_scanner_defers_only_new_mails() {
     scanner.probe(patience).await.unwrap();
     send(&gateway, 0, "clean").await.unwrap();
     assert_eq!(mails(&gateway).await, 2);
+}
+
+/// The lines for `clamd.conf` in the manual, except the directory.
+fn manual_settings() -> String {
+    let page =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/gateway/malware.md")).unwrap();
+    let block = page.split("\n\n").find(|block| block.trim_start().starts_with("AlertExceedsMax")).unwrap();
+    let lines = block.lines().map(str::trim).filter(|line| !line.starts_with("TemporaryDirectory"));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Restarts clamd with another file of signatures.
+fn add_signatures(clamd: &mut Clamd, name: &str, signatures: &str) {
+    clamd.kill();
+    fs::write(clamd.socket().with_file_name(name), signatures).unwrap();
+    clamd.launch();
+}
+
+async fn send_entity(gateway: &Gateway, entity: &str) -> Result<(), SubmissionRejection> {
+    let mail = format!("From: anna@example.org\r\nSubject: Rent\r\nMIME-Version: 1.0\r\n{entity}");
+    submit(gateway, "anna@example.org", "ben@example.net", &mail).await.map(drop)
+}
+
+async fn expect_finding(gateway: &Gateway, entity: &str) {
+    let result = send_entity(gateway, entity).await;
+    assert!(matches!(result, Err(SubmissionRejection::Malware { .. })), "{result:?}: {entity:.300}");
+}
+
+fn attached(file: &[u8]) -> String {
+    binary("application/octet-stream; name=a.bin", file)
+}
+
+fn signed(entity: &str) -> String {
+    binary("application/pkcs7-mime; name=smime.p7m", &cms(2, entity.as_bytes()))
+}
+
+const ENCODINGS: [fn(&[u8]) -> String; 6] = [
+    attached,
+    |file| {
+        let padded_chunks: String = file.chunks(1024).map(|chunk| BASE64_STANDARD.encode(chunk)).collect();
+        part("application/pdf\r\nContent-Transfer-Encoding: base64", &padded_chunks)
+    },
+    |file| {
+        let escaped: String = file.iter().map(|byte| format!("={byte:02X}")).collect();
+        part("application/pdf\r\nContent-Transfer-Encoding: quoted-printable", &escaped)
+    },
+    |file| binary("application/pkcs7-mime; name=a.bin.p7m", &cms(2, file)),
+    |file| binary("application/ms-tnef", &tnef(&[(0x6_9002, vec![0; 14]), (0x6_800f, file.to_vec())])),
+    |file| part("text/html", &format!("<img src='data:image/png;base64,{}'>", BASE64_STANDARD.encode(file))),
+];
+
+const WRAPPERS: [fn(&str) -> String; 4] = [
+    signed,
+    |entity| binary("message/global", entity.as_bytes()),
+    |entity| multipart("mixed", &[attached(b""), entity.to_owned(), attached(b"The rent")]),
+    |entity| multipart("alternative", &[part("text/plain", "The rent"), entity.to_owned()]),
+];
+
+#[tokio::test]
+#[ignore = "needs ClamAV"]
+async fn files_are_found_however_they_are_wrapped() {
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _recording = ::metrics::set_default_local_recorder(&recorder);
+    let provider = Provider::new();
+    let mut clamd = Clamd::start(&manual_settings());
+    // A hash matches only if clamd gets the file byte for byte.
+    let file: Vec<u8> = (0..=255).cycle().take(3000).collect();
+    add_signatures(
+        &mut clamd,
+        "own.hsb",
+        &format!("{}:3000:Fairpost.Hash\n", hex::encode(Sha256::digest(&file))),
+    );
+    let gateway = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
+    let mut random = seeded();
+    for encode in ENCODINGS {
+        for depth in 0..5 {
+            let mut entities = [encode(&file), encode(&file[1..])];
+            for _ in 0..depth {
+                let wrap = WRAPPERS[random.gen_range(0..WRAPPERS.len())];
+                entities = entities.map(|entity| wrap(&entity));
+            }
+            let [infected, harmless] = entities;
+            expect_finding(&gateway, &infected).await;
+            send_entity(&gateway, &harmless).await.unwrap();
+        }
+    }
+    assert_eq!(mails(&gateway).await, 30);
+    let metrics = recorder.handle().render();
+    for result in ["found", "passed"] {
+        assert!(metrics.contains(&format!("scans_total{{result=\"{result}\"}} 30\n")), "{metrics}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs ClamAV"]
+async fn the_raw_scan_covers_the_rest() {
+    let (provider, clamd) = (Provider::new(), Clamd::start(&manual_settings()));
+    let gateway = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
+    expect_finding(&gateway, &binary("text/plain", MARKER.as_bytes())).await;
+    // Too many for the viewer, and not yet for clamd.
+    let mut parts = vec![attached(b"The rent"); 1001];
+    send_entity(&gateway, &multipart("mixed", &parts)).await.unwrap();
+    parts.push(attached(MARKER.as_bytes()));
+    expect_finding(&gateway, &multipart("mixed", &parts)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs ClamAV"]
+async fn an_exceeded_limit_hides_no_other_file() {
+    let (provider, clamd) = (Provider::new(), Clamd::start(&format!("{LIMITS}AlertExceedsMax yes")));
+    let strict = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
+    let lenient = Gateway::open(config(&provider, &clamd, "too_large = 'send'")).await.unwrap();
+    // The first exceeds a limit only once it is unwrapped, the second as a raw mail.
+    let too_deep = io::read_to_string(as_mail(probes::nested_mail())).unwrap();
+    for excess in [signed(&attached(too_deep.as_bytes())), attached(&vec![1; 1_200_000])] {
+        let followed_by =
+            |file: &str| multipart("mixed", &[excess.clone(), signed(&attached(file.as_bytes()))]);
+        let refusal = send_entity(&strict, &followed_by("clean")).await.unwrap_err();
+        assert!(matches!(refusal, SubmissionRejection::TooLargeToScan), "{refusal:?}");
+        send_entity(&lenient, &followed_by("clean")).await.unwrap();
+        expect_finding(&lenient, &followed_by(MARKER)).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs ClamAV"]
+async fn the_manuals_settings_pass_a_redirected_link() {
+    let provider = Provider::new();
+    let letter = part("text/html", "<a href=\"https://clicks.example.org/7\">www.example.com</a>\r\n");
+    let infected = multipart("mixed", &[letter.clone(), attached(MARKER.as_bytes())]);
+    for (settings, is_sent) in [(String::new(), false), (manual_settings(), true)] {
+        let mut clamd = Clamd::start(&settings);
+        add_signatures(&mut clamd, "own.pdb", "H:example.com\n");
+        let gateway = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
+        assert_eq!(send_entity(&gateway, &letter).await.is_ok(), is_sent);
+        expect_finding(&gateway, &infected).await;
+        add_signatures(&mut clamd, "local.ign2", "Fairpost.Marker\n");
+        assert_eq!(send_entity(&gateway, &infected).await.is_ok(), is_sent);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs ClamAV"]
+async fn a_running_gateway_logs_a_faulty_setup() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG);
+    // With a single dispatcher, tracing disables a log line forever if another test's thread reaches it first.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let _logging = tracing::subscriber::set_default(subscriber.with_writer(log.reopen().unwrap()).finish());
+    let logs = async |text: &str| {
+        while !fs::read_to_string(log.path()).unwrap().contains(text) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let (provider, mut clamd) = (Provider::new(), Clamd::start(""));
+    let gateway = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
+    let repair = async {
+        logs("it answers OK for what exceeds its limits").await;
+        send(&gateway, 0, "clean").await.unwrap();
+        clamd.kill();
+        gateway.scanner.as_ref().unwrap().probe(RETEST_INTERVAL).await.unwrap_err();
+        let path = clamd.socket().with_file_name("clamd.conf");
+        fs::write(&path, fs::read_to_string(&path).unwrap() + &manual_settings() + "\n").unwrap();
+        clamd.launch();
+        logs("has passed its tests").await;
+    };
+    tokio::select! {
+        never = Box::pin(health::watch(&gateway)) => match never {},
+        repaired = timeout(RETEST_INTERVAL / 2, Box::pin(repair)) => repaired.unwrap(),
+    }
 }
