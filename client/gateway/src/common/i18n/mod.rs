@@ -200,7 +200,16 @@ impl Language {
             check_texts(&bundle, own)?;
         }
         let present: BTreeSet<&str> = ids(built_in).chain(ids(own)).collect();
-        let missing = ids(ENGLISH).filter(|id| !present.contains(id)).map(str::to_owned).collect();
+        // The certificate of a regional variant, such as de-AT, falls back to its built-in language.
+        let certificate = match delivery_certificate::Language::from_code(code) {
+            Some(_) => "",
+            None => delivery_certificate::Language::English.source(),
+        };
+        let missing = ids(ENGLISH)
+            .chain(ids(certificate))
+            .filter(|id| !present.contains(id))
+            .map(str::to_owned)
+            .collect();
         Ok(Self {
             code: code.to_owned(),
             bundle,

@@ -74,6 +74,18 @@ fn providers_override_texts_and_add_languages() {
 }
 
 #[test]
+fn missing_texts_include_the_certificates() {
+    let missing = |code: &str, own: &str| Language::new(code, "", own).unwrap().missing;
+    let certificate = delivery_certificate::Language::English.source();
+    assert_eq!(missing("nl", ENGLISH), ids(certificate).collect::<Vec<_>>());
+    assert!(missing("de-at", ENGLISH).is_empty());
+
+    let complete = format!("{ENGLISH}\n{certificate}");
+    assert!(missing("nl", &complete).is_empty());
+    assert_eq!(missing("nl", &complete.replace("\ncertificate-from =", "\n#")), ["certificate-from"]);
+}
+
+#[test]
 fn mistakes_in_provider_files_are_named() {
     for (name, text, expected) in [
         ("de.ftl", &b"look-title = a\nlook-late = { $"[..], "de.ftl: line 2"),
