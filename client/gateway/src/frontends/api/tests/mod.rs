@@ -11,6 +11,7 @@ mod leaving;
 mod listing;
 mod polling;
 mod postgresql;
+mod released_schemas;
 mod repetition;
 mod site;
 mod slips;
