@@ -123,6 +123,7 @@ installed() {
         there "/usr/share/doc/fairpost/$file" documentation
     done
     there /usr/share/fairpost/examples/four-sites/athens/fairpostd.toml examples
+    [ -x "$root/usr/share/fairpost/examples/renew-seal" ] || fail "renew-seal is missing or not executable"
     there /usr/share/fairpost/postfix/master.cf "for the mail gateway"
     there /usr/share/fairpost/proto/fairpost/v1/exchange.proto "for gRPC clients"
     there /usr/share/fairpost/verify.html "the verification page"

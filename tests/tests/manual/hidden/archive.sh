@@ -1,24 +1,61 @@
 # For docs/evidence/archive.md.
 
-create_archive() {
+# Leaves a stopped gateway with an accepted and a declined letter, and a seal from archive_pki.py.
+prepare_gateway_for_archive() {
     printf '#!/bin/sh\nexec "%s" -W ignore -m pyhanko "$@"\n' "$PROGRAMS/../pyhanko/bin/python" > "$HOST/bin/pyhanko"
     chmod +x "$HOST/bin/pyhanko"
     echo '127.0.0.1 tsa.example.org' >> /etc/hosts
     read -r _ < <(python3 "$HIDDEN/archive_pki.py" 2> pki.log)
     cat pki/root-?.pem > roots.pem
-    cat pki/seal.pem pki/root-1.pem > seal.pem
-    . dev/env
-    cp "$FAIRPOST_CLUSTER" cluster.trust
-    printf 'Subject: Notice\r\n\r\nYour lease ends.\r\n' > notice.eml
-    fairpost seal --identity "$FAIRPOST_SENDER" --to "$FAIRPOST_RECIPIENT_CARD" --output sealed.eml notice.eml
-    fairpost open --identity "$FAIRPOST_RECIPIENT" sealed.eml
-    expect 0 'can be validated until' fairpost proof --identity "$FAIRPOST_SENDER" --pdf --output never.pdf \
-        --seal-cert seal.pem --seal-key pki/seal.key --timestamp-url http://tsa.example.org sealed.eml
-    mkdir archive
-    cp never.pdf archive/certificate.pdf
+
+    fairpost-gateway demo --dir demo -- bash -euo pipefail -c "$(declare -f send_letters); send_letters"
+    cp demo/cluster/cluster.trust .
+    local home=/etc/fairpost-gateway
+    cp -a demo/gateway/. demo/cluster $home
+    cat pki/seal.pem pki/root-1.pem > $home/seal.crt
+    cp pki/seal.key $home
+    sed -i 's|"../cluster|"cluster|; s|"B-T"|"B-LT"|; s|^timestamp_url.*|timestamp_url = "http://tsa.example.org"|' \
+        $home/gateway.toml
+    mkdir /var/lib/fairpost-gateway
+    chown -R fairpost-gateway: $home /var/lib/fairpost-gateway
 }
 
-thirty_years() {
+send_letters() {
+    local letter='{"from": "anna@example.org", "to": "ben@example.net", "subject": "Eviction", "text": "Arrears."}'
+    for action in accept decline; do
+        id=$(curl -fsS -H "Authorization: Bearer $FAIRPOST_API_KEY" "$FAIRPOST_API/v1/mails" --json "$letter" |
+            jq -r .id)
+        curl -fsS -X POST "$FAIRPOST_DEMO/mails/$id/$action"
+    done
+}
+
+# Prints all that a directory reveals without a key: its files, the PDFs' pages, and the mails inside them.
+readable_text() {
+    find "$1" -type f -exec cat {} +
+    for pdf in $(find "$1" -name '*.pdf'); do
+        pdftotext "$pdf" -
+        rm -f letter.eml
+        if fairpost verify --cluster cluster.trust --output letter.eml "$pdf" && [ -e letter.eml ]; then
+            cat letter.eml
+        fi
+    done
+}
+
+archive_has_no_letter() {
+    runuser -u fairpost-gateway -- fairpost-gateway export --out /var/lib/fairpost-gateway/full example.org
+    readable_text /var/lib/fairpost-gateway/full > full.text
+    readable_text archive > archive.text
+    for word in Eviction Arrears; do
+        grep -q $word full.text
+        expect 1 '^0$' grep -c $word archive.text
+    done
+    [ "$(find archive -name certificate.pdf | wc -l)" = 2 ]
+    accepted=$(awk -F, '$6 == "accepted" { print $12 }' archive/*/index.csv)
+    ln -s archive/*/"$accepted"/certificate.pdf .
+    cp certificate.pdf never.pdf
+}
+
+archive_scenario() {
     FAKETIME_NO_CACHE=1 FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME=+0d LD_PRELOAD='/usr/$LIB/faketime/libfaketime.so.1' \
-        "$PROGRAMS/../pyhanko/bin/python" -B -W ignore "$HIDDEN/archive_years.py"
+        "$PROGRAMS/../pyhanko/bin/python" -B -W ignore "$HIDDEN/archive_years.py" "$1"
 }

@@ -2,6 +2,7 @@
 
 The seal's certificate lasts two years. A time-stamp certificate ends every six years, and its successor takes over nine
 months before. Roots last 25 years, and answer by OCSP for a week, until they or the certificate in question expire.
+The file `down` stops all services, and `down-SIGNER` the answers about one certificate.
 """
 
 import subprocess
@@ -53,7 +54,7 @@ def issue(name: str, start: float, end: float, root: str | None, *extensions: st
 
 def issue_signer(name: str, start: float, root: str, *extensions: str) -> None:
     usage = "keyUsage=critical,digitalSignature,nonRepudiation"
-    issue(name, start, ENDS[name], root, usage, f"authorityInfoAccess=OCSP;URI:{URL}/{root}", *extensions)
+    issue(name, start, ENDS[name], root, usage, f"authorityInfoAccess=OCSP;URI:{URL}/{root}/{name}", *extensions)
     openssl(start, f"ca -config openssl.cnf -valid {name}.pem -cert {root}.pem -keyfile {root}.key")
 
 
@@ -78,8 +79,9 @@ def create() -> None:
 class Services(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         (FOLDER / "query").write_bytes(self.rfile.read(int(self.headers["Content-Length"])))
-        year, root = float((FOLDER / "year").read_text()), self.path[1:]
-        if (FOLDER / "down").exists() or root and year > ROOTS[root] + 25:
+        year = float((FOLDER / "year").read_text())
+        root, _, subject = self.path[1:].partition("/")
+        if (FOLDER / "down").exists() or (FOLDER / f"down-{subject}").exists() or root and year > ROOTS[root] + 25:
             return self.send_error(503)
         if root:
             # A CA forgets expired certificates.

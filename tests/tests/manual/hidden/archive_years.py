@@ -1,6 +1,6 @@
-"""Lives through thirty years with the script of docs/evidence/archive.md, and holds Fairpost's day against pyHanko.
+"""Tests ops/examples/renew-seal as years pass, and compares Fairpost's day with pyHanko's result.
 
-It runs under faketime, as do the programs that it starts.
+It runs under faketime, as do the programs that it starts. Its argument names the scenario.
 """
 
 import json
@@ -8,11 +8,14 @@ import logging
 import os
 import shutil
 import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from archive_pki import ENDS, FOLDER, days
+from archive_pki import ENDS, FOLDER, URL, days, openssl
 from click.testing import CliRunner
 from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -20,6 +23,7 @@ from pyhanko.cli import cli_root
 
 TRUST = ["--trust", "roots.pem", "--trust-replace"]
 VERIFY = ["fairpost", "verify", "--cluster", "cluster.trust", "--seal-ca", "roots.pem"]
+RENEW = ["/usr/share/fairpost/examples/renew-seal", "--timestamp-url", URL]
 EACH = Path("archive/-each one's $(name).pdf")
 MISSED, LATE_START, NEVER = Path("missed.pdf"), Path("late-start.pdf"), Path("never.pdf")
 
@@ -30,12 +34,26 @@ def go_to(year: float) -> None:
     os.environ["FAKETIME"] = f"+{days(year)}d"
 
 
+@contextmanager
+def outage(switch: str) -> Iterator[None]:
+    (FOLDER / switch).touch()
+    yield
+    (FOLDER / switch).unlink()
+
+
 def pyhanko(*words: str | Path) -> bool:
     # Each run adds its own.
     logging.root.handlers.clear()
     result = CliRunner().invoke(cli_root, ["sign", *map(str, words), *TRUST])
     assert result.exit_code == 0 or "INTACT:UNTRUSTED" in result.output, result.output
     return result.exit_code == 0
+
+
+def verify(*command: str | Path) -> str:
+    """Expects the exit code of a valid proof without content."""
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 5, done
+    return done.stdout
 
 
 def cited(name: str) -> dict[str, str]:
@@ -52,14 +70,14 @@ def cited(name: str) -> dict[str, str]:
 
 def judge(file: Path, year: float, unit: int, pyhanko_differs: bool = False) -> Any:
     """Expects a valid proof, and a trusted seal that lasts as long as this time-stamp unit. Returns the seal."""
-    said = json.loads(subprocess.check_output([*VERIFY, "-o", "json", file], stderr=subprocess.DEVNULL))
+    said = json.loads(verify(*VERIFY, "-o", "json", file))
     seal, limit, is_expired = said["seal"], cited(f"unit-{unit}"), year > ENDS[f"unit-{unit}"]
     assert said["valid"] and said["finding"]["verdict"] == "released", said
     assert (seal["status"], seal["level"], seal["timestamp_trusted"]) == ("trusted", "B-LT", True), seal
     assert (seal["valid_until"], seal["limited_by"], seal["expired"]) == (limit["not_after"], limit, is_expired), seal
     assert seal["signer_certificates"] == [cited("seal"), cited("root-1")], seal
     assert seal["timestamp_certificates"] == [cited("unit-0"), cited("root-1")], seal
-    text = subprocess.check_output([*VERIFY, file], stderr=subprocess.DEVNULL, text=True)
+    text = verify(*VERIFY, file)
     assert f"validated until {limit['not_after']}" in text and "whether a certificate was revoked" in text, text
     for caution in ("has EXPIRED", "see the caution", "proof inside the PDF is not affected"):
         assert (caution in text) == is_expired, text
@@ -68,12 +86,13 @@ def judge(file: Path, year: float, unit: int, pyhanko_differs: bool = False) -> 
     return seal
 
 
-def renew(file: Path, expected: str, *options: str) -> None:
+def renew(file: Path, expected: str, *options: str, warning: str = "") -> None:
     """`expected` is "renewed", "due", "not due", or the script's reason for a failure."""
     before, mode, names = file.read_bytes(), file.stat().st_mode, set(file.parent.iterdir())
-    done = subprocess.run(["./renew-seal", *options, f"./{file}"], capture_output=True, text=True, check=False)
+    done = subprocess.run([*RENEW, *options, "--", file], capture_output=True, text=True, check=False)
     if expected in ("renewed", "due", "not due"):
         assert done.returncode == 0 and (": due" in done.stdout) == (expected != "not due"), done
+        assert warning in done.stderr and bool(done.stderr) == bool(warning), done
     else:
         assert done.returncode == 1 and f"NOT RENEWED: {expected}" in done.stderr, done
     assert (file.read_bytes() != before) == (expected == "renewed") and file.read_bytes().startswith(before), done
@@ -85,9 +104,11 @@ def failures_leave_the_file_alone() -> None:
     renew(EACH, "due", "--dry-run")
     renew(EACH, "no gain")
     go_to(5.5)
-    (FOLDER / "down").touch()
-    renew(EACH, "pyHanko failed")
-    (FOLDER / "down").unlink()
+    with outage("down"):
+        renew(EACH, "pyHanko failed")
+    renew(Path("certificate.pdf"), "symbolic link")
+    for wrong_call in ([EACH, NEVER], ["--seal-ca", "missing.pem", EACH], ["--dryrun", EACH]):
+        assert subprocess.run([*RENEW, *wrong_call], check=False).returncode == 2
 
     command = Path(shutil.which("pyhanko") or "")
     real = command.read_text()
@@ -99,7 +120,7 @@ def failures_leave_the_file_alone() -> None:
     amended.write_bytes(NEVER.read_bytes() + b"% a note\n")
     renew(amended, "not trusted")
     assert subprocess.run([*VERIFY, "--save-sealed", LATE_START, amended], check=False).returncode == 4
-    renew(LATE_START, "renewed")
+    renew(LATE_START, "renewed", warning="expired before this first renewal")
 
 
 def offline_validation_needs_a_time() -> None:
@@ -112,33 +133,63 @@ def offline_validation_needs_a_time() -> None:
     (FOLDER / "down").unlink()
 
 
-Path("archive/certificate.pdf").rename(EACH)
-EACH.chmod(0o444)
-offline_validation_needs_a_time()
-go_to(4.9)
-renew(EACH, "not due")
-for file in (EACH, NEVER):
-    judge(file, 4.9, 0)
-failures_leave_the_file_alone()
+def ca_failures() -> None:
+    """Only the old certificates are affected, so each new time stamp could be added."""
+    waiting, forced, revoked = (shutil.copyfile(NEVER, Path(name)) for name in ("a.pdf", "b.pdf", "c.pdf"))
+    go_to(0.5)
+    with outage("down-seal"):
+        renew(waiting, "pyHanko failed")
+        renew(forced, "renewed", "--force", warning="cannot validate the seal")
+    renew(waiting, "renewed")
 
-for unit in range(1, 6):
-    go_to(6 * unit - 0.5)
-    renew(EACH, "renewed")
-    if unit == 1:
-        shutil.copyfile(EACH, MISSED)
-    go_to(year := 6 * unit + 0.5)
-    if unit == 1:
-        judge(LATE_START, year, 1, pyhanko_differs=True)
-    if unit == 2:
-        renew(MISSED, "expired")
-        assert pyhanko("timestamp", "--timestamp-url", "http://tsa.example.org", MISSED, "late.pdf")
-        Path("late.pdf").rename(MISSED)
-    assert [one["status"] for one in judge(EACH, year, unit)["renewals"]] == ["counted"] * (unit + 1)
-    assert judge(NEVER, year, 0)["renewals"] == []
-    missed = judge(MISSED, year, 1)
-    gap = {"from": missed["valid_until"], "until": missed["renewals"][-1]["time"]}
-    assert missed["gap"] == (gap if unit > 1 else None), missed
+    index = (FOLDER / "index.txt").read_text()
+    openssl(0.4, "ca -config openssl.cnf -revoke seal.pem -crl_reason superseded -cert root-1.pem -keyfile root-1.key")
+    renew(revoked, "renewed", warning="revoked")
+    judge(revoked, 0.5, 0)
+    (FOLDER / "index.txt").write_text(index)
 
-# Without the roots, no renewal counts, and the caution says how to change that.
-text = subprocess.check_output([*VERIFY[:-2], EACH], text=True)
-assert "without the untrusted renewals" in text and "add its CA to --seal-ca" in text, text
+    go_to(5.5)
+    with outage("down-unit-0"):
+        renew(waiting, "previous time stamp not validated")
+        renew(forced, "renewed", "--force", warning="may reject")
+    go_to(5.6)
+    renew(waiting, "renewed")
+    go_to(7)
+    judge(waiting, 7, 1)
+    judge(forced, 7, 1, pyhanko_differs=True)
+
+
+def thirty_years() -> None:
+    shutil.copyfile("certificate.pdf", EACH)
+    EACH.chmod(0o444)
+    offline_validation_needs_a_time()
+    go_to(4.9)
+    renew(EACH, "not due")
+    for file in (EACH, NEVER):
+        judge(file, 4.9, 0)
+    failures_leave_the_file_alone()
+
+    for unit in range(1, 6):
+        go_to(6 * unit - 0.5)
+        renew(EACH, "renewed")
+        if unit == 1:
+            shutil.copyfile(EACH, MISSED)
+        go_to(year := 6 * unit + 0.5)
+        if unit == 1:
+            judge(LATE_START, year, 1, pyhanko_differs=True)
+        if unit == 2:
+            renew(MISSED, "expired")
+            assert pyhanko("timestamp", "--timestamp-url", "http://tsa.example.org", MISSED, "late.pdf")
+            Path("late.pdf").rename(MISSED)
+        assert [one["status"] for one in judge(EACH, year, unit)["renewals"]] == ["counted"] * (unit + 1)
+        assert judge(NEVER, year, 0)["renewals"] == []
+        missed = judge(MISSED, year, 1)
+        gap = {"from": missed["valid_until"], "until": missed["renewals"][-1]["time"]}
+        assert missed["gap"] == (gap if unit > 1 else None), missed
+
+    # Without the roots, no renewal counts, and the caution says how to change that.
+    text = verify(*VERIFY[:-2], EACH)
+    assert "without the untrusted renewals" in text and "add its CA to --seal-ca" in text, text
+
+
+{"ca_failures": ca_failures, "thirty_years": thirty_years}[sys.argv[1]]()
