@@ -3,7 +3,7 @@
 import { ascii, type Bytes, utf8 } from "./bytes.ts";
 import { checking, Rejection } from "./errors.ts";
 import { trustBlocks } from "./files/armor.ts";
-import { attachmentsOf } from "./files/attachments.ts";
+import { letterOf } from "./files/attachments.ts";
 import { combine, type Evidence, MAX_FILES } from "./files/combine.ts";
 import { findContent, findEvidence, findTrust } from "./files/find.ts";
 import { Budget, MAX_FILE } from "./files/limits.ts";
@@ -40,7 +40,7 @@ export async function judge({ files, moreEvidence = [], providerTrust }: Request
       if (opening) finding.committed = await checking("commitment", () => checkOpening(opening, finding));
       const shown =
         finding.kind === "verdict" && finding.content.state === "shown" ? finding.content : finding.committed;
-      finding.attachments = shown && attachmentsOf(shown.mail);
+      finding.letter = shown && letterOf(shown.mail);
     }
     report.outcome = finding;
   } catch (error) {

@@ -37,8 +37,8 @@ export interface MailFacts {
   commitment: Uint8Array;
   /** The mail from an opening that matches the commitment. */
   committed?: ShownMail;
-  /** Absent unless the mail is shown and can be listed. */
-  attachments?: Attachment[];
+  /** Absent unless the mail is verified, and its structure is within the limits. */
+  letter?: Letter;
 }
 
 export interface ShownMail {
@@ -61,9 +61,66 @@ export type Seal =
   /** The sealed revision is intact, and something follows it. The page does not examine what. */
   | { status: "amended"; signer: string; fingerprint: string; revision: Uint8Array };
 
+/** The fields that the recipient's page shows above a mail. */
+export const HEADER_FIELDS = ["from", "to", "cc", "date", "subject"] as const;
+export type HeaderField = (typeof HEADER_FIELDS)[number];
+
+/** The readable form of a verified mail. */
+export interface Letter {
+  header: [HeaderField, string][];
+  /** In the mail's order. */
+  sections: Section[];
+  attachments: Attachment[];
+  /** The mail has syntax that mail programs resolve differently. */
+  isAmbiguous: boolean;
+}
+
+/** A part that a mail program may display as the letter. */
+export interface Section {
+  mediaType: string;
+  name: string | undefined;
+  /** Its number among the attachments, from 1, if it is listed there too. */
+  attachment?: number;
+  /** The alternatives that enclose it, the outermost first. */
+  versions: Version[];
+  remarks: Remark[];
+  content: Span[] | Omission;
+}
+
+export interface Version {
+  number: number;
+  of: number;
+}
+
+/** The reason why a part is named instead of shown. */
+export type Omission =
+  | "tnef"
+  | "rtf"
+  | "smime"
+  | "encrypted"
+  | "calendar"
+  | "message"
+  | "picture"
+  | "other"
+  | "encoding"
+  | "binary"
+  | "tooLong";
+
+/** A reason why the recipient may have seen a text differently. */
+export type Remark = "html" | "charset" | "direction" | "encodedBlock" | "file" | "stray" | "long";
+
+export interface Span {
+  text: string;
+  mark?: Mark;
+}
+
+export type Mark =
+  "hidden" | "struck" | "reordered" | "generated" | "link" | "picture" | "embedded" | "gap" | "sup" | "sub";
+
 export interface Attachment {
   name: string | undefined;
-  bytes: number;
+  mediaType: string;
+  content: Uint8Array;
   sha256: string;
 }
 

@@ -55,6 +55,7 @@ for (const release of readdirSync(`${ROOT}tests/released`)) {
       const outcome = await agreed(name, { trust, evidence });
       assert.equal(exitCode(outcome), Number(alone), name);
       assert.equal(outcome.kind === "verdict" ? outcome.verdict : outcome.kind, proves, name);
+      if (summary(outcome) === "shown") assert.ok("letter" in outcome && outcome.letter?.sections.length, name);
       const mail = `${people}/mails/${name.replace(/\..*/, "")}.eml`;
       assert.equal(existsSync(ROOT + mail), withMail !== "-", name);
       if (withMail === "-") continue;
@@ -90,7 +91,7 @@ test("a mutated PDF never proves anything else", async () => {
     const outcome = await outcomeOf({ trust: TRUST, evidence });
     if (outcome.kind === "problem") continue;
     const expected =
-      summary(outcome) === "absent" ? { ...original, content: { state: "absent" }, attachments: undefined } : original;
+      summary(outcome) === "absent" ? { ...original, content: { state: "absent" }, letter: undefined } : original;
     assert.deepEqual(outcome, expected, name);
   }
 });

@@ -10,6 +10,7 @@ import { pathToFileURL } from "node:url";
 
 import { type BrowserContextOptions, chromium, type Page } from "playwright-core";
 
+import { digest, hex } from "../src/bytes.ts";
 import { byteString } from "../src/protocol/cbor.ts";
 import { parseTrust } from "../src/protocol/trust.ts";
 import { SLOTS } from "../src/report.ts";
@@ -83,6 +84,19 @@ async function picture(page: Page, name: string): Promise<void> {
   if (directory) await page.screenshot({ path: join(directory, `${name.replace(/\W+/g, "-")}.png`), fullPage: true });
 }
 
+/** The text of the printout, in which a form feed ends each page. */
+async function printed(page: Page, name: string): Promise<string> {
+  const directory = process.env.SCREENSHOTS;
+  const input = await page.pdf({ format: "A4", path: directory && join(directory, `${name}.pdf`) });
+  return execFileSync("pdftotext", ["-layout", "-", "-"], { input, encoding: "utf8" }).replace(/ +/g, " ");
+}
+
+/**
+ * Made by `fairpost proof --pdf --time-zone Europe/Zurich`. Its plain text, in Windows-1252, has 120 clauses and
+ * imitates the page. Its HTML names another amount, and tries to run a script, load files and restyle the page.
+ */
+const TWO_VERSIONS = { trust: given.input("versions.trust"), evidence: given.input("versions.pdf") };
+
 const released = (name: string): given.Files => ({ trust: TRUST, evidence: file(`${PEOPLE}/proofs/${name}`) });
 
 function ofVector(name: string): given.Files {
@@ -99,6 +113,7 @@ describe("in Chromium", () => {
       const sample = "docs/evidence/sample";
       await give(page, { trust: file(`${sample}/cluster.trust`), evidence: file(`${sample}/certificate.pdf`) });
       assert.equal(await banner(page), "delivered: Delivered");
+      assert.match(await printed(page, "sample"), /Delivered.*The sender's text.*Attachment 1 Kündigung\.txt/s);
       await picture(page, "sample");
     });
   });
@@ -131,6 +146,7 @@ describe("in Chromium", () => {
         const text = await page.innerText("#result");
         assert.equal(text.includes("The proof is valid"), !/^(invalid|unchecked)/.test(expected), expected);
         assert.equal(await page.locator("a[download]").count(), Number(expected.startsWith("delivered")), expected);
+        assert.equal(await page.locator(".letter").count(), Number(expected.startsWith("delivered")), expected);
         await picture(page, expected);
       }
     });
@@ -145,7 +161,10 @@ describe("in Chromium", () => {
       assert.equal(await banner(page), "unchecked: There is more than one");
       await drop(page, "h1", PROOF, PDF);
       assert.deepEqual([await row(page, "From"), await row(page, "To")], ["anna@example.org", "ben@example.net"]);
-      assert.match(await row(page, "Accepted"), /^Saturday,? 26 December 2026 at 01:35:07 UTC$/);
+      assert.match(
+        await row(page, "Accepted"),
+        /^Saturday, 26 December 2026, 01:35:07 UTC\s.*Tokyo.*10:35:07 UTC\+09:00/,
+      );
       assert.equal(await row(page, "Source of trust"), "Your trust file dropped");
       assert.match(await row(page, "Recipient identified by"), /could have signed.*any address.*SHA-256/s);
       const [download] = await Promise.all([page.waitForEvent("download"), page.click("a[download]")]);
@@ -165,11 +184,103 @@ describe("in Chromium", () => {
       assert.match(await page.innerText(".banner + .note"), /Not checked here: whether the seal has expired/);
       const [download] = await Promise.all([page.waitForEvent("download"), page.click("a[download]")]);
       assert.match(readFileSync(await download.path(), "latin1"), /^From: .*Your lease ends/s);
+      assert.match(
+        await printed(page, "unanswered"),
+        /Not delivered · The sender's text · Plain text\s+Your lease ends/,
+      );
+      const [attachment] = await Promise.all([page.waitForEvent("download"), page.click("text=Save attachment 2")]);
+      assert.match(attachment.suggestedFilename(), /^[ -~]+fdp\.exe$/);
       await picture(page, "unanswered");
       await page.click("nav [lang=it]");
       await give(page, { trust, evidence: given.binary(evidence.toString("latin1").replace("Fairpost", "Fairpast")) });
       assert.match(await page.innerText(".caution + .invalid h2"), /^Il PDF è stato modificato/);
       await picture(page, "broken-seal");
+    });
+  });
+
+  test("shows both versions as text, and saves attachments", async () => {
+    await withPage({ viewport: { width: 320, height: 640 } }, async (page) => {
+      await give(page, TWO_VERSIONS);
+      assert.match(await page.innerText(".letter .warning"), /^This mail has several versions/);
+      const [, plain = "", html = ""] = await page.locator(".frame").allInnerTexts();
+      assert.match(plain, /Version 1 of 2 · Plain text.*900 €/s);
+      assert.match(html, /Version 2 of 2 · HTML.*100 €.*possibly hidden: and leave by March/s);
+      assert.match(await page.innerText(".letter"), /Styling may have hidden some/);
+      assert.match(await page.innerText(".omission"), /^Not shown · Attachment 2: winmail.dat.*TNEF/s);
+      assert.equal(await page.locator("blockquote :not(div, bdi, span, small), blockquote [style]").count(), 0);
+      assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
+      for (const number of [1, 2]) {
+        const [saved] = await Promise.all([
+          page.waitForEvent("download"),
+          page.click(`text=Save attachment ${number}`),
+        ]);
+        const listed = await row(page, `Attachment ${number}`);
+        assert.ok(listed.startsWith(saved.suggestedFilename()), listed);
+        assert.ok(listed.includes(hex(digest(readFileSync(await saved.path())))), listed);
+      }
+      await picture(page, "versions-phone");
+    });
+  });
+
+  test("each printed page attributes the sender's words", async () => {
+    await withPage({ timezoneId: "Europe/Zurich", colorScheme: "dark" }, async (page) => {
+      await give(page, TWO_VERSIONS);
+      await page.evaluate(`void (window.print = () => document.body.classList.add("printing"))`);
+      await page.click("text=Print as an exhibit");
+      assert.equal(await page.getAttribute("body", "class"), "printing");
+      const text = await printed(page, "versions");
+      const sheets = text.split("\f").slice(0, -1);
+      assert.ok(sheets.length >= 10);
+      assert.match(sheets[0] ?? "", /not itself proof.*Delivered.*has no seal.*Deadline.*What it does not prove/s);
+      assert.equal(new Set(text.match(/Clause \d+\./g)).size, 120);
+      assert.match(text, /Attachment 1 .*\s+SHA-256\s+[0-9a-f]{64}/);
+      assert.doesNotMatch(text, /Choose|Save attachment|Print as/);
+      const footer = `Mail number ${await row(page, "Mail number")}`;
+      for (const [index, sheet] of sheets.entries()) {
+        assert.ok(sheet.includes(`${footer} ${index + 1} / ${sheets.length}`), sheet);
+        if (sheet.includes("Clause")) assert.match(sheet.split("Clause")[0] ?? "", /The sender's text · Version 1/);
+      }
+    });
+  });
+
+  test("writes number and deadline as certificates do", async () => {
+    const pdf = execFileSync("pdftotext", ["-layout", "-", "-"], { input: TWO_VERSIONS.evidence, encoding: "utf8" });
+    assert.match(pdf, /Deadline +Tuesday, 5 January 2027, 24:00/);
+    await withPage({ timezoneId: "Europe/Zurich", locale: "es-MX" }, async (page) => {
+      await give(page, TWO_VERSIONS);
+      assert.equal(await banner(page), "caution: Entregado");
+      for (const language of ["en", "de", "fr", "it", "es"]) {
+        const fluent = file(`client/src/evidence/delivery_certificate/texts/${language}.ftl`).toString();
+        const term = (id: string): string => new RegExp(`^certificate-${id} = (.*)`, "m").exec(fluent)?.[1] ?? id;
+        const date = {
+          weekday: term("weekdays").split(" ")[1],
+          day: 5,
+          month: term("months").split(" ")[0],
+          year: 2027,
+        };
+        const at = (time: string, zone: string): string =>
+          term("moment").replace(/\{ \$(\w+) \}/g, (_, key: keyof typeof date) => String({ ...date, time, zone }[key]));
+        await page.click(`nav [lang=${language}]`);
+        assert.equal(await row(page, term("number")), /Mail number +(\w+)/.exec(pdf)?.[1]);
+        assert.equal(
+          await row(page, term("deadline")),
+          `${at("23:00:00", "UTC")}\n(Europe/Zurich: ${at("24:00", "UTC+01:00")})`,
+        );
+        assert.equal(await page.innerText(".letter h3"), term("content"));
+      }
+    });
+  });
+
+  test("shows a posted letter only while it verifies", async () => {
+    const [trust, evidence] = [given.input("posted.trust"), given.input("posted.pdf")];
+    const edited = given.binary(evidence.toString("latin1").replace("lease ends", "lease goes"));
+    await withPage({}, async (page) => {
+      await give(page, { trust, evidence });
+      assert.match(await page.innerText(".letter"), /Delivery not proved · The sender's text.*Your lease ends/s);
+      for (const files of [{ evidence }, { trust: TRUST, evidence }, { trust, evidence: edited }]) {
+        await give(page, files);
+        assert.doesNotMatch((await page.textContent("main")) ?? "", /Your lease|Kündigung|notice\.pdf/);
+      }
     });
   });
 
@@ -189,7 +300,7 @@ describe("in Chromium", () => {
     await withPage({ viewport: { width: 800, height: 700 } }, async (page) => {
       await give(page, { trust: given.input("court.trust"), evidence: given.input("edited.pdf") });
       assert.match(await page.innerText(".caution + .invalid"), /not authenticated.*has no seal/s);
-      assert.match(await row(page, "Attachment"), /^invoice.pdf \([\d,]+ bytes\)\s+SHA-256 [0-9a-f]{64}$/);
+      assert.match(await row(page, "Attachment 1"), /^invoice.pdf \([\d,]+ bytes\)\s+SHA-256 [0-9a-f]{64}\s/);
       await picture(page, "edited");
     });
   });

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
 import type { Finding, Identification, PostingFinding, Problem, TrustedCa, VerdictFinding } from "../src/report.ts";
-import { type Files, outcomeOf, ROOT, summary } from "./support.ts";
+import { type Files, listedFiles, outcomeOf, ROOT, summary } from "./support.ts";
 
 const FAIRPOST = resolve(
   ROOT,
@@ -116,7 +116,7 @@ function agreeOnDetails(finding: VerdictFinding | PostingFinding, sheet: Sheet, 
     sheet.confirmation?.ca,
     message,
   );
-  const attachments = finding.attachments?.map((file) => ({ ...file, name: file.name ?? null }));
+  const attachments = listedFiles(finding.letter);
   assert.deepEqual(attachments ?? [], sheet.mail?.attachments ?? [], message);
 }
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
 
-import { attachmentsOf } from "../src/files/attachments.ts";
+import { letterOf } from "../src/files/attachments.ts";
 import { unwrapped } from "../src/files/envelope.ts";
 import { findEvidence } from "../src/files/find.ts";
 import { Budget } from "../src/files/limits.ts";
@@ -17,6 +17,7 @@ import {
   binary,
   file as read,
   input,
+  listedFiles,
   multipart,
   mutations,
   PDF,
@@ -52,21 +53,21 @@ test("lists the true attachment of edited pages", async () => {
   const outcome = await agreed("edited", { trust, evidence: input("edited.pdf") });
   assert.ok(outcome.kind === "verdict" && outcome.content.state === "shown");
   assert.deepEqual(
-    outcome.attachments?.map(({ name }) => name),
+    outcome.letter?.attachments.map(({ name }) => name),
     ["invoice.pdf"],
   );
 });
 
 test("agrees on the attachments of sample mails", () => {
   for (const { name, fields } of vectors("attachments", "client/tests")) {
-    const found = attachmentsOf(read(`client/mime/samples/${name}`));
-    assert.deepEqual({ name, attachments: found?.map((one) => ({ ...one, name: one.name ?? null })) }, fields);
+    const found = letterOf(read(`client/mime/samples/${name}`));
+    assert.deepEqual({ name, attachments: listedFiles(found) }, fields);
   }
 });
 
 test("verifies files about one mail together", async () => {
   const outcome = await agreed("both", { trust, evidence: input("both.eml") });
-  assert.ok(outcome.kind === "verdict" && outcome.posted && outcome.attachments);
+  assert.ok(outcome.kind === "verdict" && outcome.posted && outcome.letter);
   const { proof, posting = assert.fail(), pdfs } = findEvidence(input("both.eml"));
   assert.equal(pdfs.length, 2);
   const forged = Buffer.from(posting).fill(0, posting.length - 8);
@@ -100,9 +101,9 @@ test("a seal with a recomputed digest is broken", async () => {
 
 test("mutated mails and envelopes never throw", () => {
   const mail = multipart("Content-Disposition: attachment; filename*0*=utf-8''%C3%BC; filename*1=\".txt\"\r\n\r\nx");
-  assert.equal(attachmentsOf(mail)?.[0]?.name, "ü.txt");
-  assert.equal(attachmentsOf(multipart(...Array<string>(10_001).fill("\r\nx"))), undefined);
-  for (const [, bytes] of mutations(mail, 3000)) assert.ok((attachmentsOf(bytes)?.length ?? 0) <= 1);
+  assert.equal(letterOf(mail)?.attachments[0]?.name, "ü.txt");
+  assert.equal(letterOf(multipart(...Array<string>(10_001).fill("\r\nx"))), undefined);
+  for (const [, bytes] of mutations(mail, 3000)) assert.ok((letterOf(bytes)?.attachments.length ?? 0) <= 1);
   for (const [, bytes] of mutations(p7m(binary("%PDF-1.7")), 3000))
     assert.ok(unwrapped(bytes, new Budget()).length <= bytes.length);
 });

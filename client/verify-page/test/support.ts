@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 
 import { findContent } from "../src/files/find.ts";
 import { judge } from "../src/judge.ts";
-import type { Finding, Problem, Slot } from "../src/report.ts";
+import type { Finding, Letter, Problem, Slot } from "../src/report.ts";
 
 // Node 18 has no global Web Crypto.
 if (!("crypto" in globalThis)) Object.assign(globalThis, { crypto: webcrypto });
@@ -91,6 +91,10 @@ export async function outcomeOf(files: Files, providerTrust = ""): Promise<Findi
 /** One word: the cause of a problem, the state of a verdict's content, or the kind of another finding. */
 export const summary = (outcome: Finding | Problem): string =>
   outcome.kind === "problem" ? outcome.cause : outcome.kind === "verdict" ? outcome.content.state : outcome.kind;
+
+/** The attachments in the terms of the command's JSON. */
+export const listedFiles = (letter: Letter | undefined): object[] | undefined =>
+  letter?.attachments.map(({ name, content, sha256 }) => ({ name: name ?? null, bytes: content.length, sha256 }));
 
 /** A mail with these parts, each with its header. */
 export const multipart = (...parts: string[]): Buffer =>

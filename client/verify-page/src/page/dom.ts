@@ -26,6 +26,19 @@ export function element<K extends keyof HTMLElementTagNameMap>(
 /** Somebody else's text, isolated from the direction of the text around it. */
 export const foreign = (text: string): HTMLElement => element("bdi", {}, text);
 
+/** The sender's words, in a small frame that sets them apart from the page's. */
+export const quoted = (text: string): HTMLElement => element("bdi", { className: "quoted" }, text);
+
+/** A text that keeps its line ends. */
+export const lines = (text: string): Node => document.createTextNode(text.split("\n").map(visible).join("\n"));
+
+/** For more nodes than a call can have arguments. */
+export function sequence(nodes: Node[]): Node {
+  const fragment = document.createDocumentFragment();
+  for (const node of nodes) fragment.append(node);
+  return fragment;
+}
+
 export const code = (text: string): HTMLElement => element("code", { lang: "en" }, text);
 
 export type Row = [label: string, ...value: Child[]] | false | undefined;
@@ -39,9 +52,4 @@ export function find<E extends Element>(selector: string, type: new () => E): E 
   const found = document.querySelector(selector);
   if (!(found instanceof type)) throw new Error(`the page lacks ${selector}`);
   return found;
-}
-
-export function moment(time: number, locale: string): HTMLElement {
-  const text = new Date(time).toLocaleString(locale, { dateStyle: "full", timeStyle: "long", timeZone: "UTC" });
-  return Object.assign(element("time", {}, text), { dateTime: new Date(time).toISOString() });
 }

@@ -9,6 +9,8 @@ const ATTACHMENT = "Open it in your mail program, save the attachment, and choos
 
 export const ENGLISH: Texts = {
   locale: "en-GB",
+  moment: (weekday, date, clock) => `${weekday}, ${date}, ${clock}`,
+  timeZones: "UTC is universal time. A certificate may state the same moments in another time zone.",
   fixed: {
     title: "Verify a certified e-mail",
     intro:
@@ -18,6 +20,10 @@ export const ENGLISH: Texts = {
       "What counts is the proof inside the file, which is checked here.",
     limits: "Size limits: PDF 96 MiB, saved mail 160 MiB, proof 9 MiB, trust file 12 MiB.",
     drop: "or drop it here",
+    printTitle: "Verification of a certified e-mail",
+    printNote:
+      "Printed from the Fairpost verification page. A printout is not itself proof: anybody can repeat the check " +
+      "with the same files. “PDF” below means the file that was checked.",
     trustTitle: "1. Which servers you trust",
     trustHelp:
       "A trust file (cluster.trust) identifies the cluster, the group of servers that decides on deliveries. " +
@@ -121,6 +127,9 @@ export const ENGLISH: Texts = {
   labels: {
     from: "From",
     to: "To",
+    number: "Mail number",
+    cc: "Cc",
+    date: "Date",
     subject: "Subject",
     content: "Content",
     deadline: "Deadline",
@@ -145,6 +154,7 @@ export const ENGLISH: Texts = {
     basis: "What this rests on",
     notProved: "What it does not prove",
     details: "Technical details",
+    print: "Print as an exhibit",
     download: "Save the mail (.eml)",
   },
   nobody: "nobody: this proof has no signature of the recipient",
@@ -155,7 +165,69 @@ export const ENGLISH: Texts = {
     label: "Attachment",
     none: "none",
     unnamed: "without a name",
-    unlisted: "This page cannot list them. Save the mail, and open it in a mail program.",
+    heading: "Attachments",
+    save: (number) => `Save attachment ${number}`,
+  },
+  letter: {
+    heading: "The mail that the sender signed",
+    undelivered: "Not delivered",
+    unproved: "Delivery not proved",
+    signedOnly: "The proof shows that the sender signed this content, not that the recipient received it.",
+    framed: "The framed texts are the sender's own words, not findings of this page.",
+    unreadable:
+      "The mail has too many parts or too long a header, so neither its text nor its attachments are shown. Save " +
+      "the mail, and open it in a mail program.",
+    ambiguous:
+      "This mail's format is irregular, so the recipient may have seen other text or other attachments. If its " +
+      "content is disputed, have an expert examine the saved mail.",
+    versions:
+      "This mail has several versions, which all follow. They can differ, so compare them. A recipient normally " +
+      "sees only one, usually the last in HTML.",
+    incomplete: "Some parts are only named below. To see them, save the mail and open it in a mail program.",
+    header: "Header, as the sender wrote it",
+    text: "The sender's text",
+    version: (number, of) => `Version ${number} of ${of}`,
+    plain: "Plain text",
+    noText: "No text.",
+    omitted: "Not shown",
+    end: "End of the sender's text.",
+  },
+  omissions: {
+    tnef: "An Outlook package (TNEF), which can contain other text and files.",
+    rtf: "A formatted text (RTF).",
+    smime: "A signed or encrypted package (S/MIME), which can contain other text and files.",
+    encrypted: "Encrypted content.",
+    calendar: "A calendar entry, which has a text of its own.",
+    message: "An enclosed message, which can contain other text and files.",
+    picture: "A picture, which can contain text.",
+    other: "A file that this page does not display.",
+    encoding: "Its encoding is damaged or not supported. It is saved without being decoded.",
+    binary: "Data that this page cannot read as text.",
+    tooLong: "A text that is too long or too complex for this page.",
+  },
+  remarks: {
+    html:
+      "The next text is HTML, shown without its styling and pictures. Styling may have hidden some of it from the " +
+      "recipient, or struck out, moved or added words. Labels in italics are this page's.",
+    charset: "The character set of the next text is uncertain. The recipient may have seen other characters.",
+    direction:
+      "The next text has invisible characters, shown as [U+…], that can reverse the order of letters and digits.",
+    encodedBlock:
+      "The next text seems to contain an encoded file (uuencode or PGP), from the line with “begin”. It is not " +
+      "decoded here. The recipient may have seen a file instead of those lines.",
+    file: "A mail program may offer the next text only as a file, or leave it out.",
+    long: "The mail is very long. The recipient may have had to download it to see all of the next text.",
+    stray: "The next text stands outside the mail's parts. A recipient normally does not see it.",
+  },
+  marks: {
+    hidden: "possibly hidden",
+    struck: "possibly struck out",
+    reordered: "possibly reversed",
+    generated: "styling that adds text",
+    link: "link",
+    picture: "picture, not shown",
+    embedded: "object, not shown",
+    gap: "empty lines",
   },
   seal: {
     unauthenticated: "The visible pages are not authenticated",

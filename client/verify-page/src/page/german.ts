@@ -10,6 +10,8 @@ const ATTACHMENT = "Öffnen Sie die Datei in Ihrem E-Mail-Programm, speichern Si
 
 export const GERMAN: Texts = {
   locale: "de-DE",
+  moment: (weekday, date, clock) => `${weekday}, ${date}, ${clock} Uhr`,
+  timeZones: "UTC ist die Weltzeit. Ein PDF kann dieselben Zeitpunkte in einer anderen Zeitzone angeben.",
   fixed: {
     title: "E-Mail-Einschreiben prüfen",
     intro:
@@ -20,6 +22,10 @@ export const GERMAN: Texts = {
       "Es zählt der Beweis in der Datei, der hier geprüft wird.",
     limits: "Höchstgrößen: PDF 96 MiB, gespeicherte E-Mail 160 MiB, Beweis 9 MiB, Vertrauensdatei 12 MiB.",
     drop: "oder hier ablegen",
+    printTitle: "Prüfbericht zu einem E-Mail-Einschreiben",
+    printNote:
+      "Ausdruck der Fairpost-Prüfseite. Ein Ausdruck ist selbst kein Beweis: Jeder kann die Prüfung mit denselben " +
+      "Dateien wiederholen. „PDF“ meint im Folgenden die geprüfte Datei.",
     trustTitle: "1. Welchen Servern Sie vertrauen",
     trustHelp:
       "Eine Vertrauensdatei (cluster.trust) bezeichnet den Cluster, also die Server, die über Zustellungen " +
@@ -130,6 +136,9 @@ export const GERMAN: Texts = {
   labels: {
     from: "Von",
     to: "An",
+    number: "Sendungsnummer",
+    cc: "Kopie",
+    date: "Datum",
     subject: "Betreff",
     content: "Inhalt",
     deadline: "Frist",
@@ -154,6 +163,7 @@ export const GERMAN: Texts = {
     basis: "Worauf das beruht",
     notProved: "Was nicht bewiesen ist",
     details: "Technische Einzelheiten (englisch)",
+    print: "Als Anlage drucken",
     download: "E-Mail speichern (.eml)",
   },
   nobody: "niemandem: Dieser Beweis enthält keine Signatur des Empfängers",
@@ -164,7 +174,74 @@ export const GERMAN: Texts = {
     label: "Anhang",
     none: "keine",
     unnamed: "ohne Namen",
-    unlisted: "Diese Seite kann sie nicht auflisten. Speichern Sie die E-Mail, und öffnen Sie sie im E-Mail-Programm.",
+    heading: "Anhänge",
+    save: (number) => `Anhang ${number} speichern`,
+  },
+  letter: {
+    heading: "Die E-Mail, die der Absender signiert hat",
+    undelivered: "Nicht zugestellt",
+    unproved: "Zustellung nicht bewiesen",
+    signedOnly:
+      "Bewiesen ist, dass der Absender diesen Inhalt signiert hat, nicht, dass der Empfänger ihn erhalten hat.",
+    framed: "Die umrahmten Texte sind Worte des Absenders, keine Feststellungen dieser Seite.",
+    unreadable:
+      "Die E-Mail hat zu viele Teile oder zu lange Kopfzeilen, daher werden weder Text noch Anhänge gezeigt. " +
+      "Speichern Sie sie, und öffnen Sie sie im E-Mail-Programm.",
+    ambiguous:
+      "Das Format dieser E-Mail ist regelwidrig. Der Empfänger kann daher anderen Text oder andere Anhänge " +
+      "gesehen haben. Ist der Inhalt strittig, lassen Sie die gespeicherte E-Mail sachverständig prüfen.",
+    versions:
+      "Diese E-Mail hat mehrere Fassungen, die alle folgen. Sie können voneinander abweichen: Vergleichen Sie " +
+      "sie. Ein Empfänger sieht normalerweise nur eine, meist die letzte in HTML.",
+    incomplete:
+      "Einige Teile sind unten nur genannt. Um sie zu sehen, speichern Sie die E-Mail, und öffnen Sie sie im " +
+      "E-Mail-Programm.",
+    header: "Kopfzeilen, wie vom Absender angegeben",
+    text: "Text des Absenders",
+    version: (number, of) => `Fassung ${number} von ${of}`,
+    plain: "Reiner Text",
+    noText: "Kein Text.",
+    omitted: "Nicht gezeigt",
+    end: "Ende des Textes des Absenders.",
+  },
+  omissions: {
+    tnef: "Ein Outlook-Paket (TNEF), das anderen Text und Dateien enthalten kann.",
+    rtf: "Ein formatierter Text (RTF).",
+    smime: "Ein signiertes oder verschlüsseltes Paket (S/MIME), das anderen Text und Dateien enthalten kann.",
+    encrypted: "Verschlüsselter Inhalt.",
+    calendar: "Ein Kalendereintrag mit eigenem Text.",
+    message: "Eine beigefügte Nachricht, die anderen Text und Dateien enthalten kann.",
+    picture: "Ein Bild, das Text enthalten kann.",
+    other: "Eine Datei, die diese Seite nicht darstellt.",
+    encoding: "Die Kodierung ist beschädigt oder wird nicht unterstützt. Der Teil wird undekodiert gespeichert.",
+    binary: "Daten, die diese Seite nicht als Text lesen kann.",
+    tooLong: "Ein Text, der für diese Seite zu lang oder zu komplex ist.",
+  },
+  remarks: {
+    html:
+      "Der folgende Text ist HTML, ohne Formatierung und Bilder gezeigt. Die Formatierung kann Teile vor dem " +
+      "Empfänger verborgen oder Wörter durchgestrichen, verschoben oder ergänzt haben. Kursive Hinweise stammen " +
+      "von dieser Seite.",
+    charset: "Der Zeichensatz des folgenden Textes ist unsicher. Der Empfänger kann andere Zeichen gesehen haben.",
+    direction:
+      "Der folgende Text enthält unsichtbare Zeichen, gezeigt als [U+…], die die Reihenfolge von Buchstaben und " +
+      "Ziffern umkehren können.",
+    encodedBlock:
+      "Der folgende Text enthält ab der Zeile mit „begin“ wohl eine kodierte Datei (uuencode oder PGP). Sie wird " +
+      "hier nicht dekodiert. Der Empfänger kann statt dieser Zeilen eine Datei gesehen haben.",
+    file: "Ein E-Mail-Programm kann den folgenden Text nur als Datei anbieten oder weglassen.",
+    long: "Die E-Mail ist sehr lang. Der Empfänger sah den folgenden Text womöglich nur nach dem Herunterladen ganz.",
+    stray: "Der folgende Text steht außerhalb der Teile der E-Mail. Ein Empfänger sieht ihn normalerweise nicht.",
+  },
+  marks: {
+    hidden: "womöglich verborgen",
+    struck: "womöglich durchgestrichen",
+    reordered: "womöglich umgekehrt",
+    generated: "Formatierung, die Text ergänzt",
+    link: "Link",
+    picture: "Bild, nicht gezeigt",
+    embedded: "Objekt, nicht gezeigt",
+    gap: "Leerzeilen",
   },
   seal: {
     unauthenticated: "Die sichtbaren Seiten sind nicht authentifiziert",

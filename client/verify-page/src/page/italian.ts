@@ -11,6 +11,8 @@ const ATTACHMENT = "Lo apra nel programma di posta, salvi l'allegato e scelga qu
 
 export const ITALIAN: Texts = {
   locale: "it-IT",
+  moment: (weekday, date, clock) => `${weekday} ${date}, ore ${clock}`,
+  timeZones: "UTC è il tempo universale. Un PDF può indicare gli stessi istanti in un altro fuso orario.",
   fixed: {
     title: "Verifica di una e-mail raccomandata",
     intro:
@@ -21,6 +23,10 @@ export const ITALIAN: Texts = {
       "Conta la prova contenuta nel file, che viene verificata qui.",
     limits: "Dimensioni massime: PDF 96 MiB, e-mail salvata 160 MiB, prova 9 MiB, file di fiducia 12 MiB.",
     drop: "oppure lo trascini qui",
+    printTitle: "Rapporto di verifica di una e-mail raccomandata",
+    printNote:
+      "Stampato dalla pagina di verifica Fairpost. Una stampa non è di per sé una prova: chiunque può ripetere la " +
+      "verifica con gli stessi file. «PDF» indica qui il file verificato.",
     trustTitle: "1. Di quali server si fida",
     trustHelp:
       "Un file di fiducia (cluster.trust) identifica il cluster, cioè i server che decidono sulle consegne. " +
@@ -127,6 +133,9 @@ export const ITALIAN: Texts = {
   labels: {
     from: "Da",
     to: "A",
+    number: "Numero dell'invio",
+    cc: "Copia",
+    date: "Data",
     subject: "Oggetto",
     content: "Contenuto",
     deadline: "Scadenza",
@@ -151,6 +160,7 @@ export const ITALIAN: Texts = {
     basis: "Su che cosa si basa",
     notProved: "Che cosa non prova",
     details: "Dettagli tecnici",
+    print: "Stampa per gli atti",
     download: "Salva l'e-mail (.eml)",
   },
   nobody: "nessuno: questa prova non contiene firme del destinatario",
@@ -161,7 +171,72 @@ export const ITALIAN: Texts = {
     label: "Allegato",
     none: "nessuno",
     unnamed: "senza nome",
-    unlisted: "Questa pagina non può elencarli. Salvi l'e-mail e la apra in un programma di posta.",
+    heading: "Allegati",
+    save: (number) => `Salva l'allegato ${number}`,
+  },
+  letter: {
+    heading: "L'e-mail firmata dal mittente",
+    undelivered: "Non consegnata",
+    unproved: "Consegna non provata",
+    signedOnly: "È provato che il mittente ha firmato questo contenuto, non che il destinatario lo abbia ricevuto.",
+    framed: "I testi nei riquadri sono parole del mittente, non accertamenti di questa pagina.",
+    unreadable:
+      "L'e-mail ha troppe parti o un'intestazione troppo lunga: né il testo né gli allegati sono mostrati. La " +
+      "salvi e la apra in un programma di posta.",
+    ambiguous:
+      "Il formato di questa e-mail è irregolare: il destinatario può aver visto un altro testo o altri allegati. " +
+      "Se il contenuto è contestato, faccia esaminare l'e-mail salvata da un perito.",
+    versions:
+      "Questa e-mail ha più versioni, tutte riportate di seguito. Possono differire: le confronti. Di norma un " +
+      "destinatario ne vede una sola, in genere l'ultima in HTML.",
+    incomplete:
+      "Alcune parti sono solo indicate qui sotto. Per vederle, salvi l'e-mail e la apra in un programma di posta.",
+    header: "Intestazione, come scritta dal mittente",
+    text: "Testo del mittente",
+    version: (number, of) => `Versione ${number} di ${of}`,
+    plain: "Testo semplice",
+    noText: "Nessun testo.",
+    omitted: "Non mostrato",
+    end: "Fine del testo del mittente.",
+  },
+  omissions: {
+    tnef: "Un pacchetto di Outlook (TNEF), che può contenere altro testo e file.",
+    rtf: "Un testo formattato (RTF).",
+    smime: "Un pacchetto firmato o cifrato (S/MIME), che può contenere altro testo e file.",
+    encrypted: "Contenuto cifrato.",
+    calendar: "Una voce di calendario, con un proprio testo.",
+    message: "Un messaggio incluso, che può contenere altro testo e file.",
+    picture: "Un'immagine, che può contenere testo.",
+    other: "Un file che questa pagina non visualizza.",
+    encoding: "La codifica è danneggiata o non supportata. La parte viene salvata senza decodifica.",
+    binary: "Dati che questa pagina non può leggere come testo.",
+    tooLong: "Un testo troppo lungo o complesso per questa pagina.",
+  },
+  remarks: {
+    html:
+      "Il testo seguente è HTML, mostrato senza formattazione né immagini. La formattazione può averne nascosto " +
+      "una parte al destinatario, o aver barrato, spostato o aggiunto parole. Le note in corsivo sono di questa " +
+      "pagina.",
+    charset: "Il set di caratteri del testo seguente è incerto. Il destinatario può aver visto altri caratteri.",
+    direction:
+      "Il testo seguente contiene caratteri invisibili, indicati come [U+…], che possono invertire l'ordine di " +
+      "lettere e cifre.",
+    encodedBlock:
+      "Il testo seguente sembra contenere un file codificato (uuencode o PGP), dalla riga con «begin». Qui non è " +
+      "decodificato. Il destinatario può aver visto un file al posto di quelle righe.",
+    file: "Un programma di posta può offrire il testo seguente solo come file, oppure ometterlo.",
+    long: "L'e-mail è molto lunga. Il destinatario può averla dovuta scaricare per vedere tutto il testo seguente.",
+    stray: "Il testo seguente è fuori dalle parti dell'e-mail. Di norma un destinatario non lo vede.",
+  },
+  marks: {
+    hidden: "forse nascosto",
+    struck: "forse barrato",
+    reordered: "forse invertito",
+    generated: "formattazione che aggiunge testo",
+    link: "link",
+    picture: "immagine non mostrata",
+    embedded: "oggetto non mostrato",
+    gap: "righe vuote",
   },
   seal: {
     unauthenticated: "Le pagine visibili non sono autenticate",

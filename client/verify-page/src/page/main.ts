@@ -4,11 +4,13 @@ import type { Cause } from "../errors.ts";
 import { type Report, type Request, type Slot, SLOTS } from "../report.ts";
 import { element, fill, find, table } from "./dom.ts";
 import { ENGLISH } from "./english.ts";
+import { FRENCH } from "./french.ts";
 import { GERMAN } from "./german.ts";
 import { ITALIAN } from "./italian.ts";
-import { clusterRows, describe } from "./result.ts";
+import { clusterRows, describe, mailNumber } from "./result.ts";
+import { SPANISH } from "./spanish.ts";
 
-const LANGUAGES = { en: ENGLISH, de: GERMAN, it: ITALIAN };
+const LANGUAGES = { en: ENGLISH, de: GERMAN, fr: FRENCH, it: ITALIAN, es: SPANISH };
 type Language = keyof typeof LANGUAGES;
 const isLanguage = (code: string | null): code is Language => code !== null && Object.hasOwn(LANGUAGES, code);
 
@@ -103,6 +105,8 @@ function render(): void {
   const outcome = report?.outcome;
   const file = namesIn(outcome?.kind === "problem" ? outcome.slot : "evidence");
   fill(result, ...(outcome ? describe(outcome, { texts, trustSource, seals: report?.seals ?? [], file }) : []));
+  const footer = outcome && "exchange" in outcome ? `${texts.labels.number} ${mailNumber(outcome.exchange)}` : "";
+  document.documentElement.style.setProperty("--page-footer", JSON.stringify(footer));
   result.setAttribute("aria-busy", String(!report));
   const heading = [...result.querySelectorAll("h2")].map(({ textContent }) => textContent);
   fill(find("#progress", HTMLElement), ...heading, !report && texts.working).classList.toggle("unseen", !!report);

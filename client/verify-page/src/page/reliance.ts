@@ -1,8 +1,9 @@
 // Says who identified the parties, and who confirmed the recipient's answer.
 
 import type { Identification, PostingFinding, TrustedCa, VerdictFinding } from "../report.ts";
-import { type Child, code, element, foreign, moment, type Row, table } from "./dom.ts";
+import { type Child, code, element, foreign, type Row, table } from "./dom.ts";
 import type { Texts } from "./texts.ts";
+import { moment } from "./time.ts";
 
 type MailFinding = VerdictFinding | PostingFinding;
 
@@ -43,7 +44,7 @@ export function relianceSection(finding: MailFinding, texts: Texts): Child[] {
               ...described(
                 confirmation.ca,
                 `${words.confirmed} `,
-                moment(confirmation.time, texts.locale),
+                moment(confirmation.time, texts),
                 `. ${words.revocation}`,
               ),
             ]

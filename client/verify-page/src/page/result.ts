@@ -4,7 +4,6 @@
 import type { Cause } from "../errors.ts";
 import { subjectOf } from "../files/subject.ts";
 import type {
-  Attachment,
   ClusterFacts,
   Finding,
   MisconductFinding,
@@ -13,9 +12,12 @@ import type {
   Seal,
   VerdictFinding,
 } from "../report.ts";
-import { type Child, code, element, foreign, moment, type Row, table } from "./dom.ts";
+import { type Child, code, element, foreign, quoted, type Row, table } from "./dom.ts";
+import { download, revokeDownloads } from "./download.ts";
+import { letterSection } from "./letter.ts";
 import { relianceNote, relianceSection } from "./reliance.ts";
 import type { Texts } from "./texts.ts";
+import { deadline, moment } from "./time.ts";
 
 export interface Context {
   texts: Texts;
@@ -43,7 +45,7 @@ const REFUTING: Cause[] = [
 const SYMBOLS: Record<Tone, string> = { delivered: "✓", proved: "✓", caution: "!", invalid: "✕", unchecked: "?" };
 
 export function describe(outcome: Finding | Problem, context: Context): Child[] {
-  for (const url of offered.splice(0)) URL.revokeObjectURL(url);
+  revokeDownloads();
   if (outcome.kind === "problem") return problem(outcome, context);
   const [verdict, ...rest] = outcome.kind === "misconduct" ? misconduct(outcome, context) : mail(outcome, context);
   const distinct = new Map(
@@ -78,13 +80,15 @@ function pages(seal: Seal, { seal: words }: Texts): HTMLElement {
   );
 }
 
-function attachmentRows(attachments: Attachment[] | undefined, { attachments: words, bytes, locale }: Texts): Row[] {
-  if (!attachments?.length) return [[words.label, attachments ? words.none : words.unlisted]];
-  return attachments.map((file) => [
-    words.label,
-    element("div", {}, foreign(file.name ?? words.unnamed), ` (${bytes(file.bytes.toLocaleString(locale))})`),
-    code(`SHA-256 ${file.sha256}`),
-  ]);
+/** As on the certificate. */
+export const mailNumber = (exchange: string): string => exchange.slice(0, 16);
+
+function printButton(label: string): HTMLElement {
+  const button = element("button", { className: "button" }, label);
+  button.addEventListener("click", () => {
+    print();
+  });
+  return button;
 }
 
 export const clusterRows = ({ name, id }: ClusterFacts, { labels }: Texts): Row[] => [
@@ -119,32 +123,40 @@ function mail(finding: VerdictFinding | PostingFinding, context: Context): Child
   const tone = isDoubtful ? "caution" : opened ? "delivered" : "proved";
   const heading = isUnopened ? texts.accepted : outcome.heading;
   const { owners, content, opened: notOpened } = texts.notProved;
+  const delivery = opened ? "delivered" : isVerdict && finding.verdict !== "released" ? "undelivered" : "unproved";
   const limits = [...outcome.notProved, owners];
   const servers = [...finding.servers].sort().flatMap((name, place) => [place > 0 ? ", " : " ", foreign(name)]);
   return [
     banner(tone, texts.status.valid, heading, outcome.sentence(finding.from, finding.to), relianceNote(finding, texts)),
     table(
+      [labels.number, mailNumber(finding.exchange)],
       [labels.from, finding.from],
       [labels.to, finding.to],
-      posted !== undefined && [texts.outcomes.posting.time, moment(posted, texts.locale)],
-      [outcome.time, moment(finding.time, texts.locale)],
-      [labels.deadline, moment(finding.expires, texts.locale)],
-      shown && [labels.subject, subject === undefined ? texts.noSubject : foreign(subject)],
-      ...(shown ? attachmentRows(finding.attachments, texts) : []),
+      posted !== undefined && [texts.outcomes.posting.time, moment(posted, texts)],
+      [outcome.time, moment(finding.time, texts)],
+      [labels.deadline, deadline(finding.expires, texts)],
+      shown && [labels.subject, subject === undefined ? texts.noSubject : quoted(subject)],
       [labels.content, texts.content[committed ? "committed" : state]],
     ),
-    shown && download(shown.mail, `mail-${finding.exchange.slice(0, 12)}.eml`, labels.download),
+    element("p", { className: "soft" }, texts.timeZones),
+    element(
+      "p",
+      { className: "controls" },
+      printButton(labels.print),
+      shown && download(shown.mail, `mail-${finding.exchange.slice(0, 12)}.eml`, labels.download),
+    ),
+    ...notProved(committed ? [...limits.filter((item) => item !== content), notOpened] : limits, texts),
+    shown && letterSection(finding.letter, delivery, texts),
     ...relianceSection(finding, texts),
     ...basis(finding, context, [
       [labels.servers, texts.servers(finding.servers.length, finding.cluster.size), ...servers],
       authentication && [labels.method, texts.methods[authentication.method]],
       authentication?.name !== undefined && [labels.verifiedName, foreign(authentication.name)],
-      [labels.sealed, moment(finding.created, texts.locale)],
+      [labels.sealed, moment(finding.created, texts)],
       [labels.exchange, code(finding.exchange)],
       shown && [labels.size, texts.bytes(shown.mail.length.toLocaleString(texts.locale))],
       shown && [labels.sha256, code(shown.sha256)],
     ]),
-    ...notProved(committed ? [...limits.filter((item) => item !== content), notOpened] : limits, texts),
   ];
 }
 
@@ -185,12 +197,3 @@ const notProved = (items: string[], { labels }: Texts): Child[] => [
     ...items.map((item, place) => element("li", {}, item.slice(0, -1) + (place < items.length - 1 ? ";" : "."))),
   ),
 ];
-
-const offered: string[] = [];
-
-function download(bytes: Uint8Array, name: string, label: string): HTMLElement {
-  // As message/rfc822 a browser might render the sender's HTML in this page's origin.
-  const href = URL.createObjectURL(new Blob([bytes.slice()], { type: "application/octet-stream" }));
-  offered.push(href);
-  return Object.assign(element("a", { className: "button" }, label), { href, download: name });
-}

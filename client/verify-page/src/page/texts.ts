@@ -1,7 +1,7 @@
 // What every language has to say. The terms are those of the delivery certificate.
 
 import type { Cause } from "../errors.ts";
-import type { Authentication, Seal, Slot, Verdict } from "../report.ts";
+import type { Authentication, HeaderField, Mark, Omission, Remark, Seal, Slot, Verdict } from "../report.ts";
 
 export interface Outcome {
   heading: string;
@@ -12,10 +12,17 @@ export interface Outcome {
 }
 
 /** The texts of elements with a `data-text` attribute. */
-type Fixed = "title" | "intro" | "summaryOnly" | "limits" | "drop" | `${Slot}Title` | `${Slot}Help`;
+type Fixed =
+  "title" | "intro" | "summaryOnly" | "limits" | "drop" | "printTitle" | "printNote" | `${Slot}Title` | `${Slot}Help`;
+
+/** Whether the proof shows that the letter was delivered, shows that it was not, or leaves that open. */
+export type Delivery = "delivered" | "undelivered" | "unproved";
 
 export interface Texts {
   locale: string;
+  /** As `certificate-moment` in the certificate's texts, without the zone. */
+  moment: (weekday: string, date: string, clock: string) => string;
+  timeZones: string;
   fixed: Record<Fixed, string>;
   choose: Record<Slot, string>;
   remove: (name: string) => string;
@@ -37,9 +44,9 @@ export interface Texts {
   content: Record<"shown" | "committed" | "absent" | "locked" | "shut" | "fraud" | "posted" | "postedUnseen", string>;
   misconduct: { heading: string; one: string; several: (least: number) => string; notProved: string[] };
   labels: Record<
-    | "from"
-    | "to"
-    | "subject"
+    | HeaderField
+    | "number"
+    | "print"
     | "content"
     | "deadline"
     | "sealed"
@@ -70,7 +77,27 @@ export interface Texts {
   servers: (signed: number, all: number) => string;
   bytes: (count: string) => string;
   noSubject: string;
-  attachments: Record<"label" | "none" | "unnamed" | "unlisted", string>;
+  attachments: Record<"label" | "none" | "unnamed" | "heading", string> & { save: (number: number) => string };
+  letter: Record<
+    | Exclude<Delivery, "delivered">
+    | "heading"
+    | "signedOnly"
+    | "framed"
+    | "unreadable"
+    | "ambiguous"
+    | "versions"
+    | "incomplete"
+    | "header"
+    | "text"
+    | "plain"
+    | "noText"
+    | "omitted"
+    | "end",
+    string
+  > & { version: (number: number, of: number) => string };
+  omissions: Record<Omission, string>;
+  remarks: Record<Remark, string>;
+  marks: Record<Exclude<Mark, "sup" | "sub">, string>;
   seal: Record<
     Seal["status"] | "unauthenticated" | "advice" | "unverified" | "age" | "revisionIntact" | "additions" | "save",
     string

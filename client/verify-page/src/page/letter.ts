@@ -1,0 +1,105 @@
+// The verified letter. The sender's words stand only in frames, and never as markup.
+
+import type { Attachment, Letter, Section, Span } from "../report.ts";
+import { type Child, code, element, foreign, lines, quoted, type Row, sequence, table } from "./dom.ts";
+import { download } from "./download.ts";
+import type { Delivery, Texts } from "./texts.ts";
+
+/** For files without a name. */
+const EXTENSIONS = new Map([
+  ["application/pdf", "pdf"],
+  ["image/gif", "gif"],
+  ["image/jpeg", "jpg"],
+  ["image/png", "png"],
+  ["message/rfc822", "eml"],
+  ["text/calendar", "ics"],
+  ["text/plain", "txt"],
+  ["text/rtf", "rtf"],
+]);
+
+export function letterSection(letter: Letter | undefined, delivery: Delivery, texts: Texts): HTMLElement {
+  const words = texts.letter;
+  const status = delivery === "delivered" ? undefined : words[delivery];
+  return element(
+    "div",
+    { className: "letter" },
+    element("h3", {}, words.heading),
+    status && warning(element("strong", {}, `${status}. `), words.signedOnly),
+    ...(letter ? contents(letter, status, texts) : [warning(words.unreadable)]),
+  );
+}
+
+function contents({ header, sections, attachments, isAmbiguous }: Letter, status: Child, texts: Texts): Child[] {
+  const { letter: words, labels } = texts;
+  const headerLines = header.map(([field, value]) => element("div", {}, `${labels[field]}: `, foreign(value)));
+  return [
+    element("p", { className: "soft lead" }, words.framed),
+    isAmbiguous && warning(words.ambiguous),
+    sections.some(({ versions }) => versions.length > 0) && warning(words.versions),
+    sections.some(({ content }) => typeof content === "string") && warning(words.incomplete),
+    header.length > 0 && frame([words.header], status, sequence(headerLines)),
+    sequence(sections.map((section) => textOrOmission(section, status, texts))),
+    sections.length === 0 && element("p", {}, words.noText),
+    element("p", { className: "soft end" }, words.end),
+    element("h3", {}, texts.attachments.heading),
+    attachments.length === 0
+      ? element("p", {}, texts.attachments.none)
+      : table(...attachments.map((file, index) => attachmentRow(file, index + 1, texts))),
+  ];
+}
+
+const warning = (...children: Child[]): HTMLElement => element("p", { className: "warning" }, ...children);
+
+function textOrOmission(section: Section, status: Child, texts: Texts): HTMLElement {
+  const { letter: words } = texts;
+  const { content, mediaType, name, attachment } = section;
+  const titles = section.versions.map(({ number, of }) => words.version(number, of));
+  if (attachment) titles.push(`${texts.attachments.label} ${attachment}`);
+  if (typeof content === "string") {
+    return element(
+      "p",
+      { className: "omission" },
+      element("strong", {}, `${[words.omitted, ...titles].join(" · ")}: `),
+      quoted(name ? `${name} (${mediaType})` : mediaType),
+      element("br", {}),
+      texts.omissions[content],
+    );
+  }
+  const isEmpty = content.every(({ text, mark }) => !mark && text.trim() === "");
+  const text = isEmpty ? element("small", {}, words.noText) : sequence(content.map((span) => marked(span, texts)));
+  const remarks = section.remarks.map((remark) => element("p", { className: "soft lead" }, texts.remarks[remark]));
+  titles.push(mediaType === "text/html" ? "HTML" : words.plain);
+  return element("div", {}, ...remarks, frame([words.text, ...titles], status, text));
+}
+
+/** A table, because browsers repeat its head on each printed page. */
+function frame(titles: string[], status: Child, content: Node): HTMLElement {
+  const head = element("th", {}, status && element("strong", {}, status, " · "), titles.join(" · "));
+  const body = element("td", {}, element("blockquote", { lang: "" }, content));
+  return element(
+    "table",
+    { className: "frame" },
+    element("thead", {}, element("tr", {}, head)),
+    element("tbody", {}, element("tr", {}, body)),
+  );
+}
+
+function marked({ text, mark }: Span, { marks }: Texts): Node {
+  if (!mark) return lines(text);
+  if (mark === "sup" || mark === "sub") return element(mark, {}, lines(text));
+  const label = element("small", {}, text ? `${marks[mark]}: ` : marks[mark]);
+  return element("span", { className: "marked" }, label, lines(text));
+}
+
+function attachmentRow({ name, mediaType, content, sha256 }: Attachment, number: number, texts: Texts): Row {
+  const { attachments: words, bytes, locale } = texts;
+  const label = `${words.label} ${number}`;
+  // A direction override in a name could disguise its extension.
+  const fileName = name ? name.replace(/[\p{C}/\\]/gu, "_") : `${label}.${EXTENSIONS.get(mediaType) ?? "bin"}`;
+  return [
+    label,
+    element("div", {}, name ? quoted(name) : words.unnamed, ` (${bytes(content.length.toLocaleString(locale))})`),
+    code(`SHA-256 ${sha256}`),
+    download(content, fileName, words.save(number), "save"),
+  ];
+}

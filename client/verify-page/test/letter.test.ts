@@ -1,0 +1,184 @@
+// The letter that a court reads: the same words as on the recipient's page, or a remark on what may differ.
+
+import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { test } from "node:test";
+
+import { letterOf } from "../src/files/attachments.ts";
+import type { Letter, Section } from "../src/report.ts";
+import { binary, file, multipart, mutations, ROOT } from "./support.ts";
+
+const read = (mail: Buffer | string): Letter =>
+  letterOf(typeof mail === "string" ? binary(mail) : mail) ?? assert.fail("past a limit");
+
+const part = (type: string, body: string): string => `Content-Type: ${type}\r\n\r\n${body}`;
+const nested = (subtype: string, ...parts: string[]): string => {
+  const boundary = parts.join("").length;
+  const body = parts.map((one) => `--${boundary}\r\n${one}\r\n`).join("");
+  return part(`multipart/${subtype}; boundary=${boundary}`, `${body}--${boundary}--\r\n`);
+};
+
+/** In the form `1/2 (remark) text [mark: text]`, or `<omission>`. */
+function outline({ versions, remarks, content }: Section): string {
+  const text =
+    typeof content === "string"
+      ? `<${content}>`
+      : content.map((span) => (span.mark ? `[${span.mark}: ${span.text}]` : span.text)).join("");
+  return [
+    ...versions.map(({ number, of }) => `${number}/${of}`),
+    ...remarks.map((one) => `(${one})`),
+    text.trim(),
+  ].join(" ");
+}
+
+const outlines = (mail: Buffer | string): string[] => read(mail).sections.map(outline);
+const htmlText = (html: string): string => outlines(part("text/html", html)).join().replace("(html) ", "");
+
+test("shows or names the viewer's sample mails", () => {
+  // The gateway's tests of the recipient's page expect the same words. court.test.ts compares the files.
+  const expected: Record<string, RegExp> = {
+    "apple-plain-nonl": /^Deposit for flat 12¶<picture>¶500 EUR are kept\.$/,
+    calendar: /^1\/3 ¶2\/3 \(html\) ¶3\/3 <calendar>$/,
+    "charset-big5": /^合約六月到期$/,
+    "charset-gb2312": /^合同六月到期$/,
+    "charset-iso-2022-jp": /^契約は六月に終了します$/,
+    "charset-ks_c_5601-1987": /^계약은 유월에 끝납니다$/,
+    // Some versions of Node lack the euro sign of Windows-1252, so browser.test.ts checks that.
+    "charset-meta-only": /^\(html\) Kündigung: 900 .$/,
+    "charset-undeclared": /^\(charset\) Kündigung: 900 . Gebühr$/,
+    "charset-windows-874": /^สัญญาสิ้นสุด$/,
+    "cid-background": /The plan is below\.\s+\[picture: \]¶<picture>$/,
+    "cid-link": /See the scan \[link: cid:scan@example.org\]\.$/,
+    "cid-prefix": /the photo is attached\.\s+\[picture: \]¶<picture>$/,
+    "data-uri": /Pay with this code:\s+\[picture: \]\s+Thanks$/,
+    flowed: /the outstanding rent at \S+\/2026-114 by Friday, thank you\.\nFrom now on/,
+    "font-many": /line 0\nline 1\n.*line 7\n/s,
+    "inline-txt": /^The list is attached\.¶\(file\) LIST CONTENT$/,
+    "outlook-table": /Amount due \| Pay by\n900/,
+    rfc2231: /^see files$/,
+    "rtl-html": /ينتهي العقد في 30 .*900 EUR/s,
+    "rtl-plain": /^החוזה מסתיים .*900 EUR/s,
+    "smime-opaque": /^<smime>$/,
+    "split-word": /^x$/,
+    "style-sheet": /The rent is \[struck: 800\] 900\.\s+\[hidden: HIDDEN PREHEADER\]\s+New price \[struck: /,
+    tnef: /^The notice is attached\.¶<tnef>$/,
+    "unnamed-pdf": /^$/,
+    uuencode: /^\(encodedBlock\) Invoice below\.\s+begin 644 invoice\.pdf/,
+    "wide-table": /Credit \| Balance\n2026-12-01 \| .* \| 0\.00 \| 12,500\.00$/,
+    "x-uuencode": /^Invoice\.¶<encoding>$/,
+  };
+  for (const name of readdirSync(`${ROOT}client/mime/samples`)) {
+    const mail = file(`client/mime/samples/${name}`);
+    assert.match(outlines(mail).join("¶"), expected[name.replace(".eml", "")] ?? assert.fail(name));
+    assert.equal(read(mail).isAmbiguous, false, name);
+    assert.deepEqual(outlines(mail.toString("latin1").replaceAll("\r\n", "\n")), outlines(mail), name);
+  }
+});
+
+test("shows or names every version", () => {
+  const html = nested("related", part("text/html", "Pay 900"), part("image/png", "x"));
+  const others = ["text/rtf", "text/watch-html", "application/pdf", "message/rfc822"].map((type) => part(type, "x"));
+  assert.deepEqual(outlines(nested("alternative", "\r\nPay 100", html, ...others)), [
+    "1/6 Pay 100",
+    "2/6 (html) Pay 900",
+    "2/6 <picture>",
+    "3/6 <rtf>",
+    "4/6 <other>",
+    "5/6 <other>",
+    "6/6 <message>",
+  ]);
+});
+
+test("remarks on texts that programs may skip", () => {
+  assert.deepEqual(outlines(nested("related", "\r\nA", part("text/html", "B"))), ["(file) A", "(html) (file) B"]);
+  const picture = part("image/png\r\nContent-ID: <p>", "x");
+  assert.deepEqual(outlines(nested('related; start="<p>"', "\r\nA", picture)), ["(file) A", "<picture>"]);
+  const around = (preamble: string): string => part("multipart/mixed; boundary=b", `${preamble}\n--b\n\nB\n--b--\nC`);
+  assert.deepEqual(outlines(around("A")), ["(stray) A", "B", "(stray) C"]);
+  assert.deepEqual(outlines(around("This is a multi-part message in MIME format.")), ["B", "(stray) C"]);
+});
+
+test("reads irregular mails as recipients do, and warns", () => {
+  const twoWays = "--a\r\n\r\nPay 900\r\n--a--\r\n--b\r\n\r\nPay 100\r\n--b--\r\n";
+  for (const mail of [
+    part("multipart/mixed; boundary=a; boundary=b", twoWays),
+    part("multipart/mixed; boundary=b; boundary*0=a", twoWays),
+    part("multipart/mixed; boundary=a\r\nContent-Type: multipart/mixed; boundary=b", twoWays),
+    part("multipart/mixed; boundary=a", "--a\r\n\r\nPay 900"),
+    part("multipart/mixed; boundary=a", "Pay 900"),
+    part("text/plain charset=utf-7", "Pay 900"),
+    part(`text/plain; x=${"x".repeat(17_000)}; charset=utf-8`, "Pay 900"),
+    part("text/plain\r\nContent-Type: image/png", "Pay 900"),
+    "Subject: x\r\nPay 900\r\n\r\nPay 100",
+    "\xef\xbb\xbfSubject: x\r\n\r\nPay 900",
+    "Content-Transfer-Encoding: quoted-printable\r\n\r\nPay 900 =ZZ",
+    "Content-Transfer-Encoding: base64\r\n\r\nUGF5IDkwMA",
+  ]) {
+    assert.match(outlines(mail)[0] ?? "", /^Pay 900/, mail);
+    assert.ok(read(mail).isAmbiguous, mail);
+  }
+  assert.deepEqual(read("Subject: A\nSubject: B\n\n").header.flat(), ["subject", "A", "subject", "B"]);
+});
+
+test("remarks on characters that may look different", () => {
+  for (const [charset, body, expected] of [
+    ["utf-7", "+ADk-00", "(charset) +ADk-00"],
+    ["utf-16le", "\xef\xbb\xbf900", "(charset) 900"],
+    ["utf-16", "\xfe\xff\x009", "9"],
+    ["utf-8", "\xef\xbb\xbf900", "900"],
+    ["utf-8", "\xc3\xa4\xc3\xb6\xff", "(charset) äö\ufffd"],
+    ["utf-8", "\xe2\x80\xae009", "(direction) \u202e009"],
+    ["utf-8", "\x01".repeat(100), "<binary>"],
+    ["utf-8", `A${"\r\n ".repeat(501)}B`, "A\n[gap: 500]\n B"],
+  ] as const)
+    assert.deepEqual(outlines(part(`text/plain; charset=${charset}`, body)), [expected]);
+});
+
+test("HTML keeps its meaning as text", () => {
+  for (const [html, expected] of Object.entries({
+    "<title>T</title><script>s</script><!-- c -->9<b>00</b> &euro;<noscript>!</noscript>": "900 €!",
+    "<!-->A<!-- --!>B<table>C<td>D": "ABC\n\nD",
+    "<table><tr><td><td><p>1</p><td><td>2<tr><td>3</table>4": "| 1 |  | 2\n3\n\n4",
+    "<ol start=4><li><p>A<ol type=a><li>B<li value=27>C</ol><li>D</ol>": "4. A\n\n   a. B\n   aa. C\n5. D",
+    "<ol type=I start=14 reversed><li>A<li>B</ol><ul><li>C": "XIV. A\nXIII. B\n• C",
+    "do <i hidden><s>not</s></i> pay <del>1</del>10<sup>2</sup>": "do [hidden: not] pay [struck: 1]10[sup: 2]",
+    "<i class='a b'>A</i><i id=c>B</i><i class=c>C</i><style>.b,#c{display:none}</style>": "[hidden: A][hidden: B]C",
+    "<bdo dir=rtl>009</bdo><input value=1><input type=checkbox checked>": "[reordered: 009]1☑",
+    "<svg><text>A</text></svg><img alt=B>": "[embedded: svg][hidden: A][picture: B]",
+    "<style>p:after{content:'; not'}i:after{content:''}</style><p>Pay": "Pay\n[generated: content: '; not']",
+    "<a href=https://a.example>https://a.example</a> <a href=//b.example>a</a>":
+      "https://a.example a [link: //b.example]",
+    "A<br><br>B<pre>1  2\n3</pre>": "A\n\nB\n\n1  2\n3",
+  }))
+    assert.equal(htmlText(html), expected);
+});
+
+test("names a text past a limit", () => {
+  const attributes = (count: number): string => Array.from({ length: count }, (_, i) => `a${i}`).join(" ");
+  const cases: [(size: number) => string, number, number][] = [
+    [(size) => "<div>".repeat(size), 250, 100_000],
+    [(size) => "<p>".repeat(size), 49_000, 50_001],
+    [(size) => `<p ${attributes(size)}>`, 64, 65],
+    [(size) => `<p><b title=${"x".repeat(100_000)}>${"<p>x".repeat(size)}`, 100, 200],
+  ];
+  for (const [html, below, above] of cases) {
+    assert.match(htmlText(`${html(below)}end`), /end$/);
+    assert.equal(htmlText(`${html(above)}end`), "<tooLong>");
+  }
+  const long = "x".repeat(600_000);
+  assert.deepEqual(outlines(multipart(`\r\n${long}`, `\r\n${long}`, "\r\nend")), [
+    `(long) ${long}`,
+    "<tooLong>",
+    "(long) end",
+  ]);
+});
+
+test("no mutation loses a word silently", () => {
+  const mail = nested("mixed", nested("alternative", "\r\nFIRST", part("text/html", "SECOND")), "\r\nTHIRD");
+  for (const [name, bytes] of mutations(binary(mail), 5000)) {
+    const { sections, attachments } = read(bytes);
+    const output = [...sections.map(outline), ...attachments.map(({ content }) => Buffer.from(content).toString())];
+    for (const word of ["FIRST", "SECOND", "THIRD"].filter((one) => bytes.includes(`\n${one}\r`)))
+      assert.ok(output.join().includes(word), `${name}: ${word}`);
+  }
+});
