@@ -222,6 +222,19 @@ describe("in Chromium", () => {
     });
   });
 
+  test("warns of irregular mail; limits names and lines", async () => {
+    // A withdrawn mail with its opening. It has two subjects, a very long file name, and a line of 5,000 letters.
+    const files = { trust: given.input("irregular.trust"), evidence: given.input("irregular.pdf") };
+    await withPage({}, async (page) => {
+      await give(page, files);
+      assert.match(await page.innerText(".letter"), /may have seen other text.*may list other attachments/s);
+      assert.match(await row(page, "Attachment 1"), /^.{400} \[…\]/);
+      assert.match(await page.innerText(".letter"), /\n(\u0628{2000}\n){2}\u0628{1000}\n/);
+      await give(page, TWO_VERSIONS);
+      assert.doesNotMatch(await page.innerText("#result"), /irregular|Lake Street|\[…\]/);
+    });
+  });
+
   test("each printed page attributes the sender's words", async () => {
     await withPage({ timezoneId: "Europe/Zurich", colorScheme: "dark" }, async (page) => {
       await give(page, TWO_VERSIONS);

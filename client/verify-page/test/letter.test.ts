@@ -120,6 +120,76 @@ test("reads irregular mails as recipients do, and warns", () => {
   assert.deepEqual(read("Subject: A\nSubject: B\n\n").header.flat(), ["subject", "A", "subject", "B"]);
 });
 
+test("warns of syntax that recipients read differently", () => {
+  const attached = (name: string, body = "x"): string => `Content-Disposition: attachment; ${name}\r\n\r\n${body}`;
+  const inFile = (line: string): string =>
+    part("multipart/mixed; boundary=b", `--b\r\n${attached("filename=a", `${line}\r\nPay 100`)}\r\n--b--`);
+  const quotedPrintable = (body: string): string => `Content-Transfer-Encoding: quoted-printable\r\n${body}`;
+  const parts = (count: number): string => nested("mixed", ...Array<string>(count).fill("\r\nx"));
+  const pairs: [regular: string, irregular: string][] = [
+    [inFile("--c"), inFile(`--b${" ".repeat(70_000)}x`)],
+    [inFile("--b \r\n"), inFile(`--b${" ".repeat(70_000)}\r\n`)],
+    [inFile("x -b"), inFile("x --b")],
+    ["X: x\r\nPay: 100\r\n\r\n", `${"X".repeat(70_000)}: x\r\nPay: 100\r\n\r\n`],
+    [part('text/plain; charset="utf-16le"', "xx"), part('text/plain; charset="utf-16le;"', "xx")],
+    [part("text/plain; charset=us-ascii (Plain text)", "xx"), part("text/plain; charset=utf-16le'x", "xx")],
+    [part('text/plain; x="; charset=utf-16le; y="', "xx"), part('text/plain; x=\f"; charset=utf-16le; y="', "xx")],
+    [attached("filename*1=b; filename*0=a"), attached("filename=notice.pdf; filename*1=advert.pdf")],
+    [attached("filename=a; filename*=utf-8''a"), attached("filename*=utf-8''a; filename*0*=utf-8''b")],
+    [quotedPrintable(attached("filename=a", "=39")), quotedPrintable(attached("filename=a", "=39=ZZ"))],
+    [quotedPrintable("\r\n9=20\r\n00"), quotedPrintable("\r\n9=\r00")],
+    ["Subject: A\r\n\r\n", "Subject: A\r\nSubject: B\r\n\r\n"],
+    ["Subject: A\r\n B\r\n\r\n", `Subject: A${" ".repeat(17_000)}B\r\n\r\n`],
+    ["Subject: \xd0\x94\r\n\r\n", "Subject: \xe4\xc1\r\n\r\n"],
+    ["Subject: =?utf-8?b?OTAw?=\r\n\r\n", "Subject: =?utf-7?b?OTAw?=\r\n\r\n"],
+    [part("text/html", "<!-- -->A"), part("text/html", "<!-- --\0>A")],
+    [parts(999), parts(1000)],
+  ];
+  const wrong = pairs.filter(([regular, irregular]) => read(regular).isAmbiguous || !read(irregular).isAmbiguous);
+  assert.deepEqual(
+    wrong.map(([regular]) => regular.slice(0, 80)),
+    [],
+  );
+});
+
+test("shows HTML that only some programs display", () => {
+  const cases = {
+    "Pay<!-- --\0> nothing<!-- -->": "Pay nothing",
+    "Pay <math><title>nothing": "Pay [embedded: math][hidden: nothing]",
+    "Pay <noembed>nothing": "Pay [hidden: nothing]",
+    "Pay <!--[if mso]><b>nothing</b><![endif]-->": "Pay [hidden: nothing]",
+    "<!--[if gte mso 9]><xml><o:PixelsPerInch>96</o:PixelsPerInch></xml><![endif]-->Pay": "Pay",
+    [`Pay${"<!--[if mso]>".repeat(10_000)}`]: "Pay",
+  };
+  assert.deepEqual(Object.keys(cases).map(htmlText), Object.values(cases));
+});
+
+test("drops the padding of quoted-printable lines", () => {
+  const type = "text/plain; name=a; format=flowed; delsp=yes\r\nContent-Transfer-Encoding: quoted-printable";
+  const mail = part(type, "9\t \r\n0=20\r\n0 =\r\nEUR");
+  assert.deepEqual(outlines(mail), ["(file) 9\n00 EUR"]);
+  assert.equal(Buffer.from(read(mail).attachments[0]?.content ?? []).toString(), "9\r\n0 \r\n0 EUR");
+});
+
+test("names a picture whatever its declared type", () => {
+  for (const content of ["\x89PNG\r\n\x1a\n", "\xff\xd8\xff", "GIF89a", "RIFF1234WEBP"])
+    assert.deepEqual(outlines(nested("mixed", "\r\nA", part("application/pdf", content))), ["A", "<picture>"]);
+  assert.deepEqual(outlines(nested("mixed", "\r\nA", part("application/pdf", "%PDF-"))), ["A"]);
+});
+
+test("remarks on text that recipients get as files", () => {
+  const mails = [
+    part("text/plain; format=flowed", "We \r\nbegin 644 evictions\r\nend"),
+    nested("related", "\r\nA", part("text/html\r\nContent-Disposition: attachment", "B")),
+    nested('related; start="a<b"', "Content-ID: ab\r\n\r\nA", part("a/b\r\nContent-ID: a<b", "B")),
+    nested('related; start="<a>"', "Content-ID: <a>\r\n\r\nA", part("a/b", "B")),
+  ];
+  assert.deepEqual(
+    mails.map((mail) => read(mail).sections[0]?.remarks),
+    [["encodedBlock"], ["file"], ["file"], []],
+  );
+});
+
 test("remarks on characters that may look different", () => {
   for (const [charset, body, expected] of [
     ["utf-7", "+ADk-00", "(charset) +ADk-00"],

@@ -3,11 +3,11 @@
 // The sender chooses these bytes, and may want a court to read something else than the recipient did. So all
 // alternatives are shown, and syntax that mail programs resolve differently is reported. Tests: test/letter.test.ts.
 
-import { ascii, type Bytes, digest, fromBase64, hex, MIB } from "../bytes.ts";
+import { ascii, type Bytes, digest, fromBase64, hex, MIB, utf8 } from "../bytes.ts";
 import { ensure, Invalid } from "../errors.ts";
 import { HEADER_FIELDS, type Letter, type Omission, type Remark, type Section, type Version } from "../report.ts";
 import { decodeText, shortenGaps, unflow } from "./body.ts";
-import { type Entity, parameter, parseEntity, token } from "./header.ts";
+import { type Entity, MAX_FIELD, MAX_LINE, parameter, parseEntity, token } from "./header.ts";
 import { HtmlReader } from "./html.ts";
 import { fromQuotedPrintable } from "./mail.ts";
 import { decodeWords } from "./subject.ts";
@@ -17,9 +17,16 @@ const [MAX_PARTS, MAX_DEPTH] = [10_000, 16];
 const [MAX_SOURCE_BYTES, MAX_CHARACTERS] = [8 * MIB, 1_000_000];
 /** The recipient's page shows at least this much, and may truncate the rest. */
 const RECIPIENT_PAGE_BYTES = 256 * 1024;
+/** The recipient's page does not display a mail with more. */
+const RECIPIENT_PAGE_PARTS = 1000;
+/** RFC 2046 §5.1.1. The search for a longer boundary within lines would be slow. */
+const MAX_BOUNDARY = 70;
 /** The usual line before the first part, for programs without MIME. */
 const MIME_NOTICE = /^\s*This is an? [a-z /-]{0,40}MIME[a-z -]{0,24}\.?\s*$/i;
 const TNEF_SIGNATURE = "789f3e22";
+/** PNG, JPEG, GIF, WebP, AVIF and BMP, which the recipient's page displays whatever their declared type. */
+const PICTURE_SIGNATURE = /^(89504e47|ffd8ff|47494638|52494646.{8}57454250|.{8}6674797061766966|424d.{8}0{8})/;
+const ENCODED_BLOCK = /^(begin [0-7]{3,6} |-----BEGIN PGP MESSAGE-----)/m;
 
 /** Formats that can contain the letter itself, by media type and by file name. */
 const CONTAINERS: [Omission, RegExp, RegExp][] = [
@@ -32,7 +39,8 @@ const CONTAINERS: [Omission, RegExp, RegExp][] = [
 ];
 
 interface Position {
-  depth: number;
+  /** Of the enclosing multiparts. */
+  boundaries: string[];
   parentType: string;
   /** Among the parent's parts. */
   index: number;
@@ -62,15 +70,19 @@ class LetterReader {
     const root = parseEntity(mail.subarray(prefix.length));
     this.letter.isAmbiguous = bom !== undefined;
     for (const field of HEADER_FIELDS) {
-      for (const value of root.fields.get(field) ?? []) this.letter.header.push([field, decodeWords(value.trim())]);
+      for (const [index, value] of (root.fields.get(field) ?? []).entries()) {
+        const text = decodeWords(value.trim());
+        this.letter.header.push([field, text]);
+        this.letter.isAmbiguous ||= index > 0 || utf8(value).length > MAX_FIELD || /=\?[^?]*\?[bq]\?/i.test(text);
+      }
     }
-    this.visit(root, { depth: 0, parentType: "", index: 0, versions: [] });
+    this.visit(root, { boundaries: [], parentType: "", index: 0, versions: [] });
     return this.letter;
   }
 
   private visit(entity: Entity, position: Position): void {
-    ensure(++this.parts <= MAX_PARTS && position.depth <= MAX_DEPTH, "too many parts");
-    this.letter.isAmbiguous ||= entity.isAmbiguous;
+    ensure(++this.parts <= MAX_PARTS && position.boundaries.length <= MAX_DEPTH, "too many parts");
+    this.letter.isAmbiguous ||= entity.isAmbiguous || this.parts > RECIPIENT_PAGE_PARTS;
     const type = field(entity, "content-type");
     const defaultType = position.parentType === "multipart/digest" ? "message/rfc822" : "text/plain";
     const mediaType = token(type).includes("/") ? token(type) : defaultType;
@@ -78,30 +90,37 @@ class LetterReader {
       this.addLeaf(entity, mediaType, position);
       return;
     }
-    const { preamble, parts, epilogue } = splitMultipart(entity.body, parameter(type, "boundary") ?? "");
+    const boundary = parameter(type, "boundary")?.trimEnd() ?? "";
+    const boundaries = [...position.boundaries, boundary];
+    const { preamble, parts, epilogue } = splitMultipart(entity.body, boundary);
     this.letter.isAmbiguous ||= parts.length === 0 || !epilogue;
     if (parts.length === 0) {
       this.addLeaf(entity, "text/plain", position);
       return;
     }
-    if (!MIME_NOTICE.test(ascii(preamble))) this.addStrayText(preamble, position);
+    if (!MIME_NOTICE.test(ascii(preamble))) this.addStrayText(preamble, { ...position, boundaries });
     const hasVersions = /^multipart\/(alternative|multilingual)$/.test(mediaType) && parts.length > 1;
     const children = parts.map(parseEntity);
-    const sectionsByPart = children.map((child, index) => {
-      const start = this.letter.sections.length;
+    const { sections, attachments } = this.letter;
+    const contents = children.map((child, index) => {
+      const [sectionStart, attachmentStart] = [sections.length, attachments.length];
       const versions = [...position.versions, ...(hasVersions ? [{ number: index + 1, of: parts.length }] : [])];
-      this.visit(child, { depth: position.depth + 1, parentType: mediaType, index, versions });
-      return this.letter.sections.slice(start);
+      this.visit(child, { boundaries, parentType: mediaType, index, versions });
+      return { sections: sections.slice(sectionStart), attachments: attachments.slice(attachmentStart) };
     });
     if (mediaType === "multipart/related") {
-      const rootId = parameter(type, "start")?.replace(/[<>]/g, "");
-      const firstId = children[0] && field(children[0], "content-id").trim().replace(/^<|>$/g, "");
-      remarkOnRelatedTexts(sectionsByPart, rootId === undefined || rootId === firstId);
+      const rootId = parameter(type, "start")?.replace(/^[<>]+|>$/g, "");
+      const firstId =
+        children[0] &&
+        field(children[0], "content-id")
+          .trim()
+          .replace(/^<([^<>]*)>$/, "$1");
+      remarkOnRelatedTexts(contents, rootId === undefined || rootId === firstId);
     }
     if (epilogue) this.addStrayText(epilogue, position);
   }
 
-  private addLeaf(entity: Entity, mediaType: string, { parentType, index, versions }: Position): void {
+  private addLeaf(entity: Entity, mediaType: string, { boundaries, parentType, index, versions }: Position): void {
     const [type, disposition] = [field(entity, "content-type"), field(entity, "content-disposition")];
     const encoding = token(field(entity, "content-transfer-encoding"));
     const encodedName = parameter(disposition, "filename") ?? parameter(type, "name");
@@ -110,28 +129,30 @@ class LetterReader {
     const isInline = token(disposition) !== "attachment";
     const isText = isInline && /^text\/(plain|html)$/.test(mediaType);
     const section: Section = { mediaType, name, versions, remarks: [], content: "encoding" };
+    const source = ascii(entity.body);
+    this.letter.isAmbiguous ||= hasBoundary(source, boundaries) || !isStrictlyEncoded(source, encoding);
 
-    // The same files as in the certificate's list.
+    // The same files as in the certificate's list, unless the mail is ambiguous.
     if (!isText || name !== undefined || (parentType === "multipart/related" && index > 0)) {
       const content = decoded ?? entity.body;
       section.attachment = this.letter.attachments.push({ name, mediaType, content, sha256: hex(digest(content)) });
     }
     if (decoded && isText) {
-      this.letter.isAmbiguous ||= !isStrictlyEncoded(entity.body, encoding);
       if (name !== undefined) section.remarks.push("file");
       section.content = this.readText(decoded, type, section.remarks);
     } else if (decoded) {
       section.content = omissionOf(mediaType, name ?? "", decoded);
       const isOrdinaryFile = section.content === "other" || section.content === "picture";
-      const mayBeDisplayed = isInline && /^(text|image)\//.test(mediaType);
+      const mayBeDisplayed = isInline && (mediaType.startsWith("text/") || section.content === "picture");
       if (isOrdinaryFile && !mayBeDisplayed && versions.length === 0) return;
     }
     this.letter.sections.push(section);
   }
 
   /** Text before the first part or after the last. */
-  private addStrayText(bytes: Bytes, { versions }: Position): void {
+  private addStrayText(bytes: Bytes, { boundaries, versions }: Position): void {
     if (bytes.every((byte) => byte <= 0x20)) return;
+    this.letter.isAmbiguous ||= hasBoundary(ascii(bytes), boundaries);
     const remarks: Remark[] = ["stray"];
     const content = this.readText(bytes, "text/plain", remarks);
     this.letter.sections.push({ mediaType: "text/plain", name: undefined, versions, remarks, content });
@@ -146,8 +167,10 @@ class LetterReader {
     const { text, isGuess } = decodeText(bytes, option("charset"), isHtml);
     const controls = text.length - text.replace(/[^\P{Cc}\s]/gu, "").length;
     if (controls > 16 && controls > text.length / 16) return "binary";
+    // The recipient's page drops NUL before parsing, which can end a comment. Browsers don't.
+    this.letter.isAmbiguous ||= isHtml && text.includes("\0");
     const spans = isHtml
-      ? this.html.read(text)
+      ? this.html.read(text.replaceAll("\0", ""))
       : [{ text: option("format") === "flowed" ? unflow(text, option("delsp") === "yes") : text }];
     const shownText = spans?.map((span) => span.text).join("") ?? "";
     if (!spans || this.characters + shownText.length > MAX_CHARACTERS) return "tooLong";
@@ -156,7 +179,8 @@ class LetterReader {
     if (this.sourceBytes > RECIPIENT_PAGE_BYTES) remarks.push("long");
     if (isGuess) remarks.push("charset");
     if (/[\u202a-\u202e\u2066-\u2069]/.test(shownText)) remarks.push("direction");
-    if (/^(begin [0-7]{3,6} |-----BEGIN PGP MESSAGE-----)/m.test(shownText)) remarks.push("encodedBlock");
+    // The recipient's page extracts uuencoded files before it decodes the charset and joins flowed lines.
+    if (ENCODED_BLOCK.test(shownText) || ENCODED_BLOCK.test(ascii(bytes))) remarks.push("encodedBlock");
     return spans.flatMap(shortenGaps);
   }
 }
@@ -165,10 +189,11 @@ class LetterReader {
 const field = ({ fields }: Entity, name: string): string => fields.get(name)?.[0] ?? "";
 
 /** Mail programs show one part of a multipart/related, and agree on it only if it is first and the only text. */
-function remarkOnRelatedTexts(sectionsByPart: Section[][], isRootFirst: boolean): void {
-  const isText = ({ mediaType }: Section): boolean => mediaType.startsWith("text/");
-  if (isRootFirst && !sectionsByPart.slice(1).flat().some(isText)) return;
-  for (const { remarks } of sectionsByPart.flat().filter(isText)) {
+function remarkOnRelatedTexts(parts: Pick<Letter, "sections" | "attachments">[], isRootFirst: boolean): void {
+  const isText = ({ mediaType }: { mediaType: string }): boolean => mediaType.startsWith("text/");
+  const resources = parts.slice(1).flatMap(({ sections, attachments }) => [...sections, ...attachments]);
+  if (isRootFirst && !resources.some(isText)) return;
+  for (const { remarks } of parts.flatMap(({ sections }) => sections).filter(isText)) {
     if (!remarks.includes("file")) remarks.push("file");
   }
 }
@@ -176,14 +201,15 @@ function remarkOnRelatedTexts(sectionsByPart: Section[][], isRootFirst: boolean)
 function omissionOf(mediaType: string, name: string, content: Bytes): Omission {
   if (hex(content.subarray(0, 4)) === TNEF_SIGNATURE) return "tnef";
   const container = CONTAINERS.find(([, types, names]) => types.test(mediaType) || names.test(name));
-  return container?.[0] ?? (mediaType.startsWith("image/") ? "picture" : "other");
+  const isPicture = mediaType.startsWith("image/") || PICTURE_SIGNATURE.test(hex(content.subarray(0, 12)));
+  return container?.[0] ?? (isPicture ? "picture" : "other");
 }
 
 /** The line end before a delimiter belongs to the delimiter. Without a closing delimiter there is no epilogue. */
 function splitMultipart(body: Bytes, boundary: string): { preamble: Bytes; parts: Bytes[]; epilogue?: Bytes } {
-  const literal = boundary.trimEnd().replace(/\W/g, "\\$&");
-  if (literal === "" || boundary.length > 998) return { preamble: body, parts: [] };
-  const delimiter = new RegExp(`(?:^|\\r?\\n)--${literal}(--)?(?=([ \\t\\f\\r]*(?:\\n|$)))`, "g");
+  const literal = boundary.replace(/\W/g, "\\$&");
+  if (literal === "" || boundary.length > MAX_LINE) return { preamble: body, parts: [] };
+  const delimiter = new RegExp(`(?:^|\\r?\\n)--${literal}(--)?(?=([ \\t\\f\\r]{0,${MAX_LINE}}(?:\\n|$)))`, "g");
   const chunks: Bytes[] = [];
   let start = 0;
   let epilogue: Bytes | undefined;
@@ -200,15 +226,32 @@ function splitMultipart(body: Bytes, boundary: string): { preamble: Bytes; parts
   return { preamble, parts, epilogue };
 }
 
+/** Some parsers, including the certificate's, split at a boundary that does not have a line to itself. */
+const hasBoundary = (content: string, boundaries: string[]): boolean =>
+  boundaries.some((boundary) => content.includes(`--${boundary.slice(0, MAX_BOUNDARY)}`));
+
 /** Absent if the encoding is unknown, or malformed base64. */
 function decodeTransfer(body: Bytes, encoding: string): Bytes | undefined {
-  if (encoding === "quoted-printable") return fromQuotedPrintable(body, body.includes(0x0d));
+  if (encoding === "quoted-printable") return fromQuotedPrintable(trimLineEnds(body), body.includes(0x0d));
   if (encoding === "base64") return fromBase64(ascii(body));
   return /^([78]-?bit|binary|)$/.test(encoding) ? body : undefined;
 }
 
+/** White space at the end of a quoted-printable line is not content (RFC 2045 §6.7). Also drops each CR. */
+function trimLineEnds(body: Bytes): Bytes {
+  const trimmed = new Uint8Array(body.length);
+  let [length, contentEnd] = [0, 0];
+  for (const byte of body) {
+    if (byte === 0x0d) continue;
+    if (byte === 0x0a) length = contentEnd;
+    trimmed[length++] = byte;
+    if (byte !== 0x20 && byte !== 0x09 && byte !== 0x0c) contentEnd = length;
+  }
+  return trimmed.subarray(0, length);
+}
+
 /** Decoders differ on invalid escapes, and some drop the last bytes of base64 that lacks its padding. */
-function isStrictlyEncoded(body: Bytes, encoding: string): boolean {
-  if (encoding === "quoted-printable") return !/=(?![0-9a-f]{2}|\r?\n|$)/i.test(ascii(body));
-  return encoding !== "base64" || ascii(body).replace(/\s+/g, "").length % 4 === 0;
+function isStrictlyEncoded(source: string, encoding: string): boolean {
+  if (encoding === "quoted-printable") return !/=(?![0-9a-f]{2}|\r?\n|$)/i.test(source);
+  return encoding !== "base64" || source.replace(/\s+/g, "").length % 4 === 0;
 }

@@ -2,14 +2,20 @@
 
 import { ascii, type Bytes, decode, joined, utf8 } from "../bytes.ts";
 import { ensure } from "../errors.ts";
+import { HEADER_FIELDS } from "../report.ts";
 import { fromQuotedPrintable } from "./mail.ts";
 
 const MAX_HEADER = 256 * 1024;
 /** The recipient's page truncates a longer field. */
-const MAX_FIELD = 16 * 1024;
+export const MAX_FIELD = 16 * 1024;
+/** RFC 5322 §2.1.1. */
+export const MAX_LINE = 998;
 const FIELD = /([!-9;-~]+)[ \t]*:[^\n]*(?:\n[ \t][^\n]*)*\n?/gy;
 const PARAMETER = /;[ \t]*([\w*-]+)[ \t]*=[ \t]*(?:"((?:[^"\\]|\\.)*)"?|([^;]*))/g;
 const MIME_FIELDS = ["content-type", "content-disposition", "content-transfer-encoding"];
+const DISPLAYED_FIELDS = [...MIME_FIELDS, ...HEADER_FIELDS];
+/** A parameter whose value is one word, with optional quotes or a comment. */
+const WORD_PARAMETER = /^[^=]*=[ \t]*(["']?)[\w.:+-]*\1( \([\w .-]*\))?$/;
 
 export interface Entity {
   /** All unfolded values of each field, by its name in lower case. */
@@ -23,10 +29,15 @@ export interface Entity {
 export function parseEntity(part: Bytes): Entity {
   const fields = new Map<string, string[]>();
   let end = 0;
+  let hasIrregularLine = false;
   for (const [line, name = ""] of ascii(part.subarray(0, 2 * MAX_HEADER)).matchAll(FIELD)) {
     const raw = part.subarray(end + line.indexOf(":") + 1, end + line.length);
     const values = fields.get(name.toLowerCase()) ?? [];
-    values.push((decode(raw, "utf-8") ?? ascii(raw)).replace(/[\r\n]/g, ""));
+    const text = decode(raw, "utf-8");
+    hasIrregularLine ||= name.length > MAX_LINE || line[name.length] !== ":";
+    // Mail programs have to guess the charset of such a field.
+    hasIrregularLine ||= text === undefined && DISPLAYED_FIELDS.includes(name.toLowerCase());
+    values.push((text ?? ascii(raw)).replace(/[\r\n]/g, ""));
     fields.set(name.toLowerCase(), values);
     end += line.length;
     ensure(end <= MAX_HEADER, "a header is too long");
@@ -36,18 +47,27 @@ export function parseEntity(part: Bytes): Entity {
   const hasIrregularField = MIME_FIELDS.some((name) =>
     fields.get(name)?.some((value, _, [first]) => value !== first || !isRegular(value)),
   );
-  return { fields, body: part.subarray(end + emptyLine.length), isAmbiguous: lacksEmptyLine || hasIrregularField };
+  const isAmbiguous = lacksEmptyLine || hasIrregularLine || hasIrregularField;
+  return { fields, body: part.subarray(end + emptyLine.length), isAmbiguous };
 }
 
 /** Whether a MIME field avoids the syntax that parsers resolve differently, such as a repeated parameter. */
 function isRegular(field: string): boolean {
-  if (utf8(field).length > MAX_FIELD) return false;
+  if (utf8(field).length > MAX_FIELD || /(?!\t)\p{Cc}/u.test(field)) return false;
   const names = new Set<string>();
   for (const [source, name = ""] of field.matchAll(PARAMETER)) {
-    if (names.has(name.toLowerCase())) return false;
-    names.add(name.toLowerCase());
+    // RFC 2231: `name*`, `name*0` and `name*0*` are all the first section.
+    const key = name.toLowerCase().replace(/\*(\d*)\*?$/, (_, section: string) => `*${section || "0"}`);
+    if (names.has(key)) return false;
+    names.add(key);
+    if (/^(charset|format|delsp)$/.test(key) && !WORD_PARAMETER.test(source.trimEnd())) return false;
     const controlsDecoding = /^(boundary|charset|format|delsp)\b/i.test(name);
     if (controlsDecoding && (name.includes("*") || /[^\t -~]|\\|=\?/.test(source))) return false;
+  }
+  for (const name of names) {
+    const [stem = "", section = "0", ...rest] = name.split("*");
+    const followsSection = /^[1-9]\d*$/.test(section) && names.has(`${stem}*${Number(section) - 1}`);
+    if (rest.length > 0 || (section !== "0" && !followsSection)) return false;
   }
   return /^[ \t]*([\w.+/-]+[ \t;]*(\([\w .-]*\))?)?$/.test(field.replace(PARAMETER, ""));
 }

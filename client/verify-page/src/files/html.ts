@@ -5,6 +5,7 @@ import {
   defaultTreeAdapter,
   type DefaultTreeAdapterMap,
   type DefaultTreeAdapterTypes as Tree,
+  html,
   Parser,
   Tokenizer,
 } from "parse5";
@@ -19,8 +20,8 @@ const [MAX_NODES, MAX_DEPTH, MAX_ATTRIBUTES] = [50_000, 256, 64];
 const MAX_ATTRIBUTE_CHARACTERS = 16_000_000;
 
 const tags = (names: string): Set<string> => new Set(names.split(/\s+/));
-/** No mail program shows their content. */
-const INVISIBLE = tags("datalist noembed noframes script style template title");
+/** No mail program shows their content, except within MathML. */
+const INVISIBLE = tags("script style template title");
 const EMBEDDED = tags("applet audio canvas embed frameset iframe math meter object progress svg video");
 const PREFORMATTED = tags("listing plaintext pre textarea xmp");
 const PARAGRAPHS = tags("blockquote dl h1 h2 h3 h4 h5 h6 hr p pre table");
@@ -29,6 +30,9 @@ const BLOCKS = tags(`address article aside caption center dd details dialog dir 
   form header hgroup legend li listing main menu nav ol option plaintext section summary textarea tr ul xmp`);
 const MARKS_BY_TAG = new Map<string, Mark>([
   ["bdo", "reordered"],
+  ["datalist", "hidden"],
+  ["noembed", "hidden"],
+  ["noframes", "hidden"],
   ["del", "struck"],
   ["s", "struck"],
   ["strike", "struck"],
@@ -43,7 +47,7 @@ export class HtmlReader {
   /** Absent if the HTML is past a limit. */
   read(source: string): Span[] | undefined {
     try {
-      return new TextWriter().write(this.parse(source));
+      return new TextWriter((comment) => this.parse(comment)).write(this.parse(source));
     } catch (error) {
       if (error instanceof Invalid) return undefined;
       throw error;
@@ -96,6 +100,7 @@ class BoundedTokenizer extends Tokenizer {
 interface Scope {
   mark?: Mark;
   isPreformatted?: boolean;
+  isInComment?: boolean;
   list?: List;
   row?: { cells: number };
 }
@@ -116,6 +121,12 @@ class TextWriter {
   private pending = { lineEnds: 0, prefix: "", space: "" };
   /** No text has followed the start of a cell or list item, so a block there needs no new line. */
   private isAtItemStart = false;
+
+  private readonly parse: (source: string) => Tree.Document;
+
+  constructor(parse: (source: string) => Tree.Document) {
+    this.parse = parse;
+  }
 
   write(document: Tree.Document): Span[] {
     this.collectStyleSheets(document, 0);
@@ -140,15 +151,25 @@ class TextWriter {
     for (const node of childNodes) {
       if ("tagName" in node) this.visit(node, scope);
       else if ("value" in node) this.appendText(node.value, scope);
+      else if ("data" in node) this.visitComment(node.data, scope);
     }
+  }
+
+  /** Outlook displays the HTML in a conditional comment. */
+  private visitComment(comment: string, { isInComment }: Scope): void {
+    const condition = /^\[if[^>]*>/i.exec(comment)?.[0];
+    if (!condition || isInComment) return;
+    this.visitChildren(this.parse(comment.slice(condition.length)), { mark: "hidden", isInComment: true });
   }
 
   private visit(element: Tree.Element, outer: Scope): void {
     const tag = element.tagName;
     const style = attribute(element, "style") ?? "";
     this.styles.add(style);
-    if (INVISIBLE.has(tag)) return;
+    const isOfficeSettings = outer.isInComment && tag === "xml";
+    if (isOfficeSettings || (INVISIBLE.has(tag) && element.namespaceURI !== html.NS.MATHML)) return;
     const scope: Scope = {
+      isInComment: outer.isInComment,
       mark:
         outer.mark === "hidden" ? outer.mark : (markOf(element, this.marksBySelector) ?? outer.mark ?? scriptOf(tag)),
       isPreformatted: PREFORMATTED.has(tag) || /white-space\s*:\s*pre/i.test(style) || outer.isPreformatted,

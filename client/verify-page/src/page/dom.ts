@@ -26,11 +26,34 @@ export function element<K extends keyof HTMLElementTagNameMap>(
 /** Somebody else's text, isolated from the direction of the text around it. */
 export const foreign = (text: string): HTMLElement => element("bdi", {}, text);
 
+/** A small frame has no heading, so its text must not fill a page. */
+const MAX_QUOTED = 400;
+
 /** The sender's words, in a small frame that sets them apart from the page's. */
-export const quoted = (text: string): HTMLElement => element("bdi", { className: "quoted" }, text);
+export const quoted = (text: string): HTMLElement =>
+  element("bdi", { className: "quoted" }, text.slice(0, MAX_QUOTED), text.length > MAX_QUOTED && " […]");
 
 /** A text that keeps its line ends. */
 export const lines = (text: string): Node => document.createTextNode(text.split("\n").map(visible).join("\n"));
+
+/** A line ends at the first space after the soft limit, and at the hard limit in any case. */
+const [SOFT_LINE_LIMIT, HARD_LINE_LIMIT] = [1900, 2000];
+
+/** Chromium's layout takes quadratic time in the length of a line with right-to-left letters or combining marks. */
+export function breakLongLines(parent: HTMLElement): HTMLElement {
+  const walker = document.createTreeWalker(parent, NodeFilter.SHOW_TEXT);
+  let column = 0;
+  for (let node = walker.nextNode(); node; node = walker.nextNode()) {
+    let text = "";
+    for (const character of node.nodeValue ?? "") {
+      const isFull = ++column >= (character === " " ? SOFT_LINE_LIMIT : HARD_LINE_LIMIT);
+      text += isFull ? `${character}\n` : character;
+      if (isFull || character === "\n") column = 0;
+    }
+    node.nodeValue = text;
+  }
+  return parent;
+}
 
 /** For more nodes than a call can have arguments. */
 export function sequence(nodes: Node[]): Node {

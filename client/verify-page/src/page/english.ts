@@ -166,6 +166,9 @@ export const ENGLISH: Texts = {
     none: "none",
     unnamed: "without a name",
     heading: "Attachments",
+    ambiguous:
+      "Because the mail's format is irregular, the PDF and the command “fairpost verify” may list other " +
+      "attachments. That alone does not mean that anything was altered.",
     save: (number) => `Save attachment ${number}`,
   },
   letter: {

@@ -159,7 +159,7 @@ export const FRENCH: Texts = {
     basis: "Sur quoi repose ce résultat",
     notProved: "Ce qui n'est pas prouvé",
     details: "Détails techniques",
-    print: "Imprimer comme pièce",
+    print: "Imprimer comme pièce justificative",
     download: "Enregistrer l'e-mail (.eml)",
   },
   nobody: "personne : cette preuve ne contient aucune signature du destinataire",
@@ -171,6 +171,9 @@ export const FRENCH: Texts = {
     none: "aucune",
     unnamed: "sans nom",
     heading: "Pièces jointes",
+    ambiguous:
+      "Le format de l'e-mail étant irrégulier, le PDF et la commande « fairpost verify » peuvent indiquer d'autres " +
+      "pièces jointes. Cela ne suffit pas à conclure à une altération.",
     save: (number) => `Enregistrer la pièce jointe ${number}`,
   },
   letter: {
@@ -183,10 +186,10 @@ export const FRENCH: Texts = {
       "L'e-mail a trop de parties ou un en-tête trop long : ni son texte ni ses pièces jointes ne sont affichés. " +
       "Enregistrez-le et ouvrez-le dans une messagerie.",
     ambiguous:
-      "Le format de cet e-mail est irrégulier : le destinataire a pu voir un autre texte ou d'autres pièces " +
+      "Le format de cet e-mail est irrégulier : le destinataire a peut-être vu un autre texte ou d'autres pièces " +
       "jointes. Si le contenu est contesté, faites examiner l'e-mail enregistré par un expert.",
     versions:
-      "Cet e-mail a plusieurs versions, qui suivent toutes. Elles peuvent différer : comparez-les. Un " +
+      "Cet e-mail a plusieurs versions, toutes ci-dessous. Elles peuvent différer : comparez-les. Un " +
       "destinataire n'en voit normalement qu'une, en général la dernière en HTML.",
     incomplete:
       "Certaines parties sont seulement nommées ci-dessous. Pour les voir, enregistrez l'e-mail et ouvrez-le dans " +
@@ -217,13 +220,13 @@ export const FRENCH: Texts = {
       "Le texte suivant est du HTML, affiché sans mise en forme ni images. La mise en forme a pu en masquer une " +
       "partie au destinataire, ou barrer, déplacer ou ajouter des mots. Les mentions en italique viennent de " +
       "cette page.",
-    charset: "Le jeu de caractères du texte suivant est incertain. Le destinataire a pu voir d'autres caractères.",
+    charset: "Le jeu de caractères du texte suivant est incertain. Le destinataire a peut-être vu d'autres caractères.",
     direction:
       "Le texte suivant contient des caractères invisibles, notés [U+…], qui peuvent inverser l'ordre des lettres " +
       "et des chiffres.",
     encodedBlock:
       "Le texte suivant semble contenir un fichier encodé (uuencode ou PGP), dès la ligne avec « begin ». Il " +
-      "n'est pas décodé ici. Le destinataire a pu voir un fichier à la place de ces lignes.",
+      "n'est pas décodé ici. Le destinataire a peut-être vu un fichier à la place de ces lignes.",
     file: "Une messagerie peut ne proposer le texte suivant que comme fichier, ou l'omettre.",
     long: "L'e-mail est très long. Le destinataire a peut-être dû le télécharger pour voir tout le texte suivant.",
     stray: "Le texte suivant se trouve hors des parties de l'e-mail. Un destinataire ne le voit normalement pas.",

@@ -175,6 +175,9 @@ export const GERMAN: Texts = {
     none: "keine",
     unnamed: "ohne Namen",
     heading: "Anhänge",
+    ambiguous:
+      "Weil das Format der E-Mail regelwidrig ist, können das PDF und der Befehl „fairpost verify“ andere Anhänge " +
+      "nennen. Das allein bedeutet nicht, dass etwas verändert wurde.",
     save: (number) => `Anhang ${number} speichern`,
   },
   letter: {

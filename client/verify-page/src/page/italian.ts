@@ -172,6 +172,9 @@ export const ITALIAN: Texts = {
     none: "nessuno",
     unnamed: "senza nome",
     heading: "Allegati",
+    ambiguous:
+      "Poiché il formato dell'e-mail è irregolare, il PDF e il comando «fairpost verify» possono elencare altri " +
+      "allegati. Ciò non indica di per sé un'alterazione.",
     save: (number) => `Salva l'allegato ${number}`,
   },
   letter: {

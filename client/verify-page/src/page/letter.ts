@@ -1,7 +1,7 @@
 // The verified letter. The sender's words stand only in frames, and never as markup.
 
 import type { Attachment, Letter, Section, Span } from "../report.ts";
-import { type Child, code, element, foreign, lines, quoted, type Row, sequence, table } from "./dom.ts";
+import { breakLongLines, type Child, code, element, foreign, lines, quoted, type Row, sequence, table } from "./dom.ts";
 import { download } from "./download.ts";
 import type { Delivery, Texts } from "./texts.ts";
 
@@ -42,6 +42,7 @@ function contents({ header, sections, attachments, isAmbiguous }: Letter, status
     sections.length === 0 && element("p", {}, words.noText),
     element("p", { className: "soft end" }, words.end),
     element("h3", {}, texts.attachments.heading),
+    isAmbiguous && warning(texts.attachments.ambiguous),
     attachments.length === 0
       ? element("p", {}, texts.attachments.none)
       : table(...attachments.map((file, index) => attachmentRow(file, index + 1, texts))),
@@ -75,7 +76,7 @@ function textOrOmission(section: Section, status: Child, texts: Texts): HTMLElem
 /** A table, because browsers repeat its head on each printed page. */
 function frame(titles: string[], status: Child, content: Node): HTMLElement {
   const head = element("th", {}, status && element("strong", {}, status, " · "), titles.join(" · "));
-  const body = element("td", {}, element("blockquote", { lang: "" }, content));
+  const body = element("td", {}, breakLongLines(element("blockquote", { lang: "" }, content)));
   return element(
     "table",
     { className: "frame" },

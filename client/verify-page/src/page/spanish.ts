@@ -169,19 +169,22 @@ export const SPANISH: Texts = {
     none: "ninguno",
     unnamed: "sin nombre",
     heading: "Adjuntos",
+    ambiguous:
+      "Como el formato del correo es irregular, el PDF y el comando «fairpost verify» pueden indicar otros " +
+      "adjuntos. Eso no significa por sí solo que se haya alterado algo.",
     save: (number) => `Guardar el adjunto ${number}`,
   },
   letter: {
     heading: "El correo que firmó el remitente",
     undelivered: "No entregado",
     unproved: "Entrega no probada",
-    signedOnly: "Se prueba que el remitente firmó este contenido, no que el destinatario lo recibiera.",
+    signedOnly: "Queda probado que el remitente firmó este contenido, no que el destinatario lo recibiera.",
     framed: "Los textos enmarcados son palabras del remitente, no conclusiones de esta página.",
     unreadable:
       "El correo tiene demasiadas partes o una cabecera demasiado larga, y no se muestran ni su texto ni sus " +
       "adjuntos. Guárdelo y ábralo en un programa de correo.",
     ambiguous:
-      "El formato de este correo es irregular: el destinatario pudo ver otro texto u otros adjuntos. Si se " +
+      "El formato de este correo es irregular: el destinatario podría haber visto otro texto u otros adjuntos. Si se " +
       "discute su contenido, haga que un perito examine el correo guardado.",
     versions:
       "Este correo tiene varias versiones, que figuran todas a continuación. Pueden diferir: compárelas. Un " +
@@ -211,15 +214,16 @@ export const SPANISH: Texts = {
   },
   remarks: {
     html:
-      "El texto siguiente es HTML, mostrado sin formato ni imágenes. El formato pudo ocultar una parte al " +
-      "destinatario, o tachar, mover o añadir palabras. Las notas en cursiva son de esta página.",
-    charset: "El juego de caracteres del texto siguiente es incierto. El destinatario pudo ver otros caracteres.",
+      "El texto siguiente es HTML, mostrado sin formato ni imágenes. El formato puede haber ocultado parte al " +
+      "destinatario, o tachado, movido o añadido palabras. Las notas en cursiva son de esta página.",
+    charset:
+      "El juego de caracteres del texto siguiente es incierto. El destinatario podría haber visto otros caracteres.",
     direction:
       "El texto siguiente contiene caracteres invisibles, indicados como [U+…], que pueden invertir el orden de " +
       "letras y cifras.",
     encodedBlock:
       "El texto siguiente parece contener un archivo codificado (uuencode o PGP), desde la línea con «begin». " +
-      "Aquí no se descodifica. El destinatario pudo ver un archivo en lugar de esas líneas.",
+      "Aquí no se descodifica. El destinatario podría haber visto un archivo en lugar de esas líneas.",
     file: "Un programa de correo puede ofrecer el texto siguiente solo como archivo, u omitirlo.",
     long: "El correo es muy largo. El destinatario quizá tuvo que descargarlo para ver todo el texto siguiente.",
     stray: "El texto siguiente está fuera de las partes del correo. Un destinatario normalmente no lo ve.",

@@ -77,7 +77,9 @@ export interface Texts {
   servers: (signed: number, all: number) => string;
   bytes: (count: string) => string;
   noSubject: string;
-  attachments: Record<"label" | "none" | "unnamed" | "heading", string> & { save: (number: number) => string };
+  attachments: Record<"label" | "none" | "unnamed" | "ambiguous" | "heading", string> & {
+    save: (number: number) => string;
+  };
   letter: Record<
     | Exclude<Delivery, "delivered">
     | "heading"
