@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { download, enterCode, follow, press, shows } from "./site.mjs";
+import { download, drop, enterCode, follow, press, shows } from "./site.mjs";
 import { demo, directory, inspect, kill, mailTo, newPage, restart, run, stop } from "./site.mjs";
 
 const ROWS = Number(process.env.ROWS ?? 300);
@@ -114,11 +114,41 @@ await test("the review lists what is wrong", async () => {
   await follow(anna, "Back to the review");
 });
 
+await test("a dropped table is loaded, and slips are named", async () => {
+  const page = await anna.context().newPage();
+  const save = (name, content) => {
+    writeFileSync(join(directory, name), content);
+    return join(directory, name);
+  };
+  const text = "E-mail;Name;Rent;File\nben@example.net;Ben Müller;900;ben.pdf\n";
+  const csv = save("tenants.csv", Buffer.from(text, "latin1"));
+  const workbook = save("tenants.xlsx", "PK");
+  await page.goto("/new?mailing=1");
+  await page.getByLabel("Subject").fill("New rent");
+  await page.getByLabel("Message").fill("Dear {{Name}},\n\nYour rent is now «Rent».");
+  await drop(page, "#table", csv, workbook);
+  await shows(page, "loaded from one file");
+  await drop(page, "#table", workbook);
+  await inspect(page, "mailing-workbook", "copy and paste its cells");
+  await drop(page, "#table", csv);
+  await page.waitForURL(/saved/);
+  assert.equal(await page.inputValue("#table"), text);
+  await drop(page, "#personal", directory);
+  await inspect(page, "mailing-loaded", "Open the folder, and select its files");
+  await drop(page, "#personal", save("ben.pdf", "<html>Session expired"));
+  await shows(page, "1 file");
+  await drop(page, "#files", workbook);
+  await press(page, "Review and send");
+  await inspect(page, "mailing-warnings", "Send 1 letter");
+  const warnings = await page.locator(".warning, .note").allTextContents();
+  assert.match(warnings.join(), /tenants.xlsx.*{{Name}}, «Rent».*ben.pdf.*filtered out or hidden/);
+  await page.close();
+});
+
 await test("sending outlasts a stop and a killed gateway", async () => {
   await anna.getByRole("button", { name: `Send ${ROWS} letters` }).dblclick();
   await shows(anna, "Sending continues");
   mailing = anna.url();
-  const sending = await anna.content();
   await press(anna, "Stop sending");
   await shows(anna, "were not sent");
   await anna.locator("#progress").waitFor({ state: "detached" });
@@ -126,17 +156,25 @@ await test("sending outlasts a stop and a killed gateway", async () => {
   await inspectSummary("summary-incomplete", "Mailing incomplete");
   await press(anna, /Send \d+ letters/);
   await shows(anna, "Sending continues");
-  await anna.goto("about:blank");
+  const stopButton = await anna.getByRole("button", { name: "Stop sending" }).elementHandle();
+  await stopButton.focus();
   while (countMails() < ROWS / 2) await setTimeout(50);
   await kill("SIGKILL");
   console.log(`killed after ${countMails()} of ${ROWS} rows`);
   assert.ok(countMails() <= ROWS - 8, "too late: use more ROWS");
-  // A copy, since the page itself reloads.
-  await anna.setContent(sending);
+  // The focus outlasts a failed update of the progress, and a successful one.
+  await anna.waitForEvent("requestfailed");
+  const later = (await anna.content()).replace(/Sent: \d+/, `Sent: ${ROWS - 1}`);
+  await anna.route(mailing, (route) => route.fulfill({ body: later }), { times: 1 });
+  await shows(anna, `Sent: ${ROWS - 1}`);
+  assert.ok(await stopButton.evaluate((button) => button.matches(":focus")));
   await inspect(anna, "mailing-sending", "Sending continues");
+  await anna.getByRole("link", { name: "List (CSV)" }).focus();
   await restart();
   await inspectSummary("summary-sent", "Mailing sent");
   assert.equal(countMails(), ROWS);
+  await anna.locator("#progress").waitFor({ state: "detached" });
+  assert.equal(await anna.textContent(":focus"), "List (CSV)");
 });
 
 await test("failed letters can be printed", async () => {
@@ -151,6 +189,8 @@ await test("failed letters can be printed", async () => {
   await anna.goto(mailing);
   await press(anna, "Remind all open");
   await inspect(anna, "mailing", `${ROWS - 8} reminders are on their way`);
+  await press(anna, "Mark as handled");
+  await shows(anna, "Nothing was marked as handled");
   const printed = (await unpack("Letters for the post", "paper")).filter((path) => path.includes("compte")).sort();
   assert.deepEqual(
     printed.map((path) => readFileSync(path)),
@@ -179,14 +219,31 @@ await test("filed evidence proves each letter without the gateway", async () => 
   await anna.getByLabel("E-mail address").selectOption("B: Tenant");
   await press(anna, "Use these columns");
   await shows(anna, "Send 1 letter");
+  await anna.goto(`${mailing}?status=undeliverable`);
+  await follow(anna, bouncing[0].address);
+  await press(anna, "Send again");
+  await anna.fill("#to", "ola@example.net");
+  await press(anna, "Review and send");
+  await inspect(anna, "preview-replacement", "This replaces the mail");
+  await press(anna, "Send certified mail");
+  await mailTo("ola@example.net", /Certified mail from Example Estates/);
+  await press(await enterCode("ola@example.net"), /^Accept/);
+  await mailTo(ANNA, /Accepted:/);
+  await anna.goto(`${mailing}?status=undeliverable`);
+  await inspect(anna, "mailing-replaced", "5 letters were not accepted");
+  await follow(anna, bouncing[0].address);
+  await inspect(anna, "mail-replaced", "Sent again to ola@example.net");
+  const [, copy] = (await anna.textContent(".note")).match(/number (\w+) \(Accepted/);
   await anna.goto(mailing);
   const filed = await unpack("Certificates (ZIP)", "filed");
+  assert.match(filed.find((path) => path.includes(copy)), /_certificate-/);
   assert.ok(!filed.some((path) => path.includes("INCOMPLETE")));
   await kill("SIGINT");
   rmSync(join(directory, "demo/gateway"), { recursive: true });
 
   for (const tenant of tenants) {
-    const proofs = filed.filter((path) => path.includes(`/${tenant.reference.replace(" ", "-")}_`)).sort();
+    const prefix = `/${tenant.reference.replace(" ", "-")}_`;
+    const proofs = filed.filter((path) => path.includes(prefix) && !path.includes(copy)).sort();
     const output = join(directory, `${tenant.reference}.eml`);
     const trust = join(directory, "demo/cluster/cluster.trust");
     const verified = spawnSync("fairpost", ["verify", "--cluster", trust, "--output", output, ...proofs], {

@@ -6,7 +6,7 @@ import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { download, enterCode, follow, press, shows } from "./site.mjs";
+import { download, enterCode, expectNameBelowLogo, follow, press, shows } from "./site.mjs";
 import { demo, directory, inspect, issuer, mailTo, newPage, portal, run, stop } from "./site.mjs";
 
 const ANNA = "anna@example.org";
@@ -36,6 +36,7 @@ await test("a clerk signs in at her provider", async () => {
   await inspect(anna, "list-empty", "No certified mail yet");
   await follow(anna, "Drafts");
   await inspect(anna, "drafts-empty", "no drafts");
+  await expectNameBelowLogo(anna);
 });
 
 await test("a provider speaks only for its own users", async () => {
@@ -160,12 +161,33 @@ await test("an accepted mail has a certificate that verifies", async () => {
   await inspect(ben, "recipient", "available here until");
   const widths = await ben.locator("button, .button").evaluateAll((all) => all.map((button) => button.offsetWidth));
   assert.equal(new Set(widths).size, 1);
+  await expectNameBelowLogo(ben);
   await ben.context().close();
   await mailTo(ANNA, /Accepted:/);
   await anna.reload();
   await inspect(anna, "mail-accepted", "Delivery certificate");
   const trust = ["--cluster", "cluster/cluster.trust", "--seal-ca", "gateway/seal-ca.crt"];
   assert.match(run("fairpost", "verify", ...trust, await download(anna, "Delivery certificate")), /Verdict +released/);
+});
+
+await test("her certificate comes in her language", async () => {
+  const mail = anna.url().split("?")[0];
+  await anna.goto(`${mail}?lang=de`);
+  await inspect(anna, "mail-translated", "Auf Deutsch herunterladen");
+  const trust = ["--cluster", "cluster/cluster.trust", "--seal-ca", "gateway/seal-ca.crt"];
+  const pdf = await download(anna, "Auf Deutsch");
+  assert.match(run("fairpost", "verify", ...trust, pdf), /Verdict +released/);
+  assert.match(run("pdftotext", pdf, "-"), /Zustellnachweis/);
+  await anna.goto(`${mail}?lang=en`);
+});
+
+await test("a copy for a neighbour names the tenant's file", async () => {
+  await press(anna, "Send again");
+  await anna.fill("#to", "nora@example.net");
+  await press(anna, "Review and send");
+  await inspect(anna, "preview-neighbour", "copied from a mail to ben@example.net");
+  const details = await anna.locator(".warning li").allTextContents();
+  assert.deepEqual(details, [`Attachments: ${LEASE.name}`, "Reference: 2026/114"]);
 });
 
 await test("sending works without scripts", async () => {

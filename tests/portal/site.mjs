@@ -143,6 +143,30 @@ export async function download(page, name) {
   return file.path();
 }
 
+// Drags files or folders from the desktop.
+export async function drop(page, selector, ...files) {
+  await page.locator(selector).scrollIntoViewIfNeeded();
+  const { x, y } = await page.locator(selector).boundingBox();
+  const session = await page.context().newCDPSession(page);
+  const data = { items: [], files, dragOperationsMask: 1 };
+  for (const type of ["dragEnter", "dragOver", "drop"]) {
+    await session.send("Input.dispatchDragEvent", { type, x: x + 20, y: y + 20, data });
+  }
+}
+
+// With a wide logo and a long name, on the narrowest phone.
+export async function expectNameBelowLogo(page) {
+  await page.setViewportSize({ width: 320, height: 550 });
+  const lines = await page.locator(".brand").evaluate((brand) => {
+    const [name, range] = [brand.lastChild, brand.ownerDocument.createRange()];
+    brand.querySelector("img").width = 400;
+    name.data = "Liegenschaftsverwaltung";
+    range.selectNode(name);
+    return range.getClientRects().length;
+  });
+  assert.equal(lines, 1);
+}
+
 async function expectOnFirstScreen(page, name) {
   // A small phone, without the browser's bars.
   await page.setViewportSize({ width: 375, height: 550 });

@@ -8,11 +8,28 @@ mailing-none-hint =
     Fügen Sie eine Tabelle mit Empfängern ein und für jeden eine Datei hinzu. Jede Zeile wird als eigenes Einschreiben
     gesendet.
 mailing-convert = Für jeden Empfänger eine andere Datei? In Serienbrief umwandeln
+mailing-text-hint =
+    Alle erhalten denselben Betreff und dieselbe Nachricht und sehen sie erst nach der Annahme. Aus der Tabelle wird
+    nichts eingesetzt.
 mailing-recipients = Empfänger und ihre Dateien
 mailing-table = Tabelle der Empfänger
 mailing-table-hint =
     Aus Ihrer Tabellenkalkulation einfügen, eine Zeile pro Schreiben: E-Mail-Adresse, Name, Aktenzeichen und Dateiname,
     in beliebiger Reihenfolge. Die Spalten prüfen Sie im nächsten Schritt.
+mailing-table-file = Oder die Tabelle aus einer CSV- oder TSV-Datei laden
+mailing-table-load = Laden
+mailing-table-loaded =
+    Eine aus einer Datei geladene Tabelle enthält auch die Zeilen, die in Ihrer Tabellenkalkulation weggefiltert oder
+    ausgeblendet waren. Prüfen Sie, ob jede Zeile ein Schreiben erhalten soll.
+mailing-table-guessed =
+    Falls Umlaute oder Akzente falsch erscheinen, speichern Sie die Datei als „CSV UTF-8“ und laden Sie sie erneut.
+mailing-table-not-text =
+    Dies ist keine CSV- oder TSV-Datei. Öffnen Sie sie, kopieren Sie ihre Zellen und fügen Sie diese ein.
+mailing-table-too-large =
+    Diese Datei enthält mehr als { $size } Text. Öffnen Sie sie und fügen Sie nur die benötigten Zellen ein.
+mailing-table-empty = Diese Datei ist leer. Speichern Sie das Blatt mit den Empfängern und laden Sie dieses.
+mailing-table-several =
+    Die Tabelle wird aus einer einzigen Datei geladen. Legen Sie die Schreiben unter „Persönliche Dateien“ ab.
 mailing-files = Persönliche Dateien
 mailing-files-hint = Auswählen oder hier ablegen. Jede geht nur an die Zeile, die sie nennt.
 mailing-file-count =
@@ -103,6 +120,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Jeder Empfänger erhält alle { $count } Anhänge. Sind sie für je einen Empfänger bestimmt, gehören sie zu den
     persönlichen Dateien.
+mailing-doubt-spreadsheet =
+    Jeder Empfänger erhält die Tabelle „{ $name }“ mit allen Zeilen. Wenn es Ihre Empfängerliste ist, entfernen Sie sie
+    aus den Anhängen für alle.
+mailing-doubt-placeholders =
+    Aus der Tabelle wird nichts eingesetzt, jeder Empfänger liest also wörtlich: { $fields }. Ändern Sie den Betreff
+    oder die Nachricht. Persönliche Angaben gehören in die persönlichen Dateien.
 mailing-doubt-limit =
     Das Tageslimit Ihrer Organisation von { $limit } reicht heute nicht für alle Schreiben. Die übrigen warten auf der
     Seite des Serienbriefs, bis Sie sie senden.
@@ -130,6 +153,7 @@ mailing-open = Serienbrief anzeigen
 mailing-status-waiting = Wartet auf Versand
 mailing-progress = Gesendet: { $count } von { $total }
 mailing-progress-hint = Sie können diese Seite schließen. Der Versand läuft weiter.
+mailing-refresh = Liste aktualisieren
 mailing-stop = Versand anhalten
 mailing-unsent =
     { $count ->
@@ -204,6 +228,9 @@ mailing-handled = Erledigt
 mailing-partly-handled =
     Die heruntergeladenen Schreiben sind als erledigt markiert. Seither sind weitere gescheitert: Laden Sie die Datei
     erneut herunter.
+mailing-not-downloaded =
+    Es wurde nichts als erledigt markiert. Laden Sie zuerst die Schreiben für den Postversand herunter. Fehlt dort
+    eines, markieren Sie es auf seiner eigenen Seite.
 mailing-paper-included = Enthalten. Die Dateinamen beginnen mit der Zeilennummer.
 mailing-paper-listed = Nicht enthalten.
 mailing-paper-missing = Fehlt: Unsere Kopie ist gelöscht oder nicht lesbar. Bitte drucken Sie Ihre eigene.

@@ -7,11 +7,25 @@ mailing-none = No mailings yet
 mailing-none-hint =
     Paste a table of recipients and add a file for each of them. Every row is sent as a certified mail of its own.
 mailing-convert = A different file for each recipient? Make this a mailing
+mailing-text-hint =
+    Everybody gets the same subject and message, and sees them only after accepting. Nothing from the table is filled
+    in.
 mailing-recipients = Recipients and their files
 mailing-table = Table of recipients
 mailing-table-hint =
     Paste from your spreadsheet, one row for each letter: e-mail address, name, reference and file name, in any order.
     You check the columns in the next step.
+mailing-table-file = Or load the table from a CSV or TSV file
+mailing-table-load = Load
+mailing-table-loaded =
+    A table that is loaded from a file includes the rows that were filtered out or hidden in your spreadsheet. Check
+    that every row is to get a letter.
+mailing-table-guessed = If accented letters look wrong, save the file as “CSV UTF-8” and load it again.
+mailing-table-not-text = This is not a CSV or TSV file. Open it, and copy and paste its cells.
+mailing-table-too-large =
+    This file has more than { $size } of text. Open it, and copy and paste only the cells that you need.
+mailing-table-empty = This file is empty. Save the sheet with the recipients, and load that.
+mailing-table-several = The table is loaded from one file. Drop the letters on “Personal files”.
 mailing-files = Personal files
 mailing-files-hint = Choose them or drop them here. Each goes only to the row that names it.
 mailing-file-count =
@@ -98,6 +112,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Every recipient gets all { $count } attachments. If they are meant for one recipient each, move them to the personal
     files.
+mailing-doubt-spreadsheet =
+    Every recipient gets the spreadsheet “{ $name }”, with all its rows. If it is your list of recipients, remove it
+    from the attachments for everybody.
+mailing-doubt-placeholders =
+    Nothing from the table is filled in, so every recipient will read exactly this: { $fields }. Reword the subject or
+    the message, and put personal details into the personal files.
 mailing-doubt-limit =
     Your organisation's daily limit of { $limit } leaves no room for all letters today. The rest will wait on the
     mailing's page until you send them.
@@ -124,6 +144,7 @@ mailing-open = Show the mailing
 mailing-status-waiting = Waiting to be sent
 mailing-progress = Sent: { $count } of { $total }
 mailing-progress-hint = You can close this page. Sending continues.
+mailing-refresh = Update the list
 mailing-stop = Stop sending
 mailing-unsent =
     { $count ->
@@ -188,6 +209,9 @@ mailing-paper-hint =
 mailing-handled = Handled
 mailing-partly-handled =
     The letters that you downloaded are marked as handled. Others have failed since: download again to get them.
+mailing-not-downloaded =
+    Nothing was marked as handled. Download the letters for the post first. If one is missing there, mark it on its own
+    page.
 mailing-paper-included = Included. The names of its files begin with the row number.
 mailing-paper-listed = Not included.
 mailing-paper-missing = Missing: our copy has been deleted or cannot be read. Please print your own.

@@ -8,11 +8,25 @@ mailing-none-hint =
     Pegue una tabla de destinatarios y añada un archivo para cada uno. Cada fila se envía como un correo certificado
     propio.
 mailing-convert = ¿Un archivo distinto para cada destinatario? Convertir en envío en serie
+mailing-text-hint =
+    Todos reciben el mismo asunto y el mismo mensaje, y solo los ven tras aceptar. No se inserta ningún dato de la
+    tabla.
 mailing-recipients = Destinatarios y sus archivos
 mailing-table = Tabla de destinatarios
 mailing-table-hint =
     Pegue desde su hoja de cálculo, una fila por carta: dirección de correo, nombre, referencia y nombre del archivo, en
     cualquier orden. Revisará las columnas en el paso siguiente.
+mailing-table-file = O cargue la tabla desde un archivo CSV o TSV
+mailing-table-load = Cargar
+mailing-table-loaded =
+    Una tabla cargada desde un archivo incluye también las filas filtradas u ocultas en su hoja de cálculo. Compruebe
+    que cada fila deba recibir una carta.
+mailing-table-guessed = Si los acentos se ven mal, guarde el archivo como «CSV UTF-8» y cárguelo de nuevo.
+mailing-table-not-text = Este no es un archivo CSV o TSV. Ábralo, y copie y pegue sus celdas.
+mailing-table-too-large =
+    Este archivo tiene más de { $size } de texto. Ábralo, y copie y pegue solo las celdas necesarias.
+mailing-table-empty = Este archivo está vacío. Guarde la hoja con los destinatarios y cárguela.
+mailing-table-several = La tabla se carga desde un solo archivo. Suelte las cartas en «Archivos personales».
 mailing-files = Archivos personales
 mailing-files-hint = Elíjalos o suéltelos aquí. Cada uno va solo a la fila que lo nombra.
 mailing-file-count =
@@ -105,6 +119,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Cada destinatario recibe los { $count } adjuntos. Si cada uno es para una sola persona, páselos a los archivos
     personales.
+mailing-doubt-spreadsheet =
+    Cada destinatario recibe la hoja de cálculo «{ $name }», con todas sus filas. Si es su lista de destinatarios,
+    quítela de los adjuntos para todos.
+mailing-doubt-placeholders =
+    No se inserta ningún dato de la tabla, así que cada destinatario leerá literalmente: { $fields }. Cambie el asunto o
+    el mensaje, y ponga los datos individuales en los archivos personales.
 mailing-doubt-limit =
     El límite diario de su organización ({ $limit }) no alcanza hoy para todas las cartas. El resto quedará en la página
     del envío hasta que usted lo envíe.
@@ -132,6 +152,7 @@ mailing-open = Ver el envío en serie
 mailing-status-waiting = Pendiente de envío
 mailing-progress = Enviadas: { $count } de { $total }
 mailing-progress-hint = Puede cerrar esta página. El envío continúa.
+mailing-refresh = Actualizar la lista
 mailing-stop = Detener el envío
 mailing-unsent =
     { $count ->
@@ -197,6 +218,9 @@ mailing-handled = Resuelta
 mailing-partly-handled =
     Las cartas descargadas están marcadas como resueltas. Otras han fallado desde entonces: vuelva a descargar para
     obtenerlas.
+mailing-not-downloaded =
+    No se ha marcado nada como resuelto. Descargue primero las cartas para el correo postal. Si falta alguna, márquela
+    en su propia página.
 mailing-paper-included = Incluida. Los nombres de sus archivos empiezan por el número de fila.
 mailing-paper-listed = No incluida.
 mailing-paper-missing = Falta: nuestra copia se ha eliminado o no se puede leer. Imprima la suya.

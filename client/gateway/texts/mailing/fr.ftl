@@ -8,11 +8,26 @@ mailing-none-hint =
     Collez un tableau de destinataires et ajoutez un fichier pour chacun. Chaque ligne part comme un recommandé
     distinct.
 mailing-convert = Un fichier différent par destinataire ? Passer au publipostage
+mailing-text-hint =
+    Tous reçoivent le même objet et le même message, visibles seulement après acceptation. Aucune donnée du tableau n'y
+    est insérée.
 mailing-recipients = Destinataires et leurs fichiers
 mailing-table = Tableau des destinataires
 mailing-table-hint =
     Collez depuis votre tableur, une ligne par courrier : adresse e-mail, nom, référence et nom du fichier, dans
     n'importe quel ordre. Vous vérifierez les colonnes à l'étape suivante.
+mailing-table-file = Ou chargez le tableau depuis un fichier CSV ou TSV
+mailing-table-load = Charger
+mailing-table-loaded =
+    Un tableau chargé depuis un fichier contient aussi les lignes filtrées ou masquées dans votre tableur. Vérifiez que
+    chaque ligne doit recevoir un courrier.
+mailing-table-guessed =
+    Si les accents s'affichent mal, enregistrez le fichier au format « CSV UTF-8 » et chargez-le à nouveau.
+mailing-table-not-text = Ce n'est pas un fichier CSV ou TSV. Ouvrez-le, puis copiez et collez ses cellules.
+mailing-table-too-large =
+    Ce fichier contient plus de { $size } de texte. Ouvrez-le, puis copiez et collez seulement les cellules utiles.
+mailing-table-empty = Ce fichier est vide. Enregistrez la feuille des destinataires et chargez-la.
+mailing-table-several = Le tableau se charge depuis un seul fichier. Déposez les courriers sur « Fichiers personnels ».
 mailing-files = Fichiers personnels
 mailing-files-hint = Choisissez-les ou déposez-les ici. Chacun ne va qu'à la ligne qui le nomme.
 mailing-file-count =
@@ -107,6 +122,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Chaque destinataire reçoit les { $count } pièces jointes. Si chacune est destinée à une seule personne, placez-les
     dans les fichiers personnels.
+mailing-doubt-spreadsheet =
+    Chaque destinataire reçoit le tableau « { $name } », avec toutes ses lignes. S'il s'agit de votre liste de
+    destinataires, retirez-le des pièces jointes pour tous.
+mailing-doubt-placeholders =
+    Aucune donnée du tableau n'est insérée, chaque destinataire lira donc tel quel : { $fields }. Reformulez l'objet ou
+    le message, et mettez les données individuelles dans les fichiers personnels.
 mailing-doubt-limit =
     La limite quotidienne de votre organisation ({ $limit }) ne permet pas de tout envoyer aujourd'hui. Le reste
     attendra sur la page du publipostage que vous l'envoyiez.
@@ -133,6 +154,7 @@ mailing-open = Voir le publipostage
 mailing-status-waiting = En attente d'envoi
 mailing-progress = Envoyés : { $count } sur { $total }
 mailing-progress-hint = Vous pouvez fermer cette page. L'envoi continue.
+mailing-refresh = Actualiser la liste
 mailing-stop = Arrêter l'envoi
 mailing-unsent =
     { $count ->
@@ -202,6 +224,9 @@ mailing-handled = Traité
 mailing-partly-handled =
     Les courriers téléchargés sont marqués comme traités. D'autres ont échoué depuis : téléchargez à nouveau pour les
     obtenir.
+mailing-not-downloaded =
+    Rien n'a été marqué comme traité. Téléchargez d'abord les courriers à envoyer par la poste. S'il en manque un,
+    marquez-le sur sa propre page.
 mailing-paper-included = Inclus. Les noms de ses fichiers commencent par le numéro de ligne.
 mailing-paper-listed = Non inclus.
 mailing-paper-missing = Manquant : notre copie est supprimée ou illisible. Imprimez la vôtre.

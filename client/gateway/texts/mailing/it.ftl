@@ -7,11 +7,25 @@ mailing-none = Ancora nessun invio in serie
 mailing-none-hint =
     Incolli una tabella di destinatari e aggiunga un file per ciascuno. Ogni riga parte come raccomandata a sé.
 mailing-convert = Un file diverso per ogni destinatario? Passa all'invio in serie
+mailing-text-hint =
+    Tutti ricevono lo stesso oggetto e lo stesso messaggio, visibili solo dopo l'accettazione. Non viene inserito alcun
+    dato della tabella.
 mailing-recipients = Destinatari e loro file
 mailing-table = Tabella dei destinatari
 mailing-table-hint =
     Incolli dal foglio di calcolo, una riga per lettera: indirizzo e-mail, nome, riferimento e nome del file, in
     qualsiasi ordine. Verificherà le colonne al passo successivo.
+mailing-table-file = Oppure carichi la tabella da un file CSV o TSV
+mailing-table-load = Carica
+mailing-table-loaded =
+    Una tabella caricata da un file contiene anche le righe filtrate o nascoste nel foglio di calcolo. Verifichi che
+    ogni riga debba ricevere una lettera.
+mailing-table-guessed = Se le lettere accentate appaiono errate, salvi il file come «CSV UTF-8» e lo carichi di nuovo.
+mailing-table-not-text = Questo non è un file CSV o TSV. Lo apra, poi copi e incolli le celle.
+mailing-table-too-large =
+    Questo file contiene più di { $size } di testo. Lo apra, poi copi e incolli solo le celle necessarie.
+mailing-table-empty = Questo file è vuoto. Salvi il foglio con i destinatari e lo carichi.
+mailing-table-several = La tabella si carica da un solo file. Trascini le lettere su «File personali».
 mailing-files = File personali
 mailing-files-hint = Li scelga o li trascini qui. Ognuno va solo alla riga che lo indica.
 mailing-file-count = { $count } file
@@ -98,6 +112,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Ogni destinatario riceve tutti gli allegati ({ $count }). Se ognuno è per un solo destinatario, li sposti tra i file
     personali.
+mailing-doubt-spreadsheet =
+    Ogni destinatario riceve il foglio di calcolo «{ $name }», con tutte le righe. Se è l'elenco dei destinatari, lo
+    rimuova dagli allegati per tutti.
+mailing-doubt-placeholders =
+    Non viene inserito alcun dato della tabella, quindi ogni destinatario leggerà esattamente: { $fields }. Riformuli
+    l'oggetto o il messaggio e metta i dati individuali nei file personali.
 mailing-doubt-limit =
     Il limite giornaliero della sua organizzazione ({ $limit }) oggi non basta per tutte le lettere. Le altre restano
     nella pagina dell'invio finché non le invia.
@@ -125,6 +145,7 @@ mailing-open = Mostra l'invio in serie
 mailing-status-waiting = In attesa di invio
 mailing-progress = Inviate: { $count } di { $total }
 mailing-progress-hint = Può chiudere questa pagina. L'invio prosegue.
+mailing-refresh = Aggiorna l'elenco
 mailing-stop = Interrompi l'invio
 mailing-unsent =
     { $count ->
@@ -190,6 +211,9 @@ mailing-paper-hint =
 mailing-handled = Gestita
 mailing-partly-handled =
     Le lettere scaricate sono segnate come gestite. Altre sono fallite nel frattempo: scarichi di nuovo per ottenerle.
+mailing-not-downloaded =
+    Nulla è stato segnato come gestito. Scarichi prima le lettere da spedire per posta. Se ne manca una, la segni nella
+    sua pagina.
 mailing-paper-included = Inclusa. I nomi dei file iniziano con il numero di riga.
 mailing-paper-listed = Non inclusa.
 mailing-paper-missing = Mancante: la nostra copia è stata eliminata o non è leggibile. Stampi la sua.

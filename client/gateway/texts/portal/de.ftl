@@ -51,6 +51,7 @@ portal-signed-in = Schließen Sie diesen Tab und fahren Sie im vorherigen fort.
 portal-new = Neues Einschreiben
 portal-new-short = Verfassen
 portal-name = Absendername
+portal-name-hint = Ohne Angabe: { $name }
 portal-to-hint =
     Sie können eine Liste aus Outlook einfügen. Jeder Empfänger erhält ein eigenes Einschreiben und sieht die anderen
     nicht.
@@ -93,6 +94,12 @@ portal-drafts-kept = Nur Sie sehen Ihre Entwürfe. Diese werden 30 Tage nach der
 portal-discard = Löschen
 portal-preview-invitation = 1. Der Empfänger erhält diese Einladung
 portal-preview-mail = 2. Nach der Annahme sieht er Ihr Einschreiben
+portal-your-letter = Ihr Schreiben, das der Empfänger nach der Annahme sieht
+portal-your-invitation = Zuerst erhält der Empfänger diese Einladung
+portal-replaces = Dies ersetzt das Schreiben an { $recipient }
+portal-replaces-hint =
+    Es gilt dann als erledigt und entfällt beim Postversand. Lassen Sie das Kästchen leer, wenn Sie an jemand anderen
+    schreiben.
 portal-send = Einschreiben senden
 portal-edit = Bearbeiten
 portal-sending =
@@ -144,6 +151,7 @@ portal-quota =
     Der Speicherplatz Ihrer Organisation reicht für dieses Einschreiben nicht aus. Senden Sie kleinere Dateien, oder
     wenden Sie sich an unseren Support.
 portal-upload-failed = Das Hochladen wurde nicht abgeschlossen. Bitte wählen Sie die Datei erneut.
+portal-upload-folder = Ein Ordner lässt sich nicht hinzufügen. Öffnen Sie den Ordner und wählen Sie seine Dateien aus.
 portal-offline = Der Entwurf konnte nicht gespeichert werden. Lassen Sie diese Seite offen und versuchen Sie es erneut.
 portal-too-many-drafts =
     Sie haben bereits { $limit } Entwürfe. Löschen Sie einen in einem anderen Tab und versuchen Sie es erneut.
@@ -161,6 +169,9 @@ portal-doubt-words = Bitte prüfen Sie die Adressen. Folgendes gilt nicht als ei
 portal-doubt-copied =
     Dieser Entwurf wurde samt Anhängen aus einem Schreiben an { $recipient } kopiert. Prüfen Sie, ob alle Empfänger sie
     lesen dürfen.
+portal-doubt-personal =
+    Dieser Entwurf wurde aus einem Schreiben an { $recipient } kopiert und geht nun an eine andere Adresse. Prüfen Sie,
+    was er daraus noch enthält:
 portal-doubt-file = Mehrere Anhänge haben den Namen { $name }.
 portal-doubt-bounced = Das letzte Einschreiben an { $recipient } war unzustellbar. Bitte prüfen Sie die Adresse.
 portal-doubt-unchecked = { $recipient } kann ohne die zusätzliche Prüfung oder Bestätigung annehmen.
@@ -252,6 +263,7 @@ portal-letter-simplified =
     Diese Seite zeigt nur unformatierten Text. Das vollständige Original können Sie herunterladen.
 portal-back = Zurück
 portal-again = Erneut senden
+portal-sent-again = Erneut gesendet an { $recipient }, Sendungsnummer { $number } ({ $status })
 portal-again-simplified =
     Das Original wurde als unformatierter Text übernommen. Bitte prüfen Sie, ob die Nachricht vollständig ist.
 portal-again-options =
@@ -264,6 +276,7 @@ portal-attention-open =
     Weg.
 portal-attention-ended =
     Dieses Einschreiben wurde nicht angenommen. Senden Sie es bei Bedarf erneut oder auf anderem Weg.
+portal-attention-replaced = Dieses Schreiben wurde nicht angenommen, aber bereits erneut gesendet.
 portal-dismiss = Als erledigt markieren
 portal-evidence = Nachweise
 portal-evidence-later = Der Zustellnachweis steht hier bereit, sobald ein Ergebnis vorliegt.
@@ -273,6 +286,10 @@ portal-evidence-certificate = Zustellnachweis (PDF)
 portal-evidence-certificate-hint = Belegt das Ergebnis und seinen Zeitpunkt. Nehmen Sie ihn zu Ihren Akten.
 portal-evidence-posting-certificate = Einlieferungsbeleg (PDF)
 portal-evidence-posting-certificate-hint = Belegt, wann Ihr signiertes Einschreiben spätestens vorlag.
+portal-evidence-translated = Auf { $language } herunterladen
+portal-evidence-untranslatable =
+    Wir können diesen Nachweis nicht mehr in einer anderen Sprache ausstellen. Bitte laden Sie das Original auf der
+    Seite des Schreibens herunter.
 portal-evidence-opening = Inhaltsnachweis
 portal-evidence-opening-hint = Belegt zusammen mit einem Nachweis, was Sie geschrieben haben, auch ohne Annahme.
 portal-kept-until = Verfügbar bis { $time }.

@@ -47,6 +47,7 @@ portal-signed-in = Close this tab and continue in the previous one.
 portal-new = New certified mail
 portal-new-short = Compose
 portal-name = Sender name
+portal-name-hint = If left empty: { $name }
 portal-to-hint = You can paste a list from Outlook. Each recipient gets a separate mail and does not see the others.
 portal-subject = Subject
 portal-text = Message
@@ -85,8 +86,15 @@ portal-drafts = Drafts
 portal-no-drafts = You have no drafts
 portal-drafts-kept = Only you can see your drafts. They are deleted 30 days after the last change.
 portal-discard = Delete
+# The next two are unused. They stay so that providers' files that have them still load.
 portal-preview-invitation = 1. The recipient gets this invitation
 portal-preview-mail = 2. After accepting, the recipient sees your mail
+portal-your-letter = Your letter, which the recipient sees after accepting
+portal-your-invitation = The recipient gets this invitation first
+portal-replaces = This replaces the mail to { $recipient }
+portal-replaces-hint =
+    That mail is then marked as handled, and left out of the letters for the post. Leave the box empty if you are
+    writing to somebody else.
 portal-send = Send certified mail
 portal-edit = Edit
 portal-sending = Your mail is being encrypted. Large files can take a few minutes. This page will show the result.
@@ -128,6 +136,7 @@ portal-daily-limit =
 portal-quota =
     Your organisation does not have enough storage left for this mail. Send smaller files, or contact our support.
 portal-upload-failed = The upload was not completed. Please select the file again.
+portal-upload-folder = A folder cannot be added. Open the folder, and select its files.
 portal-offline = The draft could not be saved. Leave this page open and try again.
 portal-too-many-drafts = You already have { $limit } drafts. Delete one in another tab, then try again.
 portal-already-sent = This draft has already been sent and cannot be changed.
@@ -141,6 +150,9 @@ portal-doubt-name = The sender name looks like another e-mail address, so the in
 portal-doubt-words = Please check the addresses. The following does not count as a separate recipient: { $words }
 portal-doubt-copied =
     This draft was copied from a mail to { $recipient }, with its attachments. Check that all recipients may read them.
+portal-doubt-personal =
+    This draft was copied from a mail to { $recipient }, and now goes to another address. Check what it still has of
+    that mail:
 portal-doubt-file = More than one attachment is named { $name }.
 portal-doubt-bounced = The last mail to { $recipient } could not be delivered. Please check the address.
 portal-doubt-unchecked = { $recipient } can accept without the additional check or confirmation.
@@ -223,6 +235,7 @@ portal-letter-download = Download (.eml)
 portal-letter-simplified = This page shows plain text only. Download the letter to see it complete and as it was sent.
 portal-back = Back
 portal-again = Send again
+portal-sent-again = Sent again to { $recipient }, mail number { $number } ({ $status })
 portal-again-simplified = The original was copied as plain text. Please check that the message is complete.
 portal-again-options = Not all options were copied, such as a reply address or reminders after the new deadline.
 portal-again-check =
@@ -230,6 +243,7 @@ portal-again-check =
 portal-attention-open =
     There is a report on this delivery: see the timeline. If it is urgent, contact the recipient another way.
 portal-attention-ended = This mail was not accepted. You may need to send it again or deliver it another way.
+portal-attention-replaced = This mail was not accepted, but has already been sent again.
 portal-dismiss = Mark as handled
 portal-evidence = Evidence
 portal-evidence-later = The delivery certificate will be available here once the mail has an outcome.
@@ -239,6 +253,9 @@ portal-evidence-certificate = Delivery certificate (PDF)
 portal-evidence-certificate-hint = Proves the outcome and its time. Keep it with your records.
 portal-evidence-posting-certificate = Proof of posting (PDF)
 portal-evidence-posting-certificate-hint = Proves by when your signed mail existed.
+portal-evidence-translated = Download in { $language }
+portal-evidence-untranslatable =
+    We can no longer issue this certificate in another language. Please download the original from the mail's page.
 portal-evidence-opening = Proof of content
 portal-evidence-opening-hint = Together with a certificate, proves what you wrote, even if the mail is not accepted.
 portal-kept-until = Available until { $time }.

@@ -47,6 +47,7 @@ portal-signed-in = Cierre esta pestaña y continúe en la anterior.
 portal-new = Nuevo correo certificado
 portal-new-short = Redactar
 portal-name = Nombre del remitente
+portal-name-hint = Si se deja vacío: { $name }
 portal-to-hint = Puede pegar una lista de Outlook. Cada destinatario recibe un correo propio y no ve a los demás.
 portal-subject = Asunto
 portal-text = Mensaje
@@ -87,6 +88,12 @@ portal-drafts-kept = Solo usted ve sus borradores. Se eliminan 30 días después
 portal-discard = Eliminar
 portal-preview-invitation = 1. El destinatario recibe esta invitación
 portal-preview-mail = 2. Tras aceptar, ve su correo
+portal-your-letter = Su carta, que el destinatario ve tras aceptar
+portal-your-invitation = El destinatario recibe primero esta invitación
+portal-replaces = Este correo sustituye al enviado a { $recipient }
+portal-replaces-hint =
+    El original se marca como resuelto y se excluye de las cartas para el correo postal. Deje la casilla vacía si
+    escribe a otra persona.
 portal-send = Enviar correo certificado
 portal-edit = Editar
 portal-sending =
@@ -132,6 +139,7 @@ portal-quota =
     Su organización no tiene espacio suficiente para este correo. Envíe archivos más pequeños o contacte con nuestro
     soporte.
 portal-upload-failed = La carga no se ha completado. Vuelva a seleccionar el archivo.
+portal-upload-folder = No se puede añadir una carpeta. Abra la carpeta y seleccione sus archivos.
 portal-offline = No se ha podido guardar el borrador. Deje esta página abierta e inténtelo de nuevo.
 portal-too-many-drafts = Ya tiene { $limit } borradores. Elimine uno en otra pestaña e inténtelo de nuevo.
 portal-already-sent = Este borrador ya se ha enviado y no se puede modificar.
@@ -147,6 +155,9 @@ portal-doubt-words = Compruebe las direcciones. Lo siguiente no cuenta como un d
 portal-doubt-copied =
     Este borrador se copió de un correo a { $recipient }, con sus adjuntos. Compruebe que todos los destinatarios pueden
     leerlos.
+portal-doubt-personal =
+    Este borrador se copió de un correo a { $recipient } y ahora va a otra dirección. Compruebe lo que aún conserva de
+    aquel correo:
 portal-doubt-file = Varios adjuntos tienen el nombre { $name }.
 portal-doubt-bounced = El último correo a { $recipient } no se pudo entregar. Compruebe la dirección.
 portal-doubt-unchecked = { $recipient } puede aceptar sin la comprobación ni la confirmación adicionales.
@@ -231,6 +242,7 @@ portal-letter-download = Descargar (.eml)
 portal-letter-simplified = Esta página solo muestra texto sin formato. Descargue la carta para ver el original completo.
 portal-back = Volver
 portal-again = Enviar de nuevo
+portal-sent-again = Enviado de nuevo a { $recipient }, número de envío { $number } ({ $status })
 portal-again-simplified = El original se ha copiado como texto sin formato. Compruebe que el mensaje esté completo.
 portal-again-options =
     No se han copiado todas las opciones, como una dirección de respuesta o recordatorios posteriores al nuevo plazo.
@@ -240,6 +252,7 @@ portal-again-check =
 portal-attention-open =
     Hay un aviso sobre esta entrega: consulte el historial. Si es urgente, contacte con el destinatario por otra vía.
 portal-attention-ended = Este correo no se ha aceptado. Si es necesario, envíelo de nuevo o por otra vía.
+portal-attention-replaced = Este correo no se ha aceptado, pero ya se ha enviado de nuevo.
 portal-dismiss = Marcar como resuelto
 portal-evidence = Pruebas
 portal-evidence-later = El certificado de entrega estará disponible aquí cuando haya un resultado.
@@ -249,6 +262,9 @@ portal-evidence-certificate = Certificado de entrega (PDF)
 portal-evidence-certificate-hint = Acredita el resultado y su fecha. Consérvelo en su archivo.
 portal-evidence-posting-certificate = Prueba de envío (PDF)
 portal-evidence-posting-certificate-hint = Acredita en qué momento existía ya su correo firmado.
+portal-evidence-translated = Descargar en su idioma ({ $language })
+portal-evidence-untranslatable =
+    Ya no podemos emitir este certificado en otro idioma. Descargue el original desde la página del correo.
 portal-evidence-opening = Prueba del contenido
 portal-evidence-opening-hint = Junto con un certificado, acredita lo que escribió, aunque no se acepte el correo.
 portal-kept-until = Disponible hasta el { $time }.

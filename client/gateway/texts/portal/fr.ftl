@@ -50,6 +50,7 @@ portal-signed-in = Fermez cet onglet et continuez dans le précédent.
 portal-new = Nouveau recommandé
 portal-new-short = Rédiger
 portal-name = Nom de l'expéditeur
+portal-name-hint = Si le champ reste vide : { $name }
 portal-to-hint =
     Vous pouvez coller une liste depuis Outlook. Chaque destinataire reçoit son propre courrier et ne voit pas les
     autres.
@@ -93,6 +94,12 @@ portal-drafts-kept =
 portal-discard = Supprimer
 portal-preview-invitation = 1. Le destinataire reçoit cette invitation
 portal-preview-mail = 2. Après acceptation, il voit votre courrier
+portal-your-letter = Votre courrier, que le destinataire voit après acceptation
+portal-your-invitation = Le destinataire reçoit d'abord cette invitation
+portal-replaces = Ce courrier remplace celui à { $recipient }
+portal-replaces-hint =
+    L'original est alors marqué comme traité et exclu des courriers à envoyer par la poste. Laissez la case vide si vous
+    écrivez à quelqu'un d'autre.
 portal-send = Envoyer le recommandé
 portal-edit = Modifier
 portal-sending =
@@ -143,6 +150,7 @@ portal-quota =
     Votre organisation n'a plus assez d'espace pour ce courrier. Envoyez des fichiers plus petits ou contactez notre
     assistance.
 portal-upload-failed = Le transfert n'a pas abouti. Veuillez sélectionner à nouveau le fichier.
+portal-upload-folder = Un dossier ne peut pas être ajouté. Ouvrez le dossier et sélectionnez ses fichiers.
 portal-offline = Le brouillon n'a pas pu être enregistré. Laissez cette page ouverte et réessayez.
 portal-too-many-drafts = Vous avez déjà { $limit } brouillons. Supprimez-en un dans un autre onglet, puis réessayez.
 portal-already-sent = Ce brouillon a déjà été envoyé et ne peut plus être modifié.
@@ -158,6 +166,9 @@ portal-doubt-words = Veuillez vérifier les adresses. Ceci ne compte pas comme u
 portal-doubt-copied =
     Ce brouillon a été copié d'un courrier à { $recipient }, avec ses pièces jointes. Vérifiez que tous les
     destinataires peuvent les lire.
+portal-doubt-personal =
+    Ce brouillon a été copié d'un courrier à { $recipient } et part maintenant à une autre adresse. Vérifiez ce qu'il en
+    contient encore :
 portal-doubt-file = Plusieurs pièces jointes portent le nom { $name }.
 portal-doubt-bounced = Le dernier courrier à { $recipient } n'a pas pu être distribué. Veuillez vérifier l'adresse.
 portal-doubt-unchecked = { $recipient } peut accepter sans la vérification ni la confirmation supplémentaires.
@@ -245,6 +256,7 @@ portal-letter-download = Télécharger (.eml)
 portal-letter-simplified = Cette page n'affiche que le texte brut. Téléchargez le courrier pour voir l'original complet.
 portal-back = Retour
 portal-again = Renvoyer
+portal-sent-again = Renvoyé à { $recipient }, numéro de l'envoi { $number } ({ $status })
 portal-again-simplified = L'original a été repris en texte brut. Veuillez vérifier que le message est complet.
 portal-again-options =
     Certaines options n'ont pas été reprises, comme une adresse de réponse ou des rappels après le nouveau délai.
@@ -255,6 +267,7 @@ portal-attention-open =
     Un signalement concerne cette distribution : voir l'historique. En cas d'urgence, contactez le destinataire
     autrement.
 portal-attention-ended = Ce courrier n'a pas été accepté. Au besoin, renvoyez-le ou utilisez un autre moyen.
+portal-attention-replaced = Ce courrier n'a pas été accepté, mais il a déjà été renvoyé.
 portal-dismiss = Marquer comme traité
 portal-evidence = Preuves
 portal-evidence-later = L'attestation de distribution sera disponible ici dès que l'issue sera connue.
@@ -264,6 +277,10 @@ portal-evidence-certificate = Attestation de distribution (PDF)
 portal-evidence-certificate-hint = Prouve l'issue et sa date. Conservez-la dans vos dossiers.
 portal-evidence-posting-certificate = Preuve de dépôt (PDF)
 portal-evidence-posting-certificate-hint = Prouve à quelle date votre courrier signé existait déjà.
+portal-evidence-translated = Télécharger dans votre langue ({ $language })
+portal-evidence-untranslatable =
+    Nous ne pouvons plus établir cette attestation dans une autre langue. Veuillez télécharger l'original sur la page du
+    courrier.
 portal-evidence-opening = Preuve du contenu
 portal-evidence-opening-hint = Avec une attestation, prouve ce que vous avez écrit, même sans acceptation.
 portal-kept-until = Disponible jusqu'au { $time }.

@@ -46,6 +46,7 @@ portal-signed-in = Chiuda questa scheda e continui in quella precedente.
 portal-new = Nuova raccomandata
 portal-new-short = Scrivi
 portal-name = Nome del mittente
+portal-name-hint = Se lasciato vuoto: { $name }
 portal-to-hint =
     Può incollare un elenco da Outlook. Ogni destinatario riceve una raccomandata separata e non vede gli altri.
 portal-subject = Oggetto
@@ -87,6 +88,12 @@ portal-drafts-kept = Solo lei vede le sue bozze. Vengono eliminate 30 giorni dop
 portal-discard = Elimina
 portal-preview-invitation = 1. Il destinatario riceve questo invito
 portal-preview-mail = 2. Dopo l'accettazione vede la sua raccomandata
+portal-your-letter = La sua lettera, che il destinatario vede dopo l'accettazione
+portal-your-invitation = Il destinatario riceve prima questo invito
+portal-replaces = Questa lettera sostituisce quella a { $recipient }
+portal-replaces-hint =
+    L'originale viene segnato come gestito ed escluso dalle lettere da spedire per posta. Lasci vuota la casella se
+    scrive a un'altra persona.
 portal-send = Invia la raccomandata
 portal-edit = Modifica
 portal-sending =
@@ -134,6 +141,7 @@ portal-quota =
     La sua organizzazione non ha spazio sufficiente per questa raccomandata. Invii file più piccoli o contatti la nostra
     assistenza.
 portal-upload-failed = Il caricamento non è stato completato. Selezioni di nuovo il file.
+portal-upload-folder = Non è possibile aggiungere una cartella. Apra la cartella e selezioni i file che contiene.
 portal-offline = Impossibile salvare la bozza. Lasci aperta questa pagina e riprovi.
 portal-too-many-drafts = Ha già { $limit } bozze. Ne elimini una in un'altra scheda e riprovi.
 portal-already-sent = Questa bozza è già stata inviata e non può essere modificata.
@@ -149,6 +157,9 @@ portal-doubt-words = Verifichi gli indirizzi. Quanto segue non conta come destin
 portal-doubt-copied =
     Questa bozza è stata copiata da un messaggio a { $recipient }, con i suoi allegati. Verifichi che tutti i
     destinatari possano leggerli.
+portal-doubt-personal =
+    Questa bozza è stata copiata da un messaggio a { $recipient } e ora va a un altro indirizzo. Verifichi ciò che ne
+    contiene ancora:
 portal-doubt-file = Più allegati hanno il nome { $name }.
 portal-doubt-bounced = L'ultima raccomandata a { $recipient } non è stata recapitata. Verifichi l'indirizzo.
 portal-doubt-unchecked = { $recipient } può accettare senza la verifica o la conferma aggiuntiva.
@@ -232,6 +243,7 @@ portal-letter-simplified =
     Questa pagina mostra solo testo semplice. Scarichi la lettera per vedere l'originale completo.
 portal-back = Indietro
 portal-again = Invia di nuovo
+portal-sent-again = Inviata di nuovo a { $recipient }, numero dell'invio { $number } ({ $status })
 portal-again-simplified = L'originale è stato copiato come testo semplice. Verifichi che il messaggio sia completo.
 portal-again-options =
     Alcune opzioni non sono state copiate, come un indirizzo di risposta o i promemoria successivi alla nuova scadenza.
@@ -241,6 +253,7 @@ portal-again-check =
 portal-attention-open =
     C'è una segnalazione su questa consegna: veda la cronologia. Se è urgente, contatti il destinatario in altro modo.
 portal-attention-ended = Questa raccomandata non è stata accettata. Se necessario, la invii di nuovo o in altro modo.
+portal-attention-replaced = Questa lettera non è stata accettata, ma è già stata inviata di nuovo.
 portal-dismiss = Segna come gestita
 portal-evidence = Prove
 portal-evidence-later = Il certificato di consegna sarà disponibile qui non appena ci sarà un esito.
@@ -250,6 +263,9 @@ portal-evidence-certificate = Certificato di consegna (PDF)
 portal-evidence-certificate-hint = Prova l'esito e la sua data. Lo conservi nel suo archivio.
 portal-evidence-posting-certificate = Prova di invio (PDF)
 portal-evidence-posting-certificate-hint = Prova entro quando esisteva la sua raccomandata firmata.
+portal-evidence-translated = Scarica nella sua lingua ({ $language })
+portal-evidence-untranslatable =
+    Non possiamo più emettere questo certificato in un'altra lingua. Scarichi l'originale dalla pagina della lettera.
 portal-evidence-opening = Prova del contenuto
 portal-evidence-opening-hint = Insieme a un certificato prova ciò che ha scritto, anche senza accettazione.
 portal-kept-until = Disponibile fino al { $time }.

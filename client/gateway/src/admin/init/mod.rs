@@ -31,6 +31,8 @@ const POSTFIX: [(&str, &str); 5] = [
 ];
 
 const RECIPIENT_CA: &str = "recipient-ca";
+/// A week includes working days, whenever it begins.
+const DEFAULT_DAYS: u64 = 7;
 
 /// The inputs for setting up a new gateway.
 pub struct InitOptions {
@@ -99,7 +101,10 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
     trust::save(&directory.join("cluster.trust"), &cluster)?;
     let for_domain = |template: &str| template.replace("example.org", &domain);
     let data = toml::Value::from(std::path::absolute(&setup.data)?.display().to_string());
+    // The gateway would refuse every mail whose default deadline is beyond the cluster's limit.
+    let max_days = cluster.view().parameters().longest_lifetime.millis() / 86_400_000;
     let config = for_domain(include_str!("gateway.toml"))
+        .replace("DAYS", &max_days.clamp(1, DEFAULT_DAYS).to_string())
         .replace("RECOVERY", &recovery)
         .replace("RECIPIENT_CA", recipient_ca)
         .replace(
@@ -246,6 +251,15 @@ mod tests {
         let recovered = Gateway::open(Config { keys: setup.recovery_key.clone(), ..config }).await.unwrap();
         assert_eq!(recovered.store.mail(&mail.id).await.unwrap().unwrap().subject, "Notice");
         assert!(run(&setup).unwrap_err().to_string().contains("exists already"));
+    }
+
+    #[test]
+    fn recipients_get_a_week_and_a_reminder() {
+        let provider = Provider::new();
+        let setup = setup(&provider, &provider);
+        run(&setup).unwrap();
+        let defaults = Config::read(&setup.directory.join("gateway.toml")).unwrap().provider;
+        assert_eq!((defaults.days, defaults.reminders), (Some(7), Some(vec!["3d".parse().unwrap()])));
     }
 
     #[test]

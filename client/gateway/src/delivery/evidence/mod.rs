@@ -103,15 +103,38 @@ pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
     write_full(gateway, mail).await
 }
 
-async fn write_full(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
-    let (files, name) = (gateway.store.files(), mail.certificate_file());
+/// Like `certificate`, but generated anew and not stored, so that the caller can change `mail.language`.
+pub(crate) async fn unstored_certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Vec<u8>>> {
     let Some(mut parts) = proofs(gateway, mail).await? else { return Ok(None) };
+    if !mail.is_archived {
+        add_content(gateway, mail, &mut parts).await?;
+    }
+    certificate_pdf::write(gateway, &CertifiedMailDetails::of_mail(mail), parts).await
+}
+
+async fn write_full(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
+    let Some(mut parts) = proofs(gateway, mail).await? else { return Ok(None) };
+    let case = CertifiedMailDetails::of_mail(mail);
+    if add_content(gateway, mail, &mut parts).await? {
+        return write_and_store(gateway, &case, parts, &mail.certificate_file()).await;
+    }
+    // Not stored, since the sealed mail may come back.
+    Ok(certificate_pdf::write(gateway, &case, parts).await?.map(Into::into))
+}
+
+/// Adds the letter to a full certificate's inputs. Returns `false` if the sealed mail is missing.
+async fn add_content(
+    gateway: &Gateway,
+    mail: &Mail,
+    parts: &mut DeliveryCertificateInputs,
+) -> anyhow::Result<bool> {
+    let (files, name) = (gateway.store.files(), mail.certificate_file());
     if mail.stage != Stage::Accepted && gateway.config.keeps_content_of(mail) {
         parts.opening = small_opening(gateway, mail).await?;
     }
     let mut sealed = files.read_intact(&mail.sealed_file()).await?;
     let mut is_complete = sealed.is_some();
-    // The certificate that this one replaces may have the last copy of either file.
+    // The stored certificate may have the last copy of either file.
     if let Some(earlier) = files.read_intact(&name).await?
         && let Ok(Some(inside)) =
             tokio::task::spawn_blocking(|| fairpost::delivery_certificate::read(earlier)).await?
@@ -120,14 +143,9 @@ async fn write_full(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Spo
         sealed = sealed.or(inside.sealed.map(Into::into));
         parts.opening = parts.opening.or(inside.opening.map(Into::into));
     }
-    let case = CertifiedMailDetails::of_mail(mail);
     parts.sealed = sealed.filter(can_embed);
-    statements::describe_letter(mail, &mut parts);
-    if is_complete {
-        return write_and_store(gateway, &case, parts, &name).await;
-    }
-    // Not stored, since the sealed mail may come back.
-    Ok(certificate_pdf::write(gateway, &case, parts).await?.map(Into::into))
+    statements::describe_letter(mail, parts);
+    Ok(is_complete)
 }
 
 /// Whether a sealed mail is small enough to be put into a certificate.

@@ -3,6 +3,8 @@
 //!
 //! One task watches a mailing until it has ended. Only a crash repeats a summary, with the same Message-ID.
 
+use std::collections::BTreeSet;
+
 use fairpost::{Address, Span, Timestamp};
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
@@ -21,6 +23,7 @@ const QUIET: Span = Span::from_seconds(30 * 60);
 const LONGEST_POLL: Span = Span::from_seconds(10 * 60);
 const SHORTEST_POLL: Span = Span::from_seconds(1);
 const MAX_LISTED: usize = 20;
+const MAILS_PER_QUERY: usize = 64;
 
 /// Leaves a report to the next summary, if the mail's notifications are summarized. Returns whether the report is to be
 /// mailed all the same, because it came with a message that the sender can read nowhere else.
@@ -199,6 +202,9 @@ impl Summary<'_> {
             let more = (news.len() - MAX_LISTED).to_string();
             blocks.push(TextBlock::Paragraph(texts.format("mailing-summary-more", &[("count", &more)])));
         }
+        if self.watch.told < phase {
+            blocks.extend(self.content_warnings(texts).await?.into_iter().map(TextBlock::Paragraph));
+        }
         if mailing.about.has_passphrases && self.watch.told == Phase::Sending && phase != Phase::Ended {
             blocks.push(say("mailing-passphrases-hint"));
         }
@@ -220,10 +226,31 @@ impl Summary<'_> {
         Ok(blocks)
     }
 
+    /// The warnings that the mails' own notifications would have had, each once.
+    async fn content_warnings(&self, texts: &LocalizedTexts) -> anyhow::Result<Vec<String>> {
+        let mut ids = BTreeSet::new();
+        let mut invalid_pdfs = BTreeSet::new();
+        for rows in self.rows.chunks(MAILS_PER_QUERY) {
+            let mails: Vec<_> = rows.iter().filter_map(|row| row.mail.as_deref()).collect();
+            for Mail { options, .. } in self.gateway.store.mails_by_id(&mails).await? {
+                ids.extend(options.is_name_dropped.then_some("portal-doubt-name"));
+                ids.extend(options.warnings.iter().map(|warning| warning.text_id()));
+                invalid_pdfs.extend(options.invalid_pdfs);
+            }
+        }
+        let mut warnings: Vec<_> = ids.into_iter().map(|id| texts.get(id)).collect();
+        let more = (invalid_pdfs.len() > MAX_LISTED).then(|| "…".to_owned());
+        let names: Vec<_> = invalid_pdfs.into_iter().take(MAX_LISTED).chain(more).collect();
+        if !names.is_empty() {
+            warnings.push(texts.format("notify-invalid-pdf", &[("files", &names.join(", "))]));
+        }
+        Ok(warnings)
+    }
+
     /// The row's latest obstacle, in words.
     async fn obstacle(&self, texts: &LocalizedTexts, row: &RowProgress) -> anyhow::Result<String> {
         let store = &self.gateway.store;
-        if let RowState::Unsent(reason) = row.state {
+        if let Some(reason) = row.state.unsent() {
             let stored = store.mailing_rows(&self.mailing.id, &[row.number]).await?.pop();
             let detail = stored.map(|(_, detail)| detail).unwrap_or_default();
             return Ok(texts.format(&reason.text_id(), &[("reason", &detail)]));

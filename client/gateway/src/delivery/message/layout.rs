@@ -73,7 +73,7 @@ pub(super) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &
                             img src={ "cid:" (LOGO_ID) } alt="" height="40"
                                 style="max-width:200px;object-fit:contain;margin-right:12px;padding:4px;border-radius:4px;background:#ffffff;vertical-align:middle";
                         }
-                        (heading.name)
+                        span style="display:inline-block" { (heading.name) }
                     }
                     h1 style="margin:0 0 16px;font-size:22px;line-height:1.3" { (title) }
                     @for block in blocks { (block_html(brand, block)) }

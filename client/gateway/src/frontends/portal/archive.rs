@@ -17,6 +17,7 @@ use axum::response::IntoResponse as _;
 use fairpost::delivery_certificate;
 use tokio::task::spawn_blocking;
 
+use super::replacement::{self, Replacements};
 use super::search::Search;
 use super::visit::{Answer, User};
 use super::{documents, export};
@@ -66,12 +67,14 @@ impl<'a> Archive<'a> {
     /// Adds mails that the user may see. `marked` has the ids of those that need attention.
     pub(super) async fn add(&mut self, mails: &[Mail], marked: &[String]) -> anyhow::Result<()> {
         let user = self.user;
+        let replacements = Replacements::read(user, mails).await?;
         for mail in mails {
             let mut record = Record { user, mail, files: Vec::new(), remarks: Vec::new() };
             let certificate = Box::pin(record.add_certificate()).await;
             let name = self.write(&mut record, certificate, "portal-zip-missing").await?;
             let content = Box::pin(record.add_content()).await;
             self.write(&mut record, content, "portal-zip-content-missing").await?;
+            record.remarks.extend(replacements.of(mail).iter().map(|copy| replacement::remark(user, copy)));
             let row = export::row(user, mail, marked, &[name, record.remarks.join(" | ")]);
             self.index.write_all(&export::lines(user, vec![row])?)?;
         }

@@ -111,11 +111,40 @@ form.addEventListener("input", ({ target }) => {
 
 form.addEventListener("change", ({ target }) => {
   if (target.type !== "file") return;
+  part(target, "refusal").textContent = "";
+  if (target.name === "table_file") {
+    if (target.files.length) form.requestSubmit(part(target, "load"));
+    return;
+  }
   const files = [...target.files];
   target.value = "";
-  part(target, "refusal").textContent = "";
   uploads += 1;
   queue = queue.then(() => upload(files, target));
+});
+
+// The file input that takes the files of a drag event, if any.
+function dropTarget({ target, dataTransfer }) {
+  if (!dataTransfer.types.includes("Files")) return undefined;
+  return target.id === "table" ? find("#table_file") : inputs.find((input) => input === target);
+}
+
+form.addEventListener("dragover", (event) => {
+  if (dropTarget(event)) event.preventDefault();
+});
+
+form.addEventListener("drop", (event) => {
+  const input = dropTarget(event);
+  if (!input) return;
+  event.preventDefault();
+  const { items, files } = event.dataTransfer;
+  if ([...items].some((item) => item.webkitGetAsEntry()?.isDirectory)) {
+    part(input, "refusal").textContent = form.dataset.folder;
+  } else if (files.length > 1 && !input.multiple) {
+    part(input, "refusal").textContent = input.dataset.several;
+  } else {
+    input.files = files;
+    input.dispatchEvent(new Event("change", { bubbles: true }));
+  }
 });
 
 // The page is left only once its text and its files are stored, or for the page that keeps them and offers a choice.
@@ -126,7 +155,7 @@ form.addEventListener("submit", (event) => {
   const wasUploading = uploads > 0;
   queue = queue.then(async () => {
     if (event.submitter?.name === "replace") find("#revision").value = event.submitter.value;
-    const isRefused = wasUploading && inputs.some((input) => part(input, "refusal").textContent);
+    const isRefused = wasUploading && inputs.some((input) => input.multiple && part(input, "refusal").textContent);
     if (isRefused || ((await save()) && !isOutdated)) return;
     isLeaving = true;
     form.action = action;

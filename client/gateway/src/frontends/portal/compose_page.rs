@@ -38,6 +38,10 @@ pub(super) async fn render(
     let path = format!("/drafts/{}", draft.id);
     let senders: Vec<_> =
         user.mailboxes.iter().map(|mailbox| (mailbox.to_string(), mailbox.to_string())).collect();
+    let sender = user.mailbox(draft.fields.get("from")).unwrap_or(&user.address);
+    let name_hint =
+        letter::firm_name(user, sender).map(|name| user.say_with("portal-name-hint", "name", name));
+    let text_hint = if is_mailing { "mailing-text-hint" } else { "portal-text-hint" };
     let content = html! {
         .heading { h1 { (title) } }
         (form.summary())
@@ -56,18 +60,18 @@ pub(super) async fn render(
         // With autocomplete, Back would put the old text into a form of the current version.
         form #compose .columns method="post" action=(path) enctype="multipart/form-data" autocomplete="off"
             data-saved=(user.say("portal-saved")) data-offline=(user.say("portal-offline"))
-            data-failed=(user.say("portal-upload-failed")) {
+            data-failed=(user.say("portal-upload-failed")) data-folder=(user.say("portal-upload-folder")) {
             input #revision type="hidden" name="revision" value=(version.base);
             @for (name, _) in send_again::LOSSES { (form.hidden(name)) }
             (form.hidden(send_again::COPIED_FOR))
             section.card {
                 .pair {
                     (form.select("from", "label-from", None, &senders))
-                    (form.input("sender_name", "text", "portal-name", None))
+                    (form.explained_input("sender_name", "text", "portal-name", name_hint))
                 }
                 @if !is_mailing { (form.textarea("to", 2, "label-to", Some("portal-to-hint"))) }
                 (form.input("subject", "text", "portal-subject", None))
-                (form.textarea("text", 10, "portal-text", Some("portal-text-hint")))
+                (form.textarea("text", 10, "portal-text", Some(text_hint)))
             }
             section.card.side { (options(user, &form)) }
             // After all other fields, so that those have arrived when a file is refused.
@@ -84,7 +88,7 @@ pub(super) async fn render(
                 a #renew hidden href="/sign-in?next=/signed-in" target="_blank" { (user.say("portal-sign-in-tab")) }
             }
         }
-        script type="module" { (PreEscaped(layout::SCRIPT)) }
+        script type="module" { (PreEscaped(layout::COMPOSE_SCRIPT)) }
     };
     layout::page(user, status, &title, &content)
 }

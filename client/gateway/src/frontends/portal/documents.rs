@@ -2,11 +2,12 @@
 
 use axum::Extension;
 use axum::extract::Path;
+use axum::http::StatusCode;
 use fairpost::Timestamp;
 use maud::{Markup, html};
 
-use super::search;
 use super::visit::{Answer, Failure, User};
+use super::{layout, search};
 use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
 use crate::delivery::evidence;
 use crate::frontends::http_transfer;
@@ -55,8 +56,10 @@ impl Documents {
 
     /// Asks for the downloads without which the sender can't prove the content.
     pub(super) fn requests(&self, user: &User, mail: &Mail) -> Markup {
+        // A mailing's page and its last summary ask for all its evidence at once.
+        let is_unexpected = self.is_only_copy && !mail.options.is_summarized();
         html! {
-            @if self.has_opening && self.is_only_copy && mail.stage != Stage::Accepted {
+            @if self.has_opening && is_unexpected && mail.stage != Stage::Accepted {
                 p.warning {
                     span { (user.say("portal-opening-unmailed")) " " (self.opening_kept_until(user, mail)) }
                     (link(user, mail, "opening"))
@@ -91,6 +94,7 @@ impl Documents {
                             (user.say(&format!("portal-evidence-{kind}-hint")))
                             @if kind == "opening" { " " (self.opening_kept_until(user, mail)) }
                         }
+                        @if kind != "opening" { (translation_link(user, mail, kind)) }
                     } }
                 }
                 @if !self.has_opening {
@@ -163,6 +167,20 @@ fn link(user: &User, mail: &Mail, kind: &str) -> Markup {
     html! { a href={ "/mails/" (mail.exchange) "/evidence/" (kind) } { (label) } }
 }
 
+/// Offers a certificate in the portal's language, if the mail has another one.
+fn translation_link(user: &User, mail: &Mail, kind: &str) -> Markup {
+    let code = user.texts.code();
+    html! {
+        @if user.gateway().texts.get(&mail.language).code() != code {
+            p.hint {
+                a href={ "/mails/" (mail.exchange) "/evidence/" (kind) "?language=" (code) } {
+                    (user.say_with("portal-evidence-translated", "language", user.say("language-name")))
+                }
+            }
+        }
+    }
+}
+
 fn future_date(user: &User, end: Timestamp) -> Option<String> {
     (user.now < end).then(|| user.texts.last_whole_day(user.now, end))
 }
@@ -183,6 +201,8 @@ pub(super) async fn download(
     Path((id, kind)): Path<(String, String)>,
 ) -> Answer {
     let (mail, gateway, files) = (search::visible(&user, &id).await?, user.gateway(), user.store().files());
+    let language = gateway.texts.find(user.query.get("language")).map(|texts| texts.code().to_owned());
+    let mail = Mail { language: language.clone().unwrap_or(mail.language), ..mail };
     let delayed = |error: anyhow::Error| {
         tracing::warn!("cannot create a delivery certificate now: {error:#}");
         Failure::NotReady
@@ -190,6 +210,15 @@ pub(super) async fn download(
     let (content, media_type, extension) = match kind.as_str() {
         "posting" | "posting-certificate" if is_posting(&user, &mail).await? => {
             return Err(Failure::NotReady);
+        }
+        "certificate" if language.is_some() && mail.stage.is_end() => {
+            let Some(pdf) =
+                Box::pin(evidence::unstored_certificate(gateway, &mail)).await.map_err(delayed)?
+            else {
+                let text = "portal-evidence-untranslatable";
+                return Ok(layout::notice(&user, StatusCode::NOT_FOUND, "portal-error-title", text));
+            };
+            (Some(pdf.into()), PDF, "pdf")
         }
         "certificate" => {
             (Box::pin(evidence::certificate(gateway, &mail)).await.map_err(delayed)?, PDF, "pdf")
@@ -205,6 +234,7 @@ pub(super) async fn download(
         "sealed" => (files.read(&mail.sealed_file()).await?, BINARY, "fairpost"),
         _ => return Err(Failure::NotFound),
     };
+    let kind = language.map_or_else(|| kind.clone(), |code| format!("{kind}-{code}"));
     let name = file_name(&user, &mail, &kind, extension);
     Ok(http_transfer::download(&user.headers, &name, media_type, content.ok_or(Failure::NotFound)?).await?)
 }

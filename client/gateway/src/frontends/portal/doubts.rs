@@ -1,23 +1,28 @@
 //! What the preview warns of: all that is allowed, but known to be doubtful.
 
 use std::collections::BTreeSet;
+use std::io::Read as _;
 
 use fairpost::Address;
+use fairpost::draft::FileKind;
+use futures::future::try_join_all;
 use maud::{Markup, html};
+use tokio::task::spawn_blocking;
 
 use super::letter::Letter;
 use super::search::Search;
 use super::visit::{Failure, User};
-use super::{deadline, send_again};
+use super::{compose_page, deadline, send_again};
 use crate::common::idn::readable;
 use crate::model::address_list::{ambiguous_words, has_several_address_columns};
 use crate::model::{AddressOrDomain, Mail, Stage, display_line, domain, mistyped_domain};
 use crate::storage::store::paginated_queries::MailFilter;
-use crate::storage::store::portal_drafts::Fields;
+use crate::storage::store::portal_drafts::{DraftFile, Fields, draft_file_name};
 
 const MAX_QUOTED_CHARS: usize = 500;
 /// How many of the newest open mails to a recipient are compared with the letter.
 const MAX_COMPARED: u32 = 200;
+const CONCURRENT_READS: usize = 16;
 
 pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Result<Markup, Failure> {
     let mut doubts = send_again::warnings(user, fields);
@@ -37,12 +42,7 @@ pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Resul
         doubts.extend(copies.filter_map(|copy| mistyped(user, &copy)));
         doubts.extend(preview.options.is_name_dropped.then(|| user.say("portal-doubt-name")));
     }
-    if let Some(first) = fields.filled(send_again::COPIED_FOR)
-        && letter.recipients.len() > 1
-        && !letter.files.is_empty()
-    {
-        doubts.push(user.say_with("portal-doubt-copied", "recipient", first));
-    }
+    doubts.extend(invalid_pdfs(user, &letter.files).await?);
     let mut names = BTreeSet::new();
     for file in &letter.files {
         if !names.insert(file.name.to_lowercase()) {
@@ -73,6 +73,30 @@ pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Resul
             }
         }
     })
+}
+
+/// The warning that names the files that are PDFs only by their names.
+pub(super) async fn invalid_pdfs(user: &User, files: &[DraftFile]) -> Result<Option<String>, Failure> {
+    let mut names = Vec::new();
+    for batch in files.chunks(CONCURRENT_READS) {
+        let results = try_join_all(batch.iter().map(|file| is_invalid_pdf(user, file))).await?;
+        let invalid = batch.iter().zip(results).filter(|(_, is_invalid)| *is_invalid);
+        names.extend(invalid.map(|(file, _)| file.name.as_str()));
+    }
+    Ok((!names.is_empty()).then(|| user.say_with("notify-invalid-pdf", "files", names.join(", "))))
+}
+
+async fn is_invalid_pdf(user: &User, file: &DraftFile) -> Result<bool, Failure> {
+    if !compose_page::is_pdf(file) {
+        return Ok(false);
+    }
+    // Sending reports a lost file.
+    let Some(content) = user.store().files().read_usable(&draft_file_name(&file.id)).await? else {
+        return Ok(false);
+    };
+    let mut head = Vec::new();
+    let read = move || content.take(FileKind::PDF_HEAD_BYTES as u64).read_to_end(&mut head).map(|_| head);
+    Ok(FileKind::lacks_pdf_header(&file.name, "application/pdf", &spawn_blocking(read).await??))
 }
 
 /// What the two addresses alone give reason for. Several recipients can have the same warning.
@@ -118,8 +142,6 @@ pub(super) async fn open_mails(
             open.extend(user.store().mails_of(&owner, &filter, None, MAX_COMPARED).await?);
         }
     }
-    open.retain(|mail| {
-        mail.is_open() && user.now < mail.expires && mail.subject == subject && user.may_see(mail)
-    });
+    open.retain(|mail| mail.is_answerable(user.now) && mail.subject == subject && user.may_see(mail));
     Ok(open)
 }

@@ -98,7 +98,7 @@ async fn store(
     {
         return Ok(Some((String::new(), problem)));
     }
-    Ok(refusal.map(|refusal| (upload.last_field().to_owned(), refusal)))
+    Ok(refusal.map(|refusal| (upload.last_field.to_owned(), refusal)))
 }
 
 /// Stores the fields and advances `version`, or says why not.

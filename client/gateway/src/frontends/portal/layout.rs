@@ -13,7 +13,8 @@ use crate::delivery::brand::Brand;
 use crate::model::{Mail, Stage};
 
 const STYLE: &str = concat!(include_str!("style.css"), include_str!("mailing/style.css"));
-pub(super) const SCRIPT: &str = include_str!("compose.js");
+pub(super) const COMPOSE_SCRIPT: &str = include_str!("compose.js");
+pub(super) const PROGRESS_SCRIPT: &str = include_str!("mailing/progress.js");
 
 pub(super) fn page(visit: &Visit, status: StatusCode, title: &str, content: &Markup) -> Response {
     let (brand, language) = (&visit.brand, visit.texts.code());
@@ -32,12 +33,12 @@ pub(super) fn page(visit: &Visit, status: StatusCode, title: &str, content: &Mar
             body { (header(visit)) main { (content) } (footer(visit)) }
         }
     };
-    let [style, script] =
-        [style.as_str(), SCRIPT].map(|source| BASE64_STANDARD.encode(Sha256::digest(source)));
+    let [style, compose, progress] = [style.as_str(), COMPOSE_SCRIPT, PROGRESS_SCRIPT]
+        .map(|source| BASE64_STANDARD.encode(Sha256::digest(source)));
     // Without `form-action`, which would also block the redirect to an OpenID provider.
     let policy = format!(
         "default-src 'none'; base-uri 'none'; frame-ancestors 'none'; img-src data:; connect-src 'self'; \
-         style-src 'sha256-{style}'; script-src 'sha256-{script}'"
+         style-src 'sha256-{style}'; script-src 'sha256-{compose}' 'sha256-{progress}'"
     );
     let headers = [(CONTENT_SECURITY_POLICY, policy.as_str()), (CONTENT_LANGUAGE, language)];
     (status, headers, Html(page.into_string())).into_response()

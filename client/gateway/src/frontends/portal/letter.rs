@@ -20,7 +20,7 @@ use crate::model::{
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields, Progress, draft_file_name};
 
-const MAX_RECIPIENTS: usize = 100;
+pub(super) const MAX_RECIPIENTS: usize = 100;
 /// With a heading, a list of the greatest length has no more.
 const MAX_QUOTED_ROWS: usize = MAX_RECIPIENTS + 1;
 const MAX_COPIES: usize = 10;
@@ -43,6 +43,15 @@ pub(super) fn required_factor<'u>(user: &'u User, sender: &Address) -> Option<&'
         .config
         .setting(sender, |profile| profile.factor.as_deref())
         .filter(|factor| *factor != "none")
+}
+
+/// The configured name of the sender's domain. The provider's name is never a customer's.
+pub(super) fn firm_name(user: &User, sender: &Address) -> Option<String> {
+    user.gateway().brands.of(Some(sender)).customer.as_ref().map(|firm| firm.name.clone())
+}
+
+pub(super) fn sender_name(user: &User, fields: &Fields, sender: &Address) -> Option<String> {
+    Some(line(fields, "sender_name")).filter(|name| !name.is_empty()).or_else(|| firm_name(user, sender))
 }
 
 /// The fields of a new draft, from the settings of the sender's domain.
@@ -85,7 +94,7 @@ impl Letter {
             return Ok(Err(vec![explain(user, &letter.subject, &letter.sender, &rejection)]));
         }
         for recipient in recipients {
-            // Their names are enough for the warnings.
+            // `doubts::invalid_pdfs` reads the contents, once for all recipients.
             let files =
                 letter.files.iter().map(|file| letter_file(&file.name, SpooledBuffer::new())).collect();
             let submission = letter.submission(user, draft, &recipient, files).await?;
@@ -120,7 +129,7 @@ impl Letter {
         mut files: Vec<LetterFile>,
     ) -> anyhow::Result<SubmittedMail> {
         let (fields, key) = (&draft.fields, format!("portal {} {recipient}", draft.id));
-        let name = Some(line(fields, "sender_name")).filter(|name| !name.is_empty());
+        let name = sender_name(user, fields, &self.sender);
         let letter = certify_mail::Letter {
             from: Mailbox { name, address: self.sender.clone() },
             to: Mailbox { name: None, address: recipient.clone() },

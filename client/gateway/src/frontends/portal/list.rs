@@ -8,6 +8,7 @@ use maud::{Markup, html};
 
 use super::form::{FormView, Problem};
 use super::layout;
+use super::replacement::{self, Replacements};
 use super::search::{self, FILTERS, Found, Search};
 use super::visit::{Answer, Failure, User, link};
 use crate::common::idn::readable;
@@ -69,6 +70,7 @@ pub(super) async fn show(Extension(user): Extension<User>) -> Answer {
     marked.extend(urgent.iter().map(|mail| mail.id.clone()));
     let is_empty = mails.is_empty();
     mails.retain(|mail| !urgent.contains(mail));
+    let replacements = Replacements::read(&user, &[urgent.as_slice(), &mails].concat()).await?;
     let (title, new) =
         (user.say("portal-sent-mail"), link("/new", &[("mailbox", user.query.get("mailbox"))]));
     let content = html! {
@@ -97,7 +99,7 @@ pub(super) async fn show(Extension(user): Extension<User>) -> Answer {
         @if !urgent.is_empty() {
             section.card.flush.urgent {
                 h2 { (user.say("portal-attention")) }
-                (table(&user, &urgent, &marked))
+                (table(&user, &urgent, &marked, &replacements))
                 p.pages {
                     @for tab in covered.iter().filter(|tab| tab.urgent.next.is_some()) {
                         a href=(tab.link("attention")) {
@@ -109,7 +111,7 @@ pub(super) async fn show(Extension(user): Extension<User>) -> Answer {
         }
         section.card.flush {
             @if is_filtered || !is_empty { (filters(&user, &scope, &problems, is_filtered)) }
-            @if !mails.is_empty() { (table(&user, &mails, &marked)) }
+            @if !mails.is_empty() { (table(&user, &mails, &marked, &replacements)) }
             @if is_empty && is_filtered {
                 .empty {
                     h2 { (user.say("portal-no-match")) }
@@ -158,7 +160,7 @@ fn filters(user: &User, scope: &AddressOrDomain, problems: &[Problem], is_filter
 }
 
 /// `marked` has the ids of the mails that need attention.
-pub(super) fn table(user: &User, mails: &[Mail], marked: &[String]) -> Markup {
+pub(super) fn table(user: &User, mails: &[Mail], marked: &[String], replacements: &Replacements) -> Markup {
     html! {
         table {
             thead { tr {
@@ -179,6 +181,7 @@ pub(super) fn table(user: &User, mails: &[Mail], marked: &[String]) -> Markup {
                                 @if !name.is_empty() { bdi { (name) } " · " }
                                 (readable(mail.recipient.as_str()))
                             }
+                            (replacement::links(user, "hint", &replacements.of(mail)))
                         }
                         td { (mail.options.reference.as_deref().unwrap_or_default()) }
                         td.soft {

@@ -10,6 +10,7 @@ use maud::{Markup, html};
 
 use super::documents::Documents;
 use super::form::{self, FormView, Problem};
+use super::replacement::{self, Replacements};
 use super::search::visible;
 use super::visit::{Answer, Failure, User, link, redirect};
 use super::{layout, send_again, timeline};
@@ -33,6 +34,8 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let (entries, title) = (store.timeline(&mail.exchange).await?, layout::title(&user, &mail));
     let documents = Box::pin(Documents::of(&user, &mail, &entries)).await?;
     let timeline = timeline::render(&user, &mail, &entries, &store.staff_actions(&mail).await?);
+    let replacements = Replacements::read(&user, std::slice::from_ref(&mail)).await?.of(&mail);
+    let advice = advice(&user, &mail, !replacements.is_empty());
     let mut facts = vec![
         ("label-from", readable(mail.sender.as_str()).to_string()),
         ("portal-sent-by", timeline::sent_by(&mail).unwrap_or_default()),
@@ -75,16 +78,14 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         @if is_withdrawing { p.note role="status" { (user.say("portal-withdrawing")) } }
         @if needs_attention {
             form.warning method="post" action={ (path) "/dismiss?seen=" (latest_problem(&mail, &entries)) } {
-                span { (advice(&user, &mail)) }
+                span { (advice) }
                 button.second { (user.say("portal-dismiss")) }
             }
         } @else if mail.undecidable_since().is_some() {
-            p.warning { (advice(&user, &mail)) }
+            p.warning { (advice) }
         }
-        @for warning in &mail.options.warnings { p.warning { (user.say(warning.text_id())) } }
-        @if !mail.options.invalid_pdfs.is_empty() {
-            p.warning { (user.say_with("notify-invalid-pdf", "files", mail.options.invalid_pdfs.join(", "))) }
-        }
+        (replacement::links(&user, "note", &replacements))
+        @for warning in content_warnings(&user, &mail.options) { p.warning { (warning) } }
         @if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = factor {
             p.note { (user.say_with("notify-passphrase", "recipient", &mail.recipient)) " " code { (passphrase) } }
         }
@@ -100,7 +101,16 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     Ok(page)
 }
 
-fn advice(user: &User, mail: &Mail) -> String {
+pub(super) fn content_warnings(user: &User, options: &MailOptions) -> Vec<String> {
+    let files = Some(options.invalid_pdfs.join(", ")).filter(|files| !files.is_empty());
+    let invalid_pdfs = files.map(|files| user.say_with("notify-invalid-pdf", "files", files));
+    options.warnings.iter().map(|warning| user.say(warning.text_id())).chain(invalid_pdfs).collect()
+}
+
+fn advice(user: &User, mail: &Mail, is_replaced: bool) -> String {
+    if is_replaced && mail.stage.is_end() && mail.stage != Stage::Accepted {
+        return user.say("portal-attention-replaced");
+    }
     if mail.undecidable_since().is_some() {
         return user.say_with("report-undecidable", "recipient", &mail.recipient);
     }

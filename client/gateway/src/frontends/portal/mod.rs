@@ -9,6 +9,7 @@
 //! | `search`, `list`, `export`, `archive` | the sent mails, also as CSV and as a ZIP file of certificates |
 //! | `mail`, `timeline`, `documents` | one mail with its evidence |
 //! | `stored_letter`, `own_letter`, `send_again` | reads its letter; shows it; makes a draft of it |
+//! | `personal_details`, `replacement` | warns of what is personal in that draft; links the new mail to the old one |
 //! | `mailing` | a draft with a table, whose rows get files of their own |
 //!
 //! # Guarantees
@@ -18,7 +19,7 @@
 //! - That excludes what somebody else wrote to her or to one of her mailboxes, until it is accepted.
 //! - Each request takes the user's rights from the configuration; a session holds none.
 //! - All state is in the database and the file store, so any gateway can answer any request.
-//! - Every page works without scripts. The only script saves drafts and shows the progress of uploads.
+//! - Every page works without scripts. One script saves drafts and uploads files, the other shows a mailing's progress.
 
 mod archive;
 mod compose_page;
@@ -36,7 +37,9 @@ mod mail;
 mod mailing;
 mod openid;
 mod own_letter;
+mod personal_details;
 mod preview;
+mod replacement;
 mod request_guard;
 mod search;
 mod send;

@@ -1,4 +1,4 @@
-//! Shows a draft as its first recipient will see it: the invitation, and then the mail.
+//! Shows a draft as its first recipient will see it: the mail, and its invitation.
 
 use axum::Extension;
 use axum::extract::Path;
@@ -8,11 +8,13 @@ use maud::{Markup, html};
 
 use super::draft_state::{self, Version};
 use super::letter::Letter;
+use super::replacement::Replaceable;
 use super::visit::{Answer, User, redirect};
-use super::{compose_page, deadline, doubts, layout, mail};
+use super::{compose_page, deadline, doubts, layout, mail, personal_details};
 use crate::delivery::certify_mail::Preview;
 use crate::delivery::message::{RecipientInvitationMail, TextBlock};
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::portal_drafts::DraftFile;
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
     let (draft, path) = (draft_state::own(&user, &id).await?, format!("/drafts/{id}"));
@@ -38,46 +40,64 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let (sent, title) = (draft_state::sent_mails(&user, &draft).await?, user.say("portal-review"));
     let recipients: Vec<_> =
         letter.recipients.iter().map(|(address, _)| crate::common::idn::readable(address.as_str())).collect();
-    let mut facts = vec![("label-from", letter.sender.to_string()), ("label-to", recipients.join("\n"))];
+    let file_names: Vec<_> = letter.files.iter().map(|file| file.name.as_str()).collect();
+    let mut facts = vec![
+        ("label-from", letter.sender.to_string()),
+        ("label-to", recipients.join("\n")),
+        ("read-files", file_names.join("\n")),
+    ];
     if let Some((_, preview)) = letter.recipients.first() {
         facts.extend(mail::option_facts(&user, user.now, preview.expires, &preview.options));
     }
     let doubts = Box::pin(doubts::find(&user, &draft.fields, &letter)).await?;
+    let replaceable = Box::pin(Replaceable::of(&user, &draft)).await?;
     let content = html! {
         .heading { h1 { (title) } }
         @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-changed")) } }
         (draft_state::partly_sent(&user, &sent))
+        (personal_details::warning(&user, &draft, &letter))
         (doubts)
         .columns {
-            div {
-                @if let Some((recipient, preview)) = letter.recipients.first() {
-                    section.card {
-                        h2 { (user.say("portal-preview-invitation")) }
-                        (invitation(&user, &letter.sender, &letter.language, recipient, preview))
-                    }
-                }
-                section.card {
-                    h2 { (user.say("portal-preview-mail")) }
-                    .sheet {
-                        h3 dir="auto" { (letter.subject) }
-                        p.plain { (draft.fields.typed("text")) }
-                        ul.rows { @for file in &letter.files { li { (compose_page::file_link(&user, &path, file)) } } }
-                    }
-                }
-            }
+            (letter_card(&user, &path, &letter.subject, draft.fields.typed("text"), &letter.files))
             section.card.side {
                 h2 { (user.say("portal-details")) }
                 (layout::facts(&user, &facts))
-                form.actions method="post" action={ (path) "/send" } {
+                form method="post" action={ (path) "/send" } {
                     input type="hidden" name="revision" value=(draft.changed.millis());
                     @if deadline::is_short(&user, &draft.fields) { input type="hidden" name="short" value="1"; }
-                    button { (user.say("portal-send")) }
-                    a.button.second href=(path) { (user.say("portal-edit")) }
+                    @if let Some(original) = &replaceable { (original.checkbox(&user)) }
+                    .actions {
+                        button { (user.say("portal-send")) }
+                        a.button.second href=(path) { (user.say("portal-edit")) }
+                    }
                 }
+            }
+            @if let Some((recipient, preview)) = letter.recipients.first() {
+                section.card { (invitation(&user, &letter.sender, &letter.language, recipient, preview)) }
             }
         }
     };
     Ok(layout::page(&user, StatusCode::OK, &title, &content))
+}
+
+/// The files come before the text, which may be long.
+pub(super) fn letter_card(
+    user: &User,
+    draft_path: &str,
+    subject: &str,
+    text: &str,
+    files: &[DraftFile],
+) -> Markup {
+    html! {
+        section.card {
+            h2 { (user.say("portal-your-letter")) }
+            .sheet {
+                h3 dir="auto" { (subject) }
+                ul.rows { @for file in files { li { (compose_page::file_link(user, draft_path, file)) } } }
+                p.plain { (text) }
+            }
+        }
+    }
 }
 
 pub(super) fn invitation(
@@ -104,6 +124,7 @@ pub(super) fn invitation(
     let message =
         if preview.is_link_only { invitation.link_only() } else { invitation.message(SpooledBuffer::new()) };
     html! {
+        h2 { (user.say("portal-your-invitation")) }
         p.soft { (user.say("portal-subject")) ": " span lang=(texts.code()) { (message.subject) } }
         .sheet lang=(texts.code()) {
             p.brand { (layout::logo_and_name(&brand)) }

@@ -20,8 +20,9 @@ use tokio::time::{sleep, timeout};
 use super::draft_state::{self, sent_mails};
 use super::form::{self, Problem};
 use super::letter::Letter;
+use super::replacement::Replacements;
 use super::visit::{Answer, Failure, User, redirect};
-use super::{deadline, layout, list};
+use super::{deadline, layout, list, replacement};
 use crate::delivery::certify_mail::certify;
 use crate::storage::store::portal_drafts::Draft;
 
@@ -46,16 +47,17 @@ pub(super) async fn send(
         return Ok(redirect(&format!("/drafts/{id}/preview")));
     }
     if draft_state::is_editable(&user, &draft) && user.store().lease_draft(&draft, lease).await? {
+        let replaces = fields.filled("replaces").map(|choice| choice == "yes");
         // The outcome is stored with the draft.
-        let _ = timeout(WAIT, tokio::spawn(run(user, Draft { lease, ..draft }))).await;
+        let _ = timeout(WAIT, tokio::spawn(run(user, Draft { lease, ..draft }, replaces))).await;
     }
     Ok(redirect(&format!("/drafts/{id}")))
 }
 
-async fn run(user: User, mut draft: Draft) -> Result<(), Failure> {
+async fn run(user: User, mut draft: Draft, replaces: Option<bool>) -> Result<(), Failure> {
     let renewing = Box::pin(keep_lease(&user, draft.clone()));
     let outcome = tokio::select! {
-        outcome = Box::pin(certify_all(&user, &mut draft)) => outcome,
+        outcome = Box::pin(certify_all(&user, &mut draft, replaces)) => outcome,
         never = renewing => match never {},
     };
     match outcome {
@@ -77,7 +79,11 @@ async fn keep_lease(user: &User, mut draft: Draft) -> Infallible {
     }
 }
 
-async fn certify_all(user: &User, draft: &mut Draft) -> Result<Vec<Problem>, Failure> {
+async fn certify_all(
+    user: &User,
+    draft: &mut Draft,
+    replaces: Option<bool>,
+) -> Result<Vec<Problem>, Failure> {
     // An edit long after a failed attempt makes a new letter, with a new date.
     if draft.changed.millis() > draft.progress.date + RETRY_WINDOW.millis() {
         draft.progress.date = 0;
@@ -110,6 +116,12 @@ async fn certify_all(user: &User, draft: &mut Draft) -> Result<Vec<Problem>, Fai
         }
         user.store().save_draft_progress(draft).await?;
     }
+    if draft.progress.original.is_some() {
+        Box::pin(replacement::record(user, draft, replaces)).await?;
+        // The progress outlasts the draft's content.
+        draft.progress.original = None;
+        user.store().save_draft_progress(draft).await?;
+    }
     Ok(Vec::new())
 }
 
@@ -130,7 +142,7 @@ pub(super) async fn result(user: &User, draft: &Draft) -> Answer {
     let content = html! {
         .heading { h1 { (title) } a.button href="/new" { (user.say("portal-new")) } }
         p.success role="status" { (user.say("portal-done-sent")) }
-        .card.flush { (list::table(user, &mails, &[])) }
+        .card.flush { (list::table(user, &mails, &[], &Replacements::default())) }
     };
     Ok(layout::page(user, StatusCode::OK, &title, &content))
 }

@@ -15,10 +15,10 @@ use super::draft_state::{self, MAX_DRAFTS};
 use super::stored_letter::{self, Outline, Part, StoredLetter};
 use super::upload::{MAX_FILES, Room};
 use super::visit::{Answer, Failure, User, redirect};
-use super::{deadline, layout, letter, search};
+use super::{deadline, layout, letter, replacement, search};
 use crate::common::idn::readable;
 use crate::model::{Mail, SecondFactor, random_id, reference};
-use crate::storage::store::portal_drafts::{Draft, Fields};
+use crate::storage::store::portal_drafts::{Draft, Fields, Original};
 
 /// The hidden fields that say what a copy lacks, each with its text.
 pub(super) const LOSSES: [(&str, &str); 3] = [
@@ -26,7 +26,7 @@ pub(super) const LOSSES: [(&str, &str); 3] = [
     ("lost_check", "portal-again-check"),
     ("lost_options", "portal-again-options"),
 ];
-/// The hidden field with the recipient for whom the copied files were meant.
+/// The hidden field with the recipient for whom the copied files were meant. Version 0.6.0 records nothing else.
 pub(super) const COPIED_FOR: &str = "copied_for";
 
 pub(super) fn button(user: &User, mail: &Mail) -> Markup {
@@ -48,7 +48,7 @@ pub(super) async fn create(Extension(user): Extension<User>, Path(id): Path<Stri
     user.require_sender()?;
     let (letter, outline) = stored_letter::read(&user, &mail).await?;
     let (draft, fields) = (letter::blank(&user, random_id()), fields(&user, &mail, &outline));
-    let outcome = Box::pin(fill(&user, &draft, fields, letter, outline.files)).await;
+    let outcome = Box::pin(fill(&user, &mail, &draft, fields, letter, outline.files)).await;
     if outcome != Ok(None) {
         user.store().discard_draft(&draft).await?;
     }
@@ -64,6 +64,7 @@ pub(super) async fn create(Extension(user): Extension<User>, Path(id): Path<Stri
 /// files.
 async fn fill(
     user: &User,
+    mail: &Mail,
     draft: &Draft,
     fields: Fields,
     mut letter: StoredLetter,
@@ -92,7 +93,18 @@ async fn fill(
             return Err(Failure::NotFound);
         }
     }
-    let filled = Draft { fields, ..draft_state::own(user, &draft.id).await? };
+    let mut filled = Draft { fields, ..draft_state::own(user, &draft.id).await? };
+    filled.progress.original = Some(Original {
+        exchange: mail.exchange.clone(),
+        recipient: mail.recipient.to_string(),
+        recipient_name: mail.options.recipient_name.clone(),
+        reference: mail.options.reference.clone(),
+        factor: mail.options.factor.clone(),
+        copy_to: mail.options.copy_to.clone(),
+        text_digest: replacement::text_digest(&filled.fields),
+        files: store.draft_files(&draft.id).await?.into_iter().map(|file| file.id).collect(),
+    });
+    store.save_draft_progress(&filled).await?;
     store.save_draft(&filled, MAX_DRAFTS).await?.then_some(None).ok_or(Failure::NotFound)
 }
 

@@ -14,6 +14,7 @@ use multer::{Field, Multipart};
 use tokio::task::spawn_blocking;
 
 use super::mailing::personal_files::PersonalFiles;
+use super::mailing::table_file;
 use super::visit::{Failure, User};
 use crate::delivery::certify_mail::{quota_left, room_for_files};
 use crate::model::{display_line, domain};
@@ -30,6 +31,8 @@ const FREE_BYTES: u64 = 700_000;
 const OVERHEAD_BYTES: u64 = 128_000;
 /// The parser buffers a part's header whatever its size.
 const MAX_BUFFERED_BYTES: usize = 4 << 20;
+/// The file inputs that only a mailing has.
+const MAILING_FIELDS: [&str; 2] = ["personal", "table_file"];
 
 #[derive(Default)]
 pub(super) struct Upload {
@@ -38,8 +41,8 @@ pub(super) struct Upload {
     announced_bytes: u64,
     text_bytes: usize,
     text_parts: usize,
-    /// Whether the last file was for one row of a mailing.
-    is_personal: bool,
+    /// The field of the last file.
+    pub(super) last_field: &'static str,
     /// What the parser has taken since it last returned something.
     buffered: Arc<AtomicUsize>,
 }
@@ -98,11 +101,6 @@ impl Upload {
         self.next_file.is_some()
     }
 
-    /// The field of the last file.
-    pub(super) const fn last_field(&self) -> &'static str {
-        if self.is_personal { "personal" } else { "files" }
-    }
-
     /// Reads text fields up to the next file.
     pub(super) async fn read_fields(&mut self, fields: &mut Fields) -> Result<(), Failure> {
         let Some(parts) = &mut self.parts else { return Ok(()) };
@@ -142,15 +140,20 @@ impl Upload {
             personal = PersonalFiles::of(user, draft).await?;
         }
         while let Some(mut part) = self.next_file.take() {
-            self.is_personal = part.name() == Some("personal");
-            if self.is_personal {
+            self.last_field =
+                MAILING_FIELDS.into_iter().find(|name| part.name() == Some(name)).unwrap_or("files");
+            if MAILING_FIELDS.contains(&self.last_field) {
                 draft.fields.is_mailing().then_some(()).ok_or(Failure::BadForm)?;
                 // The form's length says nothing about the attachments that follow.
                 announced = 0;
                 let buffered = &self.buffered;
-                let received = personal.receive(user, draft, part, || buffered.store(0, Ordering::Relaxed));
-                if let Some(refusal) = Box::pin(received).await? {
-                    return Ok(Some(refusal));
+                let on_chunk = || buffered.store(0, Ordering::Relaxed);
+                let refusal = match self.last_field {
+                    "personal" => Box::pin(personal.receive(user, draft, part, on_chunk)).await?,
+                    _ => Box::pin(table_file::receive(user, &mut draft.fields, part, on_chunk)).await?,
+                };
+                if refusal.is_some() {
+                    return Ok(refusal);
                 }
                 self.read_fields(&mut draft.fields).await?;
                 continue;

@@ -15,7 +15,7 @@ use sqlx::any::AnyRow;
 use super::database::Query;
 use super::{Database, Result, Store, address, millis, number, time};
 pub(crate) use crate::model::mailing::StoredFile as DraftFile;
-use crate::model::{domain, random_id};
+use crate::model::{SecondFactor, domain, random_id};
 use crate::storage::files::EncryptingWriter;
 
 const KEPT: Span = Span::from_seconds(30 * 86_400);
@@ -74,6 +74,23 @@ pub(crate) struct Progress {
     pub(crate) problems: Vec<(String, String)>,
     /// The id of the mailing that it has become.
     pub(crate) mailing: Option<String>,
+    /// Set while the draft is an unsent copy. An older gateway's form would drop it from the fields.
+    pub(crate) original: Option<Original>,
+}
+
+/// The mail that a draft was copied from, with the values that were chosen for its recipient.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Original {
+    pub(crate) exchange: String,
+    pub(crate) recipient: String,
+    pub(crate) recipient_name: String,
+    pub(crate) reference: Option<String>,
+    pub(crate) factor: Option<SecondFactor>,
+    pub(crate) copy_to: Vec<String>,
+    pub(crate) text_digest: String,
+    /// The ids of the draft's copied files.
+    pub(crate) files: Vec<String>,
 }
 
 pub(crate) fn draft_file_name(id: &str) -> String {

@@ -5,6 +5,8 @@
 
 use fairpost::Address;
 
+use crate::frontends::portal::mail::content_warnings;
+use crate::frontends::portal::replacement::{self, Replacements};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::model::mailing::{Mailing, RowContent, RowProgress, RowState, Unsent, count, held_until};
 use crate::model::{Mail, Stage, is_same};
@@ -21,7 +23,22 @@ pub(super) struct Entry {
     pub(super) content: RowContent,
     pub(super) mail: Option<Mail>,
     /// Why it was not sent, or that it was handled; otherwise empty.
-    pub(super) reason: String,
+    reason: String,
+    pub(super) replacements: Vec<Mail>,
+}
+
+impl Entry {
+    /// The reason for its state, and the warnings about its content.
+    pub(super) fn notes(&self, user: &User) -> Vec<String> {
+        let warnings = self.mail.iter().flat_map(|mail| content_warnings(user, &mail.options));
+        Some(self.reason.clone()).filter(|reason| !reason.is_empty()).into_iter().chain(warnings).collect()
+    }
+
+    /// Its replacements and notes, as a cell of a list.
+    pub(super) fn remarks(&self, user: &User) -> String {
+        let replacements = self.replacements.iter().map(|copy| replacement::remark(user, copy));
+        replacements.chain(self.notes(user)).collect::<Vec<_>>().join(" | ")
+    }
 }
 
 impl View {
@@ -88,9 +105,11 @@ impl View {
         let ids: Vec<_> = rows.iter().filter_map(|row| row.mail.as_deref()).collect();
         let mails = user.store().mails_by_id(&ids).await?;
         let stored = user.store().mailing_rows(&self.mailing.id, &numbers).await?;
+        let replacements = Replacements::read(user, &mails).await?;
         let entries = stored.into_iter().filter_map(|(stored, detail)| {
             let row = rows.iter().find(|row| row.number == stored.number)?.clone();
             let mail = mails.iter().find(|mail| row.mail.as_ref() == Some(&mail.id)).cloned();
+            let replacements = mail.as_ref().map(|mail| replacements.of(mail)).unwrap_or_default();
             let reason = match (row.state, &mail) {
                 (RowState::Held(Unsent::Stopped), Some(mail)) => {
                     user.say_with("mailing-held", "time", user.texts.date(held_until(mail)))
@@ -98,10 +117,10 @@ impl View {
                 (RowState::Unsent(reason) | RowState::Held(reason), _) => {
                     user.say_with(&reason.text_id(), "reason", detail)
                 }
-                _ if row.is_handled => user.say("mailing-handled"),
+                _ if row.is_handled && replacements.is_empty() => user.say("mailing-handled"),
                 _ => String::new(),
             };
-            Some(Entry { row, content: stored.content, mail, reason })
+            Some(Entry { row, content: stored.content, mail, reason, replacements })
         });
         Ok(entries.collect())
     }

@@ -68,7 +68,7 @@ pub(in crate::frontends::portal) async fn remind(
     Ok(redirect(&format!("{}?reminded={reminded}&spared={}", view.path(), open.len() - reminded)))
 }
 
-/// An old page dismisses no failure that it has not shown, and a download none that came after it.
+/// Marks the downloaded letters as handled. An old page marks none.
 pub(in crate::frontends::portal) async fn dismiss(
     Extension(user): Extension<User>,
     Path(id): Path<String>,
@@ -81,8 +81,12 @@ pub(in crate::frontends::portal) async fn dismiss(
     }
     let (downloaded, others): (Vec<_>, Vec<_>) =
         view.unhandled().into_iter().partition(|row| row.is_downloaded);
-    let query = if downloaded.is_empty() || others.is_empty() { "" } else { "?done=partly" };
-    for rows in if downloaded.is_empty() { others } else { downloaded }.chunks(AT_ONCE) {
+    let query = match (downloaded.is_empty(), others.is_empty()) {
+        (_, true) => "",
+        (true, false) => "?done=undownloaded",
+        (false, false) => "?done=partly",
+    };
+    for rows in downloaded.chunks(AT_ONCE) {
         for mail in mails(&user, rows).await? {
             mail::record(&user, &mail, StaffAction::Dismiss).await?;
             user.store().dismiss(&mail.id).await?;

@@ -1,6 +1,6 @@
 //! Reads a draft as a mailing, and words all that keeps it from being sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, stream};
 
@@ -8,6 +8,7 @@ use super::columns::column_name;
 use super::personal_files::MAX_MAILING_BYTES;
 use super::plan::{Fault, MAX_REFERENCE_CHARS, Plan};
 use super::table::{MAX_COLUMNS, MAX_ROWS};
+use super::table_file::extension;
 use crate::delivery::certify_mail::{self, Preview, SmsTag, SubmissionRejection};
 use crate::delivery::mailing::submission;
 use crate::frontends::portal::form::Problem;
@@ -82,7 +83,7 @@ impl Proposal {
         };
         let requested = letter::requested(fields);
         let letter = CommonLetter {
-            sender_name: display_line(fields.get("sender_name"), usize::MAX),
+            sender_name: letter::sender_name(user, fields, &sender).unwrap_or_default(),
             text: fields.typed("text").to_owned(),
             files,
             language: user.gateway().texts.get(fields.get("language")).code().to_owned(),
@@ -124,7 +125,7 @@ impl Proposal {
     }
 
     pub(super) async fn preview(&self, user: &User, row: &Row) -> Result<Preview, SubmissionRejection> {
-        // Their names are enough for the warnings.
+        // `doubts::invalid_pdfs` reads the contents, once for all rows.
         let files = row.content.files.iter().chain(&self.letter.files);
         let files = files.map(|file| (file.name.clone(), SpooledBuffer::new())).collect();
         let mail = submission(user.gateway(), &self.mailing, &user.address, &self.letter, row, files).await?;
@@ -165,7 +166,8 @@ impl Proposal {
         Ok(found)
     }
 
-    /// Plans the first row's mail, and each other one whose refusal could depend on its recipient.
+    /// Plans the first row's mail, and each other one whose refusal could depend on its recipient, or that has a new
+    /// type of file.
     async fn try_rows(&self, user: &User, found: &mut Findings) {
         let Self { mailing, letter, plan } = self;
         let has_check =
@@ -173,8 +175,10 @@ impl Proposal {
         // With a margin, since the size is an estimate.
         let large = user.gateway().config.max_bytes_by_mail() / 2;
         let mut tries = Vec::new();
+        let mut file_types = BTreeSet::new();
         for row in &plan.rows {
-            if tries.is_empty() || has_check || self.mail_bytes(row) > large {
+            let extensions: Vec<_> = row.content.files.iter().map(|file| extension(&file.name)).collect();
+            if file_types.insert(extensions) || has_check || self.mail_bytes(row) > large {
                 tries.push(async move { (row, Box::pin(self.preview(user, row)).await) });
             }
         }
@@ -184,6 +188,9 @@ impl Proposal {
                 Ok(preview) => {
                     let unchecked = || user.say_with("portal-doubt-unchecked", "recipient", &row.recipient);
                     found.doubts.extend(preview.options.is_check_waived.then(unchecked));
+                    found
+                        .doubts
+                        .extend(preview.options.warnings.iter().map(|warning| user.say(warning.text_id())));
                     found.preview.get_or_insert(preview);
                 }
                 Err(rejection) => {

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 
 use super::personal_files::{MAX_MAILING_BYTES, PersonalFiles};
 use super::table::MAX_ROWS;
+use super::table_file;
 use crate::frontends::portal::form::FormView;
 use crate::frontends::portal::visit::User;
 
@@ -18,11 +19,22 @@ pub(in crate::frontends::portal) fn recipients(
     let limits = [("limit", &*MAX_ROWS.to_string()), ("size", &user.size(MAX_MAILING_BYTES))];
     let limits = user.texts.format("mailing-limits", &limits);
     html! {
-        h2 { (user.say("mailing-recipients")) }
+        h2 #recipients { (user.say("mailing-recipients")) }
         (form.hidden("mailing"))
         (form.hidden("columns"))
+        @for (name, _) in table_file::NOTES { (form.hidden(name)) }
+        (table_file::note(user, form.fields))
         .beside {
-            (form.textarea("table", 9, "mailing-table", Some("mailing-table-hint")))
+            div {
+                (form.textarea("table", 9, "mailing-table", Some("mailing-table-hint")))
+                label for="table_file" { (user.say("mailing-table-file")) }
+                input #table_file type="file" name="table_file" data-prefix="table-" aria-describedby="table-refusal"
+                    data-several=(user.say("mailing-table-several"));
+                button #table-load .second formaction={ (path) "?stay=1#recipients" } {
+                    (user.say("mailing-table-load"))
+                }
+                p #table-refusal .error aria-live="assertive" { (form.problem("table_file").unwrap_or_default()) }
+            }
             div {
                 label for="personal" { (user.say("mailing-files")) }
                 input #personal type="file" name="personal" multiple data-prefix="personal-"

@@ -10,19 +10,22 @@ use super::access::View;
 use super::check::{Findings, LOOKUPS, Proposal};
 use super::columns::column_name;
 use super::personal_files::PersonalFiles;
-use super::table;
+use super::{table, table_file};
 use crate::common::idn::readable;
 use crate::delivery::certify_mail::{DailyLimit, SubmissionRejection};
 use crate::frontends::portal::visit::{Failure, User};
 use crate::frontends::portal::{deadline, doubts};
 use crate::model::mailing::{Row, RowState};
-use crate::model::{AddressOrDomain, domain, is_same};
+use crate::model::{AddressOrDomain, display_line, domain, is_same};
 use crate::storage::store::portal_drafts::Draft;
 
 /// How many of the sender's last mailings are compared with this one.
 const COMPARED: u32 = 10;
-/// How many rows a warning names.
+/// How many rows or placeholders a warning names.
 const MAX_NAMED: usize = 10;
+const MAX_PLACEHOLDER_CHARS: usize = 100;
+/// German also points guillemets inwards.
+const BRACKETS: [(char, char); 6] = [('{', '}'), ('[', ']'), ('<', '>'), ('«', '»'), ('»', '«'), ('‹', '›')];
 
 /// A recipient in lower case, and a reference.
 type Letter = (String, String);
@@ -33,7 +36,17 @@ pub(super) async fn add(
     proposal: &Proposal,
     found: &mut Findings,
 ) -> Result<(), Failure> {
-    let (Proposal { mailing, plan, .. }, doubts) = (proposal, &mut found.doubts);
+    let (Proposal { mailing, letter, plan }, doubts) = (proposal, &mut found.doubts);
+    for file in letter.files.iter().filter(|file| table_file::is_spreadsheet(&file.name)) {
+        doubts.push(user.say_with("mailing-doubt-spreadsheet", "name", &file.name));
+    }
+    let fields = placeholders(&format!("{}\n{}", mailing.about.subject, letter.text), &plan.table.headings);
+    if !fields.is_empty() {
+        doubts.push(user.say_with("mailing-doubt-placeholders", "fields", list(&fields)));
+    }
+    let files: Vec<_> =
+        plan.rows.iter().flat_map(|row| &row.content.files).chain(&letter.files).cloned().collect();
+    doubts.extend(doubts::invalid_pdfs(user, &files).await?);
     if let Some(preview) = &found.preview {
         let limit = DailyLimit::of(user.gateway(), &mailing.sender, &preview.options);
         match limit.check(plan.rows.len() as u64).await {
@@ -45,7 +58,6 @@ pub(super) async fn add(
         if deadline::is_short(user, &draft.fields) {
             doubts.push(user.say_with("portal-doubt-deadline", "time", user.texts.date(preview.expires)));
         }
-        doubts.extend(preview.options.warnings.iter().map(|warning| user.say(warning.text_id())));
         doubts.extend(preview.options.is_name_dropped.then(|| user.say("portal-doubt-name")));
     }
     for column in
@@ -81,9 +93,26 @@ pub(super) async fn add(
     Ok(())
 }
 
-fn list(rows: &[u32]) -> String {
-    let named = rows.iter().take(MAX_NAMED).map(u32::to_string);
-    named.chain((rows.len() > MAX_NAMED).then(|| "…".to_owned())).collect::<Vec<_>>().join(", ")
+fn list(items: &[impl ToString]) -> String {
+    let named = items.iter().take(MAX_NAMED).map(ToString::to_string);
+    named.chain((items.len() > MAX_NAMED).then(|| "…".to_owned())).collect::<Vec<_>>().join(", ")
+}
+
+/// The parts of a text that look like fields of a mail merge: a heading in brackets, or any word in double braces.
+fn placeholders(text: &str, headings: &[String]) -> Vec<String> {
+    let headings: HashSet<_> = headings.iter().map(|heading| words(heading).concat()).collect();
+    let mut fields = BTreeSet::new();
+    for (open, close) in BRACKETS {
+        for (inner, rest) in text.split(open).skip(1).filter_map(|part| part.split_once(close)) {
+            let name = words(inner).concat();
+            let is_double = rest.starts_with(close);
+            if !name.is_empty() && (headings.contains(&name) || is_double && open == '{') {
+                let field = display_line(&format!("{open}{inner}{close}"), MAX_PLACEHOLDER_CHARS);
+                fields.insert(if is_double { format!("{open}{field}{close}") } else { field });
+            }
+        }
+    }
+    fields.into_iter().collect()
 }
 
 fn lower(address: &Address) -> String {

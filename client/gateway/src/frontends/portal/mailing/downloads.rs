@@ -65,13 +65,13 @@ impl List {
         user: &User,
         view: &View,
         label: &str,
-        last: fn(&Entry) -> Option<&str>,
+        last: impl Fn(&Entry) -> Option<String>,
     ) -> anyhow::Result<SpooledBuffer> {
         let mut list = Self::new(user, label)?;
         for rows in view.rows.chunks(BATCH) {
             for entry in view.entries(user, rows).await? {
                 if let Some(cell) = last(&entry) {
-                    list.add(user, &entry, cell)?;
+                    list.add(user, &entry, &cell)?;
                 }
             }
         }
@@ -79,7 +79,7 @@ impl List {
     }
 
     async fn of_all(user: &User, view: &View) -> anyhow::Result<SpooledBuffer> {
-        Self::of(user, view, "portal-zip-remark", |entry| Some(&entry.reason)).await
+        Self::of(user, view, "portal-zip-remark", |entry| Some(entry.remarks(user))).await
     }
 }
 
@@ -112,7 +112,7 @@ pub(in crate::frontends::portal) async fn passphrases(
     let view = requested(&user, &id).await?;
     let list = List::of(&user, &view, "factor-passphrase-label", |entry| {
         match &entry.mail.as_ref()?.options.factor {
-            Some(SecondFactor::Passphrase { passphrase, is_generated: true }) => Some(passphrase),
+            Some(SecondFactor::Passphrase { passphrase, is_generated: true }) => Some(passphrase.clone()),
             _ => None,
         }
     });
@@ -141,8 +141,9 @@ async fn write_evidence(user: &User, view: &View, mut zip: ZipStream) -> anyhow:
     zip.add("mailing.csv", user.local(user.now).datetime(), list).await?;
     let mut archive = Archive::new(user, zip)?;
     for rows in view.rows.chunks(BATCH) {
+        let entries = view.entries(user, rows).await?.into_iter();
         let mails: Vec<_> =
-            view.entries(user, rows).await?.into_iter().filter_map(|entry| entry.mail).collect();
+            entries.flat_map(|entry| entry.mail.into_iter().chain(entry.replacements)).collect();
         archive.add(&mails, &user.store().needing_attention(&mails).await?).await?;
     }
     archive.finish().await

@@ -2,7 +2,7 @@
 //!
 //! | module | its job |
 //! |---|---|
-//! | `compose`, `personal_files` | the table and the files in a draft's form |
+//! | `compose`, `table_file`, `personal_files` | the table and the files in a draft's form |
 //! | `table`, `columns`, `plan` | reads the table, and gives each row its files |
 //! | `check`, `doubts`, `review` | finds all problems and warnings; shows them, previews rows, and starts the mailing |
 //! | `access`, `list`, `page` | the mailings and rows that a user may see |
@@ -26,5 +26,6 @@ pub(super) mod personal_files;
 mod plan;
 pub(super) mod review;
 mod table;
+pub(super) mod table_file;
 #[cfg(test)]
 mod tests;

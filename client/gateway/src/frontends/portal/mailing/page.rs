@@ -2,17 +2,16 @@
 
 use axum::Extension;
 use axum::extract::Path;
-use axum::http::header::REFRESH;
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::StatusCode;
 use fairpost::Timestamp;
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
 
 use super::access::{Entry, View};
 use super::list;
 use crate::common::idn::readable;
 use crate::delivery::mailing::{filing_end, stop_notice};
-use crate::frontends::portal::layout;
 use crate::frontends::portal::visit::{Answer, User, link};
+use crate::frontends::portal::{layout, replacement};
 use crate::model::mailing::{RowProgress, RowState, UNSENT_KEPT, Unsent, counts};
 
 const PAGE: usize = 50;
@@ -42,6 +41,8 @@ pub(in crate::frontends::portal) async fn show(
     let filing_end = filing_end(user.gateway(), &view.mailing, &view.rows).await?;
     let open = view.count(RowState::is_undecided);
     let title = &view.mailing.about.subject;
+    let is_changing =
+        view.count(RowState::is_leaving) > 0 || open > 0 && user.query.get("done") == "withdrawal";
     let content = html! {
         (result_of_action(&user, open))
         .heading {
@@ -60,6 +61,10 @@ pub(in crate::frontends::portal) async fn show(
         (progress(&user, &view))
         (unsent(&user, &view))
         (unhandled(&user, &view))
+        @if is_changing {
+            p { a #refresh href=(user.link_with(&path, &[])) { (user.say("mailing-refresh")) } }
+            script type="module" { (PreEscaped(layout::PROGRESS_SCRIPT)) }
+        }
         (tiles(&user, &view, status))
         .columns {
             section.card.side { (downloads(&user, &view, filing_end)) }
@@ -81,11 +86,7 @@ pub(in crate::frontends::portal) async fn show(
             }
         }
     };
-    let mut page = layout::page(&user, StatusCode::OK, title, &content);
-    let is_changing =
-        view.count(RowState::is_leaving) > 0 || open > 0 && user.query.get("done") == "withdrawal";
-    page.headers_mut().extend(is_changing.then(|| (REFRESH, HeaderValue::from_static("5"))));
-    Ok(page)
+    Ok(layout::page(&user, StatusCode::OK, title, &content))
 }
 
 fn result_of_action(user: &User, open: usize) -> Markup {
@@ -98,6 +99,7 @@ fn result_of_action(user: &User, open: usize) -> Markup {
             p.note role="status" { (user.texts.counted("mailing-not-reminded", count)) }
         }
         @if user.query.get("done") == "partly" { p.note role="status" { (user.say("mailing-partly-handled")) } }
+        @if user.query.get("done") == "undownloaded" { p.alert role="alert" { (user.say("mailing-not-downloaded")) } }
         @if user.query.get("done") == "outdated" { p.alert role="alert" { (user.say("portal-outdated")) } }
         @if open > 0 && user.query.get("done") == "withdrawal" {
             p.note role="status" { (user.say("portal-withdrawing")) }
@@ -112,7 +114,7 @@ fn progress(user: &User, view: &View) -> Markup {
     html! {
         @if sent < total {
             form.card.sending method="post" action={ (view.path()) "/stop" } {
-                div {
+                div #sent {
                     label for="progress" { (user.texts.format("mailing-progress", &numbers)) }
                     progress #progress max=(total) value=(sent) {}
                     p.hint { (user.say("mailing-progress-hint")) }
@@ -153,7 +155,10 @@ fn unhandled(user: &User, view: &View) -> Markup {
         @if count > 0 {
             form.warning method="post" action={ (view.path()) "/dismiss?seen=" (seen) "&open=" (count) } {
                 span { (user.texts.counted("mailing-failed", count)) }
-                button.second { (user.say("portal-dismiss")) }
+                .actions {
+                    a.button href={ (view.path()) "/paper.zip" } { (user.say("mailing-paper")) }
+                    button.second { (user.say("portal-dismiss")) }
+                }
             }
         }
     }
@@ -212,7 +217,8 @@ fn table(user: &User, entries: &[Entry]) -> Markup {
                 @for label in ["portal-recipient", "portal-reference", "portal-status"] { th { (user.say(label)) } }
             } }
             tbody {
-                @for Entry { row, content, mail, reason } in entries {
+                @for entry in entries {
+                    @let Entry { row, content, mail, replacements, .. } = entry;
                     @let recipient = readable(row.recipient.as_str());
                     tr {
                         td {
@@ -231,7 +237,8 @@ fn table(user: &User, entries: &[Entry]) -> Markup {
                                 Some(mail) => (layout::badge(user, mail, row.needs_attention)),
                                 None => span.badge.(row.state.status()) { (user.say(row.state.text_id())) },
                             }
-                            @if !reason.is_empty() { p.hint { (reason) } }
+                            (replacement::links(user, "hint", replacements))
+                            @for note in entry.notes(user) { p.hint { (note) } }
                         }
                     }
                 }

@@ -28,8 +28,6 @@ pub(in crate::frontends::portal) async fn download(
     Path(id): Path<String>,
 ) -> Answer {
     let view = downloads::requested(&user, &id).await?;
-    let numbers: Vec<_> = view.unhandled().iter().map(|row| row.number).collect();
-    user.store().mark_downloaded(&id, &numbers).await?;
     let (zip, body) = ZipStream::new();
     let response = downloads::respond(&user, &view, "paper.zip", body);
     tokio::spawn(async move {
@@ -44,11 +42,13 @@ async fn write(user: &User, view: &View, mut zip: ZipStream) -> anyhow::Result<(
     let now = user.local(user.now).datetime();
     let mut list = List::new(user, "portal-zip-remark")?;
     let mut missing = 0;
+    let mut downloaded = Vec::new();
     for rows in view.select(|state| state != RowState::Sent(Stage::Accepted)).chunks(BATCH) {
         for entry in view.entries(user, rows).await? {
             let Some(mail) = entry.mail.as_ref().filter(|_| entry.row.awaits_paper()) else {
-                let listed = format!("{} {}", user.say("mailing-paper-listed"), entry.reason);
-                list.add(user, &entry, if entry.row.is_handled { &entry.reason } else { listed.trim_end() })?;
+                let remarks = entry.remarks(user);
+                let listed = format!("{} {remarks}", user.say("mailing-paper-listed"));
+                list.add(user, &entry, if entry.row.is_handled { &remarks } else { listed.trim_end() })?;
                 continue;
             };
             let files = Box::pin(files(user, mail)).await.unwrap_or_else(|error| {
@@ -57,7 +57,11 @@ async fn write(user: &User, view: &View, mut zip: ZipStream) -> anyhow::Result<(
             });
             missing += usize::from(files.is_empty());
             let remark = if files.is_empty() { "mailing-paper-missing" } else { "mailing-paper-included" };
-            list.add(user, &entry, &user.say(remark))?;
+            list.add(user, &entry, format!("{} {}", user.say(remark), entry.remarks(user)).trim_end())?;
+            // If the provider keeps no unaccepted letters, the list is all that there is to download.
+            if !files.is_empty() || !view.mailing.about.is_summarized {
+                downloaded.push(entry.row.number);
+            }
             for (place, (name, content)) in files.into_iter().enumerate() {
                 let name = format!("{:04}-{place}_{}", entry.row.number, portable(&name));
                 zip.add(&name, now, ZipEntry::read(content).await?).await?;
@@ -69,6 +73,8 @@ async fn write(user: &User, view: &View, mut zip: ZipStream) -> anyhow::Result<(
         zip.add("INCOMPLETE.txt", now, ZipEntry::read(text.into_bytes().into()).await?).await?;
     }
     zip.add("index.csv", now, ZipEntry::read(list.finish()?).await?).await?;
+    // Only now, so that a download that broke off counts for nothing.
+    user.store().mark_downloaded(&view.mailing.id, &downloaded).await?;
     zip.finish().await
 }
 

@@ -49,8 +49,8 @@ pub(in crate::frontends::portal) async fn show(
     let mut found = Box::pin(proposal.check(&user, &draft.fields)).await?;
     Box::pin(super::doubts::add(&user, &draft, &proposal, &mut found)).await?;
     let path = format!("/drafts/{id}");
-    let plan = &proposal.plan;
-    let needs_phone = matches!(proposal.letter.factor, Some(SecondFactor::Sms { .. }));
+    let Proposal { mailing, letter, plan } = &proposal;
+    let needs_phone = matches!(letter.factor, Some(SecondFactor::Sms { .. }));
     let columns = html! { section.card { (columns(&user, plan, needs_phone)) } };
     // A wrong column gives long lists, below which nobody would find its cause.
     let are_columns_suspect = plan.faults.len().max(plan.unused.len()) > plan.table.rows.len() / 2;
@@ -59,6 +59,7 @@ pub(in crate::frontends::portal) async fn show(
         .heading { h1 { (title) } }
         @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-changed")) } }
         @for doubt in &found.doubts { p.warning { (doubt) } }
+        (super::table_file::note(&user, &draft.fields))
         form.columns method="post" action={ (path) "/mailing" } autocomplete="off" {
             // The Enter key presses a form's first button.
             button.default tabindex="-1" aria-hidden="true" {}
@@ -69,6 +70,7 @@ pub(in crate::frontends::portal) async fn show(
                 (problems(&user, plan, &found))
                 (files(&user, &path, "mailing-unusable", &plan.unusable))
                 (files(&user, &path, "mailing-unused", &plan.unused))
+                (preview::letter_card(&user, &path, &mailing.about.subject, &letter.text, &letter.files))
                 @if !are_columns_suspect { (columns) }
             }
             section.card.side { (details(&user, &path, &proposal, &found)) }
@@ -278,6 +280,7 @@ pub(in crate::frontends::portal) async fn row(
         ("portal-recipient-name", row.content.name.clone()),
     ];
     facts.extend(mail::option_facts(&user, user.now, planned.expires, &planned.options));
+    let files = [row.content.files.as_slice(), &letter.files].concat();
     let neighbours = [
         ("mailing-previous", plan.rows.iter().rfind(|other| other.number < row.number)),
         ("mailing-next", plan.rows.iter().find(|other| other.number > row.number)),
@@ -302,22 +305,8 @@ pub(in crate::frontends::portal) async fn row(
                     @for file in &row.content.files { dd { (file_link(&user, &path, file)) } }
                 }
             }
-            section.card {
-                h2 { (user.say("portal-preview-invitation")) }
-                (preview::invitation(&user, &mailing.sender, &letter.language, &row.recipient, &planned))
-            }
-            section.card {
-                h2 { (user.say("portal-preview-mail")) }
-                .sheet {
-                    h3 dir="auto" { (mailing.about.subject) }
-                    p.plain { (letter.text) }
-                    ul.rows {
-                        @for file in row.content.files.iter().chain(&letter.files) {
-                            li { (file_link(&user, &path, file)) }
-                        }
-                    }
-                }
-            }
+            (preview::letter_card(&user, &path, &mailing.about.subject, &letter.text, &files))
+            section.card { (preview::invitation(&user, &mailing.sender, &letter.language, &row.recipient, &planned)) }
         }
     };
     Ok(layout::page(&user, StatusCode::OK, &title, &content))

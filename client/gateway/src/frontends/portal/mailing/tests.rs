@@ -222,7 +222,11 @@ fn random_tables_give_each_row_its_file() {
 
 #[test]
 fn fuzzing_tables() {
-    let read = |text: &[u8]| plan(&String::from_utf8_lossy(text), &[file("a", "a.pdf")]).map(drop);
+    let read = |bytes: &[u8]| {
+        let text = super::table_file::decode(bytes)
+            .map_or_else(|| String::from_utf8_lossy(bytes).into(), |(text, _)| text);
+        plan(&text, &[file("a", "a.pdf")]).map(drop)
+    };
     let seed =
         "Tenants\r\nName;E-mail;File\r\n\r\n\"Meier; \"\"Ben\"\"\";ben@example.net;a.pdf\r\n".to_owned();
     run(vec![

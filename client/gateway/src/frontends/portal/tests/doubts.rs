@@ -32,11 +32,14 @@ async fn every_address_field_refuses_a_slip() {
 async fn the_preview_warns_of_what_is_doubtful() {
     let site = Site::new().await;
     let anna = site.user(ANNA).await;
-    assert!(!anna.write(&[], &[("a.pdf", "a")]).await.1.expect(200, "").text.contains("class=\"warning\""));
+    assert!(
+        !anna.write(&[], &[("a.pdf", "%PDF-")]).await.1.expect(200, "").text.contains("class=\"warning\"")
+    );
     anna.send(&[], &[]).await;
     site.end(&site.mails_of(ANNA).await[0], Stage::Undeliverable).await;
     let fields = [("text", "See https://firm.sharepoint.com/:w:/a"), ("sender_name", "boss@example.org")];
-    let (_, page) = anna.write(&fields, &[("message.rpmsg", "a")]).await;
+    let (_, page) = anna.write(&fields, &[("message.rpmsg", "a"), ("Rent.PDF", "<html>Error")]).await;
+    page.expect(200, "unable to open them: Rent.PDF<");
     for warning in ["Only the link is", "rights-protected", "looks like another", "could not be delivered"] {
         page.expect(200, warning);
     }

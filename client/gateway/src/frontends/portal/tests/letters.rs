@@ -150,3 +150,32 @@ async fn an_undecidable_mail_can_be_sent_again() {
     page.expect(200, "can no longer be accepted").expect(200, "<dt>Deadline");
     assert!(!page.text.contains("needs this passphrase") && !page.text.contains("There is a report"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_comes_in_the_portals_language() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    let anna = site.user(ANNA).await;
+    let path = anna.send(&[], &[]).await.mail_path();
+    site.accept(BEN).await;
+    site.mail_to(ANNA, "Accepted: ").await;
+    assert!(!anna.get(&path).await.text.contains("?language="));
+    anna.get(&format!("{path}?lang=de")).await.expect(200, "/certificate?language=de\">Auf Deutsch");
+    let download = async |file: &str, language: &str| {
+        let pdf = anna.get(&format!("{path}/evidence/{file}")).await;
+        assert!(pdf.text.contains(&format!("<rdf:li>{language}</rdf:li>")), "{file}: {}", pdf.status);
+        pdf.bytes
+    };
+    let contents = |pdf: &[u8]| fairpost::delivery_certificate::read(pdf).unwrap().unwrap();
+    let stored = download("certificate", "en").await;
+    download("posting-certificate?language=de", "de").await;
+    let mail = site.mail_at(&path).await;
+    // In the second round, only the stored certificate has the sealed mail.
+    for _ in 0..2 {
+        assert!(contents(&download("certificate?language=de", "de").await) == contents(&stored));
+        assert!(download("certificate?language=en", "en").await == stored);
+        site.gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
+    }
+    download("certificate?language=fr", "fr").await;
+    assert!(download("certificate", "en").await == stored);
+}

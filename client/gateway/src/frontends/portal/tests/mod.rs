@@ -1,6 +1,7 @@
 //! The portal without a browser. `tests/portal` has the tests in Chromium, and those with an OpenID provider.
 
 mod access;
+mod copies;
 mod doubts;
 mod files;
 mod filing;

@@ -253,7 +253,7 @@ impl Browser {
             parts.headers.get_all("set-cookie").iter().for_each(|cookie| self.keep(cookie.to_str().unwrap()));
             if let Some(location) = parts.headers.get("location") {
                 path = location.to_str().unwrap().to_owned();
-            } else if parts.headers.contains_key("refresh") && !path.starts_with("/mailings/") {
+            } else if parts.headers.contains_key("refresh") {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             } else {
                 let bytes = to_bytes(body, usize::MAX).await.unwrap().to_vec();
@@ -278,6 +278,17 @@ impl Browser {
         let (draft, body) = (self.get("/new").await.path, multipart(&[&LETTER, changes].concat(), files));
         let page = self.request("POST", &draft, &[MULTIPART], body.into()).await;
         (draft, page)
+    }
+
+    /// Selects "Send again" on a mail. Returns the draft's path.
+    pub(super) async fn copy(&self, mail: &Mail) -> String {
+        self.post(&format!("/mails/{}/again", mail.exchange), &[]).await.path
+    }
+
+    /// Replaces a draft's fields, and returns its preview.
+    pub(super) async fn edit(&self, draft: &str, fields: &[(&str, &str)]) -> Page {
+        let form = self.get(draft).await;
+        self.post(draft, &[fields, &form.revision()].concat()).await
     }
 
     pub(super) async fn send(&self, changes: &[(&str, &str)], files: &[(&str, &str)]) -> Page {

@@ -41,7 +41,9 @@ async fn a_copied_letter_never_becomes_a_mailing() {
     let mail = send(&site.gateway, &start(&anna, &[BEN], &[]).await, [1]).await.remove(0);
     let draft = anna.post(&format!("/mails/{}/again", mail.exchange), &[]).await;
     assert!(!draft.expect(200, "1.pdf").text.contains("mailing=1"));
-    for (to, is_warned) in [("ida@example.net", false), ("ida@example.net; urs@example.net", true)] {
+    for (to, is_warned) in
+        [(BEN, false), ("ida@example.net", true), ("ben@example.net; urs@example.net", true)]
+    {
         let form = anna.get(&draft.path).await;
         let copied_for = ("copied_for", form.between("name=\"copied_for\" value=\"", "\""));
         let fields = [LETTER[1], ("to", to), copied_for, form.revision()[0]];

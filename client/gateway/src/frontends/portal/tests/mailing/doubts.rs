@@ -1,7 +1,7 @@
 //! Each question and warning of the review, with a table that needs none.
 
 use super::super::site::{ANNA, BEN, CLERK, PARTNER, Site};
-use super::{press_send, send, start, submit, write};
+use super::{press_send, send, start, submit, watch, write};
 use crate::model::Stage;
 
 #[tokio::test]
@@ -39,7 +39,8 @@ async fn mixed_up_and_equal_files_are_doubted() {
             "E-mail;Reference;File\na@example.net;00400;{}\nb@example.net;00401;{}",
             names[0], names[1]
         );
-        let files = [(names[0], contents[0]), (names[1], contents[1])];
+        let contents = contents.map(|text| format!("%PDF-{text}"));
+        let files = [(names[0], &*contents[0]), (names[1], &contents[1])];
         let draft = anna.get("/new").await.path;
         let review = submit(&anna, &draft, &[("table", &table)], &files).await;
         let warnings =
@@ -65,4 +66,45 @@ async fn a_colleagues_letters_and_bounces_are_named() {
     let review = write(&partner, &recipients, &from).await;
     review.expect(200, "2 of these letters are already").expect(200, "A colleague already started");
     assert_eq!(review.expect(200, "The last mail to ida@").text.matches("The last mail to").count(), 1);
+}
+
+#[tokio::test]
+async fn placeholders_and_shared_spreadsheets_get_a_warning() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let table = ("table", "E-mail;Name;New rent\nben@example.net;Ben;900");
+    for (field, text, file, warning) in [
+        ("text", "Name and new rent [1] are «final» {} (Name).", "all.txt", ""),
+        ("text", "Dear {{Name}}, pay «New_rent».", "all.txt", "this: {{Name}}, «New_rent»."),
+        ("text", "Pay [ NEW RENT ] to {{IBAN}}.", "all.txt", "this: [ NEW RENT ], {{IBAN}}."),
+        ("subject", "For <<name>>", "all.txt", "this: &lt;&lt;name&gt;&gt;."),
+        ("text", "Hello", "all tenants.XLSX", "the spreadsheet “all tenants.XLSX”"),
+        ("text", "Hello", "all.csv", "the spreadsheet “all.csv”"),
+        ("text", "Hello", "all.pdf", "unable to open them: all.pdf"),
+    ] {
+        let review =
+            submit(&anna, &anna.get("/new").await.path, &[table, (field, text)], &[(file, "a")]).await;
+        let count = review.expect(200, warning).text.matches("class=\"warning\"").count();
+        assert_eq!(count, usize::from(!warning.is_empty()), "{review:?}");
+        review.expect(200, if field == "text" { text } else { "The rent rises." });
+    }
+}
+
+#[tokio::test]
+async fn unreadable_files_are_named_before_and_after() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let files = [("1.pdf", "%PDF-"), ("2.pdf", "<html>Error"), ("3.rpmsg", "a"), ("4.xlsx", "b")];
+    let table = files.map(|(name, _)| format!("{BEN};{name}\n")).concat();
+    let review = submit(&anna, &anna.get("/new").await.path, &[("table", &table)], &files).await;
+    assert_eq!(review.text.matches("class=\"warning\"").count(), 2, "{review:?}");
+    let path = press_send(&anna, &review).await.path;
+    for mail in send(&site.gateway, &path, 1..=4).await {
+        site.end(&mail, Stage::Sent).await;
+    }
+    let list = anna.get(&format!("{path}/list.csv")).await;
+    for text in [review.text, anna.get(&path).await.text, list.text, watch(&site, &path, ANNA, 0).await] {
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(text.contains("open them: 2.pdf") && text.contains("rights-protected"), "{text}");
+    }
 }

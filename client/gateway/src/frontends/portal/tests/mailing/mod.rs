@@ -7,8 +7,10 @@ mod doubts;
 mod malware;
 mod outcomes;
 mod random;
+mod replacements;
 mod review;
 mod storage;
+mod table_file;
 
 use fairpost::Span;
 use mail_parser::MessageParser;
@@ -32,14 +34,14 @@ async fn submit(browser: &Browser, draft: &str, fields: Pairs<'_>, files: Pairs<
     browser.request("POST", draft, &[MULTIPART], body.into()).await
 }
 
-/// Returns the review of a mailing whose row N has the reference `Flat N`, and a file that says `Rent N`.
+/// Returns the review of a mailing whose row N has the reference `Flat N`, and a PDF that says `Rent N`.
 async fn write(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Page {
     let rows = recipients.iter().zip(1..).map(|(to, row)| format!("{to}\tIda Berg\tFlat {row}\t{row}.pdf\n"));
     let table: String = rows.collect();
     let own: Vec<_> =
-        (1..=recipients.len()).map(|row| (format!("{row}.pdf"), format!("Rent {row}"))).collect();
+        (1..=recipients.len()).map(|row| (format!("{row}.pdf"), format!("%PDF-Rent {row}"))).collect();
     let mut files: Vec<_> = own.iter().map(|(name, content)| (name.as_str(), content.as_str())).collect();
-    files.extend([("spare.pdf", "Spare"), ("all.pdf", "Rules")]);
+    files.extend([("spare.pdf", "Spare"), ("all.pdf", "%PDF-Rules")]);
     submit(browser, &browser.get("/new").await.path, &[&[("table", &*table)], fields].concat(), &files).await
 }
 
@@ -105,5 +107,5 @@ async fn watch(site: &Site, path: &str, to: &str, minutes: u64) -> String {
 async fn attachments(gateway: &Gateway, mail: &Mail) -> Vec<String> {
     let opening = stored_file(gateway, &mail.opening_file()).await.unwrap();
     let letter = MessageParser::new().parse(&opening[fairpost::content_proof::HEADER_BYTES..]).unwrap();
-    letter.attachments().map(|file| String::from_utf8_lossy(file.contents()).into_owned()).collect()
+    letter.attachments().map(|file| String::from_utf8_lossy(file.contents()).replace("%PDF-", "")).collect()
 }

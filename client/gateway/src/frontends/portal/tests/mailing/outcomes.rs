@@ -1,6 +1,6 @@
 use fairpost::Span;
 
-use super::super::site::{ANNA, BEN, Site};
+use super::super::site::{ANNA, BEN, CLERK, Site};
 use super::{id, send, start, watch};
 use crate::delivery::mailing::defer_report;
 use crate::delivery::queue::cleanup;
@@ -16,7 +16,7 @@ async fn summaries_replace_the_notifications() {
     let anna = site.user(ANNA).await;
     let path = start(&anna, &[BEN, "ida@example.net"], &[]).await;
     site.mail_to(ANNA, "Mailing sent: New rent").await;
-    assert_eq!(site.accept(BEN).await.1.attachment(0).unwrap().contents(), b"Rent 1");
+    assert_eq!(site.accept(BEN).await.1.attachment(0).unwrap().contents(), b"%PDF-Rent 1");
     let mails = send(&site.gateway, &path, []).await;
     assert_eq!(mails[1].options.recipient_name, "Ida Berg");
     store.add_report(&mails[1].id, &DeliveryReport::Delayed("451 later".to_owned()), None).await.unwrap();
@@ -108,7 +108,9 @@ async fn only_failed_letters_are_printed() {
     for (mail, stage) in mails.iter().zip(Stage::ALL).skip(1) {
         site.end(mail, stage).await;
     }
-    anna.get(&path).await.expect(200, "Sent: 6 of 8");
+    anna.get(&path).await.expect(200, "Sent: 6 of 8").expect(200, "Update the list");
+    let letter = anna.get(&format!("/mails/{}", mails[1].exchange)).await;
+    assert!(!letter.expect(200, "Available until").text.contains("class=\"warning\""));
     anna.post(&format!("{path}/stop"), &[])
         .await
         .expect(200, "<b>2</b> Not sent")
@@ -127,7 +129,7 @@ async fn only_failed_letters_are_printed() {
     let text = |name: &str| String::from_utf8_lossy(&files[name]);
     assert_eq!(files.len(), 3 * 3 + 1, "{:?}", files.keys());
     for row in [4, 5, 7] {
-        assert_eq!(text(&format!("000{row}-1_{row}.pdf")), format!("Rent {row}"));
+        assert_eq!(text(&format!("000{row}-1_{row}.pdf")), format!("%PDF-Rent {row}"));
         assert!(text(&format!("000{row}-0_Message.txt")).contains("The rent rises."));
     }
     let index = text("index.csv");
@@ -159,4 +161,44 @@ async fn only_failed_letters_are_printed() {
             reason.text_id()
         );
     }
+}
+
+#[tokio::test]
+async fn only_downloaded_letters_are_marked_as_handled() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN; 2], &[]).await;
+    let mails = send(&site.gateway, &path, 1..=2).await;
+    for mail in &mails {
+        site.end(mail, Stage::Expired).await;
+    }
+    assert!(anna.get(&path).await.between("by post", "Mark as handled").contains("/paper.zip"));
+    let (download, dismiss) = (format!("{path}/paper.zip"), format!("{path}/dismiss?seen=2"));
+    // Like a download that breaks off.
+    anna.request("HEAD", &download, &[], "".into()).await;
+    anna.post(&dismiss, &[])
+        .await
+        .expect(200, "Nothing was marked")
+        .expect(200, "2 letters were not accepted");
+    site.gateway.store.files().remove(&mails[1].opening_file()).await.unwrap();
+    assert!(unpack(&anna.get(&download).await.bytes, 0).contains_key("0001-1_1.pdf"));
+    anna.post(&dismiss, &[]).await.expect(200, "1 letter was not accepted");
+    anna.post(&format!("/mails/{}/dismiss", mails[1].exchange), &[]).await;
+    assert!(!anna.get(&path).await.text.contains("by post"));
+}
+
+#[tokio::test]
+async fn an_empty_sender_name_is_the_firms() {
+    let site = Site::with("provider.name = 'Post'\ndomains.'example.org'.name = 'Harbour Estates'").await;
+    let anna = site.user(ANNA).await;
+    for (typed, name) in [(" ", "Harbour Estates"), ("Anna", "Anna")] {
+        let fields = [("sender_name", typed)];
+        let single = site.mail_at(&anna.send(&fields, &[]).await.mail_path()).await;
+        let row = send(&site.gateway, &start(&anna, &[BEN], &fields).await, [1]).await.remove(0);
+        assert_eq!([single.options.sender_name, row.options.sender_name], [name; 2]);
+    }
+    let by_smtp =
+        crate::testing::submit(&site.gateway, ANNA, BEN, &format!("From: {ANNA}\r\n\r\nText\r\n")).await;
+    let of_unnamed_firm = site.mail_at(&site.user(CLERK).await.send(&[], &[]).await.mail_path()).await;
+    assert_eq!([by_smtp.unwrap().options.sender_name, of_unnamed_firm.options.sender_name], [""; 2]);
 }

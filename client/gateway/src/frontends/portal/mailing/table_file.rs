@@ -1,0 +1,110 @@
+//! Loads a CSV or TSV file into the table's field, as if its text had been pasted (`tests::mailing::table_file`).
+
+use fairpost_mime::mime::charset;
+use maud::{Markup, html};
+use multer::Field;
+use tokio::task::spawn_blocking;
+
+use crate::frontends::portal::visit::{Failure, User};
+use crate::storage::store::portal_drafts::Fields;
+
+/// The hidden fields that say how the table was loaded, each with its text.
+pub(super) const NOTES: [(&str, &str); 2] =
+    [("table_loaded", "mailing-table-loaded"), ("table_guessed", "mailing-table-guessed")];
+/// Half of a form's limit, so that the draft can still be saved with its message.
+const MAX_TEXT_BYTES: usize = 1_000_000;
+const WORKBOOK_EXTENSIONS: [&str; 11] =
+    ["xlsx", "xls", "xlsm", "xlsb", "xlt", "xltx", "xltm", "ods", "ots", "fods", "numbers"];
+/// Documents that are text, but no table.
+const MARKUP_PREFIXES: [&str; 5] = ["%pdf", "<?xml", "<!doctype", "<html", "{\\rtf"];
+/// The encodings of Excel's three kinds of CSV in Western Europe. The detector for mails knows only the first.
+const WESTERN_ENCODINGS: [&str; 3] = ["windows-1252", "macintosh", "ibm850"];
+const WESTERN_LETTERS: &str = "àáâäçèéêëìíîïñòóôöœšùúûüžß’\u{a0}";
+const WESTERN_CAPITALS: &str = "ÀÁÂÄÇÈÉÊËÍÎÑÓÔÖŒŠÚÜŽ";
+const WESTERN_SIGNS: &str = "€£§°ºª²«»„“”‘–—…";
+
+pub(super) fn extension(name: &str) -> String {
+    name.rsplit_once('.').unwrap_or_default().1.to_ascii_lowercase()
+}
+
+fn is_workbook(name: &str) -> bool {
+    WORKBOOK_EXTENSIONS.contains(&extension(name).as_str())
+}
+
+pub(super) fn is_spreadsheet(name: &str) -> bool {
+    is_workbook(name) || ["csv", "tsv", "tab"].contains(&extension(name).as_str())
+}
+
+pub(super) fn note(user: &User, fields: &Fields) -> Markup {
+    let notes = NOTES.into_iter().filter(|(name, _)| fields.filled(name).is_some());
+    let sentences: Vec<_> = notes.map(|(_, id)| user.say(id)).collect();
+    html! { @if !sentences.is_empty() { p.note role="status" { (sentences.join(" ")) } } }
+}
+
+/// Replaces the table by a part of a form. Returns the message if the file is refused.
+pub(in crate::frontends::portal) async fn receive(
+    user: &User,
+    fields: &mut Fields,
+    mut part: Field<'static>,
+    on_chunk: impl Fn(),
+) -> Result<Option<String>, Failure> {
+    let not_text = Ok(Some(user.say("mailing-table-not-text")));
+    let too_large =
+        Ok(Some(user.say_with("mailing-table-too-large", "size", user.size(MAX_TEXT_BYTES as u64))));
+    if is_workbook(part.file_name().unwrap_or_default()) {
+        return not_text;
+    }
+    let mut bytes = Vec::new();
+    while let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)? {
+        on_chunk();
+        bytes.extend_from_slice(&chunk);
+        // UTF-16 needs twice the bytes.
+        if bytes.len() > 2 * MAX_TEXT_BYTES {
+            return too_large;
+        }
+    }
+    let Some((text, is_guessed)) = spawn_blocking(move || decode(&bytes)).await? else { return not_text };
+    if text.len() > MAX_TEXT_BYTES {
+        return too_large;
+    }
+    if text.trim().is_empty() {
+        return Ok(Some(user.say("mailing-table-empty")));
+    }
+    fields.0.insert("table".to_owned(), text);
+    for ((name, _), applies) in NOTES.into_iter().zip([true, is_guessed]) {
+        fields.0.insert(name.to_owned(), if applies { "1" } else { "" }.to_owned());
+    }
+    Ok(None)
+}
+
+/// The text with a form's line ends, and whether its encoding is a guess. `None` for another kind of file.
+pub(super) fn decode(bytes: &[u8]) -> Option<(String, bool)> {
+    let unicode = match bytes {
+        [0xff, 0xfe, ..] | [_, 0, ..] => Some("utf-16le"),
+        [0xfe, 0xff, ..] | [0, ..] => Some("utf-16be"),
+        _ => str::from_utf8(bytes).ok().map(|_| "utf-8"),
+    };
+    let western = WESTERN_ENCODINGS.into_iter().filter(|_| unicode.is_none());
+    let western = western.map(|label| charset::decode(bytes, Some(label))).find(|text| is_western(text));
+    let text = western.unwrap_or_else(|| charset::decode(bytes, unicode));
+    // DOS ends a file with Ctrl-Z, and some exports pad it.
+    let text = text.trim_end_matches(['\u{1a}', '\0']);
+    let start = format!("{:.10}", text.trim_start()).to_ascii_lowercase();
+    let is_table = !text.contains('\0') && !MARKUP_PREFIXES.iter().any(|prefix| start.starts_with(prefix));
+    is_table.then(|| (text.replace("\r\n", "\n").replace(['\r', '\n'], "\r\n"), unicode.is_none()))
+}
+
+/// A wrong encoding gives rare letters, runs of accents, or capitals and signs inside words.
+fn is_western(text: &str) -> bool {
+    let before = " ".chars().chain(text.chars());
+    let after = text.chars().skip(1).chain([' ']);
+    text.chars().zip(before.zip(after)).filter(|(letter, _)| !letter.is_ascii()).all(
+        |(letter, (before, after))| {
+            let is_inside_word = before.is_alphabetic() && after.is_lowercase();
+            let is_in_run = [before, after].iter().all(|other| other.is_alphabetic() && !other.is_ascii());
+            WESTERN_LETTERS.contains(letter) && !is_in_run
+                || WESTERN_CAPITALS.contains(letter) && !is_inside_word && !before.is_lowercase()
+                || WESTERN_SIGNS.contains(letter) && !is_inside_word
+        },
+    )
+}

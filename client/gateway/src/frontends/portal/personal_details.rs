@@ -1,0 +1,87 @@
+//! Names what a copy for somebody else still has of the original's recipient (`tests::copies`).
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+
+use super::letter::Letter;
+use super::send_again::COPIED_FOR;
+use super::visit::User;
+use crate::common::idn::readable;
+use crate::model::{MailOptions, SecondFactor};
+use crate::storage::store::portal_drafts::{Draft, Original};
+
+/// Shorter words of a name, such as initials, occur in any text.
+const MIN_NAME_CHARS: usize = 3;
+
+/// The id of a field's label, and the personal value in that field.
+type Detail = (&'static str, String);
+
+pub(super) fn warning(user: &User, draft: &Draft, letter: &Letter) -> Markup {
+    let original = draft.progress.original.as_ref();
+    let first = original.map(|original| original.recipient.as_str()).or(draft.fields.filled(COPIED_FOR));
+    let Some(first) = first.map(readable) else { return html! {} };
+    let others: Vec<_> = letter
+        .recipients
+        .iter()
+        .filter(|(recipient, _)| !readable(recipient.as_str()).eq_ignore_ascii_case(&first))
+        .collect();
+    // A copy by version 0.6.0 does not say which of its files are the original's.
+    let files =
+        letter.files.iter().filter(|file| original.is_none_or(|original| original.files.contains(&file.id)));
+    let files: Vec<_> = files.map(|file| file.name.as_str()).collect();
+    let mut details = vec![("read-files", files.join(", "))];
+    if let Some(original) = original {
+        let options = others.iter().flat_map(|(_, preview)| in_options(original, &preview.options));
+        details.extend(options.collect::<BTreeSet<_>>());
+        details.push(("portal-subject", mentions(original, &letter.subject)));
+        details.push(("portal-text", mentions(original, draft.fields.get("text"))));
+    }
+    details.retain(|(_, value)| !value.is_empty());
+    let id = if original.is_some() { "portal-doubt-personal" } else { "portal-doubt-copied" };
+    html! {
+        @if !others.is_empty() && !details.is_empty() {
+            .warning { div {
+                (user.say_with(id, "recipient", &first))
+                ul { @for (label, value) in &details { li { (user.say(label)) ": " b { bdi { (value) } } } } }
+            } }
+        }
+    }
+}
+
+fn in_options(original: &Original, options: &MailOptions) -> Vec<Detail> {
+    let is_copied = |address: &&String| original.copy_to.iter().any(|old| old.eq_ignore_ascii_case(address));
+    let copy_to: Vec<_> = options.copy_to.iter().filter(is_copied).map(|address| readable(address)).collect();
+    let mut details = vec![("portal-copy", copy_to.join(", "))];
+    if options.recipient_name == original.recipient_name {
+        details.push(("portal-recipient-name", options.recipient_name.clone()));
+    }
+    if options.reference == original.reference {
+        details.push(("portal-reference", options.reference.clone().unwrap_or_default()));
+    }
+    match options.factor.clone().filter(|_| options.factor == original.factor) {
+        Some(SecondFactor::Sms { number }) => details.push(("portal-phone", number)),
+        Some(SecondFactor::Passphrase { passphrase, .. }) => {
+            details.push(("factor-passphrase-label", passphrase))
+        }
+        Some(SecondFactor::Oidc { .. }) | None => {}
+    }
+    details
+}
+
+/// The original's reference, and the words of its recipient's name and mailbox, as far as the text has them.
+fn mentions(original: &Original, text: &str) -> String {
+    let mailbox = original.recipient.split('@').next().unwrap_or_default();
+    let mut names: BTreeSet<_> =
+        words(&original.recipient_name).chain(words(mailbox)).map(str::to_lowercase).collect();
+    let reference = original.reference.as_deref().filter(|reference| text.contains(reference));
+    words(text)
+        .filter(|word| names.remove(&word.to_lowercase()))
+        .chain(reference)
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|letter: char| !letter.is_alphabetic()).filter(|word| word.chars().count() >= MIN_NAME_CHARS)
+}

@@ -1,0 +1,122 @@
+//! A copy that replaces the mail that it was made of, which then needs neither attention nor paper.
+//!
+//! A corrected address looks like a neighbour's, for whom the mail was only a template. So the preview proposes an
+//! answer, and the user decides (`tests::mailing::replacements`).
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+
+use super::visit::{Failure, User};
+use super::{draft_state, layout, session};
+use crate::model::{Mail, Stage, is_same, read_address_list, reference};
+use crate::storage::store;
+use crate::storage::store::portal_drafts::{Draft, Fields};
+use crate::storage::store::staff_actions::StaffAction;
+
+/// The mail that a draft can replace.
+pub(super) struct Replaceable {
+    mail: Mail,
+    /// Whether the draft looks like another attempt to reach the same person.
+    is_proposed: bool,
+}
+
+impl Replaceable {
+    pub(super) async fn of(user: &User, draft: &Draft) -> Result<Option<Self>, Failure> {
+        let store = user.store();
+        let Some(original) = &draft.progress.original else { return Ok(None) };
+        let is_replaceable = |mail: &Mail| user.may_see(mail) && mail.stage != Stage::Accepted;
+        let Some(mail) = store.mail_by_exchange(&original.exchange).await?.filter(is_replaceable) else {
+            return Ok(None);
+        };
+        let recipients = read_address_list(draft.fields.get("to"), super::letter::MAX_RECIPIENTS);
+        let has_recipient = recipients.unwrap_or_default().iter().any(|to| is_same(to, &mail.recipient));
+        let has_reference =
+            original.reference.as_ref().is_none_or(|old| old == draft.fields.get("reference"));
+        let files = store.draft_files(&draft.id).await?;
+        let is_unchanged = files.iter().map(|file| &file.id).eq(&original.files)
+            && text_digest(&draft.fields) == original.text_digest;
+        let has_problem = !mail.may_invite(user.now)
+            || !store.needing_attention(std::slice::from_ref(&mail)).await?.is_empty();
+        // The reference tells apart the letters of a tenant with two flats.
+        let is_proposed = has_problem && has_reference && (has_recipient || is_unchanged);
+        Ok(Some(Self { mail, is_proposed }))
+    }
+
+    pub(super) fn checkbox(&self, user: &User) -> Markup {
+        html! {
+            // The checkbox overrides it. A form with neither is an older gateway's, and gets the proposal.
+            input type="hidden" name="replaces" value="no";
+            label.check {
+                input type="checkbox" name="replaces" value="yes" checked[self.is_proposed]
+                    aria-describedby="replaces-help";
+                (user.say_with("portal-replaces", "recipient", &self.mail.recipient))
+            }
+            p #replaces-help .hint { (user.say("portal-replaces-hint")) }
+        }
+    }
+}
+
+/// Ignores white space, since a browser changes line ends.
+pub(super) fn text_digest(fields: &Fields) -> String {
+    session::digest(&[&fields.get("text").split_whitespace().collect::<String>()])
+}
+
+/// Links a sent draft's mails to their original, if they replace it. It can be repeated.
+pub(super) async fn record(user: &User, draft: &Draft, choice: Option<bool>) -> Result<(), Failure> {
+    let chosen =
+        Replaceable::of(user, draft).await?.filter(|original| choice.unwrap_or(original.is_proposed));
+    let Some(Replaceable { mail, .. }) = chosen else { return Ok(()) };
+    let (to_same, to_others): (Vec<_>, Vec<_>) = draft_state::sent_mails(user, draft)
+        .await?
+        .into_iter()
+        .partition(|copy| is_same(&copy.recipient, &mail.recipient));
+    for copy in if to_same.is_empty() { to_others } else { to_same } {
+        user.store().record_replacement(&mail, &copy).await?;
+    }
+    Ok(user.store().record_action(&mail, StaffAction::Dismiss, user.address.as_str()).await?)
+}
+
+/// The replacements that a user may see, by the exchange of their original.
+#[derive(Default)]
+pub(super) struct Replacements(BTreeMap<String, Vec<Mail>>);
+
+impl Replacements {
+    pub(super) async fn read(user: &User, mails: &[Mail]) -> store::Result<Self> {
+        let mut replacements = BTreeMap::<_, Vec<Mail>>::new();
+        let mut pending: Vec<_> = mails.iter().map(|mail| mail.exchange.clone()).collect();
+        while !pending.is_empty() {
+            for (original, copy) in user.store().replacements(&std::mem::take(&mut pending)).await? {
+                if user.may_see(&copy) {
+                    let is_requested = mails.iter().any(|mail| mail.id == copy.id);
+                    pending.extend((!is_requested).then(|| copy.exchange.clone()));
+                    replacements.entry(original).or_default().push(copy);
+                }
+            }
+        }
+        Ok(Self(replacements))
+    }
+
+    /// A mail's replacements, each followed by its own.
+    pub(super) fn of(&self, mail: &Mail) -> Vec<Mail> {
+        let copies = |mail: &Mail| self.0.get(&mail.exchange).into_iter().flatten().rev();
+        let mut pending: Vec<_> = copies(mail).collect();
+        let mut chain = Vec::new();
+        while let Some(copy) = pending.pop() {
+            pending.extend(copies(copy));
+            chain.push(copy.clone());
+        }
+        chain
+    }
+}
+
+pub(super) fn remark(user: &User, copy: &Mail) -> String {
+    let (_, status) = layout::status(user, copy, false);
+    let number = reference::number(&copy.exchange);
+    let variables = [("recipient", copy.recipient.as_str()), ("number", number), ("status", &status)];
+    user.texts.format("portal-sent-again", &variables)
+}
+
+pub(super) fn links(user: &User, class: &str, copies: &[Mail]) -> Markup {
+    html! { @for copy in copies { p class=(class) { a href={ "/mails/" (copy.exchange) } { (remark(user, copy)) } } } }
+}

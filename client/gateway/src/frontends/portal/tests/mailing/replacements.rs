@@ -1,0 +1,117 @@
+//! Letters that were sent again, and so need no paper.
+
+use super::super::site::{ANNA, BEN, Browser, MANAGER, Site, address};
+use super::{Pairs, send, start};
+use crate::model::{Mail, Stage};
+use crate::testing::{postgres, unpack};
+
+const OLA: &str = "ola@example.net";
+
+/// Sends a copy to Ola. Returns it, and whether the preview proposed it as a replacement.
+async fn send_again(
+    site: &Site,
+    user: &Browser,
+    mail: &Mail,
+    changes: Pairs<'_>,
+    choice: Pairs<'_>,
+) -> (Mail, bool) {
+    let draft = user.copy(mail).await;
+    let reference = mail.options.reference.as_deref().unwrap();
+    let fields =
+        [("to", OLA), ("subject", "New rent"), ("text", "The rent rises."), ("reference", reference)];
+    let preview = user.edit(&draft, &[&fields, changes].concat()).await;
+    let sent = user.post(&format!("{draft}/send"), &[choice, &preview.revision()].concat()).await;
+    let stored = site.gateway.store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
+    assert!(stored.progress.original.is_none());
+    (site.mail_at(&sent.mail_path()).await, preview.text.contains("\"yes\" checked"))
+}
+
+async fn is_printed(user: &Browser, path: &str) -> bool {
+    unpack(&user.get(&format!("{path}/paper.zip")).await.bytes, 0).contains_key("0001-1_1.pdf")
+}
+
+async fn check_replacement(site: Site) {
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN], &[]).await;
+    let first = send(&site.gateway, &path, [1]).await.remove(0);
+    site.end(&first, Stage::Undeliverable).await;
+    anna.copy(&first).await;
+    assert!(is_printed(&anna, &path).await);
+    let (second, _) = send_again(&site, &anna, &first, &[], &[]).await;
+    site.end(&second, Stage::Expired).await;
+    let marked = site.gateway.store.needing_attention(&[first.clone(), second.clone()]).await.unwrap();
+    assert_eq!(marked, [second.id.as_str()]);
+    let (third, _) = send_again(&site, &anna, &second, &[], &[]).await;
+    site.end(&third, Stage::Accepted).await;
+    assert!(!is_printed(&anna, &path).await);
+
+    let remark = format!("Sent again to {OLA}, mail number {:.16} (Accepted)", third.exchange);
+    for page in ["/", &path, &format!("{path}/list.csv"), &format!("/mails/{}", first.exchange)] {
+        assert!(!anna.get(page).await.expect(200, &remark).text.contains("You may need"));
+    }
+    for (zip, list, lines) in
+        [("paper", "index.csv", 2), ("certificates", "mailing.csv", 2), ("certificates", "index.csv", 4)]
+    {
+        let files = unpack(&anna.get(&format!("{path}/{zip}.zip")).await.bytes, 0);
+        let list = String::from_utf8_lossy(&files[list]);
+        assert!(list.contains(&remark) && list.lines().count() == lines, "{list}");
+    }
+}
+
+#[tokio::test]
+async fn a_replaced_letter_names_its_copies() {
+    Box::pin(check_replacement(Site::new().await)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_letter_is_replaced_on_postgresql() {
+    let server = postgres::Server::start();
+    Box::pin(check_replacement(
+        Site::with(&format!("database = '{}'", server.database("copies").await)).await,
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn a_template_still_needs_paper() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let cases: [(Stage, Pairs<'_>, &str, bool); 7] = [
+        (Stage::Refused, &[("text", "Dear Ola")], "", false),
+        (Stage::Refused, &[("reference", "Flat 2")], "", false),
+        (Stage::Refused, &[("reference", "Flat 2")], "yes", false),
+        (Stage::Refused, &[("to", BEN), ("text", "Once more")], "", true),
+        (Stage::Refused, &[], "no", true),
+        (Stage::Sent, &[], "", false),
+        (Stage::Sent, &[], "yes", false),
+    ];
+    for case @ (stage, changes, choice, is_proposed) in cases {
+        let path = start(&anna, &[BEN], &[]).await;
+        let mail = send(&site.gateway, &path, [1]).await.remove(0);
+        site.end(&mail, stage).await;
+        assert_eq!(
+            send_again(&site, &anna, &mail, changes, &[("replaces", choice)]).await.1,
+            is_proposed,
+            "{case:?}"
+        );
+        site.end(&mail, Stage::Refused).await;
+        let is_replaced = choice == "yes" || choice.is_empty() && is_proposed;
+        assert_eq!(is_printed(&anna, &path).await, !is_replaced, "{case:?}");
+    }
+}
+
+#[tokio::test]
+async fn hidden_and_erased_copies_are_not_named() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let manager = site.user(MANAGER).await;
+    let path = start(&anna, &[BEN], &[]).await;
+    let mail = send(&site.gateway, &path, [1]).await.remove(0);
+    site.end(&mail, Stage::Undeliverable).await;
+    send_again(&site, &manager, &mail, &[], &[]).await;
+    manager.get(&path).await.expect(200, OLA);
+    assert!(!anna.get(&path).await.expect(200, "Handled").text.contains(OLA));
+    site.gateway.store.erase(&address(MANAGER)).await.unwrap();
+    assert!(!site.user(MANAGER).await.get(&path).await.expect(200, "Handled").text.contains(OLA));
+}
