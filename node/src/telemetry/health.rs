@@ -11,9 +11,11 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
+use tonic::Request;
 use tonic_health::ServingStatus;
+use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_server::{Health as Answers, HealthServer};
-use tonic_health::server::HealthReporter;
+use tonic_health::server::{HealthReporter, HealthService};
 use tracing::{info, warn};
 
 use super::{LocalStatus, voting_obstacle};
@@ -107,8 +109,13 @@ pub async fn reporter() -> (HealthReporter, HealthServer<impl Answers>) {
 
 async fn report(reporter: &HealthReporter, ready: bool) {
     let status = if ready { ServingStatus::Serving } else { ServingStatus::NotServing };
+    let health = HealthService::from_health_reporter(reporter.clone());
     for service in ["", exchange_server::SERVICE_NAME] {
-        reporter.set_service_status(service, status).await;
+        // tonic-health sends every status that is set to the watchers, but the protocol sends only changes.
+        let current = health.check(Request::new(HealthCheckRequest { service: service.to_owned() })).await;
+        if !current.is_ok_and(|response| response.get_ref().status() == status.into()) {
+            reporter.set_service_status(service, status).await;
+        }
     }
 }
 
@@ -239,7 +246,7 @@ pub fn describe() {
 
 #[cfg(test)]
 mod tests {
-    use tonic_health::pb::HealthCheckRequest;
+    use futures::{FutureExt as _, StreamExt as _};
     use tonic_health::pb::health_check_response::ServingStatus;
     use tonic_health::pb::health_client::HealthClient;
 
@@ -255,6 +262,21 @@ mod tests {
                 assert_eq!(answer.into_inner().status(), expected, "{service:?}");
             }
             report(&reporter, true).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_health_watch_gets_only_changes() {
+        for service in ["", "fairpost.v1.Exchange"] {
+            let (reporter, server) = reporter().await;
+            let request = HealthCheckRequest { service: service.into() };
+            let mut updates = HealthClient::new(server).watch(request).await.unwrap().into_inner();
+            for ready in [false, true, false] {
+                report(&reporter, ready).await;
+                assert_eq!(updates.next().await.unwrap().unwrap().status() == ServingStatus::Serving, ready);
+                report(&reporter, ready).await;
+                assert!(updates.next().now_or_never().is_none(), "{service:?} repeats its status");
+            }
         }
     }
 }
