@@ -3,7 +3,6 @@
 use std::io::{ErrorKind, Write as _};
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
 use fairpost_api::completions_and_man::{Shell, completions, man_pages};
 
@@ -31,7 +30,7 @@ impl Completions {
 #[derive(Args)]
 #[command(after_help = "Example:\n  fairpostd man --out /usr/local/share/man/man1")]
 pub(crate) struct Man {
-    /// The directory for the pages.
+    /// The directory for the pages, which is created if necessary.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
@@ -39,6 +38,6 @@ pub(crate) struct Man {
 impl Man {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         anyhow::ensure!(self.out.as_os_str() != "-", "--out can't be standard output: give a directory");
-        man_pages(Arguments::command(), None, &self.out).with_context(|| self.out.display().to_string())
+        Ok(man_pages(Arguments::command(), None, &self.out)?)
     }
 }

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::Context as _;
 use clap::Parser;
 use fairpost_api::completions_and_man::man_pages;
 
@@ -17,14 +16,14 @@ const ENVIRONMENT: &str = "TMPDIR is the directory for logs that `audit` fetches
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl man --out /usr/local/share/man/man1")]
 pub(crate) struct Man {
-    /// The directory for the pages.
+    /// The directory for the pages, which is created if necessary.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
 
 impl RunCommand for Man {
     fn run(self) -> anyhow::Result<ExitCode> {
-        man_pages(command(), Some(ENVIRONMENT), &self.out).with_context(|| self.out.display().to_string())?;
+        man_pages(command(), Some(ENVIRONMENT), &self.out)?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::Context as _;
+use anyhow::anyhow;
 use clap::Parser;
 use fairpost_ops::operator;
 use fairpost_ops::upgrade::{self, Error, Report};
@@ -77,7 +77,7 @@ impl RunCommand for Upgrade {
                 let key = operator::read_key(&cluster.files.or_exported().operator()?)?;
                 let read = |path: &PathBuf| {
                     let name = path.display().to_string();
-                    let bytes = fs::read(path).with_context(|| name.clone())?;
+                    let bytes = fs::read(path).map_err(|error| anyhow!("{name}: {error}"))?;
                     anyhow::Ok((name, bytes))
                 };
                 let approvals = approval.iter().map(read).collect::<Result<_, _>>()?;

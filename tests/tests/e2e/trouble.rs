@@ -46,6 +46,7 @@ async fn story() {
         code(&format!("{verb} --timeout 0 --dir {here}"), 64, "expected 0.05 to 300");
         code(verb, 64, "--dir");
     }
+    code(&format!("upgrade finish --dir {here} --approval /nowhere"), 1, "/nowhere: No such file");
     code("doctor", 64, "--config");
     code("share open --member n1", 64, "specify --dir, or --cluster and --operator");
     code(&format!("member drain n9 --dir {here}"), 64, "the members are n1, n2, n3, n4");

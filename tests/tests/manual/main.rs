@@ -16,6 +16,7 @@ mod notify;
 mod page;
 mod pages;
 mod released_links;
+mod shell_integration;
 
 use std::path::{Path, PathBuf};
 

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
 use fairpost_api::completions_and_man::{Shell, completions, man_pages};
 
@@ -35,15 +34,15 @@ impl Completions {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway man --out /usr/local/share/man/man1")]
 pub(super) struct Man {
-    /// The directory for the pages.
+    /// The directory for the pages, which is created if necessary.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
 
 impl Man {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        man_pages(Arguments::command(), Some(ENVIRONMENT), &self.out)
-            .with_context(|| self.out.display().to_string())?;
+        anyhow::ensure!(self.out.as_os_str() != "-", "--out can't be standard output: give a directory");
+        man_pages(Arguments::command(), Some(ENVIRONMENT), &self.out)?;
         Ok(Exit::Done)
     }
 }

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
 use fairpost_api::completions_and_man::{Shell, completions, man_pages};
 
@@ -33,15 +32,14 @@ impl Completions {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost man --out /usr/local/share/man/man1")]
 pub(crate) struct Man {
-    /// The directory for the pages.
+    /// The directory for the pages, which is created if necessary.
     #[arg(long, value_name = "DIR", value_parser = named())]
     out: PathBuf,
 }
 
 impl Man {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
-        man_pages(Arguments::command(), Some(ENVIRONMENT), &self.out)
-            .with_context(|| self.out.display().to_string())?;
+        man_pages(Arguments::command(), Some(ENVIRONMENT), &self.out)?;
         Ok(Exit::Yes)
     }
 }

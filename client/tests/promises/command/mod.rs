@@ -168,6 +168,6 @@ fn wrong_usage_is_64_and_help_is_none() {
 fn completions_and_man_pages_are_made() {
     let desk = Desk::new();
     assert!(String::from_utf8(desk.expect(0, "completions bash")).unwrap().contains("fairpost"));
-    desk.expect(0, "man --out .");
-    assert!(String::from_utf8(desk.read("fairpost-seal.1")).unwrap().contains("seal"));
+    desk.expect(0, "man --out new");
+    assert!(String::from_utf8(desk.read("new/fairpost-seal.1")).unwrap().contains("seal"));
 }
