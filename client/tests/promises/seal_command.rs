@@ -101,6 +101,10 @@ fn other_files_are_sealed_with_a_warning() {
     let desk = Desk::new();
     for (file, words) in [
         (&b"%PDF-1.7\n%%EOF\n"[..], "this is a PDF file"),
+        (
+            b"The lease ends in June.\n",
+            "such as From or Subject. The recipient's mail program can't display it.",
+        ),
         (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1\0\0\0\0", "Outlook"),
         (
             b"From: carol@example.com\nTo: dave@example.com\n\nHello\n",

@@ -110,8 +110,7 @@ impl fmt::Display for Warning {
             ),
             Self::NoMail(kind) => write!(
                 f,
-                "this is {kind}: sent as a mail, it can't be displayed by the recipient's mail program. {}, and seal \
-                 that",
+                "this is {kind}. The recipient's mail program can't display it. {}, and seal that",
                 match kind {
                     FileKind::Outlook => "Save the mail as .eml, or attach this file to a new one",
                     _ => "Attach it to a mail, save the mail as .eml",
@@ -226,7 +225,7 @@ impl fmt::Display for FileKind {
             Self::Outlook => "a file of Outlook (.msg) or of an old Office program",
             Self::Pdf => "a PDF file",
             Self::Zip => "a ZIP archive or an Office document",
-            Self::Other => "not a mail, since it has no header such as From: and Subject:",
+            Self::Other => "not a mail, since it has no header field such as From or Subject",
         })
     }
 }
