@@ -99,7 +99,11 @@ pub enum Error {
         source: merkle::Error,
     },
     /// There are too few votes.
-    #[error("there are only {found} votes, but a quorum certificate requires {needed}")]
+    #[error(
+        "there {} only {found} {}, but a quorum certificate requires {needed}",
+        if *found == 1 { "is" } else { "are" },
+        if *found == 1 { "vote" } else { "votes" }
+    )]
     TooFew {
         /// The quorum.
         needed: usize,

@@ -1,4 +1,4 @@
-//! Tests `fairpost dev`, and the main scenario and signals of `fairpost demo`. `tests/package.sh` runs `--all`.
+//! Tests `fairpost dev`, and the main story, thief and signals of `fairpost demo`. `tests/package.sh` runs the rest.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -10,12 +10,13 @@ use fairpost_tests::{binary, ended};
 
 /// Starts a demo and returns its output lines. `hangup` sets the disposition of SIGHUP, since the tests themselves may
 /// run under nohup.
-fn started(folder: &Path, hangup: &str) -> (Child, impl Iterator<Item = String>) {
+fn started(folder: &Path, hangup: &str, options: &[&str]) -> (Child, impl Iterator<Item = String>) {
     let mut demo = Command::new("env")
         .arg(hangup)
         .arg(binary("fairpost"))
         .args(["demo", "--dir"])
         .arg(folder)
+        .args(options)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -36,35 +37,89 @@ fn server_pid(line: &str) -> Option<u32> {
 #[test]
 fn the_main_story_fits_on_two_screens() {
     let folder = tempfile::tempdir().unwrap();
-    let (demo, lines) = started(folder.path(), "--default-signal=HUP");
+    let (demo, lines) = started(folder.path(), "--default-signal=HUP", &[]);
     let lines: Vec<String> = lines.collect();
     let (output, story) = (ended(demo).unwrap(), lines.join("\n"));
     assert!(output.status.success() && output.stderr.is_empty(), "{story}\n{output:?}");
     assert!(lines.len() <= 90, "{} lines:\n{story}", lines.len());
-    assert_eq!(lines.iter().find(|line| line.chars().count() > 120), None);
+    assert_eq!(lines.iter().find(|line| line.chars().count() > 120 || line.contains('…')), None);
 
     let mut rest = lines.iter();
     for step in [
         "$ fairpostctl key ceremony",
+        "CMP1",
         "$ fairpost seal",
+        "the proof needs it",
         "$ fairpost show",
+        "anna@example.org",
+        "once you have signed the receipt",
         "$ fairpost open",
         "under the flowerpot",
+        "(NRO",
+        "(token)",
         "$ fairpost verify notice.proof",
-        "$ fairpost verify forged.proof",
-        "(exit code 4)",
         "$ fairpost withdraw",
+        "offer.sealed stays locked",
+        "$ fairpost verify forged.proof",
+        "there is only 1 vote,",
+        "(exit code 4)",
         "$ kill -9",
         "$ fairpost verify reminder.proof",
+        "passed: voted for by",
+        "`tools/test leader::`",
     ] {
         assert!(rest.any(|line| line.contains(step)), "{step} is missing or out of order:\n{story}");
     }
 }
 
 #[test]
+fn a_thief_needs_three_servers_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let (demo, mut lines) = started(folder.path(), "--default-signal=HUP", &["--all"]);
+    let story: Vec<String> = lines.by_ref().take_while(|line| !line.contains("One server crashes")).collect();
+    signal(&demo, "-TERM");
+    let (output, story) = (ended(demo).unwrap(), story.join("\n"));
+    for result in [
+        "With 1 of the 3 required shares, offer.sealed stays locked",
+        "With 3 of the 3 required shares, offer.sealed is unlocked",
+    ] {
+        assert!(story.contains(result), "{story}\n{output:?}");
+    }
+    let read = |name: &str| fs::read(folder.path().join(name)).unwrap();
+    assert_eq!(read("offer.stolen"), read("offer.eml"));
+
+    for (proof, code, verdict) in [
+        ("notice.proof", 0, Some("released")),
+        ("forged.proof", 4, None),
+        ("forged-by-three.proof", 0, Some("expired")),
+    ] {
+        let output = Command::new(binary("fairpost"))
+            .args([
+                "verify",
+                "--cluster",
+                "cluster/cluster.trust",
+                "--mail",
+                "notice.sealed",
+                "-o",
+                "json",
+                proof,
+            ])
+            .current_dir(&folder)
+            .output()
+            .unwrap();
+        let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(
+            (output.status.code(), report["finding"]["verdict"].as_str()),
+            (Some(code), verdict),
+            "{proof}"
+        );
+    }
+}
+
+#[test]
 fn closing_the_terminal_stops_the_servers() {
     let folder = tempfile::tempdir().unwrap();
-    let (demo, lines) = started(folder.path(), "--default-signal=HUP");
+    let (demo, lines) = started(folder.path(), "--default-signal=HUP", &[]);
     let servers: Vec<u32> = lines.filter_map(|line| server_pid(&line)).take(4).collect();
     signal(&demo, "-HUP");
     let output = ended(demo).unwrap();
@@ -83,7 +138,7 @@ fn closing_the_terminal_stops_the_servers() {
 #[test]
 fn under_nohup_the_demo_survives_a_closed_terminal() {
     let folder = tempfile::tempdir().unwrap();
-    let (demo, mut lines) = started(folder.path(), "--ignore-signal=HUP");
+    let (demo, mut lines) = started(folder.path(), "--ignore-signal=HUP", &[]);
     assert!(lines.any(|line| server_pid(&line).is_some()));
     signal(&demo, "-HUP");
     let continues = lines.any(|line| line.contains("$ fairpost seal"));

@@ -1,11 +1,14 @@
 //! The chapters that `--all` adds to the main story.
 
+use anyhow::ensure;
 use fairpost::local_cluster::{self, Servers};
 use serde_json::Value;
 
 use super::mail_steps::DemoMail;
 use super::main_scenario::{STATUS, WORKING, poll, start_server};
-use super::narrated_commands::{DemoRun, EVERYTHING, TRUST_FILE};
+use super::narrated_commands::Excerpt::Everything;
+use super::narrated_commands::{DemoRun, TRUST_FILE};
+use super::thief::Thief;
 
 /// Arguments of `fairpostctl init` that let a mail expire within seconds.
 pub(super) const SHORT_DEADLINES: &str = "--grace-ms 3000 --shortest-lifetime-s 1 --skew-ms 10000";
@@ -27,18 +30,35 @@ pub(super) async fn tell(
     Box::pin(gateway(scene)).await
 }
 
+/// Shows that the thief of the main story fails only because he has too few keys.
+pub(super) async fn steal_three_servers(
+    withdrawn: &DemoMail<'_>,
+    delivered: &DemoMail<'_>,
+) -> anyhow::Result<()> {
+    let scene = delivered.scene;
+    scene.chapter(
+        "With three servers' keys, the same thief succeeds",
+        "Four servers tolerate only one that is compromised, so each should have a different owner. The thief repeats \
+         both attempts with the keys of n1, n2 and n4:",
+    )?;
+    let thief = Thief::steal(scene, &["n1", "n2", "n4"])?;
+    ensure!(thief.unlock(withdrawn)?, "three servers' keys have not unlocked the withdrawn mail");
+    thief.forge_expiry(delivered, "forged-by-three.proof")?;
+    scene.run(0, Everything, "fairpost verify forged-by-three.proof --mail notice.sealed").await
+}
+
 async fn audit(scene: &DemoRun) -> anyhow::Result<()> {
     scene.chapter(
         "What else can be verified offline",
         "Each server keeps the transcript of the DKG, which shows who generated the cluster's key.",
     )?;
     let line = format!("fairpostctl key verify --cluster {TRUST_FILE} cluster/n1/data/ceremony/transcript");
-    scene.run(0, EVERYTHING, &line).await?;
+    scene.run(0, Everything, &line).await?;
     scene.say(
         "Without the sealed mail, a proof shows that Ben accepted it, but not what it said. That result has its own \
          exit code.",
     )?;
-    scene.run(5, EVERYTHING, "fairpost verify notice.proof").await
+    scene.run(5, Everything, "fairpost verify notice.proof").await
 }
 
 async fn cmp1(scene: &DemoRun) -> anyhow::Result<()> {
@@ -47,11 +67,11 @@ async fn cmp1(scene: &DemoRun) -> anyhow::Result<()> {
         "So far the mails have used CMP2, the default. With CMP1, the cluster's signature alone decrypts the mail, so \
          after Ben has accepted it, anybody who has both can read it.",
     )?;
-    let invoice = DemoMail::seal(scene, "invoice", "--protocol cmp1", EVERYTHING).await?;
+    let invoice = DemoMail::seal(scene, "invoice", "--protocol cmp1", Everything).await?;
     invoice.inspect().await?;
     invoice.accept().await?;
-    invoice.request_proof(0, EVERYTHING).await?;
-    invoice.verify("released", EVERYTHING).await
+    invoice.request_proof(0, Everything).await?;
+    invoice.verify("released", Everything).await
 }
 
 async fn refuse(scene: &DemoRun) -> anyhow::Result<()> {
@@ -59,11 +79,11 @@ async fn refuse(scene: &DemoRun) -> anyhow::Result<()> {
         "Ben refuses a mail",
         "Anna can prove the refusal, and Ben can no longer accept the mail.",
     )?;
-    let letter = DemoMail::seal(scene, "letter", "", EVERYTHING).await?;
-    scene.run(0, EVERYTHING, "fairpost refuse --identity ben.id letter.sealed").await?;
+    let letter = DemoMail::seal(scene, "letter", "", Everything).await?;
+    scene.run(0, Everything, "fairpost refuse --identity ben.id letter.sealed").await?;
     letter.fail_to_accept().await?;
-    letter.request_proof(0, EVERYTHING).await?;
-    letter.verify("refused", EVERYTHING).await
+    letter.request_proof(0, Everything).await?;
+    letter.verify("refused", Everything).await
 }
 
 async fn expire(scene: &DemoRun) -> anyhow::Result<()> {
@@ -72,14 +92,14 @@ async fn expire(scene: &DemoRun) -> anyhow::Result<()> {
         "Each mail has a deadline, here two seconds. After that and a grace period for clock skew, Anna gets a proof \
          that no receipt was recorded in time.",
     )?;
-    let question = DemoMail::seal(scene, "question", "--expires 2s", EVERYTHING).await?;
+    let question = DemoMail::seal(scene, "question", "--expires 2s", Everything).await?;
     let status = "fairpost status --identity anna.id question.sealed";
     let expired = |report: &Value| (report.get("verdict")? == "expired").then_some(());
     poll(scene, &[0], status, "the verdict \"expired\"", expired).await?;
-    scene.run(0, EVERYTHING, status).await?;
+    scene.run(0, Everything, status).await?;
     question.fail_to_accept().await?;
-    question.request_proof(0, EVERYTHING).await?;
-    question.verify("expired", EVERYTHING).await
+    question.request_proof(0, Everything).await?;
+    question.verify("expired", Everything).await
 }
 
 async fn replace(notice: &DemoMail<'_>, nodes: &mut Servers, killed: &str, port: u16) -> anyhow::Result<()> {
@@ -93,20 +113,20 @@ async fn replace(notice: &DemoMail<'_>, nodes: &mut Servers, killed: &str, port:
         "fairpostctl node init --dir cluster/n5 --name n5 --address {address} --listen {address} --joins {TRUST_FILE} \
          > n5.card"
     );
-    scene.run(0, EVERYTHING, &init).await?;
+    scene.run(0, Everything, &init).await?;
     start_server(scene, nodes, "n5")?;
     let propose =
         format!("fairpostctl member replace --dir cluster {killed} --with n5.card > cluster.change");
-    scene.run(0, EVERYTHING, &propose).await?;
-    scene.run(0, EVERYTHING, "fairpostctl change approve --dir cluster cluster.change").await?;
-    scene.run(0, EVERYTHING, "fairpostctl change apply --dir cluster cluster.change").await?;
+    scene.run(0, Everything, &propose).await?;
+    scene.run(0, Everything, "fairpostctl change approve --dir cluster cluster.change").await?;
+    scene.run(0, Everything, "fairpostctl change apply --dir cluster cluster.change").await?;
 
-    scene.say("Once the new epoch begins, in about 40 seconds, n5 fetches and verifies the history.")?;
+    scene.say("Once the change takes effect (a new epoch), in about 40 seconds, n5 fetches and verifies the history.")?;
     let has_history = |status: &Value| {
         status.pointer("/history/0/holders")?.as_array()?.iter().any(|name| name == "n5").then_some(())
     };
     poll(scene, WORKING, STATUS, "n5 with the history", has_history).await?;
-    scene.run_any(WORKING, EVERYTHING, STATUS).await?;
+    scene.run_any(WORKING, Everything, STATUS).await?;
 
     scene.say(
         "Now every server that saw the first mail is killed. Anna still gets her proof, from n5 alone.",
@@ -114,8 +134,8 @@ async fn replace(notice: &DemoMail<'_>, nodes: &mut Servers, killed: &str, port:
     for name in nodes.names().into_iter().filter(|name| name != "n5") {
         scene.echo(&format!("kill -9 {}", nodes.kill(&name)?))?;
     }
-    notice.request_proof(0, EVERYTHING).await?;
-    notice.verify("released", EVERYTHING).await
+    notice.request_proof(0, Everything).await?;
+    notice.verify("released", Everything).await
 }
 
 /// The gateway's demo starts its own cluster.
@@ -129,5 +149,5 @@ async fn gateway(scene: &DemoRun) -> anyhow::Result<()> {
         return scene
             .say("Skipped: fairpost-gateway is not in this program's directory. `make build` builds it.");
     }
-    scene.run(0, EVERYTHING, "fairpost-gateway demo --story").await
+    scene.run(0, Everything, "fairpost-gateway demo --story").await
 }

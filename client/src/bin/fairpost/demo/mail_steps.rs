@@ -1,11 +1,10 @@
 //! The steps of one certified mail from Anna to Ben, each with a check of its result.
 
-use anyhow::{Context as _, ensure};
-use fairpost_proto::proof::Proof;
+use anyhow::ensure;
 use serde_json::Value;
 
 use super::mail;
-use super::narrated_commands::{DemoRun, LAST_LINE, OutputLineLimits, first};
+use super::narrated_commands::{DemoRun, Excerpt};
 
 /// One mail. Its files are `NAME.eml`, `NAME.sealed`, `NAME.opened` and `NAME.proof`.
 pub(super) struct DemoMail<'s> {
@@ -19,7 +18,7 @@ impl<'s> DemoMail<'s> {
         scene: &'s DemoRun,
         name: &'s str,
         options: &str,
-        excerpt: OutputLineLimits,
+        excerpt: Excerpt,
     ) -> anyhow::Result<Self> {
         scene.write(&format!("{name}.eml"), &mail::write(fairpost::now(), name)?)?;
         let command = format!("fairpost seal --identity anna.id --to ben.card {options}");
@@ -36,7 +35,7 @@ impl<'s> DemoMail<'s> {
     pub(super) async fn inspect(&self) -> anyhow::Result<()> {
         let Self { scene, name } = self;
         let line = format!("fairpost show --identity ben.id {name}.sealed");
-        scene.run(0, OutputLineLimits { first: 1, last: 1 }, &line).await?;
+        scene.run(0, Excerpt::Rows(&["From", "Opens for you"]), &line).await?;
         let shown = scene.json(&[0], &line).await?;
         expect(&shown, "/from", "anna@example.org")?;
         expect(&shown, "/sender_vouched_for", true)?;
@@ -47,7 +46,7 @@ impl<'s> DemoMail<'s> {
     async fn open(&self, code: i32) -> anyhow::Result<Vec<u8>> {
         let Self { scene, name } = self;
         let line = format!("fairpost open --identity ben.id {name}.sealed > {name}.opened");
-        scene.run(code, LAST_LINE, &line).await?;
+        scene.run(code, Excerpt::LastLine, &line).await?;
         scene.read(&format!("{name}.opened"))
     }
 
@@ -71,29 +70,18 @@ impl<'s> DemoMail<'s> {
     }
 
     /// Anna requests her proof; the command must exit with `code`.
-    pub(super) async fn request_proof(&self, code: i32, excerpt: OutputLineLimits) -> anyhow::Result<()> {
+    pub(super) async fn request_proof(&self, code: i32, excerpt: Excerpt) -> anyhow::Result<()> {
         let Self { scene, name } = self;
         let line = format!("fairpost proof --identity anna.id {name}.sealed > {name}.proof");
         scene.run(code, excerpt, &line).await
     }
 
     /// Verifies Anna's proof offline, which must show `verdict`.
-    pub(super) async fn verify(&self, verdict: &str, excerpt: OutputLineLimits) -> anyhow::Result<()> {
+    pub(super) async fn verify(&self, verdict: &str, excerpt: Excerpt) -> anyhow::Result<()> {
         let Self { scene, name } = self;
         let line = format!("fairpost verify {name}.proof --mail {name}.sealed");
         scene.run(0, excerpt, &line).await?;
         expect(&scene.json(&[0], &line).await?, "/finding/verdict", verdict)
-    }
-
-    /// Flips a bit of Ben's signature in the proof, which must then be rejected.
-    pub(super) async fn forge(&self) -> anyhow::Result<()> {
-        let Self { scene, name } = self;
-        let mut proof = Proof::parse(&scene.read(&format!("{name}.proof"))?)?;
-        // A receipt ends with its signature.
-        let last = proof.evidence.as_mut().and_then(|receipt| receipt.last_mut());
-        *last.context("the proof of delivery does not contain the recipient's signed receipt")? ^= 1;
-        scene.write("forged.proof", &proof.to_bytes())?;
-        scene.run(4, first(3), &format!("fairpost verify forged.proof --mail {name}.sealed")).await
     }
 }
 

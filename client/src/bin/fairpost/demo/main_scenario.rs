@@ -11,7 +11,9 @@ use tokio::time::{Instant, sleep};
 
 use super::extra_scenarios;
 use super::mail_steps::DemoMail;
-use super::narrated_commands::{DemoRun, EVERYTHING, LAST_LINE, NOTHING, TRUST_FILE, first};
+use super::narrated_commands::Excerpt::{Everything, FirstLines, LastLine, Nothing, Rows};
+use super::narrated_commands::{DemoRun, TRUST_FILE};
+use super::thief::Thief;
 
 /// The exit codes of `fairpostctl status` for a working cluster: fine, or degraded (by a nearly full disk, say).
 pub(super) const WORKING: &[i32] = &[0, 2];
@@ -28,16 +30,26 @@ pub(super) async fn tell(scene: &DemoRun) -> anyhow::Result<()> {
     let mut nodes = Box::pin(create_cluster(scene, port)).await?;
     let notice = Box::pin(deliver(scene)).await?;
     Box::pin(prove(&notice)).await?;
-    Box::pin(withdraw(scene)).await?;
+    let offer = Box::pin(withdraw(scene)).await?;
+    Box::pin(steal_one_server(&offer, &notice)).await?;
+    if scene.all {
+        Box::pin(extra_scenarios::steal_three_servers(&offer, &notice)).await?;
+    }
     let killed = Box::pin(kill_leader(scene, &mut nodes)).await?;
     if scene.all {
         Box::pin(extra_scenarios::tell(&notice, nodes, &killed, port + local_cluster::COUNT + 1)).await?;
-        return scene.say("\nEvery step had the expected result. The servers have been stopped.");
+        scene.say("\nEvery step had the expected result, and the servers have been stopped.")?;
+    } else {
+        drop(nodes);
+        scene.say(
+            "\nEvery step had the expected result, and the servers have been stopped. `fairpost demo --all` shows all \
+             output, and adds a theft of three servers, CMP1, refusal, expiry, the replacement of a server and the \
+             mail gateway.",
+        )?;
     }
-    drop(nodes);
     scene.say(
-        "\nEvery step had the expected result, and the servers have been stopped. `fairpost demo --all` shows the \
-         complete output and adds refusal, expiry, the replacement of a server and the mail gateway.",
+        "A compromised server can also lie. In the source tree, `tools/test leader::` runs the tests with a lying \
+         leader.",
     )
 }
 
@@ -49,12 +61,12 @@ async fn create_cluster(scene: &DemoRun, port: u16) -> anyhow::Result<Servers> {
     )?;
     let rules = if scene.all { extra_scenarios::SHORT_DEADLINES } else { "" };
     let init = format!("fairpostctl init --dir cluster --nodes 4 --base-port {port} {rules}");
-    scene.run(0, NOTHING, init.trim_end()).await?;
+    scene.run(0, Nothing, init.trim_end()).await?;
     let mut nodes = Servers::default();
     for number in 1..=local_cluster::COUNT {
         start_server(scene, &mut nodes, &format!("n{number}"))?;
     }
-    scene.run(0, first(1), "fairpostctl key ceremony --dir cluster").await?;
+    scene.run(0, FirstLines(1), "fairpostctl key ceremony --dir cluster").await?;
     scene.echo(&format!("export FAIRPOST_CLUSTER={TRUST_FILE}"))?;
     nodes.ready(&trust::load(&scene.path(TRUST_FILE))?).await?;
     Ok(nodes)
@@ -69,20 +81,22 @@ pub(super) fn start_server(scene: &DemoRun, nodes: &mut Servers, name: &str) -> 
 async fn deliver(scene: &DemoRun) -> anyhow::Result<DemoMail<'_>> {
     scene.chapter(
         "Anna seals a mail for Ben",
-        "Decrypting it requires Ben's key and a signature that does not exist yet: the cluster's, on \"Ben has \
-         accepted this mail\". The sealed mail travels as ordinary e-mail, and the servers never see its content.",
+        "To decrypt it, Ben needs a signature that does not exist yet: the cluster's, on \"Ben has accepted this \
+         mail\". With the protocol CMP1 that signature is enough for anybody who has the mail, whereas CMP2, used \
+         here, also needs Ben's or Anna's key. The sealed mail travels as ordinary e-mail, and the servers never see \
+         its content.",
     )?;
-    scene.run(0, NOTHING, "fairpost identity new anna@example.org --out anna.id --ca cluster/ca").await?;
-    scene.run(0, NOTHING, "fairpost identity new ben@example.net --out ben.id --ca cluster/ca").await?;
-    scene.run(0, NOTHING, "fairpost identity card ben.id > ben.card").await?;
-    let notice = DemoMail::seal(scene, "notice", "", first(1)).await?;
+    scene.run(0, Nothing, "fairpost identity new anna@example.org --out anna.id --ca cluster/ca").await?;
+    scene.run(0, Nothing, "fairpost identity new ben@example.net --out ben.id --ca cluster/ca").await?;
+    scene.run(0, Nothing, "fairpost identity card ben.id > ben.card    # his public keys").await?;
+    let notice = DemoMail::seal(scene, "notice", "", FirstLines(1)).await?;
 
     scene.chapter(
         "Ben can't read it yet, and Anna has no proof yet",
         "Ben can see who sent it, but not its subject or text.",
     )?;
     notice.inspect().await?;
-    notice.request_proof(1, LAST_LINE).await?;
+    notice.request_proof(1, LastLine).await?;
 
     scene.chapter(
         "Ben accepts the mail and reads it",
@@ -100,28 +114,43 @@ async fn prove(notice: &DemoMail<'_>) -> anyhow::Result<()> {
     let scene = notice.scene;
     scene.chapter(
         "Anna proves the delivery",
-        "The same signature is part of her proof. Anybody can verify it offline with the cluster's trust file.",
+        "Anybody can verify her proof offline with the cluster's public keys (trust). It has her signature (NRO, \
+         non-repudiation of origin), Ben's receipt (evidence), three servers' votes (certificate), and the same \
+         signature of the cluster that unlocked the mail (token). The last check decrypts the mail with it (opening).",
     )?;
-    notice.request_proof(0, NOTHING).await?;
-    notice.verify("released", first(7)).await?;
-
-    scene.chapter("A forged proof is rejected", "In this copy, one bit of Ben's signature is flipped.")?;
-    notice.forge().await
+    notice.request_proof(0, Nothing).await?;
+    notice.verify("released", FirstLines(7)).await
 }
 
-async fn withdraw(scene: &DemoRun) -> anyhow::Result<()> {
+async fn withdraw(scene: &DemoRun) -> anyhow::Result<DemoMail<'_>> {
     scene.chapter(
         "Anna withdraws a mail",
-        "She can do so until Ben accepts it. Each mail gets exactly one verdict, so he is too late.",
+        "She can do so until Ben accepts it. Each mail gets exactly one outcome (verdict), so he is too late.",
     )?;
-    let offer = DemoMail::seal(scene, "offer", "", NOTHING).await?;
-    scene.run(0, first(1), "fairpost withdraw --identity anna.id offer.sealed").await?;
+    let offer = DemoMail::seal(scene, "offer", "", Nothing).await?;
+    scene.run(0, FirstLines(1), "fairpost withdraw --identity anna.id offer.sealed").await?;
     offer.fail_to_accept().await?;
     if scene.all {
-        offer.request_proof(0, EVERYTHING).await?;
-        offer.verify("withdrawn", EVERYTHING).await?;
+        offer.request_proof(0, Everything).await?;
+        offer.verify("withdrawn", Everything).await?;
     }
-    Ok(())
+    Ok(offer)
+}
+
+async fn steal_one_server(withdrawn: &DemoMail<'_>, delivered: &DemoMail<'_>) -> anyhow::Result<()> {
+    let scene = delivered.scene;
+    scene.chapter(
+        "A thief steals one server's keys, but can't change a verdict",
+        "He copies n1's real keys, cluster/n1/share.toml and identity.key, and gets Ben's key too. With n1's share he \
+         signs \"Ben has accepted this mail\" for the withdrawn mail, and tries to decrypt it with that signature:",
+    )?;
+    let thief = Thief::steal(scene, &["n1"])?;
+    ensure!(!thief.unlock(withdrawn)?, "one server's keys have unlocked a withdrawn mail");
+    scene.say(
+        "Next he votes and signs as n1 that the delivered mail has expired, so that Ben can deny having read it:",
+    )?;
+    thief.forge_expiry(delivered, "forged.proof")?;
+    scene.run(4, Rows(&["certificate"]), "fairpost verify forged.proof --mail notice.sealed").await
 }
 
 /// Returns the name of the server that was killed.
@@ -131,18 +160,17 @@ async fn kill_leader(scene: &DemoRun, nodes: &mut Servers) -> anyhow::Result<Str
     scene.chapter(
         "One server crashes, and the cluster keeps working",
         &format!(
-            "The Raft leader, {leader}, is killed. The other three elect a new one and deliver the next mail."
+            "The Raft leader, {leader}, is killed. The other three elect a new one and decide the next mail."
         ),
     )?;
     if scene.all {
-        scene.run_any(WORKING, EVERYTHING, STATUS).await?;
+        scene.run_any(WORKING, Everything, STATUS).await?;
     }
     scene.echo(&format!("kill -9 {}", nodes.kill(&leader)?))?;
-    let reminder = DemoMail::seal(scene, "reminder", "", NOTHING).await?;
+    let reminder = DemoMail::seal(scene, "reminder", "", Nothing).await?;
     reminder.accept().await?;
-    reminder.request_proof(0, first(1)).await?;
-    reminder.verify("released", NOTHING).await?;
-    scene.say("The proof is valid, with the votes of the three remaining servers.")?;
+    reminder.request_proof(0, Nothing).await?;
+    reminder.verify("released", Rows(&["certificate"])).await?;
     Ok(leader)
 }
 

@@ -1,8 +1,8 @@
 //! `fairpost demo`: a guided tour on a temporary cluster.
 //!
 //! [`main_scenario`] is the main story and [`extra_scenarios`] what `--all` adds. [`mail_steps`] has the steps of one
-//! mail, [`narrated_commands`] runs and prints commands, [`fairpost::local_cluster`] owns the server processes, and
-//! [`mail`] is the sample mail.
+//! mail, [`narrated_commands`] runs and prints commands, [`fairpost::local_cluster`] owns the server processes,
+//! [`thief`] signs with stolen keys, and [`mail`] is the sample mail.
 //!
 //! # Guarantees
 //!
@@ -17,6 +17,7 @@ mod mail;
 mod mail_steps;
 mod main_scenario;
 mod narrated_commands;
+mod thief;
 
 use std::path::{Path, PathBuf};
 
@@ -35,7 +36,8 @@ use crate::files::{block_on, named};
                         Requires fairpostd and fairpostctl in the same directory as this program. Exits with 0 if \
                         every step had the expected result. Otherwise it exits with 1 and keeps its files.")]
 pub(crate) struct Demo {
-    /// Show the complete output, and add refusal, expiry, the replacement of a server and the mail gateway.
+    /// Show the complete output, and add a theft of three servers, the protocol CMP1, refusal, expiry, the replacement
+    /// of a server and the mail gateway.
     #[arg(long)]
     all: bool,
     /// Keep all files in this new or empty directory [default: a temporary directory, removed at the end].

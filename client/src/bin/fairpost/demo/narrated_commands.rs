@@ -18,32 +18,32 @@ pub(super) const TRUST_FILE: &str = "cluster/cluster.trust";
 /// The longest line of the short demo.
 const COLUMNS: usize = 120;
 
-/// How many lines of a command's output the short demo shows. Counting lines keeps its length independent of their
-/// wording.
+/// The lines of a command's output that the short demo shows. Each is shown in full.
 #[derive(Clone, Copy)]
-pub(super) struct OutputLineLimits {
-    pub(super) first: usize,
-    pub(super) last: usize,
+pub(super) enum Excerpt {
+    Nothing,
+    Everything,
+    FirstLines(usize),
+    LastLine,
+    /// The rows of a table that have these labels.
+    Rows(&'static [&'static str]),
 }
 
-pub(super) const NOTHING: OutputLineLimits = first(0);
-pub(super) const EVERYTHING: OutputLineLimits = first(usize::MAX);
-pub(super) const LAST_LINE: OutputLineLimits = OutputLineLimits { first: 0, last: 1 };
-
-pub(super) const fn first(lines: usize) -> OutputLineLimits {
-    OutputLineLimits { first: lines, last: 0 }
-}
-
-impl OutputLineLimits {
+impl Excerpt {
     fn of(self, output: &str) -> Vec<String> {
         let lines: Vec<&str> = output.lines().filter(|line| !line.is_empty()).collect();
-        let selected = |index: usize| index < self.first || lines.len() - index <= self.last;
-        let shown = lines.iter().enumerate().filter(|(index, _)| selected(*index));
-        shown.map(|(_, line)| truncated(line, COLUMNS - OUTPUT_INDENT.len())).collect()
+        let selection = lines.iter().enumerate().filter(|(index, line)| match self {
+            Self::Nothing => false,
+            Self::Everything => true,
+            Self::FirstLines(count) => *index < count,
+            Self::LastLine => index + 1 == lines.len(),
+            Self::Rows(labels) => labels.iter().any(|label| line.starts_with(label)),
+        });
+        selection.flat_map(|(_, line)| wrap(line, COLUMNS - OUTPUT_INDENT.len())).collect()
     }
 }
 
-const OUTPUT_INDENT: &str = "    ";
+pub(super) const OUTPUT_INDENT: &str = "    ";
 
 /// One run of the demo.
 pub(super) struct DemoRun {
@@ -60,7 +60,7 @@ impl DemoRun {
 
     /// Prints a paragraph.
     pub(super) fn say(&self, text: &str) -> anyhow::Result<()> {
-        print(&wrapped(text))
+        print(&(wrap(text, COLUMNS).join("\n") + "\n"))
     }
 
     /// Starts the next chapter.
@@ -76,18 +76,13 @@ impl DemoRun {
     }
 
     /// Prints and runs a command line, which must exit with `code`. The line is a Fairpost program, its arguments, and
-    /// optionally `> FILE`.
-    pub(super) async fn run(&self, code: i32, excerpt: OutputLineLimits, line: &str) -> anyhow::Result<()> {
+    /// optionally `> FILE` and `# COMMENT`.
+    pub(super) async fn run(&self, code: i32, excerpt: Excerpt, line: &str) -> anyhow::Result<()> {
         self.run_any(&[code], excerpt, line).await
     }
 
     /// Like [`run`](DemoRun::run), with a choice of exit codes.
-    pub(super) async fn run_any(
-        &self,
-        codes: &[i32],
-        excerpt: OutputLineLimits,
-        line: &str,
-    ) -> anyhow::Result<()> {
+    pub(super) async fn run_any(&self, codes: &[i32], excerpt: Excerpt, line: &str) -> anyhow::Result<()> {
         self.echo(line)?;
         let output = self.output(line).await?;
         let expected = output.status.code().is_some_and(|code| codes.contains(&code));
@@ -113,6 +108,7 @@ impl DemoRun {
     }
 
     async fn output(&self, line: &str) -> anyhow::Result<Output> {
+        let line = line.split_once(" # ").map_or(line, |(command, _)| command.trim_end());
         let (line, file) = line.split_once(" > ").map_or((line, None), |(line, file)| (line, Some(file)));
         let mut words = line.split_whitespace();
         let program = sibling_program(words.next().unwrap_or_default())?;
@@ -157,29 +153,21 @@ fn print(text: &str) -> anyhow::Result<()> {
     }
 }
 
-fn truncated(line: &str, columns: usize) -> String {
-    if line.chars().count() <= columns {
-        return line.to_owned();
-    }
-    line.chars().take(columns - 1).chain(['…']).collect()
-}
-
-fn wrapped(text: &str) -> String {
-    let mut lines: Vec<String> = Vec::new();
+/// Breaks lines between words, and preserves the spaces that align a table.
+fn wrap(text: &str, columns: usize) -> Vec<String> {
+    let mut lines = Vec::new();
     for paragraph in text.split('\n') {
         let mut line = String::new();
-        for word in paragraph.split_whitespace() {
-            if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > COLUMNS {
-                lines.push(std::mem::take(&mut line));
-            }
-            if !line.is_empty() {
-                line.push(' ');
+        for word in paragraph.split_inclusive(' ') {
+            if !line.is_empty() && line.chars().count() + word.trim_end().chars().count() > columns {
+                lines.push(line.trim_end().to_owned());
+                line.clear();
             }
             line.push_str(word);
         }
         lines.push(line);
     }
-    lines.join("\n") + "\n"
+    lines
 }
 
 #[cfg(test)]
@@ -188,17 +176,17 @@ mod tests {
 
     #[test]
     fn text_is_wrapped_between_words() {
-        let text = wrapped(&format!("{}\n\nend", "word ".repeat(40)));
-        assert!(text.lines().all(|line| line.chars().count() <= COLUMNS));
-        assert_eq!(text.split_whitespace().count(), 41);
-        assert!(text.ends_with("word\n\nend\n"));
+        assert_eq!(wrap("ä  bc de f\n\nunbroken end", 5), ["ä  bc", "de f", "", "unbroken", "end"]);
     }
 
     #[test]
-    fn an_excerpt_shows_each_selected_line_once() {
-        let excerpt = OutputLineLimits { first: 2, last: 1 };
-        assert_eq!(excerpt.of("a\n\nb\nc\nd\n\n"), ["a", "b", "d"]);
-        assert_eq!(excerpt.of("a\nb\n"), ["a", "b"]);
-        assert_eq!(excerpt.of(&"ä".repeat(200)), ["ä".repeat(115) + "…"]);
+    fn an_excerpt_shows_its_lines_in_full() {
+        let output = "a  1\n\nb  2\nc  3\n\n";
+        assert_eq!(Excerpt::FirstLines(2).of(output), ["a  1", "b  2"]);
+        assert_eq!(Excerpt::LastLine.of(output), ["c  3"]);
+        assert_eq!(Excerpt::Rows(&["a", "c"]).of(output), ["a  1", "c  3"]);
+        let long_line = ["word"; 40].join(" ");
+        let rows = Excerpt::FirstLines(1).of(&long_line);
+        assert_eq!((rows.len(), rows.join(" ")), (2, long_line));
     }
 }
