@@ -118,8 +118,20 @@ fn patience(timeout: Span) -> Options {
 
 /// Reads a sealed mail from a file or standard input.
 pub(crate) fn sealed_mail(path: &Path) -> anyhow::Result<SealedMail> {
-    let input = open(path)?;
-    SealedMail::read(input).with_context(|| shown(path))
+    SealedMail::read(open_sealed(path)?).with_context(|| shown(path))
+}
+
+/// Like `open`, and explains that an exchange ID can't stand in for a sealed mail.
+pub(crate) fn open_sealed(path: &Path) -> anyhow::Result<Box<dyn Read>> {
+    let is_exchange_id = hex::decode(path.as_os_str().as_encoded_bytes()).is_ok_and(|id| id.len() == 32);
+    if is_exchange_id && !path.exists() {
+        bail!(
+            "{}: no such file. An exchange ID is not enough: give the sender's or the recipient's copy of the sealed \
+             mail",
+            path.display()
+        );
+    }
+    open(path)
 }
 
 /// A file, or standard input for `-`.

@@ -15,12 +15,13 @@ use serde::Serialize;
 
 use crate::exit::{Exit, UsageError};
 use crate::files::{
-    LoadedCommandInputs, OutputFileArgs, SealedMailArgs, block_on, named, open, shown, write,
+    LoadedCommandInputs, OutputFileArgs, SealedMailArgs, block_on, named, open_sealed, shown, write,
 };
 use crate::output::{OutputFormat, VERSION, meaning, names, print, table, word};
 use crate::pdf::PdfArgs;
 use crate::trust_cache::CachingClient;
 use crate::verify::proof_bundle::read_evidence;
+use crate::wait_notice::with_wait_notice;
 
 /// Withdraw a mail that you sent, if it is still undecided.
 #[derive(Debug, Args)]
@@ -34,7 +35,7 @@ impl WithdrawArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let outcome = block_on(async {
             let (identity, client, mail) = load_header(&self.exchange)?;
-            client.withdraw(&identity, &mail).await.map_err(no_verdict)
+            with_wait_notice(client.withdraw(&identity, &mail)).await.map_err(no_verdict)
         })?;
         stands(outcome.verdict, Verdict::Withdrawn)
     }
@@ -46,7 +47,7 @@ pub(crate) fn load_header(
     exchange: &SealedMailArgs,
 ) -> anyhow::Result<(Identity, CachingClient, SealedMail)> {
     let (identity, client) = exchange.asker()?;
-    let mut input = open(&exchange.mail)?;
+    let mut input = open_sealed(&exchange.mail)?;
     let mail = SealedMail::read_header(&mut input).with_context(|| shown(&exchange.mail))?;
     if exchange.mail == Path::new("-") {
         // Whoever writes the rest into a pipe would fail if nobody read it.
@@ -103,7 +104,7 @@ impl StatusArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let standing = block_on(async {
             let (identity, client, mail) = load_header(&self.exchange)?;
-            let outcome = client.status(&identity, &mail).await?;
+            let outcome = with_wait_notice(client.status(&identity, &mail)).await?;
             let verdict = outcome.map(|outcome| outcome.verdict);
             Ok(Standing {
                 version: VERSION,
@@ -174,7 +175,7 @@ impl ProofArgs {
                     leave out --without-content";
                 return Err(UsageError(message.to_owned()).into());
             }
-            let (proof, report) = client.proof(&identity, &mail, disclosure).await?;
+            let (proof, report) = with_wait_notice(client.proof(&identity, &mail, disclosure)).await?;
             let file = if self.pdf {
                 let posting = self.posting.as_deref().map(|path| read_posting(path, &client)).transpose()?;
                 let certificate = Certificate::new(&proof, client.trust());
@@ -189,7 +190,8 @@ impl ProofArgs {
         write(output, &mut file.as_slice())?;
         let voters = names(&report.voters);
         say!(
-            "The proof shows the mail's outcome: {}, recorded at {}, voted for by servers {voters}.",
+            "The proof shows the mail's outcome: {}, recorded at {}, voted for by servers {voters}. Keep it \
+             with the sealed mail and the cluster's trust file, for `fairpost verify`.",
             report.verdict,
             report.time
         );

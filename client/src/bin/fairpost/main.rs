@@ -26,6 +26,7 @@ mod receive;
 mod seal;
 mod trust_cache;
 mod verify;
+mod wait_notice;
 mod watch;
 
 use std::io::IsTerminal as _;

@@ -15,6 +15,7 @@ use crate::mail_status_commands::load_header;
 use crate::output::{VERSION, names, table};
 use crate::pdf::PdfArgs;
 use crate::trust_cache::CachingClient;
+use crate::wait_notice::with_wait_notice;
 
 /// What no proof shows unless the recipient has answered.
 pub(crate) const NOT_PROVED: &str = "that the mail was sent, or that it arrived";
@@ -76,14 +77,15 @@ async fn prove(
     identity: &Identity,
     mail: &SealedMail,
 ) -> anyhow::Result<(PostingProof, VerifiedPosting)> {
-    let proof = client.post(identity, mail).await?;
+    let proof = with_wait_notice(client.post(identity, mail)).await?;
     let posted = proof.verify(client.trust())?;
     Ok((proof, posted))
 }
 
 fn tell(posted: &VerifiedPosting) {
     say!(
-        "The signed mail existed no later than {}, as time-stamped by servers {}.",
+        "The signed mail existed no later than {}, as time-stamped by servers {}. Keep this proof of posting: \
+         the servers store no copy.",
         posted.time,
         names(&posted.witnesses)
     );

@@ -22,6 +22,7 @@ use crate::files::{
 use crate::mail_status_commands::{no_verdict, stands};
 use crate::output::{MailSummary, OutputFormat, meaning};
 use crate::trust_cache;
+use crate::wait_notice::with_wait_notice;
 
 /// How long the refusal of an output waits for the mail's status.
 const STATUS_PATIENCE: Duration = Duration::from_secs(10);
@@ -119,7 +120,7 @@ impl OpenArgs {
             }
             let terms = at.mail.terms();
             say!("Accepting the mail from {} to {}.", terms.sender.address, terms.recipient.address);
-            let opened = at.client.open(&at.identity, &mut at.mail).await;
+            let opened = with_wait_notice(at.client.open(&at.identity, &mut at.mail)).await;
             Ok((opened, fraud_file))
         })?;
         match opened {
@@ -200,7 +201,7 @@ impl RefuseArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         let outcome = block_on(async {
             let at = self.exchange.load()?;
-            at.client.refuse(&at.identity, &at.mail).await.map_err(no_verdict)
+            with_wait_notice(at.client.refuse(&at.identity, &at.mail)).await.map_err(no_verdict)
         })?;
         stands(outcome.verdict, Verdict::Refused)
     }

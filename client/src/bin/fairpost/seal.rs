@@ -35,7 +35,9 @@ use recipient::Recipient;
                   For several recipients, who get a sealed mail each:\n  fairpost seal --identity anna.id --to ben.card --to \
                   carol.card --cluster cluster.trust --output sealed/ mail.eml\n\n\
                   For somebody without a card:\n  fairpost seal --identity anna.id --to-address ben@example.net --cluster cluster.trust \
-                  mail.eml > sealed.eml",
+                  mail.eml > sealed.eml\n\n\
+                  Keep a copy of the sealed mail: `fairpost proof` needs it, and so do status, watch and withdraw. \
+                  The exchange ID, the opening and the proof of posting can't replace it.",
     group = ArgGroup::new("recipients").args(["to", "to_address"]).required(true).multiple(true)
 )]
 pub(crate) struct SealArgs {
@@ -240,9 +242,12 @@ impl SealArgs {
         let location = file.map(|path| format!(" It is in {}.", path.display())).unwrap_or_default();
         say!(
             "Sealed for {to} with protocol {protocol}. The recipient must accept the mail before {expires}. \
-             Its exchange ID is {}.{location}",
+             Keep a copy of the sealed mail: the proof needs it. Its exchange ID is {}.{location}",
             email.header.exchange()
         );
+        if files.openings.is_some() {
+            say!("Keep the opening too, in private: it shows what you wrote, and can't be recreated.");
+        }
         if let Some(path) = &self.post {
             proof_of_posting::post(identity, trust, &email.header, path).with_context(|| {
                 "the mail is sealed (encrypted), but the cluster has not time-stamped it: run `fairpost \

@@ -15,6 +15,7 @@ use crate::exit::Exit;
 use crate::files::{SealedMailArgs, block_on};
 use crate::mail_status_commands::load_header;
 use crate::output::{OutputFormat, VERSION, meaning, word};
+use crate::wait_notice::with_wait_notice;
 
 /// Wait for the verdict on a mail that you sent or received, and show it as soon as there is one.
 ///
@@ -56,7 +57,10 @@ impl WatchArgs {
         let mut watch = client.watch(&identity, &mail)?;
         let (mut told, mut rejected) = (false, false);
         loop {
-            let event = match watch.next().await {
+            // After the cluster's first answer, silence only means that there is no verdict yet.
+            let next =
+                if told || rejected { watch.next().await } else { with_wait_notice(watch.next()).await };
+            let event = match next {
                 // As where this machine's clock is fast. The watch goes on.
                 Err(error @ Error::Rejected(_)) if error.is_retryable() => {
                     if !mem::replace(&mut rejected, true) {

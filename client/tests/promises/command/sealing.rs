@@ -3,10 +3,11 @@
 use std::process::{Command, Stdio};
 
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::MAIL;
 use serde_json::Value;
 
-use super::{Desk, limit};
+use super::{Desk, RECIPIENT, limit, served};
 
 #[test]
 fn a_mail_is_sealed_from_standard_input_and_shown_before_anything_is_signed() {
@@ -123,4 +124,28 @@ fn what_goes_to_standard_output_by_name_goes_between_what_others_write_there() {
     let all = desk.read("all");
     let sealed = all.strip_prefix(b"begin\n").unwrap().strip_suffix(b"end\n").unwrap();
     SealedMail::read(sealed).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sender_is_told_what_to_keep() {
+    let (desk, _nodes) = served([Honest; 4]);
+    let stderr = |line: &str| String::from_utf8(desk.run(line).stderr).unwrap();
+    let help = String::from_utf8(desk.expect(0, "seal -h")).unwrap();
+    assert!(help.contains("Keep a copy of the sealed mail"), "{help}");
+    let message = stderr(
+        "seal --identity sender.id --to recipient.card --cluster cluster.trust --opening opening --post posting \
+         --output sealed.eml mail.eml",
+    );
+    for advice in ["Keep a copy of the sealed mail", "Keep the opening", "Keep this proof of posting"] {
+        assert!(message.contains(advice), "{message}");
+    }
+
+    desk.expect(0, &format!("open {RECIPIENT}"));
+    let id = desk.sealed().exchange().to_string();
+    let proof = format!("proof --identity sender.id --cluster cluster.trust {id}");
+    let message = stderr(&proof);
+    assert!(message.contains("An exchange ID is not enough"), "{message}");
+    desk.write(&id, &desk.read("sealed.eml"));
+    let message = stderr(&proof);
+    assert!(message.contains("Keep it with the sealed mail"), "{message}");
 }

@@ -107,6 +107,51 @@ async fn nobody_reached_is_75_and_no_quorum_3() {
     assert!(log.contains("DEBUG") && !log.contains('\x1b'), "{log}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs script(1)"]
+async fn only_a_terminal_gets_a_wait_notice() {
+    const WAIT_NOTICE: &str = "Still waiting for the cluster";
+    let desk = Desk::new();
+    desk.seal("cmp2");
+    let start = |arguments: String| {
+        let line = format!("'{}' {arguments} --timeout 2m", env!("CARGO_BIN_EXE_fairpost"));
+        let mut terminal = Command::new("script")
+            .args(["--quiet", "--command", &line, "/dev/null"])
+            .current_dir(&desk.folder)
+            .env("SHELL", "/bin/sh")
+            .env("XDG_STATE_HOME", &desk.folder)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let lines = BufReader::new(terminal.stdout.take().unwrap()).lines().map(Result::unwrap);
+        (arguments, lines.filter(|line| line.contains(WAIT_NOTICE)), limit(&terminal), terminal)
+    };
+    let mut commands = [
+        format!("open --output opened {RECIPIENT}"),
+        format!("refuse {RECIPIENT}"),
+        format!("withdraw {SENDER}"),
+        format!("status {SENDER}"),
+        format!("watch {SENDER}"),
+        format!("proof --output proof {SENDER}"),
+        format!("post --output posting {SENDER}"),
+    ]
+    .map(start);
+    let piped = desk.run(&format!("open --timeout 6s {RECIPIENT}"));
+    assert_eq!(piped.status.code(), Some(75), "{piped:?}");
+    assert!(!String::from_utf8_lossy(&piped.stderr).contains(WAIT_NOTICE), "{piped:?}");
+    for (arguments, notices, ..) in &mut commands {
+        assert!(notices.next().is_some(), "{arguments}");
+    }
+
+    let _nodes = desk.world.serve([Honest; 4]);
+    for (arguments, notices, _limit, mut terminal) in commands {
+        assert_eq!(notices.count(), 0, "{arguments}");
+        terminal.wait().unwrap();
+    }
+    assert!(!desk.read("posting").is_empty(), "a request continues after its notice");
+}
+
 #[test]
 #[ignore = "needs user namespaces"]
 fn a_command_ends_while_a_name_is_still_looked_up() {
