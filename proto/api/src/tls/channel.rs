@@ -3,19 +3,17 @@
 use std::error::Error as StdError;
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hyper_util::rt::TokioIo;
 use rustls::{CertificateError, ClientConfig};
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -24,8 +22,10 @@ use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
+use super::config::is_pinned;
 use super::http_proxy::HttpProxy;
 use super::peer;
+use super::resolver::SYSTEM_RESOLVER;
 
 /// Why a server address cannot be parsed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -77,6 +77,22 @@ impl Target {
     pub const fn port(&self) -> u16 {
         self.port
     }
+
+    /// Whether this process is looking up the server's name, or its proxy's, and has no earlier address to dial
+    /// meanwhile. A call that times out in this state says nothing about the server.
+    pub fn is_awaiting_lookup(&self) -> bool {
+        let proxy = HttpProxy::for_grpc(self).and_then(|proxy| proxy.address().ok());
+        proxy.iter().chain([self]).any(|target| SYSTEM_RESOLVER.is_awaiting_lookup(target))
+    }
+
+    /// `None` if the host is a name.
+    pub(super) fn socket_address(&self) -> Option<SocketAddr> {
+        Some(SocketAddr::new(self.host.parse().ok()?, self.port))
+    }
+
+    pub(super) fn tcp_error(&self, source: io::Error) -> ConnectError {
+        ConnectError::Tcp { target: self.to_string(), source }
+    }
 }
 
 impl FromStr for Target {
@@ -109,7 +125,8 @@ impl fmt::Display for Target {
 /// Message size limits are set on each client instead, from [`crate::limits`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChannelOptions {
-    /// The timeout for name lookup, TCP connect and TLS handshake together. Default: 5 s.
+    /// The timeout for TCP connect and TLS handshake together. Only the system's resolver limits the name lookup before
+    /// them. Default: 5 s.
     pub connect_timeout: Duration,
     /// The timeout for a call that has no earlier deadline of its own; `None` for no limit. Default: 30 s.
     pub request_timeout: Option<Duration>,
@@ -144,8 +161,8 @@ impl Default for ChannelOptions {
 /// Why a connection attempt failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The name lookup or the TCP connection failed.
-    #[error("can't connect to {target}: {source}")]
+    /// The name lookup or the TCP connection failed or timed out. The message says which.
+    #[error("can't connect to {target}: {}{source}", tcp_label(.source))]
     Tcp {
         /// The server's address.
         target: String,
@@ -168,8 +185,8 @@ pub enum ConnectError {
         /// The TLS error.
         source: io::Error,
     },
-    /// The connection attempt timed out.
-    #[error("no connection to {target} within {limit:?}")]
+    /// The timeout expired during the TLS handshake.
+    #[error("no connection to {target} within {limit:?}: the TLS handshake timed out")]
     Timeout {
         /// The server's address.
         target: String,
@@ -178,9 +195,15 @@ pub enum ConnectError {
     },
 }
 
+/// Names the stage of a socket's own error, which keeps its code for programs. Other errors name theirs.
+fn tcp_label(error: &io::Error) -> &'static str {
+    if error.raw_os_error().is_some() { "TCP: " } else { "" }
+}
+
 /// A channel to `target`. It connects when it is first used, and again after a connection was lost; meanwhile calls
 /// fail with UNAVAILABLE, and [`connect_error`] finds out why. Must be called in a Tokio runtime.
 ///
+/// If the name lookup is slow or fails, it dials the address of this process's last pinned handshake with `target`.
 /// If the direct connection fails or is slow, it tries the [proxy](HttpProxy) that the environment names.
 pub fn channel(target: &Target, config: Arc<ClientConfig>, options: ChannelOptions) -> Channel {
     channel_through(HttpProxy::for_grpc(target), target, config, options)
@@ -246,18 +269,10 @@ async fn connect(
     silence: Option<Duration>,
     limit: Duration,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
-    let begun = Instant::now();
-    let attempt = |socket| {
-        async {
-            let connecting = shake_hands(target, Arc::clone(&config), socket);
-            let late = |_| Err(ConnectError::Timeout { target: target.to_string(), limit });
-            timeout(limit.saturating_sub(begun.elapsed()), connecting).await.unwrap_or_else(late)
-        }
-        .boxed()
-    };
-    let direct = attempt(dial(target, silence).boxed());
-    let Some(proxy) = &proxy else { return direct.await };
-    let connected = proxy.race(direct, attempt(proxy.tunnel(target).boxed())).await;
+    let route = Route { target: target.clone(), proxy: None, config, silence, limit };
+    let Some(proxy) = &proxy else { return route.connect().boxed().await };
+    let tunnelled = Route { proxy: Some(proxy.clone()), silence: None, ..route.clone() };
+    let connected = proxy.race(route.connect().boxed(), tunnelled.connect().boxed()).await;
     connected.map_err(|errors| match errors {
         (Some(refused @ ConnectError::Refused { .. }), _) => refused,
         (direct, tunnelled) => {
@@ -270,27 +285,63 @@ async fn connect(
                 Some(direct) => io::Error::new(direct.kind(), format!("{direct}; {tunnelled}")),
                 None => io::Error::other(tunnelled),
             };
-            ConnectError::Tcp { target: target.to_string(), source }
+            target.tcp_error(source)
         }
     })
 }
 
-async fn shake_hands(
-    target: &Target,
+/// One way to a server: directly, or through a proxy.
+#[derive(Clone)]
+struct Route {
+    target: Target,
+    proxy: Option<HttpProxy>,
     config: Arc<ClientConfig>,
-    socket: BoxFuture<'_, io::Result<TcpStream>>,
-) -> Result<TlsStream<TcpStream>, ConnectError> {
-    let socket = socket.await.map_err(|source| ConnectError::Tcp { target: target.to_string(), source })?;
-    let shaken = TlsConnector::from(config).connect(target.name.clone(), socket).await;
-    shaken.map_err(|source| match refusal(&source) {
-        Some(source) => ConnectError::Refused { target: target.to_string(), source },
-        None => ConnectError::Tls { target: target.to_string(), source },
-    })
+    silence: Option<Duration>,
+    limit: Duration,
+}
+
+impl Route {
+    async fn connect(self) -> Result<TlsStream<TcpStream>, ConnectError> {
+        let first_hop = match &self.proxy {
+            Some(proxy) => proxy.address().map_err(|error| self.target.tcp_error(error))?,
+            None => self.target.clone(),
+        };
+        SYSTEM_RESOLVER.connect(&first_hop, move |addresses| self.clone().attempt(addresses).boxed()).await
+    }
+
+    /// Connects through one of the first hop's `addresses`, and returns that too if the handshake was pinned.
+    async fn attempt(
+        self,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<(TlsStream<TcpStream>, Option<SocketAddr>), ConnectError> {
+        let Self { target, proxy, config, silence, limit } = self;
+        let started_at = Instant::now();
+        let socket = match &proxy {
+            Some(proxy) => proxy.tunnel_at(addresses, &target).boxed(),
+            None => dial(addresses, silence).boxed(),
+        };
+        let timed_out =
+            |_| Err(io::Error::new(io::ErrorKind::TimedOut, format!("TCP: no answer within {limit:?}")));
+        let socket = timeout(limit, socket)
+            .await
+            .unwrap_or_else(timed_out)
+            .map_err(|error| target.tcp_error(error))?;
+        let address = socket.peer_addr().ok().filter(|_| is_pinned(&config));
+        let handshake = TlsConnector::from(config).connect(target.name.clone(), socket);
+        match timeout(limit.saturating_sub(started_at.elapsed()), handshake).await {
+            Ok(Ok(stream)) => Ok((stream, address)),
+            Ok(Err(source)) => Err(match refusal(&source) {
+                Some(source) => ConnectError::Refused { target: target.to_string(), source },
+                None => ConnectError::Tls { target: target.to_string(), source },
+            }),
+            Err(_elapsed) => Err(ConnectError::Timeout { target: target.to_string(), limit }),
+        }
+    }
 }
 
 /// A TCP connection that ends when what was sent on it is not acknowledged within `silence`.
-pub(super) async fn dial(target: &Target, silence: Option<Duration>) -> io::Result<TcpStream> {
-    let socket = first_of(look_up(target).await?).await?;
+pub(super) async fn dial(addresses: Vec<SocketAddr>, silence: Option<Duration>) -> io::Result<TcpStream> {
+    let socket = first_of(addresses).await?;
     socket.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
     if let Some(silence) = silence {
@@ -300,21 +351,6 @@ pub(super) async fn dial(target: &Target, silence: Option<Duration>) -> io::Resu
     #[cfg(not(target_os = "linux"))]
     let _ = silence;
     Ok(socket)
-}
-
-/// Resolves a server's addresses. A name lookup can't be cancelled, so it runs on its own thread: a runtime that shuts
-/// down waits for all work on its threads.
-async fn look_up(target: &Target) -> io::Result<Vec<SocketAddr>> {
-    if let Ok(address) = target.host.parse::<IpAddr>() {
-        return Ok(vec![SocketAddr::new(address, target.port)]);
-    }
-    let (found, finding) = oneshot::channel::<io::Result<Vec<SocketAddr>>>();
-    let name = (target.host.clone(), target.port);
-    thread::Builder::new().name("lookup".into()).spawn(move || {
-        // Whoever asked may have given up.
-        let _ = found.send(name.to_socket_addrs().map(Iterator::collect));
-    })?;
-    finding.await.map_err(io::Error::other)?
 }
 
 /// Connects to whichever of these addresses accepts first. They are tried in order, each as soon as the previous one
@@ -365,9 +401,9 @@ mod tests {
     #[tokio::test]
     async fn the_system_gives_up_a_connection_without_acknowledgements() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let target = listener.local_addr().expect("bound").to_string().parse().expect("a target");
-        let patient = dial(&target, None).await.expect("it listens");
-        let other = dial(&target, Some(Duration::from_secs(4))).await.expect("it listens");
+        let address = listener.local_addr().expect("bound");
+        let patient = dial(vec![address], None).await.expect("it listens");
+        let other = dial(vec![address], Some(Duration::from_secs(4))).await.expect("it listens");
         let limit = |socket: &TcpStream| rustix::net::sockopt::tcp_user_timeout(socket).expect("it is TCP");
         assert_eq!((limit(&patient), limit(&other)), (0, 4000));
     }

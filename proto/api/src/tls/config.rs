@@ -84,7 +84,12 @@ fn client(
     credentials: Option<&Credentials>,
     versions: Versions,
 ) -> Result<Arc<ClientConfig>, rustls::Error> {
-    let builder = ClientConfig::builder_with_provider(provider())
+    let provider = if matches!(pin, ExpectedPeer::FirstContact) {
+        Arc::new(ring::default_provider())
+    } else {
+        provider()
+    };
+    let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(versions)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Pinned(pin)));
@@ -95,6 +100,12 @@ fn client(
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
+}
+
+/// Whether a handshake with `config` proves the server's identity. A configuration does not reveal its verifier, so the
+/// pinned ones are marked by sharing one instance of the provider.
+pub(super) fn is_pinned(config: &ClientConfig) -> bool {
+    Arc::ptr_eq(config.crypto_provider(), &provider())
 }
 
 /// The crypto provider for all TLS here. It is explicit, because other code may set the process-wide default.
@@ -242,6 +253,13 @@ mod tests {
                 client.process_new_packets()?;
             }
         }
+    }
+
+    #[test]
+    fn a_first_contact_is_not_pinned() {
+        let identity = ExpectedPeer::Identity(SigningKey::from_bytes(&[1; 32]).verifying_key());
+        assert!(is_pinned(&client_config(identity, None).unwrap()));
+        assert!(!is_pinned(&client_config(ExpectedPeer::FirstContact, None).unwrap()));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! the direct connection gets a head start, unless `FAIRPOST_PROXY_ONLY` is set (tests in `tests/pinned/proxies.rs`).
 
 use std::error::Error as _;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::{fmt, io};
 
@@ -16,6 +17,7 @@ use tokio::time::timeout;
 use tower::{ServiceExt as _, service_fn};
 
 use super::channel::{HEAD_START, Target, dial};
+use super::resolver::SYSTEM_RESOLVER;
 
 /// The first of these that is set names the proxy.
 const PROXY: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"];
@@ -77,13 +79,28 @@ impl HttpProxy {
 
     /// Opens a tunnel to `target`. If that has a name, the proxy resolves it.
     pub async fn tunnel(&self, target: &Target) -> io::Result<TcpStream> {
-        let invalid = || io::Error::other("expected a URL such as http://proxy.example.org:3128");
-        let url = self.url.as_ref().ok_or_else(invalid)?;
-        let host = url.uri().host().unwrap_or_default().trim_matches(['[', ']']);
-        let address = Target::new(host, url.uri().port_u16().unwrap_or(80)).map_err(|_| invalid())?;
+        let addresses = SYSTEM_RESOLVER.look_up(&self.address()?).await;
+        let unreachable = |error| io::Error::other(format!("the proxy is unreachable: {error}"));
+        self.tunnel_at(addresses.map_err(unreachable)?, target).await
+    }
+
+    /// Where the proxy listens.
+    pub(super) fn address(&self) -> io::Result<Target> {
+        let uri = self.url.as_ref().ok_or_else(invalid_url)?.uri();
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        Target::new(host, uri.port_u16().unwrap_or(80)).map_err(|_| invalid_url())
+    }
+
+    /// Like [`Self::tunnel`], if the proxy has these `addresses`.
+    pub(super) async fn tunnel_at(
+        &self,
+        addresses: Vec<SocketAddr>,
+        target: &Target,
+    ) -> io::Result<TcpStream> {
+        let url = self.url.as_ref().ok_or_else(invalid_url)?;
         let connect = service_fn(move |_| {
-            let address = address.clone();
-            async move { dial(&address, None).await.map(TokioIo::new) }
+            let addresses = addresses.clone();
+            async move { dial(addresses, None).await.map(TokioIo::new) }
         });
         let mut tunnel = Tunnel::new(url.uri().clone(), connect);
         if let Some(credentials) = url.basic_auth() {
@@ -127,6 +144,10 @@ impl HttpProxy {
             Err(direct) => tunnelled.await.map_err(|error| (Some(direct), error)),
         }
     }
+}
+
+fn invalid_url() -> io::Error {
+    io::Error::other("expected a URL such as http://proxy.example.org:3128")
 }
 
 impl fmt::Display for HttpProxy {

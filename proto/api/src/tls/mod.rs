@@ -42,6 +42,7 @@ mod incoming;
 mod log_throttle;
 mod peer;
 mod proxy_protocol;
+mod resolver;
 mod task_yielding_reader;
 
 pub use channel::{

@@ -395,6 +395,7 @@ async fn a_channel_says_why_it_cannot_connect_and_tries_again() {
     // The system takes the connection, and nobody answers.
     let status = client.get_node(GetNodeRequest {}).await.unwrap_err();
     assert!(matches!(connect_error(&status), Some(ConnectError::Timeout { .. })), "{status:?}");
+    assert!(status.message().contains("TLS handshake"), "{status:?}");
     assert!(status.message().contains(&target.to_string()), "{}", status.message());
 
     let config = Arc::new(ArcSwap::new(server_config(&credentials(MEMBER)).unwrap()));
@@ -410,6 +411,7 @@ async fn a_channel_says_why_it_cannot_connect_and_tries_again() {
 
     let status = client.get_node(GetNodeRequest {}).await.unwrap_err();
     assert!(matches!(connect_error(&status), Some(ConnectError::Tcp { .. })), "{status:?}");
+    assert!(status.message().contains("TCP: "), "{status:?}");
 }
 
 #[tokio::test]
