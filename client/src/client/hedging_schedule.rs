@@ -77,6 +77,19 @@ impl HedgingSchedule {
         self.next = now;
     }
 
+    /// Lets the server at `index` be asked again at once, as if its current request had not been sent.
+    pub(super) fn release(&mut self, index: usize) {
+        if let Some(slot) = self.slots.get_mut(index) {
+            slot.busy = None;
+            slot.asked = slot.asked.saturating_sub(1);
+        }
+    }
+
+    /// Whether the request from `sent_at` is the one that the server at `index` has in flight.
+    pub(super) fn is_current(&self, index: usize, sent_at: Instant) -> bool {
+        self.slots.get(index).is_some_and(|slot| slot.busy == Some(sent_at))
+    }
+
     /// When [`HedgingSchedule::pick`] can next return a server; `None` if a request must finish first.
     pub(super) fn wake(&self) -> Option<Instant> {
         if self.under_way().count() >= self.most {

@@ -46,11 +46,13 @@
 //!   A dropped call leaves no task and no timer (`client/tests/promises/cancel.rs`).
 //! - There is one connection to each server, whatever the number of calls and clones (test
 //!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, so that they never starve the
-//!   calls (test `whoever_watches_many_mails_can_still_ask`).
+//!   calls (test `whoever_watches_many_mails_can_still_ask`). A silent connection is replaced without cancelling its
+//!   calls (test `a_replaced_connection_finishes_its_calls`).
 
 // May use: `pki`, `messages`, `files`.
 
 mod collect_signature_shares;
+mod connection;
 mod error;
 mod hedging_schedule;
 mod membership_refresh;
@@ -107,7 +109,7 @@ const LONGEST: Duration = Duration::from_secs(365 * 86_400);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// The timeout of one attempt at one server. Connecting may take twice as long, and the next attempt reuses that
-    /// connection. The default is 5 s.
+    /// connection. A connection that is silent for a fifth of this time is probed. The default is 5 s.
     pub attempt: Duration,
     /// The timeout of a whole call, across all servers. The default is 30 s.
     pub deadline: Duration,
@@ -191,8 +193,8 @@ pub enum ContentDisclosure {
 /// A client of one cluster. Each call is made in the name of the identity that it is given.
 ///
 /// It has one connection to each server for calls, and one for watches; each is opened on first use, and reopened when
-/// it is lost. Clones are cheap, and share the connections and what is known about the servers: create one client for
-/// each cluster, and clone it.
+/// it is lost or silent. Clones are cheap, and share the connections and what is known about the servers: create one
+/// client for each cluster, and clone it.
 #[derive(Clone)]
 pub struct Client {
     trust: Arc<Trust>,

@@ -8,8 +8,8 @@ use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer, Target};
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::request::Method;
 use rand::Rng as _;
-use tonic::transport::Channel;
 
+use super::connection::Connection;
 use super::throttle::Throttle;
 use super::{Error, Options};
 
@@ -21,9 +21,10 @@ const UNKNOWN: Duration = Duration::from_millis(500);
 /// A server, with channels that are pinned to its identity key.
 pub(super) struct Node {
     pub(super) name: String,
-    pub(super) channel: Channel,
+    pub(super) target: Target,
+    pub(super) channel: Connection,
     /// A separate connection for watches: each occupies a stream for minutes, and a connection's streams are limited.
-    pub(super) watches: Channel,
+    pub(super) watches: Connection,
 }
 
 /// The servers, in the order of the view.
@@ -53,8 +54,8 @@ impl Node {
     /// Connects when it is first used.
     pub(super) fn new(member: &Member, options: Options) -> Result<Self, Error> {
         let patience = ChannelOptions {
-            // Longer than an attempt: the next one goes on with a connection that is half made. Else a slow network, or
-            // a slow lookup of the name, would restart it forever.
+            // Longer than an attempt: the next one goes on with a connection that is half made. Else a slow network
+            // would restart it forever.
             connect_timeout: 2 * options.attempt,
             request_timeout: None,
             ..ChannelOptions::default()
@@ -64,8 +65,11 @@ impl Node {
             member.address.parse().map_err(|source| Error::Address { node: node(), source })?;
         let config = tls::client_config(ExpectedPeer::Identity(member.identity), None)
             .map_err(|problem| Error::Tls { node: node(), problem: problem.to_string() })?;
-        let channel = || tls::channel(&target, config.clone(), patience);
-        Ok(Self { name: node(), channel: channel(), watches: channel() })
+        let channel = || {
+            let (target, config) = (target.clone(), config.clone());
+            Connection::new(options.attempt, move || tls::channel(&target, config.clone(), patience))
+        };
+        Ok(Self { name: node(), channel: channel(), watches: channel(), target })
     }
 }
 

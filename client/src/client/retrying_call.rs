@@ -11,16 +11,16 @@ use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{GetNodeRequest, PartyRequest};
 use fairpost_proto::request::{self, Method};
 use fairpost_proto::trust::Trust;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, FutureExt as _, join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use rand::rngs::OsRng;
 use rand::{Rng as _, RngCore as _};
 use tokio::time::{Instant, sleep_until, timeout};
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 
 use super::collect_signature_shares::SignatureShareCollector;
+use super::connection::Connection;
 use super::error::{Error, FailureKind, Rejection};
 use super::hedging_schedule::HedgingSchedule;
 use super::nodes::Node;
@@ -49,7 +49,7 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
 
 /// One method of the service.
 pub(super) type Call<R> =
-    fn(ExchangeClient<Channel>, Request<PartyRequest>) -> BoxFuture<'static, Result<Response<R>, Status>>;
+    fn(ExchangeClient<Connection>, Request<PartyRequest>) -> BoxFuture<'static, Result<Response<R>, Status>>;
 
 /// One call, whichever members it goes to.
 struct Question<'q, R> {
@@ -67,6 +67,8 @@ enum Happened<R> {
     Answer(usize, Instant, Result<Result<Response<R>, Status>, Duration>),
     /// The server at this place, asked for its share, gave this.
     Share(usize, collect_signature_shares::SignatureShareResponse),
+    /// The connection to the server at this index, which was asked at that time, has been replaced.
+    Replaced(usize, Instant),
     /// It is time for something.
     Time,
 }
@@ -115,6 +117,7 @@ impl Client {
         };
         let mut collecting = SignatureShareCollector::new(self, identity, mail, started + 2 * hedge);
         let mut under_way = FuturesUnordered::new();
+        let mut replacements = FuturesUnordered::new();
         // Whether all nodes are asked at once; and whether one has lied or was silent, which overload does not explain.
         let (mut is_hasty, mut has_lost_node) = (false, false);
         loop {
@@ -146,6 +149,7 @@ impl Client {
                 let request = self.request(method, identity, mail, evidence, Some(limit))?;
                 let asking = timeout(limit, call(ExchangeClient::new(node.channel.clone()), request));
                 under_way.push(async move { (place, now, asking.await.map_err(|_elapsed| limit)) });
+                replacements.push(node.channel.replaced().map(move |()| Happened::Replaced(place, now)));
             }
             collecting.prepare(now, left)?;
             let wakes = [schedule.wake(), collecting.wake(), urgent];
@@ -153,10 +157,22 @@ impl Client {
             let happened = tokio::select! {
                 Some((place, asked, given)) = under_way.next() => Happened::Answer(place, asked, given),
                 Some((place, given)) = collecting.next() => Happened::Share(place, given),
+                Some(replaced) = replacements.next() => replaced,
                 () = sleep_until(wake) => Happened::Time,
             };
             let (place, asked, given) = match happened {
+                // The failure of a replaced connection says nothing about the server.
+                Happened::Answer(place, asked, Err(_) | Ok(Err(_))) if !schedule.is_current(place, asked) => {
+                    continue;
+                }
                 Happened::Answer(place, asked, given) => (place, asked, given),
+                Happened::Replaced(index, sent_at) => {
+                    if schedule.is_current(index, sent_at) {
+                        tally.sent(index);
+                        schedule.release(index);
+                    }
+                    continue;
+                }
                 Happened::Share(place, given) => {
                     let Some((parts, token)) = collecting.take(place, given) else { continue };
                     let handing = self.hand_in(mail.exchange(), parts.state, &token);
@@ -322,6 +338,11 @@ impl Client {
             if alive {
                 let message = "is reachable, but did not answer in time".to_owned();
                 tally.hear(*place, UnverifiableResponse::Failed(FailureKind::Unavailable, message));
+            } else if let Some(node) =
+                self.roster.nodes.get(*place).filter(|node| node.target.is_awaiting_lookup())
+            {
+                let message = format!("can't connect to {}: the name lookup has not finished", node.target);
+                tally.hear(*place, UnverifiableResponse::Failed(FailureKind::Silent, message));
             }
         }
         let names: Vec<&str> = self.roster.nodes.iter().map(|node| node.name.as_str()).collect();

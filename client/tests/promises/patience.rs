@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use fairpost::client::{Client, ContentDisclosure, Error, Event, FailureKind, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::{
-    Cut, Dead, Far, Forever, Hanging, Honest, Overloaded, Unavailable,
+    Cut, Dead, Far, Firewalled, Forever, Hanging, Honest, Overloaded, Unavailable,
 };
 use fairpost_fixtures::mock_cluster::{BUSY, FAR, World, client};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
@@ -67,6 +67,22 @@ async fn a_connection_may_take_longer_to_make_than_an_attempt() {
     let mut watch = client.watch(&world.sender, &mail).unwrap();
     let event = timeout(4 * attempt, watch.next()).await.unwrap().unwrap();
     assert!(matches!(event, Some(Event::Undecided)), "{event:?}");
+}
+
+#[tokio::test]
+async fn forgotten_connections_cost_less_than_an_attempt() {
+    let world = World::new();
+    let _nodes = world.serve([Firewalled; 4]);
+    // The call has one attempt, which ends before the keepalive closes a connection.
+    let attempt = Duration::from_secs(14);
+    let client = client(&world, Options { attempt, deadline: attempt, ..options() });
+    let mail = world.sealed_mail(Protocol::Cmp1);
+    assert!(client.status(&world.sender, &mail).await.unwrap().is_none());
+    while world.connections.lock().unwrap().contains(&0) {
+        client.latest_trust().await;
+    }
+    world.forget_connections();
+    assert_eq!(client.redeem(&world.recipient, &mail).await.unwrap().verdict, Verdict::Released);
 }
 
 #[tokio::test]
