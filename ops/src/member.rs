@@ -104,8 +104,9 @@ pub enum Error {
     /// The cluster would lose quorum without this member, given those that are already out of service.
     #[error(
         "draining {name} would leave only {left} members that are ready to sign and reach each other, but the quorum \
-         is {needed}: nothing was done; bring the others or their links back first (`fairpostctl status`), or use \
-         --force"
+         is {needed}{}: nothing was done; bring the others or their links back first (`fairpostctl status`), or use \
+         --force",
+        if behind.is_empty() { String::new() } else { format!(" (behind with the log: {})", behind.join(", ")) }
     )]
     Needed {
         name: String,
@@ -113,6 +114,8 @@ pub enum Error {
         left: usize,
         /// The quorum size.
         needed: usize,
+        /// The other members that do not keep up with the log.
+        behind: Vec<String>,
     },
     /// The member's in-flight requests did not finish, or it did not give up leadership, in time.
     #[error(
@@ -248,19 +251,27 @@ pub async fn drain(cluster: &Cluster, name: &str, force: bool, wait: Duration) -
 }
 
 /// Checks that the other members form a quorum. Retries for a while, because a member that has just switched to a new
-/// leader needs a moment to become ready.
+/// leader needs a moment to become ready. Only members that reach the log position of the first sample count, so no
+/// lucky sample hides one that is stuck, even before it raises an alarm.
 async fn can_spare(cluster: &Cluster, name: &str) -> Result<(), Error> {
+    let mut report = status::report(cluster).await?;
     let started = Instant::now();
+    let mut required_position = None;
     loop {
-        let report = status::report(cluster).await?;
-        let (left, needed) = (left_without(name, &report.nodes), report.quorum.quorum);
+        required_position = required_position.or_else(|| report.confirmed_position());
+        let others = report.nodes.into_iter().filter(|node| node.reached && node.name != name);
+        let (up_to_date, lagging): (Vec<_>, Vec<_>) = others
+            .partition(|node| node.entries_behind.is_none() && node.applied_position() >= required_position);
+        let (left, needed) = (left_without(name, &up_to_date), report.quorum.quorum);
         if left >= needed {
             return Ok(());
         }
         if started.elapsed() >= cluster.patience {
-            return Err(Error::Needed { name: name.to_owned(), left, needed });
+            let behind = lagging.into_iter().map(|node| node.name).collect();
+            return Err(Error::Needed { name: name.to_owned(), left, needed, behind });
         }
         sleep(EVERY).await;
+        report = status::report(cluster).await?;
     }
 }
 

@@ -17,6 +17,10 @@ pub struct ConditionsService {
 impl Conditions for ConditionsService {
     async fn get_conditions(&self, request: Request<GetConditionsRequest>) -> GrpcResult<NodeConditions> {
         self.gate.reader(&request, Reads::Status)?;
-        Ok(Response::new(self.own.node_conditions()))
+        let mut response = Response::new(self.own.node_conditions());
+        if let Some(position) = self.own.overdue_position() {
+            position.write_as_overdue(response.metadata_mut());
+        }
+        Ok(response)
     }
 }

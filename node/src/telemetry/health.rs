@@ -16,6 +16,7 @@ use tonic_health::pb::health_server::{Health as Answers, HealthServer};
 use tonic_health::server::HealthReporter;
 use tracing::{info, warn};
 
+use super::cluster_health::{LogPosition, PositionHistory};
 use super::{LocalStatus, voting_obstacle};
 use crate::coordinator::RequestCoordinator;
 use crate::host::conditions::ConditionKind;
@@ -60,13 +61,20 @@ struct Looked {
     checks: Vec<ReadinessCheck>,
     /// Since when a check has kept this node from voting on verdicts.
     unable: Option<Instant>,
+    /// Sampled with the checks, but no condition of readiness.
+    positions: PositionHistory,
 }
 
 impl Default for Health {
     fn default() -> Self {
         let not_ready = Some("the server has just started".to_owned());
         let checks = vec![ReadinessCheck::new("start", not_ready.clone())];
-        Self(Arc::new(Mutex::new(Looked { not_ready, checks, unable: None })))
+        Self(Arc::new(Mutex::new(Looked {
+            not_ready,
+            checks,
+            unable: None,
+            positions: PositionHistory::default(),
+        })))
     }
 }
 
@@ -93,8 +101,26 @@ impl Health {
             }
         }
         let votes = checks.iter().all(|check| check.ready || ["drain", "elections"].contains(&check.name));
-        let unable = (!votes).then(|| held.unable.unwrap_or_else(Instant::now));
-        *held = Looked { not_ready, checks, unable };
+        held.unable = (!votes).then(|| held.unable.unwrap_or_else(Instant::now));
+        held.not_ready = not_ready;
+        held.checks = checks;
+    }
+}
+
+impl LocalStatus {
+    /// How far this server had applied the log one allowed skew ago.
+    pub(crate) fn overdue_position(&self) -> Option<LogPosition> {
+        self.health.0.lock().positions.overdue(Instant::now().into_std(), self.skew())
+    }
+
+    fn sample_position(&self) {
+        let raft = self.contact.consensus.status();
+        let position = LogPosition { era: raft.era, index: raft.applied_index };
+        self.health.0.lock().positions.record(position, Instant::now().into_std(), self.skew());
+    }
+
+    fn skew(&self) -> Duration {
+        Duration::from_millis(self.contact.view.parameters().skew.millis())
     }
 }
 
@@ -148,6 +174,7 @@ impl ReadinessMonitor {
             }
             let next = ticker::next(if not_ready.is_none() { EVERY } else { AGAIN });
             self.own.health.set(not_ready, checks);
+            self.own.sample_position();
             tokio::select! {
                 () = crate::host::shutdown::halted(&mut stop) => break,
                 Ok(()) = leader.changed() => {}

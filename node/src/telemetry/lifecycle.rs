@@ -78,6 +78,7 @@ impl RunningState {
         Ok(StatusResponse {
             clock_offset_millis: 0,
             conditions: Some(self.own.node_conditions()),
+            overdue_position: self.own.overdue_position(),
             ..StatusResponse::new(status, clock::now(), Duration::ZERO)
         })
     }

@@ -54,8 +54,8 @@ fn member(node: &MemberStatus) -> Finding {
     let (what, name) = ("member", node.name.as_str());
     if let Some(error) = &node.error {
         let found = format!("no answer from {}: {error}", node.address);
-        let advice = "check that the server is running, that no firewall blocks it, and that its address, port and \
-            identity key match the trust file";
+        let advice = "check that the server is running, that its name resolves, that no firewall blocks it, and that \
+            its address, port and identity key match the trust file";
         return Finding::new(Severity::Warning, what, name, found, advice);
     }
     let because = node.not_ready_because.clone().unwrap_or_else(|| "no reason given".into());
@@ -90,6 +90,13 @@ fn member(node: &MemberStatus) -> Finding {
             what,
             name,
             "ready, but votes on no new mails",
+            "see its alarm below",
+        ),
+        (true, _) if node.entries_behind.is_some() => Finding::new(
+            Severity::Note,
+            what,
+            name,
+            "ready, but does not keep up with the log",
             "see its alarm below",
         ),
         (true, _) => {
@@ -160,12 +167,14 @@ fn quorum(status: &Report) -> Finding {
     );
     let remedy = if status.nodes.iter().any(|node| node.not_voting_because.is_some()) {
         "the alarms below say why members do not vote"
+    } else if status.nodes.iter().all(|node| node.ready) {
+        "see the alarms below"
     } else {
         "bring the members listed above back up"
     };
     match status.state {
         ClusterHealth::Unreached => {
-            let advice = "no server answered: start the servers, or check the network path to them";
+            let advice = "no server answered: start the servers, or check DNS and the network path to them";
             Finding::new(Severity::Failure, "quorum", "", found, advice)
         }
         ClusterHealth::NoQuorum => Finding::new(

@@ -80,6 +80,7 @@ fn a_half_upgraded_cluster_is_a_warning() {
                 clock_offset_millis: 0,
                 round_trip: Duration::ZERO,
                 conditions: None,
+                overdue_position: None,
             });
             StatusQuery { name: format!("n{number}"), address: "there".into(), outcome }
         };

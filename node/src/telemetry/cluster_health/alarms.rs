@@ -14,8 +14,6 @@ use crate::host::resource_usage::{FreeSpaceLevel, ROOMY};
 
 pub use kind::AlarmKind;
 
-/// How many entries a node may be behind before that alarms: more than what is under way in a busy cluster.
-const BEHIND: u64 = 1000;
 /// How long before a certificate expires that alarms, in days.
 const EXPIRES_SOON: u64 = 30;
 /// How long before a disk has no room for new exchanges that alarms, in seconds: three days.
@@ -54,7 +52,7 @@ pub(super) fn all(
     alarms.extend(unerased(answers, now).map(of(AlarmKind::Epoch)));
     alarms.extend(leaders(answers).map(whole(AlarmKind::Leaders)));
     alarms.extend(clocks(view, answers).or_else(|| all_clocks(answers)).map(whole(AlarmKind::Clock)));
-    alarms.extend(behind(view, answers).map(of(AlarmKind::Behind)));
+    alarms.extend(nodes.iter().filter_map(behind).map(of(AlarmKind::Behind)));
     alarms.extend(certificates(answers, now).map(of(AlarmKind::Certificate)));
     alarms.extend(authorities(view, now).map(whole(AlarmKind::Authority)));
     alarms.extend(disks.map(of(AlarmKind::Disk)));
@@ -266,17 +264,8 @@ fn blamed<'v>(
     })
 }
 
-/// Who has applied far less than is in the logs of more than `f` others: at least one of those is honest.
-fn behind<'a>(
-    view: &View,
-    answers: &[(&'a str, &StatusResponse)],
-) -> impl Iterator<Item = (&'a str, String)> {
-    let mut logs: Vec<(u32, u64)> = answers.iter().map(|(_, answer)| super::end(&answer.status)).collect();
-    logs.sort_unstable_by(|one, other| other.cmp(one));
-    let end = logs.get(view.quorum().f()).copied().unwrap_or_default();
-    let missing = answers.iter().map(move |(name, answer)| (*name, super::lag(&answer.status, end)));
-    let late = missing.filter(|(_, missing)| *missing > BEHIND);
-    late.map(|(name, missing)| (name, format!("{name} is {missing} entries behind")))
+fn behind(node: &MemberStatus) -> Option<(&str, String)> {
+    Some((&node.name, format!("{} is {} entries behind", node.name, node.entries_behind?)))
 }
 
 fn certificates<'a>(

@@ -44,9 +44,11 @@ pub(super) fn connected(mut group: Vec<&MemberStatus>) -> usize {
 }
 
 impl MemberStatus {
-    /// How many of these members are ready to sign, and reach each other.
+    /// How many of these members are ready to sign, keep up with the log, and reach each other.
     pub fn count_connected<'a>(members: impl Iterator<Item = &'a Self>) -> usize {
-        connected(members.filter(|node| node.ready && node.can_sign()).collect())
+        connected(
+            members.filter(|node| node.ready && node.can_sign() && node.entries_behind.is_none()).collect(),
+        )
     }
 }
 

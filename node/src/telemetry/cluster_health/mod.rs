@@ -4,7 +4,8 @@
 //!
 //! A member that did not answer counts as down. A server can contribute to a verdict if it answers, its Raft runs and
 //! its key share works. A verdict requires `q` such servers that the leader reaches and that are able to vote. The
-//! **margin** is how many more servers may fail before quorum is lost.
+//! **margin** is how many more servers may fail before quorum is lost. A server that is behind (`progress`) adds
+//! nothing to the margin, but is not missing either: it may still vote.
 //!
 //! | state | when |
 //! |---|---|
@@ -25,6 +26,7 @@ mod conditions;
 mod history;
 mod history_loss;
 mod links;
+mod progress;
 mod reconfiguration;
 mod response;
 
@@ -41,6 +43,8 @@ pub use alarms::{AlarmKind, authority, node_problem};
 pub use conditions::ShareBackup;
 pub use history::{EpochHandoverStatus, FetchProgress, ReplicationStatus};
 pub use history_loss::HistoryLoss;
+pub use progress::LogPosition;
+pub(super) use progress::PositionHistory;
 pub use reconfiguration::PendingReconfiguration;
 pub(super) use response::clean;
 pub use response::{StatusQuery, StatusResponse, explain};
@@ -189,6 +193,8 @@ pub struct MemberStatus {
     pub applied_index: Option<u64>,
     /// How many entries of the longest known log it has not applied.
     pub lag: Option<u64>,
+    /// How many committed entries it lacks, if it has lacked one for longer than the allowed skew.
+    pub entries_behind: Option<u64>,
     /// Sequence of the last entry that it has decided.
     pub sequence: Option<u64>,
     pub voted_sequence: Option<u64>,
@@ -229,9 +235,16 @@ impl Report {
             .filter_map(|probe| probe.outcome.as_ref().ok().map(|answer| (probe.name.as_str(), answer)))
             .collect();
         let furthest = answers.iter().map(|(_, answer)| end(&answer.status)).max().unwrap_or_default();
-        let nodes: Vec<MemberStatus> = probes.iter().map(|probe| node(probe, furthest)).collect();
+        let member_status = |probe: &StatusQuery| {
+            let answer = probe.outcome.as_ref().ok();
+            let entries_behind = answer.and_then(|answer| progress::entries_behind(view, answer, &answers));
+            MemberStatus { entries_behind, ..node(probe, furthest) }
+        };
+        let nodes: Vec<MemberStatus> = probes.iter().map(member_status).collect();
         let leader = leader(view, &answers);
-        let quorum = members(view, &nodes, leader.as_deref());
+        let mut quorum = members(view, &nodes, leader.as_deref());
+        let up_to_date: Vec<_> = nodes.iter().filter(|node| node.entries_behind.is_none()).cloned().collect();
+        quorum.margin = quorum.margin.min(members(view, &up_to_date, leader.as_deref()).margin.max(0));
 
         let (mut found, change) =
             (alarms::all(view, &nodes, &answers, now), reconfiguration::under_way(&answers, now));

@@ -7,6 +7,8 @@ use fairpost_api::tls::connect_error;
 use fairpost_api::v1::{NodeConditions, NodeStatus};
 use fairpost_proto::ids::Timestamp;
 
+use super::LogPosition;
+
 /// The longest reason that is shown, in characters.
 const REASON: usize = 400;
 /// The longest name or version that is shown, in characters.
@@ -34,6 +36,8 @@ pub struct StatusResponse {
     pub round_trip: Duration,
     /// `None` if its version reports none.
     pub conditions: Option<NodeConditions>,
+    /// How far it had applied the log one allowed skew ago, if it reports that.
+    pub overdue_position: Option<LogPosition>,
 }
 
 impl StatusResponse {
@@ -53,7 +57,7 @@ impl StatusResponse {
         for name in &mut status.blamed {
             *name = clean(name, WORD);
         }
-        Self { status, clock_offset_millis, round_trip, conditions: None }
+        Self { status, clock_offset_millis, round_trip, conditions: None, overdue_position: None }
     }
 
     /// Adds the member's answer to `GetConditions`, truncated and sanitized.
@@ -65,15 +69,19 @@ impl StatusResponse {
         self,
         answer: Result<tonic::Response<NodeConditions>, tonic::Status>,
     ) -> Result<Self, tonic::Status> {
-        let mut reported = match answer {
+        let (metadata, mut reported, _) = match answer {
             Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(self),
-            answer => answer?.into_inner(),
+            answer => answer?.into_parts(),
         };
         reported.conditions.truncate(CONDITIONS);
         reported.conditions.iter_mut().for_each(|condition| condition.text = clean(&condition.text, REASON));
         reported.unreachable.truncate(MEMBERS);
         reported.unreachable.iter_mut().for_each(|name| *name = clean(name, WORD));
-        Ok(Self { conditions: Some(reported), ..self })
+        Ok(Self {
+            conditions: Some(reported),
+            overdue_position: LogPosition::read_overdue(&metadata),
+            ..self
+        })
     }
 }
 

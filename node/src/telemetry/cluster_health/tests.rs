@@ -42,6 +42,7 @@ pub(super) fn well() -> Vec<StatusQuery> {
                 clock_offset_millis: 0,
                 round_trip: Duration::from_millis(2),
                 conditions: None,
+                overdue_position: None,
             }),
         })
         .collect()
