@@ -14,10 +14,10 @@ use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::member_timeout::member_timeout;
 use crate::operator::OperatorCredentials;
 use crate::settings;
 use crate::status::explain;
@@ -149,7 +149,7 @@ impl Cluster {
                 })
             };
             let late = |_| Err(silent(format!("no answer within {:?}", self.patience)));
-            (member.name.clone(), timeout(self.patience, asking).await.unwrap_or_else(late))
+            (member.name.clone(), member_timeout(member, self.patience, asking).await.unwrap_or_else(late))
         });
         let said = join_all(all).await;
         match stranger(&said, self.view().quorum().f()) {
@@ -187,7 +187,14 @@ pub(crate) async fn newest_trust_from(
         let (known, bytes, quorum) = (trust.view(), trust.to_bytes(), trust.view().quorum());
         let asked = servers.unwrap_or(known.members()).iter().map(|member| async move {
             let mut client = public(member, patience)?.max_decoding_message_size(trust::MAX_BYTES);
-            Some(timeout(patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?.into_inner().trust)
+            Some(
+                member_timeout(member, patience, client.get_trust(GetTrustRequest {}))
+                    .await
+                    .ok()?
+                    .ok()?
+                    .into_inner()
+                    .trust,
+            )
         });
         let (mut asked, mut current, mut newer) = (asked.collect::<FuturesUnordered<_>>(), 0, None);
         while newer.is_none() && current < quorum.n() - quorum.f() {
@@ -212,8 +219,10 @@ pub(crate) async fn newest_trust_from(
 /// The cluster's feature level: that of the view, unless more than `f` members report a higher one.
 pub async fn level(view: &View, patience: Duration) -> u16 {
     let asked = view.members().iter().map(|member| async move {
-        let node =
-            timeout(patience, public(member, patience)?.get_node(GetNodeRequest {})).await.ok()?.ok()?;
+        let node = member_timeout(member, patience, public(member, patience)?.get_node(GetNodeRequest {}))
+            .await
+            .ok()?
+            .ok()?;
         u16::try_from(node.into_inner().level).ok()
     });
     let mut levels: Vec<u16> = join_all(asked).await.into_iter().flatten().collect();

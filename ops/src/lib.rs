@@ -48,6 +48,7 @@ pub mod local_servers;
 mod log_filter;
 pub mod mail_lookup;
 pub mod member;
+mod member_timeout;
 pub mod misbehavior;
 pub mod node;
 pub mod operator;

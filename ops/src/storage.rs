@@ -14,7 +14,7 @@ use fairpost_proto::cluster_config::Member;
 use fairpost_proto::ids::Timestamp;
 use futures::future::join_all;
 use serde::Serialize;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
@@ -22,6 +22,7 @@ use crate::backup::{self, take_folder};
 use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::doctor::{Finding, Severity};
 use crate::local_servers::as_member;
+use crate::member_timeout::member_timeout;
 use crate::misbehavior::printable;
 use crate::status::explain;
 use crate::{local_servers, settings};
@@ -112,9 +113,10 @@ fn client(cluster: &Cluster, member: &Member) -> Result<StorageClient<Channel>, 
 
 async fn answer<T>(
     cluster: &Cluster,
+    member: &Member,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, String> {
-    match timeout(cluster.patience, call).await {
+    match member_timeout(member, cluster.patience, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) if status.code() == Code::Unimplemented => Err("its version has no scrub".into()),
         Ok(Err(status)) => Err(explain(&status)),
@@ -148,8 +150,12 @@ pub async fn status(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
 /// If they refuse the key, as they do an auditor's.
 pub async fn start_scrub(cluster: &Cluster, members: &[Member]) -> Result<(), String> {
     let refusals = members.iter().map(|member| async move {
-        let said =
-            timeout(cluster.patience, client(cluster, member).ok()?.start_scrub(StartScrubRequest {})).await;
+        let said = member_timeout(
+            member,
+            cluster.patience,
+            client(cluster, member).ok()?.start_scrub(StartScrubRequest {}),
+        )
+        .await;
         match said.ok()? {
             Ok(_) => Some(Ok(())),
             Err(status) => (status.code() == Code::PermissionDenied).then(|| Err(explain(&status))),
@@ -168,11 +174,11 @@ pub async fn scrub(cluster: &Cluster, members: &[Member]) -> Report {
 
 async fn scrub_one(cluster: &Cluster, member: &Member) -> Result<StorageStatus, String> {
     let mut client = client(cluster, member)?;
-    let started = answer(cluster, client.start_scrub(StartScrubRequest {})).await?.started_millis;
+    let started = answer(cluster, member, client.start_scrub(StartScrubRequest {})).await?.started_millis;
     let mut answered = Instant::now();
     loop {
         sleep(POLL).await;
-        match answer(cluster, client.get_storage_status(GetStorageStatusRequest {})).await {
+        match answer(cluster, member, client.get_storage_status(GetStorageStatusRequest {})).await {
             Ok(mut status) if status.scrubbed_millis >= started => {
                 if status.problems.is_empty() && status.last_damage_millis >= started {
                     status.problems.push("the server found damage, and has repaired it".into());

@@ -9,7 +9,6 @@ use fairpost_api::v1::GetExchangeRequest;
 use fairpost_node::host::resource_usage;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::ids::ExchangeId;
-use tokio::time::timeout;
 
 use super::contents::Contents;
 use super::false_erasures::FalseErasures;
@@ -19,6 +18,7 @@ use super::{Error, mail_outcomes_file};
 use crate::cluster::{Cluster, in_epoch};
 use crate::evidence::Error::{Lacks, Other, Refused, Room, Unreached};
 use crate::evidence::{self, Options, Progress, StoredEpochSize, export_from};
+use crate::member_timeout::member_timeout;
 
 /// So many leaves at the end of a log are fetched again if one lacks its proof. About earlier ones a member is asked
 /// first, since some never get one.
@@ -157,7 +157,11 @@ impl<'a, 't> EpochFiles<'a, 't> {
     async fn proves(&self, member: &Member, exchange: ExchangeId) -> Option<bool> {
         let request = GetExchangeRequest { exchange: exchange.as_bytes().to_vec(), addresses: false };
         let mut client = self.cluster.audit(member).ok()?;
-        let said = timeout(self.cluster.patience, client.get_exchange(in_epoch(Some(self.epoch), request)));
+        let said = member_timeout(
+            member,
+            self.cluster.patience,
+            client.get_exchange(in_epoch(Some(self.epoch), request)),
+        );
         let said = said.await.ok()?.ok()?.into_inner();
         Some(said.token_verdict != 0 && said.rounds.iter().any(|round| round.certified))
     }

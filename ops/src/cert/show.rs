@@ -66,7 +66,7 @@ pub enum ShowError {
 ///
 /// # Errors
 ///
-/// [`ShowError::Silent`] after `patience` at the latest.
+/// [`ShowError::Silent`] at the latest `patience` after the name lookup.
 pub async fn ask(view: &View, name: &str, patience: Duration) -> Result<String, ShowError> {
     let member = named(view, name)?;
     let target: Target =
@@ -84,9 +84,11 @@ pub async fn ask(view: &View, name: &str, patience: Duration) -> Result<String, 
         ConnectError::Tcp { source, .. } | ConnectError::Tls { source, .. } => {
             ShowError::Silent { name, address, problem: source.to_string() }
         }
-        ConnectError::Timeout { .. } => {
-            ShowError::Silent { name, address, problem: format!("no answer within {patience:?}") }
-        }
+        ConnectError::Timeout { .. } => ShowError::Silent {
+            name,
+            address,
+            problem: format!("TLS handshake: no answer within {patience:?}"),
+        },
     })?;
     Ok(armor::encode("CERTIFICATE", &certificate))
 }

@@ -21,7 +21,8 @@ const GLANCE: Duration = Duration::from_millis(1200);
 pub(crate) struct ClusterArgs {
     #[command(flatten)]
     pub(crate) files: ClusterFileArgs,
-    /// How long to wait for a member's answer, in seconds, such as 0.5 [default: 3; for status and health 1.2].
+    /// How long to wait for a member's answer after the name lookup, in seconds, such as 0.5 [default: 3; for status
+    /// and health 1.2].
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<Duration>,
 }

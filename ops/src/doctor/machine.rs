@@ -244,7 +244,26 @@ async fn port(what: &'static str, name: &str, address: SocketAddr, patience: Dur
 /// Whether a server that runs is reached at the address that others have of it.
 async fn own_address(name: &str, listen: SocketAddr, advertised: &str, patience: Duration) -> Finding {
     let what = "own address";
-    let problem = match tokio::time::timeout(patience, TcpStream::connect(advertised)).await {
+    let dns_warning = |problem: String| {
+        let found = format!("the name lookup of {advertised} {problem}");
+        Finding::new(
+            Severity::Warning,
+            what,
+            name,
+            found,
+            "check its DNS record, and each resolver in /etc/resolv.conf",
+        )
+    };
+    let started_at = tokio::time::Instant::now();
+    let addresses: Vec<_> = match tokio::net::lookup_host(advertised).await {
+        Ok(addresses) => addresses.collect(),
+        Err(error) => return dns_warning(format!("fails: {error}")),
+    };
+    let lookup_time = started_at.elapsed();
+    let problem = match tokio::time::timeout(patience, TcpStream::connect(addresses.as_slice())).await {
+        Ok(Ok(_)) if lookup_time > patience => {
+            return dns_warning(format!("takes {} s", lookup_time.as_secs()));
+        }
         Ok(Ok(_)) => return Finding::ok(what, name, format!("reachable at {advertised}")),
         Ok(Err(error)) => error.to_string(),
         Err(_elapsed) => "no answer".to_owned(),

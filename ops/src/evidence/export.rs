@@ -13,6 +13,7 @@ use super::export_file::ExportFile;
 use super::find_archive_replicas::{EpochReplicas, is_archived};
 use crate::cluster::{Cluster, OperatorKeyRejected, in_epoch};
 use crate::member::{UnknownMember, find};
+use crate::member_timeout::member_timeout;
 use crate::status::explain;
 
 /// What to export, and where to.
@@ -283,7 +284,7 @@ async fn begin(
         Ok(answer.into_inner())
     };
     let late = |_| Err(Error::Unreached { node: node(), reason: format!("no answer within {patience:?}") });
-    tokio::time::timeout(patience, asking).await.unwrap_or_else(late)
+    member_timeout(member, patience, asking).await.unwrap_or_else(late)
 }
 
 /// Copies a stream to its target.

@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::show::time;
 use super::{VERSION, stage, verdict};
 use crate::cluster::Cluster;
+use crate::member_timeout::member_timeout;
 use crate::status::explain;
 
 /// How many are asked for with one call.
@@ -100,7 +101,7 @@ pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<MailListPage, 
                 since_millis: list.since.map_or(0, Timestamp::millis),
                 until_millis: list.until.map_or(0, Timestamp::millis),
             };
-            let answer = match tokio::time::timeout(patience, client.list_exchanges(request)).await {
+            let answer = match member_timeout(member, patience, client.list_exchanges(request)).await {
                 Ok(Ok(answer)) => answer.into_inner(),
                 Ok(Err(status)) => match status.code() {
                     tonic::Code::PermissionDenied | tonic::Code::InvalidArgument => {

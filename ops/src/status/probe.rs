@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use fairpost_api::limits;
+use fairpost_api::tls::connect_error;
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::conditions_client::ConditionsClient;
 use fairpost_api::v1::{GetConditionsRequest, GetNodeStatusRequest};
@@ -63,7 +64,10 @@ async fn ask(channel: Channel) -> Result<StatusResponse, tonic::Status> {
     let mut client = AdminClient::new(channel.clone()).max_decoding_message_size(limits::STATUS);
     let mut conditions = ConditionsClient::new(channel).max_decoding_message_size(limits::STATUS);
     // The first call also connects; the second alone is timed.
-    let conditions = conditions.get_conditions(GetConditionsRequest {}).await;
+    let conditions = match conditions.get_conditions(GetConditionsRequest {}).await {
+        Err(status) if connect_error(&status).is_some() => return Err(status),
+        answer => answer,
+    };
     let (asked, sent) = (operator::now(), Instant::now());
     let answer = client.get_node_status(GetNodeStatusRequest {}).await?;
     StatusResponse::new(answer.into_inner(), asked, sent.elapsed()).with_conditions(conditions)
