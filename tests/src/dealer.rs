@@ -8,8 +8,10 @@ use anyhow::Context as _;
 use fairpost_node::config::Config;
 use fairpost_node::key_ceremony;
 use fairpost_node::keys::KeyShareFile;
-use fairpost_ops::init;
+use fairpost_ops::{init, operator};
 use fairpost_proto::armor;
+use fairpost_proto::bootstrap_proposal::Proposal;
+use fairpost_proto::proposal_approval::ApprovedProposal;
 use fairpost_proto::threshold_signing::{self, KeyShare};
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
@@ -27,6 +29,20 @@ pub fn deal(folder: &Path) -> anyhow::Result<Trust> {
     }
     std::fs::write(folder.join("cluster.trust"), armor::encode(armor::TRUST, &trust.to_bytes()))?;
     Ok(trust)
+}
+
+/// Replaces the IP addresses in the proposal in `folder` by the DNS names `n1.test` and so on.
+pub(crate) fn use_dns_names(folder: &Path) -> anyhow::Result<()> {
+    let path = folder.join(init::PROPOSAL);
+    let original = key_ceremony::read_proposal(&path).map_err(anyhow::Error::msg)?;
+    let mut draft = original.proposal().draft().clone();
+    for member in &mut draft.members {
+        let (_, port) = member.address.rsplit_once(':').context("no port")?;
+        member.address = format!("{}.test:{port}", member.name);
+    }
+    let mut approved = ApprovedProposal::new(Proposal::new(original.proposal().name(), draft)?);
+    approved.approve(&operator::read_key(&folder.join("operator/operator.key"))?)?;
+    Ok(std::fs::write(path, armor::encode(armor::PROPOSAL, &approved.to_bytes()))?)
 }
 
 /// Generates a key for the proposal in `folder`, without writing it to disk.

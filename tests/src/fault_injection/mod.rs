@@ -6,6 +6,7 @@
 mod clock;
 mod disk;
 mod network;
+mod resolvers;
 mod sandbox;
 mod schedule;
 
@@ -19,10 +20,11 @@ use futures::future::join_all;
 pub use clock::Clock;
 pub use disk::Disk;
 pub use network::{Link, Network};
+pub use resolvers::Resolvers;
 pub use sandbox::{command, full_name, kept, sandboxed};
-pub use schedule::{Fault, ScheduledFault, Target, schedule};
+pub use schedule::{Fault, HiddenFault, ScheduledFault, Target, schedule};
 
-use crate::{Cluster, Parties, Settings, eventually};
+use crate::{Cluster, Parties, Settings, dealer, eventually};
 
 /// How long a node has to say how it is.
 const SOON: Duration = Duration::from_secs(2);
@@ -34,6 +36,8 @@ pub struct FaultCluster {
     pub cluster: Cluster,
     /// The network between the nodes and to the clients.
     pub network: Network,
+    /// The DNS servers, which run only if the nodes have names.
+    pub resolvers: Resolvers,
     /// The nodes' disks. Declared after `cluster`, so that the nodes are killed before the disks are dropped.
     pub disks: Vec<Disk>,
     /// The nodes' clocks.
@@ -60,8 +64,28 @@ impl FaultCluster {
         disk_mebibytes: u64,
     ) -> anyhow::Result<Self> {
         let network = Network::start(settings.nodes, seed).await?;
-        let hosts: Vec<IpAddr> = (0..settings.nodes).map(|node| Network::address(node).into()).collect();
-        let mut cluster = Cluster::make_at(settings, &hosts)?;
+        let cluster = Cluster::make_at(settings, &addresses(settings))?;
+        Self::launch(name, cluster, network, Resolvers::default(), disk_mebibytes).await
+    }
+
+    /// Like [`Self::start`], with DNS names as the nodes' addresses.
+    pub async fn start_with_names(name: &str, settings: Settings, seed: u64) -> anyhow::Result<Self> {
+        let network = Network::start(settings.nodes, seed).await?;
+        let resolvers = Resolvers::default();
+        resolvers.start(&network)?;
+        let mut cluster = Cluster::prepare(settings, &addresses(settings))?;
+        dealer::use_dns_names(&cluster.path())?;
+        cluster.trust = dealer::deal(&cluster.path())?;
+        Self::launch(name, cluster, network, resolvers, DISK_MEBIBYTES).await
+    }
+
+    async fn launch(
+        name: &str,
+        mut cluster: Cluster,
+        network: Network,
+        resolvers: Resolvers,
+        disk_mebibytes: u64,
+    ) -> anyhow::Result<Self> {
         let (mut disks, mut clocks) = (Vec::new(), Vec::new());
         let root = cluster.path();
         for (index, node) in cluster.nodes.iter_mut().enumerate() {
@@ -75,8 +99,17 @@ impl FaultCluster {
         }
         let people = Parties::new(&cluster)?;
         let name = name.to_owned();
-        let mut world =
-            Self { cluster, network, disks, clocks, people, name, notes: String::new(), finished: false };
+        let mut world = Self {
+            cluster,
+            network,
+            resolvers,
+            disks,
+            clocks,
+            people,
+            name,
+            notes: String::new(),
+            finished: false,
+        };
         for index in 0..world.cluster.nodes.len() {
             world.cluster.launch(index)?;
         }
@@ -135,9 +168,21 @@ impl FaultCluster {
         self.cluster.kill(node)
     }
 
-    /// Heals the network, resets the clocks, thaws the disks, and resumes or restarts the nodes.
+    /// Restarts the followers one by one, as an upgrade does.
+    pub async fn restart_followers(&mut self) -> anyhow::Result<()> {
+        let leader = self.cluster.leader().await?;
+        for node in (0..self.cluster.nodes.len()).filter(|node| *node != leader) {
+            self.cluster.stop(node).await?;
+            self.cluster.launch(node)?;
+            self.cluster.ready(node).await?;
+        }
+        Ok(())
+    }
+
+    /// Heals the network and DNS, resets the clocks, thaws the disks, and resumes or restarts the nodes.
     pub async fn heal(&mut self) -> anyhow::Result<()> {
         self.network.set_all(Link::CLEAR);
+        self.resolvers.heal();
         for clock in &self.clocks {
             clock.set(0)?;
         }
@@ -177,6 +222,10 @@ impl FaultCluster {
         std::fs::write(folder.join("notes.txt"), &self.notes)?;
         Ok(folder)
     }
+}
+
+fn addresses(settings: Settings) -> Vec<IpAddr> {
+    (0..settings.nodes).map(|node| Network::address(node).into()).collect()
 }
 
 impl Drop for FaultCluster {

@@ -11,6 +11,7 @@
 //! The seed and the order of the packets determine which packets a link drops, and how long it delays each
 //! ([`Link::fate`]).
 
+use std::collections::HashSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,13 +36,26 @@ pub struct Link {
     pub jitter: Duration,
     /// The probability of packet loss, from 0 to 1.
     pub loss: f64,
+    /// Larger packets are dropped without a notice to their sender.
+    pub max_packet_bytes: usize,
+    /// Whether the TCP connections that the sender has opened work. Those that the receiver has opened are unaffected.
+    pub allows_connections: bool,
 }
 
 impl Link {
     /// A link with no delay and no loss.
-    pub const CLEAR: Self = Self { open: true, delay: Duration::ZERO, jitter: Duration::ZERO, loss: 0.0 };
+    pub const CLEAR: Self = Self {
+        open: true,
+        delay: Duration::ZERO,
+        jitter: Duration::ZERO,
+        loss: 0.0,
+        max_packet_bytes: MTU,
+        allows_connections: true,
+    };
     /// A link that drops every packet.
     pub const CUT: Self = Self { open: false, ..Self::CLEAR };
+    /// A tunnel that loses large packets.
+    pub const WRONG_MTU: Self = Self { max_packet_bytes: 1400, ..Self::CLEAR };
 
     /// How long the next packet is held back; none if it is lost.
     fn fate(&self, random: &mut ChaCha8Rng) -> Option<Duration> {
@@ -57,6 +71,48 @@ struct State {
     /// From each host to each host.
     links: Vec<Vec<Link>>,
     random: ChaCha8Rng,
+    /// The TCP connections whose start the switch has seen: the host and port of the client, and those of the server.
+    connections: HashSet<[(usize, u16); 2]>,
+}
+
+impl State {
+    /// How long this packet is delayed; `None` if it is dropped.
+    fn fate(&mut self, from: usize, to: usize, packet: &[u8]) -> Option<Duration> {
+        let link = self.links.get(from)?.get(to).filter(|link| packet.len() <= link.max_packet_bytes)?;
+        if let Some(header) = TcpHeader::parse(packet) {
+            let (sender, receiver) = ((from, header.source_port), (to, header.destination_port));
+            if header.opens_connection {
+                self.connections.insert([sender, receiver]);
+            }
+            let is_from_client = link.allows_connections && self.connections.contains(&[sender, receiver]);
+            if !is_from_client && !self.connections.contains(&[receiver, sender]) {
+                return None;
+            }
+        }
+        link.fate(&mut self.random)
+    }
+}
+
+struct TcpHeader {
+    source_port: u16,
+    destination_port: u16,
+    opens_connection: bool,
+}
+
+impl TcpHeader {
+    /// `None` if the IPv4 packet is of another protocol.
+    fn parse(packet: &[u8]) -> Option<Self> {
+        const TCP_PROTOCOL: u8 = 6;
+        const SYN_FLAG: u8 = 0x02;
+        const ACK_FLAG: u8 = 0x10;
+        packet.get(9).filter(|protocol| **protocol == TCP_PROTOCOL)?;
+        let segment = packet.get(usize::from(packet.first()? & 0x0f) * 4..)?;
+        Some(Self {
+            source_port: u16::from_be_bytes(*segment.first_chunk()?),
+            destination_port: u16::from_be_bytes(*segment.get(2..)?.first_chunk()?),
+            opens_connection: segment.get(13)? & (SYN_FLAG | ACK_FLAG) == SYN_FLAG,
+        })
+    }
 }
 
 /// The simulated network. The nodes are hosts 0 to `nodes - 1`, and the clients share the last host.
@@ -75,6 +131,7 @@ impl Network {
         let state = State {
             links: vec![vec![Link::CLEAR; nodes + 1]; nodes + 1],
             random: ChaCha8Rng::seed_from_u64(seed),
+            connections: HashSet::new(),
         };
         let network = Self { nodes, state: Arc::new(Mutex::new(state)) };
         let (ready, made) = oneshot::channel();
@@ -89,7 +146,7 @@ impl Network {
         })?;
         made.await.context("the switch ended")??;
         for host in 0..=nodes {
-            let (device, address) = (device(host), format!("{}/24", Self::address(host)));
+            let (device, address) = (device(host), format!("{}/16", Self::address(host)));
             if host < nodes {
                 let namespace = Self::namespace(host);
                 command("ip", ["netns", "add", &namespace])?;
@@ -156,6 +213,19 @@ impl Network {
         }
     }
 
+    /// Drops all further packets of a host's open connections, as a restarted firewall does. New connections work.
+    pub fn forget_connections(&self, host: usize) {
+        lock(&self.state).connections.retain(|ends| ends.iter().all(|(end, _)| *end != host));
+    }
+
+    /// Gives the clients' host a further address. The switch reads only an address's last byte.
+    pub(super) fn add_client_address(&self, third_byte: u8) -> anyhow::Result<Ipv4Addr> {
+        let [first, second, _, last] = Self::address(self.clients()).octets();
+        let address = Ipv4Addr::new(first, second, third_byte, last);
+        command("ip", ["address", "add", &format!("{address}/16"), "dev", &device(self.clients())])?;
+        Ok(address)
+    }
+
     /// Sets all links.
     pub fn set_all(&self, link: Link) {
         let mut state = lock(&self.state);
@@ -194,11 +264,7 @@ impl Network {
             let Some((to, receiver)) = destination(packet).and_then(|to| Some((to, tuns.get(to)?))) else {
                 continue;
             };
-            let fate = {
-                let mut state = lock(&self.state);
-                let State { links, random } = &mut *state;
-                links.get(from).and_then(|row| row.get(to)).and_then(|link| link.fate(random))
-            };
+            let fate = lock(&self.state).fate(from, to, packet);
             match fate {
                 None => {}
                 // A device that is down or full loses a packet, as in life.

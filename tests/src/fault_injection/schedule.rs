@@ -3,8 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
+use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+
+/// How long a hidden fault lasts, and for how long the other faults go on between two hidden ones.
+const HIDDEN_FAULT_DURATION: Duration = Duration::from_secs(30);
 
 /// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +48,19 @@ pub enum Fault {
     SlowDisk(Target),
     /// The node's disk hangs.
     HungDisk(Target),
+    /// A long fault that comes alone. At its end the `victim` is killed, if `health` says that a member may fail.
+    Hidden { fault: HiddenFault, victim: Target },
+}
+
+/// A fault that a working cluster may not show until it loses a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HiddenFault {
+    /// So many of the two resolvers ignore the nodes.
+    DeadResolver { count: u8 },
+    /// Large packets are dropped on so many of the node's paths to other nodes.
+    LargePacketsLost { target: Target, paths: usize },
+    /// The open connections of the node and of the clients fall silent.
+    ForgottenConnections(Target),
 }
 
 impl Fault {
@@ -69,6 +86,9 @@ impl Fault {
             Self::BrokenDisk(_) => "disk-read-only",
             Self::SlowDisk(_) => "disk-slow",
             Self::HungDisk(_) => "disk-hung",
+            Self::Hidden { fault: HiddenFault::DeadResolver { .. }, .. } => "dead-resolver",
+            Self::Hidden { fault: HiddenFault::LargePacketsLost { .. }, .. } => "large-packets",
+            Self::Hidden { fault: HiddenFault::ForgottenConnections(_), .. } => "forgotten-connections",
         }
     }
 }
@@ -95,8 +115,21 @@ pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut planned = Vec::new();
     let mut at = Duration::ZERO;
+    let mut hidden_faults = Vec::new();
+    let mut next_hidden_at = HIDDEN_FAULT_DURATION;
     while at < length {
         let calm = Duration::from_millis(random.gen_range(500..2500));
+        if hidden_faults.is_empty() {
+            hidden_faults = draw_hidden_faults(&mut random, nodes);
+        }
+        if at >= next_hidden_at
+            && let Some(fault) = hidden_faults.pop()
+        {
+            planned.push(ScheduledFault { after: calm, fault, lasts: HIDDEN_FAULT_DURATION });
+            at += calm + HIDDEN_FAULT_DURATION;
+            next_hidden_at = at + HIDDEN_FAULT_DURATION;
+            continue;
+        }
         let lasts = Duration::from_millis(random.gen_range(500..6000));
         planned.push(ScheduledFault { after: calm, fault: one(&mut random, nodes), lasts });
         if random.gen_bool(0.25) {
@@ -107,8 +140,24 @@ pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault
     planned
 }
 
+/// One hidden fault of each kind, in random order: a run has time for only a few.
+fn draw_hidden_faults(random: &mut ChaCha8Rng, nodes: usize) -> Vec<Fault> {
+    let paths = if random.gen_bool(0.7) { nodes - 1 } else { 1 };
+    let mut faults = [
+        HiddenFault::DeadResolver { count: random.gen_range(1..=2) },
+        HiddenFault::LargePacketsLost { target: draw_target(random, nodes), paths },
+        HiddenFault::ForgottenConnections(draw_target(random, nodes)),
+    ];
+    faults.shuffle(random);
+    faults.map(|fault| Fault::Hidden { fault, victim: draw_target(random, nodes) }).into()
+}
+
+fn draw_target(random: &mut ChaCha8Rng, nodes: usize) -> Target {
+    if random.gen_bool(0.4) { Target::Leader } else { Target::Node(random.gen_range(0..nodes)) }
+}
+
 fn one(random: &mut ChaCha8Rng, nodes: usize) -> Fault {
-    let target = if random.gen_bool(0.4) { Target::Leader } else { Target::Node(random.gen_range(0..nodes)) };
+    let target = draw_target(random, nodes);
     match random.gen_range(0..16) {
         0 | 1 => Fault::Kill(target),
         2 | 3 => Fault::Stop(target),
@@ -145,12 +194,12 @@ mod tests {
         assert_eq!(schedule(7, 4, hour), schedule(7, 4, hour));
         assert_ne!(schedule(7, 4, hour), schedule(8, 4, hour));
         let kinds: BTreeSet<_> = schedule(7, 4, hour).iter().map(|planned| planned.fault.kind()).collect();
-        assert_eq!(kinds.len(), 13, "{kinds:?}");
+        assert_eq!(kinds.len(), 16, "{kinds:?}");
         let length: Duration = schedule(7, 4, hour)
             .iter()
             .filter(|planned| !planned.after.is_zero())
             .map(|planned| planned.after + planned.lasts)
             .sum();
-        assert!(length >= hour && length < hour + Duration::from_secs(10), "{length:?}");
+        assert!(length >= hour && length < hour + Duration::from_secs(33), "{length:?}");
     }
 }

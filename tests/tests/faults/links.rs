@@ -1,4 +1,4 @@
-//! Tests a partial partition: two members can't reach each other, but both reach the rest.
+//! Tests faults of single links: a partial partition, and paths that lose large packets.
 
 use anyhow::ensure;
 use fairpost_tests::fault_injection::{FaultCluster, Link};
@@ -42,6 +42,39 @@ scenario!(a_broken_link_is_shown_and_survived, async {
     status_shows(&world, 3, "no quorum").await?;
     world.heal().await?;
     world.cluster.healthy().await?;
+    world.finish();
+    Ok(())
+});
+
+scenario!(drain_relies_on_no_stuck_follower, async {
+    let settings = Settings { skew_millis: 10_000, patient: true, ..Settings::default() };
+    let world = FaultCluster::start("stuck-follower", settings, 9).await?;
+    let leader = world.other_leader(usize::MAX).await?;
+    let [stuck, other] = [1, 2].map(|step| (leader + step) % 4 + 1);
+    world.network.set_node(stuck - 1, Link::WRONG_MTU);
+    exchange(&world, &world.cluster.client(leader)?).await?;
+
+    // The refusal does not wait for the alarm.
+    let refused = world.cluster.ctl(&format!("member drain n{other}")).await?;
+    ensure!(
+        refused.code == Some(2) && refused.err.contains(&format!("behind with the log: n{stuck}")),
+        "{refused:?}"
+    );
+    status_shows(&world, 2, "entries behind").await?;
+    status_shows(&world, 2, "no more may fail").await?;
+    let succeeds = async |command: String| {
+        let output = world.cluster.ctl(&command).await?;
+        ensure!(output.code == Some(0), "{command}: {output:?}");
+        Ok(())
+    };
+    for (member, flag) in [(other, " --force"), (other, " --undo"), (stuck, ""), (stuck, " --undo")] {
+        succeeds(format!("member drain n{member}{flag}")).await?;
+    }
+    succeeds("member step-down".into()).await?;
+
+    world.network.set_all(Link::CLEAR);
+    world.cluster.healthy().await?;
+    succeeds(format!("member drain n{other}")).await?;
     world.finish();
     Ok(())
 });

@@ -12,11 +12,13 @@
 mod away;
 mod clocks;
 mod disks;
+mod failover;
 mod links;
 mod mixed;
 mod nemesis;
 mod network;
 mod processes;
+mod resolver;
 mod shares;
 mod traffic;
 

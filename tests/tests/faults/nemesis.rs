@@ -5,6 +5,7 @@ mod accidents;
 mod clients;
 mod last;
 mod progress;
+mod spare;
 mod strike;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,9 +13,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use fairpost_tests::Settings;
-use fairpost_tests::fault_injection::{FaultCluster, ScheduledFault, kept, schedule};
+use fairpost_tests::fault_injection::{Fault, FaultCluster, ScheduledFault, kept, schedule};
 use fairpost_tests::history::{Answer, History, check};
 
 use crate::scenario;
@@ -25,6 +26,8 @@ use progress::{Progress, count};
 const SECONDS: &str = "FAIRPOST_FAULT_SECONDS";
 /// Set this to run again what failed.
 const SEED: &str = "FAIRPOST_SEED";
+/// Set this to a [`Fault::kind`], such as `dead-resolver`, to draw only that.
+const ONLY_KIND: &str = "FAIRPOST_FAULT_KIND";
 /// How many clients work at once.
 const CLIENTS: u64 = 6;
 /// About how many exchanges they begin, at most: each is looked at in the end, at every node.
@@ -68,8 +71,8 @@ scenario!(whatever_fails_no_client_sees_what_must_not_be, length().unwrap() + MO
 
 async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::Result<()> {
     let settings = Settings { skew_millis: SKEW, ..Settings::default() };
-    let mut world = FaultCluster::start("nemesis", settings, seed).await?;
-    let plan = schedule(seed, world.cluster.nodes.len(), length);
+    let mut world = FaultCluster::start_with_names("nemesis", settings, seed).await?;
+    let plan = draw_plan(seed, world.cluster.nodes.len(), length)?;
     world.note(&format!("{SEED}={seed} {SECONDS}={}", length.as_secs()));
     for planned in &plan {
         world.note(&planned.to_string());
@@ -108,6 +111,15 @@ async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::R
     Ok(())
 }
 
+fn draw_plan(seed: u64, nodes: usize, length: Duration) -> anyhow::Result<Vec<ScheduledFault>> {
+    let Ok(kind) = std::env::var(ONLY_KIND) else { return Ok(schedule(seed, nodes, length)) };
+    // Long enough that the rarest kind fills the run.
+    let mut plan = schedule(seed, nodes, length * 50);
+    plan.retain(|planned| planned.fault.kind() == kind && !planned.after.is_zero());
+    ensure!(!plan.is_empty(), "{ONLY_KIND}: no fault of the kind {kind:?} was drawn");
+    Ok(plan)
+}
+
 /// Strikes by the plan, for so long: what begins together ends together.
 async fn strike_all(
     world: &mut FaultCluster,
@@ -125,6 +137,18 @@ async fn strike_all(
         }
         book.progress.now("calm");
         tokio::time::sleep(first.after).await;
+        if let Fault::Hidden { fault, victim } = first.fault {
+            let line = format!("{:>7} ms: {fault:?}", book.millis());
+            book.progress.now(line.clone());
+            world.note(&line);
+            let events = Box::pin(spare::check(world, fault, victim, first.lasts))
+                .await
+                .with_context(|| line.clone())?;
+            println!("{line}: {events}");
+            *counts.entry(first.fault.kind()).or_default() += 1;
+            count(&book.progress.faults);
+            continue;
+        }
         let mut together = vec![first];
         while let Some(more) = rest.next_if(|planned| planned.after.is_zero()) {
             together.push(more);

@@ -23,7 +23,7 @@ pub(super) async fn begin(
     match fault {
         Fault::Kill(_) if runs => world.kill(node)?,
         Fault::Stop(_) if runs => world.cluster.signal(node, "STOP")?,
-        Fault::Kill(_) | Fault::Stop(_) => return Ok(None),
+        Fault::Kill(_) | Fault::Stop(_) | Fault::Hidden { .. } => return Ok(None),
         Fault::KillAll => {
             for node in 0..world.cluster.nodes.len() {
                 if world.cluster.has_ended(node)?.is_none() && world.cluster.nodes[node].process().is_some() {
@@ -38,7 +38,7 @@ pub(super) async fn begin(
         Fault::Weather(millis, percent) => {
             let delay = Duration::from_millis(millis);
             let loss = f64::from(percent) / 100.0;
-            let link = Link { open: true, delay, jitter: delay / 2, loss };
+            let link = Link { delay, jitter: delay / 2, loss, ..Link::CLEAR };
             for one in 0..world.cluster.nodes.len() {
                 others(world, one).for_each(|other| world.network.set(one, other, link));
             }
@@ -81,6 +81,8 @@ async fn aim(world: &FaultCluster, fault: Fault) -> Option<usize> {
             Target::Leader => world.leader().await,
         },
         Fault::KillAll | Fault::Split(..) | Fault::Weather(..) => Some(0),
+        // `spare::check` injects and heals these.
+        Fault::Hidden { .. } => None,
     }
 }
 
@@ -132,6 +134,7 @@ pub(super) async fn end(world: &mut FaultCluster, fault: Fault, hit: Option<usiz
         }
         Fault::BrokenDisk(_) => repair(world, node).await?,
         Fault::SlowDisk(_) | Fault::HungDisk(_) => world.disks[node].thaw()?,
+        Fault::Hidden { .. } => {}
     }
     Ok(())
 }

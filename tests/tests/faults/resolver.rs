@@ -1,0 +1,58 @@
+//! Tests servers and commands whose name lookups are slow or fail.
+
+use anyhow::ensure;
+use fairpost_tests::fault_injection::FaultCluster;
+use fairpost_tests::{Settings, eventually, run};
+
+use crate::scenario;
+use crate::traffic::exchange;
+
+scenario!(running_servers_fail_over_without_dns, async {
+    let mut world = FaultCluster::start_with_names("no-dns", Settings::default(), 1).await?;
+    world.restart_followers().await?;
+    // Each member connects to the others to send its vote.
+    exchange(&world, &world.cluster.client(0)?).await?;
+    world.level().await?;
+    (0..4).for_each(|node| world.resolvers.silence(node, 2));
+    let leader = world.other_leader(usize::MAX).await?;
+    world.kill(leader)?;
+    let wait = exchange(&world, &world.cluster.client(leader)?).await?;
+    println!("leader killed without DNS: opened after {wait:.1?}");
+
+    // A restarted server knows no address, and has to wait for its slow lookups.
+    world.resolvers.silence(leader, 1);
+    world.cluster.launch(leader)?;
+    world.cluster.ready(leader).await?;
+    world.kill((leader + 1) % 4)?;
+    exchange(&world, &world.cluster.client(leader)?).await?;
+    let is_logged = async || world.cluster.log(leader).contains("a name lookup was slow").then_some(());
+    eventually("the warning", is_logged).await?;
+    world.finish();
+    Ok(())
+});
+
+scenario!(commands_outlast_a_slow_lookup, async {
+    let settings = Settings { patient: true, ..Settings::default() };
+    let mut world = FaultCluster::start_with_names("slow-dns", settings, 2).await?;
+    world.cluster.healthy().await?;
+    let directory = world.cluster.path().display().to_string();
+    let shows = async |command: &str, expected: &[&str]| {
+        // The timeout is shorter than a lookup.
+        let output = run("fairpostctl", [command, "--timeout", "4", "--dir", &directory], b"").await?;
+        let text = String::from_utf8_lossy(&output.out);
+        ensure!(expected.iter().all(|part| text.contains(part)), "{expected:?}: {text}{}", output.err);
+        Ok(())
+    };
+    world.resolvers.silence(world.network.clients(), 1);
+    shows("health", &["4 of 4 ready"]).await?;
+    shows("doctor", &["the name lookup of n1.test", "4 of 4 members can sign"]).await?;
+
+    world.resolvers.silence(world.network.clients(), 2);
+    shows("health", &["nobody answered", "name lookup: "]).await?;
+    world.resolvers.heal();
+    world.network.isolate(0);
+    world.cluster.signal(1, "STOP")?;
+    shows("status", &["TCP: no answer within 4s", "the TLS handshake timed out"]).await?;
+    world.finish();
+    Ok(())
+});
