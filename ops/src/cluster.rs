@@ -15,10 +15,10 @@ use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::member_timeout::member_timeout;
 use crate::operator::OperatorCredentials;
 use crate::settings;
 use crate::status::explain;
@@ -150,7 +150,7 @@ impl Cluster {
                 })
             };
             let late = |_| Err(silent(format!("no answer within {:?}", self.patience)));
-            (member.name.clone(), timeout(self.patience, asking).await.unwrap_or_else(late))
+            (member.name.clone(), member_timeout(member, self.patience, asking).await.unwrap_or_else(late))
         });
         let said = join_all(all).await;
         match stranger(&said, self.view().quorum().f()) {
@@ -189,7 +189,8 @@ pub async fn newest_trust_from(
         let (known, quorum) = (&trust, trust.view().quorum());
         let asked = servers.unwrap_or(known.view().members()).iter().map(|member| async move {
             let mut client = public(member, patience)?.max_decoding_message_size(trust::MAX_BYTES);
-            let response = timeout(patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?;
+            let response =
+                member_timeout(member, patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?;
             Some((member, Trust::parse_update(&response.get_ref().trust, known).ok()?))
         });
         let (mut asked, mut current, mut newer) = (asked.collect::<FuturesUnordered<_>>(), 0, None);
@@ -216,8 +217,10 @@ pub async fn newest_trust_from(
 /// The cluster's feature level: that of the view, unless more than `f` members report a higher one.
 pub async fn level(view: &View, patience: Duration) -> u16 {
     let asked = view.members().iter().map(|member| async move {
-        let node =
-            timeout(patience, public(member, patience)?.get_node(GetNodeRequest {})).await.ok()?.ok()?;
+        let node = member_timeout(member, patience, public(member, patience)?.get_node(GetNodeRequest {}))
+            .await
+            .ok()?
+            .ok()?;
         u16::try_from(node.into_inner().level).ok()
     });
     let mut levels: Vec<u16> = join_all(asked).await.into_iter().flatten().collect();
