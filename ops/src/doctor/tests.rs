@@ -38,7 +38,13 @@ fn an_alarm_about_a_member_is_shown_unless_it_stands_above() {
     let answer = |role: &str, epoch, blamed| {
         let status =
             NodeStatus { role: role.into(), term: 3, epoch, blamed, ready: true, ..NodeStatus::default() };
-        Ok(StatusResponse { status, clock_offset_millis: 0, round_trip: Duration::ZERO, conditions: None })
+        Ok(StatusResponse {
+            status,
+            clock_offset_millis: 0,
+            round_trip: Duration::ZERO,
+            conditions: None,
+            overdue_position: None,
+        })
     };
     let outcomes = [
         answer("leader", 0, vec!["n3".into()]),

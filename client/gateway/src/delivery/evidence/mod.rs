@@ -141,7 +141,7 @@ async fn add_content(
     {
         is_complete = true;
         sealed = sealed.or(inside.sealed.map(Into::into));
-        parts.opening = parts.opening.or(inside.opening.map(Into::into));
+        parts.opening = parts.opening.take().or(inside.opening.map(Into::into));
     }
     parts.sealed = sealed.filter(can_embed);
     statements::describe_letter(mail, parts);
