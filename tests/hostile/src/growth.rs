@@ -170,5 +170,8 @@ fn grown(mut tree: Node, item: usize, length: usize) -> Vec<u8> {
 }
 
 fn repeated(piece: &[u8], length: usize) -> Vec<u8> {
-    piece.iter().copied().cycle().take(if piece.is_empty() { 0 } else { length }).collect()
+    // An iterator over single bytes would take longer than most decoders.
+    let mut bytes = piece.repeat(length.div_ceil(piece.len().max(1)));
+    bytes.truncate(length);
+    bytes
 }
