@@ -11,11 +11,14 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
+use tonic::Request;
 use tonic_health::ServingStatus;
+use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_server::{Health as Answers, HealthServer};
-use tonic_health::server::HealthReporter;
+use tonic_health::server::{HealthReporter, HealthService};
 use tracing::{info, warn};
 
+use super::cluster_health::{LogPosition, PositionHistory};
 use super::{LocalStatus, voting_obstacle};
 use crate::coordinator::RequestCoordinator;
 use crate::host::conditions::ConditionKind;
@@ -60,13 +63,20 @@ struct Looked {
     checks: Vec<ReadinessCheck>,
     /// Since when a check has kept this node from voting on verdicts.
     unable: Option<Instant>,
+    /// Sampled with the checks, but no condition of readiness.
+    positions: PositionHistory,
 }
 
 impl Default for Health {
     fn default() -> Self {
         let not_ready = Some("the server has just started".to_owned());
         let checks = vec![ReadinessCheck::new("start", not_ready.clone())];
-        Self(Arc::new(Mutex::new(Looked { not_ready, checks, unable: None })))
+        Self(Arc::new(Mutex::new(Looked {
+            not_ready,
+            checks,
+            unable: None,
+            positions: PositionHistory::default(),
+        })))
     }
 }
 
@@ -93,8 +103,26 @@ impl Health {
             }
         }
         let votes = checks.iter().all(|check| check.ready || ["drain", "elections"].contains(&check.name));
-        let unable = (!votes).then(|| held.unable.unwrap_or_else(Instant::now));
-        *held = Looked { not_ready, checks, unable };
+        held.unable = (!votes).then(|| held.unable.unwrap_or_else(Instant::now));
+        held.not_ready = not_ready;
+        held.checks = checks;
+    }
+}
+
+impl LocalStatus {
+    /// How far this server had applied the log one allowed skew ago.
+    pub(crate) fn overdue_position(&self) -> Option<LogPosition> {
+        self.health.0.lock().positions.overdue(Instant::now().into_std(), self.skew())
+    }
+
+    fn sample_position(&self) {
+        let raft = self.contact.consensus.status();
+        let position = LogPosition { era: raft.era, index: raft.applied_index };
+        self.health.0.lock().positions.record(position, Instant::now().into_std(), self.skew());
+    }
+
+    fn skew(&self) -> Duration {
+        Duration::from_millis(self.contact.view.parameters().skew.millis())
     }
 }
 
@@ -107,8 +135,13 @@ pub async fn reporter() -> (HealthReporter, HealthServer<impl Answers>) {
 
 async fn report(reporter: &HealthReporter, ready: bool) {
     let status = if ready { ServingStatus::Serving } else { ServingStatus::NotServing };
+    let health = HealthService::from_health_reporter(reporter.clone());
     for service in ["", exchange_server::SERVICE_NAME] {
-        reporter.set_service_status(service, status).await;
+        // tonic-health sends every status that is set to the watchers, but the protocol sends only changes.
+        let current = health.check(Request::new(HealthCheckRequest { service: service.to_owned() })).await;
+        if !current.is_ok_and(|response| response.get_ref().status() == status.into()) {
+            reporter.set_service_status(service, status).await;
+        }
     }
 }
 
@@ -148,6 +181,7 @@ impl ReadinessMonitor {
             }
             let next = ticker::next(if not_ready.is_none() { EVERY } else { AGAIN });
             self.own.health.set(not_ready, checks);
+            self.own.sample_position();
             tokio::select! {
                 () = crate::host::shutdown::halted(&mut stop) => break,
                 Ok(()) = leader.changed() => {}
@@ -239,7 +273,7 @@ pub fn describe() {
 
 #[cfg(test)]
 mod tests {
-    use tonic_health::pb::HealthCheckRequest;
+    use futures::{FutureExt as _, StreamExt as _};
     use tonic_health::pb::health_check_response::ServingStatus;
     use tonic_health::pb::health_client::HealthClient;
 
@@ -255,6 +289,21 @@ mod tests {
                 assert_eq!(answer.into_inner().status(), expected, "{service:?}");
             }
             report(&reporter, true).await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_health_watch_gets_only_changes() {
+        for service in ["", "fairpost.v1.Exchange"] {
+            let (reporter, server) = reporter().await;
+            let request = HealthCheckRequest { service: service.into() };
+            let mut updates = HealthClient::new(server).watch(request).await.unwrap().into_inner();
+            for ready in [false, true, false] {
+                report(&reporter, ready).await;
+                assert_eq!(updates.next().await.unwrap().unwrap().status() == ServingStatus::Serving, ready);
+                report(&reporter, ready).await;
+                assert!(updates.next().now_or_never().is_none(), "{service:?} repeats its status");
+            }
         }
     }
 }

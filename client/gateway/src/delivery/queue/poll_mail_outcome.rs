@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use fairpost::{Timestamp, Verdict};
+use fairpost::verify::{Report, verify};
+use fairpost::{Proof, Timestamp, Verdict};
 
 use super::schedule::{self, PollSchedule};
 use crate::common::metrics;
@@ -28,6 +29,13 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOu
         None => MailOutcomeQuery::open(gateway, &mail).await?,
     };
     let polled = Box::pin(ask(gateway, &mail, &state, &question)).await;
+    // After a crash or a restore, the files may have a proof that the cluster no longer supplies.
+    if polled.is_err()
+        && let Some(proof) = evidence::parsed_proof(gateway, &mail).await?
+        && let Ok(report) = verify(&proof, &question.cluster.trust())
+    {
+        return Box::pin(question.settle_with(gateway, &mail, proof, report)).await;
+    }
     if let Some(error) = polled.as_ref().err().and_then(|error| error.downcast_ref())
         && question.cluster.has_given_up(error, &question.header).await
     {
@@ -90,8 +98,18 @@ pub(super) async fn last_answer(gateway: &Gateway, exchange: &str) -> anyhow::Re
 impl MailOutcomeQuery<'_> {
     /// Stores the proof and the delivery certificate, and returns the final stage that they prove.
     pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
-        let Self { cluster, identity, header } = self;
         let (proof, report) = self.prove().await?;
+        Box::pin(self.settle_with(gateway, mail, proof, report)).await
+    }
+
+    async fn settle_with(
+        &self,
+        gateway: &Gateway,
+        mail: &Mail,
+        proof: Proof,
+        report: Report,
+    ) -> anyhow::Result<TaskOutcome> {
+        let Self { cluster, identity, header } = self;
         gateway.store.void_acts_after(mail, report.time).await?;
         let files = gateway.store.files();
         files.put(&mail.proof_file(), proof.to_bytes()).await?;
@@ -107,8 +125,11 @@ impl MailOutcomeQuery<'_> {
                  it: {error:#}"
             );
         }
-        let ended =
-            Mail { stage: stage(report.verdict, &current.detail), decided: Some(report.time), ..current };
+        let ended = Mail {
+            stage: stage(report.verdict, current.has_bounced()),
+            decided: Some(report.time),
+            ..current
+        };
         if matches!(ended.stage, Stage::Accepted | Stage::Expired)
             && gateway.store.delivery_by_exchange(&mail.exchange).await?.is_some()
             && files.read_usable(&mail.sealed_file()).await?.is_none()
@@ -129,13 +150,13 @@ impl MailOutcomeQuery<'_> {
     }
 }
 
-/// The final stage for a verdict. `detail` says why the mail could not be delivered, if it could not.
-const fn stage(verdict: Verdict, detail: &str) -> Stage {
+/// The final stage for a verdict.
+const fn stage(verdict: Verdict, has_bounced: bool) -> Stage {
     match verdict {
         Verdict::Released => Stage::Accepted,
         Verdict::Refused => Stage::Refused,
         Verdict::Expired => Stage::Expired,
-        Verdict::Withdrawn if detail.is_empty() => Stage::Withdrawn,
+        Verdict::Withdrawn if !has_bounced => Stage::Withdrawn,
         Verdict::Withdrawn => Stage::Undeliverable,
     }
 }
@@ -147,9 +168,9 @@ mod tests {
 
     #[test]
     fn what_never_arrived_is_undeliverable() {
-        assert_eq!(stage(Verdict::Withdrawn, ""), Stage::Withdrawn);
-        assert_eq!(stage(Verdict::Withdrawn, "550 no such user"), Stage::Undeliverable);
+        assert_eq!(stage(Verdict::Withdrawn, false), Stage::Withdrawn);
+        assert_eq!(stage(Verdict::Withdrawn, true), Stage::Undeliverable);
         // Who has accepted has the mail, whatever a mail server says.
-        assert_eq!(stage(Verdict::Released, "550 no such user"), Stage::Accepted);
+        assert_eq!(stage(Verdict::Released, true), Stage::Accepted);
     }
 }

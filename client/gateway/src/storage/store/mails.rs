@@ -10,6 +10,7 @@ use super::{
     Store, address, evidence, mails_for_pickup, millis, padded, placeholders, protocol, tasks, time,
     unreadable, usage,
 };
+use crate::model::mail_state::LACKS_VERDICT;
 use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, TimelineEventKind, domain};
 
 impl Store {
@@ -134,15 +135,21 @@ impl Store {
     /// When the database can't be written.
     pub async fn mark_undeliverable(&self, id: &str, reason: &str) -> sqlx::Result<bool> {
         let update =
-            "UPDATE mails SET detail = $2 WHERE id = $1 AND stage IN ('sealed', 'sent') RETURNING exchange";
-        let update = sqlx::query(update).bind(id.to_owned()).bind(reason.to_owned());
-        let (withdraw, reason) = ([Task::Withdraw { mail: id.to_owned() }], reason.to_owned());
+            format!("UPDATE mails SET detail = $2 WHERE id = $1 AND {LACKS_VERDICT} RETURNING exchange");
+        let (id, reason) = (id.to_owned(), reason.to_owned());
         let change = self.database.change(|connection| {
             Box::pin(async move {
+                let update = sqlx::query(&update).bind(&id).bind(&reason);
                 let Some(row) = update.fetch_optional(&mut *connection).await? else { return Ok(false) };
-                evidence::record(connection, row.try_get("exchange")?, TimelineEventKind::Bounced, &reason)
-                    .await?;
-                tasks::insert(connection, &withdraw, fairpost::now()).await?;
+                evidence::record(
+                    connection,
+                    row.try_get("exchange")?,
+                    TimelineEventKind::Bounced,
+                    &reason,
+                    fairpost::now(),
+                )
+                .await?;
+                tasks::insert(connection, &[Task::Withdraw { mail: id }], fairpost::now()).await?;
                 Ok(true)
             })
         });
@@ -243,19 +250,20 @@ pub(super) async fn advance(
     connection: &mut AnyConnection,
     id: &str,
     stage: Stage,
-    decided: Option<Timestamp>,
+    at: Option<Timestamp>,
 ) -> sqlx::Result<Option<Mail>> {
-    let from = if stage == Stage::Sent { "('sealed')" } else { "('sealed', 'sent')" };
+    let from = if stage == Stage::Sent { "stage = 'sealed'" } else { LACKS_VERDICT };
     let attention = match stage {
         Stage::Sealed | Stage::Sent => "attention",
         Stage::Accepted | Stage::Withdrawn => "0",
         Stage::Refused | Stage::Expired | Stage::Undeliverable => "1",
     };
     let query = format!(
-        "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND stage IN {from} \
+        "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND {from} \
          RETURNING {MAIL}"
     );
-    let changed = sqlx::query(&query).bind(id).bind(stage.name()).bind(decided.map(millis));
+    let changed =
+        sqlx::query(&query).bind(id).bind(stage.name()).bind(at.filter(|_| stage.is_end()).map(millis));
     let Some(row) = changed.fetch_optional(&mut *connection).await? else { return Ok(None) };
     let mail = without_subject(&row)?;
     let event = sqlx::query(
@@ -264,7 +272,8 @@ pub(super) async fn advance(
     let event = event.bind(id).bind(stage.name()).bind(mail.sender.as_str().to_ascii_lowercase());
     event.bind(domain(&mail.sender)).bind(millis(fairpost::now())).execute(&mut *connection).await?;
     if stage == Stage::Sent {
-        evidence::record(connection, &mail.exchange, TimelineEventKind::Invited, "").await?;
+        let offered = at.unwrap_or_else(fairpost::now);
+        evidence::record(connection, &mail.exchange, TimelineEventKind::Invited, "", offered).await?;
     }
     Ok(Some(mail))
 }

@@ -21,6 +21,8 @@ use super::portal_drafts::{Draft, Fields, Progress};
 use super::{Result, Store, address, millis, tasks, time};
 use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_KEPT, Unsent};
 use crate::model::{AddressOrDomain, Task, domain};
+use brake::Hold;
+pub(super) use brake::{hold_sql, may_leave_sql};
 pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
 pub(super) use rows::claim_row;
 pub(crate) use summaries::Watch;
@@ -91,20 +93,22 @@ impl Store {
         change.await.inspect(|_| self.announce_task())
     }
 
-    /// Stops, in the provider's name, all mailings from or by these senders, and returns how many rows stay unsent
-    /// because of that. No further mail of them is stored once it has returned.
+    /// Stops, in the provider's name, all mailings from or by these senders, and returns how many rows stay unsigned
+    /// because of that. No further mail of them is stored or offered once it has returned.
     ///
     /// # Errors
     ///
     /// When the database can't be written.
     pub async fn stop_mailings(&self, owner: &AddressOrDomain) -> Result<u64> {
+        let is_theirs = format!("({} = $1 OR lower(author) = $1)", owner_column(owner, "lower(sender)"));
         let update = format!(
             "UPDATE mailing_rows SET state = $2 WHERE state = 'waiting' AND mailing IN \
-             (SELECT id FROM mailings WHERE letter IS NOT NULL AND ({} = $1 OR lower(author) = $1))",
-            owner_column(owner, "lower(sender)")
+             (SELECT id FROM mailings WHERE letter IS NOT NULL AND {is_theirs})"
         );
-        let update = sqlx::query(&update).bind(owner.to_string().to_ascii_lowercase());
-        self.database.execute(update.bind(Unsent::StoppedByProvider.name())).await
+        let owner = owner.to_string().to_ascii_lowercase();
+        let update = sqlx::query(&update).bind(&owner).bind(Unsent::StoppedByProvider.name());
+        let unsigned = self.database.execute(update).await?;
+        self.database.execute(sqlx::query(&hold_sql(&is_theirs)).bind(&owner)).await.map(|_| unsigned)
     }
 
     pub(crate) async fn mailing(&self, id: &str) -> Result<Option<Mailing>> {
@@ -157,9 +161,10 @@ async fn start(connection: &mut AnyConnection, id: &str, last_start: Timestamp) 
     let started = millis(now).max(millis(last_start) + 1);
     let update = "UPDATE mailings SET started = $3, watcher = 0, told = 0, told_at = $3, cleanup_due = $4, \
                   stopped = NULL, stopped_by = NULL WHERE id = $1 AND started = $2 AND EXISTS \
-                  (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held < 2)";
+                  (SELECT 1 FROM mailing_rows WHERE mailing = $1 AND held <> $5)";
     let update = sqlx::query(update).bind(id).bind(millis(last_start)).bind(started);
-    if update.bind(millis(now.plus(UNSENT_KEPT))).execute(&mut *connection).await?.rows_affected() == 0 {
+    let update = update.bind(millis(now.plus(UNSENT_KEPT))).bind(Hold::Withdrawn as i64);
+    if update.execute(&mut *connection).await?.rows_affected() == 0 {
         return Ok(false);
     }
     let requeue = "UPDATE mailing_rows SET state = 'waiting', detail = NULL, failing_since = NULL, told = 0 \
