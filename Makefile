@@ -36,7 +36,7 @@ build: setup
 
 install:
 	@tools/setup install
-	$(CARGO) build --locked --release --workspace $(PROGRAMS:%=--bin=%)
+	$(CARGO) build --locked --release --workspace --target-dir "$(TARGET)" $(PROGRAMS:%=--bin=%)
 	$(INSTALL) -D -m 0755 -t "$(DESTDIR)$(PREFIX)/bin" $(foreach program,$(PROGRAMS),"$(TARGET)/release/$(program)")
 
 # Without the gateway. With --workspace, the libraries get the same features as in `make build`.
