@@ -20,7 +20,7 @@ mod tests;
 
 use std::convert::Infallible;
 use std::io::{self, Read};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
@@ -76,7 +76,7 @@ pub(crate) struct Scanner {
     address: String,
     timeout: Duration,
     too_large: Unscanned,
-    permits: Semaphore,
+    permits: Arc<Semaphore>,
     health: watch::Sender<Health>,
     /// The size up to which an OK counts, and when that was found out.
     trusted: Mutex<Option<(u64, Instant)>>,
@@ -88,7 +88,7 @@ impl Scanner {
             address: settings.address.clone(),
             timeout: Duration::from_secs(settings.timeout_seconds),
             too_large: settings.too_large,
-            permits: Semaphore::new(AT_ONCE),
+            permits: Arc::new(Semaphore::new(AT_ONCE)),
             health: watch::Sender::new(Health::Working),
             trusted: Mutex::default(),
         }
@@ -114,12 +114,13 @@ impl Scanner {
     }
 
     async fn scan_mail_and_files(&self, mail: TempFileRange, texts: LocalizedTexts) -> anyhow::Result<Scan> {
-        let _permit = self.permits.acquire().await?;
+        let permit = Arc::clone(&self.permits).acquire_owned().await?;
         let mut result = self.scan_stream(as_mail(mail.clone()), mail.len()).await?;
         if self.refuses(&result) {
             return Ok(result);
         }
-        let files = spawn_blocking(move || offered_files(&mail, &texts)).await?;
+        // The parser outlives a timeout, so it takes the permit along.
+        let (files, _permit) = spawn_blocking(move || (offered_files(&mail, &texts), permit)).await?;
         for (file, size) in files.context("the gateway cannot unpack a mail for it")? {
             match self.scan_stream(file.read_from(0)?, size).await? {
                 Scan::NothingFound => {}

@@ -39,10 +39,12 @@ fn changes(released: &Value, current: &Value, path: &str) -> Vec<String> {
     }
 }
 
-/// Removes new properties from a schema's `required`, and new values from both halves of an open list.
+/// Removes new properties from a response's `required`, and new values from both halves of an open list.
 fn without_additions(released: &Value, current: &Value) -> Value {
     let mut schema = current.clone();
-    if let Some(Value::Array(required)) = schema.get_mut("required") {
+    // Only requests forbid unknown fields.
+    let is_response = released["additionalProperties"] != false;
+    if let Some(Value::Array(required)) = schema.get_mut("required").filter(|_| is_response) {
         required.retain(|name| released["properties"].get(name.as_str().unwrap()).is_some());
     }
     if let Some(Value::Array(released_values)) = released.pointer("/oneOf/1/not/enum") {
@@ -98,4 +100,12 @@ fn only_documentation_and_additions_pass() {
             "{current}"
         );
     }
+}
+
+#[test]
+fn a_request_gains_no_required_field() {
+    let released = openapi::document();
+    let mut current = released.clone();
+    current["components"]["schemas"]["NewMail"]["required"].as_array_mut().unwrap().push(json!("postage"));
+    assert_eq!(changes(&released, &current, ""), ["/components/schemas/NewMail/required"]);
 }
