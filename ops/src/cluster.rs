@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use fairpost::client::{self, Client};
+use fairpost::trust::ViewConflict;
 use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::audit_client::AuditClient;
@@ -14,10 +15,10 @@ use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::member_timeout::member_timeout;
 use crate::operator::OperatorCredentials;
 use crate::settings;
 use crate::status::explain;
@@ -149,7 +150,7 @@ impl Cluster {
                 })
             };
             let late = |_| Err(silent(format!("no answer within {:?}", self.patience)));
-            (member.name.clone(), timeout(self.patience, asking).await.unwrap_or_else(late))
+            (member.name.clone(), member_timeout(member, self.patience, asking).await.unwrap_or_else(late))
         });
         let said = join_all(all).await;
         match stranger(&said, self.view().quorum().f()) {
@@ -174,37 +175,41 @@ pub async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
 /// Like `latest_trust`, but for a command that is about to call the members: each call times out after `patience`, and
 /// the slowest `f` members are not awaited.
 pub async fn newest_trust(trust: Trust, patience: Duration) -> Trust {
-    newest_trust_from(None, trust, patience).await
+    newest_trust_from(None, trust, patience).await.0
 }
 
-/// Like [`newest_trust`], but asks these `servers`, if given, in place of the members.
-pub(crate) async fn newest_trust_from(
+/// Like [`newest_trust`], but asks these `servers`, if given, in place of the members. Also returns a server that has
+/// answered with another branch of views.
+pub async fn newest_trust_from(
     servers: Option<&[Member]>,
     mut trust: Trust,
     patience: Duration,
-) -> Trust {
+) -> (Trust, Option<ViewConflict>) {
     loop {
-        let (known, bytes, quorum) = (trust.view(), trust.to_bytes(), trust.view().quorum());
-        let asked = servers.unwrap_or(known.members()).iter().map(|member| async move {
+        let (known, quorum) = (&trust, trust.view().quorum());
+        let asked = servers.unwrap_or(known.view().members()).iter().map(|member| async move {
             let mut client = public(member, patience)?.max_decoding_message_size(trust::MAX_BYTES);
-            Some(timeout(patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?.into_inner().trust)
+            let response =
+                member_timeout(member, patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?;
+            Some((member, Trust::parse_update(&response.get_ref().trust, known).ok()?))
         });
         let (mut asked, mut current, mut newer) = (asked.collect::<FuturesUnordered<_>>(), 0, None);
+        let mut conflict = None;
         while newer.is_none() && current < quorum.n() - quorum.f() {
             match asked.next().await {
-                Some(Some(said)) if said.len() > bytes.len() => {
-                    let extends =
-                        |new: &Trust| new.view_of(known.epoch()).map(View::digest) == Some(known.digest());
-                    newer = Trust::parse_update(&said, &trust).ok().filter(extends);
+                Some(Some((_, found))) if known.continues(&found) => current += 1,
+                Some(Some((_, found))) if found.continues(known) => newer = Some(found),
+                Some(Some((member, found))) if found.conflicts_with(known) => {
+                    conflict = Some(ViewConflict::new(member))
                 }
-                Some(said) => current += usize::from(said.is_some()),
+                Some(_) => {}
                 None => break,
             }
         }
         drop(asked);
         match newer {
             Some(newer) => trust = newer,
-            None => return trust,
+            None => return (trust, conflict),
         }
     }
 }
@@ -212,8 +217,10 @@ pub(crate) async fn newest_trust_from(
 /// The cluster's feature level: that of the view, unless more than `f` members report a higher one.
 pub async fn level(view: &View, patience: Duration) -> u16 {
     let asked = view.members().iter().map(|member| async move {
-        let node =
-            timeout(patience, public(member, patience)?.get_node(GetNodeRequest {})).await.ok()?.ok()?;
+        let node = member_timeout(member, patience, public(member, patience)?.get_node(GetNodeRequest {}))
+            .await
+            .ok()?
+            .ok()?;
         u16::try_from(node.into_inner().level).ok()
     });
     let mut levels: Vec<u16> = join_all(asked).await.into_iter().flatten().collect();
