@@ -26,6 +26,7 @@ mod receive;
 mod seal;
 mod trust_cache;
 mod verify;
+mod wait_notice;
 mod watch;
 
 use std::io::IsTerminal as _;
@@ -91,6 +92,9 @@ fn main() -> ExitCode {
         Ok(exit) => exit.into(),
         Err(error) => {
             say!("fairpost: {}", exit::text(&error));
+            if let Some(advice) = trust_cache::conflict_advice(&error) {
+                say!("fairpost: {advice}");
+            }
             exit::of(&error).into()
         }
     }

@@ -281,7 +281,9 @@ impl PageContentBuilder<'_> {
             }
         }
         rows.extend((!names.is_empty()).then(|| self.attachment_names(&names, unlisted)));
-        if let Some(authentication) = &facts.authentication {
+        if let Some(authentication) = &facts.authentication
+            && self.options.authentication.is_some()
+        {
             rows.push(
                 self.row("authenticated", texts.get(&format!("method-{}", authentication.method.code()))),
             );
@@ -335,6 +337,9 @@ impl PageContentBuilder<'_> {
         }));
         if facts.mail == EmbeddedMailKind::Committed && facts.verdict.is_none() {
             sentences.push(texts.get("mail-pending"));
+        }
+        if matches!(facts.mail, EmbeddedMailKind::Opened | EmbeddedMailKind::Committed) {
+            sentences.push(texts.get("mail-shown"));
         }
         sentences.join(" ")
     }

@@ -163,13 +163,17 @@ fn to_report(purpose: Purpose, class: Classification) -> Option<DeliveryReport> 
 async fn accepted(gateway: &Gateway, mail: &Mail, id: &str, acceptance: Acceptance) -> anyhow::Result<bool> {
     let (Acceptance { host, reply, is_delivered, time }, now) = (acceptance, fairpost::now());
     let waited = time.and_then(Timestamp::from_seconds).filter(|time| time.plus(PROMPT) < now);
+    // The report's time is cut to whole seconds. The end of that second can't precede the invitation.
+    let waited = waited.map(|time| time.plus(Span::from_millis(999)));
     let is_recipients = is_delivered
         || dns::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await;
     let report = NewReport::new(DeliveryReport::Accepted { host, reply, is_recipients }, id.as_bytes());
-    Ok(gateway
-        .store
-        .file_report(&mail.id, NewReport { at: waited.unwrap_or(now).max(mail.created), ..report })
-        .await?)
+    let at = waited.unwrap_or(now).max(mail.created);
+    let is_new = gateway.store.file_report(&mail.id, NewReport { at, ..report }).await?;
+    if waited.is_some() {
+        gateway.store.confirm_first_offer(mail, None).await?;
+    }
+    Ok(is_new)
 }
 
 struct Parsed {

@@ -70,6 +70,8 @@ certificate-relies = Die Identifizierungsstellen (Zertifizierungsstellen, CAs), 
 certificate-ca-powers = Was diese CA kann
 certificate-ca-as-sender = Ihr Betreiber hätte im Namen des Absenders signieren können.
 certificate-ca-as-recipient = Ihr Betreiber hätte im Namen des Empfängers signieren können.
+certificate-ca-states = Was diese CA angibt
+certificate-ca-authenticated = Sie hat den Empfänger authentifiziert durch { $method }.
 certificate-ca-any = Sie darf jede Adresse zertifizieren.
 certificate-ca-only = Sie darf nur { $domains } zertifizieren.
 certificate-ca-only-more = Sie darf nur bestimmte Domains zertifizieren: { $domain } und { $count } weitere.
@@ -156,6 +158,9 @@ certificate-obstacle-accept =
     Laut Anbieter wählte der Empfänger die Annahme, doch diese Antwort wurde nicht abgeschlossen.
 certificate-obstacle-decline =
     Laut Anbieter wählte der Empfänger die Ablehnung, doch diese Antwort wurde nicht abgeschlossen.
+certificate-obstacle-unrecorded =
+    Laut Anbieter hat er keine Aufzeichnung dieser Antwort. Sie wurde mit einem Schlüssel signiert, den eine seiner
+    eigenen CAs zertifiziert hat.
 certificate-obstacle-display =
     Laut Anbieter verhinderte eine Störung die Anzeige der angenommenen E-Mail. Siehe seine Angaben unten.
 certificate-obstacle =
@@ -212,6 +217,7 @@ certificate-file-mail = die versiegelte E-Mail
 certificate-file-opening = die E-Mail mit ihrer Offenlegung
 certificate-mail-absent = Die E-Mail ist nicht enthalten.
 certificate-mail-readable = Wer diese Datei hat, kann die E-Mail lesen.
+certificate-mail-shown = Die Prüfseite zeigt und druckt den Text der E-Mail.
 certificate-mail-locked = Diese Datei öffnet die E-Mail nicht.
 certificate-mail-pending = Geben Sie sie nicht dem Empfänger: Er könnte die E-Mail sonst lesen, ohne sie anzunehmen.
 

@@ -7,6 +7,7 @@ use tokio::task::spawn_blocking;
 
 use crate::common::i18n::LocalizedTexts;
 use crate::delivery::brand::Brand;
+use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
 use crate::model::{Mail, Purpose, SecondFactor, Stage, display_line, random_id, reference};
@@ -79,6 +80,15 @@ impl<'n> Notification<'n> {
         self.message.blocks.push(TextBlock::Paragraph(self.text(id, Some((variable, &value)))));
     }
 
+    /// Says the text with this id, and whether the recipient's answer is missing from the provider's records.
+    pub(super) async fn state_outcome(&mut self, id: &str) -> anyhow::Result<()> {
+        self.say(id);
+        if Box::pin(evidence::is_answer_unrecorded(self.gateway, self.mail)).await? {
+            self.say("notify-unrecorded");
+        }
+        Ok(())
+    }
+
     /// Quotes a mail server.
     pub(super) fn quote(&mut self, reason: &str) {
         self.say_with("notify-reason", "reason", reason);
@@ -124,9 +134,13 @@ impl<'n> Notification<'n> {
         }
     }
 
-    pub(super) fn state_deletion_of_opening(&mut self) {
+    /// Says when an undecidable mail loses its content.
+    pub(super) fn ask_to_save(&mut self, has_opening: bool) {
+        let config = &self.gateway.config;
+        let end = config.content_kept_until(self.mail).max(self.message.date);
+        self.say_with("report-undecidable-save", "date", &self.texts.date(end));
         if let Some(until) =
-            self.gateway.config.opening_kept_until(self.mail).filter(|until| self.message.date < *until)
+            config.opening_kept_until(self.mail).filter(|until| has_opening && self.message.date < *until)
         {
             self.say_with("report-undecidable-opening", "date", &self.texts.date(until));
         }
@@ -177,11 +191,8 @@ impl<'n> Notification<'n> {
         }
         if let Some(url) = gateway.config.portal_mail_url(mail) {
             let label = texts.get("notify-portal-button");
-            let introduction = texts.get(if mail.is_open() && !mail.is_link_disabled {
-                "notify-portal"
-            } else {
-                "notify-portal-ended"
-            });
+            let introduction =
+                texts.get(if mail.awaits_recipient() { "notify-portal" } else { "notify-portal-ended" });
             message.blocks.push(TextBlock::Link { label, introduction, url });
         }
         let from = if is_tracked {
