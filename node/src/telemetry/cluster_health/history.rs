@@ -228,8 +228,8 @@ impl<'a> Answers<'a> {
         let text = if history.is_lost {
             let loss = if self.is_any(epoch, HoldingState::Partial) {
                 format!(
-                    "no member has all records of epoch {epoch}: {} verdicts are left, and only the other mails can't \
-                     be opened or proved",
+                    "no member has all records of epoch {epoch}: at least {} verdicts are left, and only the other \
+                     mails can't be opened or proved",
                     history.verdicts
                 )
             } else {
