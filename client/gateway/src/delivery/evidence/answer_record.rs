@@ -80,9 +80,7 @@ fn has_own_ca(gateway: &Gateway, proof: &Proof, signer: &Chain, customer: Option
     let Some(Parties { sender, recipient: Some(recipient), .. }) = Parties::of_proof(proof) else {
         return false;
     };
-    let newer = gateway.clusters.trust_files().find(|known| {
-        known.cluster() == proof.trust.cluster() && known.view().epoch() > proof.trust.view().epoch()
-    });
+    let newer = gateway.clusters.trust_files().find(|known| known.continues(&proof.trust));
     let trust = newer.as_deref().unwrap_or(&proof.trust);
     let last_epoch = |ca: &TrustedCa| {
         let has_ca =

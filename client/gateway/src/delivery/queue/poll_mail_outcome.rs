@@ -31,7 +31,7 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOu
     let polled = Box::pin(ask(gateway, &mail, &state, &question)).await;
     // After a crash or a restore, the files may have a proof that the cluster no longer supplies.
     if polled.is_err()
-        && let Some(proof) = evidence::parsed_proof(gateway, &mail).await?
+        && let Ok(Some(proof)) = evidence::parsed_proof(gateway, &mail).await
         && let Ok(report) = verify(&proof, &question.cluster.trust())
     {
         return Box::pin(question.settle_with(gateway, &mail, proof, report)).await;

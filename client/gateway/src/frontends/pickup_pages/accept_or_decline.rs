@@ -173,9 +173,9 @@ async fn copy_token(visit: &MailPageContext) -> anyhow::Result<bool> {
     let gateway = &visit.pickup.gateway;
     let Some(mail) = &visit.mail else { return Ok(false) };
     let Some(proof) = evidence::parsed_proof(gateway, mail).await? else { return Ok(false) };
-    let verdict = proof.certificate.leaf().verdict;
+    let verdict = fairpost::verify::verify(&proof, &proof.trust)?.verdict;
     gateway.store.keep_verdict(&visit.delivery.link, verdict.code(), &proof.token.to_bytes()).await?;
-    Ok(true)
+    Ok(verdict == Verdict::Released)
 }
 
 /// Why an authenticated recipient's answer did not count, unless that has been reported already.
