@@ -56,6 +56,14 @@ impl Error {
         Self::new("InvalidError", reason, message)
     }
 
+    /// Adds the advice for a conflict, because an abandoned view also fails offline checks.
+    pub(crate) fn with_view_conflict(mut self, conflict: Option<trust::ViewConflict>) -> Self {
+        if let (Self::Fairpost(details), Some(conflict)) = (&mut self, conflict) {
+            details.message.push_str(&format!(". Also, {conflict}"));
+        }
+        self
+    }
+
     pub(crate) fn fraud(garbage: impl Display) -> Self {
         Self::new(
             "FraudError",

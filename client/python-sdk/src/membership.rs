@@ -48,6 +48,7 @@ impl Membership {
             return result;
         }
         let newest = refresh(self.deadline)?;
-        if newest.view().epoch() > trust.view().epoch() { work(&newest) } else { result }
+        let result = if newest.view().epoch() > trust.view().epoch() { work(&newest) } else { result };
+        result.map_err(|error| error.with_view_conflict(client.view_conflict()))
     }
 }

@@ -172,3 +172,19 @@ impl HistoryReplicator {
         if erased.is_empty() { Ok(()) } else { self.store_or_create()?.note_erased(epoch, erased) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::World;
+
+    #[tokio::test]
+    async fn former_members_speak_for_no_later_epoch() {
+        let channel = Channel::from_static("http://127.0.0.1:1").connect_lazy();
+        let epochs = (0..3).map(|epoch| Holding { epoch, ..Holding::default() }).collect();
+        let holdings = Some(Arc::new(Holdings { epochs, ..Holdings::default() }));
+        let member = World::new().view.members()[0].clone();
+        let peer = Peer { member, epoch: 1, is_current: false, streams: channel.clone(), channel, holdings };
+        assert_eq!([0, 1, 2].map(|epoch| peer.holding(epoch).is_some()), [true, true, false]);
+    }
+}

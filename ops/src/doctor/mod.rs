@@ -23,7 +23,7 @@ pub use fairpost::diagnostic_report::{Finding, Report, Severity};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::Timestamp;
 
-use crate::cluster::{Cluster, newest_trust};
+use crate::cluster::{Cluster, newest_trust_from};
 use crate::status::survey;
 use crate::{local_servers, settings, table};
 
@@ -106,7 +106,12 @@ pub async fn run(subject: &CheckTargets, now: Timestamp) -> Report {
         checks.extend(machine::time_service());
     }
     if let Some(own) = &mut own {
-        own.trust = newest_trust(own.trust.clone(), subject.patience).await;
+        let (trust, conflict) = newest_trust_from(None, own.trust.clone(), subject.patience).await;
+        own.trust = trust;
+        let advice = "stop this server if it is from before that recovery";
+        checks.extend(
+            conflict.map(|it| Finding::new(Severity::Warning, "cluster", "", it.to_string(), advice)),
+        );
     }
     match subject.cluster.as_ref().or(own.as_ref()) {
         Some(cluster) => match survey(cluster).await {

@@ -97,7 +97,8 @@ fn history(
     members: usize,
 ) -> String {
     let mut text = if *is_lost || *is_disputed {
-        format!("history  epoch {epoch}: records are missing, {verdicts} verdicts are left")
+        let problem = if *is_lost { "records are missing" } else { "the copies disagree" };
+        format!("history  epoch {epoch}: {problem}, at least {verdicts} verdicts are left")
     } else {
         format!(
             "history  epoch {epoch}: {} of {members} members store it, {verdicts} verdicts",

@@ -44,6 +44,13 @@ impl Cluster {
         self.client.known_trust()
     }
 
+    /// Adds the client's advice to a failure that the gateway itself has found, if a server is on another branch.
+    pub(crate) fn with_advice(&self, failure: &str) -> String {
+        self.client
+            .view_conflict()
+            .map_or_else(|| failure.to_owned(), |conflict| format!("{failure}. Also, {conflict}"))
+    }
+
     /// Makes a request through a circuit breaker, so that it fails fast while the cluster is down. The outer error is
     /// retryable, the inner one is not.
     pub(crate) async fn ask_guarded<T>(
@@ -51,7 +58,10 @@ impl Cluster {
         request: impl Future<Output = Result<T, client::Error>>,
     ) -> anyhow::Result<Result<T, client::Error>> {
         let request = async {
-            match timeout(GUARDED_TIMEOUT, request).await.context("no quorum answered in time")? {
+            match timeout(GUARDED_TIMEOUT, request)
+                .await
+                .with_context(|| self.with_advice("no quorum answered in time"))?
+            {
                 Err(error) if !matches!(error, client::Error::Rejected(_)) => Err(error.into()),
                 answer => Ok(answer),
             }
@@ -215,6 +225,8 @@ impl ClusterPool {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::mock_cluster::{Behaviour, World};
+
     use super::*;
     use crate::testing::Provider;
 
@@ -243,5 +255,24 @@ mod tests {
         assert!(open(&[cluster("a", 1), cluster("a", 1)]).err().unwrap().to_string().contains("\"a\""));
         let missing = Settings { trust: "nowhere.trust".into(), ..cluster("a", 1) };
         assert!(format!("{:#}", open(&[missing]).err().unwrap()).contains("nowhere.trust"));
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_view_is_reported_not_adopted() {
+        let (first, data) = (World::new(), tempfile::tempdir().unwrap());
+        let (recovered, abandoned) = (first.successor(), first.successor().successor());
+        first.tell(&abandoned.trust);
+        let _nodes = [first.serve([Behaviour::Honest; 4]), recovered.serve([Behaviour::Dead; 4])];
+        let installed = data.path().join("installed");
+        trust::save(&installed, &recovered.trust).unwrap();
+        trust::keep(data.path(), &abandoned.trust).unwrap();
+        let settings =
+            Settings { operators: None, published_at: None, name: "a".into(), trust: installed, weight: 1 };
+        let clusters = ClusterPool::open(&[settings], data.path()).unwrap();
+        let cluster = clusters.get("a").unwrap();
+        assert_eq!(cluster.with_advice("down"), "down");
+        cluster.client.latest_trust().await;
+        assert_eq!(cluster.trust().to_bytes(), recovered.trust.to_bytes());
+        assert!(cluster.with_advice("down").ends_with("the current trust file"));
     }
 }

@@ -276,7 +276,7 @@ async fn a_damaged_file_costs_only_its_proofs() {
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     desk.cluster = cluster.path();
     let status = desk.expect(2, "status --dir %").await;
-    says(&status, "epoch 0: records are missing, 5 verdicts are left");
+    says(&status, "epoch 0: records are missing, at least 5 verdicts are left");
     says(&status, "[history-lost]");
     for kept in [0, 1, 3, 4, 5] {
         prove(&cluster.client(0).unwrap(), &people, &mut mails[kept]).await.unwrap();

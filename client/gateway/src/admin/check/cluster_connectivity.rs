@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost::seal::clock_skew::ClockSkew;
+use fairpost::trust::ViewConflict;
 use fairpost::{Trust, trust};
 use tokio::time::timeout;
 
@@ -19,7 +20,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     let (mut checks, mut trusts) = (Vec::new(), Vec::new());
     for cluster in &config.clusters {
         let check = Check { name: "cluster", subject: &cluster.name };
-        let trust = match trust::load(&cluster.trust) {
+        let (trust, conflict) = match trust::load(&cluster.trust) {
             Ok(trust) => latest(trust::newest(&config.data, trust), patience).await,
             Err(error) => {
                 let advice =
@@ -28,6 +29,8 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
                 continue;
             }
         };
+        let advice = "install the operators' file, and restart the gateway";
+        checks.extend(conflict.map(|conflict| check.is(Severity::Warning, conflict, advice)));
         checks.push(reached(check, cluster, &trust, patience).await);
         checks.extend(
             user_certificate_ca::all(config)
@@ -39,11 +42,11 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     checks
 }
 
-/// The cluster's latest trust file if it answers in time, or else `trust`.
-async fn latest(trust: Trust, patience: Duration) -> Trust {
-    let Ok(client) = Client::new(trust.clone(), Options::default()) else { return trust };
+/// The cluster's latest trust file if it answers in time, or else `trust`; and any server on another branch.
+async fn latest(trust: Trust, patience: Duration) -> (Trust, Option<ViewConflict>) {
+    let Ok(client) = Client::new(trust.clone(), Options::default()) else { return (trust, None) };
     let _ = timeout(patience, client.latest_trust()).await;
-    client.known_trust().as_ref().clone()
+    (client.known_trust().as_ref().clone(), client.view_conflict())
 }
 
 async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, patience: Duration) -> Finding {

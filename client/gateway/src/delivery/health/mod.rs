@@ -218,7 +218,11 @@ async fn probe_cluster(gateway: &Gateway, cluster: &Cluster) {
 
 async fn has_quorum(cluster: &Cluster) -> anyhow::Result<()> {
     let (found, needed) = (cluster.client.reachable_servers().await, cluster.trust().view().quorum().q());
-    ensure!(found >= needed, "{found} of its servers respond, and {needed} are needed");
+    ensure!(
+        found >= needed,
+        "{}",
+        cluster.with_advice(&format!("{found} of its servers respond, and {needed} are needed"))
+    );
     Ok(())
 }
 
