@@ -15,6 +15,17 @@ from runner import programs, scheduler
 from runner.tiers import Tiers
 
 ROOT = Path(__file__).resolve().parents[2]
+# The tests with which `make test` shows each part of the product on real processes.
+PARTS = {
+    "CMP1 and CMP2": "e2e exchange::an_exchange_ends_in_one_verdict_that_both_can_prove",
+    "key generation": "e2e ceremony::whoever_is_absent_is_awaited_by_name",
+    "a killed leader": "e2e demo::the_main_story_fits_on_two_screens",
+    "a Byzantine leader": "e2e leader::split::an_elected_leader_that_lends_its_vote_to_both_sides",
+    "a reconfiguration": "e2e epochs::hand_over::open_mails_outlive_the_old_servers",
+    "a recovery": "e2e loss::a_cluster_outlives_all_its_disks",
+    "an audit": "e2e audit::an_auditor_sees_what_was_decided_and_what_was_not",
+    "the gateway": "gateway_demo a_submitted_mail_gets_a_valid_certificate",
+}
 
 
 class TierRules(unittest.TestCase):
@@ -38,6 +49,14 @@ class TierRules(unittest.TestCase):
     def test_a_rule_without_tests_is_an_error(self):
         with self.assertRaisesRegex(ValueError, "no test matches: system p renamed"):
             Tiers("system p renamed").check_all_used()
+
+    def test_make_test_shows_each_part(self) -> None:
+        tiers = Tiers((ROOT / "tests/tiers.txt").read_text())
+        suites = {program.target: program for program in programs.workspace() if program.starts_servers}
+        for part, title in PARTS.items():
+            suite, test = title.split()
+            self.assertTrue(suites[suite].may_have(test), part)
+            self.assertIn("default", tiers.of(suites[suite].name, test), part)
 
     def test_ci_checks_every_release(self):
         tiers = Tiers((ROOT / "tests/tiers.txt").read_text())
