@@ -47,8 +47,15 @@ impl AnswerRecord {
                 ),
             };
         let timeline = gateway.store.steps(&exchange).await?;
-        let visit = timeline.iter().rfind(|entry| entry.step == TimelineEventKind::Authenticated);
-        let login = visit.filter(|_| is_page_signer != Some(false)).map(|entry| super::method(&entry.detail));
+        let visit = timeline.iter().find(|entry| entry.step == TimelineEventKind::Authenticated);
+        let has_visitor_signed = match (is_page_signer, visit) {
+            // After a restore, the page takes answers until it learns of the verdict.
+            (None, Some(visit)) => {
+                !gateway.store.was_restored_between(Some(proof.certificate.leaf().time), visit.at).await?
+            }
+            _ => is_page_signer == Some(true),
+        };
+        let login = visit.filter(|_| has_visitor_signed).map(|entry| super::method(&entry.detail));
         let is_recorded = login.is_some() || is_page_signer == Some(true);
         let customer = (!is_inbound).then(|| nro.signer());
         let is_missing = !is_recorded && (has_key || has_own_ca(gateway, proof, &signer, customer));

@@ -132,7 +132,7 @@ pub(super) async fn write(
     let events: Vec<Event> =
         submitted.into_iter().chain(timeline.iter().filter_map(super::timeline::event)).collect();
     if let Some(failure) = timeline.iter().find(|entry| entry.step == TimelineEventKind::DisplayFailed)
-        && gateway.store.may_have_lost_reading(case.decided, failure.at).await?
+        && gateway.store.was_restored_between(case.decided, failure.at).await?
     {
         stated.push(Statement::ReadingMayBeLost);
     }

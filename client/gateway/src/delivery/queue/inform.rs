@@ -19,8 +19,12 @@ pub(super) async fn copy(gateway: &Gateway, mail: Mail, number: usize) -> anyhow
     let Some(to) = mail.options.copy_to.get(number) else { return Ok(TaskOutcome::Done) };
     let (to, (_, texts)) =
         (Address::parse(to)?, gateway.presentation(mail.customer(), mail.sender_language()));
-    let write =
-        |certificate, explanation| copy_message(gateway, &mail, &texts, &to, certificate, explanation);
+    let is_unrecorded = Box::pin(evidence::is_answer_unrecorded(gateway, &mail)).await?;
+    let write = |certificate, explanation| {
+        let mut message = copy_message(gateway, &mail, &texts, &to, certificate, explanation);
+        message.blocks.extend(is_unrecorded.then(|| TextBlock::Paragraph(texts.get("notify-unrecorded"))));
+        message
+    };
     if mail.stage == Stage::Accepted {
         // Base64 adds 37 %.
         let room = gateway.config.receipts.max_bytes as u64 / 10 * 7;

@@ -78,7 +78,7 @@ impl Store {
         };
         // Link scanners meet outages too, so the sender of an open mail is not alarmed.
         let is_quiet = was_shown
-            || is_accepted && self.may_have_lost_reading(mail.decided, at).await?
+            || is_accepted && self.was_restored_between(mail.decided, at).await?
             || !is_accepted && !mail.stage.is_end();
         let remedy = Some((Task::reissue(&mail.id), at));
         self.file_report(&mail.id, NewReport { at, is_quiet, remedy, ..NewReport::new(report, &occasion) })
@@ -92,15 +92,16 @@ impl Store {
         self.database.change_with(update.bind(exchange.to_owned()).bind(millis(fairpost::now()))).await
     }
 
-    /// Whether a restore has lost records between a mail's acceptance and a failure to show it.
-    pub(crate) async fn may_have_lost_reading(
+    /// Whether a restore has lost records between a mail's verdict and a later event.
+    pub(crate) async fn was_restored_between(
         &self,
-        accepted: Option<Timestamp>,
-        failed: Timestamp,
+        verdict: Option<Timestamp>,
+        event: Timestamp,
     ) -> Result<bool> {
-        let query =
-            sqlx::query("SELECT 1 FROM outages WHERE is_gap = 1 AND recorded > $1 AND began < $2 LIMIT 1");
-        let query = query.bind(millis(accepted.unwrap_or(failed))).bind(millis(failed));
+        let query = sqlx::query(
+            "SELECT 1 FROM outages WHERE is_gap = 1 AND recorded > $1 AND recorded <= $2 LIMIT 1",
+        );
+        let query = query.bind(millis(verdict.unwrap_or(event))).bind(millis(event));
         Ok(self.database.fetch_optional(query).await?.is_some())
     }
 

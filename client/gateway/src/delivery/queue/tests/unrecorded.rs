@@ -101,6 +101,17 @@ async fn both_parties_learn_of_a_missing_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_later_visit_never_becomes_the_record() {
+    let (mut post, mail) = Post::invited("", "Fairpost-Copy-To: lawyer@example.com\r\n").await;
+    post.lose(async |post| _ = post.accept(&mail).await).await;
+    post.accept(&mail).await;
+    post.wait(1).await;
+    assert!(post.mails_for("lawyer@")[0].text.contains(CAVEAT));
+    post.gateway.store.erase(&mail.recipient).await.unwrap();
+    assert!(evidence::is_answer_unrecorded(&post.gateway, &post.current(&mail).await).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn former_cas_are_told_from_other_providers() {
     let directory = tempfile::tempdir().unwrap();
     let create = |path: &Path, operator: &str| {
