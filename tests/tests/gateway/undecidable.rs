@@ -43,7 +43,9 @@ async fn a_removed_ca_is_reported() {
     assert!(refusal.contains("can no longer be decided") && !refusal.contains("withdraw"), "{refusal}");
     let directory = tempfile::tempdir().unwrap();
     site.gateway.succeed(&format!("export {ANNA} --out {}", directory.path().display())).await;
-    site.gateway.succeed(&format!("customer remove --force {ANNA}")).await;
+    let index = fs::read_to_string(directory.path().join("index.csv")).unwrap();
+assert_eq!(index.matches("message.fairpost").count(), 2, "{index}");
+site.gateway.succeed(&format!("customer remove --force {ANNA}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -158,7 +158,10 @@ async fn files(
     }
     if has_content {
         let sealed = store.files().read(&mail.sealed_file()).await;
-        files.push(("message.fairpost", sealed.map(|file| file.filter(|file| !evidence::can_embed(file)))));
+        // An undecidable mail may never get the certificate that would embed it.
+        let is_separate =
+            |file: &SpooledBuffer| mail.undecidable_since().is_some() || !evidence::can_embed(file);
+        files.push(("message.fairpost", sealed.map(|file| file.filter(is_separate))));
         files.push((fairpost::content_proof::FILE_NAME, store.files().read(&mail.opening_file()).await));
     }
     files

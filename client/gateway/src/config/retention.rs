@@ -58,8 +58,8 @@ impl Config {
 
     pub(crate) fn content_kept_until(&self, mail: &Mail) -> Timestamp {
         let own = mail.expires.plus(days(mail.options.keep_days.unwrap_or(0)));
-        // The sender of an undecidable mail needs time to save it, however late she is told.
-        let notice_end = mail.undecidable_since().map_or(Timestamp::EPOCH, |since| since.plus(NOTICE));
+        // The sender of an undecidable mail needs time to save it, however late it is marked.
+        let notice_end = mail.undecidable.map_or(Timestamp::EPOCH, |since| since.plus(NOTICE));
         own.max(self.period_end(Setting::ContentDays, mail.expires)).max(notice_end)
     }
 

@@ -6,7 +6,7 @@ use sqlx::Row as _;
 
 use super::columns::MAIL;
 use super::{Store, millis};
-use crate::model::mail_state::{HAS_VERDICT, IS_UNDECIDABLE};
+use crate::model::mail_state::HAS_VERDICT;
 use crate::model::retention::NOTICE;
 use crate::model::task::family::{CERTIFICATE, NOTIFY, REPORT};
 use crate::model::{EventTopic, Mail, MailForPickup, OpeningRetention, Stage, TimelineEventKind};
@@ -17,11 +17,11 @@ pub(super) const BATCH: i64 = 100;
 const NOTIFICATION_GRACE: Span = Span::from_seconds(365 * 86_400);
 
 /// The SQL condition for mails that are no longer open, with a deadline before `$1`; if their last notification is
-/// pending, before `$2`. An undecidable mail must have been marked before `$5`.
+/// pending, before `$2`. An undecidable mail must have been marked before `$5`, even if its proof has come since.
 fn is_old() -> String {
     let undecidable = super::undecidable::REPORT.id(None);
     format!(
-        "held_until = 0 AND expires < $1 AND ({HAS_VERDICT} OR {IS_UNDECIDABLE} AND undecidable < $5) \
+        "held_until = 0 AND expires < $1 AND COALESCE(undecidable < $5, {HAS_VERDICT}) \
          AND (expires < $2 OR NOT EXISTS (SELECT 1 FROM tasks WHERE name IN ({}, {}, {})))",
         NOTIFY.name_sql(&["mails.id", "mails.stage"]),
         NOTIFY.name_sql(&["mails.id", &format!("'{CERTIFICATE}'")]),
