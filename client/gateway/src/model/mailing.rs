@@ -105,8 +105,10 @@ pub(crate) struct RowContent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unsent {
     Stopped,
-    /// The only reason after which it can't be sent any more.
+    /// After this reason and the next, it can't be sent any more.
     Withdrawn,
+    /// It was held until its deadline. This reason is never stored.
+    Expired,
     StoppedByProvider,
     /// It may have been sent after the backup was taken.
     Restored,
@@ -122,7 +124,8 @@ pub(crate) enum Unsent {
 }
 
 impl Unsent {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
+        Self::Expired,
         Self::Stopped,
         Self::Withdrawn,
         Self::StoppedByProvider,
@@ -143,6 +146,7 @@ impl Unsent {
         match self {
             Self::Stopped => "stopped",
             Self::Withdrawn => "withdrawn",
+            Self::Expired => "expired",
             Self::StoppedByProvider => "provider",
             Self::Restored => "restored",
             Self::NotPermitted => "sender",
@@ -216,7 +220,7 @@ impl RowState {
     }
 
     pub(crate) const fn is_resumable(self) -> bool {
-        !matches!(self.unsent(), None | Some(Unsent::Withdrawn))
+        !matches!(self.unsent(), None | Some(Unsent::Withdrawn | Unsent::Expired))
     }
 
     /// Whether its mail has no outcome yet.

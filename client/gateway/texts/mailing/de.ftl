@@ -179,6 +179,8 @@ mailing-held-some =
 mailing-infected = Von unserem Virenscanner abgelehnte Schreiben: { $count }.
 mailing-unsent-stopped = Der Versand wurde angehalten.
 mailing-unsent-withdrawn = Der Serienbrief wurde zurückgezogen.
+mailing-unsent-expired =
+    Der Versand wurde angehalten, und die Annahmefrist ist abgelaufen. Eine Einladung ist bei uns nicht verzeichnet.
 mailing-unsent-provider = Ihr Anbieter hat den Versand angehalten.
 mailing-unsent-restored =
     Unsere Daten wurden aus einer Sicherung wiederhergestellt. Eine Einladung kann daher versandt sein, ohne hier zu

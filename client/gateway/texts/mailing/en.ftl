@@ -167,6 +167,7 @@ mailing-held-some =
 mailing-infected = Letters that our malware scanner refused: { $count }.
 mailing-unsent-stopped = Sending was stopped.
 mailing-unsent-withdrawn = The mailing was withdrawn.
+mailing-unsent-expired = Sending was stopped, and the time to accept has passed. We have no record of an invitation.
 mailing-unsent-provider = Your provider stopped the sending.
 mailing-unsent-restored =
     Our data was restored from a backup, so an invitation may have gone out without being shown here. Please ask our

@@ -174,6 +174,8 @@ mailing-held-some = Las cartas ya firmadas se retirarán si no continúa a tiemp
 mailing-infected = Cartas rechazadas por nuestro antivirus: { $count }.
 mailing-unsent-stopped = Se detuvo el envío.
 mailing-unsent-withdrawn = El envío se retiró.
+mailing-unsent-expired =
+    El envío se detuvo y el plazo de aceptación ha vencido. No tenemos registro de ninguna invitación.
 mailing-unsent-provider = Su proveedor detuvo el envío.
 mailing-unsent-restored =
     Nuestros datos se restauraron desde una copia de seguridad: puede haber salido una invitación que no figure aquí.

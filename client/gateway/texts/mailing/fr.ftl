@@ -178,6 +178,8 @@ mailing-held-some =
 mailing-infected = Courriers refusés par notre antivirus : { $count }.
 mailing-unsent-stopped = L'envoi a été arrêté.
 mailing-unsent-withdrawn = Le publipostage a été retiré.
+mailing-unsent-expired =
+    L’envoi a été arrêté et le délai d’acceptation est écoulé. Nous n’avons aucune trace d’une invitation.
 mailing-unsent-provider = Votre prestataire a arrêté l'envoi.
 mailing-unsent-restored =
     Nos données ont été restaurées depuis une sauvegarde : une invitation a pu partir sans figurer ici. Contactez notre

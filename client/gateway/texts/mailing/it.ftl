@@ -168,6 +168,7 @@ mailing-held-some = Le lettere già firmate saranno ritirate se non prosegue in 
 mailing-infected = Lettere rifiutate dal nostro antivirus: { $count }.
 mailing-unsent-stopped = L'invio è stato interrotto.
 mailing-unsent-withdrawn = L'invio è stato ritirato.
+mailing-unsent-expired = L’invio è stato interrotto e il termine di accettazione è scaduto. Non ci risulta alcun invito.
 mailing-unsent-provider = Il fornitore ha interrotto l'invio.
 mailing-unsent-restored =
     I nostri dati sono stati ripristinati da un backup: un invito potrebbe essere partito senza comparire qui. Contatti

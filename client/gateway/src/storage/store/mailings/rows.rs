@@ -13,7 +13,9 @@ impl Store {
     /// Of all rows, in their order.
     pub(crate) async fn mailing_progress(&self, id: &str) -> Result<Vec<RowProgress>> {
         let query = "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, r.held, r.handled, \
-                     r.downloaded, m.stage, m.expires, m.attention, m.undecidable, m.restored FROM mailing_rows r \
+                     r.downloaded, m.stage, m.expires, m.attention, m.undecidable, m.restored, \
+                     (SELECT MIN(happened) FROM timeline WHERE m.stage = 'expired' AND exchange = m.exchange \
+                     AND step = 'invited') AS invited FROM mailing_rows r \
                      LEFT JOIN mails m ON m.id = r.mail WHERE r.mailing = $1 ORDER BY r.number";
         self.database.fetch_all(sqlx::query(query).bind(id)).await?.iter().map(read_progress).collect()
     }
@@ -105,6 +107,7 @@ fn number(row: &AnyRow) -> Result<u32> {
 fn read_progress(row: &AnyRow) -> Result<RowProgress> {
     let is_undecidable = row.try_get::<Option<i64>, _>("undecidable")?.is_some();
     let hold: i64 = row.try_get("held")?;
+    let is_invited = row.try_get::<Option<i64>, _>("invited")?.is_some();
     let is_restored = row.try_get::<Option<i64>, _>("restored")? == Some(1);
     let needs_attention = row.try_get::<Option<i64>, _>("attention")? == Some(1);
     let state = match row.try_get::<&str, _>("state")? {
@@ -115,6 +118,8 @@ fn read_progress(row: &AnyRow) -> Result<RowProgress> {
                 RowState::Held(if is_restored { Unsent::Restored } else { Unsent::Stopped })
             }
             Stage::Sealed if hold != Hold::None as i64 => RowState::Held(Unsent::Withdrawn),
+            // Nobody has continued it, so it must not leave by post either.
+            Stage::Expired if hold != Hold::None as i64 && !is_invited => RowState::Unsent(Unsent::Expired),
             stage => RowState::Sent(stage),
         },
         // A later version may know more reasons.

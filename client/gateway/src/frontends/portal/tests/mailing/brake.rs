@@ -239,3 +239,19 @@ async fn a_restore_holds_signed_letters() {
     site.start_queue();
     site.mail_to(BEN, "/m/").await;
 }
+
+#[tokio::test]
+async fn an_expired_hold_needs_no_paper() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN; 2], &[]).await;
+    let mails = send(&site.gateway, &path, 1..=2).await;
+    site.end(&mails[0], Stage::Sent).await;
+    anna.post(&format!("{path}/stop"), &[]).await;
+    for mail in &mails {
+        site.end(mail, Stage::Expired).await;
+    }
+    let rows = site.gateway.store.mailing_progress(id(&path)).await.unwrap();
+    assert!(rows[0].awaits_paper() && !rows[1].awaits_paper() && !rows[1].state.is_resumable());
+    anna.get(&path).await.expect(200, "no record of an invitation");
+}

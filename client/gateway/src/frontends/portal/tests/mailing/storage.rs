@@ -24,7 +24,10 @@ async fn stored(site: &Site) -> [usize; 3] {
 async fn check_deletion(site: Site) {
     let anna = site.user(ANNA).await;
     let path = start(&anna, &[BEN; 2], &[]).await;
-    site.end(&send(&site.gateway, &path, [1]).await[0], Stage::Expired).await;
+    let mail = send(&site.gateway, &path, [1]).await.remove(0);
+    for stage in [Stage::Sent, Stage::Expired] {
+        site.end(&mail, stage).await;
+    }
     anna.post(&format!("{path}/stop"), &[]).await;
     assert!(super::watch(&site, &path, ANNA, 0).await.starts_with("Mailing finished"));
     // The mail's pending notification holds it for a year. The mailing goes in the run after its last mail.
