@@ -17,6 +17,7 @@ use serde_json::json;
 
 use super::record::{Letter, Party, Record};
 use super::{CONTENT, Run, SECONDS, SENDER, authorize, number, seeds};
+use crate::killed::faults::curl;
 
 /// The actions' names, separated by commas, in place of the draw.
 const CHOSEN: &str = "FAIRPOST_FAIRNESS_ACTIONS";
@@ -269,8 +270,11 @@ impl Day {
             if self.run.provider.sql(&format!("SELECT stage FROM mails WHERE id = '{id}' AND archived = 0"))
                 == "accepted"
             {
-                let (status, page) = self.run.answer(to, &self.run.link(to).await, None, "accept").await;
-                let has_read = String::from_utf8_lossy(&page).contains(CONTENT);
+                let link = self.run.link(to).await;
+let form = format!("code={}", self.run.code(to, &link).await.unwrap());
+let [accept, certificate] = ["accept", "certificate"].map(|page| format!("{link}/{page}"));
+let (status, pages) = curl(&["--data", &form, &accept, "--next", "-sb", "", &certificate]).await;
+let has_read = [CONTENT, "%PDF"].iter().all(|part| String::from_utf8_lossy(&pages).contains(part));
                 self.record.locked_out.extend((!has_read).then(|| (to.clone(), status)));
             }
         }
