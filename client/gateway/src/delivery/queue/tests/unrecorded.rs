@@ -102,7 +102,7 @@ async fn both_parties_learn_of_a_missing_record() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_later_visit_never_becomes_the_record() {
-    let (mut post, mail) = Post::invited("", "Fairpost-Copy-To: lawyer@example.com\r\n").await;
+    let (mut post, mail) = Post::invited("", "Fairpost-Copy: lawyer@example.com\r\n").await;
     post.lose(async |post| _ = post.accept(&mail).await).await;
     post.accept(&mail).await;
     post.wait(1).await;
