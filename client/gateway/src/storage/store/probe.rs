@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use sqlx::Row as _;
 
 use super::{Store, millis, time};
-use crate::model::mail_state::HAS_VERDICT;
+use crate::model::mail_state::IS_UNDECIDABLE;
 use crate::model::{proof_file, random_id, sealed_file};
 use crate::storage::files::probe_name;
 
@@ -125,7 +125,8 @@ impl Store {
             "SELECT exchange, archived FROM mails WHERE archived = 0 ORDER BY created LIMIT $1",
             // An archived mail without a verdict has no file.
             &format!(
-                "SELECT exchange, archived FROM mails WHERE archived = 0 OR {HAS_VERDICT} ORDER BY expires LIMIT $1"
+                "SELECT exchange, archived FROM mails WHERE archived = 0 OR NOT ({IS_UNDECIDABLE}) \
+                 ORDER BY expires LIMIT $1"
             ),
             "SELECT exchange FROM deliveries ORDER BY expires LIMIT $1",
         ] {
