@@ -342,7 +342,7 @@ async fn submit(
     let is_first = matches!(purpose, Purpose::Invitation(Attempt { number: 0, .. }));
     let id = if is_first { mail.id.clone() } else { random_id() };
     let now = fairpost::now();
-    let offered = (mail.stage == Stage::Sealed).then_some(now);
+    let offered = (purpose != Purpose::Reminder).then_some(now);
     let Some(envelope_id) = gateway.store.add_offer(&id, mail, purpose, offered).await? else {
         return Ok(Submission::Withheld(TaskOutcome::Done));
     };

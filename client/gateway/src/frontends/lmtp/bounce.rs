@@ -92,9 +92,9 @@ async fn note(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Res
     if is_code {
         metrics::code_bounced();
     }
-    let Some(SentMail { mail, purpose, .. }) = sent else { return Ok(is_code) };
+    let Some(SentMail { mail, purpose, offered, .. }) = sent else { return Ok(is_code) };
     if let Some(acceptance) = acceptance {
-        return accepted(gateway, &mail, id, acceptance).await;
+        return accepted(gateway, &mail, id, offered, acceptance).await;
     }
     // A server that is not known as the recipient's MX is taken for Postfix's `relayhost`, since a withdrawal is final.
     if let (Purpose::Invitation(attempt), Some((host, at_relay))) = (purpose, next_hop)
@@ -160,7 +160,13 @@ fn to_report(purpose: Purpose, class: Classification) -> Option<DeliveryReport> 
     })
 }
 
-async fn accepted(gateway: &Gateway, mail: &Mail, id: &str, acceptance: Acceptance) -> anyhow::Result<bool> {
+async fn accepted(
+    gateway: &Gateway,
+    mail: &Mail,
+    id: &str,
+    offered: Option<Timestamp>,
+    acceptance: Acceptance,
+) -> anyhow::Result<bool> {
     let (Acceptance { host, reply, is_delivered, time }, now) = (acceptance, fairpost::now());
     let waited = time.and_then(Timestamp::from_seconds).filter(|time| time.plus(PROMPT) < now);
     // The report's time is cut to whole seconds. The end of that second can't precede the invitation.
@@ -168,7 +174,8 @@ async fn accepted(gateway: &Gateway, mail: &Mail, id: &str, acceptance: Acceptan
     let is_recipients = is_delivered
         || dns::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await;
     let report = NewReport::new(DeliveryReport::Accepted { host, reply, is_recipients }, id.as_bytes());
-    let at = waited.unwrap_or(now).max(mail.created);
+    // The mail server's clock may be behind.
+    let at = waited.unwrap_or(now).max(offered.map_or(mail.created, |at| at.plus(Span::from_millis(1))));
     let is_new = gateway.store.file_report(&mail.id, NewReport { at, ..report }).await?;
     if waited.is_some() {
         gateway.store.confirm_first_offer(mail, None).await?;

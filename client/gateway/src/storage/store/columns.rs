@@ -24,7 +24,7 @@ macro_rules! columns {
     (portal_drafts) => { "id, address, changed, lease, sent, fields, progress" };
     (portal_sessions) => { "address, account, provider_session, created, ends, content" };
     (retention) => { "setting, in_force, lowered_to, lowered_from" };
-    (return_paths) => { "mail, purpose, envelope_id" };
+    (return_paths) => { "mail, purpose, envelope_id, offered" };
     (timeline) => { "step, happened, detail" };
 }
 

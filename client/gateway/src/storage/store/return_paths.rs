@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use fairpost::Timestamp;
 use sqlx::Row as _;
 
-use super::{Result, Store, millis};
+use super::{Result, Store, millis, time};
 use crate::model::{Attempt, Mail, Purpose, random_id};
 
 /// The meaning of a return path.
@@ -14,6 +14,8 @@ pub(crate) struct SentMail {
     pub(crate) purpose: Purpose,
     /// The secret ENVID (RFC 3461) with which it was submitted.
     pub(crate) envelope_id: Option<String>,
+    /// When it was first offered to the relay, if it is an invitation.
+    pub(crate) offered: Option<Timestamp>,
 }
 
 impl Store {
@@ -69,16 +71,17 @@ impl Store {
     /// What was sent with this return path, unless its mail has been archived or removed.
     pub(crate) async fn sent_with(&self, id: &str) -> Result<Option<SentMail>> {
         let query = sqlx::query(select!(return_paths, "WHERE id = $1")).bind(id);
-        let (mail, purpose, envelope_id) = match self.database.fetch_optional(query).await? {
+        let (mail, purpose, envelope_id, offered) = match self.database.fetch_optional(query).await? {
             Some(row) => (
                 row.try_get("mail")?,
                 Purpose::from_name(row.try_get("purpose")?),
                 row.try_get("envelope_id")?,
+                row.try_get::<Option<i64>, _>("offered")?.map(time),
             ),
             // Earlier versions registered none.
-            None => (id.to_owned(), Some(Purpose::Invitation(Attempt::default())), None),
+            None => (id.to_owned(), Some(Purpose::Invitation(Attempt::default())), None, None),
         };
         let mail = self.mail(&mail).await?.filter(|mail| !mail.is_archived);
-        Ok(mail.zip(purpose).map(|(mail, purpose)| SentMail { mail, purpose, envelope_id }))
+        Ok(mail.zip(purpose).map(|(mail, purpose)| SentMail { mail, purpose, envelope_id, offered }))
     }
 }
