@@ -19,7 +19,8 @@ fn changes(released: &Value, current: &Value, path: &str) -> Vec<String> {
     let may_grow = has_names_as_keys || !path.contains("/schema");
     match (released, without_additions(released, current)) {
         (Value::Object(old), Value::Object(new)) => {
-            let keys: BTreeSet<_> = old.keys().chain(new.keys().filter(|_| !may_grow)).collect();
+            let keys: BTreeSet<_> =
+                old.keys().chain(new.keys().filter(|key| !may_grow || key.as_str() == "required")).collect();
             keys.into_iter()
                 .filter(|key| has_names_as_keys || !DOCUMENTATION_KEYS.contains(&key.as_str()))
                 .flat_map(|key| {
@@ -28,7 +29,7 @@ fn changes(released: &Value, current: &Value, path: &str) -> Vec<String> {
                 .collect()
         }
         (Value::Array(old), Value::Array(new))
-            if new.len() == old.len() || may_grow && new.len() > old.len() =>
+            if new.len() == old.len() || may_grow && new.get(old.len()..).is_some_and(are_optional) =>
         {
             (0..old.len())
                 .flat_map(|index| changes(&old[index], &new[index], &format!("{path}/{index}")))
@@ -37,6 +38,10 @@ fn changes(released: &Value, current: &Value, path: &str) -> Vec<String> {
         (old, new) if *old == new => Vec::new(),
         _ => vec![path.to_owned()],
     }
+}
+
+fn are_optional(parameters: &[Value]) -> bool {
+    parameters.iter().all(|parameter| parameter["required"] != true)
 }
 
 /// Removes new properties from a response's `required`, and new values from both halves of an open list.
@@ -108,4 +113,13 @@ fn a_request_gains_no_required_field() {
     let mut current = released.clone();
     current["components"]["schemas"]["NewMail"]["required"].as_array_mut().unwrap().push(json!("postage"));
     assert_eq!(changes(&released, &current, ""), ["/components/schemas/NewMail/required"]);
+}
+
+#[test]
+fn an_operation_gains_only_optional_parameters() {
+    let released = json!([{"name": "from"}]);
+    let count_changes = |current: Value| changes(&released, &current, "/parameters").len();
+    assert_eq!(count_changes(json!([{"name": "from"}, {"name": "to", "required": false}])), 0);
+    assert_eq!(count_changes(json!([{"name": "from"}, {"name": "to", "required": true}])), 1);
+    assert_eq!(count_changes(json!([{"name": "from", "required": true}])), 1);
 }
