@@ -229,8 +229,8 @@ mailing-partly-handled =
     Die heruntergeladenen Schreiben sind als erledigt markiert. Seither sind weitere gescheitert: Laden Sie die Datei
     erneut herunter.
 mailing-not-downloaded =
-    Es wurde nichts als erledigt markiert. Laden Sie zuerst die Schreiben für den Postversand herunter. Fehlt dort
-    eines, markieren Sie es auf seiner eigenen Seite.
+    Es wurde nichts als erledigt markiert. Laden Sie zuerst die Schreiben für den Postversand herunter.
+mailing-mark-missing = Fehlt ein Schreiben in der Datei, markieren Sie es auf seiner eigenen Seite.
 mailing-paper-included = Enthalten. Die Dateinamen beginnen mit der Zeilennummer.
 mailing-paper-listed = Nicht enthalten.
 mailing-paper-missing = Fehlt: Unsere Kopie ist gelöscht oder nicht lesbar. Bitte drucken Sie Ihre eigene.

@@ -210,8 +210,8 @@ mailing-handled = Handled
 mailing-partly-handled =
     The letters that you downloaded are marked as handled. Others have failed since: download again to get them.
 mailing-not-downloaded =
-    Nothing was marked as handled. Download the letters for the post first. If one is missing there, mark it on its own
-    page.
+    Nothing was marked as handled. Download the letters for the post first.
+mailing-mark-missing = If a letter is missing from the download, mark it on its own page.
 mailing-paper-included = Included. The names of its files begin with the row number.
 mailing-paper-listed = Not included.
 mailing-paper-missing = Missing: our copy has been deleted or cannot be read. Please print your own.

@@ -219,8 +219,8 @@ mailing-partly-handled =
     Las cartas descargadas están marcadas como resueltas. Otras han fallado desde entonces: vuelva a descargar para
     obtenerlas.
 mailing-not-downloaded =
-    No se ha marcado nada como resuelto. Descargue primero las cartas para el correo postal. Si falta alguna, márquela
-    en su propia página.
+    No se ha marcado nada como resuelto. Descargue primero las cartas para el correo postal.
+mailing-mark-missing = Si falta una carta en el archivo, márquela en su propia página.
 mailing-paper-included = Incluida. Los nombres de sus archivos empiezan por el número de fila.
 mailing-paper-listed = No incluida.
 mailing-paper-missing = Falta: nuestra copia se ha eliminado o no se puede leer. Imprima la suya.

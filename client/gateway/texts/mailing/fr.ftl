@@ -225,8 +225,8 @@ mailing-partly-handled =
     Les courriers téléchargés sont marqués comme traités. D'autres ont échoué depuis : téléchargez à nouveau pour les
     obtenir.
 mailing-not-downloaded =
-    Rien n'a été marqué comme traité. Téléchargez d'abord les courriers à envoyer par la poste. S'il en manque un,
-    marquez-le sur sa propre page.
+    Rien n'a été marqué comme traité. Téléchargez d'abord les courriers à envoyer par la poste.
+mailing-mark-missing = Si un courrier manque dans le fichier, marquez-le sur sa propre page.
 mailing-paper-included = Inclus. Les noms de ses fichiers commencent par le numéro de ligne.
 mailing-paper-listed = Non inclus.
 mailing-paper-missing = Manquant : notre copie est supprimée ou illisible. Imprimez la vôtre.

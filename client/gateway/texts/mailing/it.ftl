@@ -212,8 +212,8 @@ mailing-handled = Gestita
 mailing-partly-handled =
     Le lettere scaricate sono segnate come gestite. Altre sono fallite nel frattempo: scarichi di nuovo per ottenerle.
 mailing-not-downloaded =
-    Nulla è stato segnato come gestito. Scarichi prima le lettere da spedire per posta. Se ne manca una, la segni nella
-    sua pagina.
+    Nulla è stato segnato come gestito. Scarichi prima le lettere da spedire per posta.
+mailing-mark-missing = Se nel file manca una lettera, la segni nella sua pagina.
 mailing-paper-included = Inclusa. I nomi dei file iniziano con il numero di riga.
 mailing-paper-listed = Non inclusa.
 mailing-paper-missing = Mancante: la nostra copia è stata eliminata o non è leggibile. Stampi la sua.

@@ -141,7 +141,7 @@ impl Letter {
             time: Timestamp::from_millis(draft.progress.date).unwrap_or(user.now),
         };
         let mail = spawn_blocking(move || letter.write(&mut files)).await??;
-        let mut requested = requested(fields);
+        let mut requested = requested(user, fields, &self.sender);
         requested.last_day = requested.last_day.or_else(|| deadline::default_last_day(user, &self.sender));
         // Not in the letter's header: what stood beside an address may not be meant for its owner.
         requested.recipient_name = self.names.get(&recipient.as_str().to_ascii_lowercase()).cloned();
@@ -240,7 +240,9 @@ fn reminders(fields: &Fields) -> Option<Vec<DelayAfterSubmission>> {
     words.map(|word| word.parse().or_else(|_| format!("{word}d").parse()).ok()).collect()
 }
 
-pub(super) fn requested(fields: &Fields) -> RequestedOptions {
+pub(super) fn requested(user: &User, fields: &Fields, sender: &Address) -> RequestedOptions {
+    // A default reminder after the last day is dropped, whereas her own would be refused.
+    let is_default = defaults(user, sender).filled("reminders") == Some(fields.get("reminders"));
     let text = |name| fields.filled(name).map(str::to_owned);
     let factor = fields.filled("factor").map(|factor| match factor {
         // The mail's page shows it, so it needs no notification.
@@ -255,7 +257,7 @@ pub(super) fn requested(fields: &Fields) -> RequestedOptions {
     });
     RequestedOptions {
         last_day: text("last_day"),
-        reminders: reminders(fields),
+        reminders: reminders(fields).filter(|_| !is_default),
         factor,
         confirmer: text("confirmer"),
         waive: match fields.get("waive") {

@@ -29,8 +29,9 @@ impl Replaceable {
         let Some(mail) = store.mail_by_exchange(&original.exchange).await?.filter(is_replaceable) else {
             return Ok(None);
         };
-        let recipients = read_address_list(draft.fields.get("to"), super::letter::MAX_RECIPIENTS);
-        let has_recipient = recipients.unwrap_or_default().iter().any(|to| is_same(to, &mail.recipient));
+        let recipients =
+            read_address_list(draft.fields.get("to"), super::letter::MAX_RECIPIENTS).unwrap_or_default();
+        let has_recipient = recipients.iter().any(|to| is_same(to, &mail.recipient));
         let has_reference =
             original.reference.as_ref().is_none_or(|old| old == draft.fields.get("reference"));
         let files = store.draft_files(&draft.id).await?;
@@ -38,8 +39,12 @@ impl Replaceable {
             && text_digest(&draft.fields) == original.text_digest;
         let has_problem = !mail.may_invite(user.now)
             || !store.needing_attention(std::slice::from_ref(&mail)).await?.is_empty();
+        // Without a bounce, only the reference suggests that another address is the same person's.
+        let is_same_person =
+            original.reference.is_some() || !matches!(mail.stage, Stage::Refused | Stage::Expired);
+        let is_correction = is_unchanged && is_same_person && recipients.len() == 1;
         // The reference tells apart the letters of a tenant with two flats.
-        let is_proposed = has_problem && has_reference && (has_recipient || is_unchanged);
+        let is_proposed = has_problem && has_reference && (has_recipient || is_correction);
         Ok(Some(Self { mail, is_proposed }))
     }
 

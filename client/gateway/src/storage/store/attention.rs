@@ -9,6 +9,16 @@ use crate::model::mail_state::HAS_VERDICT;
 
 /// The step in `timeline` whose detail is the id of the mail's replacement. [`Store::timeline`] skips it.
 const REPLACED_STEP: &str = "replaced";
+/// The step that marks that replacement.
+const REPLACEMENT_STEP: &str = "replacement";
+
+/// The mark of a mail that is being withdrawn. A replacement gets it, since its original no longer has one.
+pub(super) fn after_withdrawal_sql() -> String {
+    format!(
+        "CASE WHEN EXISTS (SELECT 1 FROM timeline WHERE exchange = mails.exchange AND step = '{REPLACEMENT_STEP}') \
+         THEN 1 ELSE 0 END"
+    )
+}
 
 impl Store {
     /// The ids of those of these mails that have the mark.
@@ -41,6 +51,11 @@ impl Store {
             query("UPDATE mails SET attention = 0 WHERE id = $1"),
             query("UPDATE mailing_rows SET handled = 1 WHERE mail = $1"),
             query(link).bind(REPLACED_STEP).bind(millis(copy.created)).bind(copy.id.clone()),
+            sqlx::query(link)
+                .bind(copy.id.clone())
+                .bind(REPLACEMENT_STEP)
+                .bind(millis(copy.created))
+                .bind(""),
         ];
         let change = self.database.change(|connection| {
             Box::pin(async move {

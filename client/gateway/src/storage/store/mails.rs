@@ -255,7 +255,8 @@ pub(super) async fn advance(
     let from = if stage == Stage::Sent { "stage = 'sealed'" } else { LACKS_VERDICT };
     let attention = match stage {
         Stage::Sealed | Stage::Sent => "attention",
-        Stage::Accepted | Stage::Withdrawn => "0",
+        Stage::Accepted => "0",
+        Stage::Withdrawn => &super::attention::after_withdrawal_sql(),
         Stage::Refused | Stage::Expired | Stage::Undeliverable => "1",
     };
     let query = format!(

@@ -81,7 +81,7 @@ impl Proposal {
         let (Ok((sender, _)), Ok(plan), true) = (checked, plan, problems.is_empty()) else {
             return Ok(Err(problems));
         };
-        let requested = letter::requested(fields);
+        let requested = letter::requested(user, fields, &sender);
         let letter = CommonLetter {
             sender_name: letter::sender_name(user, fields, &sender).unwrap_or_default(),
             text: fields.typed("text").to_owned(),

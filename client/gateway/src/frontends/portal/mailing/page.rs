@@ -98,8 +98,12 @@ fn result_of_action(user: &User, open: usize) -> Markup {
         @if let Some(count) = number("spared") {
             p.note role="status" { (user.texts.counted("mailing-not-reminded", count)) }
         }
-        @if user.query.get("done") == "partly" { p.note role="status" { (user.say("mailing-partly-handled")) } }
-        @if user.query.get("done") == "undownloaded" { p.alert role="alert" { (user.say("mailing-not-downloaded")) } }
+        @if user.query.get("done") == "partly" {
+            p.note role="status" { (user.say("mailing-partly-handled")) " " (user.say("mailing-mark-missing")) }
+        }
+        @if user.query.get("done") == "undownloaded" {
+            p.alert role="alert" { (user.say("mailing-not-downloaded")) " " (user.say("mailing-mark-missing")) }
+        }
         @if user.query.get("done") == "outdated" { p.alert role="alert" { (user.say("portal-outdated")) } }
         @if open > 0 && user.query.get("done") == "withdrawal" {
             p.note role="status" { (user.say("portal-withdrawing")) }

@@ -3,7 +3,9 @@
 const POLL_INTERVAL_MS = 5000;
 
 async function fetchPage() {
-  const response = await fetch(location.href, { redirect: "error" });
+  const response = await fetch(location.href, { redirect: "manual" });
+  // The session has ended.
+  if (response.type === "opaqueredirect") location.reload();
   return response.ok ? new DOMParser().parseFromString(await response.text(), "text/html") : undefined;
 }
 

@@ -124,3 +124,16 @@ async fn the_preview_links_to_the_same_open_letter() {
     site.end(&site.mails_of(ANNA).await[0], Stage::Expired).await;
     assert!(!warns(ANNA, &[]).await);
 }
+
+#[tokio::test]
+async fn a_short_deadline_drops_the_default_reminder() {
+    let site = Site::with("provider.days = 7\nprovider.reminders = ['3d']").await;
+    let anna = site.user(ANNA).await;
+    let tomorrow = &fairpost::now().plus(Span::from_seconds(86_400)).to_string()[..10];
+    for (last_day, reminders, status, is_reminded) in
+        [("", "3", 200, true), ("", "", 200, false), (tomorrow, "3", 200, false), (tomorrow, "4", 422, false)]
+    {
+        let (_, page) = anna.write(&[("last_day", last_day), ("reminders", reminders)], &[]).await;
+        assert_eq!(page.expect(status, "").text.contains("<dt>Reminders"), is_reminded);
+    }
+}

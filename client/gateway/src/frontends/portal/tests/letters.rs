@@ -178,4 +178,8 @@ async fn a_certificate_comes_in_the_portals_language() {
     }
     download("certificate?language=fr", "fr").await;
     assert!(download("certificate", "en").await == stored);
+    let archived = crate::model::Mail { is_archived: true, ..mail };
+    let pdf =
+        crate::delivery::evidence::unstored_certificate(&site.gateway, &archived).await.unwrap().unwrap();
+    assert!(contents(&stored).sealed.is_some() && contents(&pdf).sealed.is_none());
 }

@@ -16,7 +16,7 @@ async fn send_again(
     choice: Pairs<'_>,
 ) -> (Mail, bool) {
     let draft = user.copy(mail).await;
-    let reference = mail.options.reference.as_deref().unwrap();
+    let reference = mail.options.reference.as_deref().unwrap_or_default();
     let fields =
         [("to", OLA), ("subject", "New rent"), ("text", "The rent rises."), ("reference", reference)];
     let preview = user.edit(&draft, &[&fields, changes].concat()).await;
@@ -38,7 +38,7 @@ async fn check_replacement(site: Site) {
     anna.copy(&first).await;
     assert!(is_printed(&anna, &path).await);
     let (second, _) = send_again(&site, &anna, &first, &[], &[]).await;
-    site.end(&second, Stage::Expired).await;
+    site.end(&second, Stage::Withdrawn).await;
     let marked = site.gateway.store.needing_attention(&[first.clone(), second.clone()]).await.unwrap();
     assert_eq!(marked, [second.id.as_str()]);
     let (third, _) = send_again(&site, &anna, &second, &[], &[]).await;
@@ -114,4 +114,22 @@ async fn hidden_and_erased_copies_are_not_named() {
     assert!(!anna.get(&path).await.expect(200, "Handled").text.contains(OLA));
     site.gateway.store.erase(&address(MANAGER)).await.unwrap();
     assert!(!site.user(MANAGER).await.get(&path).await.expect(200, "Handled").text.contains(OLA));
+}
+
+#[tokio::test]
+async fn a_form_letter_replaces_only_a_bounced_one() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    for (stage, is_replaced) in
+        [(Stage::Expired, false), (Stage::Refused, false), (Stage::Undeliverable, true)]
+    {
+        let mail = site.mail_at(&anna.send(&[("text", "The rent rises.")], &[]).await.mail_path()).await;
+        site.end(&mail, stage).await;
+        let (copy, is_proposed) = send_again(&site, &anna, &mail, &[], &[]).await;
+        assert_eq!(is_proposed, is_replaced);
+        // Either way, one of the two still needs attention.
+        site.end(&copy, Stage::Withdrawn).await;
+        let marked = site.gateway.store.needing_attention(&[mail.clone(), copy.clone()]).await.unwrap();
+        assert_eq!(marked, [if is_replaced { copy.id } else { mail.id }]);
+    }
 }
