@@ -177,7 +177,7 @@ await test("her certificate comes in her language", async () => {
   const trust = ["--cluster", "cluster/cluster.trust", "--seal-ca", "gateway/seal-ca.crt"];
   const pdf = await download(anna, "Auf Deutsch");
   assert.match(run("fairpost", "verify", ...trust, pdf), /Verdict +released/);
-  assert.match(run("pdftotext", pdf, "-"), /Zustellnachweis/);
+  assert.match(run("pdftotext", pdf, "-"), /Zugestellt/);
   await anna.goto(`${mail}?lang=en`);
 });
 
