@@ -38,8 +38,9 @@ pub(super) async fn steal_three_servers(
     let scene = delivered.scene;
     scene.chapter(
         "With three servers' keys, the same thief succeeds",
-        "Four servers tolerate only one that is compromised, so each should have a different owner. The thief repeats \
-         both attempts with the keys of n1, n2 and n4:",
+        "Four servers tolerate only one that is compromised, so each should have a different owner. Two could trick \
+         the other two into different verdicts, and three need no help. The thief repeats both attempts \
+         with the keys of n1, n2 and n4:",
     )?;
     let thief = Thief::steal(scene, &["n1", "n2", "n4"])?;
     ensure!(thief.unlock(withdrawn)?, "three servers' keys have not unlocked the withdrawn mail");

@@ -80,13 +80,15 @@ pub(super) fn start_server(scene: &DemoRun, nodes: &mut Servers, name: &str) -> 
 
 async fn deliver(scene: &DemoRun) -> anyhow::Result<DemoMail<'_>> {
     scene.chapter(
-        "Anna seals a mail for Ben",
+        "Anna seals a mail for Ben: she encrypts and signs it",
         "To decrypt it, Ben needs a signature that does not exist yet: the cluster's, on \"Ben has accepted this \
          mail\". With the protocol CMP1 that signature is enough for anybody who has the mail, whereas CMP2, used \
          here, also needs Ben's or Anna's key. The sealed mail travels as ordinary e-mail, and the servers never see \
          its content.",
     )?;
-    scene.run(0, Nothing, "fairpost identity new anna@example.org --out anna.id --ca cluster/ca").await?;
+    scene
+        .run(0, Nothing, "fairpost identity new anna@example.org --out anna.id --ca cluster/ca    # her keys")
+        .await?;
     scene.run(0, Nothing, "fairpost identity new ben@example.net --out ben.id --ca cluster/ca").await?;
     scene.run(0, Nothing, "fairpost identity card ben.id > ben.card    # his public keys").await?;
     let notice = DemoMail::seal(scene, "notice", "", FirstLines(1)).await?;
@@ -115,8 +117,8 @@ async fn prove(notice: &DemoMail<'_>) -> anyhow::Result<()> {
     scene.chapter(
         "Anna proves the delivery",
         "Anybody can verify her proof offline with the cluster's public keys (trust). It has her signature (NRO, \
-         non-repudiation of origin), Ben's receipt (evidence), three servers' votes (certificate), and the same \
-         signature of the cluster that unlocked the mail (token). The last check decrypts the mail with it (opening).",
+         non-repudiation of origin), Ben's receipt (evidence), three servers' votes (quorum certificate), and the \
+         cluster's signature that unlocked the mail (token). The last check decrypts the mail with it (opening).",
     )?;
     notice.request_proof(0, Nothing).await?;
     notice.verify("released", FirstLines(7)).await
@@ -147,7 +149,8 @@ async fn steal_one_server(withdrawn: &DemoMail<'_>, delivered: &DemoMail<'_>) ->
     let thief = Thief::steal(scene, &["n1"])?;
     ensure!(!thief.unlock(withdrawn)?, "one server's keys have unlocked a withdrawn mail");
     scene.say(
-        "Next he votes and signs as n1 that the delivered mail has expired, so that Ben can deny having read it:",
+        "Next he forges a proof, with n1's vote and signature, that the delivered mail expired because Ben never \
+         accepted it. The proof is rejected, since he would need the keys of two more servers:",
     )?;
     thief.forge_expiry(delivered, "forged.proof")?;
     scene.run(4, Rows(&["certificate"]), "fairpost verify forged.proof --mail notice.sealed").await
@@ -160,7 +163,8 @@ async fn kill_leader(scene: &DemoRun, nodes: &mut Servers) -> anyhow::Result<Str
     scene.chapter(
         "One server crashes, and the cluster keeps working",
         &format!(
-            "The Raft leader, {leader}, is killed. The other three elect a new one and decide the next mail."
+            "The Raft leader, {leader}, orders the requests. It is killed, and the other three elect a new one and \
+             carry on."
         ),
     )?;
     if scene.all {
