@@ -245,7 +245,9 @@ impl Client {
                 }
             }
             let now = Instant::now();
-            schedule.failed(place, now, told, share());
+            if schedule.is_current(place, asked) {
+                schedule.failed(place, now, told, share());
+            }
             if matches!(said, UnverifiableResponse::Failed(FailureKind::Overloaded, _)) {
                 let mut throttle = self.roster.throttle();
                 throttle.shed(place, told, now);
@@ -363,8 +365,8 @@ pub(super) fn silent(limit: Duration) -> UnverifiableResponse {
 
 /// Classifies a gRPC error status.
 pub(super) fn interpret(status: &Status) -> UnverifiableResponse {
-    if let Some(error) = connect_error(status) {
-        return UnverifiableResponse::Failed(FailureKind::Unreachable, error.to_string());
+    if connect_error(status).is_some() {
+        return UnverifiableResponse::Failed(FailureKind::Unreachable, status.message().to_owned());
     }
     let message = plain(status.message());
     // What has a source was made on this side.

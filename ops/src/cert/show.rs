@@ -84,11 +84,9 @@ pub async fn ask(view: &View, name: &str, patience: Duration) -> Result<String, 
         ConnectError::Tcp { source, .. } | ConnectError::Tls { source, .. } => {
             ShowError::Silent { name, address, problem: source.to_string() }
         }
-        ConnectError::Timeout { .. } => ShowError::Silent {
-            name,
-            address,
-            problem: format!("TLS handshake: no answer within {patience:?}"),
-        },
+        ConnectError::Timeout { .. } => {
+            ShowError::Silent { name, address, problem: format!("no answer within {patience:?}") }
+        }
     })?;
     Ok(armor::encode("CERTIFICATE", &certificate))
 }

@@ -52,7 +52,7 @@ scenario!(commands_outlast_a_slow_lookup, async {
     world.resolvers.heal();
     world.network.isolate(0);
     world.cluster.signal(1, "STOP")?;
-    shows("status", &["TCP: no answer within 4s", "the TLS handshake timed out"]).await?;
+    shows("status", &["the TCP connect timed out", "the TLS handshake timed out"]).await?;
     world.finish();
     Ok(())
 });

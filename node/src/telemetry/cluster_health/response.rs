@@ -111,7 +111,7 @@ pub(in crate::telemetry) fn clean(text: &str, most: usize) -> String {
 /// Why a call failed, in a line.
 pub fn explain(status: &tonic::Status) -> String {
     let problem = match connect_error(status) {
-        Some(error) => error.to_string(),
+        Some(_) => status.message().to_owned(),
         None if status.code() == tonic::Code::Unimplemented => {
             "the server does not support this call: its version differs from this program's, or it has no data yet"
                 .to_owned()

@@ -20,7 +20,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::Status;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
-use tower::service_fn;
+use tower::{BoxError, service_fn};
 
 use super::config::is_pinned;
 use super::http_proxy::HttpProxy;
@@ -161,7 +161,7 @@ impl Default for ChannelOptions {
 /// Why a connection attempt failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// The name lookup or the TCP connection failed or timed out. The message says which.
+    /// The name lookup or the TCP connection failed. The message says which.
     #[error("can't connect to {target}: {}{source}", tcp_label(.source))]
     Tcp {
         /// The server's address.
@@ -185,14 +185,32 @@ pub enum ConnectError {
         /// The TLS error.
         source: io::Error,
     },
-    /// The timeout expired during the TLS handshake.
-    #[error("no connection to {target} within {limit:?}: the TLS handshake timed out")]
+    /// The connection attempt timed out. The message of the call's status names the stage.
+    #[error("no connection to {target} within {limit:?}")]
     Timeout {
         /// The server's address.
         target: String,
         /// The limit.
         limit: Duration,
     },
+}
+
+/// A [`ConnectError::Timeout`] with its stage, for which that released variant has no field. Within this crate it
+/// travels as the source of a [`ConnectError::Tcp`].
+#[derive(Debug, thiserror::Error)]
+#[error("{source}: the {stage} timed out")]
+struct StageTimeout {
+    stage: &'static str,
+    source: ConnectError,
+}
+
+impl ConnectError {
+    fn into_timeout(self) -> Result<StageTimeout, Self> {
+        match self {
+            Self::Tcp { target, source } => source.downcast().map_err(|source| Self::Tcp { target, source }),
+            other => Err(other),
+        }
+    }
 }
 
 /// Names the stage of a socket's own error, which keeps its code for programs. Other errors name theirs.
@@ -233,7 +251,12 @@ pub fn channel_through(
     let (target, limit) = (target.clone(), options.connect_timeout);
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
         let (target, config, proxy) = (target.clone(), Arc::clone(&config), proxy.clone());
-        async move { connect(&target, proxy, config, silence, limit).await.map(TokioIo::new) }
+        async move {
+            let stream = connect(&target, proxy, config, silence, limit).await;
+            stream
+                .map(TokioIo::new)
+                .map_err(|error| error.into_timeout().map_or_else(BoxError::from, BoxError::from))
+        }
     }))
 }
 
@@ -243,7 +266,9 @@ pub async fn server_certificate(
     config: Arc<ClientConfig>,
     limit: Duration,
 ) -> Result<Vec<u8>, ConnectError> {
-    let stream = Box::pin(connect(target, HttpProxy::for_grpc(target), config, None, limit)).await?;
+    let stream = Box::pin(connect(target, HttpProxy::for_grpc(target), config, None, limit)).await;
+    let stream =
+        stream.map_err(|error| error.into_timeout().map_or_else(|other| other, |timeout| timeout.source))?;
     let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let missing =
         || ConnectError::Tls { target: target.to_string(), source: io::ErrorKind::InvalidData.into() };
@@ -320,12 +345,12 @@ impl Route {
             Some(proxy) => proxy.tunnel_at(addresses, &target).boxed(),
             None => dial(addresses, silence).boxed(),
         };
-        let timed_out =
-            |_| Err(io::Error::new(io::ErrorKind::TimedOut, format!("TCP: no answer within {limit:?}")));
-        let socket = timeout(limit, socket)
-            .await
-            .unwrap_or_else(timed_out)
-            .map_err(|error| target.tcp_error(error))?;
+        let timed_out = |stage| {
+            let source = ConnectError::Timeout { target: target.to_string(), limit };
+            target.tcp_error(io::Error::new(io::ErrorKind::TimedOut, StageTimeout { stage, source }))
+        };
+        let socket = timeout(limit, socket).await.map_err(|_| timed_out("TCP connect"))?;
+        let socket = socket.map_err(|error| target.tcp_error(error))?;
         let address = socket.peer_addr().ok().filter(|_| is_pinned(&config));
         let handshake = TlsConnector::from(config).connect(target.name.clone(), socket);
         match timeout(limit.saturating_sub(started_at.elapsed()), handshake).await {
@@ -334,7 +359,7 @@ impl Route {
                 Some(source) => ConnectError::Refused { target: target.to_string(), source },
                 None => ConnectError::Tls { target: target.to_string(), source },
             }),
-            Err(_elapsed) => Err(ConnectError::Timeout { target: target.to_string(), limit }),
+            Err(_elapsed) => Err(timed_out("TLS handshake")),
         }
     }
 }

@@ -384,6 +384,26 @@ async fn new_credentials_need_no_restart() {
     server.call(config).await.unwrap();
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_tcp_timeout_names_its_stage() {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(0).unwrap();
+    let target: Target = listener.local_addr().unwrap().to_string().parse().unwrap();
+    let options = ChannelOptions { connect_timeout: Duration::from_millis(50), ..Default::default() };
+    let mut client =
+        ClusterClient::new(tls::channel(&target, client_config(pin(MEMBER), None).unwrap(), options));
+    // The first attempts fill the listener's queue, and then the system drops connection requests.
+    let mut message = String::new();
+    for _ in 0..4 {
+        let status = client.get_node(GetNodeRequest {}).await.unwrap_err();
+        assert!(matches!(connect_error(&status), Some(ConnectError::Timeout { .. })), "{status:?}");
+        message = status.message().to_owned();
+    }
+    assert_eq!(message, format!("no connection to {target} within 50ms: the TCP connect timed out"));
+}
+
 #[tokio::test]
 async fn a_channel_says_why_it_cannot_connect_and_tries_again() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
