@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use fairpost_tests::fault_injection::FaultCluster;
-use fairpost_tests::{Settings, eventually, run};
+use fairpost_tests::{Settings, binary, eventually, run};
 
 use crate::scenario;
 use crate::traffic::exchange;
@@ -45,7 +45,14 @@ scenario!(commands_outlast_a_slow_lookup, async {
     };
     world.resolvers.silence(world.network.clients(), 1);
     shows("health", &["4 of 4 ready"]).await?;
-    shows("doctor", &["the name lookup of n1.test", "4 of 4 members can sign"]).await?;
+
+    // `doctor` checks a server's own address only on that server's machine.
+    world.resolvers.silence(0, 1);
+    let program = binary("fairpostctl").display().to_string();
+    let config = world.cluster.nodes[0].config.display().to_string();
+    let doctor = ["nsenter", "--net=/run/netns/n1", "--", &program, "doctor", "--config", &config];
+    let output = run("/usr/bin/env", doctor, b"").await?;
+    ensure!(String::from_utf8_lossy(&output.out).contains("the name lookup of n1.test"), "{output:?}");
 
     world.resolvers.silence(world.network.clients(), 2);
     shows("health", &["nobody answered", "name lookup: "]).await?;
