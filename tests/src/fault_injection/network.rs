@@ -138,6 +138,9 @@ impl Network {
         let switch = network.clone();
         // A thread of its own: what the clients compute must delay no packet.
         std::thread::Builder::new().name("switch".into()).spawn(move || {
+            if let Err(error) = raise_thread_priority() {
+                eprintln!("the switch keeps its priority, so a busy machine delays packets: {error:#}");
+            }
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             match runtime {
                 Ok(runtime) => runtime.block_on(switch.run(ready)),
@@ -279,6 +282,13 @@ impl Network {
             }
         }
     }
+}
+
+/// Each packet waits for the switch's one thread, which must therefore not queue behind the servers' many.
+fn raise_thread_priority() -> anyhow::Result<()> {
+    let path = std::fs::read_link("/proc/thread-self")?;
+    let thread_id = path.file_name().and_then(|name| name.to_str()).context("no thread ID")?;
+    command("renice", ["-15", "-p", thread_id]).map(drop)
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {

@@ -22,7 +22,7 @@ use crate::scenario;
 use clients::Book;
 use progress::{Progress, count};
 
-/// For how long there are faults, in seconds.
+/// For how long there are faults, in seconds. Hidden faults take about half of that.
 const SECONDS: &str = "FAIRPOST_FAULT_SECONDS";
 /// Set this to run again what failed.
 const SEED: &str = "FAIRPOST_SEED";
@@ -46,7 +46,7 @@ fn number(name: &str) -> anyhow::Result<Option<u64>> {
 }
 
 fn length() -> anyhow::Result<Duration> {
-    Ok(Duration::from_secs(number(SECONDS)?.unwrap_or(60)))
+    Ok(Duration::from_secs(number(SECONDS)?.unwrap_or(120)))
 }
 
 scenario!(whatever_fails_no_client_sees_what_must_not_be, length().unwrap() + MORE + AROUND, async {

@@ -3,11 +3,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use fairpost_tests::eventually;
 use fairpost_tests::fault_injection::{FaultCluster, HiddenFault, Link, Target};
 use tokio::time::{sleep, timeout};
 
 use crate::traffic::exchange;
 
+const HAS_SPARE: &str = "1 more may fail";
 /// Ends the wait for a mail that will never open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -34,7 +36,7 @@ pub(super) async fn check(
     let health = String::from_utf8_lossy(&output.out).trim().to_owned();
     ensure!(matches!(output.code, Some(0 | 2 | 3)), "health has reached nobody: {health}{}", output.err);
     let mut events = format!("health says {health:?}");
-    if health.contains("1 more may fail") {
+    if health.contains(HAS_SPARE) {
         let node = find_node(world, victim).await?;
         world.kill(node)?;
         events.push_str(&format!(", n{} is killed", node + 1));
@@ -44,6 +46,12 @@ pub(super) async fn check(
     opened.map_err(anyhow::Error::from).flatten().with_context(|| format!("{events}, and no mail opens"))?;
     events.push_str(&format!(", and a mail opens within {:.1?}", started_at.elapsed()));
     heal(world).await?;
+    // A false alarm in a busy cluster, or other wording, would otherwise disable the invariant.
+    let has_spare = async || {
+        let output = world.cluster.ctl("health").await.ok()?;
+        String::from_utf8_lossy(&output.out).contains(HAS_SPARE).then_some(())
+    };
+    eventually("a spare member after the fault", has_spare).await?;
     Ok(events)
 }
 
