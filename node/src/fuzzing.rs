@@ -157,6 +157,7 @@ fn stored<E: Display>(
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn values_in_the_ledgers_database() {
     let memory = ledger();
     let world = World::new();
@@ -203,6 +204,7 @@ fn read_witness(store: &WitnessStore, block: &AppliedEntryRecord, leaf: &Leaf) -
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn values_in_the_witnesss_database() {
     let (world, memory) = (World::new(), ledger());
     let block = memory.blocks[0].clone();

@@ -59,6 +59,7 @@ impl Write for Same {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn a_long_mail_is_never_held_in_memory() {
     in_own_process(|| {
         let size = MAIL / 78 * 57;

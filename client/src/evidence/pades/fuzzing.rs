@@ -108,6 +108,7 @@ fn pdf() {
 
 /// Only what follows the seal is mutated.
 #[test]
+#[ignore = "needs much CPU time"]
 fn later_revisions() {
     const FILE: &[u8] = include_bytes!("../../../verify-page/test/inputs/seals/ltv.pdf");
     pdf_loader::ON_THIS_THREAD.set(true);

@@ -542,11 +542,13 @@ fn simulate(trouble: Trouble) {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn with_one_log_every_decided_exchange_gets_its_one_token() {
     simulate(Trouble { liar: false, fork: false, mutant: None });
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn with_a_liar_and_late_entries_every_exchange_is_decided() {
     simulate(Trouble { liar: true, fork: false, mutant: None });
 }

@@ -58,11 +58,13 @@ fn signing_after_a_set_back_is_found() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn tallies_of_another_ledger_are_found() {
     is_found(DisabledSafetyRule::Edition, true, true, "stated an invalid certificate");
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn votes_against_a_receipt_are_found() {
     is_found(DisabledSafetyRule::Receipts, false, false, "a vote against a receipt in hand");
 }

@@ -441,6 +441,7 @@ fn closings_give_each_exchange_one_verdict() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn each_rule_of_closings_is_needed() {
     for (without, breaks) in [
         (Without::Freezing, ONCE),

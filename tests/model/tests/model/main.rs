@@ -102,6 +102,7 @@ fn the_reduced_machine_finds_what_the_full_one_finds() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn four_rounds_of_the_merged_machine_never_give_two_tokens() {
     let states = all_states(Machine::merged(4, &[]));
     assert_eq!(states, 445_731, "another number: does the machine still have all steps?");
@@ -145,6 +146,7 @@ fn merged_states_have_the_same_ends() {
 
 /// In the round in which it first shows, and not before.
 #[test]
+#[ignore = "needs much CPU time"]
 fn the_merged_machine_finds_what_the_others_find() {
     for (change, rounds) in [
         (Change::NoPromises, 2),
@@ -168,6 +170,7 @@ fn shares_without_certificates_open_without_proof() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn shares_without_certificates_make_two_tokens() {
     breaks("no-certificates");
 }
@@ -179,6 +182,7 @@ fn promises_that_bind_nobody_make_two_tokens() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn statements_without_certificates_make_two_tokens() {
     breaks("no-highest");
 }

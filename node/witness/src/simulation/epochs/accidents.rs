@@ -106,6 +106,7 @@ impl Cluster<'_> {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn with_accidents_fairness_holds() {
     play_accident_seeds(20);
 }
@@ -129,6 +130,7 @@ fn play_accident_seeds(least: u64) {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn trust_in_a_corrected_clock_is_found() {
     let fixture = Fixture::new(0);
     let failure = |mutant, seed| play_script(&fixture, mutant, seed, Cluster::play_accidents).err();

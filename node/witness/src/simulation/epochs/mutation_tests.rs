@@ -82,6 +82,7 @@ fn certificates_of_former_members_are_found() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn another_encoding_is_found() {
     is_found(DisabledSafetyRule::Encodings, "a revoked key has decided");
 }

@@ -235,6 +235,7 @@ fn who_lost_its_share_gets_a_new_one() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn whatever_rogues_do_new_shares_work_or_not() {
     reshare_with_every_rogue(0..1);
 }

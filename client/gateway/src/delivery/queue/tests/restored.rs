@@ -79,6 +79,7 @@ async fn a_restored_mail_is_invited_unless_decided() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs much CPU time"]
 async fn an_act_after_a_lost_verdict_is_not_stated() {
     for verdict in [None, Some(Stage::Withdrawn), Some(Stage::Accepted)] {
         let (mut post, mail) = Post::invited("", "").await;

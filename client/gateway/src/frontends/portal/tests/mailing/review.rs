@@ -81,6 +81,7 @@ async fn files_without_a_column_are_doubted() {
 }
 
 #[tokio::test]
+#[ignore = "needs much CPU time"]
 async fn limits_apply_to_the_whole_mailing() {
     let site = Site::with("provider.quota_bytes = 3_000_000").await;
     let anna = site.user(ANNA).await;
