@@ -44,8 +44,8 @@ async fn a_removed_ca_is_reported() {
     let directory = tempfile::tempdir().unwrap();
     site.gateway.succeed(&format!("export {ANNA} --out {}", directory.path().display())).await;
     let index = fs::read_to_string(directory.path().join("index.csv")).unwrap();
-assert_eq!(index.matches("message.fairpost").count(), 2, "{index}");
-site.gateway.succeed(&format!("customer remove --force {ANNA}")).await;
+    assert_eq!(index.matches("message.fairpost").count(), 2, "{index}");
+    site.gateway.succeed(&format!("customer remove --force {ANNA}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -137,6 +137,10 @@ impl Provider {
         provider
     }
 
+    pub(super) const fn has_postgres(&self) -> bool {
+        self.postgres.is_some()
+    }
+
     pub(super) fn data(&self, name: &str) -> PathBuf {
         self.folder.path().join("data").join(name)
     }

@@ -216,9 +216,11 @@ impl Day {
                 let letter = self.choose(false, None).await;
                 self.run.provider.advance_gateway(CLOCK_OFFSET_SECONDS);
                 self.withdraw_letter(letter, Party::Provider).await;
-                // The journal has the gateway's time.
-                let (at, _) = self.record.commands.last_mut().unwrap();
-                *at = at.plus(Span::from_seconds(CLOCK_OFFSET_SECONDS));
+                // The journal has the database's time, which on SQLite is the gateway's.
+                if !self.run.provider.has_postgres() {
+                    let (at, _) = self.record.commands.last_mut().unwrap();
+                    *at = at.plus(Span::from_seconds(CLOCK_OFFSET_SECONDS));
+                }
                 self.skip(CLOCK_OFFSET_SECONDS).await;
             }
             Action::Killed => {
@@ -271,10 +273,12 @@ impl Day {
                 == "accepted"
             {
                 let link = self.run.link(to).await;
-let form = format!("code={}", self.run.code(to, &link).await.unwrap());
-let [accept, certificate] = ["accept", "certificate"].map(|page| format!("{link}/{page}"));
-let (status, pages) = curl(&["--data", &form, &accept, "--next", "-sb", "", &certificate]).await;
-let has_read = [CONTENT, "%PDF"].iter().all(|part| String::from_utf8_lossy(&pages).contains(part));
+                let form = format!("code={}", self.run.code(to, &link).await.unwrap());
+                let [accept, certificate] = ["accept", "certificate"].map(|page| format!("{link}/{page}"));
+                let (status, pages) =
+                    curl(&["--data", &form, &accept, "--next", "-sb", "", &certificate]).await;
+                let has_read =
+                    [CONTENT, "%PDF"].iter().all(|part| String::from_utf8_lossy(&pages).contains(part));
                 self.record.locked_out.extend((!has_read).then(|| (to.clone(), status)));
             }
         }

@@ -65,8 +65,10 @@ async fn obstacles_are_told_once_within_an_hour() {
     defer_report(&site.gateway, &mails[1], &report).await.unwrap();
     assert_eq!(rows(summary(45).await), [true, true, false]);
     assert_eq!(summary(5000).await, "");
-    site.end(&mails[1], Stage::Expired).await;
-    site.end(&mails[2], Stage::Expired).await;
+    for stage in [Stage::Sent, Stage::Expired] {
+        site.end(&mails[1], stage).await;
+        site.end(&mails[2], stage).await;
+    }
     assert!(summary(5001).await.starts_with("Mailing finished"));
     defer_report(&site.gateway, &mails[2], &report).await.unwrap();
     assert_eq!(summary(5002).await, "");
