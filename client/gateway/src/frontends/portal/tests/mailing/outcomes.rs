@@ -65,10 +65,8 @@ async fn obstacles_are_told_once_within_an_hour() {
     defer_report(&site.gateway, &mails[1], &report).await.unwrap();
     assert_eq!(rows(summary(45).await), [true, true, false]);
     assert_eq!(summary(5000).await, "");
-    for stage in [Stage::Sent, Stage::Expired] {
-        site.end(&mails[1], stage).await;
-        site.end(&mails[2], stage).await;
-    }
+    site.end(&mails[1], Stage::Expired).await;
+    site.end(&mails[2], Stage::Expired).await;
     assert!(summary(5001).await.starts_with("Mailing finished"));
     defer_report(&site.gateway, &mails[2], &report).await.unwrap();
     assert_eq!(summary(5002).await, "");
@@ -108,6 +106,7 @@ async fn only_failed_letters_are_printed() {
     let path = start(&anna, &[BEN; 8], &[]).await;
     let mails = send(&site.gateway, &path, 1..=7).await;
     for (mail, stage) in mails.iter().zip(Stage::ALL).skip(1) {
+        site.end(mail, Stage::Sent).await;
         site.end(mail, stage).await;
     }
     anna.get(&path).await.expect(200, "Sent: 6 of 8").expect(200, "Update the list");
