@@ -106,6 +106,7 @@ async fn only_failed_letters_are_printed() {
     let path = start(&anna, &[BEN; 8], &[]).await;
     let mails = send(&site.gateway, &path, 1..=7).await;
     for (mail, stage) in mails.iter().zip(Stage::ALL).skip(1) {
+        site.end(mail, Stage::Sent).await;
         site.end(mail, stage).await;
     }
     anna.get(&path).await.expect(200, "Sent: 6 of 8").expect(200, "Update the list");
