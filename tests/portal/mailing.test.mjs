@@ -228,7 +228,7 @@ await test("filed evidence proves each letter without the gateway", async () => 
   await press(anna, "Send certified mail");
   await mailTo("ola@example.net", /Certified mail from Example Estates/);
   await press(await enterCode("ola@example.net"), /^Accept/);
-  await mailTo(ANNA, /Accepted:/);
+  await mailTo(ANNA, /Accepted: Service charges/);
   await anna.goto(`${mailing}?status=undeliverable`);
   await inspect(anna, "mailing-replaced", "5 letters were not accepted");
   await follow(anna, bouncing[0].address);
