@@ -294,7 +294,7 @@ mod tests {
             let holding =
                 |epoch| Holding { epoch, state: HoldingState::Archived.into(), ..Holding::default() };
             let holdings = Holdings { epochs: (0..epochs).map(holding).collect(), ..Holdings::default() };
-            Peer { holdings: Some(Arc::new(holdings)), ..peer(&world, member) }
+            Peer { epoch: 2, holdings: Some(Arc::new(holdings)), ..peer(&world, member) }
         };
         let mut peers = [with_epochs(0, 1), with_epochs(1, 2), with_epochs(2, 50)];
         let first = (0..100).map(|_| {

@@ -130,7 +130,7 @@ fn what_is_wrong_is_said_in_words() {
     }
     degraded.alarm_details[0].acknowledged_until = Some("2027-01-22T09:00:00Z".into());
     let shown = text(&page(Some(&degraded), "running", None));
-    for words in ["all alarms are acknowledged.", "refused acknowledged until 2027-01-22"] {
+    for words in ["all alarms are acknowledged.", "refused [no-answer] acknowledged until 2027-01-22"] {
         assert!(shown.contains(words), "{words:?} is not in {shown}");
     }
     let lost = report(ClusterHealth::NoQuorum, 2, vec![]);
