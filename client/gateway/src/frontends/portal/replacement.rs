@@ -39,9 +39,8 @@ impl Replaceable {
             && text_digest(&draft.fields) == original.text_digest;
         let has_problem = !mail.may_invite(user.now)
             || !store.needing_attention(std::slice::from_ref(&mail)).await?.is_empty();
-        // Without a bounce, only the reference suggests that another address is the same person's.
-        let is_same_person =
-            original.reference.is_some() || !matches!(mail.stage, Stage::Refused | Stage::Expired);
+        // Without a bounce, nothing suggests that another address is the same person's: references are copied.
+        let is_same_person = !matches!(mail.stage, Stage::Refused | Stage::Expired);
         let is_correction = is_unchanged && is_same_person && recipients.len() == 1;
         // The reference tells apart the letters of a tenant with two flats.
         let is_proposed = has_problem && has_reference && (has_recipient || is_correction);

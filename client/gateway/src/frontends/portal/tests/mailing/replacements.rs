@@ -77,12 +77,13 @@ async fn a_letter_is_replaced_on_postgresql() {
 async fn a_template_still_needs_paper() {
     let site = Site::new().await;
     let anna = site.user(ANNA).await;
-    let cases: [(Stage, Pairs<'_>, &str, bool); 7] = [
-        (Stage::Refused, &[("text", "Dear Ola")], "", false),
-        (Stage::Refused, &[("reference", "Flat 2")], "", false),
-        (Stage::Refused, &[("reference", "Flat 2")], "yes", false),
+    let cases: [(Stage, Pairs<'_>, &str, bool); 8] = [
+        (Stage::Undeliverable, &[("text", "Dear Ola")], "", false),
+        (Stage::Undeliverable, &[("reference", "Flat 2")], "", false),
+        (Stage::Undeliverable, &[("reference", "Flat 2")], "yes", false),
         (Stage::Refused, &[("to", BEN), ("text", "Once more")], "", true),
-        (Stage::Refused, &[], "no", true),
+        (Stage::Refused, &[], "", false),
+        (Stage::Undeliverable, &[], "no", true),
         (Stage::Sent, &[], "", false),
         (Stage::Sent, &[], "yes", false),
     ];
