@@ -92,6 +92,7 @@ impl Run {
                 self.repair().await?;
                 self.deliver().await.context("health is fine")?;
             }
+            Step::AwaitAlarm => self.await_alarm().await?,
             Step::ExpectAlarm(words) => self.expect_alarm(words).await?,
             Step::ExpectAdvice(advice) => {
                 ensure!(self.followed.iter().eq(advice), "the advice was {:?}", self.followed);

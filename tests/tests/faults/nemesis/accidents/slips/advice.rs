@@ -103,6 +103,14 @@ impl Run {
         bail!("`change apply` names no way out: {text}")
     }
 
+    pub(super) async fn await_alarm(&mut self) -> anyhow::Result<()> {
+        let has_alarm = async || match self.machines.run("fairpostctl health --timeout 20").await {
+            Ok(health) if health.is_ok() => None,
+            result => Some(result.map(drop)),
+        };
+        eventually("an alarm", has_alarm).await?
+    }
+
     pub(super) async fn expect_alarm(&mut self, words: &str) -> anyhow::Result<()> {
         for command in ["health", "status", "doctor"] {
             // A server that has just started may name another problem first, but nothing is ever fine.

@@ -3,8 +3,8 @@
 
 use super::steps::Change::{Refresh, Replace};
 use super::steps::Step::{
-    Apply, Cancel, Complete, DecidePending, Deliver, ExpectAdvice, ExpectAlarm, ExpectProofs, Jump, Kill,
-    Launch, Propose, Recover, Repair,
+    Apply, AwaitAlarm, Cancel, Complete, DecidePending, Deliver, ExpectAdvice, ExpectAlarm, ExpectProofs,
+    Jump, Kill, Launch, Propose, Recover, Repair,
 };
 use super::steps::{ALL, DAY, HOUR, Mishap, Moment, Recovery, Servers, Step, YEARS};
 use crate::scenario;
@@ -89,6 +89,7 @@ scenario!(every_procedure_works_after_a_long_jump, super::LIMIT + super::AROUND,
         Jump(YEARS),
         DecidePending,
         Jump(0),
+        AwaitAlarm,
         LOG_IS_AHEAD,
         Repair,
         Kill(ALL),
