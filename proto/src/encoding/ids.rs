@@ -4,7 +4,7 @@
 
 use core::fmt;
 
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 /// A 32-byte value with a meaning of its own, shown as lower-case hexadecimal.
 macro_rules! bytes32 {
@@ -69,11 +69,31 @@ impl Digest {
 
     /// SHA-256 of the concatenation of `parts`.
     pub fn of_parts(parts: &[&[u8]]) -> Self {
-        let mut hasher = Sha256::new();
+        let mut hasher = Hasher::new();
         for part in parts {
             hasher.update(part);
         }
-        Self(hasher.finalize().into())
+        hasher.finish()
+    }
+}
+
+/// Computes a [`Digest`] incrementally. It uses ring, because sha2 has no vector code for a processor without SHA
+/// instructions.
+pub(crate) struct Hasher(Context);
+
+impl Hasher {
+    pub(crate) fn new() -> Self {
+        Self(Context::new(&SHA256))
+    }
+
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    pub(crate) fn finish(self) -> Digest {
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(self.0.finish().as_ref());
+        Digest(bytes)
     }
 }
 

@@ -2,10 +2,8 @@
 
 use std::io::{Read, Write};
 
-use sha2::{Digest as _, Sha256};
-
 use super::{Error, for_each_chunk};
-use crate::encoding::ids::Digest;
+use crate::encoding::ids::{Digest, Hasher};
 
 /// The magic bytes at the start of a container.
 pub const MAGIC: [u8; 8] = *b"FPSEAL1\n";
@@ -60,13 +58,13 @@ pub fn write_header<W: Write>(header: &[u8], mut out: W) -> Result<(), Error> {
 ///
 /// [`Error::Read`].
 pub fn body_digest<R: Read>(body: R) -> Result<Digest, Error> {
-    let mut hasher = Sha256::new();
+    let mut hasher = Hasher::new();
     let hash_chunk = |chunk: &[u8]| {
         hasher.update(chunk);
         Ok(())
     };
     for_each_chunk(body, hash_chunk, |_, error| Error::Read(error))?;
-    Ok(Digest::new(hasher.finalize().into()))
+    Ok(hasher.finish())
 }
 
 /// Reads `length` bytes, or fewer if the input ends first.

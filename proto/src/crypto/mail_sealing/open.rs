@@ -5,14 +5,13 @@ use std::iter;
 
 use age::{DecryptError, Decryptor, Identity};
 use age_core::format::{FileKey, Stanza as AgeStanza};
-use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::header::{self, Header};
 use super::{Error, MalformedContent, Salt, Stanza, for_each_chunk};
 use crate::crypto::key_encryption::EncryptedFileKey;
 use crate::crypto::threshold_signing::Token;
-use crate::encoding::ids::Digest;
+use crate::encoding::ids::{Digest, Hasher};
 
 /// A decrypted mail that matches the terms' content commitment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +71,7 @@ fn decrypt_body(
         })?;
 
     let mut salt_remaining = Salt::SIZE;
-    let mut hasher = Sha256::new();
+    let mut hasher = Hasher::new();
     let write = |chunk: &[u8]| {
         hasher.update(chunk);
         let mail = chunk.get(salt_remaining..).unwrap_or_default();
@@ -86,7 +85,7 @@ fn decrypt_body(
 
     let expected = Salt::SIZE as u64;
     let bytes = total.checked_sub(expected).ok_or(MalformedContent::NoSalt { expected, found: total })?;
-    match Digest::new(hasher.finalize().into()) {
+    match hasher.finish() {
         found if found == content_commitment => Ok(DecryptedMail { bytes }),
         found => Err(MalformedContent::Content { committed: content_commitment, found }.into()),
     }

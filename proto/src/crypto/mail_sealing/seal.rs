@@ -10,13 +10,12 @@ use age_core::format::{FileKey, Stanza};
 use age_core::secrecy::ExposeSecret as _;
 use rand::rngs::OsRng;
 use rand::{CryptoRng, RngCore};
-use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::{Error, SealingPublicKey, age_stanza, for_each_chunk};
 use crate::crypto::key_encryption;
 use crate::crypto::threshold_signing::{Message, PublicKey};
-use crate::encoding::ids::{ClusterId, Digest, ExchangeId};
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, Hasher};
 
 /// 32 random bytes that are sealed together with the mail, so that the commitment does not reveal a guessable mail.
 /// Wiped from memory when dropped.
@@ -83,13 +82,14 @@ pub struct Sealed {
 ///
 /// [`Error::Read`].
 pub fn content_commitment<R: Read>(salt: &Salt, mail: R) -> Result<Digest, Error> {
-    let mut hasher = Sha256::new_with_prefix(salt.0.as_slice());
+    let mut hasher = Hasher::new();
+    hasher.update(salt.0.as_slice());
     let hash_chunk = |chunk: &[u8]| {
         hasher.update(chunk);
         Ok(())
     };
     for_each_chunk(mail, hash_chunk, |_, error| Error::Read(error))?;
-    Ok(Digest::new(hasher.finalize().into()))
+    Ok(hasher.finish())
 }
 
 /// Seals a mail of any size: writes the body, and returns its digest. All randomness comes from the operating system.
@@ -116,10 +116,10 @@ pub(super) fn seal_plaintext<R: Read, W: Write>(
     let encryptor = Encryptor::with_recipients(iter::once(&header_maker as &dyn Recipient))
         .map_err(|error| Error::Encrypt(error.to_string()))?;
 
-    let mut out = HashingWriter { out, hasher: Sha256::new(), length: 0 };
+    let mut out = HashingWriter { out, hasher: Hasher::new(), length: 0 };
     out.write_all(&header_maker.header.into_inner()).map_err(Error::Write)?;
     let mut payload = encryptor.wrap_output(HeaderSkipper::new(&mut out)).map_err(Error::Write)?;
-    let mut content_hasher = Sha256::new();
+    let mut content_hasher = Hasher::new();
     let write = |chunk: &[u8]| {
         content_hasher.update(chunk);
         payload.write_all(chunk).map_err(Error::Write)
@@ -127,11 +127,7 @@ pub(super) fn seal_plaintext<R: Read, W: Write>(
     for_each_chunk(plaintext, write, |_, error| Error::Read(error))?;
     payload.finish().and_then(|mut writer| writer.flush()).map_err(Error::Write)?;
 
-    Ok(Sealed {
-        digest: Digest::new(out.hasher.finalize().into()),
-        length: out.length,
-        content: Digest::new(content_hasher.finalize().into()),
-    })
+    Ok(Sealed { digest: out.hasher.finish(), length: out.length, content: content_hasher.finish() })
 }
 
 /// Makes our header from the file key that the age crate has drawn.
@@ -196,7 +192,7 @@ impl<W: Write> Write for HeaderSkipper<W> {
 /// Hashes and counts the bytes that are written.
 struct HashingWriter<W> {
     out: W,
-    hasher: Sha256,
+    hasher: Hasher,
     length: u64,
 }
 
