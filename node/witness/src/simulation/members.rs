@@ -111,6 +111,8 @@ impl SimulatedNetwork {
         self.in_flight.retain(|message| message.from != member);
         self.votes
             .retain(|(author, vote, _)| *author != member || vote.vote.payload().number <= last_known_number);
+        // The member may sign an erased vote again, with the same bytes, and then it counts.
+        self.recorded_votes = self.votes.iter().map(|(_, vote, _)| Digest::of(vote.vote.bytes())).collect();
         self.statements.retain(|(author, statement)| {
             *author != member || statement.payload().number <= last_known_number
         });

@@ -558,6 +558,11 @@ fn with_one_log_every_decided_exchange_gets_its_one_token() {
 }
 
 #[test]
+fn a_vote_signed_again_after_a_rollback_counts() {
+    play(&Stage::new(MANY_EXCHANGES), Faults { liar: false, fork: false, mutant: None }, 20_270_122);
+}
+
+#[test]
 #[ignore = "needs much CPU time"]
 fn with_a_liar_and_late_entries_every_exchange_is_decided() {
     simulate(Faults { liar: true, fork: false, mutant: None });
