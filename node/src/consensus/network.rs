@@ -242,7 +242,7 @@ fn transport_failure(error: &Error) -> Failure {
     Unreachable::new(error).into()
 }
 
-/// The failure for an overtaken heartbeat, after which openraft does not back off.
+/// The failure for an overtaken heartbeat. It starts no backoff in openraft, but does not end one either.
 fn overtaken_failure() -> Failure {
     let error = std::io::Error::other("a log entry has overtaken this heartbeat, which is harmless");
     NetworkError::new(&error).into()
