@@ -265,8 +265,9 @@ impl SigningTask {
             certificate_waiters: Arc::<QuorumCertificateWaiters>::default(),
         };
         let own_shares = OwnShares::new(Arc::clone(&view), index);
+        let member = MemberIdentity { view, index, identity };
         let stored_state =
-            SignedMessageRebuilder { member: MemberIdentity { view, index, identity }, facts: storage };
+            SignedMessageRebuilder { member, facts: storage, recent_trees: Default::default() };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(SharedEngine {
             engine: Mutex::new(SigningEngine::new(stored_state.clone(), state, max_incomplete_tallies, now)),

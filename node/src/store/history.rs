@@ -50,6 +50,7 @@ use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 pub use fairpost_witness::records::evidence_rank;
 use fairpost_witness::records::is_final;
+use fairpost_witness::signing::recent_trees::RecentTrees;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
@@ -300,6 +301,7 @@ struct Inner {
     write_lock: Mutex<()>,
     /// The right edge of the log that was appended to last. Recomputing it rereads up to 255 entries.
     last_frontier: Mutex<MerkleFrontier>,
+    recent_trees: RecentTrees,
     /// The linked ledgers that are open, by epoch.
     open_ledgers: Mutex<BTreeMap<u32, Arc<LinkedLedger>>>,
     memory: MemoryBudget,
@@ -324,6 +326,7 @@ impl PastEpochStore {
             epochs: RwLock::default(),
             write_lock: Mutex::default(),
             last_frontier: Mutex::new(MerkleFrontier::new()),
+            recent_trees: RecentTrees::default(),
             open_ledgers: Mutex::default(),
             memory: memory.clone(),
             retention_time: AtomicU64::default(),
@@ -394,8 +397,10 @@ impl PastEpochStore {
         // The log may have been replaced since the index was read.
         let Some(entry) = self.entry(epoch, position)? else { return Ok(None) };
         let leaf_record = self.leaf_record(epoch, &entry, leaf_index.into())?;
+        let certificate_at =
+            |index| entry.certificate_from(&self.0.recent_trees.get(&entry.leaves), index, quorum);
         let record = leaf_record.and_then(|leaf_record| {
-            leaf_record.into_record(epoch, &entry, leaf_index.into(), &entry.certificates(quorum))
+            leaf_record.into_record(epoch, &entry, leaf_index.into(), &certificate_at)
         });
         Ok(record.filter(|record| record.leaf.exchange == *exchange))
     }

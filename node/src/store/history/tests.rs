@@ -134,6 +134,18 @@ fn retention_removes_statements_from_the_files() {
     assert_eq!((record.nro, record.dropped, counts(&history)), (None, Some(after(102)), (3, 3, 1)));
 }
 
+#[test]
+fn proofs_of_one_entry_share_a_cached_tree() {
+    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let history = open(&directory);
+    history.put_entries(&world.view, AppendPolicy::From("n1"), log(&world, &[1], &[0, 1, 2], true)).unwrap();
+    for _ in 0..2 {
+        assert!(history.find(&world.trust(), &world.exchange(1)).unwrap().unwrap().certificate.is_some());
+        // The cache is private to another crate, so only `Debug` shows it.
+        assert_eq!(format!("{:?}", history.0.recent_trees).matches(": Tree {").count(), 1);
+    }
+}
+
 /// The verdict of the first mail without a certificate, backdated and marked as erased.
 fn false_erasure(world: &World) -> VerdictRecord {
     let ArchivedLogEntry { entry, mut kept } = log(world, &[1], &[], true).remove(0);

@@ -57,6 +57,7 @@ pub mod engine;
 pub mod log_checkpoint;
 pub mod metrics;
 pub mod persistent_state;
+pub mod recent_trees;
 mod revoked_evidence;
 pub mod rollback_detection;
 pub mod round_opening;

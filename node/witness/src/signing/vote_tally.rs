@@ -165,10 +165,15 @@ pub struct Tally {
 
 impl Tally {
     pub fn new(block: AppliedEntryRecord) -> Self {
+        let ballot_trees = super::recent_trees::new_trees(&block.leaves);
+        Self::with_trees(block, ballot_trees)
+    }
+
+    /// `ballot_trees` must be those of the block's leaves.
+    pub(super) fn with_trees(block: AppliedEntryRecord, ballot_trees: Arc<BallotTrees>) -> Self {
         let stored_certificates = VoteBitmap::none(block.leaves.len());
         let (superseded, stored_acknowledgements) =
             (stored_certificates.clone(), stored_certificates.clone());
-        let ballot_trees = Arc::new(BallotTrees::new(block.leaves.iter().map(Leaf::hash).collect()));
         let (votes, replaced_votes, acknowledgements) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self {
             block,

@@ -187,7 +187,8 @@ impl HonestMember {
             index: index as u16,
             identity: Arc::new(world.identities[index].clone().into()),
         };
-        let rebuilder = SignedMessageRebuilder { member, facts: storage.clone() };
+        let rebuilder =
+            SignedMessageRebuilder { member, facts: storage.clone(), recent_trees: Default::default() };
         let now = ClockReading { instant: start, clock: after(0) };
         let mut engine =
             SigningEngine::new(rebuilder.clone(), SigningState::Open, MAX_INCOMPLETE_TALLIES, now);

@@ -248,6 +248,21 @@ fn a_certificate_is_repeated_despite_a_revocation() {
 }
 
 #[test]
+fn stored_proofs_of_one_entry_share_a_cached_tree() {
+    let stage = Stage::new(FEW_EXCHANGES);
+    let mut run = with_steady_clocks(&stage, None);
+    run.withdraw_the_first(&[]);
+    let record = run.members[0].storage.exchange(&stage.exchanges[0]).unwrap().unwrap();
+    let rebuilder = &mut run.members[0].rebuilder;
+    rebuilder.recent_trees = Default::default();
+    for _ in 0..2 {
+        rebuilder.proving_certificate(&record).unwrap().unwrap();
+        // The cache is private to another crate, so only `Debug` shows it.
+        assert_eq!(format!("{:?}", rebuilder.recent_trees).matches(": Tree {").count(), 1);
+    }
+}
+
+#[test]
 fn a_member_that_gave_a_share_denies_no_verdict() {
     let stage = Stage::new(FEW_EXCHANGES);
     let (mut run, first) = (with_steady_clocks(&stage, None), &stage.exchanges[0]);

@@ -6,7 +6,7 @@ use crate::consensus::log_entry::MAX_COMMANDS;
 use crate::consensus::vote::{QuorumCertificate, Vote};
 use crate::consensus::voting_round::QuorumCertificateAck;
 use crate::crypto::cose::{self, Signed};
-use crate::crypto::merkle::MerkleFrontier;
+use crate::crypto::merkle::{BallotTrees, MerkleFrontier};
 use crate::crypto::threshold_signing::Token;
 use crate::crypto::{merkle, threshold_signing};
 use crate::encoding::cbor::{self, Reader, Writer};
@@ -226,16 +226,19 @@ impl Entry {
 
     /// [`Entry::certificate`] as a function of the leaf's index, which hashes each ballot's tree once for all calls.
     pub fn certificates(&self, q: usize) -> impl Fn(usize) -> Option<QuorumCertificate> {
-        let trees = merkle::BallotTrees::new(self.leaves.iter().map(Leaf::hash).collect());
-        move |index_in_entry| {
-            let leaf = *self.leaves.get(index_in_entry)?;
-            let prove = |ballot: &VoteRecord| {
-                Some((ballot.vote.clone(), trees.inclusion(&ballot.leaves, index_in_entry)?))
-            };
-            let ballots = self.votes.iter().filter(|ballot| ballot.has(index_in_entry)).take(q);
-            let votes: Vec<_> = ballots.filter_map(prove).collect();
-            (votes.len() == q).then(|| QuorumCertificate::new(leaf, votes))
-        }
+        let trees = BallotTrees::new(self.leaves.iter().map(Leaf::hash).collect());
+        move |index| self.certificate_from(&trees, index, q)
+    }
+
+    /// [`Entry::certificate`] with `trees`, which must be those of this entry's leaves.
+    #[doc(hidden)]
+    pub fn certificate_from(&self, trees: &BallotTrees, index: usize, q: usize) -> Option<QuorumCertificate> {
+        let leaf = *self.leaves.get(index)?;
+        let prove =
+            |ballot: &VoteRecord| Some((ballot.vote.clone(), trees.inclusion(&ballot.leaves, index)?));
+        let ballots = self.votes.iter().filter(|ballot| ballot.has(index)).take(q);
+        let votes: Vec<_> = ballots.filter_map(prove).collect();
+        (votes.len() == q).then(|| QuorumCertificate::new(leaf, votes))
     }
 
     fn parse(map: &mut cbor::Map, reader: &mut Reader<'_>) -> Result<Self, Problem> {

@@ -14,6 +14,7 @@ use super::Storage;
 use crate::keys::{IdentityKey, Permit};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::signing::persistent_state::{QuorumCertificateLocation, StoredPaxosPromise, name};
+use crate::signing::recent_trees::RecentTrees;
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{self, CountedVote, Tally};
 
@@ -39,6 +40,8 @@ pub struct SignedMessageRebuilder<F> {
     pub member: MemberIdentity,
     /// The member's [`Storage`].
     pub facts: F,
+    /// The Merkle trees of the tallies that were last loaded.
+    pub recent_trees: RecentTrees,
 }
 
 impl<F: Storage> SignedMessageRebuilder<F> {
@@ -89,13 +92,18 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         Ok(Some(self.member.identity.sign_permitted(Permit::new(payload))))
     }
 
+    fn empty_tally(&self, block: AppliedEntryRecord) -> Tally {
+        let ballot_trees = self.recent_trees.get(&block.leaves);
+        Tally::with_trees(block, ballot_trees)
+    }
+
     /// Loads an entry's tally from disk. This member's own acknowledgements are included only if it `may_sign`.
     pub fn tally(&self, block: AppliedEntryRecord, may_sign: bool) -> Result<Tally, F::Error> {
         let view = &self.member.view;
         let (votes, acknowledgements) =
             (self.storage().votes(&block)?, self.acknowledgements(&block, may_sign)?);
         let checkpoint_votes = self.storage().checkpoint_votes(&block)?;
-        let mut tally = Tally::new(block);
+        let mut tally = self.empty_tally(block);
         tally.restore(view, votes);
         tally.restore_acknowledgements(view, acknowledgements);
         for vote in checkpoint_votes {
@@ -131,7 +139,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     pub fn certificate(&self, outcome: &RecordedMailOutcome) -> Result<Option<QuorumCertificate>, F::Error> {
         let Some(block) = self.storage().block(outcome.sequence)? else { return Ok(None) };
         let votes = self.storage().votes(&block)?;
-        let mut tally = Tally::new(block);
+        let mut tally = self.empty_tally(block);
         tally.restore(&self.member.view, votes);
         Ok(tally.place_of(outcome).and_then(|leaf_index| tally.certificate(&self.member.view, leaf_index)))
     }
