@@ -165,8 +165,8 @@ impl Client {
             };
             tokio::select! {
                 biased;
-                // Polling only serves to end a call to an outdated view early, so concurrent calls may share one poll.
-                () = client.wait_for_newer_view(max_age.max(VIEW_POLL_INTERVAL), VIEW_POLL_INTERVAL) => {}
+                // Polling only serves to end a call to an outdated view early, so it need not follow `max_age`.
+                () = client.wait_for_newer_view(MAX_VIEW_AGE, VIEW_POLL_INTERVAL) => {}
                 result = confirmed_result => if let Some(result) = result {
                     return result;
                 }

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fairpost::client::{self, Client, Options};
 use fairpost::{PostingProof, Protocol};
-use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest, WrongToken};
+use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Far, Honest, WrongToken};
 use fairpost_fixtures::mock_cluster::World;
 
 #[tokio::test]
@@ -28,19 +28,55 @@ async fn a_quorum_proves_when_a_mail_was_posted() {
     assert!(matches!(stranger, client::Error::Stranger { .. }), "{stranger}");
 }
 
+fn client_without_timeouts(world: &World) -> Client {
+    let hour = Duration::from_secs(3600);
+    Client::new(world.trust.clone(), Options { deadline: hour, attempt: hour, ..Options::default() }).unwrap()
+}
+
 #[tokio::test]
 async fn a_posting_in_the_newest_view_waits_for_no_trust_file() {
     let world = World::new();
     *world.withholds_trust.lock().unwrap() = true;
     let _nodes = world.serve([Honest, Honest, Honest, Dead]);
-    let hour = Duration::from_secs(3600);
-    let options = Options { deadline: hour, attempt: hour, ..Options::default() };
-    let client = Client::new(world.trust.clone(), options).unwrap();
-    let mail = world.sealed_mail(Protocol::Cmp2);
+    let (client, mail) = (client_without_timeouts(&world), world.sealed_mail(Protocol::Cmp2));
     let result = tokio::time::timeout(Duration::from_secs(60), client.post(&world.sender, &mail)).await;
     result.expect("the client waits for a trust file").unwrap().verify(&world.trust).unwrap();
     // A second round would end at the servers' own timeout. Only the background poll may ask each of the three.
-    assert!(*world.withheld_trust_requests.lock().unwrap() <= 3);
+    assert!(*world.withheld_trust_requests.borrow() <= 3);
+}
+
+#[tokio::test]
+async fn occasional_postings_request_no_trust_file() {
+    let world = World::new();
+    let _nodes = world.serve([Honest; 4]);
+    let (client, mail) = (client_without_timeouts(&world), world.sealed_mail(Protocol::Cmp2));
+    client.post(&world.sender, &mail).await.unwrap();
+    // Otherwise a request of the first poll could still be on its way.
+    client.latest_trust().await;
+    let poll_interval = Duration::from_secs(1);
+    tokio::time::sleep(poll_interval).await;
+    *world.withholds_trust.lock().unwrap() = true;
+    let started_at = Instant::now();
+    client.post(&world.sender, &mail).await.unwrap();
+    // Any call that lasts longer polls for a newer view.
+    assert!(*world.withheld_trust_requests.borrow() == 0 || started_at.elapsed() >= poll_interval);
+}
+
+#[tokio::test]
+async fn repeated_responses_of_one_member_confirm_no_view() {
+    let world = World::new();
+    let _successor = world.successor();
+    *world.stale_view_claims.lock().unwrap() = 2;
+    *world.withholds_trust.lock().unwrap() = true;
+    // The first node's confirmations are invalid, so the client retries it until the last node has responded.
+    let _nodes = world.serve([WrongToken, Honest, Honest, Far]);
+    let (client, mail) = (client_without_timeouts(&world), world.sealed_mail(Protocol::Cmp2));
+    let mut trust_requests = world.withheld_trust_requests.subscribe();
+    tokio::select! {
+        result = client.post(&world.sender, &mail) => panic!("no second round: {:?}", result.map(drop)),
+        // The background poll accounts for four.
+        _ = trust_requests.wait_for(|count| *count > 4) => {}
+    }
 }
 
 #[tokio::test]
