@@ -11,17 +11,20 @@ from mail_site import Site
 from processes import Report, say
 from servers import Cluster
 from tables import figure, ratio
-from throughput import ROUND_TRIP, STEADY_RATE, distant_cluster
+from throughput import ROUND_TRIP, STEADY_RATE, distant_cluster, with_stage_seconds
 
 
 def cluster_run(build: pathlib.Path, directory: pathlib.Path, arguments: argparse.Namespace) -> Report:
     with Cluster(build, directory).create().running():
         # Both builds get the same load generator.
-        run = Cluster(arguments.binaries, directory).sustained(arguments.clients[-1], arguments.seconds)
+        cluster = Cluster(arguments.binaries, directory)
+        run, stages = with_stage_seconds(cluster, arguments.clients[-1], arguments.seconds)
     return {
         "exchanges/s": run["exchanges_per_second"],
         "% of the bound": 100 * run["share_of_bound"],
         "CPU per server (µs)": 1e6 * mean(node["cpu_seconds_per_exchange"] for node in run["nodes"]),
+        "commands per entry": run["batch"],
+        "witness, serial (µs)": 1e6 * stages["witness serial"],
         "memory (MB)": max(node["resident_bytes"] for node in run["nodes"]) / 1e6,
     }
 

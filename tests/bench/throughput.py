@@ -25,18 +25,24 @@ def four(binaries: pathlib.Path, directory: pathlib.Path, clients: list[int], se
         runs = [cluster.sustained(count, seconds) for count in clients[:-1]]
         # If the test mails ran out, the long run would start again.
         supply = round(2 * LONG * seconds * max((run["exchanges_per_second"] for run in runs), default=1))
-        before = cluster.metrics()
-        runs.append(cluster.sustained(clients[-1], LONG * seconds, "--prepare", supply))
-        first, last = max(zip(before, cluster.metrics(), strict=True), key=lambda pair: pair[1]["fairpost_leading"])
+        long_run, stages = with_stage_seconds(cluster, clients[-1], LONG * seconds, "--prepare", supply)
+    runs.append(long_run)
+    stored = max(map(stored_bytes, cluster.members())) / sum(run["answered"] for run in runs)
+    return {"runs": runs, "stage_seconds": stages, "stored_bytes": stored}
+
+
+def with_stage_seconds(cluster: Cluster, clients: int, seconds: int, *options: object) -> tuple[Report, Report]:
+    """Returns a sustained run, and the CPU time of each of the leader's stages for one exchange."""
+    before = cluster.metrics()
+    run = cluster.sustained(clients, seconds, *options)
+    first, last = max(zip(before, cluster.metrics(), strict=True), key=lambda pair: pair[1]["fairpost_leading"])
     if first.get("fairpost_leader_changes_total") != last.get("fairpost_leader_changes_total"):
         raise Failure("the leader has changed, so its times are unknown")
-    stages = {
-        " ".join(name.split('"')[1::2]): (last[name] - first.get(name, 0)) / runs[-1]["answered"]
+    return run, {
+        " ".join(name.split('"')[1::2]): (last[name] - first.get(name, 0)) / run["answered"]
         for name in last
         if name.startswith("fairpost_stage_cpu_seconds_total")
     }
-    stored = max(map(stored_bytes, cluster.members())) / sum(run["answered"] for run in runs)
-    return {"runs": runs, "stage_seconds": stages, "stored_bytes": stored}
 
 
 def stored_bytes(member: pathlib.Path) -> int:
