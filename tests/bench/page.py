@@ -86,7 +86,8 @@ The rates are **sustained**: the load goes on until all backlogs have
 proofs, votes, unapplied log entries and compactions.
 
 The **bound** is the rate that all cores would reach if they did nothing but the cryptography that the protocol requires
-on all members. It is measured in the same run, and depends on the load because tokens are verified in batches.
+on all members. It is measured before and after each load, so it follows the machine's current speed. It also depends on
+the load, because tokens are verified in batches.
 
 A mail's delivery record takes {four["stored_bytes"] / 1e3:.1f} kB on each server's disk, including all signatures.
 That is under load, when many mails share the votes on one log entry."""
@@ -162,7 +163,7 @@ def cores(run: Report, times: Report) -> str:
     # The next entry waits for these.
     chain = times["order serial"] + times["write serial"] + times["apply serial"] + times["apply parallel"] / CORES
     high = 1 / max(cpu / CORES, chain, times["witness serial"] + times["write serial"])
-    far = min(low, BATCH / (2 * ROUND_TRIP + BATCH * chain))
+    far = BATCH / (2 * ROUND_TRIP + BATCH * chain)
     return f"""## Serial time, and an estimate for {CORES} cores
 
 These stages work on one batch at a time. The table shows their CPU time for one mail on the leader, with
@@ -175,8 +176,8 @@ A mail takes {cpu * 1e6:,.0f} µs on the busiest server, so a stage would limit 
 {cpu / CORES * 1e6:.0f} µs. Servers with {CORES} cores each should deliver between {round(low, -2):,.0f} mails a second,
 if no serial work overlaps with any other (Amdahl's law), and {round(high, -2):,.0f}, if only ordering, writing and
 applying an entry wait for each other. One log entry of at most {BATCH:,} commands and 2 MiB is in flight. If a full one
-takes two round trips, because of flow control, sites that are {ROUND_TRIP * 1e3:.0f} ms apart reach about
-{round(far, -2):,.0f}. **These are estimates, not measurements.** They ignore lock contention, the disk and the
+takes two round trips, because of flow control, sites that are {ROUND_TRIP * 1e3:.0f} ms apart, with that entry's
+serial work, reach at most {round(far, -2):,.0f}. **These are estimates, not measurements.** They ignore lock contention, the disk and the
 network's bandwidth, and assume [enough concurrent requests](../operating/sizing.md#more-cores)."""
 
 
