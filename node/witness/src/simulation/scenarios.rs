@@ -248,7 +248,7 @@ fn a_certificate_is_repeated_despite_a_revocation() {
 }
 
 #[test]
-fn stored_proofs_of_one_entry_share_a_cached_tree() {
+fn stored_proofs_share_a_cached_tree() {
     let stage = Stage::new(FEW_EXCHANGES);
     let mut run = with_steady_clocks(&stage, None);
     run.withdraw_the_first(&[]);
