@@ -4,7 +4,7 @@
 //! was refused, and whether a connection broke before or after the mail's end was sent ([`SmtpFailure`]).
 
 use std::io::{self, Read as _, Seek as _};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -30,6 +30,10 @@ const ENVELOPE_STEPS: [(SmtpStep, u16); 3] =
 const MAX_REPLY_BYTES: usize = 64 << 10;
 /// From the tenth error without a mail in between, Postfix delays each reply by a second (`smtpd_soft_error_limit`).
 const MAX_ERRORS: usize = 8;
+/// How long a connection is reused, as by Postfix's own client. A process that serves a connection across `postfix
+/// reload` keeps the old configuration. If it accepted the connection during the reload, Postfix also counts it as
+/// idle, and starts no other process for that port until the connection closes.
+const REUSE_PERIOD: Duration = Duration::from_secs(300);
 
 /// A mail with its SMTP envelope.
 #[derive(Debug)]
@@ -68,6 +72,7 @@ pub(super) struct Connection<S = Box<dyn Stream>> {
     pending_replies: usize,
     /// How many commands were refused since the last mail was taken.
     refused_commands: usize,
+    pub(super) reusable_until: Instant,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -78,6 +83,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             time_limit,
             pending_replies: 0,
             refused_commands: 0,
+            reusable_until: Instant::now() + REUSE_PERIOD,
         }
     }
 

@@ -4,7 +4,8 @@
 //!
 //! - A mail that Postfix accepted is not submitted again by [`Relay::send`]. If the gateway dies, or the connection
 //!   breaks, at the moment of the reply, the mail is sent again with the same Message-ID.
-//! - There are never more than `relay.connections`: one is opened only with a permit, and only if none is idle.
+//! - There are never more than `relay.connections`: one is opened only with a permit, and only if none is idle
+//!   or in place of one that was closed.
 //! - No address or text can inject an SMTP command or a line (`connection`).
 
 mod connection;
@@ -46,6 +47,7 @@ const INTERACTIVE_RETRY_PERIOD: Duration = Duration::from_secs(20);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(400);
 const MAX_BACKOFF: Duration = Duration::from_secs(4);
 const RESET_TIMEOUT: Duration = Duration::from_secs(5);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why Postfix did not accept a mail.
 #[derive(Debug, thiserror::Error)]
@@ -229,7 +231,7 @@ impl Relay {
     async fn try_send(&self, outgoing: &mut OutgoingMail) -> Result<(), RelayFailure> {
         // The relay may have closed an idle connection. Retrying on a new one is safe as long as the final dot was not
         // sent.
-        if let Some(mut connection) = self.take_idle_connection() {
+        if let Some(mut connection) = self.take_idle_connection().await {
             match connection.send(outgoing).await {
                 Err(SmtpFailure::BeforeEndOfData(_)) => {}
                 Err(SmtpFailure::Refused(reply)) if reply.ends_idle_connection() => {}
@@ -260,8 +262,14 @@ impl Relay {
         result.map_err(|failure| failure.into_relay_failure(self.is_inbound))
     }
 
-    fn take_idle_connection(&self) -> Option<Connection> {
-        self.lock_idle_connections().pop().map(|(connection, _)| connection)
+    /// The most recently used connection. If that is too old, it is closed, and the caller opens its replacement.
+    async fn take_idle_connection(&self) -> Option<Connection> {
+        let (connection, _) = self.lock_idle_connections().pop()?;
+        if Instant::now() < connection.reusable_until {
+            return Some(connection);
+        }
+        drop(tokio::time::timeout(QUIT_TIMEOUT, connection.quit()).await);
+        None
     }
 
     fn lock_idle_connections(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {

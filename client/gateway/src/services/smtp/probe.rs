@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
-use super::{Connection, Error, Relay};
+use super::{Connection, Error, QUIT_TIMEOUT, Relay};
 
 /// The pause between probes, and how long a spare connection is kept.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
@@ -16,7 +16,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 const FIRST_LOGIN_BACKOFF: Duration = Duration::from_secs(100);
 /// Relays throttle or ban a client whose logins keep failing.
 const LOGIN_BACKOFF: Duration = Duration::from_secs(300);
-const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Relay {
     /// Succeeds if a mail was accepted since the last call. Otherwise it probes the relay, or returns `None` before
@@ -55,7 +54,7 @@ impl Relay {
     async fn send_probe(&self, idle_timeout: Duration) -> Result<(), Error> {
         let _permit = self.connection_permits.acquire().await;
         let connection = loop {
-            let Some(mut connection) = self.take_idle_connection() else {
+            let Some(mut connection) = self.take_idle_connection().await else {
                 break self.connect_and_probe(self.timeout).await?;
             };
             if matches!(

@@ -280,6 +280,28 @@ async fn a_probe_replaces_a_dead_connection() {
 }
 
 #[tokio::test]
+async fn mails_and_probes_replace_an_old_connection() {
+    let (relay, mut heard) = server(accept_all).await;
+    let began = Instant::now();
+    relay.send(None, &ben(), mail("a")).await.unwrap();
+    let opened_at = relay.lock_idle_connections()[0].0.reusable_until - Duration::from_secs(300);
+    assert!((began..=Instant::now()).contains(&opened_at));
+    for is_probe in [false, true] {
+        while heard.try_recv().is_ok() {}
+        relay.lock_idle_connections()[0].0.reusable_until = Instant::now();
+        if is_probe {
+            relay.has_accepted_mail.store(false, Ordering::Relaxed);
+            relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
+        } else {
+            relay.send(None, &ben(), mail("b")).await.unwrap();
+        }
+        for expected in [SmtpEvent::Command("QUIT".to_owned()), SmtpEvent::Connection] {
+            assert_eq!(heard.try_recv().unwrap(), expected);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_relay_that_refuses_every_sender_is_down() {
     static HAS_MILTER: AtomicBool = AtomicBool::new(true);
     let (relay, _heard) = server(|command| match HAS_MILTER.load(Ordering::Relaxed) {
