@@ -20,8 +20,10 @@ pub const BEFORE_OPERATOR_IDS: &str = "704580e";
 pub const BEFORE_REINSTATEMENTS: &str = "822a0e8";
 /// The commit of version 0.5.0, whose gateway has no journal.
 pub const BEFORE_JOURNAL: &str = "61fdaeb";
+/// The commit of version 0.6.0, whose servers report no overdue log position.
+pub const BEFORE_OVERDUE_POSITIONS: &str = "6b4504e";
 /// The commit of the latest release.
-pub const LATEST: &str = "6b4504e";
+pub const LATEST: &str = "a4cced0";
 
 /// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]

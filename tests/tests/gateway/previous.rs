@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use fairpost_fixtures::postgres;
 use fairpost_tests::fault_injection::command;
 use fairpost_tests::postfix::MailServer;
-use fairpost_tests::release::{BEFORE_JOURNAL, LATEST, Release};
+use fairpost_tests::release::{BEFORE_JOURNAL, BEFORE_OVERDUE_POSITIONS, LATEST, Release};
 use fairpost_tests::{Cluster, Settings, eventually};
 
 use crate::browser::Browser;
@@ -35,6 +35,12 @@ async fn told(site: &Site, to: &str, words: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_release_works_beside_this_one() {
     Box::pin(run_beside(LATEST, "We have disabled the link", "The provider states that it disabled")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_of_0_6_keeps_working() {
+    let statement = "The provider states that it disabled";
+    Box::pin(run_beside(BEFORE_OVERDUE_POSITIONS, "We have disabled the link", statement)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

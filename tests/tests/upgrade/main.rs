@@ -19,7 +19,8 @@ mod site;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_tests::Cluster;
 use fairpost_tests::release::{
-    BEFORE_CONFIRMATIONS, BEFORE_JOURNAL, BEFORE_OPERATOR_IDS, BEFORE_REINSTATEMENTS, LATEST, Release,
+    BEFORE_CONFIRMATIONS, BEFORE_JOURNAL, BEFORE_OPERATOR_IDS, BEFORE_OVERDUE_POSITIONS,
+    BEFORE_REINSTATEMENTS, LATEST, Release,
 };
 
 use site::ctl;
@@ -28,6 +29,12 @@ use site::ctl;
 async fn servers_change_their_version_under_load() {
     Box::pin(scenarios::versions_change_under_load(Release::from_commit(LATEST).unwrap(), async |_| {}))
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_of_0_6_upgrade_under_load() {
+    let old = Release::from_commit(BEFORE_OVERDUE_POSITIONS).unwrap();
+    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,6 +64,11 @@ async fn servers_of_0_2_upgrade_under_load() {
 #[tokio::test(flavor = "multi_thread")]
 async fn released_clients_outlive_their_servers() {
     Box::pin(clients_outlive_their_servers(LATEST)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_0_6_outlive_their_servers() {
+    Box::pin(clients_outlive_their_servers(BEFORE_OVERDUE_POSITIONS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
