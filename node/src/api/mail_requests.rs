@@ -252,8 +252,7 @@ impl MailRequestService {
         self.contact.decide(verified_request, command).await.inspect(|_| permit.complete())
     }
 
-    /// The verdict, quorum certificate and token from a bundle that another member has sent. They prove the verdict if
-    /// this node's own log cannot.
+    /// The verdict, quorum certificate and token from a bundle or a truncated entry, if the ledger has no such verdict.
     async fn received_bundle(
         &self,
         exchange: &ExchangeId,
@@ -387,9 +386,10 @@ impl Service for MailRequestService {
         let timeout = request_timeout(&request, self.max_request_timeout);
         with_timeout(timeout, async {
             let admitted_request = self.admit_query(Method::Proof, request).await?;
-            if let Some((record, certificate, token)) =
-                self.received_bundle(&admitted_request.verified_request.exchange).await?
-            {
+            // This comes first, because the ledger may have the same verdict in a leaf that no quorum has certified.
+            let outside_ledger =
+                self.contact.collector.proof_outside_ledger(&admitted_request.verified_request.exchange);
+            if let Some((record, certificate, token)) = outside_ledger.await.map_err(error::internal)? {
                 return Ok(Response::new(proof_parts(record, &certificate, token)));
             }
             let Some((record, token)) = self.current_verdict(&admitted_request, Method::Proof).await? else {

@@ -252,7 +252,15 @@ async fn wait_for_verdict(
     window: ConcurrencyWindow,
     source: ClientIpPrefix,
 ) -> Result<VerdictAndToken, Status> {
+    let outside_ledger = contact.collector.received_bundle(&verified_request.exchange).await;
+    if let Some((record, _, token)) = outside_ledger.map_err(error::internal)? {
+        return Ok((record, token));
+    }
     let certified_verdict = async {
+        // A token makes the verdict final, even if the ledger's leaf never gets a certificate.
+        if contact.witness.token(&verified_request.exchange).map_err(error::internal)?.is_some() {
+            return contact.finish(&verified_request.exchange).await;
+        }
         let result = contact.witness.certified(&verified_request.exchange).await;
         result.map_err(error::internal)?;
         contact.finish(&verified_request.exchange).await

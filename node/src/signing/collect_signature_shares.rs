@@ -230,8 +230,8 @@ impl SignatureShareCollector {
         Ok((self.ledger.with_evidence(&outcome)?, token))
     }
 
-    /// Returns the evidence and certificate of a bundle from another member, and the token. They prove the verdict when
-    /// the local log has none, or has a different one without a token.
+    /// Returns the evidence and certificate of a bundle or of a truncated entry, and the token. They prove the verdict
+    /// when the local log has none, or has a different one without a token.
     pub async fn received_bundle(
         &self,
         id: &ExchangeId,
@@ -241,9 +241,7 @@ impl SignatureShareCollector {
         {
             return Ok(None);
         }
-        let Some((record, certificate)) = self.witness.handed_over(id)? else { return Ok(None) };
-        let token = self.replication.token(id, record.leaf.verdict).await?;
-        Ok(token.map(|token| (record, certificate, token)))
+        self.proof_outside_ledger(id).await
     }
 
     /// Waits until the exchange is certified here, and meanwhile requests shares from enough members for a quorum.

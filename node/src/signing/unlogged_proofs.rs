@@ -1,4 +1,4 @@
-//! The proofs that a member has from bundles alone, as after a fork. An export of its log lacks them.
+//! The proofs that a member has only in bundles or truncated entries, as after a fork. An export of its log lacks them.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::store::Ledger;
 pub(crate) struct UnloggedProofs(BTreeMap<Vec<u8>, ExchangeId>);
 
 impl UnloggedProofs {
-    /// Finds the proofs that exist only in quorum certificate bundles, and whose retention period has not ended.
+    /// Finds those whose retention period has not ended by `now`.
     pub(crate) fn find(witness: &SigningHandle, ledger: &Ledger, now: Timestamp) -> Result<Self, Error> {
         let (mut by_cursor, retention) = (BTreeMap::new(), witness.member().view.parameters().retention);
-        for id in witness.bundled_exchanges()? {
+        for id in witness.bundled_exchanges()?.into_iter().chain(witness.0.store().all_left()?) {
             if let Some(outcome) = ledger.standing(&id)?
                 && ledger.token(&id, outcome.verdict)?.is_some()
                 && witness.can_show(&outcome)?
@@ -30,6 +30,10 @@ impl UnloggedProofs {
             }
         }
         Ok(Self(by_cursor))
+    }
+
+    pub(crate) fn exchanges(&self) -> impl Iterator<Item = &ExchangeId> {
+        self.0.values()
     }
 
     /// About `target_bytes` of verdict records from `cursor` on, and the next cursor, which is empty at the end.

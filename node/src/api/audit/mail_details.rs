@@ -1,9 +1,12 @@
 //! The details of one exchange, as stored on this server.
 
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage};
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::evidence_log::{Entry, VerdictRecord};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::vote::QuorumCertificate;
 use tonic::Status;
 
 use super::{AuditDataSources, ledger_replaced_error, verdict_code};
@@ -43,11 +46,63 @@ pub(super) fn details(
         details.token_verdict = verdict_code(verdict);
     }
     details.set_stage(stage);
+    // A proof outside the ledger comes last, because the last round is taken for the mail's verdict.
+    if !(stage == ExchangeStage::Decided && details.rounds.iter().any(|round| round.certified))
+        && let Some(record) = source.witness.verdict_record(id).map_err(internal)?
+        && record.certificate.is_some()
+    {
+        add_record(&mut details, record, source.view.members(), None, with_addresses);
+    }
     Ok(details)
 }
 
+/// Adds a verdict that has its token, as a round. `log_position` is its entry and its index in that, if it has any.
+pub(super) fn add_record(
+    details: &mut ExchangeDetails,
+    record: VerdictRecord,
+    members: &[Member],
+    log_position: Option<&(Entry, usize)>,
+    with_addresses: bool,
+) {
+    let leaf = record.leaf;
+    let certificate = record.certificate.as_deref().and_then(|bytes| QuorumCertificate::parse(bytes).ok());
+    let mut round = ExchangeRound {
+        round: leaf.round.get(),
+        verdict: verdict_code(leaf.verdict),
+        leaf: leaf.hash().as_bytes().to_vec(),
+        recorded_millis: leaf.time.millis(),
+        ordered_millis: leaf.time.millis(),
+        certified: certificate.is_some(),
+        ..ExchangeRound::default()
+    };
+    if let Some((entry, leaf_index)) = log_position {
+        (round.index, round.sequence) = (entry.first() + *leaf_index as u64, entry.sequence);
+        round.ordered_millis = entry.time.millis();
+    }
+    for member in members {
+        let is_in_certificate = certificate
+            .iter()
+            .flat_map(QuorumCertificate::votes)
+            .any(|vote| *vote.signer() == member.key_id());
+        let has_voted_for_leaf = log_position.and_then(|(entry, leaf_index)| {
+            Some(entry.votes.iter().find(|ballot| *ballot.vote.signer() == member.key_id())?.has(*leaf_index))
+        });
+        let names = match has_voted_for_leaf.or(is_in_certificate.then_some(true)) {
+            Some(true) => &mut round.voters,
+            Some(false) => &mut round.abstained,
+            None => &mut round.missing,
+        };
+        names.push(member.name.clone());
+    }
+    details.rounds.push(round);
+    details.set_stage(ExchangeStage::Decided);
+    (details.token_verdict, details.epoch) = (verdict_code(leaf.verdict), Some(record.epoch));
+    let nro = record.nro.unwrap_or_default();
+    fill_from_evidence(details, &nro, record.evidence.as_deref(), record.dropped, with_addresses);
+}
+
 /// Fills in `details` from the parties' signed statements, unless those have been deleted.
-pub(super) fn fill_from_evidence(
+fn fill_from_evidence(
     details: &mut ExchangeDetails,
     nro: &[u8],
     evidence: Option<&[u8]>,

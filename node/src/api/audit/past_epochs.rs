@@ -1,14 +1,14 @@
 //! Serves past epochs to auditors, from the history store.
 
-use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage, ExportEvidenceRequest};
+use fairpost_api::v1::{ExchangeDetails, ExportEvidenceRequest};
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{Entry, Header, frame};
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::vote::QuorumCertificate;
 use tonic::Status;
 
 use super::export::{CHUNK_BYTES, LogChunkReader, requested_range};
-use super::mail_details::fill_from_evidence;
-use super::{ledger_replaced_error, verdict_code};
+use super::ledger_replaced_error;
+use super::mail_details::add_record;
 use crate::api::error::{self, internal};
 use crate::history_replication;
 use crate::host::clock;
@@ -125,52 +125,12 @@ pub(super) fn details(
     with_addresses: bool,
 ) -> Result<Option<ExchangeDetails>, Status> {
     let Some(record) = history.find_best(id).map_err(internal)? else { return Ok(None) };
-    let leaf = record.leaf;
+    let log_position = history.store().map(|store| store.entry_with(id, record.epoch));
+    let log_position = log_position.transpose().map_err(internal)?.flatten();
+    let mut details =
+        ExchangeDetails { server_time_millis: clock::now().millis(), ..ExchangeDetails::default() };
     let trust = history.trust();
-    let certificate = record.certificate.as_deref().and_then(|bytes| QuorumCertificate::parse(bytes).ok());
-    let mut round = ExchangeRound {
-        round: leaf.round.get(),
-        verdict: verdict_code(leaf.verdict),
-        leaf: leaf.hash().as_bytes().to_vec(),
-        recorded_millis: leaf.time.millis(),
-        ordered_millis: leaf.time.millis(),
-        certified: certificate.is_some(),
-        ..ExchangeRound::default()
-    };
-    let log_position = history
-        .store()
-        .map(|store| store.entry_with(id, record.epoch))
-        .transpose()
-        .map_err(internal)?
-        .flatten();
-    if let Some((entry, leaf_index)) = &log_position {
-        (round.index, round.sequence) = (entry.first() + *leaf_index as u64, entry.sequence);
-        round.ordered_millis = entry.time.millis();
-    }
-    for member in trust.view_of(record.epoch).into_iter().flat_map(|view| view.members()) {
-        let is_in_certificate = certificate
-            .iter()
-            .flat_map(QuorumCertificate::votes)
-            .any(|vote| *vote.signer() == member.key_id());
-        let has_voted_for_leaf = log_position.as_ref().and_then(|(entry, leaf_index)| {
-            Some(entry.votes.iter().find(|ballot| *ballot.vote.signer() == member.key_id())?.has(*leaf_index))
-        });
-        let names = match has_voted_for_leaf.or(is_in_certificate.then_some(true)) {
-            Some(true) => &mut round.voters,
-            Some(false) => &mut round.abstained,
-            None => &mut round.missing,
-        };
-        names.push(member.name.clone());
-    }
-    let mut details = ExchangeDetails {
-        stage: ExchangeStage::Decided.into(),
-        rounds: vec![round],
-        token_verdict: verdict_code(leaf.verdict),
-        server_time_millis: clock::now().millis(),
-        epoch: Some(record.epoch),
-        ..ExchangeDetails::default()
-    };
-    let (nro, evidence) = (record.nro.unwrap_or_default(), record.evidence);
-    fill_from_evidence(&mut details, &nro, evidence.as_deref(), record.dropped, with_addresses);
+    let members = trust.view_of(record.epoch).map_or(&[][..], View::members);
+    add_record(&mut details, record, members, log_position.as_ref(), with_addresses);
     Ok(Some(details))
 }

@@ -1,4 +1,4 @@
-//! Makes the token of a certified exchange that a fork has taken out of the ledger.
+//! Proves a certified exchange that a fork has taken out of the ledger, and makes its token.
 //!
 //! The ledger rejects the resubmitted request if a party's certificate has expired or been revoked since. Shares need
 //! only the quorum certificate, however (test `a_truncated_verdict_is_proved_without_the_ledger`).
@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::vote::QuorumCertificate;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::task::spawn_blocking;
@@ -13,13 +14,28 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::{Error, MemberReply, SignatureShareCollector, require_verdict};
+use crate::ledger::DecidedMailRecord;
 use crate::signing::combine_signature_shares::SignatureSharesByMember;
+use crate::store::VerifiedThresholdSignature;
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a failed attempt keeps the next from starting.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 impl SignatureShareCollector {
+    /// The proof from a bundle or from a truncated entry, whatever the ledger records for the exchange.
+    pub(crate) async fn proof_outside_ledger(
+        &self,
+        id: &ExchangeId,
+    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate, VerifiedThresholdSignature)>, Error> {
+        for (record, certificate) in self.witness.stored_state().certified_outside_ledger(id)? {
+            if let Some(token) = self.replication.token(id, record.leaf.verdict).await? {
+                return Ok(Some((record, certificate, token)));
+            }
+        }
+        Ok(None)
+    }
+
     /// An attempt to make the token of a certified exchange that the ledger lacks, to be run in the background. `None`
     /// while another is running, so that a polling client adds no work.
     pub(crate) fn attempt_outside_ledger(&self, exchange: ExchangeId) -> Option<BoxFuture<'static, ()>> {

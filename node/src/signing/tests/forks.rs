@@ -16,7 +16,7 @@ use crate::signing::unlogged_proofs::UnloggedProofs;
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.
-    async fn fork(&self, groups: &[(&[usize], (u8, Verdict))]) {
+    pub(super) async fn fork(&self, groups: &[(&[usize], (u8, Verdict))]) {
         let mut ordering = self.net.ordering.lock().await;
         let before = ordering.take().unwrap_or_else(LedgerState::empty);
         let index = self.net.see(after(10));
@@ -382,62 +382,4 @@ async fn a_member_in_an_earlier_round_gives_its_share_for_a_later_bundle() {
     );
     let again = peer::wait_for_share_or_token(witness, exchange).await;
     assert_eq!(again.verdict, u32::from(Verdict::Released.code()), "without being handed it again");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_truncated_verdict_is_proved_without_the_ledger() {
-    let cluster = Cluster::start().await;
-    cluster.set(Fault::Lost, &[3]);
-    cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released))]).await;
-    let exchange = cluster.world.exchange(1);
-    cluster.certified(&[1, 2], &exchange).await;
-    cluster.set(Fault::Lost, &[0, 3]);
-    for Member { ledger, store, .. } in &cluster.members[1..3] {
-        let (block, exchanges) = (ledger.block(1).unwrap().unwrap(), ledger.rounds(&exchange).unwrap());
-        let left =
-            ForkedLogEntry { block, seen: after(10), exchanges, openings: Vec::new(), commands: Vec::new() };
-        store.leave(&[left]).await.unwrap();
-        ledger.undo(0, Bytes::from_static(b"position")).await.unwrap();
-    }
-    cluster.set(Fault::Lost, &[0]);
-    let collector = &cluster.members[1].collector;
-    assert!(collector.received_bundle(&exchange).await.unwrap().is_none());
-    let attempts = [(); 2].map(|()| collector.attempt_outside_ledger(exchange));
-    assert_eq!(attempts.map(|attempt| attempt.is_some()), [true, false]);
-    collector.finish_outside_ledger(exchange).await.unwrap();
-    let (record, certificate, _) = collector.received_bundle(&exchange).await.unwrap().unwrap();
-    assert_eq!(record.command(), cluster.world.command(1, Verdict::Released));
-    certificate.check(&cluster.world.view).unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn proofs_outside_the_log_come_in_pages() {
-    let cluster = Cluster::start().await;
-    let Member { ledger, witness, store, .. } = &cluster.members[0];
-    cluster.fork(&[(&[0, 1, 2, 3], (1, Verdict::Released))]).await;
-    cluster.certified(&[0], &cluster.world.exchange(1)).await;
-    for (number, time) in [(1, 10), (2, 12), (3, 11)] {
-        let (world, exchange) = (&cluster.world, cluster.world.exchange(number));
-        let ClientCommand { verdict, nro, evidence } = world.command(number, Verdict::Released);
-        let mut leaf = world.leaf(1, verdict, after(time));
-        (leaf.exchange, leaf.nro, leaf.evidence) =
-            (exchange, Digest::of(&nro), evidence.as_deref().map(Digest::of));
-        let certificate = world.certificate(leaf, &[1, 2, 3]);
-        let bundle = QuorumCertificateBundle::new(&world.view, certificate, nro, evidence, Vec::new());
-        store.take_over(&[bundle.unwrap()]).await.unwrap();
-        ledger.put_token(&exchange, verdict, &world.token(&exchange, verdict)).await.unwrap();
-    }
-    let (listing, mut cursor) = (UnloggedProofs::find(witness, ledger, after(12)).unwrap(), Vec::new());
-    for number in [3, 2] {
-        let (page, next) = listing.page(witness, &cursor, 1).unwrap();
-        assert_eq!(
-            page,
-            [witness.verdict_record(&cluster.world.exchange(number)).unwrap().unwrap().to_bytes()]
-        );
-        cursor = next;
-    }
-    assert!(cursor.is_empty());
-    let later = after(11).plus(cluster.world.view.parameters().retention);
-    let retained = UnloggedProofs::find(witness, ledger, later).unwrap();
-    assert_eq!(retained.page(witness, &[], usize::MAX).unwrap().0.len(), 1);
 }

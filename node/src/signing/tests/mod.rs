@@ -4,6 +4,7 @@ mod cluster;
 mod convictions;
 mod forks;
 mod ledgers;
+mod outside_ledger;
 mod revocations;
 mod rounds;
 mod shares;

@@ -12,6 +12,20 @@ use crate::ledger::DecidedMailRecord;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::signing::engine::{LOG_TARGET, SignedMessageRebuilder, Storage};
 
+/// A record, with the quorum certificate for its leaf.
+type CertifiedRecord = (DecidedMailRecord, QuorumCertificate);
+
+/// Makes a record of the certificate's leaf, if its evidence is among `commands`. The leaf has no position in this
+/// member's log, so its sequence and index are 0.
+fn with_unlogged_record(
+    certificate: QuorumCertificate,
+    commands: &[ClientCommand],
+) -> Option<CertifiedRecord> {
+    let leaf = *certificate.leaf();
+    let ClientCommand { nro, evidence, .. } = find_leaf_evidence(&leaf, commands)?;
+    Some((DecidedMailRecord { leaf, sequence: 0, place: 0, nro, evidence, dropped: None }, certificate))
+}
+
 impl<F: Storage> SignedMessageRebuilder<F> {
     /// Whether the token for the exchange's current verdict is stored here.
     pub(crate) fn has_token(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
@@ -46,18 +60,23 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         exchange: &ExchangeId,
     ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, F::Error> {
         let Some(certificate) = self.storage().received_bundle(exchange)? else { return Ok(None) };
-        let leaf = *certificate.leaf();
-        let command = find_leaf_evidence(&leaf, &self.storage().bundle_evidence(exchange)?);
-        // The leaf has no position in this member's log, so its sequence and index are 0.
-        let to_record = |ClientCommand { nro, evidence, .. }| DecidedMailRecord {
-            leaf,
-            sequence: 0,
-            place: 0,
-            nro,
-            evidence,
-            dropped: None,
-        };
-        Ok(command.map(|command| (to_record(command), certificate)))
+        Ok(with_unlogged_record(certificate, &self.storage().bundle_evidence(exchange)?))
+    }
+
+    /// The exchange's record and highest quorum certificate, if a truncation or reset has taken it out of the ledger.
+    fn truncated_record(&self, id: &ExchangeId) -> Result<Option<CertifiedRecord>, F::Error> {
+        if self.storage().left(id)?.is_empty() || self.storage().held(id)?.is_none() {
+            return Ok(None);
+        }
+        match self.find_highest_certificate(id, &self.storage().rounds(id)?, false)? {
+            Ok(Some(certificate)) => Ok(with_unlogged_record(certificate, &self.evidence(id)?)),
+            Ok(None) | Err(_) => Ok(None),
+        }
+    }
+
+    /// The exchange's certified records that do not depend on the ledger: a bundle's, and a truncated entry's.
+    pub fn certified_outside_ledger(&self, id: &ExchangeId) -> Result<Vec<CertifiedRecord>, F::Error> {
+        Ok(self.handed_over(id)?.into_iter().chain(self.truncated_record(id)?).collect())
     }
 
     /// Whether a quorum certificate of this epoch is stored here. Each of this member's shares rests on one.
@@ -90,9 +109,8 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         if let Some(ledger_record) = self.storage().exchange(id)? {
             candidates.push((self.proving_certificate(&ledger_record)?, ledger_record));
         }
-        candidates.extend(
-            self.handed_over(id)?.map(|(bundle_record, certificate)| (Some(certificate), bundle_record)),
-        );
+        let outside_ledger = self.certified_outside_ledger(id)?.into_iter();
+        candidates.extend(outside_ledger.map(|(record, certificate)| (Some(certificate), record)));
         candidates.sort_by_key(|(certificate, _)| certificate.is_none());
         for (certificate, record) in candidates {
             if let Some(token) = self.storage().token(id, record.leaf.verdict)? {
