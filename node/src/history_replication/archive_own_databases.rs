@@ -21,6 +21,7 @@ use crate::host::background_work;
 use crate::ledger::AppliedEntryRecord;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::handover::EpochHandover;
+use crate::signing::unlogged_proofs::UnloggedProofs;
 use crate::signing::vote_tally::Tally;
 use crate::signing::{self, signature_replication};
 use crate::store::{
@@ -95,9 +96,19 @@ impl OpenDatabases {
     /// Whether the ledger is complete. One that lacks entries on which this member has voted was lost and is not
     /// restored yet.
     pub(crate) fn has_complete_ledger(&self) -> bool {
+        self.is_intact_with_votes_until(self.ledger.last())
+    }
+
+    /// Whether each entry on which this member has voted is in its ledger, or was saved by a truncation. A log that an
+    /// attacker has stopped never grows back.
+    pub(super) fn has_all_voted_entries(&self) -> bool {
+        self.is_intact_with_votes_until(self.ledger.last().max(self.witness.truncated_until()))
+    }
+
+    fn is_intact_with_votes_until(&self, sequence: u64) -> bool {
         !self.is_damaged()
             && !self.witness.has_lost_store()
-            && self.witness.voted().is_ok_and(|last_voted| last_voted <= self.ledger.last())
+            && self.witness.voted().is_ok_and(|last_voted| last_voted <= sequence)
     }
 
     /// Ends the epoch for a member that has missed the hand-over, or whose epoch had no quorum for it.
@@ -139,13 +150,17 @@ impl OpenDatabases {
         Ok(entries)
     }
 
-    /// Verdicts from forks that this member's log lacks, for which other members have sent it the quorum certificate.
-    fn records_from_forks(&self) -> Result<Vec<VerdictRecord>, Error> {
-        let mut records = Vec::new();
-        for id in self.witness.bundled_exchanges()? {
-            records.extend(self.witness.verdict_record(&id)?);
+    /// Archives the proofs that this member's log lacks.
+    fn archive_unlogged_proofs(&self, store: &store::PastEpochStore) -> Result<(), Error> {
+        let proofs = UnloggedProofs::find(&self.witness, &self.ledger, Timestamp::EPOCH)?;
+        let mut records = proofs.exchanges().filter_map(|id| self.witness.verdict_record(id).transpose());
+        loop {
+            let batch: Vec<VerdictRecord> = records.by_ref().take(BATCH_SIZE).collect::<Result<_, _>>()?;
+            if batch.is_empty() {
+                return Ok(());
+            }
+            store.put_records(&self.view, batch)?;
         }
-        Ok(records)
     }
 }
 
@@ -164,7 +179,7 @@ impl HistoryReplicator {
             .await
             .map_err(io::Error::from)??;
         let epoch = engine.view.epoch();
-        let is_complete = engine.has_complete_ledger();
+        let is_complete = engine.has_all_voted_entries();
         engine.copies.check_all().await?;
         self.check_disk_space()?;
         // Do not link again after damage: the damaged link shared its files with this ledger.
@@ -200,7 +215,7 @@ impl HistoryReplicator {
                     entries.last().map(|last| last.entry.sequence + 1).filter(|next| *next <= last_sequence);
                 store.put_entries(&engine.view, AppendPolicy::From(&engine.name), entries)?;
                 if next.is_none() {
-                    store.put_records(&engine.view, engine.records_from_forks()?)?;
+                    engine.archive_unlogged_proofs(&store)?;
                     // Flush now, because the ledger may be deleted next.
                     store.database().flush_logs()?;
                 }

@@ -304,7 +304,7 @@ impl HistoryReplicator {
         let state = match (stored_state.completeness, &engine) {
             (EpochImportStatus::Complete, _) if !self.is_damaged(epoch) => HoldingState::Archived,
             (_, Some(engine)) if !engine.has_ended() => HoldingState::HandingOver,
-            (_, Some(engine)) if engine.has_complete_ledger() => HoldingState::InLedger,
+            (_, Some(engine)) if engine.has_all_voted_entries() => HoldingState::InLedger,
             _ if fetch_progress.is_some() => HoldingState::Fetching,
             (EpochImportStatus::Unfinished, _) if self.is_in_legacy_archive(epoch) => HoldingState::InLedger,
             (EpochImportStatus::Unfinished, _) => HoldingState::Missing,

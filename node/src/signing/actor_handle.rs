@@ -530,6 +530,11 @@ impl SigningHandle {
         self.0.storage().last_chosen()
     }
 
+    /// See [`Store::find_truncated_entries`](super::store::Store::find_truncated_entries).
+    pub(crate) fn truncated_until(&self) -> u64 {
+        self.0.store().truncated_until()
+    }
+
     /// The size of the longest evidence log that this server has signed.
     pub(crate) fn signed_log_size(&self) -> Result<u64, Error> {
         Ok(self.0.store().log()?.map_or(0, |log| log.size))

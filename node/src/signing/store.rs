@@ -38,6 +38,7 @@ mod quorum_certificates;
 mod revocations;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose::Signed as Cose;
@@ -110,6 +111,8 @@ const UNSUCCESSFUL_TRUNCATIONS: &[u8] = b"left in vain";
 const EVIDENCE_KEPT_FROM: &[u8] = b"kept from";
 /// Key prefix, followed by a digest, for operators' commands from truncated forks, and confirmed revocations.
 const COMMAND_PREFIX: &[u8] = b"left command ";
+/// Present once all revocations of a complete ledger have been copied to this store.
+const REVOCATIONS_COPIED: &[u8] = b"revocations copied";
 /// Present once this server has found out that its data was rolled back.
 const ROLLED_BACK: &[u8] = b"rolled back";
 
@@ -183,6 +186,7 @@ pub struct Store {
     latest_signatures: Arc<Mutex<LatestSignatures>>,
     checkpoint: Arc<forked_log_entries::LastCheckpoint>,
     resubmissions: Arc<previous_epoch::MailsAwaitingResubmission>,
+    truncated_until: Arc<AtomicU64>,
 }
 
 impl Store {
@@ -214,8 +218,8 @@ impl Store {
         writer: WriterHandle,
         share: &mut dyn KeyShareProvider,
     ) -> Result<(Self, SigningState), Error> {
-        let (latest_signatures, checkpoint, resubmissions) = Default::default();
-        let store = Self { database, writer, latest_signatures, checkpoint, resubmissions };
+        let (latest_signatures, checkpoint, resubmissions, truncated_until) = Default::default();
+        let store = Self { database, writer, latest_signatures, checkpoint, resubmissions, truncated_until };
         store.restore_latest_signatures()?;
         store.restore_checkpoint()?;
         if store.database.is_stand_in() {

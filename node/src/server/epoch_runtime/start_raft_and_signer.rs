@@ -322,6 +322,17 @@ async fn recover_stores(
         );
     }
     witness.restore_revocations(ledger)?;
+    let prepare_for_handover = async {
+        witness.find_truncated_entries(ledger)?;
+        if databases.space.write_policy() == LowDiskWritePolicy::All && !databases.witness.is_stand_in() {
+            witness.copy_revocations_once(ledger).await?;
+        }
+        Ok::<_, signing::store::Error>(())
+    };
+    // Damage must not prevent the start. Without this step, a short ledger merely counts as incomplete.
+    if let Err(error) = prepare_for_handover.await {
+        warn!(%error, "cannot check which log entries and revocations this server has outside its ledger");
+    }
     Ok(Stores { log, witness, signing_state, era_start })
 }
 

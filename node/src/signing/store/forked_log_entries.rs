@@ -18,7 +18,7 @@ use super::{
     damaged, parse_round, put_receipt, round_key,
 };
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
-use crate::store::{Durability, ScanOrder, WriteOps};
+use crate::store::{Durability, Ledger, ScanOrder, WriteOps};
 
 const OPENING_DESCRIPTION: &str = "a voting round from a truncated fork";
 
@@ -205,6 +205,55 @@ impl Store {
         block.map_err(|error| Error::Damaged(error.to_string()))
     }
 
+    /// Finds out, at a start, whether the entries on which this server has voted beyond its ledger were all truncated.
+    /// Then nothing is missing here, whereas a lost ledger has taken evidence and tokens with it.
+    pub(crate) fn find_truncated_entries(&self, ledger: &Ledger) -> Result<(), Error> {
+        let last_voted = self.last_chosen()?;
+        // Begin with the newest entry, which shows a lost ledger at once.
+        for sequence in (ledger.last().saturating_add(1)..=last_voted).rev() {
+            if !self.was_truncated(sequence, ledger)? {
+                return Ok(());
+            }
+        }
+        if last_voted > ledger.last() {
+            self.truncated_until.store(last_voted, Ordering::SeqCst);
+        }
+        Ok(())
+    }
+
+    /// The last entry that [`Self::find_truncated_entries`] has found; 0 if none.
+    pub(crate) fn truncated_until(&self) -> u64 {
+        self.truncated_until.load(Ordering::SeqCst)
+    }
+
+    /// Whether a block of this sequence is saved with its revocations and evidence. A token stands for evidence that
+    /// was erased.
+    fn was_truncated(&self, sequence: u64, ledger: &Ledger) -> Result<bool, Error> {
+        let is_saved = |block: AppliedEntryRecord| {
+            for leaf in &block.leaves {
+                if self.left(&leaf.exchange)?.is_empty()
+                    && ledger.token(&leaf.exchange, leaf.verdict)?.is_none()
+                {
+                    return Ok(false);
+                }
+            }
+            for revocation in block.revocations {
+                if self.database.get(META, command_key(&Command::Revoke(revocation).to_bytes()))?.is_none() {
+                    return Ok(false);
+                }
+            }
+            Ok::<_, Error>(true)
+        };
+        for row in self.database.prefix(SAVED_BLOCKS, &sequence.to_be_bytes(), ScanOrder::Ascending)? {
+            if is_saved(
+                AppliedEntryRecord::parse(&row?.1).map_err(|error| Error::Damaged(error.to_string()))?,
+            )? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// The evidence for an exchange from truncated forks.
     pub fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
         let records = self.database.prefix(FORK_EVIDENCE, exchange.as_bytes(), ScanOrder::Ascending)?;
@@ -256,8 +305,12 @@ impl Store {
 
 pub(super) fn put_commands(ops: &mut WriteOps, commands: impl Iterator<Item = Command>) {
     for bytes in commands.map(|command| command.to_bytes()) {
-        ops.put(META, [COMMAND_PREFIX, Digest::of(&bytes).as_bytes()].concat(), bytes);
+        ops.put(META, command_key(&bytes), bytes);
     }
+}
+
+fn command_key(command: &[u8]) -> Vec<u8> {
+    [COMMAND_PREFIX, Digest::of(command).as_bytes()].concat()
 }
 
 pub(super) fn put_openings(ops: &mut WriteOps, openings: &[NewRoundJustification]) {

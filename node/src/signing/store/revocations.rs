@@ -5,7 +5,7 @@ use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::ApprovedRevocation;
 
 use super::forked_log_entries::put_commands;
-use super::{Error, Store};
+use super::{Error, META, REVOCATIONS_COPIED, Store};
 use crate::store::{Durability, Ledger, WriteOps};
 
 impl Store {
@@ -31,6 +31,26 @@ impl Store {
         Ok(())
     }
 
+    /// Keeps all revocations of the ledger, at the first start at which it is complete or merely truncated. From then
+    /// on this server's list counts in a reconfiguration, however short a fork or a crash leaves the ledger.
+    pub(crate) async fn copy_revocations_once(&self, ledger: &Ledger) -> Result<(), Error> {
+        if self.database.get(META, REVOCATIONS_COPIED)?.is_some()
+            || self.last_chosen()? > ledger.last().max(self.truncated_until())
+        {
+            return Ok(());
+        }
+        let mut revocations = Vec::new();
+        for certificate in ledger.revocation_dates()?.into_keys() {
+            revocations.extend(ledger.revocation(&certificate)?.map(|revocation| (certificate, revocation)));
+        }
+        self.keep_revocations(ledger, revocations).await?;
+        let mut ops = WriteOps::new();
+        ops.put(META, REVOCATIONS_COPIED, Vec::new());
+        self.writer.write(ops, Durability::Synced).await?;
+        ledger.tenure().revocations().mark_confirmations_synced();
+        Ok(())
+    }
+
     /// Puts the stored revocations into force at start-up. They are stored among the commands of truncated forks.
     pub fn restore_revocations(&self, ledger: &Ledger) -> Result<(), Error> {
         let in_force = ledger.tenure().revocations();
@@ -40,6 +60,9 @@ impl Store {
                 .map_err(|error| Error::Damaged(error.to_string()))?;
             in_force.record(parsed.revocation().certificate, &approved_revocation, 0);
             in_force.keep(parsed.revocation().certificate, approved_revocation.into());
+        }
+        if self.database.get(META, REVOCATIONS_COPIED)?.is_some() {
+            in_force.mark_confirmations_synced();
         }
         Ok(())
     }

@@ -4,14 +4,17 @@
 //! any `q` closings include that certificate, or a higher one for the same verdict.
 
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::log_entry::Command;
+use fairpost_proto::log_entry::{ClientCommand, Command};
+use fairpost_proto::vote::QuorumCertificate;
 
 use crate::epoch::tenure::{HandoverStage, InheritedMailStatus};
-use crate::records::{evidence_rank, find_leaf_evidence, is_final};
+use crate::records::{evidence_rank, find_leaf_evidence, is_erasable, is_final};
 use crate::signing::engine::{SigningEngine, Storage};
-use crate::signing::persistent_state::{PreviousEpochMailState, SigningState, UndecidedMailState};
+use crate::signing::persistent_state::{
+    PreviousEpochMailState, QuorumCertificateLocation, SigningState, UndecidedMailState,
+};
 
 /// One member's final report on an exchange, encoded and unverified. Empty bytes stand for nothing.
 #[derive(Clone, Debug, Default)]
@@ -75,18 +78,25 @@ impl<F: Storage> SigningEngine<F> {
         let record = record.map(|record| record.to_bytes()).unwrap_or_default();
         // A token alone would let the next epoch stop looking for its certificate.
         let Some(inherited_state) = inherited_state else { return Ok(None) };
-        let UndecidedMailState { certificate, receipt, evidence } =
+        let UndecidedMailState { certificate, receipt, mut evidence } =
             self.undecided(exchange, &self.stored_state.storage().rounds(exchange)?)?;
-        // A crash can take the evidence out of the ledger until Raft applies it again. The next epoch asks only once.
-        let certificate_location = self.stored_state.storage().held(exchange)?;
-        let is_ledger_behind = certificate_location
-            .is_some_and(|location| location.sequence > self.stored_state.storage().last());
-        if is_ledger_behind
-            && certificate
-                .as_ref()
-                .is_some_and(|certificate| find_leaf_evidence(certificate.leaf(), &evidence).is_none())
+        // A crash can take the evidence out of the ledger, and a stopped Raft group never applies it again. The next
+        // epoch asks only once.
+        if let Some(certificate) = &certificate
+            && find_leaf_evidence(certificate.leaf(), &evidence).is_none()
+            && let Some(location) = self.stored_state.storage().held(exchange)?
+            && location.sequence > self.stored_state.storage().last()
         {
-            return Ok(None);
+            let retention = self.stored_state.member.view.parameters().retention;
+            if is_erasable(certificate.leaf().time, retention, self.now.clock) {
+                if let Some(record) = self.erased_record(certificate)? {
+                    return Ok(Some(Closing { record: record.to_bytes(), ..Default::default() }));
+                }
+            } else if let Some(command) = self.evidence_in_raft_log(certificate.leaf(), &location)? {
+                evidence.push(command);
+            } else {
+                return Ok(None);
+            }
         }
         Ok(Some(Closing {
             record,
@@ -101,6 +111,41 @@ impl<F: Storage> SigningEngine<F> {
                 .map_or(0, VotingRound::get),
             is_blocked: inherited_state.is_blocked,
             since_millis: inherited_state.since.millis(),
+        }))
+    }
+
+    /// The evidence for a certified leaf, if the Raft log still has the entry in which it was certified.
+    fn evidence_in_raft_log(
+        &self,
+        leaf: &Leaf,
+        location: &QuorumCertificateLocation,
+    ) -> Result<Option<ClientCommand>, F::Error> {
+        let storage = self.stored_state.storage();
+        let block = storage.left_block(location.sequence, &location.entry)?;
+        let Some(entry) = block.and_then(|block| storage.entry(block.index)) else { return Ok(None) };
+        let commands = entry.commands.into_iter().filter_map(|command| match command {
+            Command::Party(command) => Some(command),
+            Command::Round(opening) => {
+                let evidence = opening.evidence(leaf.verdict).map(<[u8]>::to_vec);
+                Some(ClientCommand { verdict: leaf.verdict, nro: opening.nro, evidence })
+            }
+            Command::Upgrade(_) | Command::Revoke(_) => None,
+        });
+        Ok(find_leaf_evidence(leaf, &commands.collect::<Vec<_>>()))
+    }
+
+    /// The record of a verdict whose retention period has ended, if its token is here. A reset can undo an entry whose
+    /// evidence is already erased.
+    fn erased_record(&self, certificate: &QuorumCertificate) -> Result<Option<VerdictRecord>, F::Error> {
+        let (leaf, view) = (*certificate.leaf(), &self.stored_state.member.view);
+        Ok(self.stored_state.storage().token(&leaf.exchange, leaf.verdict)?.map(|token| VerdictRecord {
+            epoch: view.epoch(),
+            leaf,
+            nro: None,
+            evidence: None,
+            dropped: Some(leaf.time.plus(view.parameters().retention)),
+            certificate: Some(certificate.to_bytes()),
+            token,
         }))
     }
 

@@ -55,6 +55,8 @@ pub struct RevocationsInForce {
     synced: RwLock<BTreeMap<Digest, Bytes>>,
     revoked_certificates: RwLock<RevokedCertificates>,
     is_incomplete: AtomicBool,
+    /// Whether `synced` has each revocation that this member has confirmed in this epoch.
+    are_confirmations_synced: AtomicBool,
 }
 
 impl RevocationsInForce {
@@ -95,6 +97,12 @@ impl RevocationsInForce {
     /// Reports that a [recorded](Self::record) revocation is synced where no truncation, snapshot or crash removes it.
     pub fn keep(&self, certificate: Digest, revocation: Bytes) {
         self.synced.write().insert(certificate, revocation);
+    }
+
+    /// Reports that all revocations of a complete ledger were [kept](Self::keep) once. Old versions confirmed a
+    /// revocation from the ledger alone, so until then a short ledger may lack a confirmed one.
+    pub fn mark_confirmations_synced(&self) {
+        self.are_confirmations_synced.store(true, Ordering::SeqCst);
     }
 
     /// The name under which a certificate is revoked, given the SHA-256 of its DER or of its `tbsCertificate`, or one
@@ -165,12 +173,12 @@ impl MailOutcomeLookup for RevocationsInForce {
 }
 
 impl<F: Storage> SigningEngine<F> {
-    /// Whether this member may call its list complete: the inherited one, or that with its ledger's revocations.
+    /// Whether this member may call its list complete: the inherited one, or that with this epoch's revocations.
     pub fn has_all_revocations(&self, only_inherited: bool) -> bool {
         let storage = self.stored_state.storage();
-        let is_ledger_complete = !self.has_forgotten()
-            && storage.last_chosen().is_ok_and(|last_voted| last_voted <= storage.last());
-        storage.revocations().is_complete() && (only_inherited || is_ledger_complete)
+        let has_confirmed_ones = storage.revocations().are_confirmations_synced.load(Ordering::SeqCst)
+            || storage.last_chosen().is_ok_and(|last_voted| last_voted <= storage.last());
+        storage.revocations().is_complete() && (only_inherited || has_confirmed_ones && !self.has_forgotten())
     }
 }
 

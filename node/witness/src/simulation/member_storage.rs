@@ -73,6 +73,7 @@ impl MemberStorage {
         synced_revocations
             .into_iter()
             .for_each(|(certificate, it)| self.revocations().keep(certificate, it.approved));
+        self.revocations().mark_confirmations_synced();
     }
 
     fn record(&self, certificate: Digest, revocation: &DatedRevocation, sequence: u64) {

@@ -1,5 +1,6 @@
 //! Scripted scenarios that random runs rarely reach, each with and without the rule that it exercises.
 
+use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::Command;
@@ -8,6 +9,7 @@ use super::disabled_rules::DisabledSafetyRule;
 use super::members::{HonestMember, MAX_INCOMPLETE_TALLIES};
 use super::{FEW_EXCHANGES, Faults, LIAR, MEMBERS, Run, Stage};
 use crate::denial::Doubt;
+use crate::epoch::closing::Closing;
 use crate::epoch::revocations::{DatedRevocation, RevocationList};
 use crate::epoch::tenure::EpochEndTime;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
@@ -184,20 +186,34 @@ fn a_frozen_member_gets_no_permit() {
 }
 
 #[test]
-fn a_closing_waits_for_its_evidence() {
+fn a_closing_takes_lost_evidence_from_the_raft_log() {
     let stage = Stage::new(FEW_EXCHANGES);
     let mut run = with_steady_clocks(&stage, None);
     run.withdraw_the_first(&[]);
     run.members[0].storage.disk(|disk| disk.epoch.is_frozen = true);
     run.members[0].storage.crash(1);
     run.restart(0);
-    let (member, nothing) = (&run.members[0], PreviousEpochMailState::nothing(Timestamp::EPOCH));
-    let closing = || member.engine.closing(&stage.exchanges[0], None, Some(nothing.clone())).unwrap();
-    assert!(
-        closing().is_none() && member.rebuilder.has_any_since(Timestamp::MAX, Span::from_seconds(0)).unwrap()
-    );
-    member.storage.apply(1, run.time());
-    assert_eq!(closing().unwrap().evidence.len(), 1);
+    let (member, exchange) = (&mut run.members[0], stage.exchanges[0]);
+    let closing = |engine: &SigningEngine<_>| {
+        engine
+            .closing(&exchange, None, Some(PreviousEpochMailState::nothing(Timestamp::EPOCH)))
+            .unwrap()
+            .unwrap()
+    };
+    assert!(member.rebuilder.evidence(&exchange).unwrap().is_empty());
+    assert!(member.rebuilder.has_any_since(Timestamp::MAX, Span::from_seconds(0)).unwrap());
+    let withdrawal = Command::from(stage.commands[&(1, Verdict::Withdrawn)].clone());
+    assert_eq!(closing(&member.engine).evidence, [withdrawal.to_bytes()]);
+
+    // After the retention period, the token makes an erased record, and the evidence stays out of the closing.
+    let token = stage.world.token(&exchange, Verdict::Withdrawn).to_bytes();
+    member.storage.disk(|disk| disk.tokens.insert((exchange, Verdict::Withdrawn), token));
+    let later = member.now(run.clock + stage.world.view.parameters().retention.millis() + 60_000);
+    member.engine.at(later);
+    let Closing { record, evidence, .. } = closing(&member.engine);
+    let record = VerdictRecord::parse(&record).unwrap();
+    record.verify_except_token(&stage.world.view, later.clock).unwrap();
+    assert!(record.dropped.is_some() && record.certificate.is_some() && evidence.is_empty());
 }
 
 #[test]
