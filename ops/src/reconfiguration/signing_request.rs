@@ -4,6 +4,7 @@
 //! stored next to the change file before it is sent, and every later run asks for the same view, or for one that a
 //! server has signed at an operator's request.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::{fs, io};
 
@@ -108,7 +109,7 @@ pub(super) fn store(options: &ApplyOptions<'_>, request: &EndEpochRequest) -> Re
         .map_err(|source| Error::Io { path: path(options), source })
 }
 
-/// The first request for a change: its view follows the longest log that a server reports.
+/// The first request for a change: its view follows a log that an honest server has.
 pub(super) fn first_request(
     options: &ApplyOptions<'_>,
     signers: &Signers,
@@ -119,8 +120,16 @@ pub(super) fn first_request(
     let logs = statuses.filter_map(|status| {
         Some((status.evidence_log_size, Digest::from_slice(&status.evidence_log_root)?))
     });
-    let log_head = logs.max_by_key(|(size, _)| *size).ok_or_else(missing_root_error)?;
+    let log_head = honest_log_head(logs.collect(), options.trust.view().quorum().f());
+    let log_head = log_head.ok_or_else(missing_root_error)?;
     Ok(end_request((options.trust, options.change), shares, log_head, proposed_start(options), key)?)
+}
+
+/// The (f + 1)th longest of these logs, or the shortest if there are fewer. New members await a history of the size
+/// that the view names, so an invented size would leave theirs incomplete for ever.
+fn honest_log_head(mut logs: Vec<(u64, Digest)>, max_faulty: usize) -> Option<(u64, Digest)> {
+    logs.sort_by_key(|(size, _)| Reverse(*size));
+    logs.get(max_faulty).or(logs.last()).copied()
 }
 
 /// A request for the same view as `earlier_request`, with a start that is still ahead.
@@ -169,4 +178,23 @@ pub fn end_request(
         from_millis: starts_at.millis(),
         operator_start: start.bytes().to_vec(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_server_cannot_inflate_the_named_log() {
+        let named_size = |sizes: &[u64], max_faulty| {
+            let logs = sizes.iter().map(|size| (*size, Digest::of(&size.to_be_bytes()))).collect();
+            honest_log_head(logs, max_faulty).map(|(size, _)| size)
+        };
+        assert_eq!(named_size(&[7, u64::MAX, 9, 8], 1), Some(9));
+        assert_eq!(named_size(&[9, 0, 9, 9], 1), Some(9));
+        assert_eq!(
+            [named_size(&[7, 9], 0), named_size(&[9], 1), named_size(&[], 1)],
+            [Some(9), Some(9), None]
+        );
+    }
 }
