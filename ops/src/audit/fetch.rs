@@ -135,12 +135,14 @@ struct Replica<'a> {
     /// What the server's history store holds; `None` if the server is still running the epoch.
     holding: Option<&'a Holding>,
     records_replace_log: bool,
+    /// Whether the server has left the cluster. It may not know today's operators, so only its log is fetched.
+    is_former: bool,
 }
 
 impl<'a> Replica<'a> {
     /// The copy of a member that still runs the epoch, and so has not archived it in its history.
     const fn running(member: &'a Member) -> Self {
-        Self { member, holding: None, records_replace_log: false }
+        Self { member, holding: None, records_replace_log: false, is_former: false }
     }
 }
 
@@ -199,6 +201,7 @@ async fn fetch_past_epoch(
         member,
         holding: Some(holding),
         records_replace_log: is_archived_without_log && is_archived(holding),
+        is_former: false,
     });
     let mut replicas: Vec<_> =
         stored.chain(epoch_replicas.running_members(epoch).into_iter().map(Replica::running)).collect();
@@ -210,7 +213,7 @@ async fn fetch_past_epoch(
             .former_members(epoch)
             .into_iter()
             .filter(|member| !current_holders.contains(&member.name.as_str()));
-        replicas.extend(former.map(Replica::running));
+        replicas.extend(former.map(|member| Replica { is_former: true, ..Replica::running(member) }));
     }
     let mut fetched = fetch_replicas(cluster, folder, epoch, &replicas, progress).await?;
     let is_fetched = |name: &str| fetched.sources.iter().any(|source| source.name == name);
@@ -354,8 +357,8 @@ async fn fetch_replica(
     options: &Options,
     progress: Progress<'_>,
 ) -> Result<Vec<PathBuf>, Error> {
-    let Replica { member, holding, records_replace_log } = *replica;
-    let mut files = Vec::new();
+    let Replica { member, holding, records_replace_log, is_former } = *replica;
+    let (mut files, mut is_log_reused) = (Vec::new(), false);
     if holding.is_none_or(|holding| holding.has_log) {
         match export_from(cluster, &[member], options, progress).await {
             Err(Error::Exists { path }) => {
@@ -365,19 +368,55 @@ async fn fetch_replica(
                         (format!("a log of epoch {epoch}"), format!("a log of epoch {found}"));
                     return Err(Error::Other { path, expected, found });
                 }
+                is_log_reused = true;
             }
             exported => drop(exported?),
         }
         files.push(path.to_owned());
     }
+    let path = path.with_extension(mail_outcomes_file::EXTENSION);
+    let header =
+        mail_outcomes_file::FileHeader { cluster: cluster.trust.cluster(), epoch, records_replace_log };
     if holding.is_some_and(|holding| holding.records > 0 || !holding.has_log) {
-        let path = path.with_extension(mail_outcomes_file::EXTENSION);
-        let header =
-            mail_outcomes_file::FileHeader { cluster: cluster.trust.cluster(), epoch, records_replace_log };
         mail_outcomes_file::fetch(cluster, member, header, &path, options.room).await?;
         files.push(path);
+    } else if holding.is_none() && !is_former {
+        match fetch_running_records(cluster, member, header, &path, options.room).await {
+            // The report says that this server's copy is an old one.
+            Err(Error::Unreached { .. }) if is_log_reused => {}
+            fetched => fetched?,
+        }
+        files.extend(path.exists().then_some(path));
     }
     Ok(files)
+}
+
+/// Replaces the file at `path` by the proofs that a running epoch has outside its log. Usually there are none, and no
+/// file remains.
+async fn fetch_running_records(
+    cluster: &Cluster,
+    member: &Member,
+    header: mail_outcomes_file::FileHeader,
+    path: &Path,
+    max_bytes: Option<u64>,
+) -> Result<(), Error> {
+    let staging_path = path.with_extension("verdicts-part");
+    let fetched = mail_outcomes_file::fetch(cluster, member, header, &staging_path, max_bytes).await;
+    let stored = match fetched {
+        Ok(1..) => fs::rename(&staging_path, path),
+        Ok(0) | Err(Error::Lacks { .. }) => {
+            fs::remove_file(&staging_path).and(if path.exists() { fs::remove_file(path) } else { Ok(()) })
+        }
+        Err(error) => {
+            let _ = fs::remove_file(&staging_path);
+            return Err(error);
+        }
+    };
+    stored.map_err(|source| Error::File {
+        path: path.to_owned(),
+        source,
+        advice: "run the command again".into(),
+    })
 }
 
 /// The size limit for each log still to be fetched, given the free bytes and the sizes of the existing logs.

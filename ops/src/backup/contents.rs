@@ -14,6 +14,7 @@ use super::manifest::{ListedFile, Manifest};
 use super::segments::{LogSegment, evidence_files, file_name, parse_file_name};
 use super::subdirectories::moved_damaged_files;
 use super::summary::CachedEpochSummary;
+use super::verdict_scan::each_verdict;
 use crate::evidence::{self, Progress};
 
 /// In which files the signatures are verified. The digests are checked in all.
@@ -317,6 +318,18 @@ impl<'t> Contents<'t> {
 
     pub(super) fn record_files_of(&self, epoch: u32) -> impl Iterator<Item = &RecordFile> {
         self.record_files.iter().filter(move |file| file.header.epoch == epoch)
+    }
+
+    /// The number of mails in the epoch's files of verdict records. Several files may have one mail.
+    pub(super) fn mails_in_record_files(&self, epoch: u32) -> u64 {
+        if self.record_files_of(epoch).count() < 2 {
+            return self.record_files_of(epoch).map(|file| file.records).sum();
+        }
+        let mut mails = HashSet::new();
+        for file in self.record_files_of(epoch) {
+            each_verdict(&file.path, |verdict| _ = mails.insert(verdict.leaf.exchange));
+        }
+        mails.len() as u64
     }
 
     pub(super) fn lost_files_of(&self, epoch: u32) -> impl Iterator<Item = &LostFile> {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use fairpost_api::v1::GetExchangeRequest;
 use fairpost_node::host::resource_usage;
 use fairpost_proto::cluster_config::Member;
+use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
 
 use super::contents::Contents;
@@ -36,6 +37,8 @@ pub struct DownloadedFile {
     pub node: String,
     /// How many leaves it adds; none for a file of verdict records.
     pub leaves: Option<u64>,
+    /// How many verdict records it has.
+    pub records: u64,
 }
 
 /// The files of one epoch.
@@ -85,6 +88,7 @@ impl<'a, 't> EpochFiles<'a, 't> {
         paths.map(|path| Ok((file_name(path), fs::metadata(path).map_err(io_error(path))?.len()))).collect()
     }
 
+    /// The records are those of the largest file, which is what earlier versions compare with the summary.
     pub(super) fn count_records(&self) -> RecordCounts {
         let mut counts = RecordCounts { log_size: self.log_size(), ..RecordCounts::default() };
         for file in self.contents.record_files_of(self.epoch) {
@@ -154,24 +158,12 @@ impl<'a, 't> EpochFiles<'a, 't> {
         {
             if index + REFETCHED_TAIL_LEAVES >= checkpoint_size
                 || queries >= MAX_PROOF_QUERIES
-                || self.member_has_proof(member, exchange).await != Some(false)
+                || has_proof(self.cluster, member, self.epoch, exchange).await != Some(false)
             {
                 return index.min(checkpoint_size);
             }
         }
         checkpoint_size
-    }
-
-    async fn member_has_proof(&self, member: &Member, exchange: ExchangeId) -> Option<bool> {
-        let request = GetExchangeRequest { exchange: exchange.as_bytes().to_vec(), addresses: false };
-        let mut client = self.cluster.audit_client(member).ok()?;
-        let response = member_timeout(
-            member,
-            self.cluster.patience,
-            client.get_exchange(request_for_epoch(Some(self.epoch), request)),
-        );
-        let response = response.await.ok()?.ok()?.into_inner();
-        Some(response.token_verdict != 0 && response.rounds.iter().any(|round| round.certified))
     }
 
     fn add_if_new(&mut self, node: String, segment: LogSegment) -> Result<(), Error> {
@@ -211,7 +203,7 @@ impl<'a, 't> EpochFiles<'a, 't> {
         resource_usage::disk(self.folder).map(|(free, _)| free - free / 10)
     }
 
-    /// Downloads and verifies this member's verdict records.
+    /// Downloads and verifies this member's verdict records, and stores the new ones.
     pub(super) async fn add_records(&mut self, member: &Member, replaces_log: bool) -> Result<(), Error> {
         let trust = &self.cluster.trust;
         let node = member.name.clone();
@@ -240,8 +232,14 @@ impl<'a, 't> EpochFiles<'a, 't> {
         let path = self.unused_path(&mail_outcomes_file::file_name(self.epoch));
         fs::rename(&staging_path, &path).map_err(io_error(&path))?;
         let forged = ForgedErasureRecords::in_backup(self.contents, Some(&path));
-        if forged.mail_count() > 0 {
-            mail_outcomes_file::copy_without(&path, &staging_path, |record| forged.contains(record))?;
+        // A server lists all its records each time. Only a file that stands in for the log needs them all.
+        let new_mails = (!replaces_log).then(|| self.contents.inventory.new_mails(&path)).transpose()?;
+        if forged.mail_count() > 0 || new_mails.is_some() {
+            let is_saved =
+                |exchange| new_mails.as_ref().is_some_and(|new_mails| !new_mails.contains(&exchange));
+            let is_excluded =
+                |record: &VerdictRecord| forged.contains(record) || is_saved(record.leaf.exchange);
+            mail_outcomes_file::copy_without(&path, &staging_path, is_excluded)?;
             fs::rename(&staging_path, &path).map_err(io_error(&path))?;
         }
         self.register_download(&path, node)
@@ -343,7 +341,9 @@ impl<'a, 't> EpochFiles<'a, 't> {
         self.contents.add(path, self.progress)?;
         let leaves = self.contents.leaf_count(self.epoch).saturating_sub(leaves_before);
         let leaves = (!mail_outcomes_file::is_verdict_file(path)).then_some(leaves);
-        self.downloads.push(DownloadedFile { path: path.to_owned(), bytes, node, leaves });
+        let records =
+            self.contents.record_files.iter().find(|file| file.path == path).map_or(0, |file| file.records);
+        self.downloads.push(DownloadedFile { path: path.to_owned(), bytes, node, leaves, records });
         Ok(())
     }
 
@@ -351,6 +351,20 @@ impl<'a, 't> EpochFiles<'a, 't> {
     fn unused_path(&self, name: &str) -> PathBuf {
         unused_path(self.folder, name, |name| self.contents.manifest.files.contains_key(name))
     }
+}
+
+/// Whether `member` says that it can prove the mail's verdict; `None` if it does not answer.
+pub(super) async fn has_proof(
+    cluster: &Cluster,
+    member: &Member,
+    epoch: u32,
+    exchange: ExchangeId,
+) -> Option<bool> {
+    let request = GetExchangeRequest { exchange: exchange.as_bytes().to_vec(), addresses: false };
+    let mut client = cluster.audit_client(member).ok()?;
+    let call = client.get_exchange(request_for_epoch(Some(epoch), request));
+    let details = member_timeout(member, cluster.patience, call).await.ok()?.ok()?.into_inner();
+    Some(details.token_verdict != 0 && details.rounds.iter().any(|round| round.certified))
 }
 
 fn remove(path: &Path) -> Result<(), Error> {

@@ -3,7 +3,7 @@
 //! Only the mails without a proof stay in memory (`proved_mails_take_no_memory`). Each verdict takes 35 bytes in a
 //! temporary file, which is read once for each comparison.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 
 use fairpost_proto::evidence_log::SignedRoot;
@@ -89,7 +89,7 @@ pub(super) struct Scan {
     pub(super) digest: Digest,
     /// The verdicts without a proof, each with its epoch and index.
     unproved_verdicts: Vec<(Leaf, u32, Option<u64>)>,
-    checkpoint: Option<(u32, SignedRoot)>,
+    checkpoint: Option<(u32, SignedRoot, ExchangeId)>,
     last_certified_at: Timestamp,
 }
 
@@ -102,6 +102,8 @@ pub(crate) struct Inventory<'t> {
     unproved_leaves: BTreeMap<(u32, u64), ExchangeId>,
     /// For each epoch, the longest log that a quorum has signed and whose last entry has a token.
     pub(super) checkpoints: BTreeMap<u32, SignedRoot>,
+    /// For each of those, the mail of that token.
+    pub(super) checkpoint_mails: BTreeMap<u32, ExchangeId>,
     /// The time of the latest certified verdict that is not in the future. Retention goes by it, so that neither this
     /// machine's clock nor the servers' alone can hide a loss.
     last_certified_at: Timestamp,
@@ -110,13 +112,14 @@ pub(crate) struct Inventory<'t> {
 impl<'t> Inventory<'t> {
     /// Creates an empty inventory, with its temporary file in the directory `scratch`.
     pub(super) fn new(trust: &'t Trust, scratch: &Path) -> Self {
-        let (unproved_mails, unproved_leaves, checkpoints) = Default::default();
+        let (unproved_mails, unproved_leaves, checkpoints, checkpoint_mails) = Default::default();
         Self {
             trust,
             proof_parts_spool: Spool::new(scratch),
             unproved_mails,
             unproved_leaves,
             checkpoints,
+            checkpoint_mails,
             last_certified_at: Timestamp::EPOCH,
         }
     }
@@ -157,7 +160,7 @@ impl<'t> Inventory<'t> {
             let root = verdict
                 .root
                 .filter(|root| parts.token != 0 && root.members >= quorum(self.trust, verdict.epoch));
-            checkpoint = root.map(|root| (verdict.epoch, root)).or(checkpoint);
+            checkpoint = root.map(|root| (verdict.epoch, root, verdict.leaf.exchange)).or(checkpoint);
         })?;
         Ok(Scan { digest, unproved_verdicts, checkpoint, last_certified_at })
     }
@@ -170,10 +173,11 @@ impl<'t> Inventory<'t> {
             self.unproved_mails.entry(leaf.exchange).or_insert((ProofParts::default(), epoch, leaf.time));
             self.unproved_leaves.extend(index.map(|index| ((epoch, index), leaf.exchange)));
         }
-        if let Some((epoch, root)) = scan.checkpoint
+        if let Some((epoch, root, exchange)) = scan.checkpoint
             && self.checkpoints.get(&epoch).is_none_or(|stored| stored.size < root.size)
         {
             self.checkpoints.insert(epoch, root);
+            self.checkpoint_mails.insert(epoch, exchange);
         }
     }
 
@@ -202,21 +206,36 @@ impl<'t> Inventory<'t> {
     }
 
     pub(super) fn compare(&self, path: &Path) -> Result<Difference, Error> {
+        let mut difference = Difference::default();
+        for (exchange, stored, new_parts) in self.mails_with_new_parts(path)? {
+            difference.adds_proof_parts = true;
+            if stored.token != 0 && new_parts.token & !stored.token != 0 {
+                difference.conflicting_mail = Some(exchange);
+            }
+        }
+        Ok(difference)
+    }
+
+    /// The mails of which the file has a part of a proof that this inventory lacks.
+    pub(super) fn new_mails(&self, path: &Path) -> Result<HashSet<ExchangeId>, Error> {
+        Ok(self.mails_with_new_parts(path)?.map(|(exchange, ..)| exchange).collect())
+    }
+
+    /// Each of [`Self::new_mails`], with the stored parts and those in the file.
+    fn mails_with_new_parts(
+        &self,
+        path: &Path,
+    ) -> Result<impl Iterator<Item = (ExchangeId, ProofParts, ProofParts)> + use<>, Error> {
         let mut mails = ProofPartsByMail::new();
         each_verdict(path, |verdict| {
             merge(&mut mails, verdict.leaf.exchange, proof_parts(self.trust, &verdict))
         });
         let saved =
             if mails.is_empty() { ProofPartsByMail::new() } else { self.load(|id| mails.contains_key(id))? };
-        let mut difference = Difference::default();
-        for (exchange, new_parts) in mails {
+        Ok(mails.into_iter().filter_map(move |(exchange, new_parts)| {
             let stored = saved.get(&exchange).copied().unwrap_or_default();
-            difference.adds_proof_parts |= stored.merged_with(new_parts) != stored;
-            if stored.token != 0 && new_parts.token & !stored.token != 0 {
-                difference.conflicting_mail = Some(exchange);
-            }
-        }
-        Ok(difference)
+            (stored.merged_with(new_parts) != stored).then_some((exchange, stored, new_parts))
+        }))
     }
 
     /// Whether these files may prove more than `other`. With `is_after_rollback`, verdicts that contradict `other` do

@@ -16,6 +16,7 @@ use fairpost_proto::ids::{ClusterId, Digest};
 use sha2::{Digest as _, Sha256};
 
 use super::Error;
+pub use fetch::count_unlogged_verdicts;
 pub(crate) use fetch::fetch;
 pub(crate) use verify::{VerifiedRecords, verify, verify_batch};
 

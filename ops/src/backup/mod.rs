@@ -70,6 +70,7 @@ use crate::{evidence, settings};
 pub use abandoned::AbandonedEpochs;
 pub use download::DownloadedFile;
 pub use lost_proofs::LostProofs;
+pub use mail_outcomes_file::count_unlogged_verdicts;
 pub use old_data::OldData;
 pub use proof::proof;
 pub use render::{listed, saved_lines, table};

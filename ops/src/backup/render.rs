@@ -48,7 +48,7 @@ pub fn saved_lines(epoch: u32, saved: &SavedEpoch) -> String {
                 "{path}: {new_leaves} new log records of epoch {epoch} from {node}, {size} in all; {bytes} bytes\n"
             ),
             None => {
-                format!("{path}: {records} verdict records of epoch {epoch} from {node}; {bytes} bytes\n")
+                format!("{path}: {} verdict records of epoch {epoch} from {node}; {bytes} bytes\n", file.records)
             }
         });
     }

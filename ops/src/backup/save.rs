@@ -253,7 +253,8 @@ impl<'a> BackupWriter<'a> {
         files.update_summary(&mut summary)?;
         summary.write(self.folder, files.epoch)?;
         let size = files.contents.leaf_count(files.epoch);
-        Ok(SavedEpoch { size, records: summary.saved.records, new: files.downloads, ..saved })
+        let records = files.contents.mails_in_record_files(files.epoch);
+        Ok(SavedEpoch { size, records, new: files.downloads, ..saved })
     }
 
     fn reaches_all_members(&self) -> bool {

@@ -274,8 +274,8 @@ fn report_epoch(backup: &Contents<'_>, epoch_number: u32) -> EpochBackupReport {
             ..file_report(&segment.path)
         });
     }
+    epoch.records = backup.mails_in_record_files(epoch_number);
     for file in backup.record_files_of(epoch_number) {
-        epoch.records = epoch.records.max(file.records);
         epoch.parts.push(VerifiedFile { records: Some(file.records), ..file_report(&file.path) });
     }
     for lost in backup.lost_files_of(epoch_number).filter(|lost| lost.damage.is_some()) {

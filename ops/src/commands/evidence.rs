@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use clap::Parser;
 use fairpost_ops::evidence::{self, Error, Options};
-use fairpost_ops::settings;
+use fairpost_ops::{backup, settings};
 
 use crate::RunCommand;
 use crate::cli::{ClusterArgs, DEGRADED, ExitError, INVALID, OutputArgs, ProgressBar, block_on};
@@ -66,9 +66,13 @@ impl RunCommand for EvidenceLogCommand {
                 let options = Options { node, epoch, out, from, until: 0, room: None };
                 let draw =
                     |node: &str, done: u64, total: u64| bar.draw(&format!("exporting {node}"), done, total);
-                let exported = block_on(Box::pin(evidence::export(&cluster, &options, &draw)))?;
+                let epoch = epoch.unwrap_or(cluster.view().epoch());
+                let exported = block_on(Box::pin(async {
+                    let summary = evidence::export(&cluster, &options, &draw).await?;
+                    Ok((backup::count_unlogged_verdicts(&cluster, &summary.node, epoch).await, summary))
+                }))?;
                 bar.clear();
-                let summary = match exported {
+                let (unlogged_count, summary) = match exported {
                     // A closed pipe, as with `head`, is not an error.
                     Err(Error::File { source, .. })
                         if options.out.is_none() && source.kind() == io::ErrorKind::BrokenPipe =>
@@ -81,15 +85,22 @@ impl RunCommand for EvidenceLogCommand {
                     .resumed
                     .map(|size| format!(", of which {size} were already downloaded"))
                     .unwrap_or_default();
+                let node = &summary.node;
                 let _ = writeln!(
                     io::stderr(),
-                    "{}: {} log records{resumed}, up to entry {} of epoch {}; {} bytes",
-                    summary.node,
+                    "{node}: {} log records{resumed}, up to entry {} of epoch {epoch}; {} bytes",
                     summary.size,
                     summary.sequence,
-                    epoch.unwrap_or(cluster.view().epoch()),
                     summary.bytes
                 );
+                let note = match unlogged_count {
+                    Ok(0) => return Ok(ExitCode::SUCCESS),
+                    Ok(count) => {
+                        format!("verdicts of {node} that are not in its log, nor in this export: {count}")
+                    }
+                    Err(error) => format!("{node} may have verdicts that are not in its log ({error})"),
+                };
+                let _ = writeln!(io::stderr(), "{note}; `fairpostctl backup save` includes them");
                 Ok(ExitCode::SUCCESS)
             }
             Self::Verify { file, cluster, output } => {
