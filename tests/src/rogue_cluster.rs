@@ -67,7 +67,7 @@ impl RogueCluster {
     pub async fn start_with_prelude<T>(
         mut cluster: Cluster,
         place: RogueRole,
-        prelude: impl AsyncFnOnce(&Cluster) -> T,
+        prelude: impl AsyncFnOnce(&mut Cluster) -> T,
     ) -> anyhow::Result<(Self, T)> {
         // After the leader's end there is time for the rogue to stand for election before anybody else does.
         cluster.edit_configs(|config| {
@@ -85,7 +85,7 @@ impl RogueCluster {
         let client = Client::new(cluster.trust.clone(), client_options(0))?;
         let mut before = people.seal(&cluster, Protocol::Cmp2, HOUR)?;
         ensure!(open(&client, &people, &mut before).await? == mail(), "the mail comes back changed");
-        let given = prelude(&cluster).await;
+        let given = prelude(&mut cluster).await;
         wait_for_equal_raft_logs(&cluster, &all).await?;
         let leads = cluster.leader().await?;
         let liar = match place {

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use fairpost_node::config::Config;
 use fairpost_node::reconfiguration::directory_layout;
 use fairpost_ops::evidence::parse_time;
 use fairpost_ops::operator::OperatorCredentials;
@@ -260,6 +261,16 @@ impl Cluster {
     /// Returns a node's original data directory.
     pub fn data_directory(&self, index: usize) -> PathBuf {
         self.nodes.get(index).map(|node| node.config.with_file_name("data")).unwrap_or_default()
+    }
+
+    /// Returns a node's configuration for the epoch of `trust`, which names that epoch's key share and databases.
+    pub fn epoch_config(&self, index: usize) -> anyhow::Result<Config> {
+        let epochs = directory_layout::later_epochs(&self.data_directory(index));
+        let path = match epochs.into_iter().find(|(epoch, _)| *epoch == self.trust.view().epoch()) {
+            Some((_, directory)) => directory.join(directory_layout::CONFIG),
+            None => self.nodes.get(index).context("no such node")?.config.clone(),
+        };
+        Ok(Config::load(&path)?)
     }
 
     /// Waits until this node has the databases of one epoch only.

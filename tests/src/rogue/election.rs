@@ -10,6 +10,7 @@ use fairpost_node::consensus::message::{
     self, AppendRequest, AppendResponse, CommittedLeaderId, ElectionRequest, ElectionResponse, Entry, LogId,
     MessageHeader, Vote,
 };
+use fairpost_node::consensus::message_filter::MAX_NUMBER;
 use fairpost_node::consensus::transport::{Error, Transport as _};
 use fairpost_node::consensus::{CodecError, Member};
 use fairpost_proto::cert_chain;
@@ -40,7 +41,7 @@ pub struct Leadership {
     /// The signed vote grants that prove the election.
     pub shown: Bytes,
     followers: BTreeMap<u64, mpsc::Sender<Said>>,
-    beats: Vec<JoinHandle<()>>,
+    heartbeat_tasks: BTreeMap<u64, JoinHandle<()>>,
     premise: Option<LeadershipMonitor>,
 }
 
@@ -142,7 +143,7 @@ impl Rogue {
                 }
             }
             if grants.len() >= majority {
-                return self.start_leading(term, &grants, asked).await;
+                return self.start_leading(term, &grants, asked, LeadershipMonitor::current()).await;
             }
             if later > term {
                 term = later + 1;
@@ -150,6 +151,44 @@ impl Rogue {
             }
             tokio::time::sleep(RETRY).await;
         }
+    }
+
+    /// Deposes any leader, and campaigns until the rogue is elected, in whichever era. Also returns the end of its
+    /// voters' longest log. Unlike [`Self::become_leader`], it never restarts the scenario.
+    pub(super) async fn usurp(&self) -> anyhow::Result<(Leadership, LogId)> {
+        let (mut term, mut grants, mut last) = (1, BTreeMap::new(), None);
+        while grants.len() < self.view.members().len() / 2 {
+            let voters = Vec::from_iter(self.others().filter(|node| !grants.contains_key(node)));
+            let responses = join_all(voters.iter().map(|node| self.ask_for_vote(*node, term))).await;
+            let mut next_term = term;
+            for (node, (response, grant)) in
+                voters.into_iter().zip(responses).filter_map(|(node, response)| Some((node, response?)))
+            {
+                // A vote for a term in which the rogue has led already would not begin a new one.
+                if response.vote_granted && !response.vote.committed {
+                    grants.insert(node, grant);
+                    last = last.max(response.last_log_id);
+                } else if response.vote.leader_id.term >= term {
+                    next_term = next_term.max(response.vote.leader_id.term + 1);
+                }
+            }
+            if next_term > term {
+                (term, grants, last) = (next_term, BTreeMap::new(), None);
+            }
+            self.set_higher_vote(Some(Vote::new(term, self.id())));
+            tokio::time::sleep(RETRY).await;
+        }
+        self.set_higher_vote(None);
+        grants.insert(self.id(), self.sign_own_grant(term));
+        let leadership = self.start_leading(term, &grants, Instant::now(), None).await?;
+        Ok((leadership, last.context("the voters have no log")?))
+    }
+
+    /// Asks a member once for its vote, claiming a log that is longer than any. `None` if the member refuses the call.
+    pub(super) async fn ask_for_vote(&self, node: u64, term: u64) -> Option<(ElectionResponse, Bytes)> {
+        let vote = Vote::new(term, self.id());
+        let request = ElectionRequest { vote, last_log_id: Some(LogId::new(vote.leader_id, MAX_NUMBER)) };
+        timeout(RETRY * 10, request_vote(&self.transport, node, &request)).await.ok()?.ok()
     }
 
     /// Restarts the scenario if a member's `vote` is for an elected honest leader, whose log is longer by now.
@@ -168,18 +207,21 @@ impl Rogue {
         term: u64,
         grants: &BTreeMap<u64, Bytes>,
         since: Instant,
+        premise: Option<LeadershipMonitor>,
     ) -> anyhow::Result<Leadership> {
         let (vote, shown) = (Vote::new_committed(term, self.id()), message::write_grants(grants)?);
-        let premise = LeadershipMonitor::current();
         premise.iter().for_each(|premise| premise.record_election(since));
-        let (mut followers, mut beats) = (BTreeMap::new(), Vec::new());
+        let (mut followers, mut heartbeat_tasks) = (BTreeMap::new(), BTreeMap::new());
         for node in self.others() {
             let (sender, said) = mpsc::channel(16);
             followers.insert(node, sender);
             let (transport, shown, premise) = (self.transport.clone(), shown.clone(), premise.clone());
-            beats.push(tokio::spawn(replicate_to_follower(transport, node, vote, shown, said, premise)));
+            heartbeat_tasks.insert(
+                node,
+                tokio::spawn(replicate_to_follower(transport, node, vote, shown, said, premise)),
+            );
         }
-        let reign = Leadership { vote, shown, followers, beats, premise };
+        let reign = Leadership { vote, shown, followers, heartbeat_tasks, premise };
         if let Some(premise) = &reign.premise {
             // A grant gives no lease: until a member has heard the rogue as its leader, it votes for a later candidate.
             let heard = self.others().map(|node| reign.append_entries(node as usize, None, vec![], None));
@@ -230,6 +272,11 @@ impl Leadership {
         self.vote.leader_id
     }
 
+    /// Sends this follower nothing more, so that its lease runs out.
+    pub(super) fn abandon(&mut self, node: usize) {
+        self.heartbeat_tasks.remove(&(node as u64)).iter().for_each(JoinHandle::abort);
+    }
+
     /// Sends a follower these entries, which follow `before`, and the commit position.
     pub async fn append_entries(
         &self,
@@ -267,7 +314,7 @@ impl Leadership {
 
 impl Drop for Leadership {
     fn drop(&mut self) {
-        self.beats.iter().for_each(JoinHandle::abort);
+        self.heartbeat_tasks.values().for_each(JoinHandle::abort);
         self.premise.iter().for_each(LeadershipMonitor::record_resignation);
     }
 }

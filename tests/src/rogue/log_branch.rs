@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use ed25519_dalek::SigningKey;
-use fairpost_node::config::Config;
 use fairpost_node::consensus::message::{CommittedLeaderId, Entry, EntryPayload, LogId, TypeConfig};
 use fairpost_node::consensus::{LogRetention, LogStore, Proposal};
 use fairpost_node::ledger::{self, AppliedEntryRecord, LedgerState, MailOutcomeLookup, RecordedMailOutcome};
@@ -56,7 +55,7 @@ pub fn raft_log_id(term: u64, leader: u64, index: u64) -> LogId {
 impl LogBranch {
     /// Reads the tip of a stopped node's log and ledger.
     pub async fn from_stopped_node(cluster: &Cluster, index: usize) -> anyhow::Result<Self> {
-        let config = Config::load(&cluster.nodes.get(index).context("no such node")?.config)?;
+        let config = cluster.epoch_config(index)?;
         let (ledger, folder) = open_ledger(&config, &cluster.trust)?;
         let state = ledger.state();
         ledger.close().await?;

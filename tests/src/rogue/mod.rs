@@ -13,7 +13,9 @@ mod censorship;
 mod election;
 mod epochs_service;
 mod exchange_service;
+mod log_attack;
 mod log_branch;
+mod log_reset;
 mod peer_services;
 mod scenario_retry;
 mod sign;
@@ -33,11 +35,11 @@ use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::consensus_server::ConsensusServer;
 use fairpost_api::v1::epochs_server::EpochsServer;
 use fairpost_api::v1::exchange_server::ExchangeServer;
+use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::peer_server::PeerServer;
 use fairpost_api::v1::{GetClosingResponse, PartyRequest};
 use fairpost_node::api::auth::Authenticator;
 use fairpost_node::api::raft::RaftTransport;
-use fairpost_node::config::Config;
 use fairpost_node::consensus::message::Vote;
 use fairpost_node::keys::{KeyShareFile, read_private};
 use fairpost_ops::operator::read_key;
@@ -58,7 +60,10 @@ pub use election::{Leadership, append, request_vote};
 use epochs_service::{ClosingHandler, RogueEpochs};
 pub use exchange_service::{ClientCall, ClientReply};
 use exchange_service::{ClientHandler, unavailable_handler};
+pub use log_attack::{CompletedAttack, LogAttack, LogAttacker};
 pub use log_branch::{BranchEntry, LogBranch, raft_log_id};
+use log_reset::HealCall;
+pub use log_reset::ResetVoting;
 pub use peer_services::{ForwardedBatch, decided_results};
 use peer_services::{GrantSigner, RogueServices, ShareHandler};
 pub(crate) use scenario_retry::record_checks_started;
@@ -75,6 +80,8 @@ pub struct Rogue {
     /// The member's identity key.
     pub identity: SigningKey,
     credentials: Credentials,
+    /// Channels to all members, by index.
+    channels: Vec<Channel>,
     /// The transport for Raft messages to the other members.
     pub transport: RaftTransport,
     secret: RogueKeyShare,
@@ -86,6 +93,7 @@ pub struct Rogue {
     following: watch::Sender<GrantSigner>,
     boasted: Arc<AtomicUsize>,
     orders: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
+    heal_calls: watch::Sender<Option<mpsc::Sender<HealCall>>>,
     facing: watch::Sender<ClientHandler>,
     closings: watch::Sender<Option<ClosingHandler>>,
     parties: Arc<watch::Sender<usize>>,
@@ -116,7 +124,7 @@ impl Rogue {
     /// Replaces the node at `index`, which must be stopped. Initially the rogue answers every request for a signature
     /// share with an invalid one, and takes no part in Raft.
     pub async fn start(cluster: &Cluster, index: usize) -> anyhow::Result<Self> {
-        let config = Config::load(&cluster.nodes.get(index).context("no such node")?.config)?;
+        let config = cluster.epoch_config(index)?;
         let view = Arc::new(cluster.trust.view().clone());
         let identity = read_key(&config.identity)?;
         let credentials = Credentials::from_pem(&read_private(&config.tls)?)?;
@@ -136,6 +144,7 @@ impl Rogue {
             Arc::new(watch::Sender::new(0)),
             TrafficLog::watching_for(other_members_secrets(cluster, index)?),
         );
+        let heal_calls = watch::Sender::new(None);
         let liar = RogueServices {
             gate: Authenticator::new(&view),
             asked: Arc::clone(&asked),
@@ -144,14 +153,17 @@ impl Rogue {
             following: follows,
             boasted: Arc::clone(&boasted),
             orders: Arc::clone(&orders),
+            heal_calls: heal_calls.subscribe(),
             facing: shown,
             parties: Arc::clone(&parties),
             heard: heard.clone(),
         };
-        let clients = (0..view.members().len())
-            .map(|node| Ok(ConsensusClient::new(connect(&view, node, &credentials)?)))
-            .collect::<anyhow::Result<_>>()?;
-        let transport = RaftTransport::new(view.cluster(), clients);
+        let channels = (0..view.members().len()).map(|node| connect(&view, node, &credentials));
+        let channels: Vec<Channel> = channels.collect::<anyhow::Result<_>>()?;
+        let raft_group =
+            if view.epoch() == 0 { view.cluster() } else { ClusterId::new(*view.digest().as_bytes()) };
+        let clients = channels.iter().cloned().map(ConsensusClient::new).collect();
+        let transport = RaftTransport::new(raft_group, clients).for_epoch(view.epoch());
         let listener = TcpListener::bind(config.listen).await?;
         let tls = Arc::new(server_config(&credentials)?.into());
         let incoming = Incoming::new(listener, tls, IncomingOptions::default());
@@ -168,6 +180,7 @@ impl Rogue {
             index,
             identity,
             credentials,
+            channels,
             transport,
             secret,
             number,
@@ -177,6 +190,7 @@ impl Rogue {
             following,
             boasted,
             orders,
+            heal_calls,
             facing,
             closings,
             parties,
@@ -282,13 +296,29 @@ impl Rogue {
     pub fn channel(&self, cluster: &Cluster, node: usize) -> anyhow::Result<Channel> {
         connect(cluster.trust.view(), node, &self.credentials)
     }
+
+    /// The open channel to a member of the rogue's epoch.
+    fn member_channel(&self, node: u64) -> anyhow::Result<Channel> {
+        self.channels.get(node as usize).cloned().context("no such member")
+    }
+
+    fn peer_client(&self, node: u64) -> anyhow::Result<PeerClient<Channel>> {
+        self.member_channel(node).map(PeerClient::new)
+    }
+
+    /// Addresses a request to the rogue's epoch, since a member may already run the next.
+    fn epoch_request<T>(&self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert(fairpost_api::FOR_EPOCH, self.view.epoch().into());
+        request
+    }
 }
 
 /// Returns the other members' identity keys and key shares, by name. None of them may reach the rogue.
 fn other_members_secrets(cluster: &Cluster, own: usize) -> anyhow::Result<Vec<(String, [u8; 32])>> {
     let mut secrets = Vec::new();
-    for (_, node) in cluster.nodes.iter().enumerate().filter(|(index, _)| *index != own) {
-        let config = Config::load(&node.config)?;
+    for (index, node) in cluster.nodes.iter().enumerate().filter(|(index, _)| *index != own) {
+        let config = cluster.epoch_config(index)?;
         let identity = read_key(&config.identity)?.to_bytes();
         secrets.push((format!("the identity key of {}", node.name), identity));
         if let Some(share) =
@@ -309,6 +339,9 @@ fn connect(view: &View, node: usize, credentials: &Credentials) -> anyhow::Resul
 
 impl Drop for Rogue {
     fn drop(&mut self) {
+        // Connections that are open outlive the listener.
+        self.set_following(false);
+        self.set_higher_vote(None);
         self.serving.abort();
     }
 }

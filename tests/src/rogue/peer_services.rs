@@ -28,6 +28,7 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::exchange_service::ClientHandler;
+use super::log_reset::HealCall;
 use super::traffic_log::TrafficLog;
 
 /// Maps a member's index and an exchange to the verdict and signature share to return; `None` withholds the share.
@@ -65,6 +66,8 @@ pub(super) struct RogueServices {
     pub(super) boasted: Arc<AtomicUsize>,
     /// The channel for forwarded commands, if the test accepts them.
     pub(super) orders: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
+    /// The channel for calls about a log reset, while the rogue takes part in resets.
+    pub(super) heal_calls: watch::Receiver<Option<mpsc::Sender<HealCall>>>,
     /// The handler for parties' requests.
     pub(super) facing: watch::Receiver<ClientHandler>,
     /// The number of requests from parties.
@@ -140,8 +143,18 @@ impl Peer for RogueServices {
         Err(Status::unavailable("it compares nothing"))
     }
 
-    async fn heal(&self, _: Request<HealRequest>) -> Result<Response<HealResponse>, Status> {
-        Err(Status::unavailable("it heals nothing"))
+    async fn heal(&self, request: Request<HealRequest>) -> Result<Response<HealResponse>, Status> {
+        let (from, calls) = (self.gate.member(&request)?, self.heal_calls.borrow().clone());
+        let (response, receiver) = oneshot::channel();
+        if let Some(calls) = calls {
+            let _ = calls.send(HealCall { from, request: request.into_inner(), response }).await;
+        } else {
+            drop(response);
+        }
+        receiver
+            .await
+            .map(Response::new)
+            .map_err(|_| Status::unavailable("the rogue does not vote on a reset"))
     }
 
     type GetSharesStream = BoxStream<'static, Result<GetSharesResponse, Status>>;

@@ -43,7 +43,7 @@ pub enum ShareOrToken {
 }
 
 impl Rogue {
-    fn key_id(&self) -> KeyId {
+    pub(super) fn key_id(&self) -> KeyId {
         cert_chain::key_id(&self.identity.verifying_key())
     }
 

@@ -1,5 +1,6 @@
 //! Tests reconfiguration, the transition from one epoch of a cluster to the next, with real processes.
 
+mod attacked_cluster;
 mod catch_up;
 mod closings;
 mod forwarding;
@@ -7,6 +8,7 @@ mod hand_over;
 mod healing;
 mod health;
 mod interrupted;
+mod replace_attacker;
 mod retire;
 mod revocations;
 mod rogue;

@@ -80,7 +80,7 @@ async fn is_not_reported_undecided(cluster: &Cluster, people: &Parties, sealed: 
 /// The rogue leads the old epoch to its end, and is silent in the new one. One honest old server is away at the border.
 async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) {
     let cluster = Cluster::create(Settings { skew_millis: SKEW_MILLIS, ..Settings::default() }).unwrap();
-    let resharing = async |cluster: &Cluster| {
+    let resharing = async |cluster: &mut Cluster| {
         let mut next = cluster.prepare_successor(&NAMES).await.unwrap();
         (0..4).for_each(|server| next.launch(server).unwrap());
         let change = reconfiguration::read(&next.path().join("cluster.change")).unwrap();

@@ -27,11 +27,15 @@ fn certificate(person: &Identity) -> Vec<u8> {
 
 /// Revokes the sender's certificate in the first epoch.
 pub(super) async fn revoke_sender(cluster: &Cluster, people: &Parties) {
+    revoke_sender_in(cluster, 0, people).await;
+}
+
+pub(super) async fn revoke_sender_in(cluster: &Cluster, epoch: u32, people: &Parties) {
     let key = cluster.path().join("operator/operator.key");
     let mut approved = ApprovedRevocation::new(cluster.trust.cluster(), certificate(&people.sender)).unwrap();
     approved.approve(&read_key(&key).unwrap());
     let operator = OperatorCredentials::open(&key).unwrap();
-    revocation::revoke(cluster.trust.view_of(0).unwrap(), &operator, &approved).await.unwrap();
+    revocation::revoke(cluster.trust.view_of(epoch).unwrap(), &operator, &approved).await.unwrap();
 }
 
 /// Since when this member has the sender's certificate as revoked.
