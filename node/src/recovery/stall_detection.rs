@@ -6,8 +6,10 @@
 //!   skipped (`a_silent_starter_is_skipped`).
 //! - Three honest members of four accept the first era that has an honest starter, and it begins at a longest log that
 //!   one of them still has. This is tested for logs of up to two entries, against a Byzantine member that is silent,
-//!   invents a log, or starts an era for one member only, which then truncates its log
-//!   (`honest_members_keep_a_longest_log_under_three_attacks`).
+//!   invents a log, misdates its vote, or starts an era for one member only, which then truncates its log
+//!   (`honest_members_keep_a_longest_log_under_attack`).
+//! - No `f` votes decide whether an announcement is recent (`one_misdated_vote_blocks_no_reset`,
+//!   `one_recent_vote_revives_no_old_votes`).
 //! - An honest starter omits entries that only a Byzantine member may have, as soon as enough others vote
 //!   (`a_starter_omits_a_vote_with_an_unknown_checkpoint`).
 
@@ -441,6 +443,36 @@ mod tests {
         calls.update_target_era(members.now);
         let beginning = members.start(&calls, &own, Duration::ZERO).unwrap();
         assert_eq!(beginning.landmarks, [landmark(8, 1)]);
+    }
+
+    /// Whether member 0 begins era 1 at second 1000, if members 1 and up have voted for it at these seconds.
+    fn begins_era_with_votes_at(seconds: [u64; 3]) -> bool {
+        let Members { world, .. } = &Members::new();
+        let era = EraId::new(&world.view, 1);
+        let sign_vote = |(member, second)| {
+            let vote = ResetVote { era, clock: after(second), landmarks: Vec::new() };
+            Signed::sign(vote, world.key(member), &world.identities[member]).bytes().to_vec()
+        };
+        let calls = (1..).zip(seconds).map(sign_vote).collect();
+        let announcement =
+            Signed::sign(LogResetAnnouncement { era, chosen: 0, calls }, world.key(1), &world.identities[1]);
+        let starting_point = raft_log_reset::check(&world.view, &announcement).unwrap();
+        let mut tracker = ResetVoteTracker::new(Arc::new(world.view.clone()), 0, 0);
+        tracker.should_begin_era(1, &starting_point, 0, after(1000))
+    }
+
+    #[test]
+    fn one_misdated_vote_blocks_no_reset() {
+        for seconds in [[990, 999, 939], [0, 990, 999], [990, 1061, 999]] {
+            assert!(begins_era_with_votes_at(seconds), "{seconds:?}");
+        }
+    }
+
+    #[test]
+    fn one_recent_vote_revives_no_old_votes() {
+        for seconds in [[1000, 930, 939], [930, 939, 1000], [939, 2000, 930]] {
+            assert!(!begins_era_with_votes_at(seconds), "{seconds:?}");
+        }
     }
 
     #[test]

@@ -272,7 +272,8 @@ pub struct ResetStartingPoint {
     /// The entry at which the era begins and some earlier ones, newest first. Empty if it begins before the first
     /// entry.
     pub landmarks: Vec<LedgerEntryId>,
-    /// When the reset was first requested: the earliest clock in the votes.
+    /// When the reset was requested: the `(f + 1)`th latest clock in the votes. It lies between two honest members'
+    /// clocks, so `f` votes can make an announcement look neither stale nor recent.
     pub called: Timestamp,
 }
 
@@ -335,13 +336,15 @@ pub fn check(view: &View, announcement: &Signed<LogResetAnnouncement>) -> Result
         parsed_votes.push(vote.payload().clone());
     }
     let expected = parsed_votes.iter().map(ResetVote::checkpoint_sequence).max().unwrap_or_default();
-    let first_vote_at = parsed_votes.iter().map(|vote| vote.clock).min().unwrap_or(Timestamp::EPOCH);
+    let mut clocks: Vec<Timestamp> = parsed_votes.iter().map(|vote| vote.clock).collect();
+    clocks.sort_unstable();
+    let requested_at = clocks.into_iter().nth_back(view.quorum().f()).unwrap_or(Timestamp::EPOCH);
     let chosen_vote =
         usize::try_from(*chosen_index).ok().and_then(|index| parsed_votes.into_iter().nth(index));
     let found = chosen_vote.as_ref().map_or(0, ResetVote::checkpoint_sequence);
     match chosen_vote {
         Some(ResetVote { landmarks, .. }) if found == expected => {
-            Ok(ResetStartingPoint { era, landmarks, called: first_vote_at })
+            Ok(ResetStartingPoint { era, landmarks, called: requested_at })
         }
         _ => Err(Error::Behind { expected, found }),
     }

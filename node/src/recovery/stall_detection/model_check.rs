@@ -1,12 +1,16 @@
 //! Bounded model check of a log reset: three honest members, with every assignment of logs of up to two entries, face
-//! three scripted attacks. It runs the production rules for votes and announcements in simulated time, without message
-//! loss; the truncation of ledgers is modelled.
+//! scripted attacks. It runs the production rules for votes and announcements in simulated time, with skewed clocks and
+//! without message loss; the truncation of ledgers is modelled.
 
 use super::*;
 use crate::testing::{World, after};
 
 const BYZANTINE_INDEX: u16 = 3;
 const MAX_VOTING_ROUNDS: u32 = 60;
+/// How far each honest member's clock is ahead, in seconds.
+const CLOCK_OFFSETS: [u64; 3] = [0, 10, 5];
+/// How many seconds an announcement takes. The Byzantine member can delay it, by answering the starter late.
+const ANNOUNCEMENT_DELAY: u64 = 2;
 
 /// A member's log up to its checkpoint, with one byte for each entry.
 type Log = Vec<u8>;
@@ -19,6 +23,10 @@ enum Attack {
     InventedLog,
     /// Votes with an invented log and, as the starter, announces an era with that log to member 0 only.
     PartialAnnouncement,
+    /// Votes without a log, and with the earliest clock that the receiver accepts.
+    BackdatedVote,
+    /// The same with the latest clock.
+    PostdatedVote,
 }
 
 fn history_digest(log: &[u8]) -> Digest {
@@ -46,11 +54,29 @@ struct Cluster<'w> {
     view: Arc<View>,
     members: Vec<HonestMember>,
     now: Instant,
+    /// The true time, in seconds.
+    second: u64,
 }
 
 impl Cluster<'_> {
-    fn sign_vote(&self, member: u16, era: u32, landmarks: Vec<LedgerEntryId>) -> Signed<ResetVote> {
-        let vote = ResetVote { era: EraId::new(&self.view, era), clock: after(0), landmarks };
+    fn clock(&self, member: u16) -> Timestamp {
+        after(self.second + CLOCK_OFFSETS[usize::from(member)])
+    }
+
+    /// The vote that the Byzantine member sends to `receiver`.
+    fn byzantine_vote(&self, attack: Attack, era: u32, receiver: u16) -> Option<Signed<ResetVote>> {
+        let receiver_millis = self.clock(receiver).millis();
+        let (millis, log): (_, &[u8]) = match attack {
+            Attack::Silence => return None,
+            Attack::InventedLog | Attack::PartialAnnouncement => (receiver_millis, b"xyzxyz"),
+            Attack::BackdatedVote => (receiver_millis - MAX_VOTE_AGE.millis(), b""),
+            Attack::PostdatedVote => (receiver_millis + MAX_VOTE_AGE.millis(), b""),
+        };
+        Some(self.sign_vote(BYZANTINE_INDEX, era, Timestamp::from_millis(millis).unwrap(), log))
+    }
+
+    fn sign_vote(&self, member: u16, era: u32, clock: Timestamp, log: &[u8]) -> Signed<ResetVote> {
+        let vote = ResetVote { era: EraId::new(&self.view, era), clock, landmarks: landmarks(log) };
         let member = usize::from(member);
         Signed::sign(vote, self.world.key(member), &self.world.identities[member])
     }
@@ -77,23 +103,22 @@ impl Cluster<'_> {
     fn vote_until_announced(&mut self, attack: Attack) -> Option<ResetStartingPoint> {
         for _ in 0..MAX_VOTING_ROUNDS {
             self.now += Duration::from_secs(1);
+            self.second += 1;
             let honest_votes: Vec<_> = (0..BYZANTINE_INDEX)
                 .map(|member| {
-                    let honest_member = &mut self.members[usize::from(member)];
-                    let era = honest_member.votes.update_target_era(self.now);
-                    let log_landmarks = landmarks(&honest_member.log);
-                    self.sign_vote(member, era, log_landmarks)
+                    let index = usize::from(member);
+                    let era = self.members[index].votes.update_target_era(self.now);
+                    self.sign_vote(member, era, self.clock(member), &self.members[index].log)
                 })
                 .collect();
-            let mut all_votes: Vec<_> = (0..BYZANTINE_INDEX).zip(honest_votes.clone()).collect();
-            if attack != Attack::Silence {
-                let era = honest_votes.iter().map(|vote| vote.payload().era.number).max().unwrap();
-                all_votes.push((BYZANTINE_INDEX, self.sign_vote(BYZANTINE_INDEX, era, landmarks(b"xyzxyz"))));
-            }
+            let era = honest_votes.iter().map(|vote| vote.payload().era.number).max().unwrap();
             let now = self.now;
-            for honest_member in &mut self.members {
-                for (from, vote) in &all_votes {
-                    honest_member.votes.record_vote(*from, vote.clone(), after(0), now);
+            for receiver in 0..BYZANTINE_INDEX {
+                let (clock, byzantine_vote) =
+                    (self.clock(receiver), self.byzantine_vote(attack, era, receiver));
+                let tracker = &mut self.members[usize::from(receiver)].votes;
+                for (from, vote) in (0..).zip(honest_votes.iter().cloned().chain(byzantine_vote)) {
+                    tracker.record_vote(from, vote, clock, now);
                 }
             }
             for member in 0..BYZANTINE_INDEX {
@@ -104,23 +129,30 @@ impl Cluster<'_> {
                     now,
                 );
                 if let Some(announcement) = announcement {
+                    if matches!(attack, Attack::BackdatedVote | Attack::PostdatedVote) {
+                        // The starter omits a vote only for a checkpoint that it lacks, so this one takes effect.
+                        let misdated_vote = self.byzantine_vote(attack, era, member).unwrap();
+                        assert!(announcement.calls.iter().any(|vote| vote == misdated_vote.bytes()));
+                    }
+                    self.second += ANNOUNCEMENT_DELAY;
                     return Some(self.sign_and_verify(member, announcement));
                 }
             }
-            let era = honest_votes[0].payload().era.number;
-            let is_unanimous = all_votes.iter().all(|(_, vote)| vote.payload().era.number == era);
+            let is_unanimous = honest_votes.iter().all(|vote| vote.payload().era.number == era);
             if attack == Attack::PartialAnnouncement
                 && is_unanimous
                 && raft_log_reset::starter(&self.view, era) == BYZANTINE_INDEX
             {
-                let votes = all_votes.iter().map(|(_, vote)| vote.bytes().to_vec()).collect();
+                let all_votes = honest_votes.into_iter().chain(self.byzantine_vote(attack, era, 0));
+                let votes = all_votes.map(|vote| vote.bytes().to_vec()).collect();
                 let announcement = LogResetAnnouncement {
                     era: EraId::new(&self.view, era),
                     chosen: u64::from(BYZANTINE_INDEX),
                     calls: votes,
                 };
                 let starting_point = self.sign_and_verify(BYZANTINE_INDEX, announcement);
-                if self.members[0].votes.should_begin_era(BYZANTINE_INDEX, &starting_point, 0, after(0)) {
+                let clock = self.clock(0);
+                if self.members[0].votes.should_begin_era(BYZANTINE_INDEX, &starting_point, 0, clock) {
                     self.begin_era(0, &starting_point);
                 }
             }
@@ -139,7 +171,7 @@ fn check_reset(world: &World, view: &Arc<View>, mut logs: [&str; 3], attack: Att
         votes: ResetVoteTracker::new(Arc::clone(view), member, era),
     };
     let members = logs.into_iter().zip(0..).map(new_member).collect();
-    let mut cluster = Cluster { world, view: Arc::clone(view), members, now: Instant::now() };
+    let mut cluster = Cluster { world, view: Arc::clone(view), members, now: Instant::now(), second: 100 };
     let starting_point = cluster.vote_until_announced(attack).expect(&case);
     if attack == Attack::PartialAnnouncement {
         assert_eq!(cluster.members[0].votes.current_era(), era + 1, "the attack did not take place: {case}");
@@ -152,14 +184,9 @@ fn check_reset(world: &World, view: &Arc<View>, mut logs: [&str; 3], attack: Att
     assert!(logs.iter().all(|log| log.len() <= chosen_log.len()), "{chosen_log:?} is too short: {case}");
     let starter = raft_log_reset::starter(view, starting_point.era);
     for (log, member) in logs.into_iter().zip(0..BYZANTINE_INDEX) {
-        let index = usize::from(member);
+        let (index, clock) = (usize::from(member), cluster.clock(member));
         assert!(
-            cluster.members[index].votes.should_begin_era(
-                starter,
-                &starting_point,
-                log.len() as u64,
-                after(0)
-            ),
+            cluster.members[index].votes.should_begin_era(starter, &starting_point, log.len() as u64, clock),
             "{case}"
         );
         cluster.begin_era(member, &starting_point);
@@ -173,11 +200,17 @@ fn check_reset(world: &World, view: &Arc<View>, mut logs: [&str; 3], attack: Att
 }
 
 #[test]
-fn honest_members_keep_a_longest_log_under_three_attacks() {
+fn honest_members_keep_a_longest_log_under_attack() {
     const LOGS: [&str; 7] = ["", "a", "b", "aa", "ab", "ba", "bb"];
     let world = World::new();
     let view = Arc::new(world.view.clone());
-    for attack in [Attack::Silence, Attack::InventedLog, Attack::PartialAnnouncement] {
+    for attack in [
+        Attack::Silence,
+        Attack::InventedLog,
+        Attack::PartialAnnouncement,
+        Attack::BackdatedVote,
+        Attack::PostdatedVote,
+    ] {
         for first in LOGS {
             for second in LOGS {
                 for third in LOGS {
