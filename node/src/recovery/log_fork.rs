@@ -43,8 +43,9 @@
 //! - Each exchange of the branch re-enters the log, as expired if its evidence is now rejected
 //!   (`a_mail_expires_if_its_receipt_is_resubmitted_too_late`), whatever a leader claims
 //!   (`a_falsely_acknowledged_command_is_resubmitted`).
-//! - Revocations and level changes from the branch are applied again
-//!   (`truncated_operator_commands_are_resubmitted`).
+//! - Revocations and level changes from the branch are resubmitted if the Raft log still has their entries
+//!   (`truncated_operator_commands_are_resubmitted`). That holds after the last checkpoint. But a log reset can undo
+//!   purged entries too, and a level that was raised in one of them does not return.
 //! - A round that was opened in the branch is reopened (`a_truncated_round_is_opened_again`),
 //!   even if the ledger is lost before the truncation (`a_promise_stores_the_previous_rounds_opening`).
 
