@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::feature_level::FeatureLevel;
 use tokio::sync::watch;
 
 use super::Error;
@@ -43,9 +42,7 @@ impl Databases {
     ) -> Result<Self, Error> {
         let owner = store::MemberAndClusterId { node: config.name.clone(), cluster: view.cluster() };
         let data_dir = Arc::new(DataDir::open(&config.data, &owner)?);
-        if view.level() > FeatureLevel::FIRST {
-            data_dir.raise()?;
-        }
+        data_dir.record_level(view.level())?;
         // A cluster that tolerates no fault may have no other copy.
         let is_replaceable = view.quorum().f() > 0;
         let memory = &shared.memory;

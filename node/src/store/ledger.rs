@@ -234,6 +234,18 @@ impl Ledger {
         self.0.state.read().level(view)
     }
 
+    /// Whether this member follows the rules of level 5: it takes part in direct rounds, and in no log reset. Unlike
+    /// [`Self::level`], this outlasts a truncated or lost ledger. A cluster that tolerates no Byzantine member ignores
+    /// that level.
+    pub(crate) fn uses_direct_rounds(&self, view: &View) -> bool {
+        view.quorum().f() > 0 && self.options().data_dir().has_reached_level_5()
+    }
+
+    /// Records in the data directory that the cluster has reached this level.
+    pub(crate) fn record_level(&self, level: FeatureLevel) -> Result<(), Error> {
+        self.options().data_dir().record_level(level)
+    }
+
     /// All revocations, in their original encoding.
     pub fn revocations(&self) -> Result<Vec<Vec<u8>>, Error> {
         revocations::all(&self.generation().database)
@@ -390,8 +402,10 @@ impl Ledger {
         }
         let _guard = self.0.write_lock.lock().await;
         // If the entry raises the level, older versions must refuse the data directory from now on.
-        if applied.is_some_and(|applied| applied.state.raised != self.0.state.read().raised) {
-            self.options().data_dir().raise()?;
+        if let Some(level) = applied.and_then(|applied| applied.state.raised)
+            && Some(level) != self.0.state.read().raised
+        {
+            self.record_level(level)?;
         }
         if let Some(applied) = applied {
             self.mark_certificates_used(&applied.exchanges);

@@ -235,10 +235,6 @@ impl StagedLedger {
                 self.ops.put(META, key, value);
             }
         }
-        // Older versions must refuse a data directory whose ledger has a raised level.
-        if state.raised.is_some() {
-            self.ledger.options().data_dir().raise()?;
-        }
         self.ops.put(META, STATE, state.to_bytes());
         self.ops.put(META, LAST_SNAPSHOT_SEQUENCE, state.sequence.to_be_bytes().to_vec());
         self.generation.writer.write(std::mem::take(&mut self.ops), Durability::Synced).await?;
@@ -318,6 +314,10 @@ impl RestoredLedger {
     /// As [`Self::check`], against the ledger at that moment, which then stays in place.
     pub async fn install(self) -> Result<(), Error> {
         self.check()?;
+        // Record the level only now that other members have confirmed it: a leader alone must not raise it.
+        if let Some(level) = self.state.raised {
+            self.ledger.record_level(level)?;
+        }
         // The guard is bound first, so that it is dropped last.
         let Self { _staging_guard, ledger, generation, state, .. } = self;
         // Keep the database from here on: the generation file may be replaced even if this future is dropped.

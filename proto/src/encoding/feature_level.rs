@@ -28,6 +28,9 @@ impl FeatureLevel {
     /// A reconfiguration transfers each pending mail's last state (its *closing*) individually, at a cost that does not
     /// depend on how much the old epoch has decided.
     pub const FOURTH: Self = Self(4);
+    /// Members decide a mail in direct rounds if the log does not, and no longer reset the log. The ledger's rules are
+    /// those of level 4.
+    pub const FIFTH: Self = Self(5);
     /// The newest rules that this version knows.
     pub const NEWEST: Self = Self::FOURTH;
 
