@@ -75,11 +75,38 @@ impl Conditions {
         }
     }
 
+    pub(crate) fn scoped(&self, kind: ConditionKind, subject: String) -> ScopedCondition {
+        ScopedCondition { conditions: self.clone(), kind, subject }
+    }
+
     pub fn has(&self, kind: ConditionKind) -> bool {
         self.0.lock().keys().any(|(active_kind, _)| *active_kind == kind)
     }
 
     pub fn all(&self) -> Vec<(ConditionKind, String)> {
         self.0.lock().iter().map(|((kind, _), text)| (*kind, text.clone())).collect()
+    }
+}
+
+/// One problem that a task reports. It is cleared when the task ends, as with its epoch.
+pub(crate) struct ScopedCondition {
+    conditions: Conditions,
+    kind: ConditionKind,
+    subject: String,
+}
+
+impl ScopedCondition {
+    /// Reports the problem, or that there is none.
+    pub(crate) fn update(&self, problem: Option<String>) {
+        match problem {
+            Some(text) => self.conditions.set(self.kind, &self.subject, text),
+            None => self.conditions.clear(self.kind, &self.subject),
+        }
+    }
+}
+
+impl Drop for ScopedCondition {
+    fn drop(&mut self) {
+        self.update(None);
     }
 }

@@ -18,6 +18,10 @@
 //! If the new era makes no progress either, the next begins after twice the time. Of `f + 1` consecutive starters, one
 //! is honest.
 //!
+//! A reset can wipe honest ledgers, because a vote does not prove its checkpoint. So at level 5, where direct rounds
+//! decide mails without the log, a member raises an alarm instead of voting. It still begins an era that `f + 1` members
+//! have begun, since they may have done so before the upgrade.
+//!
 //! # Relies on
 //!
 //! A level above 1: a level 1 cluster may still include a version without eras.
@@ -43,7 +47,7 @@ use fairpost_proto::raft_log_reset::{self, EraId, LANDMARKS, LedgerEntryId, Rese
 use fairpost_witness::keys::IdentityKey;
 use futures::future::join_all;
 use metrics::{Unit, describe_gauge, gauge};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout};
 use tracing::{debug, error, info, warn};
@@ -51,6 +55,7 @@ use tracing::{debug, error, info, warn};
 use super::apply_log_reset::{first, history_digest};
 use super::stall_detection::{ClusterObservation, ResetVoteTracker, StallDetector, StallTimer};
 use crate::consensus::{self, LogStore};
+use crate::host::conditions::{ConditionKind, Conditions, ScopedCondition};
 use crate::host::shutdown::wait_for_shutdown;
 use crate::host::{clock, ticker};
 use crate::members::{LogResetStatus, PeerRpcClient};
@@ -69,6 +74,9 @@ const MAX_HEALTHY_LATENCY: Duration = Duration::from_secs(1);
 const HEALTH_CHECK_VALIDITY: Duration = Duration::from_secs(4);
 /// Age at which a member signs its reset vote again, with a later timestamp.
 const VOTE_RENEWAL_INTERVAL: Duration = Duration::from_secs(15);
+/// What a member reports at level 5, where it would otherwise vote for a reset.
+const STALL_ALARM: &str = "its log makes no progress although a quorum is healthy, so mails are decided slowly. \
+    `fairpostctl key refresh` starts a new log; if that one stalls too, a member may be compromised";
 
 /// Counts the parties' commands that are waiting to be committed. Clones share the count.
 #[derive(Clone, Debug, Default)]
@@ -111,6 +119,7 @@ pub struct Options {
     pub beginning: Option<ResetStartingPoint>,
     /// Set when this node must restart to begin another era.
     pub begins: watch::Sender<bool>,
+    pub conditions: Conditions,
 }
 
 struct Inner {
@@ -138,6 +147,15 @@ impl LogResetHandle {
         let reset_votes = Mutex::new(ResetVoteTracker::new(Arc::clone(&options.view), options.index, era));
         let (own_vote, healthy_at, was_polled) = Default::default();
         Self(Arc::new(Inner { options, reset_votes, own_vote, healthy_at, was_polled }))
+    }
+
+    /// The tracker, after telling it whether this member has reached level 5 by now.
+    fn tracker_at_current_level(&self) -> MutexGuard<'_, ResetVoteTracker> {
+        let mut tracker = self.0.reset_votes.lock();
+        if self.0.options.ledger.uses_direct_rounds(&self.0.options.view) {
+            tracker.abstain();
+        }
+        tracker
     }
 
     /// This node's current era.
@@ -211,7 +229,7 @@ impl LogResetHandle {
                 return debug!(from, %problem, "a member sent an invalid message about resetting the Raft log");
             }
         };
-        let accepted = self.0.reset_votes.lock().should_begin_era(
+        let accepted = self.tracker_at_current_level().should_begin_era(
             from,
             &starting_point,
             witness.checkpoint(),
@@ -240,11 +258,13 @@ impl LogResetHandle {
             return;
         }
         let mut timers = StallTimers::default();
+        let subject = format!("stalled log {}", self.0.options.view.epoch());
+        let alarm = self.0.options.conditions.scoped(ConditionKind::Epoch, subject);
         loop {
             let check_at = ticker::next(STALL_CHECK_INTERVAL);
             let check = async {
                 sleep_until(check_at).await;
-                self.check_for_stall(&mut timers, check_at.elapsed() > MAX_HEALTHY_LATENCY / 2).await
+                self.check_for_stall(&mut timers, &alarm, check_at.elapsed() > MAX_HEALTHY_LATENCY / 2).await
             };
             let result = tokio::select! {
                 () = wait_for_shutdown(&mut stop) => return,
@@ -257,7 +277,12 @@ impl LogResetHandle {
     }
 
     /// Updates the stall timers, casts or withdraws this member's vote for a log reset, and polls the others if needed.
-    async fn check_for_stall(&self, timers: &mut StallTimers, was_paused: bool) -> Result<(), CheckError> {
+    async fn check_for_stall(
+        &self,
+        timers: &mut StallTimers,
+        alarm: &ScopedCondition,
+        was_paused: bool,
+    ) -> Result<(), CheckError> {
         let Options {
             view,
             ledger,
@@ -298,8 +323,13 @@ impl LogResetHandle {
         });
         let had_voted = self.0.own_vote.lock().is_some();
         let joins_others = has_honest_vote && others_voting_for >= JOIN_VOTE_AFTER;
-        let should_vote =
-            is_healthy && ledger.level(view) > FeatureLevel::FIRST && (needs_reset || joins_others);
+        let abstains = self.tracker_at_current_level().abstains();
+        // An epoch that has ended signs nothing, and its log no longer matters.
+        alarm.update((abstains && needs_reset && witness.may_sign()).then(|| STALL_ALARM.to_owned()));
+        let should_vote = !abstains
+            && is_healthy
+            && ledger.level(view) > FeatureLevel::FIRST
+            && (needs_reset || joins_others);
         if should_vote {
             self.vote_for_reset(now, stalled_for)?;
         } else {

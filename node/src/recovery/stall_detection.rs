@@ -10,6 +10,8 @@
 //!   (`honest_members_keep_a_longest_log_under_attack`).
 //! - No `f` votes decide whether an announcement is recent (`one_misdated_vote_blocks_no_reset`,
 //!   `one_recent_vote_revives_no_old_votes`).
+//! - At level 5, `f` members cannot make another begin an era, even with a quorum's recent votes
+//!   (`an_abstaining_member_follows_only_f_plus_one`).
 //! - An honest starter omits entries that only a Byzantine member may have, as soon as enough others vote
 //!   (`a_starter_omits_a_vote_with_an_unknown_checkpoint`).
 
@@ -128,6 +130,8 @@ pub(super) struct ResetVoteTracker {
     target_era: (u32, Option<Instant>),
     /// The era that each other member has announced.
     announced_eras: BTreeMap<u16, u32>,
+    /// Whether this member is at level 5, where it only follows the others into an era.
+    abstains: bool,
 }
 
 impl ResetVoteTracker {
@@ -140,7 +144,17 @@ impl ResetVoteTracker {
             received_votes,
             target_era: (current_era.saturating_add(1), None),
             announced_eras,
+            abstains: false,
         }
+    }
+
+    /// From now on, no announcement alone makes this member begin an era, since its checkpoint may be invented.
+    pub(super) const fn abstain(&mut self) {
+        self.abstains = true;
+    }
+
+    pub(super) const fn abstains(&self) -> bool {
+        self.abstains
     }
 
     pub(super) const fn current_era(&self) -> u32 {
@@ -260,8 +274,9 @@ impl ResetVoteTracker {
         Some(LogResetAnnouncement { era: id, chosen: chosen as u64, calls: votes })
     }
 
-    /// Whether this node should begin an era that a member announces. It should if the votes are recent and its own
-    /// `checkpoint` is not past the era's start, or if more than `f` members have begun the era.
+    /// Whether this node should begin an era that a member announces. It should if more than `f` members have begun the
+    /// era. While it votes for resets, it also should if the votes are recent and its own `checkpoint` is not past the
+    /// era's start.
     pub(super) fn should_begin_era(
         &mut self,
         from: u16,
@@ -278,7 +293,9 @@ impl ResetVoteTracker {
         let members_in_era = self.announced_eras.values().filter(|era| **era >= starting_point.era).count();
         let start_sequence = starting_point.landmarks.first().map_or(0, |landmark| landmark.sequence);
         members_in_era > self.view.quorum().f()
-            || starting_point.called.distance(clock) <= MAX_VOTE_AGE && start_sequence >= checkpoint
+            || !self.abstains
+                && starting_point.called.distance(clock) <= MAX_VOTE_AGE
+                && start_sequence >= checkpoint
     }
 }
 
@@ -473,6 +490,18 @@ mod tests {
         for seconds in [[1000, 930, 939], [930, 939, 1000], [939, 2000, 930]] {
             assert!(!begins_era_with_votes_at(seconds), "{seconds:?}");
         }
+    }
+
+    #[test]
+    fn an_abstaining_member_follows_only_f_plus_one() {
+        let invented = ResetStartingPoint { era: 3, landmarks: vec![landmark(1 << 40, 9)], called: after(0) };
+        let mut tracker = Members::new().calls(0);
+        assert!(tracker.should_begin_era(3, &invented, 8, after(1)), "below level 5 one announcement counts");
+        tracker.abstain();
+        for from in [3, 3, 0] {
+            assert!(!tracker.should_begin_era(from, &invented, 8, after(1)), "member {from} is not enough");
+        }
+        assert!(tracker.should_begin_era(1, &invented, 8, after(1)), "an honest member has begun the era");
     }
 
     #[test]

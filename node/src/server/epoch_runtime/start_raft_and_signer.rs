@@ -172,6 +172,7 @@ pub(super) async fn start(
         has_room: Box::new(move || space.write_policy() == LowDiskWritePolicy::All),
         beginning: era_start,
         begins: signals.new_era.clone(),
+        conditions: shared.conditions.clone(),
     });
     tasks.spawn(log_reset.clone().run(tasks.shutdown_signal()));
     Ok(ConsensusComponents {
