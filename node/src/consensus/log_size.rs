@@ -6,6 +6,7 @@
 //! less, to within one of its [`SEGMENT_COUNT`] segments ([`LogSize::last_purgeable`]; tests here).
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use fairpost_proto::ids::{Span, Timestamp};
@@ -37,6 +38,8 @@ impl LogRetention {
 
 /// The retained log is purged in this many parts, since purging entry by entry would cost more than it saves.
 const SEGMENT_COUNT: u64 = 16;
+/// A large log has more segments, so that [`LogSize::bytes_in`] stays accurate.
+const MAX_SEGMENT_BYTES: u64 = 4 << 20;
 
 /// Consecutive entries that are purged together.
 #[derive(Clone, Copy, Debug)]
@@ -68,8 +71,9 @@ impl LogSize {
         let is_young = |segment: &Segment| {
             Duration::from_millis(appended_at.distance(segment.first_appended_at).millis()) < max_span
         };
+        let max_bytes = (self.retention.bytes / SEGMENT_COUNT).min(MAX_SEGMENT_BYTES);
         match self.segments.back_mut() {
-            Some(segment) if segment.bytes < self.retention.bytes / SEGMENT_COUNT && is_young(segment) => {
+            Some(segment) if segment.bytes < max_bytes && is_young(segment) => {
                 (segment.last_index, segment.last_appended_at) = (index, appended_at);
                 segment.bytes = segment.bytes.saturating_add(bytes);
             }
@@ -127,6 +131,16 @@ impl LogSize {
         last_purgeable
     }
 
+    /// The size of the entries with these indexes, rounded up to whole segments.
+    pub(super) fn bytes_in(&self, indexes: RangeInclusive<u64>) -> u64 {
+        if indexes.is_empty() {
+            return 0;
+        }
+        let segments =
+            self.segments.iter().rev().take_while(|segment| segment.last_index >= *indexes.start());
+        segments.filter(|segment| segment.first_index <= *indexes.end()).map(|segment| segment.bytes).sum()
+    }
+
     pub(super) const fn retention(&self) -> LogRetention {
         self.retention
     }
@@ -178,6 +192,17 @@ mod tests {
             extent.add(second, 1, at(second));
         }
         assert_eq!(extent.last_purgeable(at(400)), Some(239));
+    }
+
+    #[test]
+    fn a_range_is_measured_whatever_the_retention() {
+        let mut extent = extent(u64::MAX, 60);
+        for index in 0..100 {
+            extent.add(index, 1 << 20, at(1));
+        }
+        let mebibytes = |first, last| extent.bytes_in(first..=last) >> 20;
+        assert_eq!([mebibytes(0, u64::MAX), mebibytes(40, 59), mebibytes(41, 60)], [100, 20, 24]);
+        assert_eq!([mebibytes(42, 41), mebibytes(100, u64::MAX)], [0, 0]);
     }
 
     #[test]

@@ -16,6 +16,7 @@
 //! | `next era` | the start of the next era, until the server restarts for it |
 //! | `eras in vain` | the number of log resets since the cluster last made progress |
 //! | `back` | the plan for truncating a fork ([`crate::recovery::log_fork`]) |
+//! | `truncation restart` | at level 5: when this server last restarted by itself to truncate a fork |
 //!
 //! The headers of entries truncated from a fork move to the column `cut`. Entries and values are encoded as in
 //! [`codec`](super::codec).
@@ -40,7 +41,7 @@ mod stand_in;
 mod truncation;
 
 use std::fmt;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -258,6 +259,11 @@ impl LogStore {
 
     pub(super) fn bytes(&self) -> u64 {
         self.size.lock().bytes()
+    }
+
+    /// The size of the entries with these indexes, rounded up by a few MiB at each end. Reads nothing from the disk.
+    pub(crate) fn bytes_in(&self, indexes: RangeInclusive<u64>) -> u64 {
+        self.size.lock().bytes_in(indexes)
     }
 
     /// Reconciles the log with the state machine at startup: drops all entries if those that follow `applied` were

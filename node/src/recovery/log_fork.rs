@@ -10,8 +10,9 @@
 //!    others' signatures, queries those that are ahead, and finds that more than `f` have a different log
 //!    (`signing::engine::log_fork_detection`).
 //! 2. **Plan** ([`plan`]). The server syncs the ledger, and then records the truncation point: its last checkpoint, the
-//!    last entry whose log root a quorum has signed. It then restarts. If a snapshot replaces the ledger meanwhile,
-//!    there is nothing to truncate; and it never truncates past a checkpoint that arrives meanwhile ([`planned`]).
+//!    last entry whose log root a quorum has signed. It then restarts, at level 5 only within limits (`restart_limit`).
+//!    If a snapshot replaces the ledger meanwhile, there is nothing to truncate; and it never truncates past a
+//!    checkpoint that arrives meanwhile ([`planned`]).
 //! 3. **Truncate** ([`truncate_fork`]), before Raft starts. Later ledger entries are undone, their blocks and evidence
 //!    move to the witness store, and the Raft log is truncated there. This proceeds in steps from the end, because the
 //!    branch may be larger than memory.
@@ -51,6 +52,7 @@
 
 pub mod equivocation;
 mod operator_commands;
+pub(crate) mod restart_limit;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -192,6 +194,16 @@ pub(crate) fn read_forked_entry(
     Ok((ForkedLogEntry { block, seen: first_seen_at, exchanges, openings, commands }, is_complete))
 }
 
+/// The last entry whose log root a quorum has signed, or that arrived in a snapshot.
+pub(crate) fn checkpoint(ledger: &Ledger, witness: &Store) -> u64 {
+    ledger.last_snapshot_sequence().max(witness.checkpoint())
+}
+
+/// The Raft index that follows the ledger's entry `sequence`; 0 if it has no such entry.
+pub(crate) fn first_index_after(sequence: u64, ledger: &Ledger) -> Result<u64, Error> {
+    Ok(ledger.block(sequence)?.map_or(0, |block| block.index.saturating_add(1)))
+}
+
 /// Syncs the ledger, and durably schedules a truncation to its entry `to` for the next start.
 pub async fn plan(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error> {
     ledger.probe().await?;
@@ -207,10 +219,7 @@ pub async fn plan(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error>
 pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result<Option<u64>, Error> {
     let Some(truncate_to) = log.planned()? else { return Ok(None) };
     let is_plan_valid = match ledger.position()? {
-        Some(position) => {
-            ledger.last_snapshot_sequence().max(witness.checkpoint()) <= truncate_to
-                && !log.is_purged_after(position)?
-        }
+        Some(position) => checkpoint(ledger, witness) <= truncate_to && !log.is_purged_after(position)?,
         None => false,
     };
     if !is_plan_valid {

@@ -110,7 +110,9 @@ impl EpochRuntime {
         FeatureLevel::new(level).ok_or(Error::Level { found: level })?;
         let (index, _) = load_identity(&config, view.members(), &config.trust)?;
         let share = load_share(&config, view, &CeremonyFilePaths::new(&config))?;
-        if let Some(passphrase) = passphrase.filter(|_| share.held() == KeyShareAvailability::Locked) {
+        let is_locked = share.held() == KeyShareAvailability::Locked;
+        shared.has_manual_share.fetch_or(is_locked, Ordering::Relaxed);
+        if let Some(passphrase) = passphrase.filter(|_| is_locked) {
             share.unlock(Some(&passphrase))?;
         }
         keys::expect_data(&config, share.as_ref())?;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use fairpost_api::limits;
@@ -70,6 +71,8 @@ pub(super) struct SharedServerResources {
     pub(super) admission: Arc<Admission>,
     pub(super) drain: DrainState,
     pub(super) conditions: Conditions,
+    /// Whether an engine has loaded a key share that only its owner can unlock.
+    pub(super) has_manual_share: Arc<AtomicBool>,
     /// Admits the members of all engines here, and the operators of the newest view.
     pub(super) authenticator: Authenticator,
     pub(super) engines: EpochRoutingTable,
@@ -142,6 +145,7 @@ impl SharedServerResources {
             admission: Admission::new(&config.limits),
             drain: DrainState::default(),
             conditions,
+            has_manual_share: Arc::default(),
             authenticator,
             engines: EpochRoutingTable::default(),
             history,

@@ -258,6 +258,7 @@ impl SigningTask {
             _ => {}
         }
         let storage = DiskStorage {
+            view: Arc::clone(&view),
             store,
             ledger,
             log,

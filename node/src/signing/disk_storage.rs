@@ -69,6 +69,7 @@ pub trait LocalRaftLog: Send + Sync + 'static {
 /// This server's stores and log.
 #[derive(Clone)]
 pub(crate) struct DiskStorage {
+    pub(super) view: Arc<View>,
     pub(super) store: Store,
     pub(super) ledger: Ledger,
     pub(super) log: Arc<dyn LocalRaftLog>,
@@ -231,7 +232,9 @@ impl Storage for DiskStorage {
     }
 
     fn unsuccessful_truncations(&self) -> Result<u64, Error> {
-        Ok(self.store.unsuccessful_truncations()?)
+        let count = self.store.unsuccessful_truncations()?;
+        // After two, the witness would wait for a log reset. Level 5 has none, and limits restarts by time instead.
+        Ok(if self.ledger.uses_direct_rounds(&self.view) { count.min(1) } else { count })
     }
 
     /// The members' signature counters at this server's last truncation.

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::ids::KeyId;
+use fairpost_proto::ids::{KeyId, Span, Timestamp};
 use fairpost_proto::log_entry::{self, EntryHeader};
 use openraft::EntryPayload;
 
@@ -21,6 +21,9 @@ use crate::consensus::codec::Encode as _;
 use crate::consensus::log_id_encoding;
 use crate::consensus::types::{Entry, LogId, Vote};
 use crate::store::{Database, Durability, ScanOrder, WriteOps};
+
+/// When this server last restarted by itself to truncate a fork, in Unix milliseconds.
+const TRUNCATION_RESTART_KEY: &str = "truncation restart";
 
 /// An entry's signer, term and sequence.
 type EntrySlot = (KeyId, u64, u64);
@@ -75,6 +78,20 @@ impl LogStore {
     /// If the disk fails, or the stored data is damaged.
     pub fn planned(&self) -> Result<Option<u64>, Error> {
         self.meta(TRUNCATION_PLAN_KEY)
+    }
+
+    /// Durably records that this server restarts now to truncate a fork.
+    pub(crate) async fn record_truncation_restart(&self) -> Result<(), Error> {
+        let mut ops = WriteOps::new();
+        ops.put(META, TRUNCATION_RESTART_KEY, (self.clock)().millis().to_be_bytes().to_vec());
+        Ok(self.writer.write(ops, Durability::Synced).await?)
+    }
+
+    /// How far the last such restart is from now, in either direction: a clock that was far ahead then must not prevent
+    /// restarts until it gets there again.
+    pub(crate) fn since_truncation_restart(&self) -> Result<Option<Span>, Error> {
+        let restarted_at = self.meta(TRUNCATION_RESTART_KEY)?.and_then(Timestamp::from_millis);
+        Ok(restarted_at.map(|restarted_at| restarted_at.distance((self.clock)())))
     }
 
     /// Whether entries after this position (in the state machine's encoding) were purged, so that the state machine

@@ -13,6 +13,7 @@ mod log_reset;
 mod lost_entries;
 pub(super) mod mocks;
 mod overtaken_heartbeats;
+mod postponed_truncation;
 mod purge;
 mod resumed_snapshots;
 mod suite;

@@ -126,7 +126,7 @@ impl Node {
     }
 
     /// From now on the log counts as vouched for up to this entry.
-    async fn set_checkpoint(&self, sequence: u64) {
+    pub(super) async fn set_checkpoint(&self, sequence: u64) {
         self.witness.set_checkpoint(sequence);
         self.witness.put_certificates(&[]).await.unwrap();
     }
@@ -140,11 +140,11 @@ impl Node {
         self.log.get_log_state().await.unwrap().last_log_id
     }
 
-    async fn truncate_fork(&self, to: u64) -> Result<usize, log_fork::Error> {
+    pub(super) async fn truncate_fork(&self, to: u64) -> Result<usize, log_fork::Error> {
         log_fork::truncate_fork(to, &self.world.view, &self.ledger, &self.log, &self.witness).await
     }
 
-    async fn planned(&self) -> Option<u64> {
+    pub(super) async fn planned(&self) -> Option<u64> {
         log_fork::planned(&self.ledger, &self.log, &self.witness).await.unwrap()
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ed25519_dalek::VerifyingKey;
 use fairpost_proto::cert_chain;
@@ -28,6 +29,7 @@ use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
 use crate::reconfiguration::revocations::{self, RevocationImporter};
 use crate::reconfiguration::state_transfer::StateImporter;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
+use crate::recovery::log_fork::restart_limit::RestartLimiter;
 use crate::recovery::raft_log_reset::UncommittedRequestCounter;
 use crate::recovery::{apply_log_reset, evidence_retention, log_fork, raft_log_reset};
 use crate::server::Error;
@@ -93,6 +95,7 @@ pub(super) async fn start(
     let highest_conflict = state_machine.highest_conflict();
     let raft = Box::pin(start_raft(context, &log, state_machine, &peers)).await?;
 
+    let fork_point = watch::Sender::default();
     let options = signing::actor::Options {
         view: Arc::clone(&view),
         index,
@@ -103,7 +106,7 @@ pub(super) async fn start(
         members: Arc::clone(&peer_client),
         blame,
         signs: LogDivergenceNotifier::new(raft.watch_contradicted(), highest_conflict),
-        back: signals.truncate_to.clone(),
+        back: fork_point.clone(),
         clock: clock::now,
         incomplete: MAX_UNCERTIFIED_ENTRIES,
     };
@@ -146,6 +149,20 @@ pub(super) async fn start(
         view.parameters().retention,
     );
     tasks.spawn(retention_task.run(tasks.shutdown_signal()));
+    let (has_manual_share, signer) = (Arc::clone(&shared.has_manual_share), witness.clone());
+    let restart_limiter = RestartLimiter {
+        view: Arc::clone(&view),
+        ledger: ledger.clone(),
+        log: log.clone(),
+        witness: witness_store.clone(),
+        conditions: shared.conditions.clone(),
+        was_unlocked_by_hand: Box::new(move || {
+            has_manual_share.load(Ordering::Relaxed) && !signer.is_share_locked()
+        }),
+        fork_point,
+        restart: signals.truncate_to.clone(),
+    };
+    tasks.spawn_critical("failed to plan the truncation of a forked log", restart_limiter.run());
     let resubmit_task = log_fork::resubmit(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
     tasks.spawn_critical(
         "failed to resubmit the requests that were lost when a forked log was truncated",

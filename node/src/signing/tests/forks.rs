@@ -1,6 +1,7 @@
 //! Tests of a forked log, and of when a member that is alone on its branch truncates it.
 
 use bytes::Bytes;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Span, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 
@@ -63,6 +64,20 @@ async fn a_member_alone_on_its_branch_truncates_to_the_checkpoint() {
         cluster.members[member].witness.close_share().unwrap();
     }
     assert_eq!((done(0), done(3)), (2, 1), "nor does one forget it that signs nothing");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn level_5_truncates_again_instead_of_resetting() {
+    let cluster = Cluster::start().await;
+    cluster.net.order(&cluster.world, cluster.world.upgrade(2, 3), Span::from_millis(0)).await;
+    cluster.order(1, Verdict::Released).await;
+    cluster.checkpoint(0..4, 2).await;
+    cluster.members[3].ledger.record_level(FeatureLevel::FIFTH).unwrap();
+    for _ in 0..2 {
+        cluster.members[3].store.count_left().await.unwrap();
+    }
+    cluster.fork(&[(&[0, 1, 2], (2, Verdict::Released)), (&[3], (2, Verdict::Withdrawn))]).await;
+    assert_eq!(cluster.goes_back(3).await, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
