@@ -12,11 +12,17 @@ use super::apply_backlog;
 use super::equivocation::{self, EquivocationCallback};
 use super::handle::{PeerMessageError, RaftHandle, unlock_once_queued};
 use super::message::{self, AppendRequest, AppendResponse, MessageHeader};
-use super::message_filter;
+use super::message_filter::{self, RaftProtocolViolation};
 use super::types::Vote;
 
 /// Capacity of the channel that `watch_entries` returns.
 const ENTRY_CHANNEL_CAPACITY: usize = 16;
+
+/// See [`RaftHandle::limit_log_growth`].
+pub(super) struct LogGrowthLimit {
+    max_bytes: u64,
+    first_counted_index: Box<dyn Fn() -> Option<u64> + Send + Sync>,
+}
 
 impl RaftHandle {
     /// Handles entries or a heartbeat from the authenticated member `from`.
@@ -118,6 +124,7 @@ impl RaftHandle {
             },
         )?;
         message_filter::check_entry_times(&request, self.inner().clocks.max_entry_time())?;
+        self.check_log_growth(&request)?;
         self.publish_entries(&request);
         // A heartbeat without a log position does not show that the logs are consistent.
         let has_log_position = request.prev_log_id.is_some() || !request.entries.is_empty();
@@ -136,6 +143,35 @@ impl RaftHandle {
             }
         }
         response.map_err(|error| PeerMessageError::Fatal(error.to_string()))
+    }
+
+    /// Makes this node refuse entries that would follow more than `max_bytes` of its log, counted from
+    /// `first_counted_index`. There is no limit while that returns `None`. Only the first call has an effect.
+    pub(crate) fn limit_log_growth(
+        &self,
+        max_bytes: u64,
+        first_counted_index: impl Fn() -> Option<u64> + Send + Sync + 'static,
+    ) {
+        let limit = LogGrowthLimit { max_bytes, first_counted_index: Box::new(first_counted_index) };
+        let _ = self.inner().growth_limit.set(limit);
+    }
+
+    fn check_log_growth(&self, request: &AppendRequest) -> Result<(), RaftProtocolViolation> {
+        let (Some(limit), Some(previous)) = (self.inner().growth_limit.get(), request.prev_log_id) else {
+            return Ok(());
+        };
+        if request.entries.is_empty() || self.log().bytes() <= limit.max_bytes {
+            return Ok(());
+        }
+        let Some(first_index) = (limit.first_counted_index)() else { return Ok(()) };
+        let bytes = self.log().bytes_in(first_index..=previous.index);
+        // Raft must still answer entries that do not follow this log, or a new leader could never overwrite its end.
+        if bytes > limit.max_bytes
+            && self.log().log_id_at(previous.index).is_ok_and(|id| id == Some(previous))
+        {
+            return Err(RaftProtocolViolation::BeyondCheckpoint { bytes });
+        }
+        Ok(())
     }
 
     fn set_log_conflict(&self, has_conflict: bool) {

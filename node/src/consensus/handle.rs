@@ -15,6 +15,7 @@ use tokio::sync::{MutexGuard, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tracing::error;
 
+use super::append_entries::LogGrowthLimit;
 use super::apply_backlog::UnappliedEntryBacklog;
 use super::backoff::Backoff;
 use super::clock_skew::{CannotLeadReason, ClockSkewTracker};
@@ -123,6 +124,7 @@ pub(super) struct SharedRaftState {
     /// The callback for two different entries with the same term and sequence.
     pub(super) equivocation_callback: OnceLock<EquivocationCallback>,
     pub(super) entry_subscriber: OnceLock<mpsc::Sender<Bytes>>,
+    pub(super) growth_limit: OnceLock<LogGrowthLimit>,
     pub(super) failure_detector: FailureDetector,
     pub(super) peer_errors: PeerErrors,
     pub(super) backoff: Mutex<Backoff>,

@@ -165,6 +165,7 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
         vote_tracker,
         equivocation_callback,
         entry_subscriber,
+        growth_limit: OnceLock::new(),
         failure_detector,
         peer_errors,
         backoff,

@@ -1,6 +1,8 @@
 //! Tests of Raft with a Byzantine leader that does nothing, and with a member that tries to cause endless elections.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -135,6 +137,31 @@ async fn refused(node: &RaftHandle, from: u64, append: &AppendRequest) -> RaftPr
         Err(PeerMessageError::Guarded(violation)) => violation,
         other => panic!("{other:?}"),
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_far_beyond_the_checkpoint_are_refused() {
+    let (cluster, leader, others) = working().await;
+    let (follower, term) = (cluster.handle(others[0]), term(&cluster, leader));
+    let first_counted_index = Arc::new(AtomicU64::new(0));
+    let index = Arc::clone(&first_counted_index);
+    follower.limit_log_growth(1, move || Some(index.load(Ordering::SeqCst)));
+    let last = follower.log().last().unwrap().unwrap();
+    let entry_after = |previous: LogId| {
+        let log_id = LogId::new(CommittedLeaderId::new(term, leader), previous.index + 1);
+        says(leader, term, Some(previous), vec![Entry { log_id, payload: EntryPayload::Blank }])
+    };
+    let violation = refused(follower, leader, &entry_after(last)).await;
+    assert!(matches!(violation, RaftProtocolViolation::BeyondCheckpoint { .. }), "{violation}");
+    assert!(follower.suspicions().is_empty(), "an honest leader can get that far too");
+
+    let heartbeat = says(leader, term, Some(last), Vec::new());
+    for request in [heartbeat, entry_after(LogId { index: last.index + 100, ..last })] {
+        follower.append_entries(leader, in_front(&message::encode(&request).unwrap())).await.unwrap();
+    }
+    first_counted_index.store(u64::MAX, Ordering::SeqCst);
+    cluster.agree_on("after the checkpoint has advanced").await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -13,6 +13,7 @@ use tracing::warn;
 
 use super::{EngineContext, Tasks};
 use crate::api::raft::{RaftTransport, connections};
+use crate::consensus::message_filter::MAX_BYTES_AFTER_CHECKPOINT;
 use crate::consensus::{self, VoterSet, purge, sequencer};
 use crate::coordinator::RequestCoordinator;
 use crate::coordinator::leader_progress_probes::{self, LeaderProbes};
@@ -95,6 +96,7 @@ pub(super) async fn start(
     let highest_conflict = state_machine.highest_conflict();
     let raft = Box::pin(start_raft(context, &log, state_machine, &peers)).await?;
 
+    limit_log_growth(&raft, Arc::clone(&view), ledger.clone(), witness_store.clone());
     let fork_point = watch::Sender::default();
     let options = signing::actor::Options {
         view: Arc::clone(&view),
@@ -361,6 +363,23 @@ async fn start_raft(
         raft.initialize(voters).await?;
     }
     Ok(raft)
+}
+
+/// At level 5, keeps a leader from filling the disk with entries that no quorum signs.
+fn limit_log_growth(
+    raft: &consensus::RaftHandle,
+    view: Arc<View>,
+    ledger: store::Ledger,
+    witness: signing::store::Store,
+) {
+    raft.limit_log_growth(MAX_BYTES_AFTER_CHECKPOINT, move || {
+        // A ledger that is being rebuilt may not have reached the checkpoint yet.
+        let checkpoint = log_fork::checkpoint(&ledger, &witness).min(ledger.last());
+        // If the ledger is unreadable, the whole log counts.
+        ledger
+            .uses_direct_rounds(&view)
+            .then(|| log_fork::first_index_after(checkpoint, &ledger).unwrap_or(0))
+    });
 }
 
 /// Starts the tasks that carry a request from its admission to its token.
