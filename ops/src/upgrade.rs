@@ -241,9 +241,11 @@ mod tests {
 
     #[test]
     fn a_level_that_all_know_can_be_raised() {
-        let (old, new) = (Some((1, 1)), Some((4, 1)));
+        let (old, new) = (Some((1, 1)), Some((5, 1)));
         assert_eq!(report([new; 4]).next(&[]).unwrap(), FeatureLevel::NEWEST);
-        assert!(report([new; 4]).table().contains("All servers support feature level 4"));
+        assert!(report([new; 4]).table().contains("All servers support feature level 5"));
+        let with_0_7 = report([new, Some((4, 1)), new, new]);
+        assert_eq!(with_0_7.next(&[]).unwrap(), FeatureLevel::FOURTH);
         assert!(matches!(report([new, new, old, new]).next(&[]), Err(Error::Nothing { level: 1 })));
         assert!(matches!(report([Some((2, 2)); 4]).next(&[]), Err(Error::Nothing { level: 2 })));
 

@@ -32,7 +32,7 @@ impl FeatureLevel {
     /// those of level 4.
     pub const FIFTH: Self = Self(5);
     /// The newest rules that this version knows.
-    pub const NEWEST: Self = Self::FOURTH;
+    pub const NEWEST: Self = Self::FIFTH;
 
     /// The level with this number; none if this version does not know it.
     pub const fn new(number: u16) -> Option<Self> {
@@ -58,6 +58,9 @@ mod tests {
     #[test]
     fn only_known_levels_can_be_made() {
         let known = |number| FeatureLevel::new(number).map(FeatureLevel::get);
-        assert_eq!([0, 1, 2, 3, 4, 5].map(known), [None, Some(1), Some(2), Some(3), Some(4), None]);
+        assert_eq!(
+            [0, 1, 2, 3, 4, 5, 6].map(known),
+            [None, Some(1), Some(2), Some(3), Some(4), Some(5), None]
+        );
     }
 }

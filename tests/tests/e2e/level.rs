@@ -23,25 +23,25 @@ async fn a_cluster_goes_to_the_next_level() {
     cluster.wait_ready(3).await.unwrap();
     let status = cluster.ctl("upgrade status").await.unwrap();
     assert!(
-        String::from_utf8_lossy(&status.out).contains("All servers support feature level 4"),
+        String::from_utf8_lossy(&status.out).contains("All servers support feature level 5"),
         "{status:?}"
     );
 
     let finished = cluster.ctl("upgrade finish").await.unwrap();
     assert!(
-        finished.code == Some(0) && finished.out == b"the cluster is at feature level 4\n",
+        finished.code == Some(0) && finished.out == b"the cluster is at feature level 5\n",
         "{finished:?}"
     );
     for node in 0..4 {
-        let raised = async || (cluster.status(node).await.ok()?.level == 4).then_some(());
+        let raised = async || (cluster.status(node).await.ok()?.level == 5).then_some(());
         eventually("the level on each server", raised).await.unwrap();
         let identity = cluster.nodes[node].config.with_file_name("data").join("node.json");
-        assert!(fs::read_to_string(identity).unwrap().contains("\"format\": 5"));
+        assert!(fs::read_to_string(identity).unwrap().contains("\"format\": 7"));
     }
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
     cluster.wait_ready(0).await.unwrap();
-    assert_eq!(cluster.status(0).await.unwrap().level, 4, "after a start as well");
+    assert_eq!(cluster.status(0).await.unwrap().level, 5, "after a start as well");
     assert!(prove(&client, &people, &mut early).await.is_ok(), "what was before holds");
     let mut late = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&client, &people, &mut late).await.unwrap(), mail());

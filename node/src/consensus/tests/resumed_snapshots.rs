@@ -124,6 +124,19 @@ async fn a_snapshot_tells_the_clusters_level() {
 }
 
 #[tokio::test]
+async fn only_an_installed_snapshot_records_level_5() {
+    let (mut leader, returning) = (Node::with(2).await, Node::with(1).await);
+    let upgrade = leader.world.upgrade(5, 3);
+    leader.add(6, Some(upgrade)).await;
+    leader.add(7, Some(leader.world.command(5, Verdict::Withdrawn).into())).await;
+    let machine = machine(&returning, &[&leader]);
+    let staged_snapshot = send(&leader, &machine, usize::MAX).await.1.unwrap();
+    assert!(!returning.ledger.uses_direct_rounds(&returning.world.view));
+    staged_snapshot.install().await.unwrap();
+    assert!(returning.ledger.uses_direct_rounds(&returning.world.view));
+}
+
+#[tokio::test]
 async fn another_leaders_false_partial_snapshot_is_replaced() {
     let (leader, mut liar) = (Node::with(ENTRIES).await, Node::new().await);
     for (index, number) in [(2, 7), (3, 8)] {

@@ -353,6 +353,7 @@ async fn truncated_operator_commands_are_resubmitted() {
     assert!(is_revoked() && ledger.level(&view) == FeatureLevel::NEWEST);
     node.truncate_fork(1).await.unwrap();
     assert!(!is_revoked() && ledger.level(&view) == FeatureLevel::FIRST);
+    assert!(ledger.uses_direct_rounds(&view), "no truncation undoes level 5");
     assert_eq!(node.witness.left_commands().unwrap().len(), 2, "what too few have approved is nothing");
     node.resubmit(None, [false; 3]).await;
     assert!(is_revoked() && ledger.level(&view) == FeatureLevel::NEWEST);
