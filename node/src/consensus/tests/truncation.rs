@@ -126,7 +126,7 @@ impl Node {
     }
 
     /// From now on the log counts as vouched for up to this entry.
-    async fn set_checkpoint(&self, sequence: u64) {
+    pub(super) async fn set_checkpoint(&self, sequence: u64) {
         self.witness.set_checkpoint(sequence);
         self.witness.put_certificates(&[]).await.unwrap();
     }
@@ -140,11 +140,11 @@ impl Node {
         self.log.get_log_state().await.unwrap().last_log_id
     }
 
-    async fn truncate_fork(&self, to: u64) -> Result<usize, log_fork::Error> {
+    pub(super) async fn truncate_fork(&self, to: u64) -> Result<usize, log_fork::Error> {
         log_fork::truncate_fork(to, &self.world.view, &self.ledger, &self.log, &self.witness).await
     }
 
-    async fn planned(&self) -> Option<u64> {
+    pub(super) async fn planned(&self) -> Option<u64> {
         log_fork::planned(&self.ledger, &self.log, &self.witness).await.unwrap()
     }
 
@@ -353,6 +353,7 @@ async fn truncated_operator_commands_are_resubmitted() {
     assert!(is_revoked() && ledger.level(&view) == FeatureLevel::NEWEST);
     node.truncate_fork(1).await.unwrap();
     assert!(!is_revoked() && ledger.level(&view) == FeatureLevel::FIRST);
+    assert!(ledger.uses_direct_rounds(&view), "no truncation undoes level 5");
     assert_eq!(node.witness.left_commands().unwrap().len(), 2, "what too few have approved is nothing");
     node.resubmit(None, [false; 3]).await;
     assert!(is_revoked() && ledger.level(&view) == FeatureLevel::NEWEST);

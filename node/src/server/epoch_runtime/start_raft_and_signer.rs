@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ed25519_dalek::VerifyingKey;
 use fairpost_proto::cert_chain;
@@ -12,6 +13,7 @@ use tracing::warn;
 
 use super::{EngineContext, Tasks};
 use crate::api::raft::{RaftTransport, connections};
+use crate::consensus::message_filter::MAX_BYTES_AFTER_CHECKPOINT;
 use crate::consensus::{self, VoterSet, purge, sequencer};
 use crate::coordinator::RequestCoordinator;
 use crate::coordinator::leader_progress_probes::{self, LeaderProbes};
@@ -28,6 +30,7 @@ use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
 use crate::reconfiguration::revocations::{self, RevocationImporter};
 use crate::reconfiguration::state_transfer::StateImporter;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
+use crate::recovery::log_fork::restart_limit::RestartLimiter;
 use crate::recovery::raft_log_reset::UncommittedRequestCounter;
 use crate::recovery::{apply_log_reset, evidence_retention, log_fork, raft_log_reset};
 use crate::server::Error;
@@ -93,6 +96,8 @@ pub(super) async fn start(
     let highest_conflict = state_machine.highest_conflict();
     let raft = Box::pin(start_raft(context, &log, state_machine, &peers)).await?;
 
+    limit_log_growth(&raft, Arc::clone(&view), ledger.clone(), witness_store.clone());
+    let fork_point = watch::Sender::default();
     let options = signing::actor::Options {
         view: Arc::clone(&view),
         index,
@@ -103,7 +108,7 @@ pub(super) async fn start(
         members: Arc::clone(&peer_client),
         blame,
         signs: LogDivergenceNotifier::new(raft.watch_contradicted(), highest_conflict),
-        back: signals.truncate_to.clone(),
+        back: fork_point.clone(),
         clock: clock::now,
         incomplete: MAX_UNCERTIFIED_ENTRIES,
     };
@@ -146,6 +151,20 @@ pub(super) async fn start(
         view.parameters().retention,
     );
     tasks.spawn(retention_task.run(tasks.shutdown_signal()));
+    let (has_manual_share, signer) = (Arc::clone(&shared.has_manual_share), witness.clone());
+    let restart_limiter = RestartLimiter {
+        view: Arc::clone(&view),
+        ledger: ledger.clone(),
+        log: log.clone(),
+        witness: witness_store.clone(),
+        conditions: shared.conditions.clone(),
+        was_unlocked_by_hand: Box::new(move || {
+            has_manual_share.load(Ordering::Relaxed) && !signer.is_share_locked()
+        }),
+        fork_point,
+        restart: signals.truncate_to.clone(),
+    };
+    tasks.spawn_critical("failed to plan the truncation of a forked log", restart_limiter.run());
     let resubmit_task = log_fork::resubmit(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
     tasks.spawn_critical(
         "failed to resubmit the requests that were lost when a forked log was truncated",
@@ -172,6 +191,7 @@ pub(super) async fn start(
         has_room: Box::new(move || space.write_policy() == LowDiskWritePolicy::All),
         beginning: era_start,
         begins: signals.new_era.clone(),
+        conditions: shared.conditions.clone(),
     });
     tasks.spawn(log_reset.clone().run(tasks.shutdown_signal()));
     Ok(ConsensusComponents {
@@ -354,6 +374,23 @@ async fn start_raft(
         raft.initialize(voters).await?;
     }
     Ok(raft)
+}
+
+/// At level 5, keeps a leader from filling the disk with entries that no quorum signs.
+fn limit_log_growth(
+    raft: &consensus::RaftHandle,
+    view: Arc<View>,
+    ledger: store::Ledger,
+    witness: signing::store::Store,
+) {
+    raft.limit_log_growth(MAX_BYTES_AFTER_CHECKPOINT, move || {
+        // A ledger that is being rebuilt may not have reached the checkpoint yet.
+        let checkpoint = log_fork::checkpoint(&ledger, &witness).min(ledger.last());
+        // If the ledger is unreadable, the whole log counts.
+        ledger
+            .uses_direct_rounds(&view)
+            .then(|| log_fork::first_index_after(checkpoint, &ledger).unwrap_or(0))
+    });
 }
 
 /// Starts the tasks that carry a request from its admission to its token.
