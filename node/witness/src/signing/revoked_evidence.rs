@@ -44,7 +44,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         if leaf.round == VotingRound::FIRST && !self.storage().revocations().has_revocations() {
             return Ok(false);
         }
-        let (view, rounds) = (&self.member.view, self.storage().rounds(&leaf.exchange)?);
+        let rounds = self.storage().rounds(&leaf.exchange)?;
         let Some(record) = rounds.iter().find(|record| record.leaf == *leaf) else { return Ok(true) };
         if leaf.round == VotingRound::FIRST {
             let (revocations, evidence) = (self.storage().revocations(), record.evidence.as_deref());
@@ -52,12 +52,15 @@ impl<F: Storage> SignedMessageRebuilder<F> {
                 .find_revoked_before(record.sequence, leaf.verdict, &record.nro, evidence)
                 .is_some());
         }
-        if !self.relies_on_revoked(&record.command())? {
-            return Ok(false);
-        }
+        Ok(self.relies_on_revoked(&record.command())? && !self.repeats_certificate(leaf, raft_index))
+    }
+
+    /// Whether the entry at `raft_index` opened this leaf's round with statements that left no choice.
+    pub(crate) fn repeats_certificate(&self, leaf: &Leaf, raft_index: u64) -> bool {
+        let view = &self.member.view;
         let opening =
             self.storage().entry(raft_index).and_then(|entry| voting_round::opening(view, leaf, &entry));
-        Ok(!opening.is_some_and(|opening| voting_round::repeats_certificate(view, leaf, &opening)))
+        opening.is_some_and(|opening| voting_round::repeats_certificate(view, leaf, &opening))
     }
 
     /// [Assembles](assemble) the next round's opening. Uses evidence under a revoked certificate only if the statements

@@ -69,8 +69,9 @@ pub fn assemble(
     if statements.len() < q {
         return None;
     }
-    // An honest member that reports a receipt also submits one that is valid at the reported time. Drop statements
-    // without such a receipt, if a quorum remains.
+    // An honest member that reports a receipt also submits one that is valid at the reported time, which is not in the
+    // future. Drop the other statements, if a quorum remains.
+    let latest_time = now.plus(view.parameters().skew);
     let is_substantiated = |statement: &&Signed<RoundChangeStatement>| {
         let has_valid_receipt = |seen_at| {
             promises.evidence.iter().filter(|command| command.verdict == Verdict::Released).any(|command| {
@@ -78,7 +79,7 @@ pub fn assemble(
                 evidence::check_at(level, view, command.verdict, nro, evidence, seen_at).is_ok()
             })
         };
-        statement.payload().receipt.is_none_or(has_valid_receipt)
+        statement.payload().receipt.is_none_or(|seen_at| seen_at <= latest_time && has_valid_receipt(seen_at))
     };
     let substantiated: Vec<_> = statements.iter().copied().filter(is_substantiated).collect();
     let candidates = if substantiated.len() < q { statements } else { substantiated };
@@ -307,6 +308,19 @@ mod tests {
         assert_eq!(assembled_at(&world, &all, DUE - 1), None, "it can't expire yet");
         let found = assembled_at(&world, &all, DUE + 5).expect("a leaf");
         assert_eq!((found.verdict, found.time), (Verdict::Expired, after(DUE)));
+    }
+
+    #[test]
+    fn a_postdated_receipt_dates_no_leaf() {
+        let world = World::new();
+        let leaf = |lie| {
+            let statements = [(Some(lie), 20), (Some(10), 20), (None, 20), (None, 20)];
+            let mut collected = said(&world, Verdict::Released, &statements);
+            collected.evidence.push(world.command(1, Verdict::Withdrawn));
+            assembled_at(&world, &collected, 20).map(|leaf| (leaf.verdict, leaf.time))
+        };
+        assert_eq!(leaf(30), Some((Verdict::Released, after(30))), "a clock may be one skew ahead");
+        assert_eq!(leaf(31), Some((Verdict::Withdrawn, after(20))));
     }
 
     #[test]

@@ -94,6 +94,8 @@ pub enum RefusalToSign {
         "refusing to vote for the outcome {verdict} at {time}: the mail's deadline makes its proof invalid"
     )]
     Unprovable { verdict: Verdict, time: Timestamp },
+    #[error("refusing to vote for an outcome dated {time}: that is more than {skew} after the time, {clock}")]
+    Postdated { time: Timestamp, clock: Timestamp, skew: Span },
 }
 
 impl RefusalToSign {
@@ -122,7 +124,7 @@ impl RefusalToSign {
         match self {
             Self::AlreadyVoted { .. } => "already_voted",
             Self::Promised { .. } => "promised",
-            Self::NotWitnessed { .. } => "not_witnessed",
+            Self::NotWitnessed { .. } | Self::Postdated { .. } => "not_witnessed",
             Self::NeverSeen { .. } => "never_seen",
             Self::ReceiptSeen { .. } => "receipt_seen",
             Self::NotLonger { .. } => "not_longer",
@@ -276,6 +278,13 @@ pub fn may_prove(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<(), Ref
         Verdict::Withdrawn | Verdict::Refused => true,
     };
     if is_valid { Ok(()) } else { Err(RefusalToSign::Unprovable { verdict, time }) }
+}
+
+/// Whether this server may vote for a later round's new leaf when its clock reads `clock`. If just `f + 1` statements
+/// report a receipt, the latest of them dates the leaf, and that one may be Byzantine.
+pub fn may_date(leaf: &Leaf, clock: Timestamp, skew: Span) -> Result<(), RefusalToSign> {
+    let time = leaf.time;
+    if time > clock.plus(skew) { Err(RefusalToSign::Postdated { time, clock, skew }) } else { Ok(()) }
 }
 
 /// Whether this server may acknowledge the certificate of `leaf`, which is in its store: in a later round, if it has

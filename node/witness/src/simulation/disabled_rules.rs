@@ -2,7 +2,8 @@
 
 /// A safety rule that a mutation test disables, to check that the simulation detects the violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum DisabledSafetyRule {
+#[allow(unreachable_pub, reason = "a method of the public `Storage` takes it")]
+pub enum DisabledSafetyRule {
     /// A vote is forgotten.
     Votes,
     /// Promises are forgotten.
@@ -53,6 +54,8 @@ pub(super) enum DisabledSafetyRule {
     CertifiedDenial,
     /// Like `Corroboration`, and members repeat a leaf whatever its time.
     LeafTime,
+    /// Members vote for a later round's leaf however far it is ahead of their clocks, as in release a4cced0b.
+    Postdating,
     /// Any certified record ends a mail's import, even if its evidence is missing.
     FinalRecord,
     /// A recovered epoch starts when the operators say.

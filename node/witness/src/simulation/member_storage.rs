@@ -187,10 +187,6 @@ impl MemberStorage {
         self.0.borrow().mutant
     }
 
-    fn is_disabled(&self, mutant: DisabledSafetyRule) -> bool {
-        self.mutant() == Some(mutant)
-    }
-
     /// Calls `read` with this member's branch and its last applied entry.
     fn read<T>(&self, read: impl FnOnce(&Branch, u64) -> T) -> T {
         let local = self.0.borrow();
@@ -211,8 +207,8 @@ impl Storage for MemberStorage {
     type Error = SigningError;
     type Claims = ClaimedMails;
 
-    fn ignores_leaf_times(&self) -> bool {
-        self.is_disabled(DisabledSafetyRule::LeafTime)
+    fn is_disabled(&self, rule: DisabledSafetyRule) -> bool {
+        self.mutant() == Some(rule)
     }
 
     fn tenure(&self) -> &Tenure<ClaimedMails> {

@@ -14,7 +14,7 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use super::MEMBERS;
 use super::disabled_rules::DisabledSafetyRule;
 use super::disk::Disk;
-use super::logs::ForkedLogs;
+use super::logs::{ForkedLogs, ballot_leaves};
 use super::member_storage::MemberStorage;
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{
@@ -265,6 +265,7 @@ impl HonestMember {
             let skew = self.world.view.parameters().skew;
             let log = self.storage.log();
             self.storage.disk(|disk| disk.check_arrival_times(log, write.content(), skew));
+            self.check_leaf_dates(write.content());
             if self.storage.mutant() == Some(DisabledSafetyRule::Sync) {
                 let disk = self.storage.disk(|disk| disk.clone());
                 self.storage.disk(|disk| disk.write(write.content()));
@@ -289,6 +290,20 @@ impl HonestMember {
         }
         self.send(network);
         true
+    }
+
+    fn check_leaf_dates(&self, write: &DurableWrite) {
+        let DurableWrite::Ballots { choices, .. } = write else { return };
+        let latest_time = self.engine.now.clock.plus(self.world.view.parameters().skew);
+        for (block, leaves) in
+            choices.iter().filter(|_| !self.storage.is_disabled(DisabledSafetyRule::LeafTime))
+        {
+            for leaf in ballot_leaves(block, leaves).filter(|leaf| leaf.round > VotingRound::FIRST) {
+                let is_valid =
+                    leaf.time <= latest_time || self.rebuilder.repeats_certificate(leaf, block.index);
+                assert!(is_valid, "a vote for a postdated leaf");
+            }
+        }
     }
 
     fn record(&self, write: &DurableWrite, network: &mut SimulatedNetwork) {

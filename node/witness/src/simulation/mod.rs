@@ -18,7 +18,7 @@
 //! | `FAIRPOST_SIMULATION_SEED` | the first seed; default 1. A failure prints the seed of its run |
 
 mod adversary;
-mod disabled_rules;
+pub(crate) mod disabled_rules;
 mod disk;
 mod epochs;
 mod logs;

@@ -73,3 +73,8 @@ fn votes_against_a_receipt_are_found() {
 fn votes_for_late_entries_are_found() {
     is_found(DisabledSafetyRule::Skew, false, false, "a vote for what was seen late");
 }
+
+#[test]
+fn a_postdated_verdict_is_found() {
+    is_found(DisabledSafetyRule::Postdating, true, false, "a vote for a postdated leaf");
+}

@@ -12,7 +12,8 @@ use crate::epoch::revocations::{DatedRevocation, RevocationList};
 use crate::epoch::tenure::EpochEndTime;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::signing::engine::{SigningEngine, Storage as _};
-use crate::signing::persistent_state::{PreviousEpochMailState, SigningState};
+use crate::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord, SigningState};
+use crate::testing::{LIFETIME, after};
 
 struct Outcome {
     verdict: Option<Verdict>,
@@ -111,6 +112,70 @@ fn a_round_after_the_token_repeats_its_verdict() {
 #[should_panic(expected = "two tokens")]
 fn hidden_certificates_would_bring_a_second_token() {
     a_round_too_many(Some(DisabledSafetyRule::Certificates));
+}
+
+/// One honest member has a receipt, and the Byzantine leader dates its own just before the deadline. Returns the time of
+/// the certified leaf, after `old_members` have voted as release a4cced0b does.
+fn postdate_a_receipt(old_members: usize) -> Timestamp {
+    let stage = Stage::new(FEW_EXCHANGES);
+    let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
+    run.members[0].see_receipt(run.clock, &first, &stage.commands[&(1, Verdict::Released)]);
+    let late_entry = [stage.commands[&(1, Verdict::Withdrawn)].clone().into()];
+    run.append(None, &late_entry);
+    run.clock += 20_000;
+    run.vote_all();
+    run.clock += 2_000;
+    let second = VotingRound::new(2).unwrap();
+    let lie = stage.world.statement(LIAR, (1, 2), run.time(), |lie| lie.receipt = Some(after(LIFETIME - 1)));
+    let [one, other] = [0, 1].map(|member| {
+        run.members[member].give_statement(run.clock, &first, second, None, &mut run.network).unwrap()
+    });
+    run.append(None, &[Command::Round(stage.world.opening(1, &[one, other, lie], &[Verdict::Released]))]);
+    for member in &mut run.members[..old_members] {
+        // With a clock that is so far ahead, the rule has no effect.
+        member.work(run.clock + LIFETIME * 1000, usize::MAX, None, &mut run.network);
+    }
+    run.vote_all();
+    run.lie_to_all();
+    run.deliver_all();
+    run.clock += 2_000;
+    run.open(1, 0, &[0, 1, 2], 0.0);
+    run.vote_all();
+    run.ask_all_for_shares();
+    assert_eq!(run.token(&first), Some(Verdict::Released));
+    run.certified(&first).iter().map(|leaf| leaf.time).max().unwrap()
+}
+
+#[test]
+fn no_member_postdates_a_release() {
+    for old_members in [0, 1] {
+        assert!(postdate_a_receipt(old_members) <= after(32), "the release has an honest member's time");
+    }
+}
+
+#[test]
+fn a_postdated_certificate_is_repeated() {
+    assert_eq!(postdate_a_receipt(2), after(LIFETIME - 1));
+}
+
+#[test]
+fn a_postdated_inherited_receipt_delays_no_release() {
+    let stage = Stage::new(FEW_EXCHANGES);
+    let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
+    let command = stage.commands[&(1, Verdict::Released)].clone();
+    let signed = command.evidence.map(|nrr| (command.nro, nrr));
+    let receipt = ReceiptArrivalRecord { seen: after(LIFETIME - 1), signed };
+    for member in &run.members {
+        member.storage.disk(|disk| disk.see_receipt(&first, receipt.clone()));
+    }
+    run.append(None, &[stage.commands[&(1, Verdict::Withdrawn)].clone().into()]);
+    run.clock += 20_000;
+    run.vote_all();
+    run.clock += 2_000;
+    run.open(1, 0, &[0, 1, 2], 0.0);
+    run.vote_all();
+    run.ask_all_for_shares();
+    assert_eq!(run.token(&first), Some(Verdict::Released));
 }
 
 /// Whether a member gives a statement for the second round of the first exchange.

@@ -67,7 +67,7 @@ pub struct ClockReading {
 /// One member's state machine for the voting protocol.
 pub struct SigningEngine<F> {
     pub(crate) stored_state: SignedMessageRebuilder<F>,
-    now: ClockReading,
+    pub(crate) now: ClockReading,
     /// Once signing is disabled for a reason other than a locked share, it is never enabled again.
     state: SigningState,
     /// For each member that has answered the rollback check, the highest number that it has seen this member sign.

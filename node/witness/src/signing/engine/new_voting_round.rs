@@ -524,7 +524,8 @@ impl<F: Storage> SigningEngine<F> {
             let seen_at = arrived_at.or(has_voted.then_some(leaf.time)).unwrap_or(self.now.clock);
             earliest = Some(earliest.map_or(seen_at, |earliest| earliest.min(seen_at)));
         }
-        let Some(seen_at) = earliest else { return Ok(None) };
+        // A Byzantine closing can postdate an inherited receipt, and no member would vote for that time yet.
+        let Some(seen_at) = earliest.map(|earliest| earliest.min(self.now.clock)) else { return Ok(None) };
         let mut receipts = evidence.iter().filter(|command| command.verdict == Verdict::Released);
         Ok(receipts.find_map(|ClientCommand { verdict, nro, evidence }| {
             let created = Cose::<Nro>::parse(nro).ok()?.payload().terms.created;

@@ -34,9 +34,9 @@ pub trait Storage {
     type Error: From<RefusalToSign> + From<SigningDisabledError> + Debug;
     type Claims: crate::compat::Claims;
 
-    /// For the simulation, which cannot disable this rule through the engine's inputs.
+    /// For the simulation, which cannot disable every rule through the engine's inputs.
     #[cfg(test)]
-    fn ignores_leaf_times(&self) -> bool;
+    fn is_disabled(&self, rule: crate::simulation::disabled_rules::DisabledSafetyRule) -> bool;
 
     // The epoch: which mails it decides, and whose certificates it refuses.
 

@@ -165,7 +165,7 @@ impl<F: Storage> SigningEngine<F> {
                 );
                 continue;
             }
-            match self.check_leaf(leaf, entry_seen_at)? {
+            match self.check_leaf(leaf, block.index, entry_seen_at)? {
                 Ok(()) => leaves.insert(leaf_index),
                 Err(refusal) => {
                     self.report_refusal(SigningRequestKind::Vote, &leaf.exchange, leaf.round, &refusal);
@@ -182,10 +182,11 @@ impl<F: Storage> SigningEngine<F> {
         Ok(Some(leaves))
     }
 
-    /// Applies the safety rules for a vote on this leaf.
+    /// Applies the safety rules for a vote on this leaf, of the entry at `raft_index`.
     fn check_leaf(
         &self,
         leaf: &Leaf,
+        raft_index: u64,
         entry_seen_at: Option<Timestamp>,
     ) -> Result<Result<(), RefusalToSign>, F::Error> {
         let prior_signatures = self.stored_state.storage().signed(&leaf.exchange, leaf.round)?;
@@ -196,21 +197,24 @@ impl<F: Storage> SigningEngine<F> {
             self.stored_state.storage().inherited(&leaf.exchange)?.map_or(Ok(()), |state| {
                 safety_rules::may_vote_on_inherited(state.certificate.is_some(), state.voted, leaf.round)
             });
-        let time_check = self.check_leaf_time(leaf)?;
+        let time_check = self.check_leaf_time(leaf, raft_index)?;
         Ok(inheritance_check
             .and(time_check)
             .and_then(|()| safety_rules::may_vote(&prior_signatures, &arrival_times, leaf, skew)))
     }
 
-    /// Refuses a leaf whose time would make its proof invalid.
-    fn check_leaf_time(&self, leaf: &Leaf) -> Result<Result<(), RefusalToSign>, F::Error> {
-        #[cfg(test)]
-        if self.stored_state.storage().ignores_leaf_times() {
+    /// Refuses a leaf that is postdated, or whose time would make its proof invalid.
+    fn check_leaf_time(&self, leaf: &Leaf, raft_index: u64) -> Result<Result<(), RefusalToSign>, F::Error> {
+        // For round 1, the ledger has compared the time with the deadline, and `may_vote` does with the entry's arrival.
+        if leaf.round == VotingRound::FIRST || is_disabled!(self.stored_state.storage(), LeafTime) {
             return Ok(Ok(()));
         }
-        // For round 1, the ledger has already compared the time with the deadline.
-        if leaf.round == VotingRound::FIRST {
-            return Ok(Ok(()));
+        let skew = self.stored_state.member.view.parameters().skew;
+        if let Err(refusal) = safety_rules::may_date(leaf, self.now.clock, skew)
+            && !self.stored_state.repeats_certificate(leaf, raft_index)
+            && !is_disabled!(self.stored_state.storage(), Postdating)
+        {
+            return Ok(Err(refusal));
         }
         let nro = self
             .stored_state
