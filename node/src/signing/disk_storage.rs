@@ -138,6 +138,10 @@ impl Storage for DiskStorage {
         Ok(self.store.latest_ballot()?)
     }
 
+    fn latest_direct_creation(&self) -> Result<Timestamp, Error> {
+        Ok(self.store.latest_direct_creation()?)
+    }
+
     /// Whether this server's ballot for the entry has a leaf; `None` if there is no ballot.
     fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
         Ok(self.store.chose(sequence)?)

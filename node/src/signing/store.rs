@@ -99,6 +99,8 @@ const SIGNATURE_COUNTER: &[u8] = b"number";
 const SIGNED_TREE_HEAD: &[u8] = b"log";
 /// The latest time of an entry in which this server has voted for a leaf.
 const LATEST_BALLOT_TIME: &[u8] = b"latest ballot";
+/// The latest creation time of a mail on which this server has voted in a direct round.
+const LATEST_DIRECT_CREATION: &[u8] = b"latest direct creation";
 /// The checkpoint: the last entry whose log root a quorum has signed.
 const CHECKPOINT: &[u8] = b"vouched";
 const TRUNCATION_COUNT: &[u8] = b"times left";
@@ -467,7 +469,16 @@ impl Store {
 
     /// The latest time of an entry in which this server has voted for a leaf.
     pub fn latest_ballot(&self) -> Result<Timestamp, Error> {
-        let Some(bytes) = self.database.get(META, LATEST_BALLOT_TIME)? else { return Ok(Timestamp::EPOCH) };
+        self.vote_time(LATEST_BALLOT_TIME)
+    }
+
+    /// The latest creation time of a mail on which this server has voted in a direct round.
+    pub fn latest_direct_creation(&self) -> Result<Timestamp, Error> {
+        self.vote_time(LATEST_DIRECT_CREATION)
+    }
+
+    fn vote_time(&self, key: &[u8]) -> Result<Timestamp, Error> {
+        let Some(bytes) = self.database.get(META, key)? else { return Ok(Timestamp::EPOCH) };
         let millis = bytes.try_into().ok().map(u64::from_be_bytes);
         millis.and_then(Timestamp::from_millis).ok_or_else(|| damaged("the time of the latest vote"))
     }

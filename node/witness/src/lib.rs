@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`ledger`] | the provisional verdicts that follow from a log entry or a snapshot |
 //! | [`signing`] | votes, statements, acknowledgements and signature shares |
+//! | [`direct`] | the same for a mail that is decided without the log |
 //! | [`epoch`] | the next view, which epoch owns a mail, and what it inherits |
 //! | [`records`] | which records from peers and backups count, and when evidence may be erased |
 //! | [`quorums`] | when an import is complete, a revocation acknowledged, or a snapshot vouched for |
@@ -29,6 +30,7 @@ macro_rules! is_disabled {
 
 pub mod compat;
 pub mod denial;
+pub mod direct;
 pub mod epoch;
 pub mod keys;
 pub mod ledger;

@@ -1,4 +1,4 @@
-//! Whether this member may vote on an exchange in its ledger, given the epoch's bounds.
+//! Whether this member may vote on an exchange, given the epoch's bounds.
 
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 
@@ -9,16 +9,19 @@ use crate::signing::engine::{SignedMessageRebuilder, Storage};
 impl<F: Storage> SignedMessageRebuilder<F> {
     /// Whether the members of this epoch decide this exchange.
     pub fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+        // Without bounds the NRO does not matter, which saves a read.
+        let record =
+            if self.storage().tenure().is_bounded() { self.storage().exchange(exchange)? } else { None };
+        Ok(self.decides(&record.map(|record| record.nro).unwrap_or_default()))
+    }
+
+    /// Whether the members of this epoch decide the exchange of this NRO, which need not be in the ledger.
+    pub(crate) fn decides(&self, nro: &[u8]) -> bool {
         let (storage, tenure) = (self.storage(), self.storage().tenure());
         // A member decides nothing if it may have lost state of this epoch, or still awaits the inherited revocations.
-        if tenure.is_forgotten() || !storage.revocations().is_complete() {
-            return Ok(false);
-        }
-        if !tenure.is_bounded() {
-            return Ok(true);
-        }
-        let Some(record) = storage.exchange(exchange)? else { return Ok(false) };
-        Ok(tenure.votes_for(&record.nro, |id, created| storage.ownership(id, created)))
+        !tenure.is_forgotten()
+            && storage.revocations().is_complete()
+            && tenure.votes_for(nro, |id, created| storage.ownership(id, created))
     }
 
     /// Whether this exchange is known to belong permanently to an earlier epoch.
@@ -48,7 +51,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     /// The latest creation time of an exchange that this member may have voted on, if that is later than `after`. It
     /// needs no clock: an exchange's creation time is at most `skew` later than its entry's time.
     pub fn latest_creation(&self, after: Timestamp, skew: Span) -> Result<Option<Timestamp>, F::Error> {
-        let mut latest = after;
+        let mut latest = after.max(self.storage().latest_direct_creation()?);
         let last_applied = self.storage().last();
         // The ledger has lost entries if it ends before the last one that this member has voted on.
         let mut lacks_entries = last_applied < self.storage().last_chosen()?;

@@ -354,18 +354,22 @@ pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<NewRoundJustif
         };
         [FeatureLevel::NEWEST, FeatureLevel::FIRST].into_iter().any(yields_leaf)
     });
-    let opening = matching_openings.next()?;
+    Some(with_leaf_evidence(matching_openings.next()?, leaf))
+}
+
+/// The opening of this leaf, without the evidence that the leaf does not name.
+pub(crate) fn with_leaf_evidence(opening: &NewRoundJustification, leaf: &Leaf) -> NewRoundJustification {
     let leaf_evidence = |verdict| {
         let evidence = opening.evidence(verdict).filter(|_| verdict == leaf.verdict);
         evidence.map(<[u8]>::to_vec)
     };
-    Some(NewRoundJustification {
+    NewRoundJustification {
         nro: opening.nro.clone(),
         statements: opening.statements.clone(),
         receipt: leaf_evidence(Verdict::Released),
         withdrawal: leaf_evidence(Verdict::Withdrawn),
         refusal: leaf_evidence(Verdict::Refused),
-    })
+    }
 }
 
 /// Whether the statements that opened this leaf's round left no choice, because they report a quorum certificate.

@@ -1,5 +1,6 @@
 //! Messages between members.
 
+pub mod advance;
 pub mod quorum_certificate;
 pub mod signer;
 

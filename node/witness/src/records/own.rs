@@ -8,6 +8,7 @@ use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::{assemble_proof, better, find_leaf_evidence, is_proof};
+use crate::direct::rules::is_direct;
 use crate::ledger::DecidedMailRecord;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::signing::engine::{LOG_TARGET, SignedMessageRebuilder, Storage};
@@ -60,6 +61,23 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         Ok(command.map(|command| (to_record(command), certificate)))
     }
 
+    /// The record of a direct round's certificate whose evidence is gone. No ledger remembers such a verdict, and only
+    /// the end of the retention period removes that evidence.
+    fn erased_direct_verdict(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, F::Error> {
+        let certificate = self.storage().received_bundle(exchange)?;
+        Ok(certificate.filter(|certificate| is_direct(certificate.leaf().round)).map(|certificate| {
+            let leaf = *certificate.leaf();
+            let dropped = Some(leaf.time.plus(self.member.view.parameters().retention));
+            (
+                DecidedMailRecord { leaf, sequence: 0, place: 0, nro: Vec::new(), evidence: None, dropped },
+                certificate,
+            )
+        }))
+    }
+
     /// Whether a quorum certificate of this epoch is stored here. Each of this member's shares rests on one.
     pub fn has_certificate(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
         Ok(self.storage().held(exchange)?.is_some() || self.storage().received_bundle(exchange)?.is_some())
@@ -90,9 +108,11 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         if let Some(ledger_record) = self.storage().exchange(id)? {
             candidates.push((self.proving_certificate(&ledger_record)?, ledger_record));
         }
-        candidates.extend(
-            self.handed_over(id)?.map(|(bundle_record, certificate)| (Some(certificate), bundle_record)),
-        );
+        let bundle = match self.handed_over(id)? {
+            Some(bundle) => Some(bundle),
+            None => self.erased_direct_verdict(id)?,
+        };
+        candidates.extend(bundle.map(|(bundle_record, certificate)| (Some(certificate), bundle_record)));
         candidates.sort_by_key(|(certificate, _)| certificate.is_none());
         for (certificate, record) in candidates {
             if let Some(token) = self.storage().token(id, record.leaf.verdict)? {

@@ -5,6 +5,7 @@
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
 
@@ -16,7 +17,7 @@ use crate::signing::round_opening::CollectedPaxosPromises;
 impl<F: Storage> SignedMessageRebuilder<F> {
     /// Whether the command relies on a revoked certificate, even if it preceded the revocation. After a fork honest
     /// members disagree on that order, and a later round needs all their votes.
-    fn relies_on_revoked(&self, command: &ClientCommand) -> Result<bool, F::Error> {
+    pub fn relies_on_revoked(&self, command: &ClientCommand) -> Result<bool, F::Error> {
         let (verdict, evidence) = (command.verdict, command.evidence.as_deref());
         if self.storage().revocations().forbid(verdict, &command.nro, evidence).is_some() {
             return Ok(true);
@@ -72,12 +73,24 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         promises: &CollectedPaxosPromises,
         now: Timestamp,
     ) -> Result<Option<(NewRoundJustification, Leaf)>, F::Error> {
+        self.next_round_at(self.storage().level(&self.member.view), exchange, last_round, promises, now)
+    }
+
+    pub(crate) fn next_round_at(
+        &self,
+        level: FeatureLevel,
+        exchange: ExchangeId,
+        last_round: VotingRound,
+        promises: &CollectedPaxosPromises,
+        now: Timestamp,
+    ) -> Result<Option<(NewRoundJustification, Leaf)>, F::Error> {
         let view = &self.member.view;
         let evidence = self.without_revoked_evidence(promises.evidence.clone())?;
         let without_revoked =
             (evidence != promises.evidence).then(|| CollectedPaxosPromises { evidence, ..promises.clone() });
-        Ok(without_revoked.iter().chain([promises]).find_map(|candidate| {
-            assemble(self.storage().level(view), view, exchange, last_round, candidate, now)
-        }))
+        Ok(without_revoked
+            .iter()
+            .chain([promises])
+            .find_map(|candidate| assemble(level, view, exchange, last_round, candidate, now)))
     }
 }

@@ -16,6 +16,7 @@ use fairpost_proto::voting_round::RoundChangeStatement;
 use crate::ledger::voting_round;
 use crate::ledger::voting_round::{PaxosPromise, ValueToPropose};
 use crate::messages::{EVIDENCE, NewVotingRoundReply};
+use crate::records::find_leaf_evidence;
 
 /// The statements and evidence collected for one round.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +71,7 @@ pub fn assemble(
         return None;
     }
     // An honest member that reports a receipt also submits one that is valid at the reported time, which is not in the
-    // future. Drop the other statements, if a quorum remains.
+    // future, and it submits its certificate's evidence. Drop the other statements, if a quorum remains.
     let latest_time = now.plus(view.parameters().skew);
     let is_substantiated = |statement: &&Signed<RoundChangeStatement>| {
         let has_valid_receipt = |seen_at| {
@@ -79,7 +80,12 @@ pub fn assemble(
                 evidence::check_at(level, view, command.verdict, nro, evidence, seen_at).is_ok()
             })
         };
-        statement.payload().receipt.is_none_or(|seen_at| seen_at <= latest_time && has_valid_receipt(seen_at))
+        let certified_leaf = PaxosPromise::of(view, statement.payload()).certified;
+        certified_leaf.is_none_or(|leaf| find_leaf_evidence(&leaf, &promises.evidence).is_some())
+            && statement
+                .payload()
+                .receipt
+                .is_none_or(|seen_at| seen_at <= latest_time && has_valid_receipt(seen_at))
     };
     let substantiated: Vec<_> = statements.iter().copied().filter(is_substantiated).collect();
     let candidates = if substantiated.len() < q { statements } else { substantiated };
@@ -263,6 +269,21 @@ mod tests {
             "two are too few"
         );
         assert!(assembled(&world, &collected(&world, all, &[])).is_none(), "no NRO");
+    }
+
+    #[test]
+    fn a_certificate_without_evidence_blocks_no_round() {
+        let world = World::new();
+        let certificate = world.certificate(world.leaf(1, Verdict::Refused, after(5)), &[0, 1, 3]);
+        // By its receipt and its clock, the Byzantine statement is among the first three in every order.
+        let statements = [(0, 20), (1, 21), (2, 23), (3, 22)].map(|(member, clock)| {
+            world.statement(member, (1, 2), after(clock), |statement| {
+                statement.certificate = (member == 3).then(|| certificate.clone());
+                statement.receipt = Some(after(if member == 3 { 5 } else { 10 }));
+            })
+        });
+        let leaf = assembled(&world, &collected(&world, statements.into(), &[Verdict::Released]));
+        assert_eq!(leaf.map(|leaf| leaf.verdict), Some(Verdict::Released));
     }
 
     #[test]

@@ -7,8 +7,10 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::quorum::Quorum;
+use fairpost_proto::vote::QuorumCertificate;
 
 use super::persistent_state::SigningState;
+use crate::direct::rules::is_direct;
 use crate::ledger::AppliedEntryRecord;
 
 /// Why this server does not sign. In the fields, `held` is what it has signed before, and `asked` what is requested.
@@ -96,6 +98,14 @@ pub enum RefusalToSign {
     Unprovable { verdict: Verdict, time: Timestamp },
     #[error("refusing to vote for an outcome dated {time}: that is more than {skew} after the time, {clock}")]
     Postdated { time: Timestamp, clock: Timestamp, skew: Span },
+    #[error(
+        "invalid request: it confuses voting round {round} with one of the other kind, direct or in the log"
+    )]
+    WrongKindOfRound { round: VotingRound },
+    #[error(
+        "refusing to move the vote to round {asked}: this server has a quorum's votes of round {certified}"
+    )]
+    Superseded { certified: VotingRound, asked: VotingRound },
 }
 
 impl RefusalToSign {
@@ -132,7 +142,7 @@ impl RefusalToSign {
             Self::NotAcknowledged { .. } => "not_acknowledged",
             Self::AlreadyAcknowledged { .. } => "already_acknowledged",
             Self::FirstRound { .. } => "first_round",
-            Self::NotNext { .. } => "not_next",
+            Self::NotNext { .. } | Self::WrongKindOfRound { .. } | Self::Superseded { .. } => "not_next",
             Self::TooSoon { .. } => "too_soon",
             Self::Decided => "decided",
             Self::Elsewhere { .. } => "elsewhere",
@@ -254,14 +264,15 @@ pub fn may_vote(
 }
 
 /// Whether this server may vote in `round` on an exchange from an earlier epoch. An inherited certificate counts only
-/// through statements, so it requires a later round. Also, verifiers treat two votes in one round as equivocation even
-/// across epochs.
+/// through statements, so it requires a later round. Also, verifiers before 0.7.0 treat two votes in one round as
+/// equivocation even across epochs. An earlier direct round does not count, since the log could never pass it.
 pub fn may_vote_on_inherited(
     is_certified: bool,
     highest_voted_round: Option<VotingRound>,
     round: VotingRound,
 ) -> Result<(), RefusalToSign> {
-    if is_certified && round == VotingRound::FIRST || highest_voted_round >= Some(round) {
+    let highest_log_round = highest_voted_round.filter(|voted_round| !is_direct(*voted_round));
+    if is_certified && round == VotingRound::FIRST || highest_log_round >= Some(round) {
         Err(RefusalToSign::Inherited)
     } else {
         Ok(())
@@ -396,7 +407,7 @@ impl ReasonsToRetryVoting {
         }
     }
 
-    const fn is_empty(self) -> bool {
+    pub(crate) const fn is_empty(self) -> bool {
         !(self.certified || self.receipt || self.answered || self.due)
     }
 }
@@ -409,7 +420,23 @@ pub fn receipt_seen(seen_at: Timestamp, created: Timestamp, skew: Span) -> Times
     Timestamp::from_millis(earliest).map_or(seen_at, |earliest| seen_at.max(earliest))
 }
 
-/// Whether this server may give its first statement for `round`, and thereby promise that round.
+/// The round of a quorum certificate, unless it is inherited.
+pub(crate) fn round_in_epoch(certificate: Option<&QuorumCertificate>, view: &View) -> Option<VotingRound> {
+    certificate
+        .filter(|certificate| certificate.epoch() == Some(view.epoch()))
+        .map(|certificate| certificate.leaf().round)
+}
+
+/// Whether a statement for `round` can report this server's highest quorum certificate of this epoch. The others could
+/// not parse it otherwise.
+pub fn may_report(certified_round: Option<VotingRound>, round: VotingRound) -> Result<(), RefusalToSign> {
+    match certified_round.filter(|certified| *certified >= round) {
+        Some(certified) => Err(RefusalToSign::Superseded { certified, asked: round }),
+        None => Ok(()),
+    }
+}
+
+/// Whether this server may give its first statement for `round` of the log, and thereby promise that round.
 pub fn may_state(
     prior_signatures: &PriorSignatures,
     round_status: &VotingRoundStatus,
@@ -418,6 +445,9 @@ pub fn may_state(
 ) -> Result<(), RefusalToSign> {
     if round == VotingRound::FIRST {
         return Err(RefusalToSign::FirstRound { asked: round });
+    }
+    if is_direct(round) {
+        return Err(RefusalToSign::WrongKindOfRound { round });
     }
     if let Some(promised) = prior_signatures.promised.filter(|promised| *promised >= round) {
         return Err(RefusalToSign::Promised { promised, asked: round });

@@ -74,4 +74,38 @@ pub enum DisabledSafetyRule {
     SnapshotLog,
     /// Nobody needs to confirm the rest of a snapshot.
     SnapshotHistory,
+    /// A direct step ignores the epoch's bounds.
+    DirectBounds,
+    /// The creation time of a direct vote's mail is not stored.
+    DirectCreation,
+    /// A direct vote is signed although the epoch has got its end since the step.
+    BoundsAfterSync,
+    /// A direct vote or statement is stored without its evidence.
+    DirectEvidence,
+    /// A member freezes while a direct vote is unsynced, and then signs it.
+    DirectFreeze,
+    /// The next epoch is told only of the mails in the log.
+    DirectIndex,
+    /// A direct opening may rely on a revoked certificate.
+    DirectRevocations,
+    /// A revoked receipt keeps its place.
+    ReceiptReplacement,
+    /// Any receipt gets the time of the first.
+    ReceiptTimes,
+    /// A direct vote names a log of its own.
+    EmptyLog,
+    /// Direct signatures do not advance the signature counter.
+    DirectCounter,
+    /// The signatures in a call are not noted for the rollback check.
+    DirectSignatures,
+    /// The log must pass the direct rounds of earlier epochs.
+    InheritedDirectRounds,
+    /// A statement for the log reports a certificate of a higher round.
+    ReportableCertificate,
+    /// A round's timer runs from the member's own statement.
+    QuorumTimer,
+    /// A member catches up with a single statement.
+    CatchingUp,
+    /// A member votes for the first opening that it is shown.
+    Coordinator,
 }

@@ -120,7 +120,7 @@ impl<F: Storage> SigningEngine<F> {
 
     /// Records a verified message for its signer's rollback check. If this server signed it, with a `number` beyond its
     /// stored counter, this server was rolled back.
-    pub(super) fn record_signature(
+    pub(crate) fn record_signature(
         &mut self,
         signer: KeyId,
         number: u64,

@@ -26,6 +26,7 @@ mod disk_rollback_check;
 mod log_fork_detection;
 mod new_voting_round;
 mod rebuild_signed_messages;
+mod receipts;
 mod side_effects;
 mod signature_shares;
 mod storage;
@@ -41,6 +42,7 @@ use super::metrics;
 use super::persistent_state::SigningState;
 use super::safety_rules::RefusalToSign;
 use super::vote_tally::{ReceivedVote, Tally};
+use crate::direct::Timers;
 pub use log_fork_detection::{ForkRecoveryPlan, PARTED_TIME};
 pub use new_voting_round::ROUND_TIME;
 pub use rebuild_signed_messages::{MemberIdentity, SignedMessageRebuilder};
@@ -99,9 +101,10 @@ pub struct SigningEngine<F> {
     next_fork_probe: u64,
     writes: VecDeque<DurableWrite>,
     /// Whether a write was taken, and is not synced yet.
-    is_writing: bool,
+    pub(crate) is_writing: bool,
     pub(crate) has_unsynced_ballots: bool,
     messages: Vec<OutgoingMessage>,
+    pub(crate) direct_timers: Timers,
 }
 
 impl<F: Storage> SigningEngine<F> {
@@ -138,6 +141,7 @@ impl<F: Storage> SigningEngine<F> {
             is_writing: false,
             has_unsynced_ballots: false,
             messages: Vec::new(),
+            direct_timers: Timers::default(),
         };
         // A member that has lost its signing record may have lost election votes and entries too, so tell the Raft log.
         if matches!(engine.state, SigningState::Lost { .. } | SigningState::RolledBack { .. }) {
@@ -219,6 +223,6 @@ impl<F: Storage> SigningEngine<F> {
     }
 }
 
-fn write_in_progress() -> SigningDisabledError {
+pub(crate) fn write_in_progress() -> SigningDisabledError {
     SigningDisabledError("an earlier database write is still in progress".into())
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_proto::cose::Signed as Cose;
-use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::ids::{ExchangeId, Span, Timestamp, Verdict};
-use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
+use fairpost_proto::ids::{ExchangeId, Span};
+use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use tracing::{error, info};
 
@@ -43,12 +43,14 @@ impl<F: Storage> SigningEngine<F> {
         Ok(())
     }
 
-    /// Stops waiting for leaves whose exchanges turn out to belong to an earlier epoch.
+    /// Stops waiting for leaves whose exchanges turn out to belong to an earlier epoch, or have left the log.
     pub fn drop_those_of_earlier_epochs(&mut self) -> Result<(), F::Error> {
         let pending =
             self.tallies.iter().flat_map(|(sequence, tally)| tally.pending().map(|leaf| (*sequence, *leaf)));
         for (sequence, leaf) in pending.take(MAX_CHECKED_EXCHANGES).collect::<Vec<_>>() {
-            if self.stored_state.is_of_earlier_epoch(&leaf.exchange)? {
+            if self.stored_state.is_of_earlier_epoch(&leaf.exchange)?
+                || self.stored_state.has_left_log(&leaf.exchange)?
+            {
                 self.supersede(sequence, &leaf);
             }
         }
@@ -257,6 +259,13 @@ impl<F: Storage> SigningEngine<F> {
             round,
             to_span(self.round_timeout(exchange)),
         )?;
+        let view = &self.stored_state.member.view;
+        if !is_disabled!(self.stored_state.storage(), ReportableCertificate) {
+            safety_rules::may_report(
+                safety_rules::round_in_epoch(promise.certificate.as_ref(), view),
+                round,
+            )?;
+        }
         info!(target: LOG_TARGET, %exchange, %round, "this server requests a new voting round on a mail's outcome, and will no \
             longer vote in that mail's earlier rounds");
         metrics::count_statement();
@@ -324,6 +333,9 @@ impl<F: Storage> SigningEngine<F> {
     /// Whether this member has promised a round of this exchange that is not in the log, and has no token for it. It
     /// gives no share until that round is opened, so opening it must not be left to the requesters.
     fn awaits_round(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+        if self.stored_state.has_left_log(exchange)? {
+            return Ok(false);
+        }
         // A rebuilt ledger lacks the exchange until it is applied again, so keep waiting.
         let Some(outcome) = self.stored_state.storage().standing(exchange)? else { return Ok(true) };
         let promised_round = self.stored_state.storage().signed(exchange, VotingRound::FIRST)?.promised;
@@ -494,47 +506,9 @@ impl<F: Storage> SigningEngine<F> {
     ) -> Result<UndecidedMailState, F::Error> {
         let certificate = self.stored_state.highest_certificate(id, rounds, self.may_sign())?;
         let evidence = self.stored_state.evidence(id)?;
-        let receipt = self.first_receipt_time(
-            id,
-            rounds,
-            &self.stored_state.without_revoked_evidence(evidence.clone())?,
-        )?;
+        let level = self.stored_state.storage().level(&self.stored_state.member.view);
+        let receipt = self.first_receipt(level, id, rounds)?.map(|(seen_at, _)| seen_at);
         Ok(UndecidedMailState { certificate, receipt, evidence })
-    }
-
-    /// When this member first saw a receipt: the stored time, or else the arrival time of an entry that contains one. A
-    /// receipt in the ledger counts as seen by now, however it got there.
-    ///
-    /// Returns `None` if no local receipt is valid at that time, because opening the round requires submitting one.
-    fn first_receipt_time(
-        &self,
-        id: &ExchangeId,
-        rounds: &[DecidedMailRecord],
-        evidence: &[ClientCommand],
-    ) -> Result<Option<Timestamp>, F::Error> {
-        let (view, storage) = (&self.stored_state.member.view, self.stored_state.storage());
-        let mut earliest = storage.receipt(id)?.map(|receipt| receipt.seen);
-        for record in rounds.iter().filter(|record| record.leaf.verdict == Verdict::Released) {
-            let arrived_at =
-                storage.block(record.sequence)?.and_then(|block| storage.first_seen(block.index));
-            let leaf = &record.leaf;
-            // If this member voted for the leaf in round 1, the entry arrived within one skew of the leaf's time.
-            let has_voted = leaf.round == VotingRound::FIRST
-                && storage.signed(id, leaf.round)?.voted == Some(leaf.hash());
-            let seen_at = arrived_at.or(has_voted.then_some(leaf.time)).unwrap_or(self.now.clock);
-            earliest = Some(earliest.map_or(seen_at, |earliest| earliest.min(seen_at)));
-        }
-        // A Byzantine closing can postdate an inherited receipt, and no member would vote for that time yet.
-        let Some(seen_at) = earliest.map(|earliest| earliest.min(self.now.clock)) else { return Ok(None) };
-        let mut receipts = evidence.iter().filter(|command| command.verdict == Verdict::Released);
-        Ok(receipts.find_map(|ClientCommand { verdict, nro, evidence }| {
-            let created = Cose::<Nro>::parse(nro).ok()?.payload().terms.created;
-            let seen_at = safety_rules::receipt_seen(seen_at, created, view.parameters().skew);
-            let level = storage.level(view);
-            evidence::check_at(level, view, *verdict, nro, evidence.as_deref(), seen_at)
-                .is_ok()
-                .then_some(seen_at)
-        }))
     }
 }
 

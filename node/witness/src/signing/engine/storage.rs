@@ -56,6 +56,8 @@ pub trait Storage {
     fn last_chosen(&self) -> Result<u64, Self::Error>;
     /// The latest time of an entry in which it has voted for a leaf.
     fn latest_ballot(&self) -> Result<Timestamp, Self::Error>;
+    /// The latest creation time of a mail on which it has voted in a direct round.
+    fn latest_direct_creation(&self) -> Result<Timestamp, Self::Error>;
     /// `None` if it has chosen no ballot for this sequence, for any block; otherwise whether the ballot has a leaf.
     fn chose(&self, sequence: u64) -> Result<Option<bool>, Self::Error>;
     /// The ballot that it chose for exactly this block.
@@ -103,7 +105,7 @@ pub trait Storage {
     fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
     /// The exchanges that have such evidence.
     fn all_left(&self) -> Result<Vec<ExchangeId>, Self::Error>;
-    /// The evidence that came with other members' quorum certificates.
+    /// The evidence that came with other members' quorum certificates, or in direct rounds.
     fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
     /// The exchange's state as imported from the closings of the previous epoch.
     fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error>;
