@@ -8,6 +8,7 @@ use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::{assemble_proof, better, find_leaf_evidence, is_proof};
+use crate::direct::rules::is_direct;
 use crate::ledger::DecidedMailRecord;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::signing::engine::{LOG_TARGET, SignedMessageRebuilder, Storage};
@@ -76,7 +77,28 @@ impl<F: Storage> SignedMessageRebuilder<F> {
 
     /// The exchange's certified records that do not depend on the ledger: a bundle's, and a truncated entry's.
     pub fn certified_outside_ledger(&self, id: &ExchangeId) -> Result<Vec<CertifiedRecord>, F::Error> {
-        Ok(self.handed_over(id)?.into_iter().chain(self.truncated_record(id)?).collect())
+        let bundle = match self.handed_over(id)? {
+            Some(bundle) => Some(bundle),
+            None => self.erased_direct_verdict(id)?,
+        };
+        Ok(bundle.into_iter().chain(self.truncated_record(id)?).collect())
+    }
+
+    /// The record of a direct round's certificate whose evidence is gone. No ledger remembers such a verdict, and only
+    /// the end of the retention period removes that evidence.
+    fn erased_direct_verdict(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, F::Error> {
+        let certificate = self.storage().received_bundle(exchange)?;
+        Ok(certificate.filter(|certificate| is_direct(certificate.leaf().round)).map(|certificate| {
+            let leaf = *certificate.leaf();
+            let dropped = Some(leaf.time.plus(self.member.view.parameters().retention));
+            (
+                DecidedMailRecord { leaf, sequence: 0, place: 0, nro: Vec::new(), evidence: None, dropped },
+                certificate,
+            )
+        }))
     }
 
     /// Whether a quorum certificate of this epoch is stored here. Each of this member's shares rests on one.
