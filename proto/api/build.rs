@@ -22,7 +22,7 @@ const OPTIONAL_CALLS: [(&str, &[&str]); 6] = [
     ("Epochs", &["get_closing", "list_exchange_ids"]),
     ("Exchange", &["confirm_posting"]),
     ("Handover", &["check_start", "reinstate_change"]),
-    ("Peer", &["heal"]),
+    ("Peer", &["advance", "heal", "list_unlogged_proofs"]),
 ];
 
 fn main() -> Result<(), Box<dyn error::Error>> {

@@ -210,7 +210,7 @@ impl Admin for AdminService {
         request: Request<ListRevocationsRequest>,
     ) -> GrpcResult<ListRevocationsResponse> {
         self.gate.reader(&request, Reads::PersonalData)?;
-        let revocations = self.own.contact.ledger.revocations().map_err(error::internal)?;
+        let revocations = revocation::list(&self.own.contact).map_err(error::internal)?;
         Ok(Response::new(ListRevocationsResponse { revocations }))
     }
 

@@ -32,7 +32,7 @@ use tracing::{Instrument as _, Span};
 use super::admission::concurrency_limit::AdmissionPermit;
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
-use super::coordinator::{RequestCoordinator, VerifiedRequest};
+use super::coordinator::{RequestCoordinator, VerifiedRequest, WaitingRequest};
 use super::error::{self, GrpcResult};
 use super::watch::WatchStreamLimiter;
 use crate::host::clock;
@@ -58,7 +58,14 @@ struct AdmittedRequest {
     /// The command to submit. `None` for a query, or if the exchange already has a verdict.
     command: Option<ClientCommand>,
     source: ClientIpPrefix,
-    _work_permit: WorkPermit,
+    work_permit: Option<WorkPermit>,
+}
+
+impl AdmittedRequest {
+    const fn waiting_request(&self) -> WaitingRequest<'_> {
+        let Self { verified_request, command, source, .. } = self;
+        WaitingRequest { source: *source, verified_request, command: command.as_ref() }
+    }
 }
 
 impl MailRequestService {
@@ -105,7 +112,11 @@ impl MailRequestService {
             let verified_request = contact.admit(method, &signed_request, &nro, evidence.as_deref())?;
             let command = match verdict {
                 Some(verdict) if !contact.has_verdict(&verified_request.exchange)? => {
-                    Some(contact.build_command(&verified_request, verdict, evidence)?)
+                    match contact.build_command(&verified_request, verdict, evidence) {
+                        // As with a verdict in the ledger, a later revocation changes nothing.
+                        Err(_) if contact.is_certified_directly(&verified_request.exchange) => None,
+                        command => Some(command?),
+                    }
                 }
                 _ => None,
             };
@@ -121,7 +132,12 @@ impl MailRequestService {
                 work_permit.await?
             }
         };
-        Ok(AdmittedRequest { verified_request, command, source: client.source, _work_permit: work_permit })
+        Ok(AdmittedRequest {
+            verified_request,
+            command,
+            source: client.source,
+            work_permit: Some(work_permit),
+        })
     }
 
     /// Like [`Self::admit`], for a request that submits no command.
@@ -152,9 +168,10 @@ impl MailRequestService {
         }
     }
 
-    /// The exchange of a request that may be queued or shed before it is verified: well-formed, and not urgent.
+    /// The exchange of a request that may be queued or shed before it is verified: well-formed, not urgent, and for the log.
     fn non_urgent_exchange(&self, method: Method, request: &PartyRequest) -> Option<ExchangeId> {
-        claimed_terms(request).filter(|terms| !self.is_urgent(method, terms)).map(|terms| terms.exchange())
+        let terms = claimed_terms(request).filter(|terms| !self.is_urgent(method, terms));
+        terms.map(|terms| terms.exchange()).filter(|exchange| !self.contact.skips_window(exchange))
     }
 
     /// The rejection that [`Self::acquire_slot_unverified`] would return at once for a new exchange, if any.
@@ -191,21 +208,38 @@ impl MailRequestService {
         self.contact.collector.has_token(exchange).map_err(error::internal)
     }
 
-    /// Returns the recorded verdict with its token. Producing the token requires a slot in the window.
+    /// Returns the verdict with its token. Producing either requires a slot in the window, unless a driver does that.
     async fn verdict_with_token(
         &self,
-        admitted_request: &AdmittedRequest,
+        admitted_request: &mut AdmittedRequest,
         method: Method,
+        mut permit: Option<AdmissionPermit>,
     ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
-        let exchange = &admitted_request.verified_request.exchange;
-        let is_stored = self.has_token(exchange)?;
-        let _permit = if is_stored {
-            None
-        } else {
-            Some(self.acquire_slot(admitted_request.source, method, exchange, false).await?)
-        };
-        // `finish` returns the stored token, or collects signature shares and combines them.
-        self.contact.finish(exchange).await
+        let exchange = admitted_request.verified_request.exchange;
+        let mut skips_window = self.contact.skips_window(&exchange);
+        let AdmittedRequest { verified_request, command, source, .. } = &*admitted_request;
+        if let Some(command) = command.as_ref().filter(|_| permit.is_none() && !skips_window) {
+            // Record the receipt's arrival time first, so that it counts as timely here even if it is shed.
+            match self.contact.check_time(verified_request, command).await {
+                Err(too_late) if self.contact.is_disputed(&too_late, verified_request) => skips_window = true,
+                result => result?,
+            }
+        }
+        if skips_window {
+            // The request only waits, for many seconds, and a party has few work permits.
+            drop((permit, admitted_request.work_permit.take()));
+            return Box::pin(self.contact.decide_by_driver(admitted_request.waiting_request())).await;
+        }
+        if permit.is_none() && (command.is_some() || !self.has_token(&exchange)?) {
+            let is_urgent =
+                command.is_some() && self.is_urgent(method, &verified_request.nro.payload().terms);
+            permit = Some(self.acquire_slot(*source, method, &exchange, is_urgent).await?);
+        }
+        let verdict_and_token = self.contact.decide_either_way(admitted_request.waiting_request()).await?;
+        if let Some(permit) = permit.filter(|_| command.is_some()) {
+            permit.complete();
+        }
+        Ok(verdict_and_token)
     }
 
     async fn submit(
@@ -218,38 +252,17 @@ impl MailRequestService {
         let span = tracing::debug_span!(target: TARGET, "submit", %verdict, exchange = Empty);
         let work = async {
             let mut permit = self.acquire_slot_unverified(method, &request).await?;
-            let admitted_request =
+            let mut admitted_request =
                 self.admit(method, Some(verdict), request, &mut permit).instrument(step!("admit")).await?;
-            let AdmittedRequest { verified_request, command, source, .. } = &admitted_request;
+            let verified_request = &admitted_request.verified_request;
             Span::current().record("exchange", tracing::field::display(verified_request.exchange));
             if let Some((record, _, token)) = self.received_bundle(&verified_request.exchange).await? {
                 return Ok(Response::new(outcome(Some((record, token)))));
             }
-            let verdict_and_token = match (command, permit) {
-                (Some(command), Some(permit)) => self.decide(verified_request, command, permit).await?,
-                (Some(command), None) => {
-                    // Record the receipt's arrival time first, so that it counts as timely here even if it is shed.
-                    self.contact.check_time(verified_request, command).await?;
-                    let is_urgent = self.is_urgent(method, &verified_request.nro.payload().terms);
-                    let permit =
-                        self.acquire_slot(*source, method, &verified_request.exchange, is_urgent).await?;
-                    self.decide(verified_request, command, permit).await?
-                }
-                (None, Some(_permit)) => self.contact.finish(&verified_request.exchange).await?,
-                (None, None) => self.verdict_with_token(&admitted_request, method).await?,
-            };
+            let verdict_and_token = self.verdict_with_token(&mut admitted_request, method, permit).await?;
             Ok(Response::new(outcome(Some(verdict_and_token))))
         };
         with_timeout(timeout, Box::pin(work.instrument(span))).await
-    }
-
-    async fn decide(
-        &self,
-        verified_request: &VerifiedRequest,
-        command: &ClientCommand,
-        permit: AdmissionPermit,
-    ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
-        self.contact.decide(verified_request, command).await.inspect(|_| permit.complete())
     }
 
     /// The verdict, quorum certificate and token from a bundle or a truncated entry, if the ledger has no such verdict.
@@ -263,30 +276,77 @@ impl MailRequestService {
     /// Returns the recorded verdict, or expires the mail if its deadline and grace period have passed.
     async fn current_verdict(
         &self,
-        admitted_request: &AdmittedRequest,
+        admitted_request: &mut AdmittedRequest,
         method: Method,
     ) -> Result<Option<(DecidedMailRecord, VerifiedThresholdSignature)>, Status> {
         let verified_request = &admitted_request.verified_request;
         if let Some((record, _, token)) = self.received_bundle(&verified_request.exchange).await? {
             return Ok(Some((record, token)));
         }
-        if self.contact.has_verdict(&verified_request.exchange)? {
-            return self.verdict_with_token(admitted_request, method).await.map(Some);
+        if self.contact.has_verdict(&verified_request.exchange)?
+            || self.contact.is_certified_directly(&verified_request.exchange)
+        {
+            return self.verdict_with_token(admitted_request, method, None).await.map(Some);
         }
         if !self.contact.is_due(verified_request) {
             // The mail has not expired. Answer "undecided", unless this server may be missing a verdict.
             return self.contact.may_deny(&verified_request.exchange).map(|()| None);
         }
-        let command = self.contact.build_command(verified_request, Verdict::Expired, None)?;
-        let permit =
-            self.acquire_slot(admitted_request.source, method, &verified_request.exchange, false).await?;
-        match self.decide(verified_request, &command, permit).await {
+        admitted_request.command =
+            Some(self.contact.build_command(verified_request, Verdict::Expired, None)?);
+        match self.verdict_with_token(admitted_request, method, None).await {
             Ok(verdict_and_token) => Ok(Some(verdict_and_token)),
             // The leader's clock is behind this node's, so the mail has not expired there yet.
             Err(status) if status.code() == tonic::Code::FailedPrecondition => {
-                self.contact.may_deny(&verified_request.exchange).map(|()| None)
+                self.contact.may_deny(&admitted_request.verified_request.exchange).map(|()| None)
             }
             Err(status) => Err(status),
+        }
+    }
+
+    async fn proof(
+        &self,
+        admitted_request: &mut AdmittedRequest,
+        timeout: Duration,
+    ) -> Result<ProofParts, Status> {
+        let (exchange, witness) = (admitted_request.verified_request.exchange, &self.contact.witness);
+        // This comes first, because the ledger may have the same verdict in a leaf that no quorum has certified.
+        if let Some(proof) = self.proof_outside_ledger(&exchange).await? {
+            return Ok(proof);
+        }
+        let Some((record, token)) = self.current_verdict(admitted_request, Method::Proof).await? else {
+            return Err(undecided_error());
+        };
+        if let Some(deleted_at) = record.dropped {
+            return Err(evidence_deleted_error(deleted_at));
+        }
+        if let Some(certificate) = witness.certificate(&record).map_err(error::internal)? {
+            return Ok(proof_parts(record, &certificate, token));
+        }
+        // A token from another member comes without its quorum certificate, which the witness fetches while a caller
+        // waits. Time out before the caller does, so that it is told to try another server.
+        let log_path = async {
+            let certified_outcome = witness.certified(&exchange).await.map_err(error::internal)?;
+            Ok((self.with_evidence(&certified_outcome)?, token))
+        };
+        if !witness.is_settled_by_bundle(&exchange).map_err(error::internal)? {
+            let request = WaitingRequest { command: None, ..admitted_request.waiting_request() };
+            let certification =
+                tokio::time::timeout(timeout / 10 * 9, self.contact.with_fallback(request, log_path));
+            let (certified_record, _) = certification.await.map_err(|_| missing_certificate_error())??;
+            if let Some(certificate) = witness.certificate(&certified_record).map_err(error::internal)? {
+                return Ok(proof_parts(record, &certificate, token));
+            }
+        }
+        self.proof_outside_ledger(&exchange).await?.ok_or_else(missing_certificate_error)
+    }
+
+    async fn proof_outside_ledger(&self, exchange: &ExchangeId) -> Result<Option<ProofParts>, Status> {
+        let proof = self.contact.collector.proof_outside_ledger(exchange).await.map_err(error::internal)?;
+        let Some((record, certificate, token)) = proof else { return Ok(None) };
+        match record.dropped {
+            Some(deleted_at) => Err(evidence_deleted_error(deleted_at)),
+            None => Ok(Some(proof_parts(record, &certificate, token))),
         }
     }
 
@@ -362,8 +422,10 @@ impl Service for MailRequestService {
     async fn get_status(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         let timeout = request_timeout(&request, self.max_request_timeout);
         with_timeout(timeout, async {
-            let admitted_request = self.admit_query(Method::Status, request).await?;
-            Ok(Response::new(outcome(self.current_verdict(&admitted_request, Method::Status).await?)))
+            let mut admitted_request = self.admit_query(Method::Status, request).await?;
+            let verdict_and_token =
+                Box::pin(self.current_verdict(&mut admitted_request, Method::Status)).await?;
+            Ok(Response::new(outcome(verdict_and_token)))
         })
         .await
     }
@@ -385,33 +447,8 @@ impl Service for MailRequestService {
     async fn get_proof(&self, request: Request<PartyRequest>) -> GrpcResult<ProofParts> {
         let timeout = request_timeout(&request, self.max_request_timeout);
         with_timeout(timeout, async {
-            let admitted_request = self.admit_query(Method::Proof, request).await?;
-            // This comes first, because the ledger may have the same verdict in a leaf that no quorum has certified.
-            let outside_ledger =
-                self.contact.collector.proof_outside_ledger(&admitted_request.verified_request.exchange);
-            if let Some((record, certificate, token)) = outside_ledger.await.map_err(error::internal)? {
-                return Ok(Response::new(proof_parts(record, &certificate, token)));
-            }
-            let Some((record, token)) = self.current_verdict(&admitted_request, Method::Proof).await? else {
-                return Err(undecided_error());
-            };
-            if let Some(deleted_at) = record.dropped {
-                return Err(evidence_deleted_error(deleted_at));
-            }
-            let stored_certificate = |record: &DecidedMailRecord| self.contact.witness.certificate(record);
-            let mut certificate = stored_certificate(&record).map_err(error::internal)?;
-            if certificate.is_none() {
-                // A token from another member comes without its quorum certificate, which the witness fetches while a
-                // caller waits. Time out before the caller does, so that it is told to try another server.
-                let certified_outcome = self.contact.witness.certified(&record.leaf.exchange);
-                let certified_outcome = tokio::time::timeout(timeout / 10 * 9, certified_outcome)
-                    .await
-                    .map_err(|_| missing_certificate_error())?;
-                let certified_outcome = certified_outcome.map_err(error::internal)?;
-                let certified_record = self.with_evidence(&certified_outcome)?;
-                certificate = stored_certificate(&certified_record).map_err(error::internal)?;
-            }
-            Ok(Response::new(proof_parts(record, &certificate.ok_or_else(missing_certificate_error)?, token)))
+            let mut admitted_request = self.admit_query(Method::Proof, request).await?;
+            Box::pin(self.proof(&mut admitted_request, timeout)).await.map(Response::new)
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! The service for other members: forwarded commands, votes, shares.
+//! The service for other members: forwarded commands, votes, shares, direct rounds.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -7,10 +7,11 @@ use std::time::Duration;
 use fairpost_api::tls::{ConcurrencyLimit, ConcurrencyPermit};
 use fairpost_api::v1::peer_server::Peer;
 use fairpost_api::v1::{
-    CastVotesRequest, CastVotesResponse, CompareEntriesRequest, CompareEntriesResponse, ForwardRequest,
-    ForwardResponse, GetNewestRequest, GetNewestResponse, GetSharesRequest, GetSharesResponse,
-    GetStatementRequest, GetStatementResponse, GetVotesRequest, GetVotesResponse, HandOverRequest,
-    HandOverResponse, HealRequest, HealResponse, ShareResult, SuspectRequest, SuspectResponse,
+    AdvanceRequest, AdvanceResponse, CastVotesRequest, CastVotesResponse, CompareEntriesRequest,
+    CompareEntriesResponse, ForwardRequest, ForwardResponse, GetNewestRequest, GetNewestResponse,
+    GetSharesRequest, GetSharesResponse, GetStatementRequest, GetStatementResponse, GetVotesRequest,
+    GetVotesResponse, HandOverRequest, HandOverResponse, HealRequest, HealResponse,
+    ListUnloggedProofsRequest, ListUnloggedProofsResponse, ShareResult, SuspectRequest, SuspectResponse,
 };
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::VotingRound;
@@ -41,6 +42,7 @@ use crate::messages::ReceivedVote;
 use crate::messages::quorum_certificate::OWN;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::raft_log_reset;
+use crate::signing::direct_rounds::CallError;
 use crate::signing::{self, SigningHandle};
 use crate::store::{self, VerifiedThresholdSignature};
 
@@ -331,6 +333,26 @@ impl Peer for PeerService {
         Ok(Response::new(HandOverResponse { share: Some(share.await?) }))
     }
 
+    async fn advance(&self, request: Request<AdvanceRequest>) -> GrpcResult<AdvanceResponse> {
+        // Direct rounds have a limit of their own, so that they cannot crowd out this member's calls for the log.
+        let member = self.gate.member(&request)?;
+        let reply = Box::pin(self.contact.direct_rounds.answer(member, request.into_inner().request)).await;
+        Ok(Response::new(AdvanceResponse { reply: reply.map_err(direct_call_error)?.to_bytes() }))
+    }
+
+    async fn list_unlogged_proofs(
+        &self,
+        request: Request<ListUnloggedProofsRequest>,
+    ) -> GrpcResult<ListUnloggedProofsResponse> {
+        let (member, _permit) = self.admit_member(&request)?;
+        let from = wire_format::parse_exchange_id(&request.get_ref().from)?;
+        let page = self.contact.direct_rounds.list_proofs(member, from).await.map_err(direct_call_error)?;
+        Ok(Response::new(ListUnloggedProofsResponse {
+            exchanges: page.ids.iter().flat_map(|id| *id.as_bytes()).collect(),
+            next: page.next.map(|id| id.as_bytes().to_vec()).unwrap_or_default(),
+        }))
+    }
+
     type GetSharesStream = BoxStream<'static, Result<GetSharesResponse, Status>>;
 
     async fn get_shares(&self, request: Request<GetSharesRequest>) -> GrpcResult<Self::GetSharesStream> {
@@ -477,6 +499,21 @@ fn share_result(
                 threshold signature");
             empty_result
         }
+    }
+}
+
+fn direct_call_error(fault: CallError) -> Status {
+    match fault {
+        CallError::Overloaded => error::overloaded(&fault.to_string(), RETRY_DELAY),
+        CallError::Malformed(_) => error::bad_field("request", "malformed", fault.to_string()),
+        CallError::Invalid(_) => error::bad_field("request", "invalid", fault.to_string()),
+        CallError::Witness(signing::Error::Ledger(store::Error::NoRoom { .. })) => error::disk_full(),
+        CallError::Disabled
+        | CallError::Stopped
+        | CallError::Witness(signing::Error::Closed(_) | signing::Error::Refused(_)) => {
+            error::unavailable(fault.to_string())
+        }
+        CallError::Witness(other) => error::internal(&other),
     }
 }
 

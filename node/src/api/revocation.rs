@@ -8,20 +8,22 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::{self, ApprovedRevocation};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::Status;
 use tracing::debug;
 
 use super::coordinator::RequestCoordinator;
 use super::error;
 use crate::ledger::MailOutcomeLookup as _;
-use crate::store::Ledger;
+use crate::store::{self, Ledger};
 
 /// How long to wait before a revocation is resubmitted.
 const RESUBMIT_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the log gets before the members take a revocation without it.
+const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Submits the revocation repeatedly until the ledger has applied it or the caller stops waiting. Returns the
-/// certificate's SHA-256.
+/// Submits the revocation repeatedly until it is in force here or the caller stops waiting. Returns the certificate's
+/// SHA-256.
 pub(super) async fn revoke(
     contact: &RequestCoordinator,
     revocation_bytes: Vec<u8>,
@@ -43,9 +45,31 @@ pub(super) async fn revoke(
         return Err(error::precondition("not_raised", message.into(), &[]));
     }
     check_scope(ledger, &approved_revocation)?;
-    let command = Command::Revoke(revocation_bytes);
-    while !ledger.is_revoked(&revocation.certificate).map_err(error::internal)? {
-        match contact.submit_command(&command).await {
+    let (command, certificate) = (Command::Revoke(revocation_bytes.clone()), revocation.certificate);
+    let without_log = async {
+        // An earlier call has waited already, if it has left the revocation here.
+        if !contact.direct_rounds.is_log_stalled()
+            && ledger.tenure().revocations().durable(&certificate).is_none()
+        {
+            sleep(LOG_TIMEOUT).await;
+        }
+        contact.direct_rounds.spread_revocation(revocation_bytes).await
+    };
+    tokio::select! {
+        biased;
+        result = Box::pin(order(contact, &command, &certificate)) => result?,
+        true = without_log, if contact.direct_rounds.is_enabled() => {}
+    }
+    // Check again: the CA's own revocation of this certificate may have been ordered first.
+    check_scope(ledger, &approved_revocation)?;
+    Ok(certificate)
+}
+
+/// Submits a revocation until the ledger has applied it.
+async fn order(contact: &RequestCoordinator, command: &Command, certificate: &Digest) -> Result<(), Status> {
+    let ledger = &contact.ledger;
+    while !ledger.is_revoked(certificate).map_err(error::internal)? {
+        match contact.submit_command(command).await {
             Ok(result) if result.kind() == Kind::Decided => {
                 // The leader has applied the revocation. Wait until the local ledger has, too.
                 let mut applied_sequence = ledger.watch();
@@ -59,9 +83,23 @@ pub(super) async fn revoke(
             }
         }
     }
-    // Check again: the CA's own revocation of this certificate may have been ordered first.
-    check_scope(ledger, &approved_revocation)?;
-    Ok(revocation.certificate)
+    Ok(())
+}
+
+/// This epoch's revocations, in their original encoding: the ledger's, and at level 5 those that it lacks.
+pub(super) fn list(contact: &RequestCoordinator) -> Result<Vec<Vec<u8>>, store::Error> {
+    let (ledger, in_force) = (&contact.ledger, contact.ledger.tenure().revocations());
+    let mut unlogged_revocations = Vec::new();
+    for certificate in in_force.kept().iter().filter(|_| contact.direct_rounds.is_enabled()) {
+        if !ledger.is_revoked(certificate)? {
+            unlogged_revocations.extend(in_force.durable(certificate).map(Vec::from));
+        }
+    }
+    // The ledger is read last, since it may gain a revocation meanwhile.
+    let mut revocations = ledger.revocations()?;
+    unlogged_revocations.retain(|revocation| !revocations.contains(revocation));
+    revocations.extend(unlogged_revocations);
+    Ok(revocations)
 }
 
 /// Fails if the requested revocation should cover the certificate's key, but cannot: the ledger records only one

@@ -10,8 +10,8 @@
 //!
 //! # Relies on
 //!
-//! [`SigningHandle::certified`](crate::signing::SigningHandle::certified) wakes only the waiters of that exchange;
-//! nothing is polled.
+//! [`SigningHandle::certified`](crate::signing::SigningHandle::certified) wakes only the waiters of that exchange, and
+//! so does a proof from a direct round; nothing is polled.
 //!
 //! # Guarantees
 //!
@@ -47,7 +47,7 @@ use tonic_types::StatusExt as _;
 use super::admission::concurrency_limit::ConcurrencyWindow;
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, ClientQuotaKey};
-use super::coordinator::{RequestCoordinator, VerifiedRequest};
+use super::coordinator::{RequestCoordinator, VerifiedRequest, WaitingRequest};
 use super::error;
 use super::mail_requests::outcome;
 use crate::config::Limits;
@@ -256,17 +256,19 @@ async fn wait_for_verdict(
     if let Some((record, _, token)) = outside_ledger.map_err(error::internal)? {
         return Ok((record, token));
     }
+    let request = WaitingRequest { source, verified_request: &verified_request, command: None };
     let certified_verdict = async {
         // A token makes the verdict final, even if the ledger's leaf never gets a certificate.
         if contact.witness.token(&verified_request.exchange).map_err(error::internal)?.is_some() {
-            return contact.finish(&verified_request.exchange).await;
+            return contact.decide_either_way(request).await;
         }
         let result = contact.witness.certified(&verified_request.exchange).await;
         result.map_err(error::internal)?;
-        contact.finish(&verified_request.exchange).await
+        contact.decide_either_way(request).await
     };
     tokio::select! {
         result = certified_verdict => result,
+        result = contact.direct_rounds.wait_for_proof(&verified_request.exchange) => result.map_err(error::internal),
         result = expire_when_due(&contact, &verified_request, &window, source) => result,
         () = wait_for_handover(&contact, &verified_request) => {
             Err(error::unavailable("a reconfiguration has moved this mail to the cluster's new members: retry"))
@@ -298,26 +300,11 @@ async fn expire_when_due(
             return pending().await;
         }
         if time_left.is_zero() {
-            // Use the admission window, because a mailing's exchanges all expire at once.
-            let permit = match window.acquire(source, verified_request.exchange, false).await {
-                Ok(permit) => permit,
-                Err(rejection) => {
-                    sleep(
-                        rejection
-                            .get_details_retry_info()
-                            .and_then(|info| info.retry_delay)
-                            .unwrap_or(RETRY_DELAY),
-                    )
-                    .await;
-                    continue;
+            match Box::pin(request_expiry(contact, verified_request, window, source)).await {
+                Err(rejection) if rejection.code() == Code::ResourceExhausted => {
+                    let retry_info = rejection.get_details_retry_info();
+                    sleep(retry_info.and_then(|info| info.retry_delay).unwrap_or(RETRY_DELAY)).await;
                 }
-            };
-            let verified_request =
-                VerifiedRequest { now: clock::now(), nro: verified_request.nro.clone(), ..*verified_request };
-            let command = contact.build_command(&verified_request, Verdict::Expired, None)?;
-            let result =
-                contact.decide(&verified_request, &command).await.inspect(move |_| permit.complete());
-            match result {
                 // The leader's clock is behind this node's, so the mail has not expired there yet.
                 Err(status) if status.code() == Code::FailedPrecondition => sleep(KEEPALIVE_INTERVAL).await,
                 result => return result,
@@ -325,6 +312,28 @@ async fn expire_when_due(
         } else {
             sleep(time_left).await;
         }
+    }
+}
+
+async fn request_expiry(
+    contact: &RequestCoordinator,
+    verified_request: &VerifiedRequest,
+    window: &ConcurrencyWindow,
+    source: ClientIpPrefix,
+) -> Result<VerdictAndToken, Status> {
+    // Use the admission window, because a mailing's exchanges all expire at once.
+    let exchange = verified_request.exchange;
+    let permit = if contact.skips_window(&exchange) {
+        None
+    } else {
+        Some(window.acquire(source, exchange, false).await?)
+    };
+    let verified_request = VerifiedRequest { now: clock::now(), ..verified_request.clone() };
+    let command = contact.build_command(&verified_request, Verdict::Expired, None)?;
+    let request = WaitingRequest { source, verified_request: &verified_request, command: Some(&command) };
+    match permit {
+        Some(permit) => contact.decide_either_way(request).await.inspect(move |_| permit.complete()),
+        None => contact.decide_by_driver(request).await,
     }
 }
 

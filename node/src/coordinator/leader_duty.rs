@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! The leader must get the command's effect into this member's ledger. It owes nothing for a mail that this epoch does
-//! not decide, or for a request under a revoked certificate.
+//! not decide, or that direct rounds have taken over, or for a request under a revoked certificate.
 //!
 //! A leader could also keep an entry from a member whose vote is needed, or abort each round with the next. So it owes
 //!
@@ -123,6 +123,11 @@ impl LeaderDuty {
         let tenure = self.coordinator.ledger.tenure();
         let epoch_decides =
             |nro: &[u8]| tenure.revocations().is_complete() && tenure.votes_for(nro) && !tenure.rejects(nro);
+        if let Effect::Verdict(exchange, _) | Effect::Round(exchange, _) = &self.effect
+            && self.coordinator.has_left_log(exchange)
+        {
+            return false;
+        }
         match &self.command {
             Command::Party(command) => {
                 epoch_decides(&command.nro) && self.coordinator.check_revocations(command).is_ok()

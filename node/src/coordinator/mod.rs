@@ -7,9 +7,10 @@
 //! 3. **Finish:** wait for the quorum certificate, collect signature shares, and combine them into the token.
 //!
 //! An exchange that already has a verdict goes straight to the last step. Every step is idempotent, so a client may
-//! retry after any failure, on any server.
+//! retry after any failure, on any server. If the log does not answer, direct rounds do (`direct_fallback`).
 
 mod command_effect;
+mod direct_fallback;
 mod leader_duty;
 pub mod leader_progress_probes;
 pub mod leader_stall_timers;
@@ -35,6 +36,7 @@ use tonic::Status;
 use tracing::{Instrument as _, debug};
 
 use self::command_effect::{Effect, confirms_rejection};
+pub(crate) use self::direct_fallback::WaitingRequest;
 use self::leader_duty::Goal;
 use self::leader_progress_probes::{LeaderProbes, is_rejected};
 use crate::consensus::{self, Leader, sequencer};
@@ -46,6 +48,7 @@ use crate::members::{MemberClients, error};
 use crate::recovery::log_fork::CommandResubmitter;
 use crate::recovery::raft_log_reset::UncommittedRequestCounter;
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
+use crate::signing::direct_rounds::DirectRounds;
 use crate::signing::voting_rounds::{self, CommandProposer};
 use crate::store::{Ledger, VerifiedThresholdSignature};
 use crate::{disk_space, signing};
@@ -79,6 +82,7 @@ impl ClientQuotaKey {
 }
 
 /// A party's request whose signatures have been verified.
+#[derive(Clone)]
 pub struct VerifiedRequest {
     pub exchange: ExchangeId,
     pub nro: Signed<Nro>,
@@ -122,6 +126,7 @@ pub struct RequestCoordinator {
     pub collector: SignatureShareCollector,
     /// Receives the exchanges for which too few members give their signature shares.
     pub rounds: voting_rounds::NewRoundTrigger,
+    pub direct_rounds: DirectRounds,
     /// Probes the leader, and suspects it if it makes no progress.
     pub trials: LeaderProbes,
     pub timers: leader_stall_timers::ProgressTimers,
@@ -211,6 +216,7 @@ impl RequestCoordinator {
         metrics::record_stage("order", ordering_started_at.elapsed());
         let record_and_token = Box::pin(self.finish_since(&request.exchange, ordering_started_at)).await?;
         metrics::record_stage("whole", started_at.elapsed());
+        self.direct_rounds.record_log_token();
         Ok(record_and_token)
     }
 
@@ -286,7 +292,7 @@ impl RequestCoordinator {
         self.ledger.tenure().revocations().completed().await;
         self.check_revocations(client_command)?;
         let command = Command::Party(client_command.clone());
-        let _uncommitted_guard = self.waiting.enter();
+        let uncommitted_guard = self.waiting.enter();
         // Without `exchange` the request is resubmitted or inherited. Its votes may split under any leader, so the
         // leader owes no quorum certificate.
         let goal = if exchange.is_some() { Goal::Certified } else { Goal::Recorded };
@@ -299,6 +305,11 @@ impl RequestCoordinator {
                 return Err(error::unavailable(
                     "a reconfiguration is moving this mail to the cluster's new members: retry",
                 ));
+            }
+            if exchange.is_some_and(|exchange| self.has_left_log(exchange)) {
+                // The caller's direct rounds answer instead.
+                drop(uncommitted_guard);
+                return std::future::pending().await;
             }
             let result = match self.submit_timed(&command, goal).await {
                 Ok(result) => result,
@@ -396,6 +407,17 @@ impl RequestCoordinator {
         request_started_at: Instant,
     ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
         let started = Instant::now();
+        let (record, token) = self.wait_for_token(exchange, request_started_at).await?;
+        metrics::record_stage("finish", started.elapsed());
+        metrics::verdict_counter(record.leaf.verdict).increment(1);
+        Ok((record, token))
+    }
+
+    async fn wait_for_token(
+        &self,
+        exchange: &ExchangeId,
+        request_started_at: Instant,
+    ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
         let mut missing_shares_gauge = None;
         let mut time_late_token = Box::pin(async {
             loop {
@@ -412,11 +434,7 @@ impl RequestCoordinator {
                     new members: retry")),
             };
             match token {
-                Ok((record, token)) => {
-                    metrics::record_stage("finish", started.elapsed());
-                    metrics::verdict_counter(record.leaf.verdict).increment(1);
-                    return Ok((record, token));
-                }
+                Ok(record_and_token) => return Ok(record_and_token),
                 Err(collect_signature_shares::Error::TooFew { needed, found }) => {
                     debug!(%exchange, needed, found, "too few members sent their share of the threshold signature; \
                         retrying");
@@ -479,5 +497,9 @@ impl CommandResubmitter for RequestCoordinator {
 
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
         CommandProposer::order(self, command)
+    }
+
+    fn is_decided_directly(&self, exchange: &ExchangeId) -> bool {
+        self.has_left_log(exchange)
     }
 }

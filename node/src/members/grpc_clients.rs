@@ -15,17 +15,18 @@ use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::tokens_client::TokensClient;
 use fairpost_api::v1::{
-    CommandResult, CompareEntriesRequest, ForwardRequest, GetNewestRequest, GetStatementRequest,
-    GetTokensRequest, GetVotesRequest, GetVotesResponse, HandInTokensRequest, HealRequest, HealResponse,
-    SuspectRequest,
+    AdvanceRequest, CommandResult, CompareEntriesRequest, ForwardRequest, GetNewestRequest,
+    GetStatementRequest, GetTokensRequest, GetVotesRequest, GetVotesResponse, HandInTokensRequest,
+    HealRequest, HealResponse, ListUnloggedProofsRequest, SuspectRequest,
 };
 use fairpost_api::{FOR_EPOCH, limits};
 use fairpost_proto::cluster_config::{self, View};
-use fairpost_proto::cose::Signed;
+use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::{Command, EntryHeader};
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::messages::advance::AdvanceReply;
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -43,11 +44,14 @@ use crate::messages::{
     EVIDENCE, NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedThresholdSignature,
     SignatureShareReply, SignatureShareRequestError, TOKENS,
 };
+use crate::store::IdPage;
 
 /// How long a call to a member may take.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a statement request. It is longer because the member may first try to assemble the token.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(6);
+/// Timeout for a call of a direct round, which waits for its turn and for a sync. A retry would queue behind it.
+const DIRECT_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many messages may wait for one member.
 const QUEUE_CAPACITY: usize = 256;
 
@@ -466,6 +470,31 @@ impl PeerRpcClient for MemberClients {
             let headers =
                 headers.iter().take(wire_format::MAX_HEADERS_PER_CALL).map(|bytes| Signed::parse(bytes));
             headers.collect::<Result<_, _>>().map_err(|error| error.to_string())
+        })
+    }
+
+    fn advance(&self, member: u16, request: Vec<u8>) -> CallFuture<AdvanceReply> {
+        let client = self.client_for(member, |member| &member.peer_client);
+        Box::pin(async move {
+            let request = request_with_timeout(DIRECT_CALL_TIMEOUT, AdvanceRequest { request });
+            let reply = response_within(DIRECT_CALL_TIMEOUT, client?.advance(request)).await?.reply;
+            let mut reply = AdvanceReply::parse(&reply).map_err(|error| error.to_string())?;
+            // A driver keeps each member's evidence unverified, and none that is larger can be valid.
+            reply.progress.evidence.retain(|command| {
+                command.evidence.iter().chain([&command.nro]).all(|signed| signed.len() <= cose::MAX_BYTES)
+            });
+            Ok(reply)
+        })
+    }
+
+    fn unlogged_proofs(&self, member: u16, from: ExchangeId) -> CallFuture<IdPage> {
+        let client = self.client_for(member, |member| &member.peer_client);
+        Box::pin(async move {
+            let request = ListUnloggedProofsRequest { from: from.as_bytes().to_vec() };
+            let request = request_with_timeout(DIRECT_CALL_TIMEOUT, request);
+            let page = response_within(DIRECT_CALL_TIMEOUT, client?.list_unlogged_proofs(request)).await?;
+            let ids = page.exchanges.chunks(32).take(IdPage::SIZE).filter_map(ExchangeId::from_slice);
+            Ok(IdPage { ids: ids.collect(), next: ExchangeId::from_slice(&page.next) })
         })
     }
 }

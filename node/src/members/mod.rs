@@ -18,6 +18,7 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::EntryHeader;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::messages::advance::AdvanceReply;
 use futures::future::BoxFuture;
 
 pub use self::grpc_clients::{EpochChannel, Error, MemberClients, for_epoch};
@@ -26,6 +27,7 @@ use crate::messages::{
     NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedThresholdSignature,
     SignatureShareReply, SignatureShareRequestError,
 };
+use crate::store::IdPage;
 
 /// Receives the votes and acknowledgements that other members return.
 pub trait VoteReceiver: Send + Sync + 'static {
@@ -143,6 +145,18 @@ pub trait PeerRpcClient: Send + Sync + 'static {
     /// Returns the differing entry headers that a member has, or had, at the same positions as `heads`.
     fn compare(&self, member: u16, heads: Vec<Signed<EntryHeader>>) -> CallFuture<Vec<Signed<EntryHeader>>> {
         let _ = (member, heads);
+        unreachable_error()
+    }
+
+    /// Sends a member the encoded call of a direct round, and returns its reply, unverified.
+    fn advance(&self, member: u16, request: Vec<u8>) -> CallFuture<AdvanceReply> {
+        let _ = (member, request);
+        unreachable_error()
+    }
+
+    /// One page of the exchanges whose proofs a member claims to have outside its log.
+    fn unlogged_proofs(&self, member: u16, from: ExchangeId) -> CallFuture<IdPage> {
+        let _ = (member, from);
         unreachable_error()
     }
 }

@@ -14,7 +14,8 @@
 //! (`retention_drops_evidence_from_the_witness_store_too`). Exchanges without a verdict exist only in the witness
 //! store, and are kept until their deadline plus the retention period. It scans for them at start-up and daily
 //! (`retention_drops_the_evidence_of_undecided_mails`), in small batches
-//! (`retention_drops_undecided_mails_across_batches`).
+//! (`retention_drops_undecided_mails_across_batches`). At level 5 a bundle may be a mail's only proof, so its period
+//! runs from its own certified leaf (`a_direct_verdict_is_erased_by_its_own_time`).
 //!
 //! Deleted data is then erased from both databases' files, along with unused X.509 certificates. That rewrites all
 //! records, so it runs at most once per thirtieth of the retention period, even across restarts, and only if something
@@ -23,7 +24,7 @@
 use std::time::Duration;
 
 use anyhow::Error;
-use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 use fairpost_witness::records::is_erasable;
 use metrics::{counter, describe_counter};
 use tokio::sync::watch;
@@ -151,7 +152,16 @@ impl RetentionTask {
                 exchanges.extend(block.iter().flat_map(|block| &block.leaves).map(|leaf| leaf.exchange));
                 sequence = sequence.saturating_add(1);
             }
-            witness.drop_signed(&exchanges, sequence).await?;
+            let mut erasable = Vec::new();
+            for exchange in exchanges {
+                // The scan for exchanges without a verdict returns to those that are spared here.
+                if bundle_retention(&self.ledger, witness, self.retention, &exchange)?
+                    != Some(BundleRetention::Running)
+                {
+                    erasable.push(exchange);
+                }
+            }
+            witness.drop_signed(&erasable, sequence).await?;
             if sequence < first_retained {
                 throttle.pause().await;
             }
@@ -175,9 +185,14 @@ impl RetentionTask {
                         // once.
                         let is_entry_erased =
                             |outcome: &RecordedMailOutcome| outcome.sequence < first_retained;
-                        if is_erasable(deadline, retention, now)
-                            && ledger.standing(&exchange)?.as_ref().is_none_or(is_entry_erased)
-                        {
+                        let is_due = match bundle_retention(&ledger, &witness, retention, &exchange)? {
+                            Some(bundle_retention) => bundle_retention == BundleRetention::Ended,
+                            None => {
+                                is_erasable(deadline, retention, now)
+                                    && ledger.standing(&exchange)?.as_ref().is_none_or(is_entry_erased)
+                            }
+                        };
+                        if is_due {
                             erasable.push(exchange);
                         }
                     }
@@ -197,6 +212,28 @@ impl RetentionTask {
         }
         Ok(())
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BundleRetention {
+    Running,
+    Ended,
+}
+
+/// The retention period of the exchange's bundle, which runs from its certified leaf. `None` if other rules decide:
+/// there is no bundle, or a later round may have replaced it, since it has no token.
+fn bundle_retention(
+    ledger: &Ledger,
+    witness: &signing::store::Store,
+    retention: Span,
+    exchange: &ExchangeId,
+) -> Result<Option<BundleRetention>, Error> {
+    let certificate = if ledger.has_reached_level_5() { witness.received_bundle(exchange)? } else { None };
+    let Some(leaf) = certificate.map(|certificate| *certificate.leaf()) else { return Ok(None) };
+    if !is_erasable(leaf.time, retention, ledger.retention_time()) {
+        return Ok(Some(BundleRetention::Running));
+    }
+    Ok(ledger.token(exchange, leaf.verdict)?.map(|_| BundleRetention::Ended))
 }
 
 pub fn describe() {

@@ -285,6 +285,24 @@ pub trait CommandResubmitter: Clone + Send + Sync + 'static {
     fn due(&self, deadline: Timestamp) -> BoxFuture<'static, ()>;
     /// Submits a command once, and returns the result that the leader reports. The error is a message for logging.
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>>;
+    /// Whether direct rounds have taken the exchange over, so that the log can no longer decide it.
+    fn is_decided_directly(&self, exchange: &ExchangeId) -> bool {
+        let _ = exchange;
+        false
+    }
+}
+
+/// Submits each revocation that direct rounds bring, until the ledger has it too. Returns only on an error.
+pub(crate) async fn submit_direct_revocations(
+    view: Arc<View>,
+    ledger: Ledger,
+    witness: Store,
+    resubmitter: impl CommandResubmitter,
+) -> Result<(), Error> {
+    loop {
+        witness.wait_for_direct_revocation().await;
+        operator_commands::resubmit(&view, &ledger, &witness, &resubmitter).await?;
+    }
 }
 
 /// Resubmits the evidence from truncated forks, and inherited evidence, until each exchange has a verdict. If the
@@ -376,7 +394,7 @@ async fn attempt_resubmission(
     if let Some(deadline) = expire_at {
         resubmitter.due(deadline).await;
     }
-    if ledger.standing(&exchange)?.is_some() {
+    if ledger.standing(&exchange)?.is_some() || resubmitter.is_decided_directly(&exchange) {
         return Ok((resubmission, None));
     }
     // The evidence is read only now, because that of all exchanges may not fit in memory. Retention may have dropped it
@@ -490,7 +508,7 @@ async fn resubmit_openings(
         let (mut still_pending, mut has_submitted) = (Vec::new(), false);
         for (exchange, round) in pending {
             let last_round = ledger.standing(&exchange)?.map(|outcome| outcome.round);
-            if last_round.is_some_and(|last| last >= round) {
+            if last_round.is_some_and(|last| last >= round) || resubmitter.is_decided_directly(&exchange) {
                 continue;
             }
             if last_round.and_then(VotingRound::next) == Some(round) {

@@ -1,8 +1,8 @@
 //! The witness's task: feeds events to the `engine`, syncs its decisions, and then sends the resulting messages.
 //!
 //! The engine signs only what is reported to it as synced. One task ([`SigningTask`]) processes new ledger entries,
-//! votes and acknowledgements, requests missing ones, gives statements, and stores certificate bundles. Callers of the
-//! [`SigningHandle`] use the same engine, but change nothing that must be durable.
+//! votes and acknowledgements, requests missing ones, gives statements, stores certificate bundles, and takes the
+//! steps of direct rounds. Callers of the [`SigningHandle`] use the same engine, but change nothing that must be durable.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,15 +14,16 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use fairpost_witness::keys::IdentityKey;
-use futures::StreamExt as _;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{self, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
 use super::actor_handle::SigningHandle;
+use super::direct_rounds::{QUEUED_STEPS_PER_MEMBER, StepRequest, StepState};
 use super::disk_storage::{DiskStorage, Error, LocalRaftLog};
 use super::engine::{
     AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, PARTED_TIME, ROUND_TIME,
@@ -105,6 +106,7 @@ pub(super) struct SharedEngine {
     pub(super) ack_inbox: VoteInboxSender<Cose<QuorumCertificateAck>>,
     pub(super) statement_requests: mpsc::Sender<NewVotingRoundRequest>,
     pub(super) bundle_requests: mpsc::Sender<StoreQuorumCertRequest>,
+    pub(super) direct_steps: StepState,
     pub(super) clock: fn() -> Timestamp,
     /// Notified when the key share is unlocked, to start the rollback check.
     pub(super) share_unlocked: Notify,
@@ -219,6 +221,7 @@ pub struct SigningTask {
     ack_inbox: VoteInbox<Cose<QuorumCertificateAck>>,
     statement_requests: mpsc::Receiver<NewVotingRoundRequest>,
     bundle_requests: mpsc::Receiver<StoreQuorumCertRequest>,
+    step_inbox: VoteInbox<StepRequest>,
 }
 
 impl SigningTask {
@@ -240,6 +243,7 @@ impl SigningTask {
         let (ack_sender, ack_inbox) = inbox(n, QUEUE_CAPACITY);
         let (statement_sender, statement_requests) = mpsc::channel(QUEUE_CAPACITY);
         let (bundle_sender, bundle_requests) = mpsc::channel(MAX_BUNDLES_PER_SYNC);
+        let (step_sender, step_inbox) = inbox(n, QUEUED_STEPS_PER_MEMBER);
         match &state {
             SigningState::Lost { expected, found } => error!(
                 expected,
@@ -282,6 +286,7 @@ impl SigningTask {
             ack_inbox: ack_sender,
             statement_requests: statement_sender,
             bundle_requests: bundle_sender,
+            direct_steps: StepState::new(step_sender),
             clock,
             share_unlocked: Notify::new(),
             voting_lock: tokio::sync::Mutex::default(),
@@ -292,7 +297,7 @@ impl SigningTask {
         });
         metrics::share_usable(shared.engine(|engine| engine.may_sign()));
         let handle = SigningHandle::new(Arc::clone(&shared));
-        (Self { shared, vote_inbox, ack_inbox, statement_requests, bundle_requests }, handle)
+        (Self { shared, vote_inbox, ack_inbox, statement_requests, bundle_requests, step_inbox }, handle)
     }
 
     /// Runs until `stop` is signalled or the store fails.
@@ -339,6 +344,7 @@ impl SigningTask {
                 _ = self.bundle_requests.recv_many(&mut bundle_batch, MAX_BUNDLES_PER_SYNC) => {
                     self.store_bundles(std::mem::take(&mut bundle_batch)).await?;
                 }
+                steps = self.step_inbox.recv_batch() => self.take_steps(steps).await?,
                 () = self.shared.share_unlocked.notified() => rollback_replies = self.start_rollback_check(),
                 () = self.shared.wake_task.notified() => {}
                 Some((member, last, has_diverged)) = divergence_replies.next() => {
@@ -374,6 +380,10 @@ impl SigningTask {
             // Skip the entries that came in a snapshot, except its last.
             next = self.shared.engine(|engine| engine.skip(next, last));
             next = self.vote(next, last).await?;
+            // A flood of entries must not starve the direct rounds.
+            if let Some(steps) = self.step_inbox.recv_batch().now_or_never() {
+                self.take_steps(steps).await?;
+            }
         }
         Ok(next)
     }

@@ -187,7 +187,7 @@ impl SigningHandle {
     }
 
     /// Signs with the key share. That is slow, so it runs outside the engine's lock.
-    fn sign(
+    pub(super) fn sign(
         &self,
         (verdict, permit): (Verdict, Permit<Message>),
     ) -> Result<(Verdict, SignatureShare), Error> {
@@ -342,11 +342,12 @@ impl SigningHandle {
     /// time.
     pub async fn store_bundle(&self, bundle: QuorumCertificateBundle) -> Result<(), Error> {
         let (exchange, round) = (bundle.leaf().exchange, bundle.leaf().round);
-        if self
-            .0
-            .store()
-            .received_bundle(&exchange)?
-            .is_some_and(|stored_certificate| stored_certificate.leaf().round >= round)
+        let stored_round = self.0.store().received_bundle(&exchange)?.map(|stored| stored.leaf().round);
+        // A direct round stores a certificate before its acknowledgements.
+        if stored_round > Some(round)
+            || stored_round == Some(round)
+                && (round == VotingRound::FIRST
+                    || !self.0.store().acknowledgements(&exchange, round)?.is_empty())
         {
             return Ok(());
         }
@@ -362,7 +363,8 @@ impl SigningHandle {
         stored_signal.await.map_err(|_| shutdown_error())
     }
 
-    /// Durably stores a receipt, the NRO that it answers, and when it was seen.
+    /// Durably stores a receipt, the NRO that it answers, and when it was seen. An earlier receipt stays, unless it
+    /// relies on a revoked certificate.
     pub async fn saw_receipt(
         &self,
         exchange: &ExchangeId,
@@ -370,11 +372,15 @@ impl SigningHandle {
         nro: Vec<u8>,
         nrr: Vec<u8>,
     ) -> Result<(), Error> {
-        Ok(self
-            .0
-            .store()
-            .put_receipt(exchange, &ReceiptArrivalRecord { seen: seen_at, signed: Some((nro, nrr)) })
-            .await?)
+        let (store, receipt) =
+            (self.0.store(), ReceiptArrivalRecord { seen: seen_at, signed: Some((nro, nrr)) });
+        if let Some((nro, nrr)) = store.receipt(exchange)?.and_then(|stored_receipt| stored_receipt.signed) {
+            let stored_command = ClientCommand { verdict: Verdict::Released, nro, evidence: Some(nrr) };
+            if self.0.stored_state.relies_on_revoked(&stored_command)? {
+                return Ok(store.replace_receipt(exchange, &receipt).await?);
+            }
+        }
+        Ok(store.put_receipt(exchange, &receipt).await?)
     }
 
     /// Records a statement for rollback detection, if it is its author's latest signed message.
@@ -651,6 +657,13 @@ impl SigningHandle {
 
     pub fn has_bundle(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         Ok(self.0.store().received_bundle(exchange)?.is_some())
+    }
+
+    /// Whether a bundle's quorum certificate proves the exchange, so that its leaves in the ledger need none.
+    pub(crate) fn is_settled_by_bundle(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(self.ledger().uses_direct_rounds(&self.member().view)
+            && self.has_bundle(exchange)?
+            && self.0.stored_state.settled_record(exchange)?.is_some())
     }
 
     /// This server's state for an exchange, outside the ledger.

@@ -14,6 +14,7 @@ use fairpost_proto::log_entry::{ClientCommand, Entry};
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::direct::DirectStorage;
 use fairpost_witness::epoch::revocations::RevocationsInForce;
 use fairpost_witness::epoch::tenure::Tenure;
 
@@ -89,6 +90,16 @@ impl DiskStorage {
         {
             tenure.consult(&record.nro).await;
         }
+    }
+}
+
+impl DirectStorage for DiskStorage {
+    fn direct_vote_number(&self, exchange: &ExchangeId, round: VotingRound) -> Result<Option<u64>, Error> {
+        Ok(self.store.direct_vote_number(exchange, round)?)
+    }
+
+    fn logged_revocation(&self, certificate: &Digest) -> Result<Option<Vec<u8>>, Error> {
+        Ok(self.ledger.revocation(certificate)?)
     }
 }
 
@@ -268,7 +279,7 @@ impl Storage for DiskStorage {
     }
 
     fn level(&self, view: &View) -> FeatureLevel {
-        self.ledger.level(view)
+        self.ledger.highest_level(view)
     }
 
     fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Error> {

@@ -60,6 +60,7 @@ pub fn describe() {
         "fairpost_statements_total",
         "fairpost_acknowledgements_total",
         "fairpost_rounds_opened_total",
+        "fairpost_direct_verdicts_total",
         "fairpost_entries_unseen_total",
         "fairpost_forks_total",
     ] {
@@ -109,6 +110,10 @@ pub fn describe() {
         "New voting rounds that this server has opened after a split vote."
     );
     describe_counter!(
+        "fairpost_direct_verdicts_total",
+        "Mails that this server has helped to decide in a direct round, because the log did not decide them."
+    );
+    describe_counter!(
         "fairpost_entries_unseen_total",
         "Entries that this server did not vote on because it received them in a snapshot."
     );
@@ -142,6 +147,10 @@ pub fn describe() {
 
 pub(super) fn count_opened_round() {
     counter!("fairpost_rounds_opened_total").increment(1);
+}
+
+pub(super) fn count_direct_verdict() {
+    counter!("fairpost_direct_verdicts_total").increment(1);
 }
 
 pub(super) fn record_token_batch(tokens: usize) {

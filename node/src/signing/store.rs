@@ -30,6 +30,7 @@
 //! - An exchange's stored certificates can be listed, however the ledger has changed since ([`Store::held`];
 //!   `a_certificate_of_another_log_is_known`).
 
+mod direct_rounds;
 mod forked_log_entries;
 pub(super) mod misbehavior;
 mod pending_mail_index;
@@ -51,6 +52,7 @@ use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use parking_lot::Mutex;
 use rand::RngCore as _;
+use tokio::sync::Notify;
 
 pub use super::persistent_state::{
     PersistedVoteBatch, QuorumCertificateLocation, ReceiptArrivalRecord, SigningState, StoredPaxosPromise,
@@ -189,6 +191,7 @@ pub struct Store {
     checkpoint: Arc<forked_log_entries::LastCheckpoint>,
     resubmissions: Arc<previous_epoch::MailsAwaitingResubmission>,
     truncated_until: Arc<AtomicU64>,
+    revocation_stored: Arc<Notify>,
 }
 
 impl Store {
@@ -220,8 +223,17 @@ impl Store {
         writer: WriterHandle,
         share: &mut dyn KeyShareProvider,
     ) -> Result<(Self, SigningState), Error> {
-        let (latest_signatures, checkpoint, resubmissions, truncated_until) = Default::default();
-        let store = Self { database, writer, latest_signatures, checkpoint, resubmissions, truncated_until };
+        let (latest_signatures, checkpoint, resubmissions, truncated_until, revocation_stored) =
+            Default::default();
+        let store = Self {
+            database,
+            writer,
+            latest_signatures,
+            checkpoint,
+            resubmissions,
+            truncated_until,
+            revocation_stored,
+        };
         store.restore_latest_signatures()?;
         store.restore_checkpoint()?;
         if store.database.is_stand_in() {
@@ -391,6 +403,15 @@ impl Store {
         if self.receipt(exchange)?.is_some() {
             return Ok(());
         }
+        self.replace_receipt(exchange, receipt).await
+    }
+
+    /// Durably stores a receipt and its time, in place of any earlier one.
+    pub(super) async fn replace_receipt(
+        &self,
+        exchange: &ExchangeId,
+        receipt: &ReceiptArrivalRecord,
+    ) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         put_receipt(&mut ops, exchange, receipt);
         Ok(self.writer.write(ops, Durability::Synced).await?)

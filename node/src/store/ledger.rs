@@ -238,7 +238,17 @@ impl Ledger {
     /// [`Self::level`], this outlasts a truncated or lost ledger. A cluster that tolerates no Byzantine member ignores
     /// that level.
     pub(crate) fn uses_direct_rounds(&self, view: &View) -> bool {
-        view.quorum().f() > 0 && self.options().data_dir().has_reached_level_5()
+        view.quorum().f() > 0 && self.has_reached_level_5()
+    }
+
+    pub(crate) fn has_reached_level_5(&self) -> bool {
+        self.options().data_dir().has_reached_level_5()
+    }
+
+    /// Like [`Self::level`], but no truncation takes level 5 back. The next view must keep that level.
+    pub(crate) fn highest_level(&self, view: &View) -> FeatureLevel {
+        let level = self.level(view);
+        if self.uses_direct_rounds(view) { level.max(FeatureLevel::FIFTH) } else { level }
     }
 
     /// Records in the data directory that the cluster has reached this level.

@@ -5,13 +5,16 @@ use std::path::{Path, PathBuf};
 use fairpost_proto::cbor::Reader;
 use fairpost_proto::evidence_log::{Entry, VerdictRecord};
 use fairpost_proto::evidence_log_leaf::Leaf;
+use fairpost_proto::ids::Digest;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::ledger::records::{BLOCKS, TOKENS, or_corrupt, record_of_round, token_key};
 use super::stored_votes::{BUNDLE_CERTIFICATES, BUNDLE_EVIDENCE, CERTIFICATES};
-use super::{DamagedHistory, Database, Error, Ledger, LegacyArchive, MemoryBudget, StoredVotes, damage};
+use super::{
+    DamagedHistory, Database, Error, Ledger, LegacyArchive, MemoryBudget, ScanOrder, StoredVotes, damage,
+};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
 
 /// The placeholder in a record whose token is not in the directory. The record's quorum certificate may still be the
@@ -99,8 +102,22 @@ fn token_of(ledger: &Database, leaf: &Leaf) -> Result<[u8; Token::SIZE], Error> 
     Ok(token.and_then(|token| token.try_into().ok()).unwrap_or(NO_TOKEN))
 }
 
+type NroAndEvidence = (Vec<u8>, Option<Vec<u8>>);
+
+/// The evidence that the leaf names. Direct rounds store other evidence of its exchange beside it.
+fn find_bundle_evidence(bundles: &Database, leaf: &Leaf) -> Result<Option<NroAndEvidence>, Error> {
+    for row in bundles.prefix(BUNDLE_EVIDENCE, leaf.exchange.as_bytes(), ScanOrder::Ascending)? {
+        if let Some((nro, evidence)) = parse_bundle_evidence(&row?.1)
+            && (Digest::of(&nro), evidence.as_deref().map(Digest::of)) == (leaf.nro, leaf.evidence)
+        {
+            return Ok(Some((nro, evidence)));
+        }
+    }
+    Ok(None)
+}
+
 /// Parses the NRO and the evidence, which follow the verdict.
-fn parse_bundle_evidence(bytes: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
+fn parse_bundle_evidence(bytes: &[u8]) -> Option<NroAndEvidence> {
     let mut reader = Reader::new(bytes);
     reader.array_of("a bundle's evidence", 3, "3").ok()?;
     reader.uint().ok()?;
@@ -125,13 +142,12 @@ fn read_bundles(
     let ledger = Database::open_read_only(ledger, Ledger::COLUMNS, memory)?;
     let bundles = Database::open_read_only(witness, &[BUNDLE_CERTIFICATES, BUNDLE_EVIDENCE], memory)?;
     for row in bundles.scan(BUNDLE_CERTIFICATES, &[])? {
-        let (key, bytes) = row?;
-        let (nro, evidence) =
-            bundles.get(BUNDLE_EVIDENCE, key)?.and_then(|encoded| parse_bundle_evidence(&encoded)).unzip();
+        let (_, bytes) = row?;
         let parsed =
             QuorumCertificate::parse(&bytes).map_err(|error| read_error(witness, &error.to_string()))?;
         let (epoch, leaf, certificate) =
             (parsed.epoch().unwrap_or_default(), *parsed.leaf(), Some(bytes.to_vec()));
+        let (nro, evidence) = find_bundle_evidence(&bundles, &leaf)?.unzip();
         let token = token_of(&ledger, &leaf)?;
         on_record(Ok(VerdictRecord {
             epoch,

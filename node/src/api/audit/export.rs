@@ -147,9 +147,15 @@ impl EvidenceLogExport {
 
     fn encode_leaf_record(&self, tally: &Tally, leaf_index: usize) -> Result<Vec<u8>, Status> {
         let AppliedEntryRecord { log_size, leaves, .. } = tally.block();
-        let leaf_record = record_of_leaf(&self.source.ledger, tally, leaf_index)
+        let mut leaf_record = record_of_leaf(&self.source.ledger, tally, leaf_index)
             .map_err(internal)?
             .ok_or_else(ledger_replaced_error)?;
+        // An audit takes a token beside an uncertified leaf for a lost proof, and this mail's is among the records.
+        if let Some(leaf) = leaves.get(leaf_index).filter(|_| tally.stored(leaf_index).is_none())
+            && self.source.witness.is_settled_by_bundle(&leaf.exchange).map_err(internal)?
+        {
+            leaf_record.token = None;
+        }
         Ok(leaf_record
             .to_bytes(log_size.saturating_sub(leaves.len() as u64).saturating_add(leaf_index as u64)))
     }

@@ -1,4 +1,4 @@
-//! Resubmits operators' commands from a truncated fork, because the operators were told that they succeeded.
+//! Resubmits operators' commands from a truncated fork or a direct round: the operators were told that they succeeded.
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
@@ -67,14 +67,10 @@ pub(super) async fn resubmit(
         for (_, command) in &still_pending {
             match resubmitter.order(command.clone()).await {
                 Ok(()) => info!(
-                    "an operator command lost in a log truncation was resubmitted, and the leader reports it as \
-                     committed"
+                    "resubmitted an operator command that the log lacked, and the leader reports it as committed"
                 ),
                 Err(problem) => {
-                    debug!(
-                        problem,
-                        "failed to resubmit an operator command that was lost in a log truncation; retrying"
-                    )
+                    debug!(problem, "failed to resubmit an operator command that the log lacks; retrying")
                 }
             }
         }

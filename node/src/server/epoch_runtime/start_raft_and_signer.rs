@@ -37,6 +37,7 @@ use crate::server::Error;
 use crate::server::options::raft_options;
 use crate::server::raft_log_access::SignerRaftLogReader;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
+use crate::signing::direct_rounds::{self, DirectRounds};
 use crate::signing::persistent_state::SigningState;
 use crate::signing::{
     self, LogDivergenceNotifier, combine_signature_shares, misbehavior, signature_replication, voting_rounds,
@@ -165,6 +166,15 @@ pub(super) async fn start(
         restart: signals.truncate_to.clone(),
     };
     tasks.spawn_critical("failed to plan the truncation of a forked log", restart_limiter.run());
+    tasks.spawn_critical(
+        "failed to submit a revocation that the log lacks",
+        log_fork::submit_direct_revocations(
+            Arc::clone(&view),
+            ledger.clone(),
+            witness_store.clone(),
+            contact.clone(),
+        ),
+    );
     let resubmit_task = log_fork::resubmit(Arc::clone(&view), ledger.clone(), witness_store, contact.clone());
     tasks.spawn_critical(
         "failed to resubmit the requests that were lost when a forked log was truncated",
@@ -420,6 +430,17 @@ fn start_contact(
         Arc::clone(&peer_client),
     );
     let (round_reporter, round_reports) = voting_rounds::reports();
+    let raft = consensus.clone();
+    let direct_rounds = DirectRounds::new(direct_rounds::Options {
+        witness: witness.clone(),
+        token_replication: token_replication.clone(),
+        members: Arc::clone(&peer_client),
+        round_trigger: round_reporter.clone(),
+        is_clock_wrong: Box::new(move || raft.is_clock_wrong()),
+        stop: tasks.shutdown_signal(),
+    });
+    let replication_task = replication_task.with_direct_rounds(direct_rounds.clone());
+    tasks.spawn(direct_rounds.clone().run());
     tasks.spawn(Stage::Order.measure_task(sequencer_task.run()));
     tasks.spawn(combiner_task.run());
     tasks.spawn(replication_task.run(collector.clone(), witness.clone(), tasks.shutdown_signal()));
@@ -433,6 +454,7 @@ fn start_contact(
         witness: witness.clone(),
         collector: collector.clone(),
         rounds: round_reporter,
+        direct_rounds,
         trials: LeaderProbes::default(),
         timers: ProgressTimers::default(),
         drain: shared.drain.clone(),

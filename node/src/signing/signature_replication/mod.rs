@@ -36,6 +36,7 @@ use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
 use super::collect_signature_shares::SignatureShareCollector;
+use super::direct_rounds::DirectRounds;
 use super::misbehavior;
 use super::own_shares::OwnShares;
 use crate::host::proof_loss::ProofLoss;
@@ -218,6 +219,7 @@ pub struct ReplicationTask {
     broadcast_queue: mpsc::Receiver<ReplicatedThresholdSignature>,
     index: u16,
     members: Arc<dyn PeerRpcClient>,
+    direct_rounds: Option<DirectRounds>,
 }
 
 impl ReplicationTask {
@@ -235,7 +237,15 @@ impl ReplicationTask {
             broadcast_queue: sender,
             missing_proofs: parking_lot::Mutex::default(),
         });
-        (Self { inner: Arc::clone(&inner), broadcast_queue, index, members }, ReplicationHandle(inner))
+        (
+            Self { inner: Arc::clone(&inner), broadcast_queue, index, members, direct_rounds: None },
+            ReplicationHandle(inner),
+        )
+    }
+
+    /// Lets direct rounds complete the proofs that the log does not.
+    pub(crate) fn with_direct_rounds(self, direct_rounds: DirectRounds) -> Self {
+        Self { direct_rounds: Some(direct_rounds), ..self }
     }
 
     pub async fn run(
@@ -244,10 +254,16 @@ impl ReplicationTask {
         witness: signing::SigningHandle,
         mut stop: watch::Receiver<bool>,
     ) {
-        let Self { inner, broadcast_queue, index, members } = self;
+        let Self { inner, broadcast_queue, index, members, direct_rounds } = self;
         let votes = witness.stored_votes();
-        let scanner =
-            MissingSignatureScanner::new(Arc::clone(&inner), index, Arc::clone(&members), collector, witness);
+        let scanner = MissingSignatureScanner::new(
+            Arc::clone(&inner),
+            index,
+            Arc::clone(&members),
+            collector,
+            witness,
+            direct_rounds,
+        );
         let others = (0..inner.view.quorum().n() as u16).filter(|member| *member != index).collect();
         tokio::select! {
             () = wait_for_shutdown(&mut stop) => {}

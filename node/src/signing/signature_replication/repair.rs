@@ -9,7 +9,7 @@
 //! the usual way. Certificates are requested as if a client were waiting.
 //!
 //! The scan works in small steps, and pauses between them while the cluster is deciding new verdicts. Failures are
-//! retried with backoff, since other members may be down.
+//! retried with backoff, since other members may be down. At level 5, direct rounds take over after a few failures.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,6 +28,7 @@ use crate::members::PeerRpcClient;
 use crate::messages::TOKENS;
 use crate::signing;
 use crate::signing::collect_signature_shares::SignatureShareCollector;
+use crate::signing::direct_rounds::DirectRounds;
 use crate::store::{self, without_caching};
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -46,6 +47,8 @@ const REPAIR_TIME_PER_SCAN: Duration = Duration::from_secs(10);
 /// How long a member waits for the one before it to assemble a token.
 const TURN_DURATION: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The backoff from which an exchange gets a driver: after four failed attempts.
+const DRIVER_BACKOFF: Duration = Duration::from_secs(16);
 const SCANS_PER_WATERMARK: u32 = 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -82,6 +85,7 @@ pub(super) struct MissingSignatureScanner {
     members: Arc<dyn PeerRpcClient>,
     collector: SignatureShareCollector,
     witness: signing::SigningHandle,
+    direct_rounds: Option<DirectRounds>,
     /// The generation of the ledger being scanned, which changes when a snapshot replaces it.
     ledger_generation: u32,
     next_to_scan: u64,
@@ -98,6 +102,7 @@ impl MissingSignatureScanner {
         members: Arc<dyn PeerRpcClient>,
         collector: SignatureShareCollector,
         witness: signing::SigningHandle,
+        direct_rounds: Option<DirectRounds>,
     ) -> Self {
         Self {
             inner,
@@ -105,6 +110,7 @@ impl MissingSignatureScanner {
             members,
             collector,
             witness,
+            direct_rounds,
             ledger_generation: 0,
             next_to_scan: 1,
             recent_ledger_ends: VecDeque::new(),
@@ -234,6 +240,11 @@ impl MissingSignatureScanner {
         self.recheck(exchanges)?;
         for exchange in exchanges {
             if let Some(proof) = self.incomplete_proofs.get_mut(exchange) {
+                if let Some(direct_rounds) =
+                    self.direct_rounds.as_ref().filter(|_| proof.backoff >= DRIVER_BACKOFF)
+                {
+                    direct_rounds.try_repair(*exchange);
+                }
                 proof.retry_at = Instant::now() + proof.backoff;
                 proof.backoff = (proof.backoff * 2).min(MAX_BACKOFF);
             }
@@ -345,7 +356,9 @@ fn missing_part(
 ) -> Result<MissingPart, Error> {
     let Some(latest_outcome) = inner.ledger.standing(exchange)? else { return Ok(MissingPart::Nothing) };
     let has_token = inner.ledger.token(exchange, latest_outcome.verdict)?.is_some();
-    Ok(if !has_token && inner.pending.has(exchange, latest_outcome.verdict) {
+    Ok(if witness.is_settled_by_bundle(exchange)? {
+        MissingPart::Nothing
+    } else if !has_token && inner.pending.has(exchange, latest_outcome.verdict) {
         MissingPart::Verification
     } else if !has_token && witness.is_of_earlier_epoch(exchange)? {
         MissingPart::Nothing

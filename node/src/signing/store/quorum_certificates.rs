@@ -21,7 +21,7 @@ impl Store {
         QuorumCertificate::parse(&value).map(Some).map_err(|error| Error::Damaged(error.to_string()))
     }
 
-    /// All exchanges for which a certificate bundle was stored. That happens only with forks.
+    /// All exchanges for which a certificate bundle was stored. That happens with forks, and in direct rounds.
     pub fn bundled_exchanges(&self) -> Result<Vec<ExchangeId>, Error> {
         let mut exchanges = Vec::new();
         for entry in self.database.range(BUNDLE_CERTIFICATES, &[], None, ScanOrder::Ascending)? {
