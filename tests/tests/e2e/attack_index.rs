@@ -72,8 +72,11 @@
 //! - If a leader sends its followers conflicting logs and then disappears, they recover by truncating or discarding
 //!   their Raft logs. `three_forked_followers_converge`,
 //!   `honest_members_keep_a_longest_log_under_three_attacks`.
-//! - Byzantine members alone cannot make honest servers discard or truncate their Raft logs.
-//!   `f_byzantine_members_cannot_cause_a_reset`, `f_byzantine_members_and_old_votes_cause_no_truncation`.
+//! - Byzantine members' votes alone make no honest server discard or truncate its Raft log, although one that forks the
+//!   log causes both. `f_byzantine_members_cannot_cause_a_reset`,
+//!   `f_byzantine_members_and_old_votes_cause_no_truncation`, `a_stale_vote_blocks_no_reset`.
+//! - Operators can replace a member that keeps stopping the log, and lose no proof.
+//!   `replacement_works_from_three_ledgers`, `an_invented_checkpoint_costs_no_proof`.
 //! - A member that sends invalid, stale or no signature shares cannot keep the others from creating a valid threshold
 //!   signature. `stale_missing_and_foreign_shares_of_a_member_spoil_no_token`,
 //!   `a_sender_of_invalid_shares_is_asked_last_until_cleared`.
