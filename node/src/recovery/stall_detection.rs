@@ -6,10 +6,11 @@
 //!   skipped (`a_silent_starter_is_skipped`).
 //! - Three honest members of four accept the first era that has an honest starter, and it begins at a longest log that
 //!   one of them still has. This is tested for logs of up to two entries, against a Byzantine member that is silent,
-//!   invents a log, misdates its vote, or starts an era for one member only, which then truncates its log
-//!   (`honest_members_keep_a_longest_log_under_attack`).
+//!   invents a log, or starts an era for one member only, which then truncates its log
+//!   (`honest_members_keep_a_longest_log_under_three_attacks`).
 //! - No `f` votes decide whether an announcement is recent (`one_misdated_vote_blocks_no_reset`,
-//!   `one_recent_vote_revives_no_old_votes`).
+//!   `one_recent_vote_revives_no_old_votes`, `honest_members_reset_despite_a_misdated_vote`). But a Byzantine vote
+//!   without a log can take the place of the honest one with the longest.
 //! - An honest starter omits entries that only a Byzantine member may have, as soon as enough others vote
 //!   (`a_starter_omits_a_vote_with_an_unknown_checkpoint`).
 

@@ -71,7 +71,7 @@
 //!   `byzantine_members_cannot_rotate_leadership`.
 //! - If a leader sends its followers conflicting logs and then disappears, they recover by truncating or discarding
 //!   their Raft logs. `three_forked_followers_converge`,
-//!   `honest_members_keep_a_longest_log_under_attack`.
+//!   `honest_members_keep_a_longest_log_under_three_attacks`.
 //! - Byzantine members alone cannot make honest servers discard or truncate their Raft logs.
 //!   `f_byzantine_members_cannot_cause_a_reset`, `f_byzantine_members_and_old_votes_cause_no_truncation`.
 //! - A member that sends invalid, stale or no signature shares cannot keep the others from creating a valid threshold
