@@ -69,6 +69,7 @@ test("agrees on mutated proofs, and accepts none", async () => {
     { trust: TRUST, evidence: PROOF, mail: SEALED_MAIL },
     { trust: TRUST, evidence: file(`${PEOPLE}/proofs/e0-refused.proof`) },
     { trust: TRUST, evidence: file(`${PEOPLE}/proofs/e0-open-1.posting`) },
+    { trust: VECTOR_TRUST, evidence: vector("proof", "direct-expired").bytes("proof") },
     { trust: VECTOR_TRUST, evidence: vector("misconduct", "two-verdicts").bytes("misconduct") },
   ];
   for (const original of originals) {

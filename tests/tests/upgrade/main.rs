@@ -11,6 +11,7 @@
 )]
 
 mod desk;
+mod direct_proofs;
 mod epochs;
 mod oldest;
 mod scenarios;

@@ -7,6 +7,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
 use fairpost_proto::log_entry::EntryHeader;
+use fairpost_proto::merkle;
 use fairpost_proto::misconduct::{self, Culprit, Equivocation, Misconduct, VerdictSignature, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, combine, deal};
 use fairpost_proto::trust::Trust;
@@ -15,8 +16,8 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;
 
-use super::faults;
 use super::{Made, bytes as field, foreign_trust, same, sealed, second_view, show, trust_file};
+use super::{direct_round, faults};
 use crate::item::{Item, bytes};
 
 fn voted(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> VerdictVote {
@@ -290,6 +291,8 @@ fn servers_are_convicted_as_in_the_vectors() {
     let error = "the two signed messages are not sorted in ascending byte order";
     made.invalid("swapped", "The statements in the wrong order.", error, fields(&swapped.encode()));
 
+    direct_votes(world, &mut made);
+
     made.keep("misconduct.json", |vector| {
         let bytes = field(vector, "misconduct");
         let misconduct = Misconduct::parse(&bytes).map_err(show)?;
@@ -300,6 +303,60 @@ fn servers_are_convicted_as_in_the_vectors() {
         let named = vector["culprit"].as_str().unwrap_or_default();
         same(vector, "culprit", if culprit.starts_with(named) { named } else { &culprit })
     });
+}
+
+/// A member may vote for another verdict in each round, and its direct votes contradict no log that it has signed.
+fn direct_votes(world: &World, made: &mut Made) {
+    let fields =
+        |act| json!({ "misconduct": hex::encode(Misconduct::new(world.trust.clone(), act).to_bytes()) });
+    let direct = |verdict, skipped_rounds, number| {
+        direct_round::vote(world, 1, direct_round::leaf(verdict, skipped_rounds), number)
+    };
+    let released = direct(Verdict::Released, 7, 4);
+
+    let mut guilty = fields(leaves(released.clone(), direct(Verdict::Withdrawn, 7, 5)));
+    guilty["culprit"] = "server-2 (identity".into();
+    made.valid("direct-two-verdicts", "A member voted for two verdicts in one direct round.", guilty);
+
+    let later = direct(Verdict::Withdrawn, 9, 5);
+    let in_log = voted(world, 1, world.leaf(Verdict::Withdrawn), |_| {});
+    let in_empty_log =
+        rooted(world, 1, |vote| (vote.sequence, vote.log_size, vote.log_root) = (1, 0, merkle::empty_root()));
+    let (other_round, same_root) = ("one is about exchange", "both state the same value, root");
+    for (name, meaning, error, act) in [
+        (
+            "direct-other-round",
+            "Two verdicts in two direct rounds.",
+            other_round,
+            leaves(released.clone(), later.clone()),
+        ),
+        (
+            "direct-same-root",
+            "All direct votes name the empty log.",
+            same_root,
+            roots(released.vote.clone(), later.vote),
+        ),
+        (
+            "direct-and-log-round",
+            "A direct round and a round in the log.",
+            other_round,
+            leaves(released.clone(), in_log.clone()),
+        ),
+        (
+            "direct-and-longer-log",
+            "A direct vote after a vote for a longer log.",
+            "the evidence log of size 0",
+            roots(released.vote.clone(), in_log.vote),
+        ),
+        (
+            "direct-and-empty-log",
+            "A direct vote and a vote for an entry that left the log empty.",
+            same_root,
+            roots(released.vote, in_empty_log),
+        ),
+    ] {
+        made.invalid(name, meaning, error, fields(act));
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod ceremony;
 mod certificate;
 mod change;
 mod crl;
+mod direct_round;
 mod entry;
 mod envelope;
 mod epoch;

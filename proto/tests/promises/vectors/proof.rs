@@ -13,9 +13,9 @@ use fairpost_proto::verify::ContentCheck;
 use fairpost_proto::vote::QuorumCertificate;
 use serde_json::{Value, json};
 
-use super::faults;
 use super::trust::off_subgroup_g2;
 use super::{Made, bytes as field, bytes_or_null, hex_or_null, same};
+use super::{direct_round, faults};
 use crate::item::{Item, bytes, text};
 
 fn fields(proof: &[u8], container: Option<&[u8]>) -> Value {
@@ -76,6 +76,13 @@ fn proofs_verify_as_in_the_vectors() {
     malformed(world, &mut made);
     broken(world, &mut made);
     opened_badly(world, &mut made);
+    let mixed_rounds = [7, 7, 8].map(|skipped_rounds| direct_round::leaf(Verdict::Released, skipped_rounds));
+    made.invalid(
+        "direct-two-rounds",
+        "Votes of two direct rounds do not add up.",
+        "is not a vote for this outcome of the mail",
+        fields(&direct_round::proof(world, mixed_rounds), None),
+    );
     made.keep("proof.json", |vector| {
         let bytes = field(vector, "proof");
         let report = judge(&bytes, &world.trust, bytes_or_null(vector, "mail").as_deref())?;
@@ -136,6 +143,13 @@ fn convincing(world: &World, made: &mut Made) {
     ] {
         valid(name, meaning, &fraud(world, exchange), Some(exchange), (yes, "fraud"));
     }
+    let direct = |verdict, skipped_rounds| {
+        direct_round::proof(world, [direct_round::leaf(verdict, skipped_rounds); 3])
+    };
+    let meaning = "Delivered in direct round 1,000,000,007, by votes that name no log entry.";
+    valid("direct-released", meaning, &direct(yes, 7), Some(cmp2), (yes, &shown));
+    let (expired, meaning) = (Verdict::Expired, "Expired in the first direct round.");
+    valid("direct-expired", meaning, &direct(expired, 0), None, (expired, "not shown"));
 }
 
 fn last_moment() -> fairpost_proto::ids::Timestamp {
