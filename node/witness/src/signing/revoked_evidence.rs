@@ -5,6 +5,7 @@
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
 
@@ -16,7 +17,7 @@ use crate::signing::round_opening::CollectedPaxosPromises;
 impl<F: Storage> SignedMessageRebuilder<F> {
     /// Whether the command relies on a revoked certificate, even if it preceded the revocation. After a fork honest
     /// members disagree on that order, and a later round needs all their votes.
-    fn relies_on_revoked(&self, command: &ClientCommand) -> Result<bool, F::Error> {
+    pub fn relies_on_revoked(&self, command: &ClientCommand) -> Result<bool, F::Error> {
         let (verdict, evidence) = (command.verdict, command.evidence.as_deref());
         if self.storage().revocations().forbid(verdict, &command.nro, evidence).is_some() {
             return Ok(true);
@@ -44,7 +45,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         if leaf.round == VotingRound::FIRST && !self.storage().revocations().has_revocations() {
             return Ok(false);
         }
-        let (view, rounds) = (&self.member.view, self.storage().rounds(&leaf.exchange)?);
+        let rounds = self.storage().rounds(&leaf.exchange)?;
         let Some(record) = rounds.iter().find(|record| record.leaf == *leaf) else { return Ok(true) };
         if leaf.round == VotingRound::FIRST {
             let (revocations, evidence) = (self.storage().revocations(), record.evidence.as_deref());
@@ -52,12 +53,15 @@ impl<F: Storage> SignedMessageRebuilder<F> {
                 .find_revoked_before(record.sequence, leaf.verdict, &record.nro, evidence)
                 .is_some());
         }
-        if !self.relies_on_revoked(&record.command())? {
-            return Ok(false);
-        }
+        Ok(self.relies_on_revoked(&record.command())? && !self.repeats_certificate(leaf, raft_index))
+    }
+
+    /// Whether the entry at `raft_index` opened this leaf's round with statements that left no choice.
+    pub(crate) fn repeats_certificate(&self, leaf: &Leaf, raft_index: u64) -> bool {
+        let view = &self.member.view;
         let opening =
             self.storage().entry(raft_index).and_then(|entry| voting_round::opening(view, leaf, &entry));
-        Ok(!opening.is_some_and(|opening| voting_round::repeats_certificate(view, leaf, &opening)))
+        opening.is_some_and(|opening| voting_round::repeats_certificate(view, leaf, &opening))
     }
 
     /// [Assembles](assemble) the next round's opening. Uses evidence under a revoked certificate only if the statements
@@ -69,12 +73,24 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         promises: &CollectedPaxosPromises,
         now: Timestamp,
     ) -> Result<Option<(NewRoundJustification, Leaf)>, F::Error> {
+        self.next_round_at(self.storage().level(&self.member.view), exchange, last_round, promises, now)
+    }
+
+    pub(crate) fn next_round_at(
+        &self,
+        level: FeatureLevel,
+        exchange: ExchangeId,
+        last_round: VotingRound,
+        promises: &CollectedPaxosPromises,
+        now: Timestamp,
+    ) -> Result<Option<(NewRoundJustification, Leaf)>, F::Error> {
         let view = &self.member.view;
         let evidence = self.without_revoked_evidence(promises.evidence.clone())?;
         let without_revoked =
             (evidence != promises.evidence).then(|| CollectedPaxosPromises { evidence, ..promises.clone() });
-        Ok(without_revoked.iter().chain([promises]).find_map(|candidate| {
-            assemble(self.storage().level(view), view, exchange, last_round, candidate, now)
-        }))
+        Ok(without_revoked
+            .iter()
+            .chain([promises])
+            .find_map(|candidate| assemble(level, view, exchange, last_round, candidate, now)))
     }
 }
