@@ -17,6 +17,7 @@
 mod machine;
 
 mod closing;
+mod direct_rounds;
 mod epochs;
 mod erasures;
 mod hand_over;

@@ -121,11 +121,11 @@ pub(crate) struct Rules {
 const VERDICTS: usize = 4;
 const END: usize = Statement::END as usize;
 
-fn time() -> Timestamp {
+pub(crate) fn time() -> Timestamp {
     Timestamp::EPOCH.plus(Span::from_seconds(1000))
 }
 
-fn deadline() -> Timestamp {
+pub(crate) fn deadline() -> Timestamp {
     time().plus(Span::from_seconds(1000))
 }
 
@@ -133,7 +133,7 @@ fn number(round: usize) -> Option<VotingRound> {
     VotingRound::new(round as u32)
 }
 
-fn leaf(round: usize, verdict: usize) -> Leaf {
+pub(crate) fn leaf(round: usize, verdict: usize) -> Leaf {
     let decided = match verdict as Verdict {
         RELEASED => Decided::Released,
         WITHDRAWN => Decided::Withdrawn,
@@ -149,7 +149,7 @@ fn leaf(round: usize, verdict: usize) -> Leaf {
     }
 }
 
-fn verdict(leaf: &Leaf) -> Verdict {
+pub(crate) fn verdict(leaf: &Leaf) -> Verdict {
     match leaf.verdict {
         Decided::Released => RELEASED,
         Decided::Withdrawn => WITHDRAWN,
