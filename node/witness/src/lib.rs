@@ -9,6 +9,7 @@
 //! |---|---|
 //! | [`ledger`] | the provisional verdicts that follow from a log entry or a snapshot |
 //! | [`signing`] | votes, statements, acknowledgements and signature shares |
+//! | [`direct`] | the same for a mail that is decided without the log |
 //! | [`epoch`] | the next view, which epoch owns a mail, and what it inherits |
 //! | [`records`] | which records from peers and backups count, and when evidence may be erased |
 //! | [`quorums`] | when an import is complete, a revocation acknowledged, or a snapshot vouched for |
@@ -16,8 +17,20 @@
 //! | [`keys`] | that a member's keys sign nothing else |
 //! | [`compat`] | the hand-over of levels 2 and 3 |
 
+/// Whether a test of the simulation has disabled this rule for the member with this storage. Always `false` otherwise.
+macro_rules! is_disabled {
+    ($storage:expr, $rule:ident) => {{
+        #[cfg(test)]
+        let is_disabled = $storage.is_disabled(crate::simulation::disabled_rules::DisabledSafetyRule::$rule);
+        #[cfg(not(test))]
+        let is_disabled = false;
+        is_disabled
+    }};
+}
+
 pub mod compat;
 pub mod denial;
+pub mod direct;
 pub mod epoch;
 pub mod keys;
 pub mod ledger;
