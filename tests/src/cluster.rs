@@ -368,6 +368,17 @@ impl Cluster {
         Ok(statements)
     }
 
+    /// Returns how many mails were decided in direct rounds. It reads the logs, because a restart resets the metrics.
+    pub fn direct_verdict_count(&self) -> usize {
+        let logs = Vec::from_iter((0..self.nodes.len()).map(|node| self.log(node)));
+        let lines = logs
+            .iter()
+            .flat_map(|log| log.lines())
+            .filter(|line| line.contains("decided a mail in a direct"));
+        let exchanges = lines.filter_map(|line| line.split(' ').find(|word| word.starts_with("exchange=")));
+        std::collections::BTreeSet::from_iter(exchanges).len()
+    }
+
     /// Returns a node's exit status if its process has exited, and then marks the node as not running.
     pub fn poll_exit(&mut self, index: usize) -> anyhow::Result<Option<ExitStatus>> {
         let node = self.node(index)?;

@@ -253,6 +253,10 @@ async fn status_page(State(node): State<TelemetryHandle>) -> Response<Body> {
         report: report.as_ref(),
         recent: recent.as_ref(),
         log_size,
+        direct_verdicts: match &*lifecycle {
+            Lifecycle::Running(running) => running.local_status.contact.direct_rounds.verdict_count(),
+            _ => None,
+        },
         uptime: options.started.elapsed(),
         generated_at: clock::now(),
     };

@@ -10,7 +10,7 @@ mod health;
 mod interrupted;
 mod replace_attacker;
 mod retire;
-mod revocations;
+pub(crate) mod revocations;
 mod rogue;
 mod slips;
 mod starts;

@@ -67,6 +67,7 @@ async fn a_node_killed_at_any_moment_loses_no_exchange() {
             prove(&client, &people, &mut sealed).await.unwrap_or_else(|error| panic!("{context}: {error:#}"));
         assert_eq!(report.verdict, Verdict::Released, "{context}");
     }
+    assert_eq!(cluster.direct_verdict_count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,6 +20,7 @@ mod damage;
 mod decade;
 mod demo;
 mod dev_command;
+mod direct_rounds;
 mod epochs;
 mod exchange;
 mod helpers;

@@ -56,6 +56,7 @@ async fn redeem_once(
 }
 
 async fn nobody_is_accused(cluster: &Cluster) {
+    assert_eq!(cluster.direct_verdict_count(), 0);
     for node in 0..4 {
         let status = eventually("a status", async || cluster.status(node).await.ok()).await.unwrap();
         assert_eq!(status.era, 0, "{}", cluster.log(node));
@@ -67,7 +68,16 @@ async fn nobody_is_accused(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_under_load_sheds_and_recovers() {
-    let mut cluster = Cluster::create(Settings::default()).unwrap();
+    survive_outage_under_load(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_at_level_4_shrinks_the_window() {
+    survive_outage_under_load(Some(4)).await;
+}
+
+async fn survive_outage_under_load(level: Option<u16>) {
+    let mut cluster = Cluster::create(Settings { level, ..Settings::default() }).unwrap();
     // What is admitted keeps its place for the whole outage.
     cluster.edit_limits(|limits| limits.request_millis = 600_000).unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
@@ -93,9 +103,13 @@ async fn an_outage_under_load_sheds_and_recovers() {
         let outage = async {
             // Version 0.1.0-2 calls for an era after 10 s.
             until_metric(&cluster, 0, "fairpost_standstill_seconds", |seconds| seconds >= 15.0).await;
-            let again = redeem_once(&cluster, &channel, &people.recipient, &mails[0].1).await.unwrap_err();
-            assert!(again.message().starts_with("this server is overloaded"), "{again}");
-            until_metric(&cluster, 0, "fairpost_admission_window", |window| window < 64.0).await;
+            // From level 5 on, requests skip the window by now, and wait for their drivers.
+            if level.is_some() {
+                let again =
+                    redeem_once(&cluster, &channel, &people.recipient, &mails[0].1).await.unwrap_err();
+                assert!(again.message().starts_with("this server is overloaded"), "{again}");
+                until_metric(&cluster, 0, "fairpost_admission_window", |window| window < 64.0).await;
+            }
             let id = cluster.trust.cluster();
             get_proof(&channel, id, &people.sender, stored.nro()).await.expect("stored proofs are not shed");
             let again = redeem_once(&cluster, &channel, &people.recipient, &stored).await;
@@ -116,7 +130,8 @@ async fn an_outage_under_load_sheds_and_recovers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_is_shed_before_admission() {
-    let mut cluster = Cluster::create(Settings::default()).unwrap();
+    // At level 5 the flood would skip the window after 15 s, which a slow machine may need.
+    let mut cluster = Cluster::create(Settings { level: Some(4), ..Settings::default() }).unwrap();
     cluster.edit_limits(|limits| limits.request_millis = 600_000).unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {

@@ -11,10 +11,10 @@ use fairpost_tests::{
 use crate::helpers::SHORT;
 
 /// Names without repetitions: LZ4 leaves their first occurrence in a block as it is.
-const NAMES: [&str; 2] = ["q7zk2vxw9jh4", "m3yfb8tgu5rd"];
+pub(crate) const NAMES: [&str; 2] = ["q7zk2vxw9jh4", "m3yfb8tgu5rd"];
 
 /// The files below `path` that have one of the names. None if a server deleted one meanwhile.
-fn files_with_names(path: &Path) -> Option<Vec<PathBuf>> {
+pub(crate) fn files_with_names(path: &Path) -> Option<Vec<PathBuf>> {
     if path.is_dir() {
         let below = fs::read_dir(path).ok()?.map(|entry| files_with_names(&entry.ok()?.path()));
         return Some(below.collect::<Option<Vec<_>>>()?.concat());

@@ -43,6 +43,7 @@ async fn the_cluster_serves_while_one_node_fails_and_rejoins() {
     a_leader_that_hangs_is_replaced_and_rejoins(&mut cluster, &people).await;
     a_lost_ledger_is_rebuilt_from_the_log(&mut cluster, &people, &first).await;
     a_node_without_its_witness_store_signs_nothing(&mut cluster, &people, &first).await;
+    assert_eq!(cluster.direct_verdict_count(), 0);
 }
 
 /// The sample of a metric with these labels, out of the exporter's text.

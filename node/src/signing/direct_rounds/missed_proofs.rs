@@ -2,7 +2,7 @@
 //!
 //! It compares with each member after a start, when the ledger is replaced, and hourly. Tokens are stored in the ledger,
 //! so this also restores those of a rebuilt one. What no member can supply is made again from its quorum certificate.
-//! Tests: `a_member_that_was_down_fetches_direct_proofs`, `lost_tokens_of_direct_verdicts_are_made_again`.
+//! Tests: `a_member_that_was_down_fetches_direct_proofs`, `a_bundle_without_its_token_is_driven`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ impl DirectRounds {
         join_all(members).await;
     }
 
-    pub(in crate::signing) async fn fetch_proofs_from(&self, member: u16) -> Result<(), String> {
+    async fn fetch_proofs_from(&self, member: u16) -> Result<(), String> {
         let (mut next, mut failures) = (Some(IdPage::FIRST), 0);
         let mut throttle = self.witness().ledger().background_throttle();
         while let Some(from) = next {
@@ -99,7 +99,7 @@ impl DirectRounds {
     }
 
     /// Drives the mails that have a bundle here but no token.
-    pub(in crate::signing) async fn remake_lost_tokens(&self) -> Result<(), Error> {
+    async fn remake_lost_tokens(&self) -> Result<(), Error> {
         let mut next = Some(IdPage::FIRST);
         while let Some(from) = next {
             let page = cores::blocking(|| self.witness().exchange_ids(MailIndex::Handed, &from))?;

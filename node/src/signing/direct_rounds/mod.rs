@@ -49,6 +49,8 @@ pub(crate) use self::log_stall::Arrival;
 pub(crate) use self::member::CallError;
 pub(crate) use self::requests::{DriverRequest, RequestEnd};
 pub(super) use self::steps::{QUEUED_STEPS_PER_MEMBER, StepRequest, StepState};
+#[cfg(test)]
+pub(super) use self::{member::MAX_CALLS_PER_MEMBER, requests::DRIVER_LIMITS};
 use super::signature_replication::ReplicationHandle;
 use super::voting_rounds::NewRoundTrigger;
 use super::{Error, SigningHandle};
@@ -123,9 +125,9 @@ impl DirectRounds {
         }
     }
 
-    /// How many mails this server has helped to decide in direct rounds, since its start.
-    pub(crate) fn verdict_count(&self) -> u64 {
-        self.witness().0.direct_steps.verdict_count.load(Ordering::Relaxed)
+    /// How many mails this server has helped to decide in direct rounds, since its start. `None` if it takes no part.
+    pub(crate) fn verdict_count(&self) -> Option<u64> {
+        self.is_enabled().then(|| self.witness().0.direct_steps.verdict_count.load(Ordering::Relaxed))
     }
 
     /// Waits until the mail is settled here. Only direct rounds wake this, so the caller waits for the log too.

@@ -10,6 +10,7 @@ use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::messages::advance::AdvanceReply;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -26,6 +27,7 @@ use crate::messages::{
 };
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
 use crate::signing::combine_signature_shares;
+use crate::signing::direct_rounds::{self, DirectRounds};
 use crate::signing::signature_replication::{ReplicationHandle as Copies, ReplicationTask as Copying};
 use crate::signing::voting_rounds::{self, CommandProposer};
 use crate::state_machine::LedgerStateMachine;
@@ -59,6 +61,7 @@ pub(super) enum Fault {
 pub(super) struct Net {
     handles: Mutex<Vec<SigningHandle>>,
     copies: Mutex<Vec<Copies>>,
+    direct_rounds: Mutex<Vec<DirectRounds>>,
     faults: Mutex<Vec<(Fault, u16)>>,
     /// The requests for signature shares, as requester, target and time.
     pub(super) asked: Mutex<Vec<(u16, u16, Instant)>>,
@@ -152,6 +155,11 @@ impl Link {
 
     fn copies(&self, member: u16) -> Option<Copies> {
         self.net.copies.lock().get(usize::from(member)).cloned().filter(|_| self.reaches(member))
+    }
+
+    fn direct_rounds(&self, member: u16) -> Result<DirectRounds, String> {
+        let direct_rounds = self.net.direct_rounds.lock().get(usize::from(member)).cloned();
+        direct_rounds.filter(|_| self.reaches(member)).ok_or_else(|| "not reached".into())
     }
 
     fn others(&self) -> impl Iterator<Item = SigningHandle> {
@@ -298,6 +306,16 @@ impl PeerRpcClient for Link {
             async move { handle.ok_or("not reached")?.held(&exchanges).map_err(|error| error.to_string()) },
         )
     }
+
+    fn advance(&self, member: u16, request: Vec<u8>) -> CallFuture<AdvanceReply> {
+        let (handle, own) = (self.direct_rounds(member), self.own);
+        Box::pin(async move { handle?.answer(own, request).await.map_err(|error| error.to_string()) })
+    }
+
+    fn unlogged_proofs(&self, member: u16, from: ExchangeId) -> CallFuture<store::IdPage> {
+        let (handle, own) = (self.direct_rounds(member), self.own);
+        Box::pin(async move { handle?.list_proofs(own, from).await.map_err(|error| error.to_string()) })
+    }
 }
 
 fn none(error: &dyn std::fmt::Display) -> SignatureShareRequestError {
@@ -338,6 +356,7 @@ pub(super) struct Member {
     rounds: Mutex<Option<voting_rounds::VotingRoundTask>>,
     pub(super) copies: Copies,
     pub(super) copying: Mutex<Option<Copying>>,
+    pub(super) direct_rounds: DirectRounds,
     pub(super) store: Store,
     pub(super) back: watch::Receiver<Option<u64>>,
     _folder: TempDir,
@@ -355,6 +374,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         self.net.handles.lock().clear();
         self.net.copies.lock().clear();
+        self.net.direct_rounds.lock().clear();
         self.net.machines.lock().clear();
     }
 }
@@ -491,7 +511,7 @@ async fn member(
             change(options);
         });
     tokio::spawn(blaming.run(stop.clone()));
-    tokio::spawn(actor.run(stop));
+    tokio::spawn(actor.run(stop.clone()));
     let (combining, combiner) = combine_signature_shares::CombinerTask::new(witness.own_shares());
     tokio::spawn(combining.run());
     let (copying, copies) = Copying::new(&witness, link());
@@ -504,8 +524,29 @@ async fn member(
     };
     let (stuck, reports) = voting_rounds::reports();
     let rounds = Mutex::new(Some(voting_rounds::VotingRoundTask::new(rounds, reports)));
+    let direct_rounds = DirectRounds::new(direct_rounds::Options {
+        witness: witness.clone(),
+        token_replication: copies.clone(),
+        members: link(),
+        round_trigger: stuck.clone(),
+        is_clock_wrong: Box::new(|| false),
+        stop,
+    });
+    net.direct_rounds.lock().push(direct_rounds.clone());
     net.machines.lock().push((machine, ledger.clone()));
     net.copies.lock().push(copies.clone());
     let copying = Mutex::new(Some(copying));
-    Member { ledger, collector, witness, stuck, rounds, copies, copying, store, back, _folder: folder }
+    Member {
+        ledger,
+        collector,
+        witness,
+        stuck,
+        rounds,
+        copies,
+        copying,
+        direct_rounds,
+        store,
+        back,
+        _folder: folder,
+    }
 }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod convictions;
+mod direct_rounds;
 mod forks;
 mod ledgers;
 mod outside_ledger;

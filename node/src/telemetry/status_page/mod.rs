@@ -40,6 +40,8 @@ pub(super) struct StatusPage<'a> {
     pub(super) report: Option<&'a Report>,
     pub(super) recent: Option<&'a RecentMailOutcomes>,
     pub(super) log_size: Option<u64>,
+    /// How many mails this server has helped to decide in direct rounds; `None` if the cluster has no such rounds.
+    pub(super) direct_verdicts: Option<u64>,
     pub(super) uptime: Duration,
     pub(super) generated_at: Timestamp,
 }

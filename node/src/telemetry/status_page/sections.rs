@@ -98,6 +98,9 @@ fn state_sentence(page: &StatusPage<'_>) -> String {
             "No verdict can be reached now: {} of {} members can sign, but {} are required.",
             report.quorum.usable, report.quorum.members, report.quorum.quorum
         ),
+        (ClusterHealth::NoQuorum, ..) if page.direct_verdicts.is_some() => {
+            "The log has no working leader, so mails are decided slowly, in direct rounds.".into()
+        }
         (ClusterHealth::NoQuorum, false, _) => "No verdict can be reached now: no leader is known.".into(),
         (ClusterHealth::NoQuorum, ..) => {
             "No verdict can be reached now: the leader reaches too few members that can vote.".into()
@@ -183,10 +186,17 @@ impl Display for MailOutcomesSection<'_> {
         }
         writeln!(
             f,
-            "</tbody></table>\n{}<p class=\"note\">{} in the evidence log in total.</p></section>",
+            "</tbody></table>\n{}<p class=\"note\">{} in the evidence log in total.</p>",
             BarChart(recent),
             FormattedNumber(size)
-        )
+        )?;
+        if let Some(count) = self.0.direct_verdicts.filter(|count| *count > 0).map(FormattedNumber) {
+            write!(
+                f,
+                "<p class=\"note\">{count} more since the start in direct rounds, because the log did not decide them.</p>"
+            )?;
+        }
+        f.write_str("</section>\n")
     }
 }
 

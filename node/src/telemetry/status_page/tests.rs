@@ -51,6 +51,15 @@ fn report(state: ClusterHealth, usable: usize, alarms: Vec<String>) -> Report {
 }
 
 fn page(report: Option<&Report>, stage: &'static str, not_ready: Option<&str>) -> String {
+    page_with_direct_verdicts(report, stage, not_ready, None)
+}
+
+fn page_with_direct_verdicts(
+    report: Option<&Report>,
+    stage: &'static str,
+    not_ready: Option<&str>,
+    direct_verdicts: Option<u64>,
+) -> String {
     let recent =
         RecentMailOutcomes { last_hour: [3, 1, 0, 0], since_start: [4, 1, 0, 0], minutes: vec![0; 60] };
     StatusPage {
@@ -64,6 +73,7 @@ fn page(report: Option<&Report>, stage: &'static str, not_ready: Option<&str>) -
         report,
         recent: report.map(|_| &recent),
         log_size: report.map(|_| 1234),
+        direct_verdicts,
         uptime: Duration::from_secs(90),
         generated_at: Timestamp::from_millis(1_800_000_000_123).unwrap(),
     }
@@ -111,6 +121,17 @@ fn a_healthy_cluster_shows_no_alarms() {
     assert_eq!(page.matches("<li class=\"signs\">").count(), 4);
     assert!(!text.contains("Alarms"), "{text}");
     assert!(page.len() < 32 * 1024, "{} bytes", page.len());
+}
+
+#[test]
+fn the_page_names_direct_rounds_only_when_they_matter() {
+    let shown = |state, count| {
+        text(&page_with_direct_verdicts(Some(&report(state, 4, vec![])), "running", None, count))
+    };
+    assert!(!shown(ClusterHealth::Fine, Some(0)).contains("direct"));
+    assert!(shown(ClusterHealth::Fine, Some(7)).contains("7 more since the start in direct rounds"));
+    assert!(shown(ClusterHealth::NoQuorum, Some(0)).contains("mails are decided slowly"));
+    assert!(shown(ClusterHealth::NoQuorum, None).contains("No verdict can be reached now"));
 }
 
 #[test]

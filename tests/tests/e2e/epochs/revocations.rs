@@ -30,7 +30,7 @@ pub(super) async fn revoke_sender(cluster: &Cluster, people: &Parties) {
     revoke_sender_in(cluster, 0, people).await;
 }
 
-pub(super) async fn revoke_sender_in(cluster: &Cluster, epoch: u32, people: &Parties) {
+pub(crate) async fn revoke_sender_in(cluster: &Cluster, epoch: u32, people: &Parties) {
     let key = cluster.path().join("operator/operator.key");
     let mut approved = ApprovedRevocation::new(cluster.trust.cluster(), certificate(&people.sender)).unwrap();
     approved.approve(&read_key(&key).unwrap());
@@ -48,7 +48,7 @@ async fn date(cluster: &Cluster, node: usize, people: &Parties) -> Option<u64> {
 }
 
 /// Asserts that this member's first definite answer to a receipt for a new mail names the revocation.
-pub(super) async fn assert_rejected(cluster: &Cluster, node: usize, people: &Parties) {
+pub(crate) async fn assert_rejected(cluster: &Cluster, node: usize, people: &Parties) {
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap();
     let answer = async || {

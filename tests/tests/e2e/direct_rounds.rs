@@ -1,0 +1,78 @@
+//! Direct rounds in clusters without an attacker: when the log is dead, and that they are not used otherwise.
+
+use std::fs;
+
+use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::State;
+use fairpost_node::store::DatabaseKind;
+use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, mail, open, prove};
+
+use crate::epochs::revocations::{assert_rejected, revoke_sender_in};
+use crate::helpers::seal_and_open;
+
+mod system;
+
+const HOUR: Span = Span::from_seconds(3600);
+
+/// Deletes one database of a stopped node.
+fn delete_database(cluster: &Cluster, node: usize, database: DatabaseKind) {
+    fs::remove_dir_all(cluster.data_directory(node).join(database.name())).unwrap();
+}
+
+/// Starts a cluster in which nobody can be elected: the leader and one follower have lost their Raft logs.
+async fn start_without_leader(settings: Settings) -> (Cluster, Parties) {
+    let mut cluster = Cluster::start(settings).await.unwrap();
+    let people = Parties::new(&cluster).unwrap();
+    seal_and_open(&cluster, &people, 0).await;
+    let leader = cluster.leader().await.unwrap();
+    let victims = [(leader + 1) % 4, leader];
+    victims.into_iter().for_each(|node| cluster.kill(node).unwrap());
+    for node in victims {
+        delete_database(&cluster, node, DatabaseKind::Log);
+        cluster.launch(node).unwrap();
+    }
+    (cluster, people)
+}
+
+/// Waits until this node alone serves the proof.
+async fn wait_for_proof(cluster: &Cluster, node: usize, people: &Parties, sealed: &SealedMail) -> State {
+    let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
+    let proof = async || get_proof(&channel, id, &people.sender, sealed.nro()).await.ok();
+    eventually("a node's proof", proof).await.unwrap().state()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_without_leader_opens_and_revokes() {
+    let (cluster, people) = start_without_leader(Settings::default()).await;
+    let (client, mut sealed) =
+        (cluster.client(0).unwrap(), people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
+    let revoked_people = Parties::new(&cluster).unwrap();
+    let revocation = async {
+        for node in 0..4 {
+            eventually("a node's start", async || cluster.status(node).await.ok()).await.unwrap();
+        }
+        revoke_sender_in(&cluster, 0, &revoked_people).await;
+    };
+    let (opened, ()) = tokio::join!(open(&client, &people, &mut sealed), revocation);
+    assert_eq!(opened.unwrap(), mail());
+    assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().verdict, Verdict::Released);
+    for node in 0..4 {
+        assert_eq!(wait_for_proof(&cluster, node, &people, &sealed).await, State::Released);
+        assert_rejected(&cluster, node, &revoked_people).await;
+        assert_eq!(
+            cluster.status(node).await.unwrap().evidence_log_size,
+            1,
+            "the log has only the first mail"
+        );
+    }
+    assert_eq!(cluster.direct_verdict_count(), 1);
+    let mut counters = Vec::new();
+    for node in 0..4 {
+        counters.push(cluster.metrics(node).await.unwrap().contains("\nfairpost_direct_verdicts_total 1\n"));
+    }
+    assert!(counters.contains(&true));
+    let listing = cluster.ctl("cert revocations -o json").await.unwrap();
+    let listing: serde_json::Value = serde_json::from_slice(&listing.out).unwrap();
+    assert_eq!(listing["revocations"].as_array().unwrap().len(), 1, "{listing:#}");
+}
