@@ -27,6 +27,13 @@ groups:
           max by (job, instance) (fairpost:acknowledged{alarm=~"no-answer|not-ready|not-voting|share-closed|share-bad"})
           unless on (job, instance) max by (job, instance) (fairpost_signing) == 1)
 
+      # How many more members may fail. If no member answers, none signs, and the quorum is the one seen within the last
+      # day.
+      - record: fairpost:quorum_margin
+        expr: >-
+          (sum by (job) (max by (job, instance) (fairpost_signing == bool 1)) or count by (job) (up{job=~"fairpost.*"}) * 0)
+          - max by (job) (last_over_time(fairpost_quorum[1d]))
+
       - alert: FairpostMemberDown
         expr: min by (job, instance) (up{job=~"fairpost.*"}) == 0 unless on (job, instance) fairpost:acknowledged{alarm="no-answer"}
         for: 2m
@@ -78,13 +85,13 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostrestarts"
 
       - alert: FairpostQuorumMarginZero
-        # Suppressed while all non-signing members are acknowledged; the next failure then fires. A cluster whose quorum
-        # is all its members never has a margin. If no member answers, none signs, and the quorum is the one seen within
-        # the last day.
+        # A lost quorum fires after a minute, and a margin of 0 after five, which leaves time for a reboot. Suppressed
+        # while all non-signing members are acknowledged; the next failure then fires. A cluster whose quorum is all its
+        # members never has a margin.
         expr: >-
-          (sum by (job) (max by (job, instance) (fairpost_signing == bool 1)) or count by (job) (up{job=~"fairpost.*"}) * 0)
-          - max by (job) (last_over_time(fairpost_quorum[1d])) <= 0
+          fairpost:quorum_margin <= 0
           and max by (job) (last_over_time(fairpost_members[1d]) - last_over_time(fairpost_quorum[1d])) > 0
+          unless on (job) (fairpost:quorum_margin == 0 and max_over_time(fairpost:quorum_margin[4m]) > 0)
           unless on (job) (
           sum by (job) (max by (job, instance) (fairpost_signing == bool 1)) >= max by (job) (fairpost_quorum)
           and sum by (job) (max by (job, instance) (fairpost_signing == bool 1)) + fairpost:known_away >= max by (job) (fairpost_members))
@@ -351,7 +358,8 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostsharenoterased"
 
       - alert: FairpostNewEra
-        expr: max by (job) (fairpost_era) > min_over_time(max by (job) (fairpost_era)[1h:15s])
+        # A starting server reports era 0 until it has opened its databases, which the inner range bridges.
+        expr: max by (job) (fairpost_era) > min_over_time(max by (job) (max_over_time(fairpost_era[15m]))[1h:15s])
         labels:
           severity: critical
         annotations:
@@ -395,19 +403,20 @@ groups:
 
       - alert: FairpostDiskFilling
         # A member that installs a snapshot temporarily has a second copy of the ledger.
-        expr: >-
-          min by (job, instance) (fairpost_disk_free_bytes / fairpost_disk_size_bytes) < 0.33 unless on (job, instance) fairpost:acknowledged{alarm="disk"}
-          or min by (job, instance) (predict_linear(fairpost_disk_free_bytes[6h], 86400)) < 0 unless on (job, instance) fairpost:acknowledged{alarm="disk"}
+        expr: min by (job, instance) (fairpost_disk_free_bytes / fairpost_disk_size_bytes) < 0.33 unless on (job, instance) fairpost:acknowledged{alarm="disk"}
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} of {{ $labels.job }} is filling up"
-          description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
+          description: "The data directory's file system has less than a third free: a snapshot may not fit."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdiskfilling"
 
       - alert: FairpostDiskFullSoon
-        expr: min by (job, instance) (predict_linear(fairpost_disk_free_bytes[6h], 86400) - fairpost_disk_mark_bytes) < 0
+        # The forecast takes one large write for a trend, so it does not count while a third of the disk is free.
+        expr: >-
+          min by (job, instance) (predict_linear(fairpost_disk_free_bytes[6h], 86400) - fairpost_disk_mark_bytes) < 0
+          unless min by (job, instance) (fairpost_disk_free_bytes / fairpost_disk_size_bytes) >= 0.33
         for: 15m
         labels:
           severity: critical

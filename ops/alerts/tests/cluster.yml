@@ -88,7 +88,7 @@ tests:
       - {series: 'fairpost_members{job="fairpost", instance="n3"}', values: '4x40'}
       - {series: 'fairpost_members{job="fairpost", instance="n4"}', values: '4x40'}
     alert_rule_test:
-      - eval_time: 5m
+      - eval_time: 8m
         alertname: FairpostQuorumMarginZero
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}

@@ -69,21 +69,21 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
+              description: "The data directory's file system has less than a third free: a snapshot may not fit."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfilling"
               summary: "The disk of n1 of fairpost is filling up"
-  # Half is free, but will last only a few hours.
-  - interval: 15s
+  # Half is free, but will last only 100 minutes.
+  - interval: 1m
     input_series:
-      - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '50000000000-50000000x80'}
-      - {series: 'fairpost_disk_size_bytes{job="fairpost", instance="n1"}', values: '100000000000x80'}
+      - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '50e9-500e6x55'}
+      - {series: 'fairpost_disk_size_bytes{job="fairpost", instance="n1"}', values: '100e9x55'}
     alert_rule_test:
-      - eval_time: 20m
+      - eval_time: 55m
         alertname: FairpostDiskFilling
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
+              description: "The data directory's file system has less than a third free: a snapshot may not fit."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfilling"
               summary: "The disk of n1 of fairpost is filling up"
   # Half is free, and usage barely grows.
@@ -106,13 +106,14 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: warning}
             exp_annotations:
-              description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
+              description: "The data directory's file system has less than a third free: a snapshot may not fit."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfilling"
               summary: "The disk of n1 of fairpost is filling up"
-  # A disk fills within a day; another one stays as it is.
+  # A disk of which 40 % is free fills in 400 minutes; another one stays as it is.
   - interval: 1m
     input_series:
       - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '20e9-50e6x100'}
+      - {series: 'fairpost_disk_size_bytes{job="fairpost", instance="n1"}', values: '50e9x100'}
       - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n2"}', values: '20e9+0x100'}
       - {series: 'fairpost_disk_mark_bytes{job="fairpost", instance="n1"}', values: '134217728x100'}
       - {series: 'fairpost_disk_mark_bytes{job="fairpost", instance="n2"}', values: '134217728x100'}
@@ -120,7 +121,7 @@ tests:
       - eval_time: 5m
         alertname: FairpostDiskFullSoon
         exp_alerts: []
-      - eval_time: 1h
+      - eval_time: 90m
         alertname: FairpostDiskFullSoon
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: critical}
