@@ -1,6 +1,6 @@
 """Overview of the cluster's health."""
 
-from .frame import ALL, NONE, SOME, alerts, or_zero, panel, quantile, rate, series, stat
+from .frame import ALL, NONE, SOME, alerts, on_off, or_zero, panel, quantile, rate, series, stat
 
 TITLE = "Fairpost / Cluster"
 
@@ -73,13 +73,10 @@ PANELS = [
         width=8,
         steps=NONE,
     ),
-    panel(
+    on_off(
         "Ready, by member",
         "1 while the member can serve requests. `fairpostctl status` shows why it can't.",
-        "bool_on_off",
-        [(series("fairpost_ready"), "{{instance}}")],
-        min=0,
-        max=1,
+        "fairpost_ready",
     ),
     panel(
         "Verdicts",
@@ -95,7 +92,7 @@ PANELS = [
         "s",
         [
             (quantile(q, "fairpost_release_seconds", labels='stage="whole"'), legend)
-            for q, legend in [(0.5, "half"), (0.9, "90 %"), (0.99, "99 %")]
+            for q, legend in [(0.5, "p50"), (0.9, "p90"), (0.99, "p99")]
         ],
     ),
     panel(
@@ -140,7 +137,7 @@ PANELS = [
     ),
     panel(
         "Round trip to members",
-        "Heartbeat round-trip time from the leader, 99th percentile.",
+        "Heartbeat round-trip time from the leader, p99.",
         "s",
         [(quantile(0.99, "fairpost_peer_rtt_seconds", "member"), "{{member}}")],
     ),

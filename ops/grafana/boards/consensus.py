@@ -1,26 +1,12 @@
 """Leaders, entries, clocks, and the network between members."""
 
-from .frame import increase, panel, percentiles, quantile, rate, series
+from .frame import increase, on_off, panel, percentiles, quantile, rate, series
 
 TITLE = "Fairpost / Consensus"
 
 PANELS = [
-    panel(
-        "Leader",
-        "1 for the member that leads.",
-        "bool_on_off",
-        [(series("fairpost_leading"), "{{instance}}")],
-        min=0,
-        max=1,
-    ),
-    panel(
-        "Has a leader",
-        "1 while the member knows who leads.",
-        "bool_on_off",
-        [(series("fairpost_has_leader"), "{{instance}}")],
-        min=0,
-        max=1,
-    ),
+    on_off("Leader", "1 for the member that leads.", "fairpost_leading"),
+    on_off("Has a leader", "1 while the member knows who leads.", "fairpost_has_leader"),
     panel(
         "Leader changes",
         "How often each member has seen a new leader, or the same one in a later term.",
@@ -65,7 +51,7 @@ PANELS = [
         "s",
         [
             (quantile(q, "fairpost_proposal_seconds"), legend)
-            for q, legend in [(0.5, "half"), (0.99, "99 %")]
+            for q, legend in [(0.5, "p50"), (0.99, "p99")]
         ],
     ),
     panel(
@@ -77,7 +63,7 @@ PANELS = [
                 f"sum({rate('fairpost_batch_size_sum')}) / sum({rate('fairpost_batch_size_count')})",
                 "mean",
             ),
-            (quantile(0.99, "fairpost_batch_size"), "99 %"),
+            (quantile(0.99, "fairpost_batch_size"), "p99"),
         ],
     ),
     panel(

@@ -39,6 +39,9 @@ def panel(title, description, unit, targets, kind="timeseries", size=(8, 8), **m
         defaults["custom"] = {"fillOpacity": 8, "lineWidth": 1, "showPoints": "never", "spanNulls": False}
         if more.pop("stacked", False):
             defaults["custom"].update(stacking={"mode": "normal", "group": "A"}, fillOpacity=30)
+        if more.pop("sparse", False):
+            # A single value between two gaps has no line.
+            defaults["custom"].update(showPoints="always", pointSize=3)
         options = {
             "legend": {"displayMode": "list", "placement": "bottom", "showLegend": True},
             "tooltip": {"mode": "multi", "sort": "desc"},
@@ -84,6 +87,17 @@ def or_zero(expression, label=None, name=None):
     """Shows 0 instead of "No data", with this name if the panel has a value for each label."""
     zero = f'label_replace(vector(0), "{label}", "{name}", "", "")' if label else "vector(0)"
     return f"{expression} or on () {zero}"
+
+
+def on_off(title, description, name):
+    """A flag of each member. One that can't be scraped has no series of its own, and shows as off."""
+    flags = f"max by (instance) ({series(name)} or 0 * {series('up')})"
+    return panel(title, description, "bool_on_off", [(flags, "{{instance}}")], min=0, max=1)
+
+
+def nonzero_rates(name, label, labels=""):
+    """The query and legend for a counter of rare events, whose series of zeros would flood the legend."""
+    return [(or_zero(f"sum by ({label}) ({rate(name, labels)}) > 0", label, "none"), "{{" + label + "}}")]
 
 
 def alerts(width):
@@ -179,6 +193,6 @@ def dashboard(name, title, description, panels, jobs=CLUSTERS):
 def percentiles(name, by="instance", labels=""):
     legend = "{{" + by + "}}"
     return [
-        (quantile(0.5, name, by, labels), f"{legend} half"),
-        (quantile(0.99, name, by, labels), f"{legend} 99 %"),
+        (quantile(0.5, name, by, labels), f"{legend} p50"),
+        (quantile(0.99, name, by, labels), f"{legend} p99"),
     ]

@@ -113,19 +113,19 @@ PANELS = [
         "Cluster latency",
         "Response time of the clusters. Recipients wait for it when they accept a mail.",
         "s",
-        [(quantile(q, "fairpost_gateway_cluster_seconds"), name) for q, name in [(0.5, "half"), (0.9, "90 %")]],
+        [(quantile(q, "fairpost_gateway_cluster_seconds"), name) for q, name in [(0.5, "p50"), (0.9, "p90")]],
     ),
     panel(
         "Task duration",
-        "Duration of an attempt, by task type, 90th percentile.",
+        "Duration of an attempt, by task type, p90.",
         "s",
         [(quantile(0.9, "fairpost_gateway_task_seconds", "task"), "{{task}}")],
     ),
     panel(
         "Postfix latency",
-        "Time until Postfix accepts a mail, 90th percentile.",
+        "Time until Postfix accepts a mail, p90.",
         "s",
-        [(quantile(0.9, "fairpost_gateway_relay_seconds"), "90 %")],
+        [(quantile(0.9, "fairpost_gateway_relay_seconds"), "p90")],
     ),
     panel(
         "Webhooks",

@@ -1,6 +1,6 @@
 """Shares, votes, blame, certificates, and the view."""
 
-from .frame import NONE, SOME, increase, or_zero, panel, rate, series, stat
+from .frame import NONE, SOME, increase, nonzero_rates, on_off, or_zero, panel, rate, series, stat
 
 TITLE = "Fairpost / Keys and views"
 USED_UP = series("fairpost_share_state", 'state="used_up"')
@@ -48,14 +48,7 @@ PANELS = [
         stacked=True,
         min=0,
     ),
-    panel(
-        "Key share usable",
-        "1 while the member's key share can sign.",
-        "bool_on_off",
-        [(series("fairpost_share_usable"), "{{instance}}")],
-        min=0,
-        max=1,
-    ),
+    on_off("Key share usable", "1 while the member's key share can sign.", "fairpost_share_usable"),
     panel(
         "Certificate expiry",
         "Time left, by member and kind: its TLS certificate, and the trusted CA that expires first.",
@@ -124,7 +117,8 @@ PANELS = [
         "Refusals to sign",
         "Votes, statements, acknowledgements and shares that were refused, by the rule that forbids them.",
         "cps",
-        [(f"sum by (reason) ({rate('fairpost_refusals_total')})", "{{reason}}")],
+        nonzero_rates("fairpost_refusals_total", "reason"),
+        sparse=True,
         min=0,
     ),
     panel(

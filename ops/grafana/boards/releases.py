@@ -1,9 +1,8 @@
 """Client requests and their latency."""
 
-from .frame import panel, percentiles, quantile, rate, series
+from .frame import nonzero_rates, panel, percentiles, quantile, rate, series
 
 TITLE = "Fairpost / Releases"
-FAILED = rate("fairpost_grpc_requests_total", 'code!="ok"')
 
 PANELS = [
     panel(
@@ -14,7 +13,7 @@ PANELS = [
     ),
     panel(
         "Latency by stage",
-        "The stages of a request, 99th percentile. admit: check signatures; order: until an entry is applied; finish: votes, "
+        "The stages of a request, p99. admit: check signatures; order: until an entry is applied; finish: votes, "
         "shares, token.",
         "s",
         [(quantile(0.99, "fairpost_release_seconds", "stage"), "{{stage}}")],
@@ -35,7 +34,8 @@ PANELS = [
         "Rejections",
         "Rejected requests, by reason. The manual's page on metrics explains each reason.",
         "reqps",
-        [(f"sum by (reason) ({rate('fairpost_rejections_total')})", "{{reason}}")],
+        nonzero_rates("fairpost_rejections_total", "reason"),
+        sparse=True,
     ),
     panel(
         "Admitted and shed",
@@ -83,22 +83,19 @@ PANELS = [
         "gRPC calls",
         "Completed gRPC calls, by service and method.",
         "reqps",
-        [(f"sum by (service, method) ({rate('fairpost_grpc_requests_total')})", "{{service}}/{{method}}")],
+        [(f"sum by (service, method) ({rate('fairpost_grpc_requests_total')}) > 0", "{{service}}/{{method}}")],
+        sparse=True,
     ),
     panel(
         "Failed gRPC calls",
         "gRPC calls that ended with an error, by status code.",
         "reqps",
-        [
-            (
-                f"sum by (code) ({FAILED}) or 0 * sum({rate('fairpost_grpc_requests_total')})",
-                "{{code}}",
-            )
-        ],
+        nonzero_rates("fairpost_grpc_requests_total", "code", 'code!="ok"'),
+        sparse=True,
     ),
     panel(
         "gRPC latency",
-        "Response time of clients' gRPC calls, 99th percentile.",
+        "Response time of clients' gRPC calls, p99.",
         "s",
         [(quantile(0.99, "fairpost_grpc_request_seconds", "method", 'service="Exchange"'), "{{method}}")],
     ),

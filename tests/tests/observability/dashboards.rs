@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::expression;
 use crate::metrics::documented;
-use crate::prometheus::root;
+use crate::prometheus::{promtool, root};
 
 /// The names of all dashboards.
 const NAMES: [&str; 6] = ["cluster", "releases", "consensus", "storage", "keys", GATEWAY];
@@ -168,6 +168,74 @@ fn only_panels_with_thresholds_have_colours() {
         for panel in dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat") {
             let has_thresholds = panel["fieldConfig"]["defaults"]["thresholds"].is_object();
             assert_eq!(panel["options"]["colorMode"] != "none", has_thresholds, "{}", panel["title"]);
+        }
+    }
+}
+
+/// Has promtool check what a panel shows after five minutes of these series, given as (selector, values).
+fn assert_panel_shows(place: &str, input: &[(&str, &str)], expected: &[(&str, u32)]) {
+    let (_, query) = expressions().into_iter().find(|(found, _)| found == place).unwrap();
+    let query = query.replace("$job", "f").replace("$instance", ".+").replace("$__rate_interval", "2m");
+    let input = input.iter().map(|(series, values)| json!({"series": series, "values": values}));
+    let expected = expected.iter().map(|(labels, value)| json!({"labels": labels, "value": value}));
+    let test = json!({"tests": [{
+        "interval": "1m",
+        "input_series": input.collect::<Vec<_>>(),
+        "promql_expr_test": [{"expr": query, "eval_time": "5m", "exp_samples": expected.collect::<Vec<_>>()}],
+    }]});
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, test.to_string()).unwrap();
+    let output = promtool(&["test", "rules", file.path().to_str().unwrap()], "");
+    assert!(output.status.success(), "{place}: {output:?}");
+}
+
+#[test]
+fn a_dead_member_shows_as_off() {
+    for (place, metric) in [
+        ("cluster: Ready, by member", "fairpost_ready"),
+        ("consensus: Leader", "fairpost_leading"),
+        ("consensus: Has a leader", "fairpost_has_leader"),
+        ("keys: Key share usable", "fairpost_share_usable"),
+    ] {
+        let input = [
+            ("up{job='f',instance='n1'}", "1x5"),
+            ("up{job='f',instance='n2'}", "1 1 0x3"),
+            (&format!("{metric}{{job='f',instance='n1'}}"), "1x5"),
+            (&format!("{metric}{{job='f',instance='n2'}}"), "1 1 stale"),
+        ];
+        assert_panel_shows(place, &input, &[("{instance='n1'}", 1), ("{instance='n2'}", 0)]);
+    }
+}
+
+#[test]
+fn legends_have_no_idle_or_nameless_series() {
+    let input = [
+        ("fairpost_grpc_requests_total{job='f',instance='n1',service='S',method='Busy',code='ok'}", "0+60x5"),
+        (
+            "fairpost_grpc_requests_total{job='f',instance='n1',service='S',method='Idle',code='internal'}",
+            "7x5",
+        ),
+        ("fairpost_rejections_total{job='f',instance='n1',reason='clock'}", "0+60x5"),
+        ("fairpost_rejections_total{job='f',instance='n1',reason='invalid'}", "0x5"),
+        ("fairpost_refusals_total{job='f',instance='n1',reason='clock'}", "0x5"),
+    ];
+    assert_panel_shows("releases: gRPC calls", &input, &[("{service='S',method='Busy'}", 1)]);
+    assert_panel_shows("releases: Failed gRPC calls", &input, &[("{code='none'}", 0)]);
+    assert_panel_shows("releases: Rejections", &input, &[("{reason='clock'}", 1)]);
+    assert_panel_shows("keys: Refusals to sign", &input, &[("{reason='none'}", 0)]);
+}
+
+#[test]
+fn percentiles_are_called_p50_p90_and_p99() {
+    for dashboard in NAMES.map(dashboard) {
+        for panel in dashboard["panels"].as_array().unwrap() {
+            for target in panel["targets"].as_array().unwrap() {
+                let query = target["expr"].as_str().unwrap();
+                let Some(arguments) = query.strip_prefix("histogram_quantile(") else { continue };
+                let quantile: f64 = arguments.split(',').next().unwrap().parse().unwrap();
+                let texts = format!("{} {}", target["legendFormat"], panel["description"]);
+                assert!(texts.contains(&format!("p{:.0}", quantile * 100.0)), "{}: {texts}", panel["title"]);
+            }
         }
     }
 }
