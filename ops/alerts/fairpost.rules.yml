@@ -246,6 +246,17 @@ groups:
           description: "{{ $labels.instance }} received votes for an evidence log that differs from its own. A member is sending conflicting data to different peers."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostforks"
 
+      # One verdict keeps the expression true for five minutes, so this fires once they have continued for five more.
+      - alert: FairpostDirectVerdicts
+        expr: max by (job) (increase(fairpost_direct_verdicts_total[5m])) > 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} decides mails without its log"
+          description: "For over five minutes, mails have needed direct rounds, which are slow. The Raft log has stopped, or a member obstructs it."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdirectverdicts"
+
       - alert: FairpostEpochHalfEnded
         expr: max by (job) (fairpost_epoch_half_ended) > 0
         for: 1m

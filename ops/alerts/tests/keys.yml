@@ -150,6 +150,26 @@ tests:
       - eval_time: 60m
         alertname: FairpostForks
         exp_alerts: []
+  # Mails keep going through direct rounds.
+  - interval: 1m
+    input_series:
+      - {series: 'fairpost_direct_verdicts_total{job="fairpost", instance="n1"}', values: '0x4 1+1x20'}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: FairpostDirectVerdicts
+        exp_alerts:
+          - exp_labels: {job: fairpost, severity: critical}
+            exp_annotations:
+              description: "For over five minutes, mails have needed direct rounds, which are slow. The Raft log has stopped, or a member obstructs it."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdirectverdicts"
+              summary: "fairpost decides mails without its log"
+  # They did so for three minutes only.
+  - interval: 1m
+    input_series:
+      - {series: 'fairpost_direct_verdicts_total{job="fairpost", instance="n1"}', values: '0x4 1+1x3 4x20'}
+    alert_rule_test:
+      - {eval_time: 11m, alertname: FairpostDirectVerdicts, exp_alerts: []}
+      - {eval_time: 16m, alertname: FairpostDirectVerdicts, exp_alerts: []}
   # The log was reset; a restarting server briefly reports era 0.
   - interval: 1m
     input_series:

@@ -133,6 +133,13 @@ PANELS = [
         min=0,
     ),
     panel(
+        "Direct verdicts",
+        "Mails that each member has helped to decide without the log. A healthy cluster has none.",
+        "cps",
+        [(rate("fairpost_direct_verdicts_total"), "{{instance}}")],
+        min=0,
+    ),
+    panel(
         "Forks",
         "Votes for a different evidence log, snapshots that contradict the member's own, and abandoned branches.",
         "none",

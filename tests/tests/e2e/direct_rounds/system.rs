@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairpost::client::{Client, Options};
+use fairpost::client::{Client, Event, Options};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::{ListRevocationsRequest, SetDrainedRequest, StepDownRequest};
 use fairpost_tests::{certified_identity, run, wait_for_epoch_start};
@@ -122,14 +122,19 @@ async fn mails_and_revocations_return_to_the_log() {
     suspend_log(&cluster).await;
     let (withdrawn, expiring) = (seal(HOUR), seal(Span::from_seconds(1)));
     let watcher = cluster.client(2).unwrap();
+    let watched = async {
+        let mut watch = watcher.watch(&people.recipient, &withdrawn).unwrap();
+        loop {
+            if let Event::Decided(outcome) = watch.next().await.unwrap().unwrap() {
+                return outcome;
+            }
+        }
+    };
     let expiry =
         eventually("an expiry", async || client.status(&people.sender, &expiring).await.ok().flatten());
-    let (withdrawal, watched, expiry) = tokio::join!(
-        client.withdraw(&people.sender, &withdrawn),
-        Box::pin(watcher.wait(&people.recipient, &withdrawn)),
-        Box::pin(expiry)
-    );
-    let verdicts = [withdrawal.unwrap().verdict, watched.unwrap().verdict, expiry.unwrap().verdict];
+    let (withdrawal, watched, expiry) =
+        tokio::join!(client.withdraw(&people.sender, &withdrawn), Box::pin(watched), Box::pin(expiry));
+    let verdicts = [withdrawal.unwrap().verdict, watched.verdict, expiry.unwrap().verdict];
     assert_eq!(verdicts, [Verdict::Withdrawn, Verdict::Withdrawn, Verdict::Expired]);
     revoke_sender_in(&cluster, 0, &Parties::new(&cluster).unwrap()).await;
     let mut admin = AdminClient::new(cluster.operator_channel(0).unwrap());
