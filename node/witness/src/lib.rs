@@ -17,11 +17,11 @@
 //! | [`keys`] | that a member's keys sign nothing else |
 //! | [`compat`] | the hand-over of levels 2 and 3 |
 
-/// Whether a test of the simulation has disabled this rule for the member with this storage. Always `false` otherwise.
+/// Whether a test of the simulation has disabled one of these rules for this member. Always `false` in the product.
 macro_rules! is_disabled {
-    ($storage:expr, $rule:ident) => {{
+    ($storage:expr, $($rule:ident)|+) => {{
         #[cfg(test)]
-        let is_disabled = $storage.is_disabled(crate::simulation::disabled_rules::DisabledSafetyRule::$rule);
+        let is_disabled = $($storage.is_disabled(crate::simulation::disabled_rules::DisabledSafetyRule::$rule))||+;
         #[cfg(not(test))]
         let is_disabled = false;
         is_disabled

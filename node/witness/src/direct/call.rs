@@ -145,6 +145,11 @@ impl VerifiedCall {
         &self.exchange
     }
 
+    #[cfg(test)]
+    pub(crate) fn repeats_certificate(&self) -> bool {
+        self.proposal.as_ref().is_some_and(|proposal| proposal.repeats_certificate)
+    }
+
     /// A valid NRO of the mail, by which the server asks the previous epoch before the step.
     pub fn nro(&self) -> Option<&[u8]> {
         self.evidence.first().map(|command| command.nro.as_slice())

@@ -61,9 +61,7 @@ impl<F: DirectStorage> SigningEngine<F> {
             }
             // The epoch may have got its end since the vote was chosen, from a start that has missed the unsynced vote.
             let is_in_bounds = stored_state.decides(nro)
-                || is_disabled!(storage, DirectBounds)
-                || is_disabled!(storage, BoundsAfterSync)
-                || is_disabled!(storage, DirectFreeze);
+                || is_disabled!(storage, BoundsAfterSync | DirectBounds | DirectFreeze);
             if self.may_sign()
                 && is_in_bounds
                 && let Some((round, vote)) = stored_state.own_direct_vote(exchange)?

@@ -11,11 +11,8 @@ use fairpost_proto::vote::Vote;
 
 use crate::signing::safety_rules::{self, PriorSignatures, ReasonsToRetryVoting, RefusalToSign};
 
-/// The first direct round. All rounds of the log are lower, so a direct promise ends them.
-pub const FIRST_ROUND: VotingRound = match VotingRound::new(1_000_000_000) {
-    Some(round) => round,
-    None => VotingRound::FIRST,
-};
+/// All rounds of the log are lower, so a direct promise ends them.
+const FIRST_NUMBER: u32 = 1_000_000_000;
 
 /// The level by which direct rounds check evidence. A ledger's own level can fall with a truncation.
 pub(super) const EVIDENCE_LEVEL: FeatureLevel = FeatureLevel::FOURTH;
@@ -23,8 +20,12 @@ pub(super) const EVIDENCE_LEVEL: FeatureLevel = FeatureLevel::FOURTH;
 /// How long the log gets after a caller has first shown a mail, because a promise spoils the log's round.
 pub const READY_DELAY: Duration = Duration::from_secs(10);
 
+pub fn first_round() -> VotingRound {
+    VotingRound::new(FIRST_NUMBER).unwrap_or(VotingRound::FIRST)
+}
+
 pub const fn is_direct(round: VotingRound) -> bool {
-    round.get() >= FIRST_ROUND.get()
+    round.get() >= FIRST_NUMBER
 }
 
 /// The index of the member that picks the opening of this round, among `n`.
@@ -35,7 +36,7 @@ pub fn coordinator(exchange: &ExchangeId, round: VotingRound, n: usize) -> u16 {
 
 /// How long a direct round lasts, once a quorum has reached it: 2, 2, 4, 8, and then 16 s.
 pub fn timeout(round: VotingRound) -> Duration {
-    Duration::from_secs(1 << round.get().saturating_sub(FIRST_ROUND.get()).clamp(1, 4))
+    Duration::from_secs(1 << round.get().saturating_sub(FIRST_NUMBER).clamp(1, 4))
 }
 
 /// The highest round that `count` members have reached, given the round of each one's latest statement.

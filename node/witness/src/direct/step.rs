@@ -295,7 +295,8 @@ impl<F: DirectStorage> SigningEngine<F> {
         let round_timer = timers.time_round(timed_round, now);
         let remaining_time = round_timer.map_or(time_until_ready, |(_, remaining_time)| remaining_time);
         step.remaining_time = Some(remaining_time).filter(|time| !time.is_zero());
-        let first_round = (time_until_ready.is_zero() && call.is_quorum_ready).then_some(rules::FIRST_ROUND);
+        let first_round =
+            (time_until_ready.is_zero() && call.is_quorum_ready).then_some(rules::first_round());
         let next_round = round_timer.filter(|(_, time)| time.is_zero()).and_then(|(round, _)| round.next());
         (time_until_ready.is_zero(), first_round.max(honest_round).max(next_round))
     }

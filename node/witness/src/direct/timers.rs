@@ -102,7 +102,7 @@ impl MailTimers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::direct::rules::FIRST_ROUND;
+    use crate::direct::rules::first_round;
     use crate::testing::World;
 
     fn exchange(number: usize) -> ExchangeId {
@@ -114,15 +114,15 @@ mod tests {
         let (mut timers, start) = (Timers::default(), Instant::now());
         let (opening, later) = (World::new().opening(1, &[], &[]), start + READY_DELAY);
         timers.record_call(0, exchange(0), start).unwrap();
-        timers.record_call(3, exchange(0), start).unwrap().keep_opening(FIRST_ROUND, &opening);
+        timers.record_call(3, exchange(0), start).unwrap().keep_opening(first_round(), &opening);
         for number in 1..2 * MAX_MAILS_PER_CALLER {
             timers.record_call(3, exchange(number), later).unwrap();
         }
         assert_eq!(timers.0[&3].len(), MAX_MAILS_PER_CALLER);
-        assert_eq!(timers.opening(&exchange(0), FIRST_ROUND), Some(&opening));
+        assert_eq!(timers.opening(&exchange(0), first_round()), Some(&opening));
         assert!(timers.record_call(0, exchange(0), later).unwrap().time_until_ready(later).is_zero());
         timers.record_call(3, exchange(0), later + RETENTION).unwrap();
-        assert_eq!((timers.0[&3].len(), timers.opening(&exchange(0), FIRST_ROUND)), (1, None));
+        assert_eq!((timers.0[&3].len(), timers.opening(&exchange(0), first_round())), (1, None));
     }
 
     #[test]

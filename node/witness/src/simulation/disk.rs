@@ -1,15 +1,18 @@
 //! A simulated member's witness store.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::threshold_signing::Token;
+use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::epochs::storage::EpochFiles;
 use super::logs::ballot_leaves;
+use crate::direct::DirectVote;
 use crate::ledger::AppliedEntryRecord;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::signing::engine::DurableWrite;
@@ -42,6 +45,11 @@ pub(super) struct Disk {
     /// Tokens are not synced, so a crash loses these.
     pub(super) unsynced_tokens: Vec<(ExchangeId, Verdict)>,
     pub(super) bundles: HashMap<ExchangeId, BTreeMap<VotingRound, QuorumCertificateBundle>>,
+    pub(super) direct_votes: BTreeMap<(ExchangeId, VotingRound), DirectVote>,
+    pub(super) direct_evidence: HashMap<ExchangeId, Vec<ClientCommand>>,
+    /// The highest that a direct step has stored.
+    pub(super) direct_certificates: HashMap<ExchangeId, QuorumCertificate>,
+    pub(super) mails_to_drive: BTreeSet<ExchangeId>,
     pub(super) epoch: EpochFiles,
     /// When each entry of each log was first seen.
     pub(super) arrival_times: HashMap<(usize, u64), Timestamp>,

@@ -1,4 +1,4 @@
-//! The log that a simulated leader writes, in up to two branches.
+//! The log that a simulated leader writes, in up to three branches.
 
 use std::cell::{Ref, RefCell};
 use std::collections::HashMap;
@@ -20,13 +20,16 @@ use crate::testing::{LedgerMessages, Memory, World};
 /// How many entries of each log the liar lies about at a time.
 const RECENT_ENTRIES: usize = 8;
 
-/// The two branches of a possibly forked log. Each is applied only once, and every member reads up to its own position.
+/// Most runs use two. With the third, each honest member can have its own.
+pub(super) const BRANCHES: usize = 3;
+
+/// The branches of a possibly forked log. Each is applied only once, and every member reads up to its own position.
 #[derive(Clone)]
 pub(super) struct ForkedLogs(Rc<RefCell<Inner>>);
 
 struct Inner {
     world: Arc<World>,
-    logs: [Branch; 2],
+    logs: [Branch; BRANCHES],
 }
 
 pub(super) struct Branch {
@@ -45,10 +48,10 @@ impl ForkedLogs {
             revocations: Vec::new(),
             rounds: HashMap::new(),
         };
-        Self(Rc::new(RefCell::new(Inner { world, logs: [log(), log()] })))
+        Self(Rc::new(RefCell::new(Inner { world, logs: [(); BRANCHES].map(|()| log()) })))
     }
 
-    pub(super) fn branches(&self) -> Ref<'_, [Branch; 2]> {
+    pub(super) fn branches(&self) -> Ref<'_, [Branch; BRANCHES]> {
         Ref::map(self.0.borrow(), |inner| &inner.logs)
     }
 
@@ -103,7 +106,7 @@ impl ForkedLogs {
         all
     }
 
-    /// Returns the newest entries of both branches, each with a bitmap that selects all of its leaves.
+    /// Returns the newest entries of all branches, each with a bitmap that selects all of its leaves.
     pub(super) fn recent_full_ballots(&self) -> Vec<(AppliedEntryRecord, VoteBitmap)> {
         let inner = self.0.borrow();
         let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(RECENT_ENTRIES));

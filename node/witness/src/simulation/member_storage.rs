@@ -18,7 +18,8 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use super::disabled_rules::DisabledSafetyRule;
 use super::disk::Disk;
 use super::epochs::storage::{ClaimedMails, EpochState};
-use super::logs::{Branch, ForkedLogs};
+use super::logs::{BRANCHES, Branch, ForkedLogs};
+use crate::direct::rules::{first_round, is_direct};
 use crate::epoch::closing;
 use crate::epoch::revocations::{DatedRevocation, RevocationList, RevocationsInForce};
 use crate::epoch::tenure::{InheritedMailStatus, Tenure};
@@ -177,7 +178,7 @@ impl MemberStorage {
         local.disk.truncated_entries.extend(
             local.disk.arrival_times.keys().copied().chain((1..=local.applied).map(|it| (local.log, it))),
         );
-        (local.log, local.applied, local.snapshot_end) = (1 - local.log, 0, 0);
+        (local.log, local.applied, local.snapshot_end) = ((local.log + 1) % 2, 0, 0);
         if local.mutant != Some(DisabledSafetyRule::Edition) {
             local.edition += 1;
         }
@@ -233,7 +234,14 @@ impl Storage for MemberStorage {
     }
 
     fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, SigningError> {
-        Ok(self.disk(|disk| disk.epoch.inherited.get(exchange).cloned()))
+        let mut state = self.disk(|disk| disk.epoch.inherited.get(exchange).cloned());
+        if let Some(state) = &mut state
+            && state.voted.is_some_and(is_direct)
+            && self.is_disabled(DisabledSafetyRule::InheritedDirectRounds)
+        {
+            state.voted = VotingRound::new(first_round().get() - 1);
+        }
+        Ok(state)
     }
 
     fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, SigningError> {
@@ -247,12 +255,13 @@ impl Storage for MemberStorage {
 
     fn all_left(&self) -> Result<Vec<ExchangeId>, SigningError> {
         let logs = &self.0.borrow().logs;
-        Ok([logs.exchanges(0), logs.exchanges(1)].concat())
+        Ok((0..BRANCHES).flat_map(|log| logs.exchanges(log)).collect())
     }
 
     fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, SigningError> {
         Ok(self.disk(|disk| {
-            disk.bundles.get(exchange).into_iter().flatten().map(|(_, it)| it.demand().clone()).collect()
+            let bundles = disk.bundles.get(exchange).into_iter().flatten().map(|(_, it)| it.demand());
+            bundles.chain(disk.direct_evidence.get(exchange).into_iter().flatten()).cloned().collect()
         }))
     }
 
@@ -274,6 +283,13 @@ impl Storage for MemberStorage {
 
     fn latest_ballot(&self) -> Result<Timestamp, SigningError> {
         Ok(self.disk(|disk| disk.latest_ballot).unwrap_or(Timestamp::EPOCH))
+    }
+
+    fn latest_direct_creation(&self) -> Result<Timestamp, SigningError> {
+        let latest = self.disk(|disk| disk.direct_votes.values().map(|vote| vote.created).max());
+        Ok(latest
+            .filter(|_| !self.is_disabled(DisabledSafetyRule::DirectCreation))
+            .unwrap_or(Timestamp::EPOCH))
     }
 
     fn chose(&self, sequence: u64) -> Result<Option<bool>, SigningError> {
@@ -349,7 +365,10 @@ impl Storage for MemberStorage {
     }
 
     fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, SigningError> {
-        Ok(self.disk(|disk| Some(disk.bundles.get(exchange)?.values().last()?.certificate().clone())))
+        Ok(self.disk(|disk| {
+            let bundles = disk.bundles.get(exchange).into_iter().flatten().map(|(_, it)| it.certificate());
+            bundles.chain(disk.direct_certificates.get(exchange)).max_by_key(|it| it.leaf().round).cloned()
+        }))
     }
 
     fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, SigningError> {

@@ -9,9 +9,9 @@ use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::threshold_signing::Token;
+use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
-use super::MEMBERS;
 use super::disabled_rules::DisabledSafetyRule;
 use super::disk::Disk;
 use super::logs::{ForkedLogs, ballot_leaves};
@@ -52,6 +52,7 @@ impl InFlightMessage {
 /// The messages in flight, and a record of every vote that was ever sent.
 pub(super) struct SimulatedNetwork {
     logs: ForkedLogs,
+    member_count: usize,
     in_flight: Vec<InFlightMessage>,
     recorded_votes: HashSet<Digest>,
     /// By author: the vote, and its leaves.
@@ -63,9 +64,9 @@ pub(super) struct SimulatedNetwork {
 }
 
 impl SimulatedNetwork {
-    pub(super) fn new(logs: &ForkedLogs) -> Self {
+    pub(super) fn new(logs: &ForkedLogs, member_count: usize) -> Self {
         let (in_flight, recorded_votes, votes, statements, arrived) = Default::default();
-        Self { logs: logs.clone(), in_flight, recorded_votes, votes, statements, arrived }
+        Self { logs: logs.clone(), member_count, in_flight, recorded_votes, votes, statements, arrived }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -88,6 +89,12 @@ impl SimulatedNetwork {
         }
     }
 
+    pub(super) fn record_direct_vote(&mut self, author: usize, vote: &Cose<Vote>, leaf: Leaf) {
+        if self.recorded_votes.insert(Digest::of(vote.bytes())) {
+            self.votes.push((author, ReceivedVote { vote: vote.clone(), leaves: Vec::new() }, vec![leaf]));
+        }
+    }
+
     pub(super) fn send(&mut self, from: usize, to: usize, message: &InFlightMessage) {
         if let Content::Vote(received) = &message.content {
             self.record(received);
@@ -96,7 +103,7 @@ impl SimulatedNetwork {
     }
 
     pub(super) fn send_all(&mut self, from: usize, message: &InFlightMessage) {
-        for to in (0..MEMBERS).filter(|to| *to != from) {
+        for to in (0..self.member_count).filter(|to| *to != from) {
             self.send(from, to, message);
         }
     }
@@ -136,8 +143,10 @@ impl SimulatedNetwork {
         let (mut roots, mut leaves, mut numbers) = (HashMap::new(), HashMap::new(), HashMap::new());
         for (author, received, voted) in self.votes.iter().filter(|(author, ..)| is_honest(*author)) {
             let vote = received.vote.payload();
-            let sequence = numbers.entry((author, vote.number)).or_insert(vote.sequence);
-            assert_eq!(*sequence, vote.sequence, "an honest member used a number twice");
+            // All direct votes have sequence 0.
+            let subject = (vote.sequence, (vote.sequence == 0).then_some(vote.ballot));
+            let first_subject = numbers.entry((author, vote.number)).or_insert(subject);
+            assert_eq!(*first_subject, subject, "an honest member used a number twice");
             let root = roots.entry((author, vote.log_size)).or_insert(vote.log_root);
             assert_eq!(*root, vote.log_root, "an honest member signed two logs of one size");
             for leaf in voted {
@@ -192,7 +201,7 @@ impl HonestMember {
         let now = ClockReading { instant: start, clock: after(0) };
         let mut engine =
             SigningEngine::new(rebuilder.clone(), SigningState::Open, MAX_INCOMPLETE_TALLIES, now);
-        for other in (0..MEMBERS as u16).filter(|other| usize::from(*other) != index) {
+        for other in (0..world.identities.len() as u16).filter(|other| usize::from(*other) != index) {
             engine.on_rollback_reply(other, None).unwrap();
         }
         let (world, old_disk, vote_requests) = (Arc::clone(world), Disk::default(), Vec::new());
@@ -260,7 +269,7 @@ impl HonestMember {
     }
 
     /// Syncs each write and then sends its messages, as the server does. Returns `false` if the member crashes.
-    fn sync(&mut self, network: &mut SimulatedNetwork) -> bool {
+    pub(super) fn sync(&mut self, network: &mut SimulatedNetwork) -> bool {
         while let Some(write) = self.engine.take_write() {
             let skew = self.world.view.parameters().skew;
             let log = self.storage.log();

@@ -10,7 +10,7 @@
 //! 4. no two signatures of an honest member contradict each other, as far as anybody has both;
 //! 5. without a fork, every exchange in the log eventually has its token.
 //!
-//! [`epochs`] chains such runs through reconfigurations.
+//! [`direct`] adds direct rounds, and [`epochs`] chains such runs through reconfigurations.
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -18,6 +18,7 @@
 //! | `FAIRPOST_SIMULATION_SEED` | the first seed; default 1. A failure prints the seed of its run |
 
 mod adversary;
+mod direct;
 pub(crate) mod disabled_rules;
 mod disk;
 mod epochs;
@@ -28,19 +29,21 @@ mod mutation_tests;
 mod scenarios;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
+use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::vote::QuorumCertificate;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
+use self::direct::DirectState;
 use self::disabled_rules::DisabledSafetyRule;
 use self::logs::ForkedLogs;
 use self::members::{HonestMember, InFlightMessage, SimulatedNetwork};
@@ -51,7 +54,7 @@ use crate::signing::vote_tally::VoteBitmap;
 use crate::testing::{LIFETIME, LedgerMessages, World, after};
 
 const MEMBERS: usize = 4;
-/// The member that lies, where one does.
+/// The member that lies, where one does. Among seven, the next one does too.
 const LIAR: usize = 3;
 /// The number of exchanges in a run in which faults hit each of them.
 const FEW_EXCHANGES: u8 = 4;
@@ -80,7 +83,11 @@ struct Stage {
 
 impl Stage {
     fn new(count: u8) -> Self {
-        let world = Arc::new(World::new());
+        Self::of(World::new(), count)
+    }
+
+    fn of(world: World, count: u8) -> Self {
+        let world = Arc::new(world);
         let all = (1..=count).flat_map(|number| Verdict::ALL.map(|verdict| (number, verdict)));
         let commands = all.map(|(number, verdict)| ((number, verdict), world.command(number, verdict)));
         let exchanges = (1..=count).map(|number| world.exchange(number));
@@ -101,6 +108,7 @@ struct Run<'s> {
     shares: BTreeMap<(ExchangeId, Verdict), BTreeSet<usize>>,
     /// What the liar attaches to its next statement.
     planted: (Option<QuorumCertificate>, Vec<ClientCommand>),
+    direct: DirectState,
 }
 
 impl<'s> Run<'s> {
@@ -108,7 +116,8 @@ impl<'s> Run<'s> {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let logs = ForkedLogs::new(Arc::clone(&stage.world));
         let (start, skew) = (Instant::now(), stage.world.view.parameters().skew.millis() as i64);
-        let members = (0..MEMBERS).map(|index| {
+        let member_count = stage.world.identities.len();
+        let members = (0..member_count).map(|index| {
             // One clock may be wrong by more than it should.
             let max_offset = if index == 2 { 2 * skew } else { skew / 3 };
             let offset = random.gen_range(-max_offset..=max_offset);
@@ -116,7 +125,7 @@ impl<'s> Run<'s> {
             HonestMember::new(&stage.world, &logs, index, log, offset, start, faults.mutant)
         });
         let members = members.collect();
-        let (network, shares) = (SimulatedNetwork::new(&logs), BTreeMap::new());
+        let (network, shares) = (SimulatedNetwork::new(&logs, member_count), BTreeMap::new());
         Self {
             stage,
             faults,
@@ -127,11 +136,24 @@ impl<'s> Run<'s> {
             clock: 10_000,
             shares,
             planted: Default::default(),
+            direct: DirectState::default(),
         }
     }
 
     fn is_byzantine(&self, member: usize) -> bool {
-        self.faults.liar && member == LIAR
+        self.liars().contains(&member)
+    }
+
+    fn liars(&self) -> Range<usize> {
+        LIAR..LIAR + if self.faults.liar { self.stage.world.view.quorum().f() } else { 0 }
+    }
+
+    fn honest(&self) -> Vec<usize> {
+        (0..self.members.len()).filter(|member| !self.is_byzantine(*member)).collect()
+    }
+
+    fn skew(&self) -> Span {
+        self.stage.world.view.parameters().skew
     }
 
     /// Plays this many random events.
@@ -171,7 +193,11 @@ impl<'s> Run<'s> {
     }
 
     fn append(&mut self, only: Option<usize>, commands: &[Command]) {
-        for log in (0..=usize::from(self.faults.fork)).filter(|log| only.is_none_or(|only| only == *log)) {
+        let logs = match only {
+            Some(log) if self.faults.fork => log..=log,
+            _ => only.unwrap_or(0)..=usize::from(self.faults.fork),
+        };
+        for log in logs {
             self.logs.append(log, self.time(), commands);
         }
     }
@@ -233,6 +259,10 @@ impl<'s> Run<'s> {
         }
         let clock = self.clock;
         let Some(verdict) = self.members[member].share(clock, exchange, &mut self.network) else { return };
+        self.record_share(member, exchange, verdict);
+    }
+
+    fn record_share(&mut self, member: usize, exchange: &ExchangeId, verdict: Verdict) {
         let is_certified = self.certified(exchange).iter().any(|leaf| leaf.verdict == verdict);
         assert!(is_certified, "a share for {verdict} without a certificate");
         self.shares.entry((*exchange, verdict)).or_default().insert(member);
@@ -329,6 +359,7 @@ impl<'s> Run<'s> {
             self.network.forget(member, last_known_number.max(self.members[member].number_before()));
         }
         self.members[member].restart(self.clock, roll_back, &mut self.network);
+        self.restart_drivers(member);
         // The member signs nothing before its rollback check.
         if self.random.gen_bool(0.5) {
             self.answer_rollback_check(member);
@@ -340,7 +371,7 @@ impl<'s> Run<'s> {
         if !self.members[member].is_waiting() {
             return;
         }
-        for other in (0..MEMBERS).filter(|other| *other != member) {
+        for other in (0..self.members.len()).filter(|other| *other != member) {
             let newest = if self.is_byzantine(other) {
                 self.any_signature(member)
             } else {
@@ -353,6 +384,7 @@ impl<'s> Run<'s> {
 
     fn change_log(&mut self, member: usize) {
         self.members[member].change_log(self.clock, &mut self.network);
+        self.restart_drivers(member);
         self.answer_rollback_check(member);
     }
 
@@ -364,7 +396,7 @@ impl<'s> Run<'s> {
             let clock = self.clock;
             let vote_requests = self.members[member].run_maintenance(clock, &mut self.network);
             for sequence in vote_requests {
-                for other in (0..MEMBERS).filter(|other| *other != member) {
+                for other in (0..self.members.len()).filter(|other| *other != member) {
                     if !self.is_byzantine(other) {
                         self.members[other].answer(clock, member, sequence, &mut self.network);
                     }

@@ -55,7 +55,7 @@ impl Run<'_> {
     }
 }
 
-fn with_steady_clocks(stage: &Stage, mutant: Option<DisabledSafetyRule>) -> Run<'_> {
+pub(super) fn with_steady_clocks(stage: &Stage, mutant: Option<DisabledSafetyRule>) -> Run<'_> {
     let mut run = Run::new(stage, Faults { liar: true, fork: false, mutant }, 1);
     run.members.iter_mut().for_each(|member| member.offset = 0);
     run

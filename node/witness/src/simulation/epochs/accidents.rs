@@ -3,7 +3,6 @@
 
 use std::time::Instant;
 
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Verdict;
 use rand::Rng as _;
 
@@ -19,10 +18,10 @@ use crate::simulation::{Faults, LIAR, Run, first_seed, run_duration};
 use crate::testing::after;
 
 impl Cluster<'_> {
-    fn play_accidents(&mut self) {
+    pub(super) fn play_accidents(&mut self) {
         let fork = self.random.gen_bool(0.3);
         self.start_epoch(fork, Vec::new());
-        if self.plan[1].trust.view().level() < FeatureLevel::FOURTH {
+        if !self.has_closings() {
             return self.play_claims();
         }
         for _ in 0..2 {

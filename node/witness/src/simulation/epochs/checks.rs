@@ -208,6 +208,9 @@ impl Cluster<'_> {
         open.iter().for_each(|mail| self.check_denials(epoch, mail));
         let records = HONEST.map(|member| self.history((epoch, member)).all()).concat();
         HONEST.into_iter().for_each(|member| self.offer((epoch, member), &records));
+        if self.has_direct_rounds {
+            return self.finish_directly(open);
+        }
         self.clock += (LIFETIME + 200) * 1000;
         self.heal(epoch);
         for _ in 0..24 {
@@ -269,6 +272,9 @@ impl Cluster<'_> {
                 let voted = storage.voted_round(&mail.id).unwrap().map(VotingRound::get);
                 text +=
                     &format!("\n  log {log:?}, voted {voted:?}, inherited {inherited:?}, record {record:?}");
+            }
+            if self.has_direct_rounds {
+                text += &run.describe_rounds(&mail.id);
             }
         }
         text

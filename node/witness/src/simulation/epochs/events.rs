@@ -13,6 +13,7 @@ use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::quorums::RevocationConfirmations;
 use crate::signing::engine::Storage as _;
 use crate::simulation::LIAR;
+use crate::simulation::direct::Milestone;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::testing::LIFETIME;
 
@@ -103,6 +104,9 @@ impl Cluster<'_> {
             let seat = (epoch, self.random.gen_range(0..LIAR));
             let mail = if self.random.gen_bool(0.85) { self.focus } else { self.any_mail() };
             self.apply_event(event, seat, mail);
+            if self.has_direct_rounds && self.random.gen_bool(0.3) {
+                self.apply_direct_event(seat, mail);
+            }
         }
     }
 
@@ -183,6 +187,7 @@ impl Cluster<'_> {
             Event::Erase => {
                 self.runs.iter().for_each(|run| run.logs.erase(self.now()));
                 self.history(seat).erase(self.now());
+                self.run(epoch).erase_direct_evidence(member);
             }
             Event::Forward => self.forward(epoch, mail, verdict),
             Event::Upgrade => self.upgrade(seat),
@@ -211,6 +216,10 @@ impl Cluster<'_> {
         let (command, pair) = (self.sign(epoch, mail, verdict), [member, (member + 1) % LIAR]);
         for member in pair {
             self.import((epoch, member), mail, queried_members, false);
+        }
+        if self.has_direct_rounds && self.random.gen_bool(0.6) {
+            let milestone = if self.random.gen_bool(0.7) { Milestone::Token } else { Milestone::Certificate };
+            return self.rush_directly((epoch, member), mail, &command, milestone);
         }
         let run = self.run(epoch);
         if run.logs.last_round(run.members[member].storage.log(), &mail.id).is_none() {

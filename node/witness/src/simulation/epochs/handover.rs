@@ -376,6 +376,9 @@ impl Cluster<'_> {
             let is_own = storage.held(&mail.id).unwrap().is_some()
                 || storage.voted_round(&mail.id).unwrap().is_some()
                 || !self.member(lister).evidence(&mail.id).is_empty();
+            let is_own = is_own
+                && (self.mutant != Some(DisabledSafetyRule::DirectIndex)
+                    || storage.standing(&mail.id).unwrap().is_some());
             let is_listed = self.history(lister).has(&mail.id)
                 || storage.inherited(&mail.id).unwrap().is_some()
                 || is_own && !is_relayed;

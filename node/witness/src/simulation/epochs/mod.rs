@@ -3,10 +3,12 @@
 //! A seed has two acts. In each, the cluster is reconfigured twice amid [`events`], and then led honestly. [`checks`]
 //! asserts that no mail gets two verdicts, that every token leaves a proof, that a revoked key decides nothing, and
 //! that every mail ends. Some seeds have a [`disaster`], and some stay at the lower [`levels`]. Runs with
-//! [`accidents`] also cancel changes, and let all clocks jump.
+//! [`accidents`] also cancel changes, and let all clocks jump. Both kinds also run with [`direct`] rounds.
 
 mod accidents;
 mod checks;
+mod direct;
+mod direct_scenarios;
 mod disaster;
 mod events;
 mod fixture;
@@ -53,6 +55,7 @@ struct Cluster<'f> {
     fixture: &'f Fixture,
     plan: &'f [PlannedEpoch],
     mutant: Option<DisabledSafetyRule>,
+    has_direct_rounds: bool,
     random: ChaCha8Rng,
     weights: Vec<(Event, u32)>,
     /// The mail that most events concern.
@@ -98,6 +101,7 @@ impl<'f> Cluster<'f> {
             fixture,
             plan: fixture.plan(seed),
             mutant,
+            has_direct_rounds: false,
             random: ChaCha8Rng::seed_from_u64(seed),
             weights: Vec::new(),
             focus: &fixture.mails[0],
@@ -126,7 +130,7 @@ impl<'f> Cluster<'f> {
     fn play_acts(&mut self) {
         let fork = self.random.gen_bool(0.3);
         self.start_epoch(fork, Vec::new());
-        if self.plan[1].trust.view().level() < FeatureLevel::FOURTH {
+        if !self.has_closings() {
             return self.play_claims();
         }
         for (act, begins) in (1..).zip(ACT_STARTS) {
@@ -161,6 +165,10 @@ impl<'f> Cluster<'f> {
             self.phase(60);
             self.settle(&self.fixture.mails[..act * CREATION_TIMES.len()]);
         }
+    }
+
+    fn has_closings(&self) -> bool {
+        self.plan[1].trust.view().level() >= FeatureLevel::FOURTH
     }
 
     fn phase(&mut self, events: usize) {

@@ -1,0 +1,378 @@
+//! Scripted direct rounds within one epoch. A test that should panic disables the rule of the test before it.
+
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
+use fairpost_proto::voting_round::RoundChangeStatement;
+
+use super::{BOUND_MILLIS, Milestone, request};
+use crate::direct::rules::{self, first_round};
+use crate::direct::{Driver, DriverOutcome, VerifiedCall};
+use crate::epoch::tenure::EpochEndTime;
+use crate::messages::advance::{AdvanceRequest, MemberStatus};
+use crate::records::forwarded::ForwardedVerdict;
+use crate::records::{self, TokenVerifier};
+use crate::signing::engine::Storage as _;
+use crate::signing::persistent_state::SigningState;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
+use crate::simulation::scenarios::with_steady_clocks;
+use crate::simulation::{FEW_EXCHANGES, LIAR, Run, Stage};
+use crate::testing::LIFETIME;
+
+impl Run<'_> {
+    /// A request about the first mail, with its evidence for `verdict`.
+    pub(super) fn first_request(&self, verdict: Verdict) -> AdvanceRequest {
+        request(self.stage.exchanges[0], vec![self.stage.commands[&(1, verdict)].clone()])
+    }
+
+    pub(super) fn rush_first(&mut self, verdict: Verdict, milestone: Milestone) -> ExchangeId {
+        let (stage, first) = (self.stage, self.stage.exchanges[0]);
+        self.rush_directly(&[0, 1], first, &stage.commands[&(1, verdict)], milestone);
+        first
+    }
+
+    /// The coordinator of the first round, and a request that makes it vote. Any quorum has signed the opening.
+    pub(super) fn first_opening(&self, verdicts: &[Verdict]) -> (usize, AdvanceRequest) {
+        let (world, mut request) = (&self.stage.world, self.first_request(Verdict::Expired));
+        let statements = [0, 1, LIAR]
+            .map(|member| world.statement(member, (1, first_round().get()), self.time(), |it| it.number = 0));
+        request.progress.opening = Some(world.opening(1, &statements, verdicts));
+        (rules::coordinator(&request.exchange, first_round(), 4).into(), request)
+    }
+
+    /// Runs a driver whose calls take no time, and which the Byzantine member does not answer.
+    fn poll(&mut self, driver: &mut Driver) {
+        let (rebuilder, now) = (self.members[0].rebuilder.clone(), self.members[0].now(self.clock));
+        for _ in 0..10 {
+            for (member, request) in driver.calls(&rebuilder, now).unwrap() {
+                if self.is_byzantine(member.into()) {
+                    driver.on_failure(member, now.instant);
+                } else {
+                    let reply = self.call(0, member.into(), &request).unwrap().unwrap();
+                    driver.on_reply(&rebuilder, member, reply, now).unwrap();
+                }
+            }
+        }
+    }
+
+    fn driver_for(&self, verdict: Verdict) -> Driver {
+        let member = &self.members[0];
+        let mut driver =
+            Driver::new(&member.rebuilder.member, self.stage.exchanges[0], member.now(self.clock).instant);
+        driver.add_request(self.stage.commands[&(1, verdict)].clone());
+        driver
+    }
+}
+
+#[test]
+fn the_verifier_accepts_a_direct_proof() {
+    let stage = Stage::new(1);
+    for verdict in Verdict::ALL {
+        let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
+        run.clock += if verdict == Verdict::Expired { 2 * LIFETIME * 1000 } else { 0 };
+        run.admit(0, first, stage.commands[&(1, verdict)].clone());
+        run.play_direct(14_900);
+        assert!(!run.members[0].rebuilder.has_left_log(&first).unwrap(), "the log has 15 s");
+        run.play_direct(3_000);
+        let record = run.members[2].rebuilder.settled_record(&first).unwrap().unwrap();
+        let evidence = record.evidence.unwrap_or_default();
+        let answer = ForwardedVerdict { verdict, evidence: &evidence, token: &record.token };
+        let (trust, nro) = (stage.world.trust(), stage.world.nro(1));
+        assert!(answer.is_proved(&trust, &nro.payload().terms, nro.bytes(), &record.certificate.unwrap()));
+    }
+}
+
+#[test]
+fn an_outage_leaves_no_promise() {
+    let stage = Stage::new(1);
+    let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
+    run.members[2].engine.lock().unwrap();
+    run.admit(0, first, stage.commands[&(1, Verdict::Withdrawn)].clone());
+    run.play_direct(60_000);
+    run.members[2].engine.unlocked();
+    run.play_direct(9_900);
+    assert!(run.members.iter().all(|member| member.storage.all_promised().unwrap().is_empty()));
+    run.play_direct(5_000);
+    assert_eq!(run.check_proofs(&first), Verdict::Withdrawn);
+}
+
+#[test]
+fn a_clock_alarm_withholds_the_statement() {
+    let stage = Stage::new(1);
+    let mut run = with_steady_clocks(&stage, None);
+    let mut request = run.first_request(Verdict::Withdrawn);
+    request.progress.statements = [1, LIAR]
+        .map(|member| stage.world.statement(member, (1, first_round().get()), run.time(), |_| {}))
+        .into();
+    let call = VerifiedCall::new(&stage.world.view, 1, request, run.time()).unwrap();
+    let (now, engine) = (run.members[0].now(run.clock), &mut run.members[0].engine);
+    engine.at(now);
+    for has_clock_alarm in [true, false] {
+        let batch = engine.advance(vec![call.clone(), call.clone()], has_clock_alarm).unwrap();
+        assert_eq!(batch.writes().count(), usize::from(!has_clock_alarm));
+        assert!(
+            engine.advance(Vec::new(), false).is_err() && engine.vote(1, 1).is_err(),
+            "a write is outstanding"
+        );
+        let replies = engine.direct_synced(batch);
+        assert!(replies[0].as_ref().unwrap().reply.progress.statements.is_empty(), "nothing was written");
+        assert!(replies[1].is_err(), "a batch has one step for each mail");
+    }
+}
+
+#[test]
+fn members_finish_what_a_liar_has_begun() {
+    let stage = Stage::new(1);
+    for milestone in [Milestone::Statements, Milestone::Certificate, Milestone::Token] {
+        let mut run = with_steady_clocks(&stage, None);
+        run.direct.has_own_drivers = true;
+        let first = run.rush_first(Verdict::Refused, milestone);
+        if milestone == Milestone::Token {
+            [0, 1].into_iter().for_each(|member| run.show_token(first, Verdict::Refused, member));
+        }
+        run.play_direct(BOUND_MILLIS);
+        assert_eq!(run.check_proofs(&first), Verdict::Refused);
+    }
+}
+
+#[test]
+fn a_receipt_is_too_late_only_by_a_quorum() {
+    let stage = Stage::new(1);
+    for (late_members, is_too_late) in [(1, false), (2, true)] {
+        let mut run = with_steady_clocks(&stage, None);
+        run.clock = LIFETIME * 1000 - 1_000;
+        run.members[1..=late_members].iter_mut().for_each(|member| member.offset = 2_000);
+        let mut driver = run.driver_for(Verdict::Released);
+        assert!(!driver.is_receipt_too_late());
+        run.poll(&mut driver);
+        assert_eq!((driver.is_receipt_too_late(), driver.has_begun()), (is_too_late, false));
+    }
+}
+
+#[test]
+fn an_erased_direct_verdict_stays_settled() {
+    let stage = Stage::new(1);
+    let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
+    run.admit(0, first, stage.commands[&(1, Verdict::Released)].clone());
+    run.play_direct(20_000);
+    run.clock += stage.world.view.parameters().retention.millis();
+    (0..LIAR).for_each(|member| run.erase_direct_evidence(member));
+    let mut driver = run.driver_for(Verdict::Withdrawn);
+    run.poll(&mut driver);
+    assert!(matches!(driver.outcome(), Some(DriverOutcome::Erased(Verdict::Released, _))));
+    let rebuilder = &run.members[1].rebuilder;
+    assert_eq!(rebuilder.evidence(&first).unwrap(), [], "no call brings evidence back");
+    let record = rebuilder.settled_record(&first).unwrap().unwrap();
+    records::verify(&stage.world.view, &[record.to_bytes()], &TokenVerifier::default(), run.time()).unwrap();
+}
+
+#[test]
+fn early_statements_expire_no_mail() {
+    let stage = Stage::new(1);
+    let mut run = with_steady_clocks(&stage, None);
+    let (coordinator, request) = run.first_opening(&[]);
+    run.clock += 2 * LIFETIME * 1000;
+    assert!(run.call(LIAR, coordinator, &request).is_err());
+}
+
+#[test]
+fn a_direct_promise_ends_the_rounds_of_the_log() {
+    let stage = Stage::new(1);
+    let mut run = with_steady_clocks(&stage, None);
+    run.append(None, &[stage.commands[&(1, Verdict::Refused)].clone().into()]);
+    run.members[0].work(run.clock, usize::MAX, None, &mut run.network);
+    let first = run.rush_first(Verdict::Withdrawn, Milestone::Statements);
+    for round in [VotingRound::new(2), first_round().next()] {
+        assert!(
+            run.members[0]
+                .give_statement(run.clock, &first, round.unwrap(), None, &mut run.network)
+                .is_none()
+        );
+    }
+    run.members[1].work(run.clock, usize::MAX, None, &mut run.network);
+    assert_eq!(run.members[1].storage.voted_round(&first).unwrap(), None);
+    run.restart(0);
+    run.run_maintenance(0);
+    assert!(!run.members[0].engine.is_any_contested(), "the member expects no round from the log");
+}
+
+/// The coordinator has chosen its vote when `interruption` happens. Returns that one's result, and whether it signs.
+fn interrupt_a_vote(
+    mutant: Option<DisabledSafetyRule>,
+    interruption: fn(&Run<'_>, usize) -> bool,
+) -> (bool, bool) {
+    let stage = Stage::new(1);
+    let mut run = with_steady_clocks(&stage, mutant);
+    let (coordinator, request) = run.first_opening(&[Verdict::Withdrawn]);
+    let batch = run.begin_step(LIAR, coordinator, &request).unwrap();
+    assert!(batch.writes().any(|write| write.vote.is_some()));
+    let result = interruption(&run, coordinator);
+    (result, !run.finish_step(coordinator, request.exchange, batch).progress.votes.is_empty())
+}
+
+fn sign_a_start_before_the_sync(mutant: Option<DisabledSafetyRule>) {
+    let (has_signed_start, has_voted) = interrupt_a_vote(mutant, |run, member| {
+        let member = &run.members[member];
+        member.storage.tenure().end(EpochEndTime { with: Timestamp::EPOCH, is_agreed: false });
+        !member.rebuilder.has_any_since(Timestamp::EPOCH, run.skew()).unwrap()
+    });
+    assert!(has_signed_start && !has_voted, "a vote on a mail of the next epoch");
+}
+
+#[test]
+fn a_start_withholds_an_unsynced_direct_vote() {
+    sign_a_start_before_the_sync(None);
+}
+
+#[test]
+#[should_panic(expected = "a vote on a mail of the next epoch")]
+fn one_check_of_the_bounds_would_miss_a_start() {
+    sign_a_start_before_the_sync(Some(DisabledSafetyRule::BoundsAfterSync));
+}
+
+fn freeze_before_the_sync(mutant: Option<DisabledSafetyRule>) {
+    let (has_frozen, has_voted) = interrupt_a_vote(mutant, |run, member| {
+        run.members[member].storage.tenure().end(EpochEndTime { with: Timestamp::MAX, is_agreed: true });
+        run.members[member].engine.freeze()
+    });
+    assert!(has_voted && !has_frozen, "a vote that a closing can lack");
+}
+
+#[test]
+fn a_freeze_waits_for_a_direct_vote() {
+    freeze_before_the_sync(None);
+}
+
+#[test]
+#[should_panic(expected = "a vote that a closing can lack")]
+fn an_early_freeze_would_miss_a_direct_vote() {
+    freeze_before_the_sync(Some(DisabledSafetyRule::DirectFreeze));
+}
+
+/// A member gives a direct statement, a driver shows that to the others, and the member's disk is rolled back.
+fn roll_back_a_direct_statement(mutant: Option<DisabledSafetyRule>) {
+    let stage = Stage::new(1);
+    let mut run = with_steady_clocks(&stage, mutant);
+    run.rush_first(Verdict::Withdrawn, Milestone::Statements);
+    let mut driver = run.driver_for(Verdict::Withdrawn);
+    run.poll(&mut driver);
+    run.members[1].restart(run.clock, true, &mut run.network);
+    run.answer_rollback_check(1);
+    assert!(
+        matches!(run.members[1].engine.state(), SigningState::RolledBack { .. }),
+        "a rollback goes unnoticed"
+    );
+    let reply = run.call(0, 1, &run.first_request(Verdict::Withdrawn)).unwrap().unwrap();
+    assert!(reply.status == MemberStatus::NotReady && reply.progress.statements.is_empty());
+}
+
+#[test]
+fn a_direct_signature_reveals_a_rollback() {
+    roll_back_a_direct_statement(None);
+}
+
+#[test]
+#[should_panic(expected = "a rollback goes unnoticed")]
+fn unnoted_direct_signatures_would_hide_a_rollback() {
+    roll_back_a_direct_statement(Some(DisabledSafetyRule::DirectSignatures));
+}
+
+fn vote_on_all_mails(mutant: Option<DisabledSafetyRule>) {
+    let stage = Stage::new(FEW_EXCHANGES);
+    let mut run = with_steady_clocks(&stage, mutant);
+    for (number, exchange) in (1..).zip(&stage.exchanges) {
+        run.rush_directly(
+            &[0, 1],
+            *exchange,
+            &stage.commands[&(number, Verdict::Refused)],
+            Milestone::Certificate,
+        );
+    }
+    run.check();
+}
+
+#[test]
+fn direct_votes_share_the_signature_counter() {
+    vote_on_all_mails(None);
+}
+
+#[test]
+#[should_panic(expected = "used a number twice")]
+fn an_unstored_counter_would_repeat_a_number() {
+    vote_on_all_mails(Some(DisabledSafetyRule::DirectCounter));
+}
+
+/// A member that has promised nothing gets a direct certificate, and is then asked for a statement for the log.
+fn state_below_a_certificate(mutant: Option<DisabledSafetyRule>) {
+    let stage = Stage::new(1);
+    let mut run = with_steady_clocks(&stage, mutant);
+    run.append(None, &[stage.commands[&(1, Verdict::Refused)].clone().into()]);
+    run.members[2].work(run.clock, usize::MAX, None, &mut run.network);
+    let first = run.rush_first(Verdict::Withdrawn, Milestone::Certificate);
+    let certificate = run.hidden_certificates(first).remove(0);
+    run.show_certificate(&certificate, &[2]);
+    let statement = run.members[2].give_statement(
+        run.clock,
+        &first,
+        VotingRound::new(2).unwrap(),
+        None,
+        &mut run.network,
+    );
+    let is_valid =
+        statement.is_none_or(|statement| Signed::<RoundChangeStatement>::parse(statement.bytes()).is_ok());
+    assert!(is_valid, "an honest statement is malformed");
+}
+
+#[test]
+fn no_statement_is_below_its_certificate() {
+    state_below_a_certificate(None);
+}
+
+#[test]
+#[should_panic(expected = "an honest statement is malformed")]
+fn a_statement_below_its_certificate_would_be_malformed() {
+    state_below_a_certificate(Some(DisabledSafetyRule::ReportableCertificate));
+}
+
+#[test]
+fn a_forged_part_invalidates_the_call() {
+    let stage = Stage::new(2);
+    let (run, world) = (with_steady_clocks(&stage, None), &stage.world);
+    let statement = |member, mail, round| world.statement(member, (mail, round), run.time(), |_| {});
+    let (round, leaf) = (first_round().get(), world.leaf(first_round().get(), Verdict::Refused, run.time()));
+    let mut valid = run.first_request(Verdict::Refused);
+    valid.progress.statements = vec![statement(1, 1, round)];
+    valid.progress.certificate = Some(world.certificate(leaf, &[0, 1, 2]));
+    valid.progress.acknowledgements = vec![world.acknowledgement(1, &leaf, |_| {})];
+    let verify = |request| VerifiedCall::new(&world.view, 3, request, run.time());
+    assert!(verify(valid.clone()).is_ok());
+    let forgeries: [&dyn Fn(&mut AdvanceRequest); 10] = [
+        &|it| it.progress.statements.push(statement(1, 1, round + 1)),
+        &|it| it.progress.statements.push(statement(2, 2, round)),
+        &|it| it.progress.statements.push(statement(2, 1, 2)),
+        &|it| it.progress.certificate = Some(world.certificate(leaf, &[0, 1])),
+        &|it| it.progress.evidence.clear(),
+        &|it| it.progress.acknowledgements.push(world.acknowledgement(1, &leaf, |ack| ack.number = 2)),
+        &|it| it.progress.acknowledgements.push(world.acknowledgement(2, &leaf, |ack| ack.leaf = leaf.nro)),
+        &|it| {
+            it.progress.votes.push(Signed::sign(
+                rules::vote(&world.view, leaf.hash(), 1),
+                world.key(0),
+                &world.identities[3],
+            ))
+        },
+        &|it| {
+            it.progress.token =
+                Some((Verdict::Released, world.token(&leaf.exchange, Verdict::Refused).to_bytes()))
+        },
+        &|it| {
+            it.progress.opening =
+                Some(world.opening(1, &[0, 1, 2].map(|member| statement(member, 1, 2)), &[Verdict::Refused]))
+        },
+    ];
+    for (index, forge) in forgeries.into_iter().enumerate() {
+        let mut request = valid.clone();
+        forge(&mut request);
+        assert!(verify(request).is_err(), "forgery {index} is rejected");
+    }
+}
