@@ -174,7 +174,8 @@ impl Run<'_> {
             16 | 17 => {
                 let mut members: Vec<usize> = (0..self.members.len()).collect();
                 members.shuffle(&mut self.random);
-                self.open(number, storage.log(), &members[self.random.gen_range(0..2)..], 0.0);
+                members.truncate(members.len() - self.random.gen_range(0..2));
+                self.open(number, storage.log(), &members, 0.0);
             }
             18 => self.ask_for_promise(member, &exchange),
             _ if may_truncate => {

@@ -117,12 +117,13 @@ impl<'f> Cluster<'f> {
         late_mails
     }
 
-    /// Sends these requests to the newest epoch, and attacks two of them. Returns the mails that miss the bound.
+    /// Sends these requests to the newest epoch, where a random run attacks two. Returns the mails that miss the bound.
     pub(super) fn request_directly<'m>(&mut self, requests: &[(&'m Mail, Verdict)]) -> Vec<&'m Mail> {
         let (epoch, start) = (self.newest(), self.clock);
         self.run(epoch).stop_drivers();
-        let victims: Vec<_> = requests.choose_multiple(&mut self.random, 2).collect();
-        for (mail, _) in victims.into_iter().filter(|_| self.mutant.is_none()) {
+        let victim_count = if self.has_direct_rounds { 2 } else { 0 };
+        let victims: Vec<_> = requests.choose_multiple(&mut self.random, victim_count).collect();
+        for (mail, _) in victims {
             let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
             let evidence = vec![self.sign(epoch, mail, verdict)];
             self.runs[epoch].choose_tactics(mail.id, evidence);
