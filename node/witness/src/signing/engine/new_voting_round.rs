@@ -7,6 +7,7 @@ use std::time::Duration;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Span};
 use fairpost_proto::log_entry::NewRoundJustification;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
@@ -48,13 +49,20 @@ impl<F: Storage> SigningEngine<F> {
         let pending =
             self.tallies.iter().flat_map(|(sequence, tally)| tally.pending().map(|leaf| (*sequence, *leaf)));
         for (sequence, leaf) in pending.take(MAX_CHECKED_EXCHANGES).collect::<Vec<_>>() {
-            if self.stored_state.is_of_earlier_epoch(&leaf.exchange)?
-                || self.stored_state.has_left_log(&leaf.exchange)?
-            {
+            if self.stored_state.is_of_earlier_epoch(&leaf.exchange)? || self.needs_no_log(&leaf.exchange)? {
                 self.supersede(sequence, &leaf);
             }
         }
         Ok(())
+    }
+
+    /// Whether the exchange has left the log, or at level 5 a bundle settles it: a forked log may then never recover.
+    fn needs_no_log(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+        let (stored_state, storage) = (&self.stored_state, self.stored_state.storage());
+        Ok(stored_state.has_left_log(exchange)?
+            || storage.level(&stored_state.member.view) >= FeatureLevel::FIFTH
+                && storage.received_bundle(exchange)?.is_some()
+                && stored_state.settled_record(exchange)?.is_some())
     }
 
     /// Marks the earlier rounds as superseded for each exchange that gets a later round in this entry.
@@ -333,7 +341,7 @@ impl<F: Storage> SigningEngine<F> {
     /// Whether this member has promised a round of this exchange that is not in the log, and has no token for it. It
     /// gives no share until that round is opened, so opening it must not be left to the requesters.
     fn awaits_round(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
-        if self.stored_state.has_left_log(exchange)? {
+        if self.needs_no_log(exchange)? {
             return Ok(false);
         }
         // A rebuilt ledger lacks the exchange until it is applied again, so keep waiting.
