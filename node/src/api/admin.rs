@@ -198,10 +198,11 @@ impl Admin for AdminService {
         self.own
             .contact
             .witness
-            .keep_revocations(vec![(certificate, approved_revocation)])
+            .keep_revocations(vec![(certificate, approved_revocation.clone())])
             .await
             .map_err(error::internal)?;
-        self.own.hand_over.acknowledge_revocation(certificate).await;
+        let confirmations = self.own.hand_over.acknowledge_revocation(certificate);
+        revocation::spread_until_confirmed(&self.own.contact, approved_revocation, confirmations).await;
         Ok(Response::new(RevokeCertificateResponse {}))
     }
 

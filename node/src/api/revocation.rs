@@ -65,6 +65,20 @@ pub(super) async fn revoke(
     Ok(certificate)
 }
 
+/// Waits for a quorum's `confirmations` of a revocation that is in force here. A leader may have kept it from the others.
+pub(super) async fn spread_until_confirmed(
+    contact: &RequestCoordinator,
+    revocation_bytes: Vec<u8>,
+    confirmations: impl Future<Output = ()>,
+) {
+    let mut confirmations = Box::pin(confirmations);
+    while timeout(LOG_TIMEOUT, &mut confirmations).await.is_err() {
+        if contact.direct_rounds.is_enabled() {
+            Box::pin(contact.direct_rounds.spread_revocation(revocation_bytes.clone())).await;
+        }
+    }
+}
+
 /// Submits a revocation until the ledger has applied it.
 async fn order(contact: &RequestCoordinator, command: &Command, certificate: &Digest) -> Result<(), Status> {
     let ledger = &contact.ledger;

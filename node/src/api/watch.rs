@@ -267,8 +267,9 @@ async fn wait_for_verdict(
         contact.decide_either_way(request).await
     };
     tokio::select! {
+        biased;
         result = certified_verdict => result,
-        result = contact.direct_rounds.wait_for_proof(&verified_request.exchange) => result.map_err(error::internal),
+        result = contact.wait_for_direct_proof(&verified_request.exchange), if contact.direct_rounds.is_enabled() => result,
         result = expire_when_due(&contact, &verified_request, &window, source) => result,
         () = wait_for_handover(&contact, &verified_request) => {
             Err(error::unavailable("a reconfiguration has moved this mail to the cluster's new members: retry"))

@@ -79,8 +79,7 @@ impl<'a> Fallback<'a> {
 
     /// Waits for a proof from direct rounds: another member's, or that of this request's driver once that is due.
     async fn wait_for_proof(&mut self) -> Result<VerdictAndToken, Status> {
-        let (direct_rounds, exchange) =
-            (&self.coordinator.direct_rounds, &self.request.verified_request.exchange);
+        let (coordinator, exchange) = (self.coordinator, &self.request.verified_request.exchange);
         let start_delay = self.start_delay();
         let quiet_period = start_delay.min(LATE_TOKEN_THRESHOLD);
         sleep(quiet_period).await;
@@ -92,7 +91,7 @@ impl<'a> Fallback<'a> {
         };
         tokio::select! {
             biased;
-            proof = direct_rounds.wait_for_proof(exchange) => proof.map(count_verdict).map_err(error::internal),
+            proof = coordinator.wait_for_direct_proof(exchange) => proof,
             never = drive => never,
         }
     }
@@ -160,6 +159,14 @@ impl RequestCoordinator {
             }
             result => result,
         }
+    }
+
+    /// Waits until some member's driver settles the mail here.
+    pub(crate) async fn wait_for_direct_proof(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<VerdictAndToken, Status> {
+        self.direct_rounds.wait_for_proof(exchange).await.map(count_verdict).map_err(error::internal)
     }
 
     /// Whether a request for this mail goes straight to a driver, which has its own limits, and so needs no slot in the

@@ -42,7 +42,7 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_witness::messages::advance::{AdvanceRequest, MailProgress};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{sleep, sleep_until, timeout};
+use tokio::time::sleep_until;
 
 pub(crate) use self::drivers::{LogResult, Submission};
 pub(crate) use self::log_stall::Arrival;
@@ -62,11 +62,8 @@ use crate::store::VerifiedThresholdSignature;
 
 /// Interval between the background tasks' checks for work.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// For how long a revocation is offered to a member that does not answer, and how often.
-const REVOCATION_DELIVERY_PERIOD: Duration = Duration::from_secs(120);
-const REVOCATION_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How many revocations are offered again to one member at a time.
-const MAX_REVOCATION_RETRIES: usize = 16;
+/// How many revocations are sent to one member at a time.
+const MAX_REVOCATION_CALLS: usize = 128;
 
 pub(crate) struct Options {
     pub(crate) witness: SigningHandle,
@@ -85,7 +82,7 @@ struct Inner {
     /// Bounds the threads on which drivers verify replies.
     driver_threads: Semaphore,
     repair_slots: Arc<Semaphore>,
-    revocation_retries: Arc<ConcurrencyLimit<u16>>,
+    revocation_calls: Arc<ConcurrencyLimit<u16>>,
     log_stall: log_stall::LogStall,
 }
 
@@ -102,7 +99,7 @@ impl DirectRounds {
             running_drivers: Mutex::default(),
             driver_threads: Semaphore::new(crate::host::cores::count()),
             repair_slots: Arc::new(Semaphore::new(marked_mails::MAX_UNDECIDED_MAILS)),
-            revocation_retries: ConcurrencyLimit::new(MAX_REVOCATION_RETRIES, usize::MAX),
+            revocation_calls: ConcurrencyLimit::new(MAX_REVOCATION_CALLS, usize::MAX),
             log_stall: log_stall::LogStall::default(),
         }))
     }
@@ -163,8 +160,8 @@ impl DirectRounds {
         Ok(self.witness().ledger().token(exchange, leaf.verdict)?.map(|token| (record, token)))
     }
 
-    /// Sends a valid revocation to all members, which sync it. Returns whether this member has, while the others are
-    /// served in the background.
+    /// Sends a valid revocation to all members, which sync it. Returns whether this member has taken the call. The
+    /// others are called once, in the background.
     pub(crate) async fn spread_revocation(&self, revocation: Vec<u8>) -> bool {
         // The call is about no mail, and none has this ID.
         let (exchange, revocation) = (ExchangeId::new([0; 32]), Some(revocation));
@@ -172,17 +169,13 @@ impl DirectRounds {
         let request = AdvanceRequest { exchange, progress, is_quorum_ready: false };
         let own_index = self.witness().member().index;
         for member in self.member_indexes().filter(|member| *member != own_index) {
-            let (direct_rounds, request) = (self.clone(), request.clone());
-            let retry_permit = self.0.revocation_retries.take(member);
-            self.spawn(async move {
-                let delivery = async {
-                    while direct_rounds.call(member, request.clone()).await.is_err() && retry_permit.is_some()
-                    {
-                        sleep(REVOCATION_RETRY_DELAY).await;
-                    }
-                };
-                let _ = timeout(REVOCATION_DELIVERY_PERIOD, delivery).await;
-            });
+            // A silent member must not make these calls pile up.
+            if let Some(permit) = self.0.revocation_calls.take(member) {
+                let call = self.call(member, request.clone());
+                self.spawn(async move {
+                    let (_permit, _) = (permit, call.await);
+                });
+            }
         }
         self.call(own_index, request).await.is_ok()
     }
