@@ -77,6 +77,12 @@ impl PastEpochDownload<'_> {
         Ok(self.store.finish(epoch, self.source.completeness.max(stored_state.completeness))?)
     }
 
+    /// Fetches the source's records, and its log if that has forked from the stored one, whatever the counts say.
+    pub(super) async fn merge_fork(&self) -> Result<(), Error> {
+        self.fetch_log_after(self.store.state(self.view.epoch()).sequence).await?;
+        if self.offer.records > 0 { self.fetch_records().await } else { Ok(()) }
+    }
+
     fn has_all_offered(&self) -> bool {
         let stored_state = self.store.state(self.view.epoch());
         stored_state.verdicts >= self.offer.verdicts && stored_state.proofs >= self.offer.proofs

@@ -122,6 +122,24 @@ pub(super) fn sources(
     sources.into_iter().map(|(_, source)| source).collect()
 }
 
+/// Whether the offer may have verdicts that this member lacks, although it counts no more. After a fork, each honest
+/// member can lack other ones.
+pub(super) fn may_have_other_verdicts(
+    stored_state: &ArchivedEpochMetadata,
+    offer: &Holding,
+    offers: &[&Holding],
+    faults: usize,
+) -> bool {
+    let own_root = stored_state.log_root();
+    let has_own_log = |holding: &Holding| holding.log_root == own_root.as_bytes();
+    // Most members hold each mail that has a token, so a log that more than `faults` have leaves only records to fetch.
+    let is_own_log_agreed = offers.iter().filter(|other| has_own_log(other)).count() > faults;
+    stored_state.completeness != EpochImportStatus::Unfinished
+        && offer.state() == HoldingState::Archived
+        && offer.has_log
+        && (offer.records > 0 || !has_own_log(offer) && !is_own_log_agreed)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -148,6 +166,21 @@ mod tests {
         assert_eq!(found.iter().map(|source| source.offer_index).collect::<Vec<_>>(), [1, 2, 0]);
         let lone = found[2];
         assert!(!lone.may_append && !lone.may_replace && lone.completeness == EpochImportStatus::Unfinished);
+    }
+
+    #[test]
+    fn forked_copies_are_compared_despite_equal_counts() {
+        let mut own = ArchivedEpochMetadata::default();
+        own.completeness = EpochImportStatus::Complete;
+        let same =
+            Holding { log_root: own.log_root().as_bytes().to_vec(), ..offer(HoldingState::Archived, 0, 5) };
+        let (forked, with_records) =
+            (offer(HoldingState::Archived, 1, 5), Holding { records: 1, ..same.clone() });
+        let compared =
+            |offers: [&Holding; 3]| offers.map(|offer| may_have_other_verdicts(&own, offer, &offers, 1));
+        assert_eq!(compared([&same, &same, &forked]), [false; 3]);
+        assert_eq!(compared([&same, &forked, &forked]), [false, true, true]);
+        assert_eq!(compared([&same, &same, &with_records]), [false, false, true]);
     }
 
     #[test]

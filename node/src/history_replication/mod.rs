@@ -27,6 +27,7 @@
 //!
 //! - A member that has fewer verdicts fetches the log that more than `f` members have, and then individual verdicts
 //!   from other branches. It switches to another source if one sends invalid or incomplete data, or is slow.
+//! - After a fork, equal counts need not mean equal verdicts, so each differing copy is fetched once after a start.
 //! - A member answers requests about past epochs from its history, and forwards those that it cannot answer.
 
 mod archive_cleanup;

@@ -53,6 +53,8 @@ struct Candidate {
     peer: Peer,
     offer: Holding,
     source: DownloadSource,
+    /// Whether it counts no more, but may have other verdicts.
+    is_fork: bool,
     turn_length: Duration,
 }
 
@@ -60,6 +62,8 @@ struct FetchSchedule<'a> {
     archive_attempts: &'a ArchiveAttempts,
     backoff: Backoff<(u32, KeyId)>,
     turns: FetchTurns,
+    /// The forked copies that have been fetched since this server's start, by epoch and member.
+    merged_forks: BTreeSet<(u32, KeyId)>,
 }
 
 impl HistoryReplicator {
@@ -201,6 +205,7 @@ impl HistoryReplicator {
             archive_attempts,
             backoff: Backoff(BTreeMap::new()),
             turns: FetchTurns::default(),
+            merged_forks: BTreeSet::new(),
         };
         let (mut salvaged, mut repair_backoff) = (SalvagedExtents::new(), Backoff(BTreeMap::new()));
         while peer_updates.changed().await.is_ok() {
@@ -243,11 +248,23 @@ impl HistoryReplicator {
             {
                 continue;
             }
-            for source in fetch_plan::sources(
-                &trust,
-                &stored_state,
-                &Vec::from_iter(offers.iter().map(|(_, offer)| *offer)),
-            ) {
+            let holdings = Vec::from_iter(offers.iter().map(|(_, offer)| *offer));
+            let sources = fetch_plan::sources(&trust, &stored_state, &holdings);
+            let forks = offers.iter().enumerate().filter(|(offer_index, (peer, offer))| {
+                sources.iter().all(|source| source.offer_index != *offer_index)
+                    && !schedule.merged_forks.contains(&(epoch, peer.member.key_id()))
+                    && fetch_plan::may_have_other_verdicts(
+                        &stored_state,
+                        offer,
+                        &holdings,
+                        trust.view().quorum().f(),
+                    )
+            });
+            let forks = forks.map(|(offer_index, _)| {
+                let completeness = stored_state.completeness;
+                (DownloadSource { offer_index, completeness, may_append: false, may_replace: false }, true)
+            });
+            for (source, is_fork) in sources.iter().map(|source| (*source, false)).chain(forks) {
                 let &(peer, offer) = offers.get(source.offer_index)?;
                 if schedule.backoff.has_elapsed(&(epoch, peer.member.key_id())) {
                     let turn_length = schedule.turns.length(peer.member.key_id());
@@ -255,6 +272,7 @@ impl HistoryReplicator {
                         peer: peer.clone(),
                         offer: offer.clone(),
                         source,
+                        is_fork,
                         turn_length,
                     });
                 }
@@ -278,7 +296,7 @@ impl HistoryReplicator {
     }
 
     async fn fetch(&self, candidate: Candidate, schedule: &mut FetchSchedule<'_>) {
-        let Candidate { ref peer, ref offer, source, turn_length } = candidate;
+        let Candidate { ref peer, ref offer, source, is_fork, turn_length } = candidate;
         let (epoch, key, trust) = (offer.epoch, peer.member.key_id(), self.trust());
         let (stored_state, Some(view)) = (self.state(epoch), trust.view_of(epoch)) else { return };
         let (started_at, member) = (Instant::now(), &peer.member.name);
@@ -296,15 +314,18 @@ impl HistoryReplicator {
         });
         let download = async {
             let store = self.store_or_create()?;
-            PastEpochDownload { history: self, store, trust: self.trust(), view, peer, offer, source }
-                .run()
-                .await
+            let download =
+                PastEpochDownload { history: self, store, trust: self.trust(), view, peer, offer, source };
+            if is_fork { download.merge_fork().await } else { download.run().await }
         };
         let result = tokio::select! {
             result = download => Some(result),
             () = self.await_end_of_turn(turn_length, schedule) => None,
         };
         *self.0.fetch_progress.lock() = None;
+        if is_fork && matches!(result, Some(Ok(()))) {
+            schedule.merged_forks.insert((epoch, key));
+        }
         let made_progress = !stored_state.covers(&self.state(epoch));
         match result {
             Some(Ok(())) => schedule.turns.record_finished(key),
