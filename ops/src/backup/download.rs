@@ -158,7 +158,9 @@ impl<'a, 't> EpochFiles<'a, 't> {
         {
             if index + REFETCHED_TAIL_LEAVES >= checkpoint_size
                 || queries >= MAX_PROOF_QUERIES
-                || has_proof(self.cluster, member, self.epoch, exchange).await != Some(false)
+                || proof_times(self.cluster, member, self.epoch, exchange)
+                    .await
+                    .is_none_or(|times| !times.is_empty())
             {
                 return index.min(checkpoint_size);
             }
@@ -353,18 +355,20 @@ impl<'a, 't> EpochFiles<'a, 't> {
     }
 }
 
-/// Whether `member` says that it can prove the mail's verdict; `None` if it does not answer.
-pub(super) async fn has_proof(
+/// The time of each certified leaf with which `member` says that it can prove the mail's verdict, in milliseconds.
+/// `None` if it does not answer.
+pub(super) async fn proof_times(
     cluster: &Cluster,
     member: &Member,
     epoch: u32,
     exchange: ExchangeId,
-) -> Option<bool> {
+) -> Option<Vec<u64>> {
     let request = GetExchangeRequest { exchange: exchange.as_bytes().to_vec(), addresses: false };
     let mut client = cluster.audit_client(member).ok()?;
     let call = client.get_exchange(request_for_epoch(Some(epoch), request));
     let details = member_timeout(member, cluster.patience, call).await.ok()?.ok()?.into_inner();
-    Some(details.token_verdict != 0 && details.rounds.iter().any(|round| round.certified))
+    let proving_rounds = details.rounds.iter().filter(|round| round.certified && details.token_verdict != 0);
+    Some(proving_rounds.map(|round| round.recorded_millis).collect())
 }
 
 fn remove(path: &Path) -> Result<(), Error> {

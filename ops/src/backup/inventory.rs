@@ -89,7 +89,7 @@ pub(super) struct Scan {
     pub(super) digest: Digest,
     /// The verdicts without a proof, each with its epoch and index.
     unproved_verdicts: Vec<(Leaf, u32, Option<u64>)>,
-    checkpoint: Option<(u32, SignedRoot, ExchangeId)>,
+    checkpoint: Option<(u32, SignedRoot, Leaf)>,
     last_certified_at: Timestamp,
 }
 
@@ -102,8 +102,8 @@ pub(crate) struct Inventory<'t> {
     unproved_leaves: BTreeMap<(u32, u64), ExchangeId>,
     /// For each epoch, the longest log that a quorum has signed and whose last entry has a token.
     pub(super) checkpoints: BTreeMap<u32, SignedRoot>,
-    /// For each of those, the mail of that token.
-    pub(super) checkpoint_mails: BTreeMap<u32, ExchangeId>,
+    /// For each of those, the leaf of that token.
+    pub(super) checkpoint_leaves: BTreeMap<u32, Leaf>,
     /// The time of the latest certified verdict that is not in the future. Retention goes by it, so that neither this
     /// machine's clock nor the servers' alone can hide a loss.
     last_certified_at: Timestamp,
@@ -112,14 +112,14 @@ pub(crate) struct Inventory<'t> {
 impl<'t> Inventory<'t> {
     /// Creates an empty inventory, with its temporary file in the directory `scratch`.
     pub(super) fn new(trust: &'t Trust, scratch: &Path) -> Self {
-        let (unproved_mails, unproved_leaves, checkpoints, checkpoint_mails) = Default::default();
+        let (unproved_mails, unproved_leaves, checkpoints, checkpoint_leaves) = Default::default();
         Self {
             trust,
             proof_parts_spool: Spool::new(scratch),
             unproved_mails,
             unproved_leaves,
             checkpoints,
-            checkpoint_mails,
+            checkpoint_leaves,
             last_certified_at: Timestamp::EPOCH,
         }
     }
@@ -160,7 +160,7 @@ impl<'t> Inventory<'t> {
             let root = verdict
                 .root
                 .filter(|root| parts.token != 0 && root.members >= quorum(self.trust, verdict.epoch));
-            checkpoint = root.map(|root| (verdict.epoch, root, verdict.leaf.exchange)).or(checkpoint);
+            checkpoint = root.map(|root| (verdict.epoch, root, verdict.leaf)).or(checkpoint);
         })?;
         Ok(Scan { digest, unproved_verdicts, checkpoint, last_certified_at })
     }
@@ -173,11 +173,11 @@ impl<'t> Inventory<'t> {
             self.unproved_mails.entry(leaf.exchange).or_insert((ProofParts::default(), epoch, leaf.time));
             self.unproved_leaves.extend(index.map(|index| ((epoch, index), leaf.exchange)));
         }
-        if let Some((epoch, root, exchange)) = scan.checkpoint
+        if let Some((epoch, root, leaf)) = scan.checkpoint
             && self.checkpoints.get(&epoch).is_none_or(|stored| stored.size < root.size)
         {
             self.checkpoints.insert(epoch, root);
-            self.checkpoint_mails.insert(epoch, exchange);
+            self.checkpoint_leaves.insert(epoch, leaf);
         }
     }
 

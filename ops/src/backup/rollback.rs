@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Error;
 use super::contents::Contents;
-use super::download::has_proof;
+use super::download::proof_times;
 use super::inventory::Inventory;
 use super::segments::TRUST_FILE;
 use crate::cluster::{Cluster, request_for_epoch};
@@ -83,12 +83,11 @@ async fn find_forgotten_data(
             None => epoch == status.epoch && status.voted_sequence <= status.sequence,
         };
         if should_have && has_checkpoint(cluster, member, epoch, checkpoint).await == Some(false) {
-            // A reset may have undone the signed log. Unlike a rollback, it leaves the proofs.
-            if epoch == status.epoch
-                && status.era > 0
-                && has_proof(cluster, member, epoch, *inventory.checkpoint_mails.get(&epoch)?).await
-                    == Some(true)
-            {
+            // A log reset may have undone the signed log, but keeps its proofs. After a rollback, a repeated request
+            // gets a leaf with another time.
+            let leaf = inventory.checkpoint_leaves.get(&epoch)?;
+            let times = proof_times(cluster, member, epoch, leaf.exchange).await.unwrap_or_default();
+            if times.contains(&leaf.time.millis()) {
                 continue;
             }
             return Some(format!("the signed log of {} records of epoch {epoch}", checkpoint.size));

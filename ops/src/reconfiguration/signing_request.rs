@@ -109,7 +109,7 @@ pub(super) fn store(options: &ApplyOptions<'_>, request: &EndEpochRequest) -> Re
         .map_err(|source| Error::Io { path: path(options), source })
 }
 
-/// The first request for a change: its view follows a log that an honest server has.
+/// The first request for a change: its view follows a log that is no longer than an honest server's.
 pub(super) fn first_request(
     options: &ApplyOptions<'_>,
     signers: &Signers,
