@@ -386,10 +386,9 @@ impl Service for MailRequestService {
         let timeout = request_timeout(&request, self.max_request_timeout);
         with_timeout(timeout, async {
             let admitted_request = self.admit_query(Method::Proof, request).await?;
-            // This comes first, because the ledger may have the same verdict in a leaf that no quorum has certified.
-            let outside_ledger =
-                self.contact.collector.proof_outside_ledger(&admitted_request.verified_request.exchange);
-            if let Some((record, certificate, token)) = outside_ledger.await.map_err(error::internal)? {
+            if let Some((record, certificate, token)) =
+                self.received_bundle(&admitted_request.verified_request.exchange).await?
+            {
                 return Ok(Response::new(proof_parts(record, &certificate, token)));
             }
             let Some((record, token)) = self.current_verdict(&admitted_request, Method::Proof).await? else {
@@ -401,6 +400,11 @@ impl Service for MailRequestService {
             let stored_certificate = |record: &DecidedMailRecord| self.contact.witness.certificate(record);
             let mut certificate = stored_certificate(&record).map_err(error::internal)?;
             if certificate.is_none() {
+                // No quorum may ever certify the ledger's leaf, although another leaf has the same verdict.
+                let proof = self.contact.collector.proof_outside_ledger(&record.leaf.exchange).await;
+                if let Some((record, certificate, token)) = proof.map_err(error::internal)? {
+                    return Ok(Response::new(proof_parts(record, &certificate, token)));
+                }
                 // A token from another member comes without its quorum certificate, which the witness fetches while a
                 // caller waits. Time out before the caller does, so that it is told to try another server.
                 let certified_outcome = self.contact.witness.certified(&record.leaf.exchange);

@@ -48,6 +48,7 @@ pub(super) fn details(
     details.set_stage(stage);
     // A proof outside the ledger comes last, because the last round is taken for the mail's verdict.
     if !(stage == ExchangeStage::Decided && details.rounds.iter().any(|round| round.certified))
+        && details.dropped_millis == 0
         && let Some(record) = source.witness.verdict_record(id).map_err(internal)?
         && record.certificate.is_some()
     {
