@@ -1,6 +1,6 @@
 //! Attacks that stop the Raft log, and that the rogue repeats for as long as it is connected.
 //!
-//! The rogue signs nothing that would convict it. It uses only calls that any member may make.
+//! The rogue uses only calls that any member may make. Only [`LogAttack::EmptyBallots`] leaves a proof against it.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -10,7 +10,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::{BallotVote, CastVotesRequest, GetNodeStatusRequest, GetVotesRequest, NodeStatus};
-use fairpost_node::consensus::message::{AppendResponse, EntryPayload, LogId};
+use fairpost_node::consensus::log_id_encoding;
+use fairpost_node::consensus::message::{AppendResponse, Entry, EntryPayload, LogId};
 use fairpost_node::consensus::message_filter::AHEAD;
 use fairpost_node::ledger::LedgerState;
 use fairpost_proto::cose::Signed;
@@ -23,7 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{ForwardedBatch, Leadership, LogBranch, ResetVoting, Rogue, decided_results};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// An attack that is not complete by then is begun again.
 const ATTACK_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -110,9 +111,8 @@ impl LogAttacker<'_> {
     }
 
     async fn attack_until_recovery(&self, attack: LogAttack) -> anyhow::Result<()> {
-        let statuses = self.wait_for_statuses(|statuses| all_equal(statuses, |status| status.era)).await;
-        let era = statuses.first().context("no honest member")?.era;
-        let attacking = timeout(ATTACK_TIMEOUT, Box::pin(self.attack(attack)));
+        let era = self.wait_for_era(0).await;
+        let attacking = timeout(ATTACK_TIMEOUT, Box::pin(self.attack(attack, era)));
         let (attack, follow_up) = attacking.await.context("it took too long")??;
         self.completed.send_modify(|completed| completed.push(CompletedAttack { attack, era }));
         // The members still name their last leader for a moment.
@@ -123,25 +123,28 @@ impl LogAttacker<'_> {
                     && status.applied_index == status.last_log_index
                     && status.voted_sequence <= status.sequence
             };
-            statuses.iter().all(|status| status.era > era)
-                || statuses.iter().any(|status| status.role == "leader")
-                    && statuses.iter().all(is_working)
-                    && all_equal(statuses, |status| (status.applied_index, status.sequence))
+            statuses.iter().any(|status| status.role == "leader")
+                && statuses.iter().all(is_working)
+                && all_equal(statuses, |status| (status.applied_index, status.sequence))
         };
         tokio::select! {
             _ = self.wait_for_statuses(has_recovered) => Ok(()),
+            _ = self.wait_for_era(era + 1) => Ok(()),
             result = self.follow_up(follow_up) => result,
         }
     }
 
     /// Returns the attack that it has carried out.
-    async fn attack(&self, attack: LogAttack) -> anyhow::Result<(LogAttack, FollowUp)> {
+    async fn attack(&self, attack: LogAttack, era: u32) -> anyhow::Result<(LogAttack, FollowUp)> {
         let [first, second, third] = Vec::from_iter(self.rogue.others().map(|node| node as usize))[..] else {
             bail!("the attacks need a cluster of four");
         };
-        let (leadership, last) = self.rogue.usurp().await?;
+        // Two voters are enough for the rogue, whereas an honest candidate must wait until all three have restarted.
+        let (leadership, last) = self.rogue.usurp(era).await?;
+        let statuses =
+            self.wait_for_statuses(|statuses| statuses.iter().all(|status| status.era == era)).await;
         let [command, other_command] = &self.new_commands;
-        match (attack, self.known_branch(last).await) {
+        match (attack, self.known_branch(&statuses, last)) {
             (LogAttack::TermGap, _) => self.raise_term(leadership, third).await?,
             (LogAttack::ProbesOnly, Some(branch)) => {
                 return Ok((attack, FollowUp::OrderProbes(leadership, Box::new(branch))));
@@ -182,8 +185,12 @@ impl LogAttacker<'_> {
     }
 
     /// The members' common log, which ends at `last`, if they have the ledger from before the attacks or an empty one.
-    async fn known_branch(&self, last: LogId) -> Option<LogBranch> {
-        let statuses = self.statuses().await?;
+    fn known_branch(&self, statuses: &[NodeStatus], last: LogId) -> Option<LogBranch> {
+        let sequences = Vec::from_iter(statuses.iter().map(|status| status.sequence));
+        println!(
+            "the rogue leads: the ledgers end at {sequences:?}, and it knows {}",
+            self.branch.state.sequence
+        );
         let state = [self.branch.state.clone(), LedgerState::empty()].into_iter().find(|state| {
             let root = state.log.root();
             statuses.iter().all(|status| {
@@ -196,8 +203,9 @@ impl LogAttacker<'_> {
     }
 
     async fn next_term(&self, leadership: Leadership) -> anyhow::Result<Leadership> {
+        let era = log_id_encoding::of(leadership.leader().term);
         drop(leadership);
-        Ok(self.rogue.usurp().await?.0)
+        Ok(self.rogue.usurp(era as u32).await?.0)
     }
 
     async fn commit(
@@ -317,6 +325,18 @@ impl LogAttacker<'_> {
         }
     }
 
+    /// Waits until any honest member is in `min_era` or a later one, and returns the latest.
+    async fn wait_for_era(&self, min_era: u32) -> u32 {
+        loop {
+            let statuses = join_all(self.rogue.others().map(|node| self.status(node))).await;
+            let era = statuses.into_iter().flatten().map(|status| status.era).max();
+            if let Some(era) = era.filter(|era| *era >= min_era) {
+                return era;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// The honest members' statuses, if all of them answer.
     async fn statuses(&self) -> Option<Vec<NodeStatus>> {
         try_join_all(self.rogue.others().map(|node| self.status(node))).await.ok()
@@ -334,7 +354,7 @@ impl LogAttacker<'_> {
 async fn commit_blank(leadership: &Leadership, last: LogId, followers: &[usize]) -> anyhow::Result<()> {
     let log_id = LogId::new(leadership.leader(), last.index + 1);
     let appends = followers.iter().map(|node| {
-        let entry = fairpost_node::consensus::message::Entry { log_id, payload: EntryPayload::Blank };
+        let entry = Entry { log_id, payload: EntryPayload::Blank };
         leadership.append_entries(*node, Some(last), vec![entry], Some(log_id))
     });
     for response in join_all(appends).await {

@@ -9,10 +9,8 @@ use super::*;
 use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
 use crate::ledger::{LedgerState, MailOutcomeLookup as _};
-use crate::messages::QuorumCertificateBundle;
 use crate::signing::collect_signature_shares;
 use crate::signing::store::{ForkedLogEntry, ReceiptArrivalRecord};
-use crate::signing::unlogged_proofs::UnloggedProofs;
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.

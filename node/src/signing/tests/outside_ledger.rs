@@ -1,10 +1,8 @@
 //! Tests of the proofs and revocations that a member has outside its ledger.
 
 use bytes::Bytes;
-use fairpost_fixtures::people::signing_key;
 use fairpost_proto::ids::{Digest, Span, Verdict};
-use fairpost_proto::log_entry::{ClientCommand, Command};
-use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_proto::log_entry::ClientCommand;
 
 use super::cluster::{Cluster, Fault, Member};
 use super::*;
@@ -136,9 +134,9 @@ async fn an_uncertified_leaf_hides_no_proof() {
 async fn revocations_count_after_a_truncation_but_not_a_loss() {
     let cluster = Cluster::start().await;
     let certificate = cluster.world.recipient.certificate();
-    let mut revocation = ApprovedRevocation::new(cluster.world.view.cluster(), certificate.to_vec()).unwrap();
-    (1..=3).for_each(|operator| revocation.approve(&signing_key(operator)));
-    cluster.net.order(&cluster.world, Command::Revoke(revocation.to_bytes()), Span::from_millis(0)).await;
+    for command in [cluster.world.upgrade(2, 3), cluster.world.revocation(&cluster.world.recipient, 3)] {
+        cluster.net.order(&cluster.world, command, Span::from_millis(0)).await;
+    }
     let exchange = cluster.order(1, Verdict::Withdrawn).await;
     cluster.certified(&[0, 1, 2, 3], &exchange).await;
     for member in 0..3 {
@@ -155,7 +153,7 @@ async fn revocations_count_after_a_truncation_but_not_a_loss() {
         store.find_truncated_entries(ledger).unwrap();
         store.copy_revocations_once(ledger).await.unwrap();
     }
-    assert_eq!([copied, truncated, lost].map(|member| member.witness.truncated_until()), [0, 2, 0]);
+    assert_eq!([copied, truncated, lost].map(|member| member.witness.truncated_until()), [0, 3, 0]);
     assert_eq!([copied, truncated, lost].map(Member::has_all_revocations), [true, true, false]);
     for Member { ledger, .. } in [copied, truncated] {
         assert_eq!(ledger.tenure().revocations().kept(), [Digest::of(certificate)]);

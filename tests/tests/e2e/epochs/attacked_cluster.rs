@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::log_entry::Command;
+use fairpost_proto::request::Method;
 use fairpost_tests::rogue::{CompletedAttack, LogAttack, LogAttacker, LogBranch, Rogue, restart_scenario};
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole, party_command};
 use fairpost_tests::{
-    Cluster, Parties, Settings, eventually, get_proof, prove, wait_for_epoch_start, wait_for_proofs,
+    Cluster, Parties, Settings, eventually, get_proof, prove, request, sign_request, wait_for_epoch_start,
+    wait_for_proofs,
 };
 use futures::future::join_all;
 use tokio::sync::watch;
@@ -20,10 +23,9 @@ use super::revocations::{assert_rejected, revoke_sender_in};
 /// The starter of the first new era, so that it can announce a checkpoint of its own.
 pub(super) const ATTACKER: usize = 1;
 pub(super) const HONEST: [usize; 3] = [0, 2, 3];
-/// The length of the attacker's long branch.
-const EXPIRED_MAIL_COUNT: usize = 40;
+const LONG_BRANCH_LENGTH: usize = 40;
 /// The lifetime of the released mails whose deadlines have passed when the attack begins.
-const SHORT_LIFETIME: Span = Span::from_seconds(15);
+const SHORT_LIFETIME: Span = Span::from_seconds(10);
 
 /// What the cluster has decided before the attack.
 pub(super) struct EarlierWork {
@@ -36,12 +38,12 @@ pub(super) struct EarlierWork {
 
 impl EarlierWork {
     /// Decides mails and a revocation, changes the epoch, and does so again.
-    async fn create(cluster: &mut Cluster) -> Self {
+    async fn create(cluster: &mut Cluster, expired_mail_count: usize) -> Self {
         let people = Parties::new(cluster).unwrap();
         let mut work =
             Self { people, decided_mails: Vec::new(), expiries: Vec::new(), revoked_people: Vec::new() };
         let seal = |_| work.people.seal(cluster, Protocol::Cmp2, Span::from_seconds(1)).unwrap();
-        let expiring_mails: Vec<_> = (0..EXPIRED_MAIL_COUNT).map(seal).collect();
+        let expiring_mails: Vec<_> = (0..expired_mail_count).map(seal).collect();
         work.add_mails_and_revocation(cluster).await;
         let client = cluster.client(0).unwrap();
         for mail in expiring_mails {
@@ -88,13 +90,21 @@ impl EarlierWork {
         mails.len()
     }
 
-    /// Asserts that the sender gets a valid proof of each mail, and that each of these members serves it.
+    /// Asserts that the sender gets a valid proof of each mail, and that each of these members serves it, and tells
+    /// a watcher the verdict.
     pub(super) async fn assert_proofs_are_served(&mut self, cluster: &Cluster, members: &[usize]) {
         for (mail, verdict) in &mut self.decided_mails {
             let servings = members.iter().map(async |member| {
                 let (channel, id) = (cluster.channel(*member).unwrap(), cluster.trust.cluster());
                 let proof = async || get_proof(&channel, id, &self.people.sender, mail.nro()).await.ok();
                 eventually(&format!("a proof of {verdict} from member {member}"), proof).await.unwrap();
+                let watch = async || {
+                    let status_request = request(id, Method::Status, mail.nro(), None);
+                    let message = sign_request(&self.people.sender, status_request, mail.nro().bytes(), None);
+                    let outcomes = ExchangeClient::new(channel.clone()).watch(message.unwrap()).await.ok()?;
+                    outcomes.into_inner().message().await.ok()?.filter(|outcome| !outcome.token.is_empty())
+                };
+                eventually(&format!("a watch of {verdict} on member {member}"), watch).await.unwrap();
             });
             join_all(servings).await;
             let report = prove(&cluster.client(members[0]).unwrap(), &self.people, mail).await.unwrap();
@@ -154,10 +164,11 @@ impl Attacker {
 
 /// Starts a cluster at this level, and puts the attacker in its member's place. Nothing is attacked yet.
 pub(super) async fn start(level: u16, attack: LogAttack) -> (Cluster, EarlierWork, Attacker) {
-    let settings = Settings { skew_millis: 5000, level: Some(level), ..Settings::default() };
+    let settings = Settings { skew_millis: 4000, level: Some(level), ..Settings::default() };
     let (cluster, role) = (Cluster::create(settings).unwrap(), RogueRole::Member(ATTACKER));
-    let (stage, work) =
-        Box::pin(RogueCluster::start_with_prelude(cluster, role, EarlierWork::create)).await.unwrap();
+    let expired_mail_count = if attack == LogAttack::LongBranch { LONG_BRANCH_LENGTH } else { 1 };
+    let prelude = async |cluster: &mut Cluster| EarlierWork::create(cluster, expired_mail_count).await;
+    let (stage, work) = Box::pin(RogueCluster::start_with_prelude(cluster, role, prelude)).await.unwrap();
     let new_commands = [(); 2].map(|()| stage.withdrawal(&stage.seal().unwrap()).unwrap());
     let RogueCluster { cluster, rogue, branch, .. } = stage;
     let old_commands = if attack == LogAttack::LongBranch {

@@ -42,8 +42,8 @@ async fn ledger_roots(cluster: &Cluster) -> BTreeSet<Vec<u8>> {
     roots
 }
 
-/// Saves a backup and audits the cluster, as the runbook does before the replacement.
-async fn save_and_audit(cluster: &Cluster, desk: &Desk, work: &EarlierWork) {
+/// Saves a backup and audits the cluster, as the runbook does before the replacement. Returns the audit's report.
+async fn save_and_audit(cluster: &Cluster, desk: &Desk, work: &EarlierWork) -> Value {
     let json = async |command: &str| {
         let output = desk.run(&format!("{command} --dir % -o json")).await;
         serde_json::from_slice::<Value>(&output.out).unwrap_or_else(|_| panic!("{command}: {output:?}"))
@@ -54,13 +54,29 @@ async fn save_and_audit(cluster: &Cluster, desk: &Desk, work: &EarlierWork) {
     let audit = json("audit").await;
     let logs = audit["logs"].as_array().unwrap();
     assert!(logs.len() >= 2 && logs.iter().all(|log| log["verification"]["valid"] == true), "{audit:#}");
-    assert_eq!((&audit["convicted"], &audit["lost_proofs"]["count"]), (&Value::Array(Vec::new()), &0.into()));
-    assert_eq!(audit["blames"], Value::Array(Vec::new()), "the attack leaves nobody to blame");
+    assert_eq!(audit["lost_proofs"]["count"], 0, "{audit:#}");
+    let culprits = audit["convicted"].as_array().unwrap().iter().map(|conviction| &conviction["culprit"]);
+    let mut accused =
+        culprits.chain(audit["blames"].as_array().unwrap().iter().map(|blame| &blame["member"]));
+    assert!(
+        accused.all(|name| name.as_str().unwrap().starts_with(&cluster.nodes[ATTACKER].name)),
+        "{audit:#}"
+    );
     for (mail, verdict) in work.recent_mails() {
         let report = json(&format!("exchange show {}", mail.exchange())).await;
         let nodes = report["nodes"].as_array().unwrap();
-        assert!(nodes.iter().all(|node| node["token"] == verdict.to_string()), "{report:#}");
+        assert!(nodes.iter().all(|node| node["token"] == verdict.to_string().to_lowercase()), "{report:#}");
     }
+    audit
+}
+
+/// Asserts that the audit and an export mention the proofs that no log has.
+async fn assert_unlogged_proofs_are_reported(desk: &Desk, audit: &Value) {
+    let record_files = audit["records"].as_array().unwrap();
+    let is_valid = |file: &Value| file["records"].as_u64() > Some(0) && file["problem"].is_null();
+    assert!(record_files.len() >= 2 && record_files.iter().all(is_valid), "{audit:#}");
+    let export = desk.run("evidence export --dir % --out @export.evidence").await;
+    assert!(export.err.contains("that are not in its log, nor in this export: "), "{export:?}");
 }
 
 /// Replaces the attacker by a new server, and checks that nothing was lost.
@@ -108,7 +124,9 @@ async fn follow_runbook(attack: LogAttack, count: usize) {
         let attacks = async {
             attacker.wait_for_attacks(1).await;
             let request = (cluster.trust.clone(), &work.people, &pending_mail);
-            while_redeeming(request, attacker.wait_for_attacks(count)).await
+            let era = while_redeeming(request, attacker.wait_for_attacks(count)).await;
+            work.assert_proofs_are_served(&cluster, &HONEST).await;
+            era
         };
         let era = attacker.attack_during(attacks).await;
         assert!(count == 1 || era > 0, "the attack is repeated after a reset");
@@ -116,8 +134,10 @@ async fn follow_runbook(attack: LogAttack, count: usize) {
         if attack == LogAttack::InventedCheckpoint {
             assert!(cluster.log(0).contains("at=1099511627776 to=0"), "the reset has undone the whole epoch");
         }
-        work.assert_proofs_are_served(&cluster, &HONEST).await;
-        save_and_audit(&cluster, &desk, &work).await;
+        let audit = save_and_audit(&cluster, &desk, &work).await;
+        if attack == LogAttack::InventedCheckpoint {
+            assert_unlogged_proofs_are_reported(&desk, &audit).await;
+        }
         if attack == LogAttack::ThreeLedgers && ledger_roots(&cluster).await.len() < 3 {
             restart_scenario("the members have reset their logs before the replacement").await;
         }
@@ -204,22 +224,27 @@ mod system {
     #[tokio::test(flavor = "multi_thread")]
     async fn only_leaving_out_the_attacker_ends_the_stall() {
         run_scenario(async || {
-            let (mut cluster, work, attacker) =
-                Box::pin(attacked_cluster::start(LEVEL, LogAttack::EmptyBallots)).await;
-            let pending_mail = work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+            let attack = LogAttack::ConflictingTerms;
+            let (mut cluster, work, attacker) = Box::pin(attacked_cluster::start(LEVEL, attack)).await;
             let options = Options { deadline: Duration::from_secs(10), ..Options::default() };
-            let client = Client::new(cluster.trust.clone(), options).unwrap();
+            let (client, trust) =
+                (Client::new(cluster.trust.clone(), options).unwrap(), cluster.trust.clone());
+            let seal = || work.people.seal_for(&trust, Protocol::Cmp2, HOUR).unwrap();
             let leave_out_honest_members = async {
                 attacker.wait_for_attacks(1).await;
+                let blames = cluster.ctl("blame list -o json").await.unwrap();
+                let blames: Value = serde_json::from_slice(&blames.out).unwrap();
+                assert_eq!(blames["blames"], Value::Array(Vec::new()));
                 for node in HONEST {
                     cluster.stop(node).await.unwrap();
-                    client.redeem(&work.people.recipient, &pending_mail).await.unwrap_err();
+                    client.redeem(&work.people.recipient, &seal()).await.unwrap_err();
                     cluster.launch(node).unwrap();
                 }
             };
             attacker.attack_during(leave_out_honest_members).await;
             drop(attacker);
-            let released = redeem_until_released(cluster.trust.clone(), &work.people, &pending_mail);
+            let mail = seal();
+            let released = redeem_until_released(trust.clone(), &work.people, &mail);
             with_timeout("a mail's release without the attacker", released).await.unwrap();
         })
         .await;
