@@ -23,6 +23,7 @@ use fairpost_proto::proof_of_posting::PostingConfirmation;
 use fairpost_proto::request::Method;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_witness::keys::IdentityKey;
+use fairpost_witness::records::is_erasable;
 use futures::stream::BoxStream;
 use tokio::task::unconstrained;
 use tonic::{Request, Response, Status};
@@ -344,7 +345,12 @@ impl MailRequestService {
     async fn proof_outside_ledger(&self, exchange: &ExchangeId) -> Result<Option<ProofParts>, Status> {
         let proof = self.contact.collector.proof_outside_ledger(exchange).await.map_err(error::internal)?;
         let Some((record, certificate, token)) = proof else { return Ok(None) };
-        match record.dropped {
+        // A bundle that arrives late must not bring back what the ledger has erased.
+        let ledger_record = self.contact.ledger.exchange(exchange).map_err(error::internal)?;
+        let is_past_retention =
+            is_erasable(record.leaf.time, self.contact.view.parameters().retention, clock::now());
+        let erased_in_ledger = ledger_record.and_then(|record| record.dropped).filter(|_| is_past_retention);
+        match record.dropped.or(erased_in_ledger) {
             Some(deleted_at) => Err(evidence_deleted_error(deleted_at)),
             None => Ok(Some(proof_parts(record, &certificate, token))),
         }
