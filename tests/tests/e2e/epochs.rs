@@ -8,6 +8,7 @@ mod hand_over;
 mod healing;
 mod health;
 mod interrupted;
+mod outlast_attacker;
 mod replace_attacker;
 mod retire;
 pub(crate) mod revocations;

@@ -33,6 +33,11 @@ async fn servers_change_their_version_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_released_cluster_reaches_level_5_under_load() {
+    Box::pin(scenarios::level_rises_under_load(Release::from_commit(LATEST).unwrap())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn servers_of_0_6_upgrade_under_load() {
     let old = Release::from_commit(BEFORE_OVERDUE_POSITIONS).unwrap();
     Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;

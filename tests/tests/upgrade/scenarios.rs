@@ -6,7 +6,7 @@ use fairpost_tests::release::Release;
 use fairpost_tests::{Cluster, Settings, wait_for_epoch_start};
 
 use crate::desk::Party;
-use crate::site::{End, Site};
+use crate::site::{End, Site, ctl};
 
 /// Upgrades, downgrades and upgrades again. `before` runs under load while all servers still have the old version.
 pub(crate) async fn versions_change_under_load(old: Release, before: impl AsyncFnOnce(&Site)) -> Site {
@@ -37,6 +37,25 @@ pub(crate) async fn versions_change_under_load(old: Release, before: impl AsyncF
         desk.prove(&new, name).await;
     }
     site
+}
+
+/// Upgrades each server, and raises the feature level, while clients of both versions keep sending mails.
+pub(crate) async fn level_rises_under_load(old: Release) {
+    let mut site = Box::pin(Site::start_released(old.clone(), Settings::default())).await;
+    let (new, load, pending_mail) = (site.new.clone(), site.start_load(), site.desk.seal(&old).await);
+    for node in 0..4 {
+        if node == 3 {
+            let refusal = ctl(&site.cluster, &new, "upgrade finish").await;
+            assert!(refusal.code != Some(0) && refusal.err.contains("n4"), "{refusal:?}");
+        }
+        Box::pin(site.change_version(node, &old, &new, End::Drained)).await;
+    }
+    let finish = ctl(&site.cluster, &new, "upgrade finish").await;
+    assert!(String::from_utf8_lossy(&finish.out).contains("level 5"), "{finish:?}");
+    tokio::join!(site.desk.exchange(&old), site.desk.open(&old, &pending_mail));
+    load.await;
+    Box::pin(site.assert_invariants(&new)).await;
+    assert_eq!(site.cluster.direct_verdict_count(), 0);
 }
 
 /// Upgrades the cluster, runs `between`, and reconfigures it. Its users keep the old programs and the old trust file.

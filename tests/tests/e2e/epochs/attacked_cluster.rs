@@ -30,9 +30,9 @@ const SHORT_LIFETIME: Span = Span::from_seconds(10);
 /// What the cluster has decided before the attack.
 pub(super) struct EarlierWork {
     pub(super) people: Parties,
-    decided_mails: Vec<(SealedMail, Verdict)>,
+    pub(super) decided_mails: Vec<(SealedMail, Verdict)>,
     expiries: Vec<Command>,
-    /// The parties whose sender was revoked, one pair in each epoch.
+    /// The parties whose sender was revoked.
     revoked_people: Vec<Parties>,
 }
 
@@ -84,10 +84,14 @@ impl EarlierWork {
             assert_eq!(outcome.unwrap().verdict, verdict);
             self.decided_mails.push((mail, verdict));
         }
+        self.add_revocation(cluster).await;
+        mails.len()
+    }
+
+    pub(super) async fn add_revocation(&mut self, cluster: &Cluster) {
         let revoked_people = Parties::new(cluster).unwrap();
         revoke_sender_in(cluster, cluster.trust.view().epoch(), &revoked_people).await;
         self.revoked_people.push(revoked_people);
-        mails.len()
     }
 
     /// Asserts that the sender gets a valid proof of each mail, and that each of these members serves it, and tells
@@ -118,7 +122,7 @@ impl EarlierWork {
         }
     }
 
-    /// The mails of the second epoch.
+    /// The newer half of the mails, which are all of the second epoch.
     pub(super) fn recent_mails(&self) -> &[(SealedMail, Verdict)] {
         &self.decided_mails[self.decided_mails.len() / 2..]
     }

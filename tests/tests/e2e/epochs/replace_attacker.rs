@@ -33,7 +33,7 @@ async fn while_redeeming<T>(
     }
 }
 
-async fn ledger_roots(cluster: &Cluster) -> BTreeSet<Vec<u8>> {
+pub(super) async fn ledger_roots(cluster: &Cluster) -> BTreeSet<Vec<u8>> {
     let mut roots = BTreeSet::new();
     for node in HONEST {
         let status = async || cluster.status(node).await.ok();
@@ -43,7 +43,7 @@ async fn ledger_roots(cluster: &Cluster) -> BTreeSet<Vec<u8>> {
 }
 
 /// Saves a backup and audits the cluster, as the runbook does before the replacement. Returns the audit's report.
-async fn save_and_audit(cluster: &Cluster, desk: &Desk, work: &EarlierWork) -> Value {
+pub(super) async fn save_and_audit(cluster: &Cluster, desk: &Desk, work: &EarlierWork) -> Value {
     let json = async |command: &str| {
         let output = desk.run(&format!("{command} --dir % -o json")).await;
         serde_json::from_slice::<Value>(&output.out).unwrap_or_else(|_| panic!("{command}: {output:?}"))
@@ -80,7 +80,11 @@ async fn assert_unlogged_proofs_are_reported(desk: &Desk, audit: &Value) {
 }
 
 /// Replaces the attacker by a new server, and checks that nothing was lost.
-async fn replace_attacker(cluster: &mut Cluster, work: &mut EarlierWork, pending_mail: &mut SealedMail) {
+pub(super) async fn replace_attacker(
+    cluster: &mut Cluster,
+    work: &mut EarlierWork,
+    pending_mail: &mut SealedMail,
+) {
     let card = path_string(&cluster.start_new_server("n5").await.unwrap());
     let attacker = cluster.nodes[ATTACKER].name.clone();
     let applied = cluster.reconfigure(&["member", "replace", &attacker, "--with", &card]).await.unwrap();
@@ -96,7 +100,7 @@ async fn replace_attacker(cluster: &mut Cluster, work: &mut EarlierWork, pending
 }
 
 /// Asserts that the new member's history has every proof, and that the next backup is complete.
-async fn assert_history_is_complete(cluster: &mut Cluster, desk: &Desk, work: &mut EarlierWork) {
+pub(super) async fn assert_history_is_complete(cluster: &mut Cluster, desk: &Desk, work: &mut EarlierWork) {
     for node in HONEST {
         cluster.wait_for_retirement(node).await.unwrap();
     }

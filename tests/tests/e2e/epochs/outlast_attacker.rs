@@ -1,0 +1,151 @@
+//! Tests that at level 5 the cluster decides mails while one member keeps attacking the log.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use fairpost_proto::cose::Signed;
+use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_proto::raft_log_reset::{EraId, ResetVote};
+use fairpost_tests::rogue::{LogAttack, ResetVoting, Rogue};
+use fairpost_tests::{Cluster, eventually, with_timeout};
+use futures::future::join_all;
+
+use super::HOUR;
+use super::attacked_cluster::{self, EarlierWork, HONEST};
+use super::replace_attacker::{assert_history_is_complete, ledger_roots, replace_attacker, save_and_audit};
+use crate::helpers::{Desk, identity, run_scenario};
+
+const LEVEL: u16 = 5;
+
+/// Runs a `share` command with the passphrase on each honest server.
+async fn on_honest_shares(cluster: &Cluster, desk: &Desk, command: &str) {
+    std::fs::write(desk.path("passphrase"), "twelve words that nobody else would think of\n").unwrap();
+    for node in HONEST {
+        let config = format!("%{}/fairpostd.toml", cluster.nodes[node].name);
+        desk.expect(0, &format!("share {command} --config {config} --passphrase-file @passphrase")).await;
+    }
+}
+
+/// How often the honest servers have started.
+fn start_count(cluster: &Cluster) -> usize {
+    HONEST.into_iter().map(|node| cluster.log(node).matches("supervisor: serving").count()).sum()
+}
+
+/// Announces an invented checkpoint with all honest members' votes, as if they had voted just before the upgrade.
+async fn announce_invented_checkpoint(cluster: &Cluster, rogue: &Rogue) {
+    let view = cluster.trust.view();
+    let vote = ResetVote { era: EraId::new(view, 1), clock: fairpost::now(), landmarks: Vec::new() };
+    let sign =
+        |node: usize| Signed::sign(vote.clone(), view.members()[node].key_id(), &identity(cluster, node));
+    let votes = BTreeMap::from(HONEST.map(|node| (node as u16, sign(node))));
+    let announce = async || {
+        let responses = rogue.announce_era(1, votes.clone(), ResetVoting::InventedCheckpoint).await;
+        (responses == HONEST.len()).then_some(())
+    };
+    eventually("the members' responses to the announcement", announce).await.unwrap();
+}
+
+/// Requests each kind of verdict at once, and repeats a call that times out. Returns the longest wait.
+async fn decide_new_mails(cluster: &Cluster, work: &mut EarlierWork) -> Duration {
+    let people = &work.people;
+    let requests = Verdict::ALL.into_iter().zip(HONEST.into_iter().cycle()).map(async |(verdict, node)| {
+        let lifetime = if verdict == Verdict::Expired { Span::from_seconds(1) } else { HOUR };
+        let (mail, client) =
+            (people.seal(cluster, Protocol::Cmp2, lifetime).unwrap(), cluster.client(node).unwrap());
+        let started_at = Instant::now();
+        let request = async || match verdict {
+            Verdict::Released => client.redeem(&people.recipient, &mail).await.ok(),
+            Verdict::Refused => client.refuse(&people.recipient, &mail).await.ok(),
+            Verdict::Withdrawn => client.withdraw(&people.sender, &mail).await.ok(),
+            Verdict::Expired => client.status(&people.sender, &mail).await.ok()?,
+        };
+        assert_eq!(eventually("a verdict under attack", request).await.unwrap().verdict, verdict);
+        ((mail, verdict), started_at.elapsed())
+    });
+    let (mails, waits): (Vec<_>, Vec<_>) = join_all(requests).await.into_iter().unzip();
+    work.decided_mails.extend(mails);
+    waits.into_iter().max().unwrap()
+}
+
+/// Decides mails and a revocation under this attack, and then replaces the attacker. Returns a mail's longest wait.
+async fn outlast(attack: LogAttack) -> Duration {
+    let longest_wait = Cell::default();
+    run_scenario(async || {
+        let (mut cluster, mut work, attacker) = Box::pin(attacked_cluster::start(LEVEL, attack)).await;
+        let desk = Desk::new(&cluster);
+        on_honest_shares(&cluster, &desk, "close").await;
+        on_honest_shares(&cluster, &desk, "open").await;
+        let starts = start_count(&cluster);
+        let under_attack = async {
+            attacker.wait_for_attacks(1).await;
+            if attack == LogAttack::InventedCheckpoint {
+                announce_invented_checkpoint(&cluster, &attacker.rogue).await;
+            }
+            longest_wait.set(decide_new_mails(&cluster, &mut work).await);
+            with_timeout("a revocation under attack", work.add_revocation(&cluster)).await.unwrap();
+            work.assert_revocations_hold(&cluster, &HONEST).await;
+            work.assert_proofs_are_served(&cluster, &HONEST).await;
+        };
+        attacker.attack_during(under_attack).await;
+        println!(
+            "{attack:?}: {:.1?}, {} direct verdicts",
+            longest_wait.get(),
+            cluster.direct_verdict_count()
+        );
+        assert_eq!(start_count(&cluster), starts, "no server restarts");
+        drop(attacker);
+        save_and_audit(&cluster, &desk, &work).await;
+        assert!(attack != LogAttack::ThreeLedgers || ledger_roots(&cluster).await.len() == 3);
+        on_honest_shares(&cluster, &desk, "open --decrypt-file").await;
+        let mut pending_mail = work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+        let direct_verdicts = cluster.direct_verdict_count();
+        Box::pin(replace_attacker(&mut cluster, &mut work, &mut pending_mail)).await;
+        assert_eq!(cluster.direct_verdict_count(), direct_verdicts, "the new epoch uses its log");
+        Box::pin(assert_history_is_complete(&mut cluster, &desk, &mut work)).await;
+    })
+    .await;
+    longest_wait.get()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_attack_delays_mails_by_under_90_seconds() {
+    for attack in LogAttack::ALL {
+        let wait = Box::pin(outlast(attack)).await;
+        assert!(wait < Duration::from_secs(90), "{attack:?}: {wait:?}");
+    }
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn mails_outlast_three_ledgers() {
+        outlast(LogAttack::ThreeLedgers).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn mails_outlast_an_invented_checkpoint() {
+        outlast(LogAttack::InventedCheckpoint).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn mails_outlast_a_long_branch() {
+        outlast(LogAttack::LongBranch).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn mails_outlast_a_leader_that_orders_only_probes() {
+        outlast(LogAttack::ProbesOnly).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn mails_outlast_empty_ballots() {
+        outlast(LogAttack::EmptyBallots).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn mails_outlast_a_term_gap() {
+        outlast(LogAttack::TermGap).await;
+    }
+}
