@@ -9,8 +9,8 @@
 //!   [call](crate::messages::advance), until they have the proof ([`Driver`]).
 //! - A round's **coordinator** picks one of the drivers' openings, by voting first. The others vote only for its leaf.
 //!
-//! A member [verifies](VerifiedCall) a call, takes one [step](crate::signing::engine::SigningEngine::advance), syncs it,
-//! and only then gets its reply.
+//! A member [verifies](VerifiedCall) a call, takes one [step](crate::signing::engine::SigningEngine::advance),
+//! syncs it, and only then gets its reply.
 //!
 //! # Relies on
 //!

@@ -101,7 +101,9 @@ impl<F: DirectStorage> SigningEngine<F> {
         if self.stored_state.settled_record(&exchange)?.is_some() {
             return Ok(step);
         }
-        step.write.token = step.call.token;
+        if self.stored_state.any_token(&exchange)?.is_none() {
+            step.write.token = step.call.token;
+        }
         self.take_certificate(&mut step)?;
         let (Some(nro), Some((created, expires))) = (step.call.nro(), step.call.dates) else {
             return Ok(step);

@@ -114,8 +114,8 @@ fn hidden_certificates_would_bring_a_second_token() {
     a_round_too_many(Some(DisabledSafetyRule::Certificates));
 }
 
-/// One honest member has a receipt, and the Byzantine leader dates its own just before the deadline. Returns the time of
-/// the certified leaf, after `old_members` have voted as release a4cced0b does.
+/// One honest member has a receipt, and the Byzantine leader dates its own just before the deadline. Returns the time
+/// of the certified leaf, after `old_members` have voted as release a4cced0b does.
 fn postdate_a_receipt(old_members: usize) -> Timestamp {
     let stage = Stage::new(FEW_EXCHANGES);
     let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
@@ -133,7 +133,9 @@ fn postdate_a_receipt(old_members: usize) -> Timestamp {
     run.append(None, &[Command::Round(stage.world.opening(1, &[one, other, lie], &[Verdict::Released]))]);
     for member in &mut run.members[..old_members] {
         // With a clock that is so far ahead, the rule has no effect.
-        member.work(run.clock + LIFETIME * 1000, usize::MAX, None, &mut run.network);
+        member.offset = LIFETIME as i64 * 1000;
+        member.work(run.clock, usize::MAX, None, &mut run.network);
+        member.offset = 0;
     }
     run.vote_all();
     run.lie_to_all();

@@ -205,7 +205,7 @@ impl<F: Storage> SigningEngine<F> {
 
     /// Refuses a leaf that is postdated, or whose time would make its proof invalid.
     fn check_leaf_time(&self, leaf: &Leaf, raft_index: u64) -> Result<Result<(), RefusalToSign>, F::Error> {
-        // For round 1, the ledger has compared the time with the deadline, and `may_vote` does with the entry's arrival.
+        // In round 1, the ledger compares the time with the deadline, and `may_vote` with the entry's arrival.
         if leaf.round == VotingRound::FIRST || is_disabled!(self.stored_state.storage(), LeafTime) {
             return Ok(Ok(()));
         }

@@ -73,7 +73,7 @@ fn the_verifier_accepts_a_direct_proof() {
         run.admit(0, first, stage.commands[&(1, verdict)].clone());
         run.play_direct(14_900);
         assert!(!run.members[0].rebuilder.has_left_log(&first).unwrap(), "the log has 15 s");
-        run.play_direct(3_000);
+        run.play_direct(5_000);
         let record = run.members[2].rebuilder.settled_record(&first).unwrap().unwrap();
         let evidence = record.evidence.unwrap_or_default();
         let answer = ForwardedVerdict { verdict, evidence: &evidence, token: &record.token };
@@ -257,7 +257,10 @@ fn roll_back_a_direct_statement(mutant: Option<DisabledSafetyRule>) {
     let mut driver = run.driver_for(Verdict::Withdrawn);
     run.poll(&mut driver);
     run.members[1].restart(run.clock, true, &mut run.network);
-    run.answer_rollback_check(1);
+    for other in [0, 2] {
+        let latest_signature = run.members[other].newest_of(1);
+        run.members[1].on_rollback_reply(run.clock, other, latest_signature.as_deref(), &mut run.network);
+    }
     assert!(
         matches!(run.members[1].engine.state(), SigningState::RolledBack { .. }),
         "a rollback goes unnoticed"
@@ -289,16 +292,23 @@ fn vote_on_all_mails(mutant: Option<DisabledSafetyRule>) {
         );
     }
     run.check();
+    assert!(run.members.iter().all(|member| member.engine.may_sign()), "a member suspects a rollback");
 }
 
 #[test]
-fn direct_votes_share_the_signature_counter() {
+fn direct_votes_raise_no_false_alarm() {
     vote_on_all_mails(None);
 }
 
 #[test]
-#[should_panic(expected = "used a number twice")]
-fn an_unstored_counter_would_repeat_a_number() {
+#[should_panic(expected = "signed two logs of one size")]
+fn votes_for_other_logs_would_convict_a_member() {
+    vote_on_all_mails(Some(DisabledSafetyRule::EmptyLog));
+}
+
+#[test]
+#[should_panic(expected = "a member suspects a rollback")]
+fn an_unstored_counter_would_fake_a_rollback() {
     vote_on_all_mails(Some(DisabledSafetyRule::DirectCounter));
 }
 

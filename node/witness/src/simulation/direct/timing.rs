@@ -327,10 +327,5 @@ fn rounds_without_a_coordinator_are_found() {
 
 #[test]
 fn a_postdated_direct_verdict_is_found() {
-    is_found_from(1, DisabledSafetyRule::Postdating, "a vote for a postdated leaf");
-}
-
-#[test]
-fn direct_votes_on_two_logs_are_found() {
-    is_found_from(1, DisabledSafetyRule::EmptyLog, "signed two logs of one size");
+    is_found_from(1, DisabledSafetyRule::Postdating, "a postdated direct vote");
 }

@@ -11,6 +11,7 @@ use rand::seq::SliceRandom as _;
 use super::fixture::{Fixture, Mail, SEEDS_PER_FIXTURE};
 use super::{Cluster, HONEST, Seat, play_script};
 use crate::quorums::RevocationConfirmations;
+use crate::records::is_proof;
 use crate::simulation::direct::{BOUND_MILLIS, Milestone, Report};
 use crate::simulation::{LIAR, Run, first_seed, run_duration};
 use crate::testing::LIFETIME;
@@ -99,7 +100,12 @@ impl<'f> Cluster<'f> {
         let run = self.run(epoch);
         (run.direct.crash_probability, run.direct.has_own_drivers, run.direct.latency) =
             (0.0, false, latency);
-        open.retain(|mail| !HONEST.into_iter().any(|member| self.has_answer((epoch, member), mail)));
+        // A proof of this epoch must reach all members. Earlier ones are left to history replication.
+        open.retain(|mail| {
+            let record_at = |member| self.member((epoch, member)).rebuilder.settled_record(&mail.id).unwrap();
+            HONEST.into_iter().any(|member| is_proof(record_at(member).as_ref()))
+                || !HONEST.into_iter().any(|member| self.has_answer((epoch, member), mail))
+        });
         // A party asks for some of the mails that are far from their deadlines, and have no revoked certificate.
         let (mut requests, mut remaining) = (Vec::new(), Vec::new());
         for mail in open {

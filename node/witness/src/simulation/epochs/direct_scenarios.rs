@@ -37,6 +37,7 @@ impl<'f> Cluster<'f> {
     fn hand_over(&mut self) {
         self.reconfigure(false, 0);
         self.clock += 120_000;
+        self.catch_up(0);
         HONEST.into_iter().for_each(|member| self.end_epoch((0, member), false));
         HONEST.into_iter().for_each(|member| self.inherit_revocations((1, member), &HONEST, false));
     }

@@ -70,6 +70,8 @@ struct Tactics {
     probabilities: [f64; 4],
     /// Whether its statements claim a round ahead of all others.
     is_boastful: bool,
+    /// Whether it shows each member another opening.
+    equivocates: bool,
     /// Whether it shows each member all its evidence, and not just one item.
     shares_evidence: bool,
 }
@@ -111,6 +113,7 @@ impl Run<'_> {
             probabilities: [[0.0, 0.5, 1.0], [0.0, 0.0, 0.2], [0.0, 0.5, 1.0], [0.0, 0.5, 1.0]]
                 .map(|choices| *choices.choose(&mut self.random).unwrap()),
             is_boastful: self.random.r#gen(),
+            equivocates: self.random.gen_bool(0.7),
             shares_evidence: self.random.r#gen(),
         };
         self.knowledge(exchange).tactics = tactics;
@@ -131,17 +134,21 @@ impl Run<'_> {
 
     /// Takes one turn as a driver. Returns the milliseconds until the next.
     pub(in crate::simulation) fn attack(&mut self, exchange: ExchangeId) -> u64 {
-        let Tactics { mut victims, probabilities: [open, show_certificate, show_token, _], .. } =
-            self.knowledge(exchange).tactics.clone();
+        let Tactics {
+            mut victims, probabilities: [open, show_certificate, show_token, _], equivocates, ..
+        } = self.knowledge(exchange).tactics.clone();
         victims.retain(|(_, start_time)| *start_time <= self.clock);
         let victims: Vec<usize> = victims.into_iter().map(|(member, _)| member).collect();
         let last_round = self.openable_round(exchange);
-        let delay = self.push_rounds(exchange, &victims);
+        let mut delay = self.push_rounds(exchange, &victims);
+        if self.openable_round(exchange) > last_round {
+            // A new round's timers start only with the next call.
+            delay = self.push_rounds(exchange, &victims);
+        }
         let round = self.openable_round(exchange);
         if let Some(round) =
             round.filter(|_| self.random.gen_bool(if round > last_round { open } else { open / 8.0 }))
         {
-            let equivocates = self.random.gen_bool(0.7);
             self.propose(exchange, round, &self.honest(), None, equivocates);
         }
         let certificates = self.hidden_certificates(exchange);
@@ -156,8 +163,7 @@ impl Run<'_> {
         {
             self.show_token(exchange, verdict, *victim);
         }
-        // A new round's timers start only with the next call.
-        if round > last_round { 1 } else { delay.unwrap_or(u64::MAX).min(1_000) }
+        delay.unwrap_or(u64::MAX).min(1_000)
     }
 
     /// Takes these members through a direct round on `command`, and tells nobody else. That takes 10 s or more.
