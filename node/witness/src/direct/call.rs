@@ -39,6 +39,9 @@ pub(super) struct Proposal {
     pub(super) opening: NewRoundJustification,
     pub(super) leaf: Leaf,
     pub(super) repeats_certificate: bool,
+    /// Whether the leaf is a new expiry, although a statement is from before the deadline. That statement's author may
+    /// have recorded a receipt since.
+    pub(super) is_hasty_expiry: bool,
 }
 
 impl Proposal {
@@ -56,7 +59,17 @@ impl Proposal {
         // mail.
         let leaf = voting_round::open(EVIDENCE_LEVEL, view, &nro, last_round, opening, Timestamp::EPOCH)?;
         let repeats_certificate = voting_round::repeats_certificate(view, &leaf, opening);
-        Ok(Self { opening: voting_round::with_leaf_evidence(opening, &leaf), leaf, repeats_certificate })
+        let mut statements =
+            opening.statements.iter().filter_map(|bytes| Signed::<RoundChangeStatement>::parse(bytes).ok());
+        let is_hasty_expiry = leaf.verdict == Verdict::Expired
+            && !repeats_certificate
+            && statements.any(|statement| statement.payload().clock < nro.payload().terms.expires);
+        Ok(Self {
+            opening: voting_round::with_leaf_evidence(opening, &leaf),
+            leaf,
+            repeats_certificate,
+            is_hasty_expiry,
+        })
     }
 
     pub(super) fn command(&self) -> ClientCommand {

@@ -233,7 +233,9 @@ impl<F: DirectStorage> SigningEngine<F> {
             && !is_disabled!(self.stored_state.storage(), DirectRevocations);
         let is_provable = safety_rules::may_prove(leaf, expires, parameters.grace).is_ok()
             || is_disabled!(self.stored_state.storage(), LeafTime);
-        Ok(is_provable && (proposal.repeats_certificate || !is_postdated && !is_revoked))
+        let is_hasty_expiry =
+            proposal.is_hasty_expiry && !is_disabled!(self.stored_state.storage(), HastyExpiry);
+        Ok(is_provable && !is_hasty_expiry && (proposal.repeats_certificate || !is_postdated && !is_revoked))
     }
 
     fn choose_statement(
@@ -255,9 +257,16 @@ impl<F: DirectStorage> SigningEngine<F> {
         let certificate =
             certificates.max_by_key(|certificate| (certificate.epoch(), certificate.leaf().round));
         let evidence = [stored_state.evidence(&exchange)?, step.call.evidence.clone()].concat();
-        let evidence = stored_state.without_revoked_evidence(evidence)?;
+        // In the log, a lapsed withdrawal or refusal cancels a receipt as a reason, to save a round. Here one that a
+        // party has planted would hold the receipt back until the deadline.
+        let mut answers = stored_state.without_revoked_evidence(evidence)?;
+        answers.retain(|command| {
+            [Verdict::Withdrawn, Verdict::Refused].contains(&command.verdict)
+                && (check_evidence(view, &exchange, command, clock).is_some()
+                    || is_disabled!(stored_state.storage(), LapsedEvidence))
+        });
         let findings = (certificate.is_some(), receipt);
-        let reasons = ReasonsToRetryVoting::of(EVIDENCE_LEVEL, view, expires, &evidence, findings, clock);
+        let reasons = ReasonsToRetryVoting::of(EVIDENCE_LEVEL, view, expires, &answers, findings, clock);
         if is_ready && !reasons.is_empty() {
             step.status = MemberStatus::Ready;
         }
@@ -266,13 +275,9 @@ impl<F: DirectStorage> SigningEngine<F> {
             |round: &_| rules::may_state(&prior_signatures, certified_round, reasons, *round).is_ok();
         let Some(round) = due_round.filter(may_state) else { return Ok(()) };
         // Other members need this member's reason, and it needs the NRO to drive the mail itself.
-        let is_answer = |command: &&ClientCommand| {
-            [Verdict::Withdrawn, Verdict::Refused].contains(&command.verdict)
-                && check_evidence(view, &exchange, command, clock).is_some()
-        };
         let nro = step.call.nro().unwrap_or_default().to_vec();
         let expiry = ClientCommand { verdict: Verdict::Expired, nro, evidence: None };
-        self.keep_evidence(&mut step.write, evidence.iter().find(is_answer).unwrap_or(&expiry))?;
+        self.keep_evidence(&mut step.write, answers.first().unwrap_or(&expiry))?;
         step.write.statement = Some((round, StoredPaxosPromise { number: 0, certificate, receipt, clock }));
         Ok(())
     }

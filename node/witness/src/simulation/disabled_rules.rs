@@ -102,6 +102,10 @@ pub enum DisabledSafetyRule {
     InheritedDirectRounds,
     /// A statement for the log reports a certificate of a higher round.
     ReportableCertificate,
+    /// A statement from before the deadline counts for a direct expiry.
+    HastyExpiry,
+    /// A lapsed withdrawal or refusal keeps a member from direct rounds.
+    LapsedEvidence,
     /// A round's timer runs from the member's own statement.
     QuorumTimer,
     /// A member catches up with a single statement.

@@ -163,7 +163,9 @@ impl Driver {
                 if let Some(opening) = self.opening_for(index, stored_state, now.clock)? {
                     progress.opening = Some(opening);
                 }
-                progress.revocation = stored_state.revocation_against(&member.evidence)?;
+                let proposed_command = self.proposal.as_ref().map(Proposal::command);
+                progress.revocation =
+                    stored_state.revocation_against(proposed_command.iter().chain(&member.evidence))?;
                 let (exchange, is_quorum_ready) = (self.exchange, self.is_quorum_ready);
                 calls.push((index, AdvanceRequest { exchange, progress, is_quorum_ready }));
             }
@@ -315,11 +317,22 @@ impl Driver {
                 promises.evidence.push(command.clone());
             }
         }
-        let opening =
-            stored_state.next_round_at(EVIDENCE_LEVEL, self.exchange, last_round, &promises, clock)?;
-        // An opening that needs an entry's time is invalid here. The next round's statements will have later clocks.
-        let derive =
-            |(opening, _)| Proposal::derive(&stored_state.member.view, &self.exchange, &opening).ok();
-        Ok(opening.and_then(derive).map(|proposal| proposal.opening))
+        let view = &stored_state.member.view;
+        let propose = |promises: &CollectedPaxosPromises| -> Result<Option<Proposal>, F::Error> {
+            let opening =
+                stored_state.next_round_at(EVIDENCE_LEVEL, self.exchange, last_round, promises, clock)?;
+            // An opening that needs an entry's time is invalid here. The next round will have later clocks.
+            Ok(opening.and_then(|(opening, _)| Proposal::derive(view, &self.exchange, &opening).ok()))
+        };
+        let mut proposal = propose(&promises)?;
+        if let Some(hasty_expiry) = proposal.take_if(|proposal| proposal.is_hasty_expiry)
+            && let Ok(nro) = Signed::<Nro>::parse(&hasty_expiry.opening.nro)
+        {
+            promises
+                .statements
+                .retain(|_, statement| statement.payload().clock >= nro.payload().terms.expires);
+            proposal = propose(&promises)?;
+        }
+        Ok(proposal.map(|proposal| proposal.opening))
     }
 }

@@ -79,9 +79,10 @@ impl Run<'_> {
         }
     }
 
-    /// A restart ends a server's drivers.
+    /// A restart ends a server's drivers, and can take its tokens.
     pub(in crate::simulation) fn restart_drivers(&mut self, server: usize) {
         self.direct.drivers.retain(|(host, _), _| *host != server);
+        self.direct.settled_at.retain(|(_, member), _| *member != server);
         for exchange in self.members[server].storage.disk(|disk| disk.mails_to_drive.clone()) {
             self.schedule_own_driver(server, exchange);
         }

@@ -105,7 +105,7 @@ impl Run<'_> {
         let batch = member.engine.advance(vec![call], false).unwrap();
         for vote in batch.writes().filter_map(|write| write.vote) {
             let is_postdated = vote.leaf.time > now.clock.plus(view.parameters().skew);
-            assert!(!is_postdated || repeats_certificate, "a vote for a postdated leaf");
+            assert!(!is_postdated || repeats_certificate, "a postdated direct vote");
         }
         Ok(batch)
     }

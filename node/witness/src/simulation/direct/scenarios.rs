@@ -17,7 +17,7 @@ use crate::signing::persistent_state::SigningState;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::scenarios::with_steady_clocks;
 use crate::simulation::{FEW_EXCHANGES, LIAR, Run, Stage};
-use crate::testing::LIFETIME;
+use crate::testing::{LIFETIME, World};
 
 impl Run<'_> {
     /// A request about the first mail, with its evidence for `verdict`.
@@ -173,6 +173,65 @@ fn early_statements_expire_no_mail() {
     let (coordinator, request) = run.first_opening(&[]);
     run.clock += 2 * LIFETIME * 1000;
     assert!(run.call(LIAR, coordinator, &request).is_err());
+}
+
+/// One member gives its statement before all record a receipt, and another only after the grace period.
+fn expire_by_an_old_statement(mutant: Option<DisabledSafetyRule>) {
+    let stage = Stage::new(1);
+    let (mut run, first) = (with_steady_clocks(&stage, mutant), stage.exchanges[0]);
+    let command = |verdict| &stage.commands[&(1, verdict)];
+    let pair = [0, 1];
+    run.rush_directly(&pair[..1], first, command(Verdict::Withdrawn), Milestone::Statements);
+    run.members.iter().for_each(|member| member.see_receipt(run.clock, &first, command(Verdict::Released)));
+    run.clock += 2 * LIFETIME * 1000;
+    run.rush_directly(&pair[1..], first, command(Verdict::Expired), Milestone::Statements);
+    let statements = pair
+        .map(|member| run.members[member].rebuilder.own_statement(&first, first_round()).unwrap().unwrap());
+    let lie = stage.world.statement(LIAR, (1, first_round().get()), run.time(), |_| {});
+    let (mut request, [early, late]) = (run.first_request(Verdict::Expired), statements);
+    request.progress.opening = Some(stage.world.opening(1, &[early, late, lie], &[]));
+    let coordinator = rules::coordinator(&first, first_round(), 4).into();
+    let reply = run.call(LIAR, coordinator, &request).unwrap().unwrap();
+    assert!(reply.progress.votes.is_empty(), "a vote to expire a timely receipt");
+    run.admit(0, first, command(Verdict::Expired).clone());
+    run.play_direct(BOUND_MILLIS);
+    assert_eq!(run.check_proofs(&first), Verdict::Released);
+}
+
+#[test]
+fn an_old_statement_expires_no_timely_receipt() {
+    expire_by_an_old_statement(None);
+}
+
+#[test]
+#[should_panic(expected = "a vote to expire a timely receipt")]
+fn a_hasty_expiry_would_lose_a_receipt() {
+    expire_by_an_old_statement(Some(DisabledSafetyRule::HastyExpiry));
+}
+
+/// The leader has put a refusal into one member's ledger, and its X.509 certificate has ended since.
+fn plant_a_lapsing_refusal(mutant: Option<DisabledSafetyRule>) {
+    let stage = Stage::of(World::with_recipient_until(50), 1);
+    let (mut run, first) = (with_steady_clocks(&stage, mutant), stage.exchanges[0]);
+    let receipt = &stage.commands[&(1, Verdict::Released)];
+    run.append(None, &[stage.commands[&(1, Verdict::Refused)].clone().into()]);
+    run.members[0].work(run.clock, usize::MAX, None, &mut run.network);
+    run.members.iter().for_each(|member| member.see_receipt(run.clock, &first, receipt));
+    run.clock = 60_000;
+    run.admit(1, first, receipt.clone());
+    run.play_direct(BOUND_MILLIS);
+    assert!(run.settled_at(&first).is_some(), "a mail misses its bound");
+}
+
+#[test]
+fn a_lapsed_refusal_delays_no_receipt() {
+    plant_a_lapsing_refusal(None);
+}
+
+#[test]
+#[should_panic(expected = "a mail misses its bound")]
+fn the_logs_reasons_would_delay_a_receipt() {
+    plant_a_lapsing_refusal(Some(DisabledSafetyRule::LapsedEvidence));
 }
 
 #[test]

@@ -124,10 +124,15 @@ fn a_direct_vote_without_evidence_is_found() {
 
 #[test]
 fn a_log_behind_inherited_direct_rounds_is_found() {
-    is_found(DisabledSafetyRule::InheritedDirectRounds, "a token has no proof", |cluster| {
+    is_found(DisabledSafetyRule::InheritedDirectRounds, "a mail never ends", |cluster| {
         let mail = cluster.begin();
         cluster.sign(0, mail, Verdict::Withdrawn);
-        cluster.run(0).rush_directly(&HONEST, mail.id, &mail.commands[&Verdict::Withdrawn], Milestone::Token);
+        cluster.run(0).rush_directly(
+            &HONEST,
+            mail.id,
+            &mail.commands[&Verdict::Withdrawn],
+            Milestone::Certificate,
+        );
         cluster.hand_over();
         cluster.settle(std::slice::from_ref(mail));
     });

@@ -378,11 +378,13 @@ impl Run<'_> {
         equivocates: bool,
     ) -> Option<QuorumCertificate> {
         let coordinator = usize::from(rules::coordinator(&exchange, round, self.members.len()));
-        let (mut victims, mut proposal, mut voted_leaves) = (victims.to_vec(), None, Vec::new());
+        let (mut victims, mut proposal, mut voted_leaves) = (victims.to_vec(), None, Vec::<Leaf>::new());
         victims.sort_by_key(|victim| *victim != coordinator);
         for victim in victims {
             if proposal.is_none() || equivocates {
-                proposal = self.false_opening(exchange, round, verdict);
+                let mut openings = (0..8).filter_map(|_| self.false_opening(exchange, round, verdict));
+                let new_opening = openings.find(|(_, leaf)| voted_leaves.last() != Some(leaf));
+                proposal = new_opening.or(proposal);
             }
             let Some((opening, leaf)) = proposal.clone() else { continue };
             let expiry =
