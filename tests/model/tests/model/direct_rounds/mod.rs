@@ -244,14 +244,14 @@ fn second_token(rounds: &'static [u32], mutant: Option<Mutant>) -> Option<Vec<St
 #[test]
 fn direct_rounds_never_give_two_tokens() {
     let states = crate::all_states(Machine(Rules::new(&[1, 2, DIRECT, DIRECT + 7], None)));
-    assert_eq!(states, 0, "another number: does the machine still have all steps?");
+    assert_eq!(states, 38_737, "another number: does the machine still have all steps?");
 }
 
 #[test]
 #[ignore = "needs much CPU time"]
 fn three_direct_rounds_never_give_two_tokens() {
     let states = crate::all_states(Machine(Rules::new(&[1, 2, DIRECT, DIRECT + 1, DIRECT + 7], None)));
-    assert_eq!(states, 0, "another number: does the machine still have all steps?");
+    assert_eq!(states, 450_862, "another number: does the machine still have all steps?");
 }
 
 #[test]
