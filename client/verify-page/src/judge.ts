@@ -4,9 +4,9 @@ import { ascii, type Bytes, utf8 } from "./bytes.ts";
 import { checking, Rejection } from "./errors.ts";
 import { trustBlocks } from "./files/armor.ts";
 import { letterOf } from "./files/attachments.ts";
-import { combine, type Evidence, MAX_FILES } from "./files/combine.ts";
+import { combine, type Evidence } from "./files/combine.ts";
 import { findContent, findEvidence, findTrust } from "./files/find.ts";
-import { Budget, MAX_FILE } from "./files/limits.ts";
+import { Budget } from "./files/limits.ts";
 import { sealOf } from "./files/seal.ts";
 import { verifyMisconduct } from "./protocol/misconduct.ts";
 import { checkOpening, exchangeOf } from "./protocol/opening.ts";
@@ -14,7 +14,7 @@ import { verifyPosting } from "./protocol/posting.ts";
 import { parseTrust, type Trust } from "./protocol/trust.ts";
 import { verifyVerdict } from "./protocol/verdict.ts";
 import { clusterFacts } from "./protocol/view.ts";
-import type { Finding, PostingFinding, Report, Request, Slot, VerdictFinding } from "./report.ts";
+import type { FileContent, Finding, PostingFinding, Report, Request, Slot, VerdictFinding } from "./report.ts";
 
 export async function judge({ files, moreEvidence = [], providerTrust }: Request): Promise<Report> {
   const report: Report = { trusted: [], outcome: undefined, seals: [] };
@@ -24,9 +24,9 @@ export async function judge({ files, moreEvidence = [], providerTrust }: Request
     report.trusted = trusted.map(({ newest }) => clusterFacts(newest));
     if (!files.evidence) return report;
     slot = "evidence";
-    const evidence = await readTogether([files.evidence, ...moreEvidence]);
+    const evidence = readTogether([files.evidence, ...moreEvidence]);
     slot = "mail";
-    const content = files.mail && findContent(await read(files.mail));
+    const content = files.mail && findContent(bytesOf(files.mail));
     report.seals = await Promise.all([...evidence.pdfs, ...(content?.pdfs ?? [])].map(sealOf));
     slot = "evidence";
     const finding = await verify(evidence.proof, trusted, content?.sealed ?? evidence.sealed);
@@ -52,8 +52,8 @@ export async function judge({ files, moreEvidence = [], providerTrust }: Request
 }
 
 /** A trust file that cannot be read is an error: falling back to the provider's would overrule the user. */
-async function loadTrust(file: Blob | undefined, providerTrust: string): Promise<Trust[]> {
-  const blocks = file ? [findTrust(await read(file))] : trustBlocks(utf8(providerTrust), new Budget());
+async function loadTrust(file: FileContent | undefined, providerTrust: string): Promise<Trust[]> {
+  const blocks = file ? [findTrust(bytesOf(file))] : trustBlocks(utf8(providerTrust), new Budget());
   return checking("damagedTrust", () => Promise.all(blocks.map((block) => parseTrust(block ?? new Uint8Array()))));
 }
 
@@ -82,20 +82,12 @@ async function checkOther(proof: Bytes, trusted: Trust[], main: VerdictFinding |
   if (other.kind === "misconduct" || other.exchange !== main.exchange || contradicts) throw new Rejection("otherProof");
 }
 
-async function readTogether(files: Blob[]): Promise<Evidence> {
-  if (files.length > MAX_FILES) throw new Rejection("several");
+function readTogether(files: FileContent[]): Evidence {
   const budget = new Budget();
-  const all: Evidence[] = [];
-  for (const file of files) all.push(findEvidence(await read(file), budget));
-  return combine(all);
+  return combine(files.map((file) => findEvidence(bytesOf(file), budget)));
 }
 
-async function read(file: Blob): Promise<Bytes> {
-  if (file.size > MAX_FILE) throw new Rejection("tooLarge");
-  if (file.size === 0) throw new Rejection("empty");
-  try {
-    return new Uint8Array(await file.arrayBuffer());
-  } catch (error) {
-    throw new Rejection("unreadable", String(error));
-  }
+function bytesOf(file: FileContent): Bytes {
+  if ("cause" in file) throw new Rejection(file.cause, file.detail);
+  return file;
 }

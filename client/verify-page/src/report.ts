@@ -11,10 +11,13 @@ export type Verdict = (typeof VERDICTS)[number];
 export const SLOTS = ["trust", "evidence", "mail"] as const;
 export type Slot = (typeof SLOTS)[number];
 
+/** A file's bytes, or why they were not read. */
+export type FileContent = Uint8Array | { cause: Cause; detail: string };
+
 export interface Request {
-  files: Partial<Record<Slot, Blob>>;
+  files: Partial<Record<Slot, FileContent>>;
   /** Further certificates or proofs about the same mail. */
-  moreEvidence?: Blob[];
+  moreEvidence?: FileContent[];
   /** The trust files that a gateway put into the page. They count only while the user gives none. */
   providerTrust: string;
 }
@@ -71,6 +74,8 @@ export interface Letter {
   /** In the mail's order. */
   sections: Section[];
   attachments: Attachment[];
+  /** The files in `data:` URLs of its HTML. They are no parts of the mail, so a certificate does not list them. */
+  pictures: Attachment[];
   /** The mail has syntax that mail programs resolve differently. */
   isAmbiguous: boolean;
 }
@@ -114,11 +119,12 @@ export interface Span {
   mark?: Mark;
 }
 
-export type Mark =
-  "hidden" | "struck" | "reordered" | "generated" | "link" | "picture" | "embedded" | "gap" | "sup" | "sub";
+export type Mark = "struck" | "link" | "picture" | "embedded" | "gap" | "sup" | "sub";
 
 export interface Attachment {
   name: string | undefined;
+  /** Of an enclosed mail. */
+  subject?: string;
   mediaType: string;
   content: Uint8Array;
   sha256: string;

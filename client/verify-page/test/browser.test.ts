@@ -145,6 +145,8 @@ describe("in Chromium", () => {
         assert.equal(await banner(page), expected);
         const text = await page.innerText("#result");
         assert.equal(text.includes("The proof is valid"), !/^(invalid|unchecked)/.test(expected), expected);
+        assert.equal(text.includes("withdraws a mail that it cannot deliver"), expected.endsWith("Withdrawn"));
+        assert.doesNotMatch(text, /may have hidden words/);
         assert.equal(await page.locator("a[download]").count(), Number(expected.startsWith("delivered")), expected);
         assert.equal(await page.locator(".letter").count(), Number(expected.startsWith("delivered")), expected);
         await picture(page, expected);
@@ -204,9 +206,11 @@ describe("in Chromium", () => {
       assert.match(await page.innerText(".letter .warning"), /^This mail has several versions/);
       const [, plain = "", html = ""] = await page.locator(".frame").allInnerTexts();
       assert.match(plain, /Version 1 of 2 · Plain text.*900 €/s);
-      assert.match(html, /Version 2 of 2 · HTML.*100 €.*possibly hidden: and leave by March/s);
+      assert.match(html, /Version 2 of 2 · HTML.*100 €.*and leave by March/s);
       assert.match(await page.innerText(".letter"), /Styling may have hidden some/);
       assert.match(await page.innerText(".omission"), /^Not shown · Attachment 2: winmail.dat.*TNEF/s);
+      assert.match(await page.innerText("#result ul"), /another program or an older gateway may have hidden words/);
+      assert.equal(await page.locator(":is(blockquote, bdi):not([translate=no])").count(), 0);
       assert.equal(await page.locator("blockquote :not(div, bdi, span, small), blockquote [style]").count(), 0);
       assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
       for (const number of [1, 2]) {
@@ -219,6 +223,44 @@ describe("in Chromium", () => {
         assert.ok(listed.includes(hex(digest(readFileSync(await saved.path())))), listed);
       }
       await picture(page, "versions-phone");
+    });
+  });
+
+  test("lists embedded pictures, and enclosed mails by subject", async () => {
+    // Made by `fairpost proof --pdf`. Its HTML has a quotation and a `data:` picture. A mail is forwarded inline.
+    await withPage({}, async (page) => {
+      await give(page, { trust: given.input("enclosed.trust"), evidence: given.input("enclosed.pdf") });
+      assert.match(await page.innerText(".letter"), /“>” marks quoted lines.*\n> A reduction/s);
+      assert.match(await row(page, "Attachment 1"), /^Subject: My notice/);
+      for (const [label, name, start] of [
+        ["Save attachment 1", "My notice.eml", "From:"],
+        ["Save image 1", "Image 1.png", "\x89PNG"],
+      ] as const) {
+        const [saved] = await Promise.all([page.waitForEvent("download"), page.click(`text=${label}`)]);
+        assert.equal(saved.suggestedFilename(), name);
+        assert.ok(readFileSync(await saved.path(), "latin1").startsWith(start));
+      }
+    });
+  });
+
+  test("ignores a read that a newer choice overtakes", async () => {
+    await withPage({}, async (page) => {
+      await give(page, { trust: TRUST });
+      await page.evaluate(`{
+        const [read, post] = [Blob.prototype.arrayBuffer, Worker.prototype.postMessage];
+        File.prototype.arrayBuffer = function () {
+          if (this.name !== "slow") return read.call(this);
+          return new Promise((resolve) => (window.finishRead = () => resolve(new ArrayBuffer(9))));
+        };
+        window.checks = 0;
+        Worker.prototype.postMessage = function (...all) { checks++; post.apply(this, all); };
+      }`);
+      await page.setInputFiles("#evidence input", { name: "slow", mimeType: "text/plain", buffer: PROOF });
+      await page.waitForFunction(() => "finishRead" in window);
+      await page.setInputFiles("#evidence input", { name: "fast", mimeType: "text/plain", buffer: PDF });
+      await settled(page);
+      assert.equal(await page.evaluate("finishRead(), new Promise((resolve) => setTimeout(() => resolve(checks)))"), 1);
+      assert.equal(await banner(page), "caution: Delivered");
     });
   });
 

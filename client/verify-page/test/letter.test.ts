@@ -60,7 +60,7 @@ test("shows or names the viewer's sample mails", () => {
     "rtl-plain": /^החוזה מסתיים .*900 EUR/s,
     "smime-opaque": /^<smime>$/,
     "split-word": /^x$/,
-    "style-sheet": /The rent is \[struck: 800\] 900\.\s+\[hidden: HIDDEN PREHEADER\]\s+New price \[struck: /,
+    "style-sheet": /The rent is \[struck: 800\] 900\.\s+HIDDEN PREHEADER\s+New price \[struck: /,
     tnef: /^The notice is attached\.¶<tnef>$/,
     "unnamed-pdf": /^$/,
     uuencode: /^\(encodedBlock\) Invoice below\.\s+begin 644 invoice\.pdf/,
@@ -155,9 +155,9 @@ test("warns of syntax that recipients read differently", () => {
 test("shows HTML that only some programs display", () => {
   const cases = {
     "Pay<!-- --\0> nothing<!-- -->": "Pay nothing",
-    "Pay <math><title>nothing": "Pay [embedded: math][hidden: nothing]",
-    "Pay <noembed>nothing": "Pay [hidden: nothing]",
-    "Pay <!--[if mso]><b>nothing</b><![endif]-->": "Pay [hidden: nothing]",
+    "Pay <math><title>nothing": "Pay [embedded: math]nothing",
+    "Pay <noembed>nothing": "Pay nothing",
+    "Pay <!--[if mso]><b>nothing</b><![endif]-->": "Pay nothing",
     "<!--[if gte mso 9]><xml><o:PixelsPerInch>96</o:PixelsPerInch></xml><![endif]-->Pay": "Pay",
     [`Pay${"<!--[if mso]>".repeat(10_000)}`]: "Pay",
   };
@@ -211,11 +211,12 @@ test("HTML keeps its meaning as text", () => {
     "<table><tr><td><td><p>1</p><td><td>2<tr><td>3</table>4": "| 1 |  | 2\n3\n\n4",
     "<ol start=4><li><p>A<ol type=a><li>B<li value=27>C</ol><li>D</ol>": "4. A\n\n   a. B\n   aa. C\n5. D",
     "<ol type=I start=14 reversed><li>A<li>B</ol><ul><li>C": "XIV. A\nXIII. B\n• C",
-    "do <i hidden><s>not</s></i> pay <del>1</del>10<sup>2</sup>": "do [hidden: not] pay [struck: 1]10[sup: 2]",
-    "<i class='a b'>A</i><i id=c>B</i><i class=c>C</i><style>.b,#c{display:none}</style>": "[hidden: A][hidden: B]C",
-    "<bdo dir=rtl>009</bdo><input value=1><input type=checkbox checked>": "[reordered: 009]1☑",
-    "<svg><text>A</text></svg><img alt=B>": "[embedded: svg][hidden: A][picture: B]",
-    "<style>p:after{content:'; not'}i:after{content:''}</style><p>Pay": "Pay\n[generated: content: '; not']",
+    "do <i hidden><s>not</s></i> pay <del>1</del>10<sup>2</sup>": "do [struck: not] pay [struck: 1]10[sup: 2]",
+    "<i class='a b'>A</i><i id=c>B</i><i class=c>C</i><style>.b,#c{text-decoration:line-through}</style>":
+      "[struck: A][struck: B]C",
+    "<p><i class=a>1</i> <i class=b>2</i><style>.a{display:none}.a{display:inline} p .b{display:none}</style>": "1 2",
+    "<bdo dir=rtl>009</bdo><input value=1><input type=checkbox checked>": "0091☑",
+    "<svg><text>A</text></svg><img alt=B>": "[embedded: svg]A[picture: B]",
     "<a href=https://a.example>https://a.example</a> <a href=//b.example>a</a>":
       "https://a.example a [link: //b.example]",
     "A<br><br>B<pre>1  2\n3</pre>": "A\n\nB\n\n1  2\n3",
@@ -223,11 +224,45 @@ test("HTML keeps its meaning as text", () => {
     assert.equal(htmlText(html), expected);
 });
 
+test("HTML keeps quotations, columns and labels", () => {
+  const headings = "<table><tr><th>Item<th>Debit<th>Credit<tr>";
+  for (const [html, expected] of Object.entries({
+    "<blockquote>A<br>B<blockquote><p>C</blockquote><pre>D\nE\n</pre></blockquote>F":
+      "> A\n> B\n\n> > C\n\n> D\n> E\n\nF",
+    "<blockquote><ol><li>A<li>B</ol><!--[if mso]><p>C<![endif]-->": "> 1. A\n> 2. B\n\n> C",
+    [`${headings}<td colspan=2>Deposit<td>2,800`]: "Item | Debit | Credit\nDeposit |  | 2,800",
+    [`${headings}<td rowspan=2>Rent<td>1<tr><td><td>2<tr><td>Fee`]: "Item | Debit | Credit\nRent | 1\n |  | 2\nFee",
+    [`${headings}<td>Rent<td>1<br>2<td>3`]: "Item | Debit | Credit\nRent | 1\n | 2 | 3",
+    [`${headings}<td><table><td>A<td>B</table><td>1`]: "Item | Debit | Credit\nA ¦ B | 1",
+    "<table><td><blockquote>A</blockquote><td>B": "> A\n | B",
+    "<table><tfoot><td>Sum<tbody><td rowspan=0>A<td>1<tr><td>2<thead><td>Item": "Item\nA | 1\n | 2\nSum",
+    "<ol style='list-style-type:lower-alpha'><li>A<li style='list-style:\"b) \"'>B</ol>": "a. A\nb) B",
+    "<style>ol.x{list-style:upper-roman}</style><ol class=x type=a start=4><li>A</ol>": "IV. A",
+    "<q>A <q>B</q></q>": "“A ‘B’”",
+  }))
+    assert.equal(htmlText(html), expected);
+});
+
+test("names every picture, and lists embedded ones", () => {
+  const url = "data:image/gif;base64,R0lG\nODlh";
+  const html = `<style>p{background:url(${url})}v\\:*{behavior:url(#default#VML)}@font-face{src:url(a.woff)}</style>
+    <p>A<img src="${url}&#43;%2B+/">`;
+  assert.equal(htmlText(html), "A[picture: ]\n\n[picture: ]");
+  const { attachments, pictures } = read(part("text/html", html));
+  assert.deepEqual(attachments, []);
+  assert.deepEqual(
+    pictures.map(({ mediaType, content }) => `${mediaType} ${Buffer.from(content).toString("base64")}`),
+    ["image/gif R0lGODlh", "image/gif R0lGODlh+++/"],
+  );
+});
+
 test("names a text past a limit", () => {
   const attributes = (count: number): string => Array.from({ length: count }, (_, i) => `a${i}`).join(" ");
   const cases: [(size: number) => string, number, number][] = [
     [(size) => "<div>".repeat(size), 250, 100_000],
     [(size) => "<p>".repeat(size), 49_000, 50_001],
+    [(size) => `<table>${"<td colspan=1000>".repeat(size)}`, 10, 12],
+    [(size) => `${"<blockquote>".repeat(200)}<pre>${"x\n".repeat(size)}`, 1000, 1_000_000],
     [(size) => `<p ${attributes(size)}>`, 64, 65],
     [(size) => `<p><b title=${"x".repeat(100_000)}>${"<p>x".repeat(size)}`, 100, 200],
   ];

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { findEvidence, findTrust } from "../src/files/find.ts";
 import { MAX_FILE } from "../src/files/limits.ts";
 import { subjectOf } from "../src/files/subject.ts";
+import { readFiles } from "../src/files/read.ts";
 import { judge } from "../src/judge.ts";
 import { agreed, fairpostVerify } from "./command.ts";
 import { pdfWith } from "./pdfs.ts";
@@ -138,7 +139,7 @@ test("the user's trust file replaces the provider's", async () => {
 
 test("rejects a huge file without reading it", async () => {
   const huge = { size: MAX_FILE + 1, arrayBuffer: () => assert.fail("it was read") } as unknown as Blob;
-  const { outcome } = await judge({ files: { evidence: huge }, providerTrust: "" });
+  const { outcome } = await judge({ ...(await readFiles({ evidence: huge })), providerTrust: "" });
   assert.equal(outcome && summary(outcome), "tooLarge");
 });
 

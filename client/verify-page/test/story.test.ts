@@ -65,7 +65,7 @@ test("notices the same changes after sealing", async () => {
     [Buffer.concat([pdf, binary("\n% a later change\n")]), "amended"],
     [POSTED.evidence, "none"],
   ] as const) {
-    const { seals } = await judge({ files: { evidence: new Blob([new Uint8Array(evidence)]) }, providerTrust: "" });
+    const { seals } = await judge({ files: { evidence: new Uint8Array(evidence) }, providerTrust: "" });
     assert.deepEqual([seals[0]?.status, fairpostVerify({ ...SEALED, evidence }).sheet.seal?.status], [status, status]);
   }
 });

@@ -6,6 +6,7 @@ import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import { findContent } from "../src/files/find.ts";
+import { readFiles } from "../src/files/read.ts";
 import { judge } from "../src/judge.ts";
 import type { Finding, Letter, Problem, Slot } from "../src/report.ts";
 
@@ -82,7 +83,7 @@ export const findSealed = (mail: Uint8Array): Uint8Array => findContent(mail).se
 export async function outcomeOf(files: Files, providerTrust = ""): Promise<Finding | Problem> {
   const blob = (bytes: Buffer | undefined): Blob | undefined => bytes && new Blob([new Uint8Array(bytes)]);
   const blobs = { trust: blob(files.trust), evidence: blob(files.evidence), mail: blob(files.mail) };
-  const { outcome } = await judge({ files: blobs, providerTrust });
+  const { outcome } = await judge({ ...(await readFiles(blobs)), providerTrust });
   assert.ok(outcome);
   assert.ok(outcome.kind !== "problem" || outcome.cause !== "failure", JSON.stringify(outcome));
   return outcome;

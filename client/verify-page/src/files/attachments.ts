@@ -3,14 +3,14 @@
 // The sender chooses these bytes, and may want a court to read something else than the recipient did. So all
 // alternatives are shown, and syntax that mail programs resolve differently is reported. Tests: test/letter.test.ts.
 
-import { ascii, type Bytes, digest, fromBase64, hex, MIB, utf8 } from "../bytes.ts";
+import { ascii, type Bytes, digest, fromBase64, fromHex, hex, MIB, utf8 } from "../bytes.ts";
 import { ensure, Invalid } from "../errors.ts";
 import { HEADER_FIELDS, type Letter, type Omission, type Remark, type Section, type Version } from "../report.ts";
 import { decodeText, shortenGaps, unflow } from "./body.ts";
 import { type Entity, MAX_FIELD, MAX_LINE, parameter, parseEntity, token } from "./header.ts";
 import { HtmlReader } from "./html.ts";
 import { fromQuotedPrintable } from "./mail.ts";
-import { decodeWords } from "./subject.ts";
+import { decodeWords, subjectOf } from "./subject.ts";
 
 const [MAX_PARTS, MAX_DEPTH] = [10_000, 16];
 /** For all texts of a mail together. HTML source is far longer than its text if it embeds pictures. */
@@ -21,8 +21,16 @@ const RECIPIENT_PAGE_BYTES = 256 * 1024;
 const RECIPIENT_PAGE_PARTS = 1000;
 /** RFC 2046 §5.1.1. The search for a longer boundary within lines would be slow. */
 const MAX_BOUNDARY = 70;
-/** The usual line before the first part, for programs without MIME. */
-const MIME_NOTICE = /^\s*This is an? [a-z /-]{0,40}MIME[a-z -]{0,24}\.?\s*$/i;
+/** The words of the usual notices before the first part, for programs without MIME. As on the recipient's page. */
+const MIME_NOTICE_WORDS = new Set(
+  `2440 3156 4880 a all an and be cryptographically does encapsulated encoded encrypted format formatted in is legible
+  mail may message mime multi multipart not of openpgp or part reader rfc s signed since some this understand
+  your`.split(/\s+/),
+);
+const MAX_MIME_NOTICE = 256;
+/** The recipient's page shows no more pictures from the `data:` URLs of a text. */
+const MAX_PICTURES = 200;
+const DATA_URL = /data:([^,;]{0,128})[^,]{0,128};base64,([\w\s+/%]*)/gi;
 const TNEF_SIGNATURE = "789f3e22";
 /** PNG, JPEG, GIF, WebP, AVIF and BMP, which the recipient's page displays whatever their declared type. */
 const PICTURE_SIGNATURE = /^(89504e47|ffd8ff|47494638|52494646.{8}57454250|.{8}6674797061766966|424d.{8}0{8})/;
@@ -58,7 +66,7 @@ export function letterOf(mail: Bytes): Letter | undefined {
 }
 
 class LetterReader {
-  private readonly letter: Letter = { header: [], sections: [], attachments: [], isAmbiguous: false };
+  private readonly letter: Letter = { header: [], sections: [], attachments: [], pictures: [], isAmbiguous: false };
   private readonly html = new HtmlReader();
   private parts = 0;
   private sourceBytes = 0;
@@ -98,7 +106,7 @@ class LetterReader {
       this.addLeaf(entity, "text/plain", position);
       return;
     }
-    if (!MIME_NOTICE.test(ascii(preamble))) this.addStrayText(preamble, { ...position, boundaries });
+    if (!isMimeNotice(preamble)) this.addStrayText(preamble, { ...position, boundaries });
     const hasVersions = /^multipart\/(alternative|multilingual)$/.test(mediaType) && parts.length > 1;
     const children = parts.map(parseEntity);
     const { sections, attachments } = this.letter;
@@ -135,7 +143,9 @@ class LetterReader {
     // The same files as in the certificate's list, unless the mail is ambiguous.
     if (!isText || name !== undefined || (parentType === "multipart/related" && index > 0)) {
       const content = decoded ?? entity.body;
-      section.attachment = this.letter.attachments.push({ name, mediaType, content, sha256: hex(digest(content)) });
+      const subject = /^message\/(rfc822|global)$/.test(mediaType) ? subjectOf(content) : undefined;
+      const sha256 = hex(digest(content));
+      section.attachment = this.letter.attachments.push({ name, subject, mediaType, content, sha256 });
     }
     if (decoded && isText) {
       if (name !== undefined) section.remarks.push("file");
@@ -169,8 +179,10 @@ class LetterReader {
     if (controls > 16 && controls > text.length / 16) return "binary";
     // The recipient's page drops NUL before parsing, which can end a comment. Browsers don't.
     this.letter.isAmbiguous ||= isHtml && text.includes("\0");
+    const html = isHtml ? this.html.read(text.replaceAll("\0", "")) : undefined;
+    this.addPictures(html?.dataUrlSources ?? []);
     const spans = isHtml
-      ? this.html.read(text.replaceAll("\0", ""))
+      ? html?.spans
       : [{ text: option("format") === "flowed" ? unflow(text, option("delsp") === "yes") : text }];
     const shownText = spans?.map((span) => span.text).join("") ?? "";
     if (!spans || this.characters + shownText.length > MAX_CHARACTERS) return "tooLong";
@@ -183,6 +195,29 @@ class LetterReader {
     if (ENCODED_BLOCK.test(shownText) || ENCODED_BLOCK.test(ascii(bytes))) remarks.push("encodedBlock");
     return spans.flatMap(shortenGaps);
   }
+
+  private addPictures(sources: string[]): void {
+    const { pictures } = this.letter;
+    const maxCount = Math.min(pictures.length + MAX_PICTURES, MAX_PARTS);
+    for (const source of sources) {
+      for (const [, type = "", payload = ""] of source.matchAll(DATA_URL)) {
+        if (pictures.length >= maxCount) return;
+        const unescaped = payload.replace(/%([0-9a-f]{2})/gi, (_, code: string) => ascii(fromHex(code)));
+        const digits = unescaped.replace(/[^A-Za-z0-9+/]/g, "");
+        const content = fromBase64(digits.length % 4 === 1 ? digits.slice(0, -1) : digits) ?? new Uint8Array();
+        pictures.push({ name: undefined, mediaType: token(type), content, sha256: hex(digest(content)) });
+      }
+    }
+  }
+}
+
+function isMimeNotice(preamble: Bytes): boolean {
+  if (preamble.length > MAX_MIME_NOTICE || preamble.some((byte) => byte > 0x7f)) return false;
+  const words = ascii(preamble)
+    .toLowerCase()
+    .split(/[^a-z0-9]+/)
+    .filter(Boolean);
+  return words.includes("mime") && words.every((word) => MIME_NOTICE_WORDS.has(word));
 }
 
 /** The first occurrence counts, as on the recipient's page. */

@@ -3,9 +3,9 @@
 import { type Bytes, equal } from "../bytes.ts";
 import { Invalid, Rejection } from "../errors.ts";
 import { MAJOR, Reader } from "../protocol/cbor.ts";
+import { MAX_FILES } from "./limits.ts";
 import type { SignedPdf } from "./seal.ts";
 
-export const MAX_FILES = 16;
 const POSTING = "fairpost/posted/v1";
 
 export interface Evidence {

@@ -1,5 +1,8 @@
 // The readable text of a mail's HTML. parse5 builds the same tree as a browser, but as plain data, so nothing in it can
-// run or load. Styles are not applied: hidden text is shown too, and marked where that is evident.
+// run or load. No style or attribute hides a word.
+//
+// The recipient's page must show every word that is shown here, with the same labels, quotations and columns. Its
+// counterpart is client/mime/src/mail_viewer/html/unstyled, and the pickup pages' `chromium::exhibit` compares the two.
 
 import {
   defaultTreeAdapter,
@@ -12,7 +15,8 @@ import {
 
 import { ensure, Invalid } from "../errors.ts";
 import type { Mark, Span } from "../report.ts";
-import { generatedTexts, markedSelectors, markOfStyle } from "./styles.ts";
+import { LineWriter } from "./lines.ts";
+import { listLabel, StyleRules, type TextStyle } from "./styles.ts";
 
 /** Parsing takes quadratic time in each of these. Elements and comments are counted for the whole mail. */
 const [MAX_NODES, MAX_DEPTH, MAX_ATTRIBUTES] = [50_000, 256, 64];
@@ -28,24 +32,27 @@ const PARAGRAPHS = tags("blockquote dl h1 h2 h3 h4 h5 h6 hr p pre table");
 const LISTS = tags("dir menu ol ul");
 const BLOCKS = tags(`address article aside caption center dd details dialog dir div dt fieldset figcaption figure footer
   form header hgroup legend li listing main menu nav ol option plaintext section summary textarea tr ul xmp`);
-const MARKS_BY_TAG = new Map<string, Mark>([
-  ["bdo", "reordered"],
-  ["datalist", "hidden"],
-  ["noembed", "hidden"],
-  ["noframes", "hidden"],
-  ["del", "struck"],
-  ["s", "struck"],
-  ["strike", "struck"],
-]);
-/** No standard element has a longer name. */
-const MAX_TAG = 16;
+const STRUCK = tags("del s strike");
+/** The order in which a browser shows the parts of a table. */
+const TABLE_PARTS = ["caption", "thead", "tbody", "tfoot"];
+/** HTML's limit for `colspan`. A cell further to the right does not span rows. */
+const MAX_SPAN = 1000;
+const MAX_COLUMNS = 10_000;
+/** Word's `behavior:url(#default#VML)`, fonts and imported style sheets are no pictures. */
+const CSS_PICTURE = /(?<!(?:src\s{0,9}:|@import)\s{0,9})url\((?![\s"']{0,9}#)/i;
+
+export interface HtmlText {
+  spans: Span[];
+  /** The attribute values and style sheets that have a `data:` URL. */
+  dataUrlSources: string[];
+}
 
 export class HtmlReader {
   private nodes = 0;
   private attributeCharacters = 0;
 
   /** Absent if the HTML is past a limit. */
-  read(source: string): Span[] | undefined {
+  read(source: string): HtmlText | undefined {
     try {
       return new TextWriter((comment) => this.parse(comment)).write(this.parse(source));
     } catch (error) {
@@ -101,26 +108,26 @@ interface Scope {
   mark?: Mark;
   isPreformatted?: boolean;
   isInComment?: boolean;
+  isInQuotationMarks?: boolean;
   list?: List;
-  row?: { cells: number };
+  /** The cells of a table within a row of several cells get another separator than that row's. */
+  isInColumn?: boolean;
 }
 
 interface List {
   indent: string;
-  /** Absent in a list with bullets. */
-  numbering: string | undefined;
+  listStyle: string;
   next: number;
   step: number;
 }
 
 class TextWriter {
-  private readonly spans: Span[] = [];
-  private readonly marksBySelector = new Map<string, Mark>();
-  private readonly styles = new Set<string>();
-  /** Separators are written only before further text, so that empty layout elements leave no trace. */
-  private pending = { lineEnds: 0, prefix: "", space: "" };
-  /** No text has followed the start of a cell or list item, so a block there needs no new line. */
-  private isAtItemStart = false;
+  private readonly lines = new LineWriter();
+  private readonly rules = new StyleRules();
+  /** The parser gives the copies of an unclosed element the same attribute objects. */
+  private readonly dataUrlSources = new Set<{ value: string }>();
+  private sheetPictures = 0;
+  private quotations = 0;
 
   private readonly parse: (source: string) => Tree.Document;
 
@@ -128,22 +135,19 @@ class TextWriter {
     this.parse = parse;
   }
 
-  write(document: Tree.Document): Span[] {
+  write(document: Tree.Document): HtmlText {
     this.collectStyleSheets(document, 0);
     this.visitChildren(document, {});
-    for (const declaration of new Set([...this.styles].flatMap(generatedTexts))) {
-      this.pending = { lineEnds: 1, prefix: "", space: "" };
-      this.append(declaration, "generated");
+    for (let count = 0; count < this.sheetPictures; count++) {
+      this.lines.breakLine(1);
+      this.lines.append("", "picture");
     }
-    return this.spans;
+    return { spans: this.lines.spans, dataUrlSources: [...this.dataUrlSources].map(({ value }) => value) };
   }
 
   private collectStyleSheets(node: Tree.ParentNode, depth: number): void {
     ensure(depth <= MAX_DEPTH, "nested too deeply");
-    if (node.nodeName === "style") {
-      this.styles.add(ownText(node));
-      for (const [selector, mark] of markedSelectors(ownText(node))) this.marksBySelector.set(selector, mark);
-    }
+    if (node.nodeName === "style") this.rules.addSheet(ownText(node));
     for (const child of node.childNodes) if ("tagName" in child) this.collectStyleSheets(child, depth + 1);
   }
 
@@ -156,80 +160,128 @@ class TextWriter {
   }
 
   /** Outlook displays the HTML in a conditional comment. */
-  private visitComment(comment: string, { isInComment }: Scope): void {
+  private visitComment(comment: string, scope: Scope): void {
     const condition = /^\[if[^>]*>/i.exec(comment)?.[0];
-    if (!condition || isInComment) return;
-    this.visitChildren(this.parse(comment.slice(condition.length)), { mark: "hidden", isInComment: true });
+    if (!condition || scope.isInComment) return;
+    this.visitChildren(this.parse(comment.slice(condition.length)), { ...scope, isInComment: true });
   }
 
   private visit(element: Tree.Element, outer: Scope): void {
+    const { lines } = this;
     const tag = element.tagName;
-    const style = attribute(element, "style") ?? "";
-    this.styles.add(style);
+    if (tag === "style") this.recordSheetPictures(ownText(element));
     const isOfficeSettings = outer.isInComment && tag === "xml";
     if (isOfficeSettings || (INVISIBLE.has(tag) && element.namespaceURI !== html.NS.MATHML)) return;
-    const scope: Scope = {
-      isInComment: outer.isInComment,
-      mark:
-        outer.mark === "hidden" ? outer.mark : (markOf(element, this.marksBySelector) ?? outer.mark ?? scriptOf(tag)),
-      isPreformatted: PREFORMATTED.has(tag) || /white-space\s*:\s*pre/i.test(style) || outer.isPreformatted,
-      list: LISTS.has(tag) ? listOf(element, outer.list) : outer.list,
-      row: tag === "tr" ? { cells: 0 } : outer.row,
-    };
+    const style = this.styleOf(element);
+    const scope = innerScope(element, style, outer);
     const lineEnds = PARAGRAPHS.has(tag) ? 2 : BLOCKS.has(tag) ? 1 : 0;
-    const isCell = tag === "td" || tag === "th";
-    this.breakLine(lineEnds);
-    if (tag === "br") this.pending.lineEnds++;
-    if (tag === "li") this.startItem(itemLabel(element, scope.list));
-    if (isCell && scope.row) this.startItem(scope.row.cells++ > 0 ? " | " : "");
-    if (tag === "img" || attribute(element, "background") || /url\(/i.test(style))
-      this.append(attribute(element, "alt") ?? "", "picture");
-    if (tag === "input") this.appendText(inputText(element), scope);
-    if (tag === "option") this.startItem(attribute(element, "selected") === undefined ? "☐ " : "☑ ");
-    if (EMBEDDED.has(tag)) this.append(tag, "embedded");
+    const writeContent = (): void => {
+      this.writeContent(element, scope);
+    };
+    lines.breakLine(lineEnds);
+    if (tag === "blockquote") {
+      this.quotations++;
+      lines.within({ label: "> ", margin: "> " }, writeContent);
+    } else if (tag === "li") {
+      lines.within({ label: itemLabel(element, style, scope.list), margin: "" }, writeContent);
+    } else if (tag === "option") {
+      lines.within({ label: attribute(element, "selected") === undefined ? "☐ " : "☑ ", margin: "" }, writeContent);
+    } else if (tag === "q") {
+      lines.append(outer.isInQuotationMarks ? "‘" : "“", scope.mark);
+      writeContent();
+      lines.append(outer.isInQuotationMarks ? "’" : "”", scope.mark);
+    } else {
+      writeContent();
+    }
+    lines.breakLine(lineEnds);
+  }
 
-    const spansBefore = this.spans.length;
-    this.visitChildren(element, scope);
+  private writeContent(element: Tree.Element, scope: Scope): void {
+    const { lines } = this;
+    const tag = element.tagName;
+    if (tag === "br") lines.pendingLineEnds++;
+    this.namePictures(element);
+    if (tag === "input") this.appendText(inputText(element), scope);
+    if (EMBEDDED.has(tag)) lines.append(tag, "embedded");
+
+    if (tag === "table") this.writeTable(element, scope);
+    else this.visitChildren(element, scope);
 
     const target = tag === "a" ? attribute(element, "href") : undefined;
     if (target && !target.startsWith("#") && target.replace(/^mailto:/, "") !== ownText(element).trim()) {
-      this.pending.space = " ";
-      this.append(target, "link");
+      lines.hasPendingSpace = true;
+      lines.append(target, "link");
     }
-    if (isCell && this.spans.length > spansBefore) this.pending.lineEnds = 0;
-    if (tag === "tr" || tag === "li") {
-      this.pending.prefix = "";
-      this.isAtItemStart = false;
-    }
-    this.breakLine(lineEnds);
   }
 
-  private breakLine(lineEnds: number): void {
-    if (!this.isAtItemStart) this.pending.lineEnds = Math.max(this.pending.lineEnds, lineEnds);
+  private writeTable(table: Tree.Element, outer: Scope): void {
+    for (const part of TABLE_PARTS.flatMap((tag) => childElements(table, tag))) {
+      if (part.tagName === "caption") {
+        this.visit(part, outer);
+        continue;
+      }
+      const scope = innerScope(part, this.styleOf(part), outer);
+      this.namePictures(part);
+      const firstFreeRows: number[] = [];
+      for (const [index, row] of childElements(part, "tr").entries()) {
+        this.lines.breakLine(1);
+        this.namePictures(row);
+        this.writeRow(placeCells(row, index, firstFreeRows), innerScope(row, this.styleOf(row), scope));
+      }
+    }
+    // The parser leaves style sheets, hidden inputs and conditional comments between the cells.
+    for (const node of betweenCells(table)) {
+      if ("tagName" in node) this.visit(node, outer);
+      else if ("data" in node) this.visitComment(node.data, outer);
+    }
   }
 
-  private startItem(prefix: string): void {
-    this.pending.prefix += prefix;
-    this.isAtItemStart = true;
+  private writeRow(cells: [column: number, cell: Tree.Element][], scope: Scope): void {
+    const { lines } = this;
+    const separator = scope.isInColumn ? " ¦ " : " | ";
+    let lastColumn = 0;
+    for (const [column, cell] of cells) {
+      const [spanCount, lineEnds, quotations] = [lines.spans.length, lines.pendingLineEnds, this.quotations];
+      const margin = separator.repeat(column);
+      lines.within({ label: separator.repeat(column - lastColumn), labelInNewLine: margin, margin }, () => {
+        this.visit(cell, { ...scope, isInColumn: scope.isInColumn || cells.length > 1 });
+      });
+      const isEmpty = lines.spans.length === spanCount;
+      if (!isEmpty) lastColumn = column;
+      // In the same line, the next cell would seem to be quoted too.
+      lines.pendingLineEnds = isEmpty ? lineEnds : Number(this.quotations > quotations);
+    }
+  }
+
+  private namePictures(element: Tree.Element): void {
+    for (const one of element.attrs) if (/data:/i.test(one.value)) this.dataUrlSources.add(one);
+    if (element.tagName === "img") this.lines.append(attribute(element, "alt") ?? "", "picture");
+    else if (attribute(element, "background") || CSS_PICTURE.test(attribute(element, "style") ?? ""))
+      this.lines.append("", "picture");
+  }
+
+  private recordSheetPictures(sheet: string): void {
+    if (/data:/i.test(sheet)) this.dataUrlSources.add({ value: sheet });
+    this.sheetPictures += sheet.split("}").filter((rule) => CSS_PICTURE.test(rule)).length;
+    ensure(this.sheetPictures <= MAX_NODES, "too many pictures");
+  }
+
+  private styleOf(element: Tree.Element): TextStyle {
+    return this.rules.styleOf(element.tagName, (name) => attribute(element, name));
   }
 
   private appendText(text: string, { mark, isPreformatted }: Scope): void {
+    const { lines } = this;
     if (isPreformatted) {
-      this.append(text, mark);
+      let end = text.length;
+      while (text[end - 1] === "\n") end--;
+      if (end > 0) lines.append(text.slice(0, end), mark);
+      lines.pendingLineEnds += text.length - end;
       return;
     }
-    if (/^\s/.test(text)) this.pending.space = " ";
-    if (text.trim() !== "") this.append(text.trim().replace(/[ \t\n\f\r]+/g, " "), mark);
-    if (/\s$/.test(text)) this.pending.space = " ";
-  }
-
-  private append(text: string, mark: Mark | undefined): void {
-    const { lineEnds, prefix, space } = this.pending;
-    const separator = this.spans.length === 0 ? prefix : "\n".repeat(lineEnds) + prefix || space;
-    if (separator) this.spans.push({ text: separator });
-    this.spans.push({ text, mark });
-    this.pending = { lineEnds: 0, prefix: "", space: "" };
-    this.isAtItemStart = false;
+    if (/^\s/.test(text)) lines.hasPendingSpace = true;
+    if (text.trim() !== "") lines.append(text.trim().replace(/[ \t\n\f\r]+/g, " "), mark);
+    if (/\s$/.test(text)) lines.hasPendingSpace = true;
   }
 }
 
@@ -239,18 +291,42 @@ const attribute = ({ attrs }: Tree.Element, name: string): string | undefined =>
 const ownText = ({ childNodes }: Tree.Element): string =>
   childNodes.map((node) => ("value" in node ? node.value : "")).join("");
 
-const scriptOf = (tag: string): Mark | undefined => (tag === "sup" || tag === "sub" ? tag : undefined);
+const childElements = ({ childNodes }: Tree.Element, ...names: string[]): Tree.Element[] =>
+  childNodes.flatMap((node) => ("tagName" in node && names.includes(node.tagName) ? [node] : []));
 
-function markOf(element: Tree.Element, marksBySelector: Map<string, Mark>): Mark | undefined {
+const betweenCells = ({ childNodes }: Tree.Element): Tree.ChildNode[] =>
+  childNodes.flatMap((node) => {
+    if ("tagName" in node && /^(colgroup|thead|tbody|tfoot|tr)$/.test(node.tagName)) return betweenCells(node);
+    return /^(caption|td|th)$/.test(node.nodeName) ? [] : [node];
+  });
+
+function innerScope(element: Tree.Element, style: TextStyle, outer: Scope): Scope {
   const tag = element.tagName;
-  const isClosed = (tag === "details" || tag === "dialog") && attribute(element, "open") === undefined;
-  if (isClosed || EMBEDDED.has(tag) || attribute(element, "hidden") !== undefined) return "hidden";
-  const classes = attribute(element, "class")?.split(/\s+/) ?? [];
-  const selectors = [`#${attribute(element, "id") ?? ""}`, ...classes.map((name) => `.${name}`)];
-  const marks = selectors.map(
-    (selector) => marksBySelector.get(selector) ?? marksBySelector.get(`${tag.slice(0, MAX_TAG)}${selector}`),
-  );
-  return markOfStyle(attribute(element, "style") ?? "") ?? marks.find(Boolean) ?? MARKS_BY_TAG.get(tag);
+  const script = tag === "sup" || tag === "sub" ? tag : undefined;
+  return {
+    ...outer,
+    mark: (style.isStruck ?? STRUCK.has(tag)) ? "struck" : (outer.mark ?? script),
+    isPreformatted: PREFORMATTED.has(tag) || style.isPreformatted || outer.isPreformatted,
+    isInQuotationMarks: tag === "q" || outer.isInQuotationMarks,
+    list: LISTS.has(tag) ? listOf(element, style, outer.list) : outer.list,
+  };
+}
+
+/** The column of each cell. `firstFreeRows` records for each column how far the cells above reach. */
+function placeCells(row: Tree.Element, index: number, firstFreeRows: number[]): [number, Tree.Element][] {
+  let next = 0;
+  return childElements(row, "td", "th").map((cell) => {
+    while ((firstFreeRows[next] ?? 0) > index) next++;
+    const column = next;
+    ensure(column <= MAX_COLUMNS, "too many columns");
+    next += Math.min(Math.max(integer(cell, "colspan") ?? 1, 1), MAX_SPAN);
+    const rows = integer(cell, "rowspan") ?? 1;
+    if (rows === 0 || rows > 1) {
+      for (let spanned = column; spanned < Math.min(next, MAX_SPAN); spanned++)
+        firstFreeRows[spanned] = Math.max(firstFreeRows[spanned] ?? 0, index + (rows || Infinity));
+    }
+    return [column, cell];
+  });
 }
 
 function inputText(input: Tree.Element): string {
@@ -260,38 +336,25 @@ function inputText(input: Tree.Element): string {
 }
 
 function integer(element: Tree.Element, name: string): number | undefined {
-  const value = Number.parseInt(attribute(element, name) ?? "", 10);
+  const value = Number(/^[ \t\n\f\r]*([+-]?\d+)/.exec(attribute(element, name) ?? "")?.[1]);
   return Math.abs(value) < 2 ** 31 ? value : undefined;
 }
 
-function listOf(element: Tree.Element, outer: List | undefined): List {
+function listOf(element: Tree.Element, { listStyle }: TextStyle, outer: List | undefined): List {
   const isReversed = attribute(element, "reversed") !== undefined;
-  const items = element.childNodes.filter(({ nodeName }) => nodeName === "li").length;
   return {
     indent: outer ? `${outer.indent}   ` : "",
-    numbering: element.tagName === "ol" ? (attribute(element, "type") ?? "1") : undefined,
-    next: integer(element, "start") ?? (isReversed ? items : 1),
+    listStyle: listStyle ?? (element.tagName === "ol" ? "decimal" : "disc"),
+    next: integer(element, "start") ?? (isReversed ? childElements(element, "li").length : 1),
     step: isReversed ? -1 : 1,
   };
 }
 
-/** A letter refers to its clauses by their labels, so these are the ones that a browser shows. Advances the list. */
-function itemLabel(item: Tree.Element, list: List | undefined): string {
-  if (list?.numbering === undefined) return `${list?.indent ?? ""}• `;
+/** Advances the list. */
+function itemLabel(item: Tree.Element, { listStyle }: TextStyle, list: List | undefined): string {
+  if (!list) return "• ";
   const number = integer(item, "value") ?? list.next;
   list.next = number + list.step;
-  const numbering = attribute(item, "type") ?? list.numbering;
-  const format = /^a$/i.test(numbering) ? alphabetic : /^i$/i.test(numbering) ? roman : String;
-  const label = number > 0 && number < 4000 ? format(number) : String(number);
-  return `${list.indent}${/^[AI]$/.test(numbering) ? label.toUpperCase() : label}. `;
-}
-
-const alphabetic = (number: number): string =>
-  number === 0 ? "" : alphabetic(Math.floor((number - 1) / 26)) + String.fromCharCode(0x61 + ((number - 1) % 26));
-
-const ROMAN_DIGITS = { m: 1000, cm: 900, d: 500, cd: 400, c: 100, xc: 90, l: 50, xl: 40, x: 10, ix: 9, v: 5, iv: 4 };
-
-function roman(number: number): string {
-  const digit = Object.entries(ROMAN_DIGITS).find(([, value]) => value <= number);
-  return digit ? digit[0] + roman(number - digit[1]) : "i".repeat(number);
+  const label = listLabel(listStyle ?? list.listStyle, number);
+  return list.indent + (label && `${label} `);
 }

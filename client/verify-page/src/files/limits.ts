@@ -5,6 +5,7 @@ import { Rejection } from "../errors.ts";
 
 /** Room for the largest certificate in base64, with a mail around it. */
 export const MAX_FILE = 160 * MIB;
+export const MAX_FILES = 16;
 export const MAX_PDF = 96 * MIB;
 export const MAX_PROOF = 9 * MIB;
 export const MAX_ARMOR = 12 * MIB;

@@ -1,30 +1,99 @@
-// Finds the plain ways in which CSS changes a text's meaning. It applies no cascade, so its results are only hints:
-// the page remarks on every HTML text that styling may have changed it.
+// The styles that an unstyled text keeps, because its meaning depends on them. None of them can hide a word.
+//
+// This is not a browser's cascade. The recipient's page applies the same rules, so that the two agree on any input:
+// see client/mime/src/mail_viewer/html/unstyled/styles.rs.
 
-import type { Mark } from "../report.ts";
-
-/** The properties whose value can appear as text. */
-const TEXT_PROPERTIES = /^(content|quotes|(additive-)?symbols|prefix|suffix|list-style(-type)?|text-overflow)$/i;
-
-export function markOfStyle(declarations: string): Mark | undefined {
-  if (/display\s*:\s*none|visibility\s*:\s*hidden|opacity\s*:\s*0(?![.\d])/i.test(declarations)) return "hidden";
-  if (/text-decoration(-line)?\s*:[^;:]*line-through/i.test(declarations)) return "struck";
-  return /(bidi|isolate)-override/i.test(declarations) ? "reordered" : undefined;
+export interface TextStyle {
+  isStruck?: boolean;
+  isPreformatted?: boolean;
+  /** One of `LIST_STYLES`, or a label in quotation marks. */
+  listStyle?: string;
 }
 
-/** Each selector of the rules that hide, strike out or reverse text. */
-export function* markedSelectors(sheet: string): Generator<[string, Mark]> {
-  for (const rule of sheet.split("}")) {
-    const [declarations = "", selectors = ""] = rule.split("{").reverse();
-    const mark = markOfStyle(declarations);
-    if (mark) for (const selector of selectors.split(",")) yield [selector.trim(), mark];
+const LIST_STYLES = words(`none disc circle square decimal decimal-leading-zero lower-alpha lower-latin upper-alpha
+  upper-latin lower-roman upper-roman lower-greek`);
+const LIST_STYLES_BY_TYPE = new Map([
+  ["1", "decimal"],
+  ["a", "lower-alpha"],
+  ["A", "upper-alpha"],
+  ["i", "lower-roman"],
+  ["I", "upper-roman"],
+]);
+/** Each item of a list repeats the label, so it must be short. */
+const QUOTED_LABEL = /^(["']).{0,16}\1$/su;
+/** No standard element has a longer name. */
+const MAX_TAG = 16;
+
+function words(text: string): string[] {
+  return text.split(/[ \t\n\f\r]+/).filter(Boolean);
+}
+
+export class StyleRules {
+  private readonly stylesBySelector = new Map<string, TextStyle>();
+
+  addSheet(sheet: string): void {
+    for (const rule of sheet.split("}")) {
+      const [declarations = "", prelude = ""] = rule.split("{").reverse();
+      const style = parseDeclarations(declarations);
+      const selectors = prelude.split(/\*\/|<!-{2}/).pop() ?? "";
+      for (const selector of selectors.split(",").map((one) => words(one).join(" ")))
+        this.stylesBySelector.set(selector, { ...this.stylesBySelector.get(selector), ...style });
+    }
+  }
+
+  /** Only selectors of the forms `tag`, `.class`, `tag.class` and `#id` apply. */
+  styleOf(tag: string, attribute: (name: string) => string | undefined): TextStyle {
+    const id = attribute("id");
+    const classes = words(attribute("class") ?? "").map((name) => `.${name}`);
+    const qualified = tag.length <= MAX_TAG ? classes.map((name) => tag + name) : [];
+    const style: TextStyle = {};
+    if (tag === "ol" || tag === "li") style.listStyle = LIST_STYLES_BY_TYPE.get(attribute("type") ?? "");
+    for (const selector of [tag, ...classes, ...qualified, ...(id ? [`#${id}`] : [])])
+      Object.assign(style, this.stylesBySelector.get(selector));
+    return Object.assign(style, parseDeclarations(attribute("style") ?? ""));
   }
 }
 
-/** The declarations with which CSS writes text of its own. */
-export function generatedTexts(css: string): string[] {
-  const declarations = css.matchAll(/(?:^|[;{/])\s*([\w-]+)\s*:((?:"[^"\n]*"|'[^'\n]*'|[^;{}]){1,1000})/g);
-  return [...declarations]
-    .filter(([, property = "", value = ""]) => TEXT_PROPERTIES.test(property) && /["'(]\s*[^\s"']/.test(value))
-    .map(([, property = "", value = ""]) => `${property}: ${value.trim()}`);
+function parseDeclarations(declarations: string): TextStyle {
+  const style: TextStyle = {};
+  for (const declaration of declarations.split(";")) {
+    const [name = "", rest = ""] = declaration.split(/[:!]/, 2).map((part) => words(part).join(" "));
+    const [property, keywords] = [name.toLowerCase(), words(rest.toLowerCase())];
+    if (/^text-decoration(-line)?$/.test(property)) style.isStruck = keywords.includes("line-through");
+    if (property === "white-space") style.isPreformatted = keywords.some((keyword) => keyword.startsWith("pre"));
+    if (/^list-style(-type)?$/.test(property)) {
+      const listStyle = QUOTED_LABEL.test(rest) ? rest : keywords.find((keyword) => LIST_STYLES.includes(keyword));
+      if (listStyle) style.listStyle = listStyle;
+    }
+  }
+  return style;
+}
+
+const LATIN = "abcdefghijklmnopqrstuvwxyz";
+const GREEK = "αβγδεζηθικλμνξοπρστυφχψω";
+const ROMAN_DIGITS = { m: 1000, cm: 900, d: 500, cd: 400, c: 100, xc: 90, l: 50, xl: 40, x: 10, ix: 9, v: 5, iv: 4 };
+
+/** A letter refers to its clauses by their labels, so these are the ones that a browser shows. */
+export function listLabel(listStyle: string, number: number): string {
+  if (QUOTED_LABEL.test(listStyle)) return listStyle.slice(1, -1).trim();
+  if (listStyle === "none") return "";
+  if (/^(disc|circle|square)$/.test(listStyle)) return "•";
+  if (number <= 0 || number >= 4000 || listStyle === "decimal") return `${number}.`;
+  if (listStyle === "decimal-leading-zero") return `${String(number).padStart(2, "0")}.`;
+  const label = listStyle.endsWith("roman")
+    ? roman(number)
+    : alphabetic(number, listStyle.endsWith("greek") ? GREEK : LATIN);
+  return `${listStyle.startsWith("upper") ? label.toUpperCase() : label}.`;
+}
+
+function alphabetic(number: number, alphabet: string): string {
+  if (number === 0) return "";
+  return (
+    alphabetic(Math.floor((number - 1) / alphabet.length), alphabet) + alphabet.charAt((number - 1) % alphabet.length)
+  );
+}
+
+function roman(number: number): string {
+  const digit = Object.entries(ROMAN_DIGITS).find(([, value]) => value <= number);
+  return digit ? digit[0] + roman(number - digit[1]) : "i".repeat(number);
 }

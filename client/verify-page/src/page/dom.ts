@@ -17,21 +17,26 @@ export function fill<E extends Element>(parent: E, ...children: Child[]): E {
 
 export function element<K extends keyof HTMLElementTagNameMap>(
   tag: K,
-  properties: Partial<Pick<HTMLElement, "className" | "lang">>,
+  properties: Partial<Pick<HTMLElement, "className" | "lang" | "translate">>,
   ...children: Child[]
 ): HTMLElementTagNameMap[K] {
   return fill(Object.assign(document.createElement(tag), properties), ...children);
 }
 
-/** Somebody else's text, isolated from the direction of the text around it. */
-export const foreign = (text: string): HTMLElement => element("bdi", {}, text);
+/** Somebody else's text, isolated from the direction of the text around it. Browsers must not translate it. */
+export const foreign = (text: string): HTMLElement => element("bdi", { translate: false }, text);
 
 /** A small frame has no heading, so its text must not fill a page. */
 const MAX_QUOTED = 400;
 
 /** The sender's words, in a small frame that sets them apart from the page's. */
 export const quoted = (text: string): HTMLElement =>
-  element("bdi", { className: "quoted" }, text.slice(0, MAX_QUOTED), text.length > MAX_QUOTED && " […]");
+  element(
+    "bdi",
+    { className: "quoted", translate: false },
+    text.slice(0, MAX_QUOTED),
+    text.length > MAX_QUOTED && " […]",
+  );
 
 /** A text that keeps its line ends. */
 export const lines = (text: string): Node => document.createTextNode(text.split("\n").map(visible).join("\n"));
@@ -62,7 +67,7 @@ export function sequence(nodes: Node[]): Node {
   return fragment;
 }
 
-export const code = (text: string): HTMLElement => element("code", { lang: "en" }, text);
+export const code = (text: string): HTMLElement => element("code", { lang: "en", translate: false }, text);
 
 export type Row = [label: string, ...value: Child[]] | false | undefined;
 

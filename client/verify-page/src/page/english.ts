@@ -70,7 +70,8 @@ export const ENGLISH: Texts = {
     withdrawn: {
       heading: "Withdrawn",
       sentence: (from, to) =>
-        `This mail from ${from} to ${to} was withdrawn with the sender's key before it was accepted.`,
+        `This mail from ${from} to ${to} was withdrawn with the sender's key before it was accepted. ` +
+        "A provider also withdraws a mail that it cannot deliver: see the certificate.",
       time: "Withdrawn",
       notProved: ["why it was withdrawn;", SENT],
     },
@@ -96,6 +97,9 @@ export const ENGLISH: Texts = {
     },
   },
   notProved: {
+    html:
+      "that the recipient was shown every word: the mail has HTML, in which another program or an older gateway" +
+      " may have hidden words.",
     owners: "that the servers and CAs have different owners.",
     content: UNSEEN,
     opened: "that the sealed mail would have opened to this content.",
@@ -171,12 +175,15 @@ export const ENGLISH: Texts = {
       "attachments. That alone does not mean that anything was altered.",
     save: (number) => `Save attachment ${number}`,
   },
+  pictures: { label: "Image", unnamed: "embedded in the text", save: (number) => `Save image ${number}` },
   letter: {
     heading: "The mail that the sender signed",
     undelivered: "Not delivered",
     unproved: "Delivery not proved",
     signedOnly: "The proof shows that the sender signed this content, not that the recipient received it.",
     framed: "The framed texts are the sender's own words, not findings of this page.",
+    framedWithQuotations:
+      "The framed texts come from the sender, and are not findings of this page. In them, “>” marks quoted " + "lines.",
     unreadable:
       "The mail has too many parts or too long a header, so neither its text nor its attachments are shown. Save " +
       "the mail, and open it in a mail program.",
@@ -184,8 +191,8 @@ export const ENGLISH: Texts = {
       "This mail's format is irregular, so the recipient may have seen other text or other attachments. If its " +
       "content is disputed, have an expert examine the saved mail.",
     versions:
-      "This mail has several versions, which all follow. They can differ, so compare them. A recipient normally " +
-      "sees only one, usually the last in HTML.",
+      "This mail has several versions, which all follow. They can differ, so compare them. A mail program " +
+      "normally shows only one, usually the last in HTML.",
     incomplete: "Some parts are only named below. To see them, save the mail and open it in a mail program.",
     header: "Header, as the sender wrote it",
     text: "The sender's text",
@@ -220,13 +227,10 @@ export const ENGLISH: Texts = {
       "decoded here. The recipient may have seen a file instead of those lines.",
     file: "A mail program may offer the next text only as a file, or leave it out.",
     long: "The mail is very long. The recipient may have had to download it to see all of the next text.",
-    stray: "The next text stands outside the mail's parts. A recipient normally does not see it.",
+    stray: "The next text stands outside the mail's parts. A mail program normally does not show it.",
   },
   marks: {
-    hidden: "possibly hidden",
     struck: "possibly struck out",
-    reordered: "possibly reversed",
-    generated: "styling that adds text",
     link: "link",
     picture: "picture, not shown",
     embedded: "object, not shown",

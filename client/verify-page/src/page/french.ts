@@ -73,7 +73,8 @@ export const FRENCH: Texts = {
     withdrawn: {
       heading: "Retiré",
       sentence: (from, to) =>
-        `Cet e-mail de ${from} à ${to} a été retiré avec la clé de l'expéditeur avant d'être accepté.`,
+        `Cet e-mail de ${from} à ${to} a été retiré avec la clé de l'expéditeur avant d'être accepté. ` +
+        "Un prestataire retire aussi un e-mail qu'il ne peut pas distribuer : voir l'attestation.",
       time: "Retiré",
       notProved: ["pourquoi il a été retiré;", SENT],
     },
@@ -100,6 +101,9 @@ export const FRENCH: Texts = {
     },
   },
   notProved: {
+    html:
+      "que chaque mot a été montré au destinataire : l'e-mail contient du HTML, dont un autre programme ou une " +
+      "ancienne passerelle a pu masquer des mots.",
     owners: "que les serveurs et les AC ont des propriétaires distincts.",
     content: UNSEEN,
     opened: "que l'e-mail scellé aurait révélé ce contenu.",
@@ -176,12 +180,16 @@ export const FRENCH: Texts = {
       "pièces jointes. Cela ne suffit pas à conclure à une altération.",
     save: (number) => `Enregistrer la pièce jointe ${number}`,
   },
+  pictures: { label: "Image", unnamed: "intégrée au texte", save: (number) => `Enregistrer l'image ${number}` },
   letter: {
     heading: "L'e-mail signé par l'expéditeur",
     undelivered: "Non remis",
     unproved: "Remise non prouvée",
     signedOnly: "Il est prouvé que l'expéditeur a signé ce contenu, et non que le destinataire l'a reçu.",
     framed: "Les textes encadrés sont les propos de l'expéditeur, et non des constats de cette page.",
+    framedWithQuotations:
+      "Les textes encadrés viennent de l'expéditeur et ne sont pas des constats de cette page. Le signe « > » y" +
+      " marque les lignes citées.",
     unreadable:
       "L'e-mail a trop de parties ou un en-tête trop long : ni son texte ni ses pièces jointes ne sont affichés. " +
       "Enregistrez-le et ouvrez-le dans une messagerie.",
@@ -190,7 +198,7 @@ export const FRENCH: Texts = {
       "jointes. Si le contenu est contesté, faites examiner l'e-mail enregistré par un expert.",
     versions:
       "Cet e-mail a plusieurs versions, toutes ci-dessous. Elles peuvent différer : comparez-les. Un " +
-      "destinataire n'en voit normalement qu'une, en général la dernière en HTML.",
+      "logiciel de messagerie n'en affiche normalement qu'une, en général la dernière en HTML.",
     incomplete:
       "Certaines parties sont seulement nommées ci-dessous. Pour les voir, enregistrez l'e-mail et ouvrez-le dans " +
       "une messagerie.",
@@ -229,13 +237,12 @@ export const FRENCH: Texts = {
       "n'est pas décodé ici. Le destinataire a peut-être vu un fichier à la place de ces lignes.",
     file: "Une messagerie peut ne proposer le texte suivant que comme fichier, ou l'omettre.",
     long: "L'e-mail est très long. Le destinataire a peut-être dû le télécharger pour voir tout le texte suivant.",
-    stray: "Le texte suivant se trouve hors des parties de l'e-mail. Un destinataire ne le voit normalement pas.",
+    stray:
+      "Le texte suivant se trouve hors des parties de l'e-mail. " +
+      "Un logiciel de messagerie ne l'affiche normalement pas.",
   },
   marks: {
-    hidden: "peut-être masqué",
     struck: "peut-être barré",
-    reordered: "peut-être inversé",
-    generated: "mise en forme ajoutant du texte",
     link: "lien",
     picture: "image non affichée",
     embedded: "objet non affiché",

@@ -73,7 +73,8 @@ export const GERMAN: Texts = {
       heading: "Zurückgezogen",
       sentence: (from, to) =>
         `Diese E-Mail von ${from} an ${to} wurde mit dem Schlüssel des Absenders zurückgezogen, ` +
-        "bevor sie angenommen wurde.",
+        "bevor sie angenommen wurde. " +
+        "Ein Anbieter zieht auch eine E-Mail zurück, die er nicht zustellen kann: siehe den Nachweis.",
       time: "Zurückgezogen",
       notProved: ["warum sie zurückgezogen wurde;", SENT],
     },
@@ -101,6 +102,9 @@ export const GERMAN: Texts = {
     },
   },
   notProved: {
+    html:
+      "dass dem Empfänger jedes Wort angezeigt wurde: Die E-Mail enthält HTML, in dem ein anderes Programm oder" +
+      " ein älteres Gateway Wörter verborgen haben kann.",
     owners: "dass die Server und CAs verschiedene Eigentümer haben.",
     content: UNSEEN,
     opened: "dass sich die versiegelte E-Mail zu diesem Inhalt geöffnet hätte.",
@@ -180,6 +184,7 @@ export const GERMAN: Texts = {
       "nennen. Das allein bedeutet nicht, dass etwas verändert wurde.",
     save: (number) => `Anhang ${number} speichern`,
   },
+  pictures: { label: "Bild", unnamed: "in den Text eingebettet", save: (number) => `Bild ${number} speichern` },
   letter: {
     heading: "Die E-Mail, die der Absender signiert hat",
     undelivered: "Nicht zugestellt",
@@ -187,6 +192,9 @@ export const GERMAN: Texts = {
     signedOnly:
       "Bewiesen ist, dass der Absender diesen Inhalt signiert hat, nicht, dass der Empfänger ihn erhalten hat.",
     framed: "Die umrahmten Texte sind Worte des Absenders, keine Feststellungen dieser Seite.",
+    framedWithQuotations:
+      "Die umrahmten Texte stammen vom Absender und sind keine Feststellungen dieser Seite. „>“ kennzeichnet " +
+      "darin zitierte Zeilen.",
     unreadable:
       "Die E-Mail hat zu viele Teile oder zu lange Kopfzeilen, daher werden weder Text noch Anhänge gezeigt. " +
       "Speichern Sie sie, und öffnen Sie sie im E-Mail-Programm.",
@@ -195,7 +203,7 @@ export const GERMAN: Texts = {
       "gesehen haben. Ist der Inhalt strittig, lassen Sie die gespeicherte E-Mail sachverständig prüfen.",
     versions:
       "Diese E-Mail hat mehrere Fassungen, die alle folgen. Sie können voneinander abweichen: Vergleichen Sie " +
-      "sie. Ein Empfänger sieht normalerweise nur eine, meist die letzte in HTML.",
+      "sie. Ein E-Mail-Programm zeigt normalerweise nur eine, meist die letzte in HTML.",
     incomplete:
       "Einige Teile sind unten nur genannt. Um sie zu sehen, speichern Sie die E-Mail, und öffnen Sie sie im " +
       "E-Mail-Programm.",
@@ -234,13 +242,10 @@ export const GERMAN: Texts = {
       "hier nicht dekodiert. Der Empfänger kann statt dieser Zeilen eine Datei gesehen haben.",
     file: "Ein E-Mail-Programm kann den folgenden Text nur als Datei anbieten oder weglassen.",
     long: "Die E-Mail ist sehr lang. Der Empfänger sah den folgenden Text womöglich nur nach dem Herunterladen ganz.",
-    stray: "Der folgende Text steht außerhalb der Teile der E-Mail. Ein Empfänger sieht ihn normalerweise nicht.",
+    stray: "Der folgende Text steht außerhalb der Teile der E-Mail. Ein E-Mail-Programm zeigt ihn normalerweise nicht.",
   },
   marks: {
-    hidden: "womöglich verborgen",
     struck: "womöglich durchgestrichen",
-    reordered: "womöglich umgekehrt",
-    generated: "Formatierung, die Text ergänzt",
     link: "Link",
     picture: "Bild, nicht gezeigt",
     embedded: "Objekt, nicht gezeigt",

@@ -73,7 +73,8 @@ export const ITALIAN: Texts = {
     withdrawn: {
       heading: "Ritirata",
       sentence: (from, to) =>
-        `Questa e-mail da ${from} a ${to} è stata ritirata con la chiave del mittente prima che fosse accettata.`,
+        `Questa e-mail da ${from} a ${to} è stata ritirata con la chiave del mittente prima che fosse accettata. ` +
+        "Un fornitore ritira anche un'e-mail che non riesce a recapitare: si veda il certificato.",
       time: "Ritirata",
       notProved: ["perché sia stata ritirata;", SENT],
     },
@@ -101,6 +102,9 @@ export const ITALIAN: Texts = {
     },
   },
   notProved: {
+    html:
+      "che al destinatario sia stata mostrata ogni parola: l'e-mail contiene HTML, in cui un altro programma o " +
+      "un gateway meno recente può aver nascosto delle parole.",
     owners: "che i server e le CA abbiano proprietari diversi.",
     content: UNSEEN,
     opened: "che l'e-mail sigillata, una volta aperta, avrebbe avuto questo contenuto.",
@@ -177,12 +181,16 @@ export const ITALIAN: Texts = {
       "allegati. Ciò non indica di per sé un'alterazione.",
     save: (number) => `Salva l'allegato ${number}`,
   },
+  pictures: { label: "Immagine", unnamed: "incorporata nel testo", save: (number) => `Salva l'immagine ${number}` },
   letter: {
     heading: "L'e-mail firmata dal mittente",
     undelivered: "Non consegnata",
     unproved: "Consegna non provata",
     signedOnly: "È provato che il mittente ha firmato questo contenuto, non che il destinatario lo abbia ricevuto.",
     framed: "I testi nei riquadri sono parole del mittente, non accertamenti di questa pagina.",
+    framedWithQuotations:
+      "I testi nei riquadri provengono dal mittente e non sono constatazioni di questa pagina. In essi «>» " +
+      "indica le righe citate.",
     unreadable:
       "L'e-mail ha troppe parti o un'intestazione troppo lunga: né il testo né gli allegati sono mostrati. La " +
       "salvi e la apra in un programma di posta.",
@@ -191,7 +199,7 @@ export const ITALIAN: Texts = {
       "Se il contenuto è contestato, faccia esaminare l'e-mail salvata da un perito.",
     versions:
       "Questa e-mail ha più versioni, tutte riportate di seguito. Possono differire: le confronti. Di norma un " +
-      "destinatario ne vede una sola, in genere l'ultima in HTML.",
+      "programma di posta ne mostra una sola, in genere l'ultima in HTML.",
     incomplete:
       "Alcune parti sono solo indicate qui sotto. Per vederle, salvi l'e-mail e la apra in un programma di posta.",
     header: "Intestazione, come scritta dal mittente",
@@ -229,13 +237,10 @@ export const ITALIAN: Texts = {
       "decodificato. Il destinatario può aver visto un file al posto di quelle righe.",
     file: "Un programma di posta può offrire il testo seguente solo come file, oppure ometterlo.",
     long: "L'e-mail è molto lunga. Il destinatario può averla dovuta scaricare per vedere tutto il testo seguente.",
-    stray: "Il testo seguente è fuori dalle parti dell'e-mail. Di norma un destinatario non lo vede.",
+    stray: "Il testo seguente è fuori dalle parti dell'e-mail. Di norma un programma di posta non lo mostra.",
   },
   marks: {
-    hidden: "forse nascosto",
     struck: "forse barrato",
-    reordered: "forse invertito",
-    generated: "formattazione che aggiunge testo",
     link: "link",
     picture: "immagine non mostrata",
     embedded: "oggetto non mostrato",

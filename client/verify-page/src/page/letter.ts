@@ -3,19 +3,25 @@
 import type { Attachment, Letter, Section, Span } from "../report.ts";
 import { breakLongLines, type Child, code, element, foreign, lines, quoted, type Row, sequence, table } from "./dom.ts";
 import { download } from "./download.ts";
-import type { Delivery, Texts } from "./texts.ts";
+import type { Delivery, FileTexts, Texts } from "./texts.ts";
 
 /** For files without a name. */
 const EXTENSIONS = new Map([
   ["application/pdf", "pdf"],
+  ["image/avif", "avif"],
+  ["image/bmp", "bmp"],
   ["image/gif", "gif"],
   ["image/jpeg", "jpg"],
   ["image/png", "png"],
+  ["image/webp", "webp"],
+  ["message/global", "eml"],
   ["message/rfc822", "eml"],
   ["text/calendar", "ics"],
   ["text/plain", "txt"],
   ["text/rtf", "rtf"],
 ]);
+/** How much of a subject goes into a file name. */
+const MAX_STEM = 100;
 
 export function letterSection(letter: Letter | undefined, delivery: Delivery, texts: Texts): HTMLElement {
   const words = texts.letter;
@@ -29,11 +35,16 @@ export function letterSection(letter: Letter | undefined, delivery: Delivery, te
   );
 }
 
-function contents({ header, sections, attachments, isAmbiguous }: Letter, status: Child, texts: Texts): Child[] {
+function contents(letter: Letter, status: Child, texts: Texts): Child[] {
+  const { header, sections, attachments, pictures, isAmbiguous } = letter;
   const { letter: words, labels } = texts;
   const headerLines = header.map(([field, value]) => element("div", {}, `${labels[field]}: `, foreign(value)));
+  const files = [
+    ...attachments.map((file, index) => fileRow(file, index + 1, texts.attachments, texts)),
+    ...pictures.map((file, index) => fileRow(file, index + 1, texts.pictures, texts)),
+  ];
   return [
-    element("p", { className: "soft lead" }, words.framed),
+    element("p", { className: "soft lead" }, sections.some(hasQuotation) ? words.framedWithQuotations : words.framed),
     isAmbiguous && warning(words.ambiguous),
     sections.some(({ versions }) => versions.length > 0) && warning(words.versions),
     sections.some(({ content }) => typeof content === "string") && warning(words.incomplete),
@@ -43,11 +54,12 @@ function contents({ header, sections, attachments, isAmbiguous }: Letter, status
     element("p", { className: "soft end" }, words.end),
     element("h3", {}, texts.attachments.heading),
     isAmbiguous && warning(texts.attachments.ambiguous),
-    attachments.length === 0
-      ? element("p", {}, texts.attachments.none)
-      : table(...attachments.map((file, index) => attachmentRow(file, index + 1, texts))),
+    files.length === 0 ? element("p", {}, texts.attachments.none) : table(...files),
   ];
 }
+
+const hasQuotation = ({ content }: Section): boolean =>
+  typeof content !== "string" && content.some(({ text }) => /^>| > $/m.test(text));
 
 const warning = (...children: Child[]): HTMLElement => element("p", { className: "warning" }, ...children);
 
@@ -76,7 +88,7 @@ function textOrOmission(section: Section, status: Child, texts: Texts): HTMLElem
 /** A table, because browsers repeat its head on each printed page. */
 function frame(titles: string[], status: Child, content: Node): HTMLElement {
   const head = element("th", {}, status && element("strong", {}, status, " · "), titles.join(" · "));
-  const body = element("td", {}, breakLongLines(element("blockquote", { lang: "" }, content)));
+  const body = element("td", {}, breakLongLines(element("blockquote", { lang: "", translate: false }, content)));
   return element(
     "table",
     { className: "frame" },
@@ -92,15 +104,17 @@ function marked({ text, mark }: Span, { marks }: Texts): Node {
   return element("span", { className: "marked" }, label, lines(text));
 }
 
-function attachmentRow({ name, mediaType, content, sha256 }: Attachment, number: number, texts: Texts): Row {
-  const { attachments: words, bytes, locale } = texts;
+function fileRow(file: Attachment, number: number, words: FileTexts, { bytes, labels, locale }: Texts): Row {
+  const { name, subject, mediaType, content, sha256 } = file;
   const label = `${words.label} ${number}`;
-  // A direction override in a name could disguise its extension.
-  const fileName = name ? name.replace(/[\p{C}/\\]/gu, "_") : `${label}.${EXTENSIONS.get(mediaType) ?? "bin"}`;
+  const fileName = name || `${subject?.slice(0, MAX_STEM) || label}.${EXTENSIONS.get(mediaType) ?? "bin"}`;
+  const size = bytes(content.length.toLocaleString(locale));
+  const title = name ? [quoted(name)] : subject ? [`${labels.subject}: `, quoted(subject)] : [words.unnamed];
   return [
     label,
-    element("div", {}, name ? quoted(name) : words.unnamed, ` (${bytes(content.length.toLocaleString(locale))})`),
+    element("div", {}, ...title, ` (${size})`),
     code(`SHA-256 ${sha256}`),
-    download(content, fileName, words.save(number), "save"),
+    // A direction override in a name could disguise its extension.
+    download(content, fileName.replace(/[\p{C}/\\]/gu, "_"), words.save(number), "save"),
   ];
 }

@@ -1,8 +1,9 @@
 // The page's state: the chosen files, the language, and the report on exactly these files.
 
 import type { Cause } from "../errors.ts";
+import { readFiles } from "../files/read.ts";
 import { type Report, type Request, type Slot, SLOTS } from "../report.ts";
-import { element, fill, find, table } from "./dom.ts";
+import { element, fill, find, foreign, table } from "./dom.ts";
 import { ENGLISH } from "./english.ts";
 import { FRENCH } from "./french.ts";
 import { GERMAN } from "./german.ts";
@@ -27,6 +28,8 @@ let moreEvidence: File[] = [];
 /** Absent while the worker runs. */
 let report: Report | undefined;
 let worker: Worker | undefined;
+/** Changes whenever a check ends or is overtaken by a newer choice. */
+let generation = 0;
 
 function choose(slot: Slot, chosen: File[]): void {
   // The sealed mail belongs to the proof that is being replaced.
@@ -35,11 +38,14 @@ function choose(slot: Slot, chosen: File[]): void {
   const isAmbiguous = slot !== "evidence" && chosen.length > 1;
   files[slot] = isAmbiguous ? undefined : chosen[0];
   if (isAmbiguous) fail("several", slot, "");
-  else verify();
+  else void verify();
 }
 
-function verify(): void {
+async function verify(): Promise<void> {
   finish(undefined);
+  const ownGeneration = generation;
+  const contents = await readFiles(files, moreEvidence);
+  if (generation !== ownGeneration) return;
   try {
     worker = new Worker(workerUrl);
     worker.onmessage = ({ data }: MessageEvent<Report>) => {
@@ -48,7 +54,9 @@ function verify(): void {
     worker.onerror = ({ message }) => {
       fail("failure", "evidence", message);
     };
-    worker.postMessage({ files, moreEvidence, providerTrust } satisfies Request);
+    const allFiles = [...SLOTS.map((slot) => contents.files[slot]), ...(contents.moreEvidence ?? [])];
+    const buffers = allFiles.flatMap((file) => (file instanceof Uint8Array ? [file.buffer] : []));
+    worker.postMessage({ ...contents, providerTrust } satisfies Request, buffers);
   } catch (error) {
     fail("failure", "evidence", String(error));
   }
@@ -60,6 +68,7 @@ function fail(cause: Cause, slot: Slot, detail: string): void {
 }
 
 function finish(newest: Report | undefined): void {
+  generation++;
   if (worker) {
     worker.onmessage = worker.onerror = null;
     worker.terminate();
@@ -97,7 +106,7 @@ function render(): void {
   const clusters = report?.trusted.flatMap((cluster) => clusterRows(cluster, texts)) ?? [];
   fill(
     find("#trusted", HTMLElement),
-    clusters.length > 0 && table(...clusters, [texts.labels.trustSource, trustSource]),
+    clusters.length > 0 && table(...clusters, [texts.labels.trustSource, foreign(trustSource)]),
     clusters.length > 0 && !files.trust && element("p", {}, texts.trust.providerAdvice),
     clusters.length === 0 && element("p", {}, report ? texts.trust.none : texts.working),
   );
@@ -144,4 +153,4 @@ document.addEventListener("drop", (event) => {
   if (dropped.length > 0) choose(SLOTS.find((slot) => slot === section) ?? "evidence", dropped);
 });
 
-verify();
+void verify();

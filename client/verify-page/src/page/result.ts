@@ -124,14 +124,15 @@ function mail(finding: VerdictFinding | PostingFinding, context: Context): Child
   const heading = isUnopened ? texts.accepted : outcome.heading;
   const { owners, content, opened: notOpened } = texts.notProved;
   const delivery = opened ? "delivered" : isVerdict && finding.verdict !== "released" ? "undelivered" : "unproved";
-  const limits = [...outcome.notProved, owners];
+  const hasHtml = shown && finding.letter?.sections.some(({ mediaType }) => mediaType === "text/html");
+  const limits = [...outcome.notProved, ...(hasHtml ? [texts.notProved.html] : []), owners];
   const servers = [...finding.servers].sort().flatMap((name, place) => [place > 0 ? ", " : " ", foreign(name)]);
   return [
     banner(tone, texts.status.valid, heading, outcome.sentence(finding.from, finding.to), relianceNote(finding, texts)),
     table(
       [labels.number, mailNumber(finding.exchange)],
-      [labels.from, finding.from],
-      [labels.to, finding.to],
+      [labels.from, foreign(finding.from)],
+      [labels.to, foreign(finding.to)],
       posted !== undefined && [texts.outcomes.posting.time, moment(posted, texts)],
       [outcome.time, moment(finding.time, texts)],
       [labels.deadline, deadline(finding.expires, texts)],
@@ -185,7 +186,10 @@ function banner(tone: Tone, status: string, heading: string, sentence: string, n
 
 function basis({ cluster }: Finding, { texts, trustSource, file }: Context, rows: Row[]): Child[] {
   const { labels } = texts;
-  const source: Row[] = [[labels.trustSource, trustSource], file !== undefined && [labels.file, foreign(file)]];
+  const source: Row[] = [
+    [labels.trustSource, foreign(trustSource)],
+    file !== undefined && [labels.file, foreign(file)],
+  ];
   return [element("h3", {}, labels.basis), table(...clusterRows(cluster, texts), ...source, ...rows)];
 }
 

@@ -72,7 +72,8 @@ export const SPANISH: Texts = {
     withdrawn: {
       heading: "Retirado",
       sentence: (from, to) =>
-        `Este correo de ${from} a ${to} se retiró con la clave del remitente antes de ser aceptado.`,
+        `Este correo de ${from} a ${to} se retiró con la clave del remitente antes de ser aceptado. ` +
+        "Un proveedor también retira un correo que no puede entregar: véase el certificado.",
       time: "Retirado",
       notProved: ["por qué se retiró;", SENT],
     },
@@ -98,6 +99,9 @@ export const SPANISH: Texts = {
     },
   },
   notProved: {
+    html:
+      "que al destinatario se le mostraran todas las palabras: el correo contiene HTML, en el que otro programa" +
+      " o una pasarela más antigua puede haber ocultado palabras.",
     owners: "que los servidores y las AC tengan propietarios distintos.",
     content: UNSEEN,
     opened: "que el correo sellado habría mostrado este contenido.",
@@ -174,12 +178,16 @@ export const SPANISH: Texts = {
       "adjuntos. Eso no significa por sí solo que se haya alterado algo.",
     save: (number) => `Guardar el adjunto ${number}`,
   },
+  pictures: { label: "Imagen", unnamed: "incrustada en el texto", save: (number) => `Guardar la imagen ${number}` },
   letter: {
     heading: "El correo que firmó el remitente",
     undelivered: "No entregado",
     unproved: "Entrega no probada",
     signedOnly: "Queda probado que el remitente firmó este contenido, no que el destinatario lo recibiera.",
     framed: "Los textos enmarcados son palabras del remitente, no conclusiones de esta página.",
+    framedWithQuotations:
+      "Los textos enmarcados proceden del remitente y no son conclusiones de esta página. En ellos, «>» marca " +
+      "las líneas citadas.",
     unreadable:
       "El correo tiene demasiadas partes o una cabecera demasiado larga, y no se muestran ni su texto ni sus " +
       "adjuntos. Guárdelo y ábralo en un programa de correo.",
@@ -188,7 +196,7 @@ export const SPANISH: Texts = {
       "discute su contenido, haga que un perito examine el correo guardado.",
     versions:
       "Este correo tiene varias versiones, que figuran todas a continuación. Pueden diferir: compárelas. Un " +
-      "destinatario normalmente ve solo una, por lo general la última en HTML.",
+      "programa de correo normalmente muestra solo una, por lo general la última en HTML.",
     incomplete:
       "Algunas partes solo se nombran abajo. Para verlas, guarde el correo y ábralo en un programa de correo.",
     header: "Cabecera, tal como la escribió el remitente",
@@ -226,13 +234,10 @@ export const SPANISH: Texts = {
       "Aquí no se descodifica. El destinatario podría haber visto un archivo en lugar de esas líneas.",
     file: "Un programa de correo puede ofrecer el texto siguiente solo como archivo, u omitirlo.",
     long: "El correo es muy largo. El destinatario quizá tuvo que descargarlo para ver todo el texto siguiente.",
-    stray: "El texto siguiente está fuera de las partes del correo. Un destinatario normalmente no lo ve.",
+    stray: "El texto siguiente está fuera de las partes del correo. Un programa de correo normalmente no lo muestra.",
   },
   marks: {
-    hidden: "quizá oculto",
     struck: "quizá tachado",
-    reordered: "quizá invertido",
-    generated: "formato que añade texto",
     link: "enlace",
     picture: "imagen no mostrada",
     embedded: "objeto no mostrado",

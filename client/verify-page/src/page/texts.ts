@@ -18,6 +18,13 @@ type Fixed =
 /** Whether the proof shows that the letter was delivered, shows that it was not, or leaves that open. */
 export type Delivery = "delivered" | "undelivered" | "unproved";
 
+/** For one kind of file in the list of attachments. */
+export interface FileTexts {
+  label: string;
+  unnamed: string;
+  save: (number: number) => string;
+}
+
 export interface Texts {
   locale: string;
   /** As `certificate-moment` in the certificate's texts, without the zone. */
@@ -37,7 +44,7 @@ export interface Texts {
   status: { valid: string; invalid: string; unchecked: string };
   outcomes: Record<Verdict | "fraud" | "posting", Outcome>;
   /** With an opening, `opened` replaces `content`. */
-  notProved: Record<"owners" | "content" | "opened", string>;
+  notProved: Record<"owners" | "content" | "opened" | "html", string>;
   methods: Record<Authentication["method"], string>;
   /** Released, but the content was not checked. */
   accepted: string;
@@ -77,14 +84,14 @@ export interface Texts {
   servers: (signed: number, all: number) => string;
   bytes: (count: string) => string;
   noSubject: string;
-  attachments: Record<"label" | "none" | "unnamed" | "ambiguous" | "heading", string> & {
-    save: (number: number) => string;
-  };
+  attachments: FileTexts & Record<"none" | "ambiguous" | "heading", string>;
+  pictures: FileTexts;
   letter: Record<
     | Exclude<Delivery, "delivered">
     | "heading"
     | "signedOnly"
     | "framed"
+    | "framedWithQuotations"
     | "unreadable"
     | "ambiguous"
     | "versions"
