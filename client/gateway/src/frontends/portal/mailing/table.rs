@@ -30,6 +30,10 @@ pub(super) struct Line {
     pub(super) cells: Vec<String>,
     /// Whether a quotation mark has drawn other rows into one of its cells.
     pub(super) has_stray_quote: bool,
+    /// Whether such a cell is quoted as a spreadsheet would, and so may just have several lines.
+    is_well_quoted: bool,
+    /// How many cells it has with the trailing empty ones.
+    field_count: usize,
 }
 
 #[derive(Debug, Default)]
@@ -73,9 +77,14 @@ impl Table {
         {
             return Err(TooLarge);
         }
-        let body_lines = skipped_lines.split_off(first_row_index(&skipped_lines, is_file));
+        let mut body_lines = skipped_lines.split_off(first_row_index(&skipped_lines, is_file));
         let is_single_column = body_lines.iter().all(|line| line.cells.len() == 1);
         let headings = skipped_lines.last().filter(|line| is_single_column || line.cells.len() > 1);
+        let model_line = headings.or_else(|| body_lines.iter().find(|line| !line.has_stray_quote));
+        let field_count = model_line.map(|line| line.field_count);
+        for line in body_lines.iter_mut().filter(|line| line.is_well_quoted) {
+            line.has_stray_quote &= Some(line.field_count) != field_count;
+        }
         let headings = headings.map(|line| line.cells.clone()).unwrap_or_default();
         // A printed list repeats its headings on each page.
         let (repeated_headings, rows): (Vec<_>, Vec<_>) =
@@ -118,23 +127,32 @@ fn detect_separator(text: &str) -> u8 {
 /// detect a table that is too wide.
 fn lines(text: &str, separator: u8) -> impl Iterator<Item = Line> {
     let mut builder = csv::ReaderBuilder::new();
-    let reader = builder.delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());
-    let mut number = 0;
-    // Text in memory, with any number of cells, gives no errors.
-    let lines = reader.into_records().flatten().map(move |record| {
-        let start = record.position().and_then(|position| text.get(usize::try_from(position.byte()).ok()?..));
-        let empty_lines = start.unwrap_or_default().bytes().take_while(|byte| *byte == b'\n').count();
-        number += 1 + empty_lines;
+    let mut reader =
+        builder.delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let (mut number, mut record) = (0, csv::StringRecord::new());
+    let lines = std::iter::from_fn(move || {
+        let start = usize::try_from(reader.position().byte()).ok()?;
+        // Text in memory, with any number of cells, gives no errors.
+        reader.read_record(&mut record).ok().filter(|has_record| *has_record)?;
+        let source = text.get(start..usize::try_from(reader.position().byte()).ok()?).unwrap_or_default();
+        number += 1 + source.bytes().take_while(|byte| *byte == b'\n').count();
         let width =
             record.len() - record.iter().rev().take_while(|cell| sanitized_line(cell, 1).is_empty()).count();
-        let contains_other_rows = |cell: &str| {
+        let resembles_rows = |cell: &&str| {
             cell.lines().skip(1).any(|line| line.contains('@') && line.contains(char::from(separator)))
         };
-        Line {
+        // Between two ditto marks, the "cell" starts with a separator or a line end.
+        let is_well_quoted = |cell: &str| {
+            !cell.starts_with(['\n', char::from(separator)])
+                && source.contains(&format!("\"{}\"", cell.replace('"', "\"\"")))
+        };
+        Some(Line {
             number: u32::try_from(number).unwrap_or(u32::MAX),
             cells: record.iter().take(width.min(MAX_COLUMNS + 1)).map(sanitize_cell).collect(),
-            has_stray_quote: record.iter().any(contains_other_rows),
-        }
+            has_stray_quote: record.iter().any(|cell| resembles_rows(&cell)),
+            is_well_quoted: record.iter().take(MAX_COLUMNS).filter(resembles_rows).all(is_well_quoted),
+            field_count: record.len(),
+        })
     });
     lines.filter(|line| !line.cells.is_empty())
 }

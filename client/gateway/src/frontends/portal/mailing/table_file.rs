@@ -21,7 +21,9 @@ const MARKUP_PREFIXES: [&str; 5] = ["%pdf", "<?xml", "<!doctype", "<html", "{\\r
 const WESTERN_ENCODINGS: [&str; 3] = ["windows-1252", "macintosh", "ibm850"];
 const WESTERN_LETTERS: &str = "àáâäçèéêëìíîïñòóôöœšùúûüžß’\u{a0}";
 const WESTERN_CAPITALS: &str = "ÀÁÂÄÇÈÉÊËÍÎÑÓÔÖŒŠÚÜŽ";
-const WESTERN_SIGNS: &str = "€£§°ºª²«»„“”‘–—…";
+const WESTERN_SIGNS: &str = "€£§°ºª²«»„“”‘–—…©®™±·•";
+/// Other encodings have letters in their places, so these count only in a number or a unit, or on their own.
+const NUMERIC_SIGNS: &str = "¼½¾¹³×÷‰¢¥";
 
 pub(super) fn extension(name: &str) -> String {
     name.rsplit_once('.').unwrap_or_default().1.to_ascii_lowercase()
@@ -108,10 +110,14 @@ fn is_western(text: &str) -> bool {
     text.chars().zip(before.zip(after)).filter(|(letter, _)| !letter.is_ascii()).all(
         |(letter, (before, after))| {
             let is_inside_word = before.is_alphabetic() && after.is_lowercase();
+            let is_outside_words =
+                before.is_ascii_digit() || !before.is_alphabetic() && !after.is_alphabetic();
             let is_in_run = [before, after].iter().all(|other| other.is_alphabetic() && !other.is_ascii());
             WESTERN_LETTERS.contains(letter) && !is_in_run
                 || WESTERN_CAPITALS.contains(letter) && !is_inside_word && !before.is_lowercase()
                 || WESTERN_SIGNS.contains(letter) && !is_inside_word
+                || NUMERIC_SIGNS.contains(letter) && is_outside_words
+                || matches!((before, letter, after), ('m', '³', _) | (_, 'µ', 'm' | 'g')) && !is_inside_word
         },
     )
 }

@@ -61,10 +61,25 @@ fn no_recipient_disappears_among_headings_or_quotes() {
         ("Ben;b@example.net\nName;E-Mail\nIda;i@example.net", (2, RowError::BadAddress("E-Mail".to_owned()))),
         ("b@example.net\t\"top floor\ni@example.net\tcellar\n", (1, RowError::StrayQuote)),
         ("\"Ben\tb@example.net\nIda\ti@example.net\n", (1, RowError::StrayQuote)),
+        ("E-mail;Note\nb@example.net;\"top floor\ni@example.net;cellar\n", (2, RowError::StrayQuote)),
+        ("E-mail;Note\nb@example.net;\"top\ni@example.net;\"cellar\"\n", (2, RowError::StrayQuote)),
+        ("E-mail;Note;Flat\nb@example.net;\";1\ni@example.net;\";2\n", (2, RowError::StrayQuote)),
+        ("E-mail;Note;Flat\nb@example.net;\"top;1\ni@example.net;low;2\"\n", (2, RowError::StrayQuote)),
         ("b@example.net\nB@example.net", (2, RowError::DuplicateOfRow(1))),
     ] {
         let files: Vec<_> = ["i.pdf", "b.pdf"].into_iter().filter(|name| table.contains(name)).collect();
         assert_eq!(faults(table, &files), [fault], "{table}");
+    }
+}
+
+#[test]
+fn a_quoted_cell_may_have_another_address() {
+    for headings in ["E-mail,Name,Note,Flat\n", ""] {
+        let table = format!(
+            "{headings}b@example.net,Ben,\"Ask the \"\"caretaker\"\":\nc@example.net, mornings\",\ni@example.net,Ida,,2"
+        );
+        let rows = plan(&table, &[]).unwrap().table.rows;
+        assert!(rows.len() == 2 && !rows.iter().any(|row| row.has_stray_quote), "{rows:?}");
     }
 }
 

@@ -65,6 +65,17 @@ async fn one_name_decides_between_old_encodings() {
 }
 
 #[tokio::test]
+async fn fractions_and_units_fit_windows_1252() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let table =
+        "E-mail;Name;Rooms\nzoe@example.net;Zoé Lefèvre;3½\nben@example.net;Ben;80 m³, 4×5 m, ¼ ± 2 µm";
+    load(&anna, "a.csv", &WINDOWS_1252.encode(table).0).await.expect(200, "Zoé Lefèvre");
+    let table = "E-mail;Name\nm@example.net;Michał Nowak\np@example.net;Paweł Kowal";
+    load(&anna, "a.csv", &WINDOWS_1250.encode(table).0).await.expect(200, "Michał Nowak");
+}
+
+#[tokio::test]
 async fn other_files_get_advice_and_change_nothing() {
     let site = Site::new().await;
     let anna = site.user(ANNA).await;
