@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 
-import { download, drop, enterCode, follow, press, shows } from "./site.mjs";
+import { download, drop, enterCode, follow, press, printed, shows } from "./site.mjs";
 import { demo, directory, inspect, kill, mailTo, newPage, restart, run, stop } from "./site.mjs";
 
 const ROWS = Number(process.env.ROWS ?? 300);
@@ -105,6 +105,7 @@ await test("the review lists what is wrong", async () => {
   await anna.setInputFiles("#personal", files);
   await press(anna, "Review and send");
   await inspect(anna, "mailing-review", `Send ${ROWS} letters`);
+  assert.ok((await printed(anna)).includes(TEXT));
   await follow(anna, "Row 5");
   await inspect(anna, "mailing-preview", "Preview of row 5");
   const [tab] = await Promise.all([anna.context().waitForEvent("page"), follow(anna, " 2.pdf")]);

@@ -6,7 +6,7 @@ import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
-import { download, enterCode, expectNameBelowLogo, follow, press, shows } from "./site.mjs";
+import { download, enterCode, expectNameBelowLogo, follow, press, printed, shows } from "./site.mjs";
 import { demo, directory, inspect, issuer, mailTo, newPage, portal, run, stop } from "./site.mjs";
 
 const ANNA = "anna@example.org";
@@ -246,6 +246,15 @@ await test("a manager files and resends a clerk's mail", async () => {
   const copy = await page.request.get(await page.getByRole("link", { name: LEASE.name }).getAttribute("href"));
   assert.ok((await copy.body()).equals(LEASE.buffer));
   await page.context().close();
+});
+
+await test("a long draft and its preview print whole", async () => {
+  const clauses = Array.from({ length: 100 }, (_, index) => `Clause ${index + 1}.`);
+  await compose(anna, { to: "ben@example.net", subject: "Terms", text: clauses.join("\n\n") });
+  assert.deepEqual((await printed(anna)).match(/Clause \d+\./g), clauses);
+  await press(anna, "Review and send");
+  await shows(anna, "Your letter");
+  assert.deepEqual((await printed(anna)).match(/Clause \d+\./g), clauses);
 });
 
 await test("signing out at the provider ends the session", async () => {

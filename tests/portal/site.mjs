@@ -134,6 +134,12 @@ export async function inspect(page, name, text) {
   }
 }
 
+// The text of the page's printout.
+export async function printed(page) {
+  const input = await page.pdf({ format: "A4" });
+  return execFileSync("pdftotext", ["-raw", "-", "-"], { input, encoding: "utf8" }).replace(/\s+/g, " ");
+}
+
 export const press = (page, name) => page.getByRole("button", { name }).click();
 export const follow = (page, name) => page.getByRole("link", { name }).first().click();
 export const shows = (page, text) => page.getByText(text).first().waitFor();
