@@ -17,6 +17,9 @@ const MAX_PICTURES: usize = 200;
 /// The largest payload in which character references and percent-encoding are decoded.
 const MAX_ESCAPED_BYTES: u64 = 4 << 20;
 
+/// Ends the URL that replaces a `data:` URL.
+pub(super) const URL_SUFFIX: &str = "@data.invalid";
+
 /// HTML in which each picture's URL is replaced.
 #[derive(Default)]
 pub(super) struct ExtractedPictures {
@@ -70,7 +73,7 @@ pub(super) fn extract_pictures(
             let text = html_to_text(&String::from_utf8_lossy(&base64.head(MAX_ESCAPED_BYTES)?));
             base64 = content.append_to_file(Vec::from_iter(percent_decode_str(&text)).as_slice())?;
         }
-        let url = format!("cid:{}@data.invalid", first_number + extracted.pictures.len());
+        let url = format!("cid:{}{URL_SUFFIX}", first_number + extracted.pictures.len());
         extracted.html.truncate(start);
         extracted.html.extend(url.as_bytes());
         extracted.pictures.push(Picture { url, media_type, base64 });

@@ -4,6 +4,7 @@ use std::{fs, io};
 
 use fairpost_hostile::{Target, run};
 
+use super::render::Body;
 use super::{MailStructure, Texts, Timestamp, rtf};
 
 /// Text is escaped, so that these can only occur as markup.
@@ -37,7 +38,11 @@ fn viewer(name: &'static str, start: &'static str) -> Target {
         };
         let frame = mail.frame(texts);
         let events = mail.events.iter().map(|event| event.render(texts));
-        for markup in events.chain([mail.heading.render(texts), frame.root, frame.styles, frame.body]) {
+        let text = match mail.page(texts).body {
+            Body::Framed(text) | Body::Inline(text) => text,
+            Body::Empty => maud::Markup::default(),
+        };
+        for markup in events.chain([mail.heading.render(texts), text, frame.root, frame.styles, frame.body]) {
             let markup = markup.into_string().to_ascii_lowercase();
             // For a browser, a style sheet is text up to the first end tag.
             let markup: String =

@@ -5,6 +5,7 @@
 //! | `mime_walk` | decides for each part whether it is shown, listed or unwrapped |
 //! | `tnef`, `rtf`, `smime`, `plain_text`, `data_urls`, [`calendar`] | read one format each |
 //! | [`render`], `html`, `images_and_links` | turn the text into sanitized markup |
+//! | `wording` | decides whether another version of the text must be shown too |
 //! | `spooled_content`, [`attachment_names`] | content on disk; file names and media types |
 //!
 //! # Guarantees
@@ -14,7 +15,9 @@
 //! - Memory does not grow with the mail: content stays on disk, and text, pictures, parts and containers have limits
 //!   (the pickup pages' `tests::limits`).
 //! - Nothing of a mail becomes markup unless `html` has sanitized it.
-//! - HTML reads as it does in the original (the pickup pages' `tests::chromium`).
+//! - The page and its printout have every word that the verification page shows, whatever the sender's styles say
+//!   (the pickup pages' `chromium::exhibit`).
+//! - In the frame, HTML reads as it does in the original (the pickup pages' `tests::chromium`).
 
 pub mod attachment_names;
 pub mod calendar;
@@ -30,6 +33,7 @@ mod rtf;
 mod smime;
 mod spooled_content;
 mod tnef;
+mod wording;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -94,6 +98,8 @@ enum BodyBlock {
     Picture(usize),
     /// The start of a forwarded message.
     Forwarded(DisplayedHeaders),
+    /// Versions of one text, the preferred one first.
+    Versions(Vec<Vec<BodyBlock>>),
 }
 
 /// Something that the page leaves out, and tells the reader about.
@@ -121,6 +127,7 @@ pub struct Attachment {
     /// Safe to send to a browser.
     pub media_type: String,
     pub role: AttachmentRole,
+    origin: Origin,
     /// Identifies it while the files are still being reordered.
     key: usize,
     /// The message that the file belongs to: 0 for the mail itself, and a higher number for each forwarded one.
@@ -142,6 +149,16 @@ pub enum AttachmentRole {
     Inline,
     /// Another form of something that is shown: an alternative text, or a container that was opened.
     Source,
+}
+
+/// Where a file was found, which decides its number if it has no name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// A part of the mail itself. Only these are attachments in a certificate.
+    MimePart,
+    DataUrl,
+    /// A forwarded message, S/MIME, TNEF or uuencode.
+    Container,
 }
 
 impl MailStructure {

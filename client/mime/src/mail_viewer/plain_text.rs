@@ -1,4 +1,4 @@
-//! Plain text: the uuencoded files in it, its direction, and its web addresses.
+//! Plain text: the uuencoded files in it, its blank space, its direction, and its web addresses.
 
 use std::io::{self, BufRead as _, Read as _};
 
@@ -11,6 +11,11 @@ use super::spooled_content::TempFileRange;
 const MAX_LINE_BYTES: u64 = 4 << 10;
 /// Further uuencoded files stay in the text.
 const MAX_FILES: usize = 100;
+/// Longer runs of blank space are shortened, so that no text hides behind empty pages.
+const MAX_EMPTY_LINES: usize = 8;
+pub(super) const MAX_BLANK_CHARS: usize = 200;
+/// It would show "009" as "900", so it is dropped.
+pub(super) const RIGHT_TO_LEFT_OVERRIDE: char = '\u{202e}';
 
 /// A text without its uuencoded files.
 #[derive(Default)]
@@ -70,6 +75,36 @@ fn uuencode_file_name(line: &[u8]) -> Option<&[u8]> {
         (3..=6).contains(&mode.len()) && mode.iter().all(|digit| (b'0'..=b'7').contains(digit))
     };
     fields.next().filter(is_mode).and(fields.next())
+}
+
+/// Whether a character is white space or invisible.
+pub(super) fn is_blank(letter: char) -> bool {
+    letter.is_whitespace()
+        || matches!(
+            letter,
+            '\u{ad}' | '\u{34f}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}'
+        )
+}
+
+/// The text without long gaps and reversed letters.
+pub(super) fn legible(text: &str) -> String {
+    let (mut line_ends, mut blank_chars) = (0, 0);
+    let mut legible_text = String::with_capacity(text.len());
+    for letter in text.chars().filter(|letter| *letter != RIGHT_TO_LEFT_OVERRIDE) {
+        match letter {
+            '\n' => line_ends += 1,
+            _ if is_blank(letter) => blank_chars += 1,
+            _ => (line_ends, blank_chars) = (0, 0),
+        }
+        let is_within_limit =
+            if letter == '\n' { line_ends <= MAX_EMPTY_LINES + 1 } else { blank_chars <= MAX_BLANK_CHARS };
+        if is_within_limit {
+            legible_text.push(letter);
+        } else if letter.is_whitespace() && !legible_text.ends_with(char::is_whitespace) {
+            legible_text.push(' ');
+        }
+    }
+    legible_text
 }
 
 /// Browsers take a line's direction from its first letter. This puts a right-to-left mark before lines that are mostly

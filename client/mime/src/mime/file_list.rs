@@ -34,7 +34,7 @@ impl FileList {
         let charset = root.as_ref().and_then(Entity::charset);
         let mut pending = Vec::from_iter(root);
         let mut list = Self::default();
-        while let Some(Entity { header, body, parts }) = pending.pop() {
+        while let Some(Entity { header, body, parts, .. }) = pending.pop() {
             let name = header.file_name(charset.as_deref());
             let is_body_text = name.is_none()
                 && header.disposition().value != "attachment"

@@ -20,6 +20,9 @@ pub struct Entity {
     pub body: Range<u64>,
     /// The parts of a multipart. An enclosed message is not split.
     pub parts: Vec<Entity>,
+    /// What lies before the first part and after the last.
+    pub preamble: Range<u64>,
+    pub epilogue: Range<u64>,
 }
 
 impl Entity {
@@ -79,12 +82,13 @@ impl<R: BufRead> Scanner<R> {
         }
         let (start, depth, content_type) = (self.offset, self.boundaries.len(), header.content_type());
         let should_split_parts = content_type.value.starts_with("multipart/") && depth < MAX_DEPTH;
-        let mut parts = Vec::new();
+        let (mut parts, mut preamble) = (Vec::new(), start..start);
         if let Some((boundary, _)) =
             content_type.raw_value_and_charset("boundary").filter(|_| should_split_parts)
         {
             self.boundaries.push(boundary.trim_ascii_end().to_vec());
             self.skip_content()?;
+            preamble = self.content_since(start);
             while self.delimiter() == Some(Delimiter::NextPart(depth)) {
                 self.read_next_line()?;
                 let Some(part) = self.read_entity()? else { return Ok(None) };
@@ -95,11 +99,17 @@ impl<R: BufRead> Scanner<R> {
             }
             self.boundaries.pop();
         }
+        let epilogue_start = self.offset;
         self.skip_content()?;
-        // The line break before a delimiter belongs to the delimiter.
+        let (body, epilogue) = (self.content_since(start), self.content_since(epilogue_start));
+        Ok(Some(Entity { header, body, parts, preamble, epilogue }))
+    }
+
+    /// The range up to the current line. The line break before a delimiter belongs to the delimiter.
+    fn content_since(&self, start: u64) -> Range<u64> {
         let end =
             if self.line.is_empty() { self.offset } else { self.offset - self.previous_line_break_length };
-        Ok(Some(Entity { header, body: start..end.max(start), parts }))
+        start..end.max(start)
     }
 
     /// As in Postfix, the first line that is not a header line starts the body.

@@ -41,7 +41,7 @@ pub(super) fn find(mail: &mut (impl Read + Seek)) -> io::Result<Findings> {
     let mut invalid_pdfs = Vec::new();
     let mut referenced_content_ids = BTreeSet::new();
     let mut content_ids = BTreeSet::new();
-    while let Some(Entity { header, body, parts }) = pending_parts.pop() {
+    while let Some(Entity { header, body, parts, .. }) = pending_parts.pop() {
         pending_parts.extend(parts.into_iter().rev());
         content_ids.extend(header.content_id().map(|id| normalized(id.as_bytes())));
         let content_type = header.content_type();

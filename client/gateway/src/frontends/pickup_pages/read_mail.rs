@@ -39,7 +39,7 @@ pub(super) async fn show(context: MailPageContext) -> Response {
     or_error_page(&context, Box::pin(mail_page(&context)).await)
 }
 
-/// `GET /m/LINK/mail/text`: the mail's HTML text, for the page's frame.
+/// `GET /m/LINK/mail/text`: the mail's text in the sender's design, for the page's frame.
 pub(super) async fn text(context: MailPageContext) -> Response {
     or_error_page(&context, Box::pin(text_frame(&context)).await)
 }
@@ -137,7 +137,6 @@ async fn mail_page(context: &MailPageContext) -> Result<Response, ReadError> {
 }
 
 fn body(context: &MailPageContext, structure: &MailStructure, rendered: &RenderedMail) -> Markup {
-    let url = context.path("/mail/text");
     // Content that can't be opened may have text, so such a mail must not be called empty.
     let has_unopened_content = [OmittedContent::Encrypted, OmittedContent::Wrapper]
         .iter()
@@ -150,15 +149,27 @@ fn body(context: &MailPageContext, structure: &MailStructure, rendered: &Rendere
                 }
             }
         }
-        Text::Framed => html! {
-            iframe src=(url) title=(context.translate("read-text"))
+        Text::Framed(text) => html! { article.text { (text) } (design(context, rendered)) },
+        Text::Inline(text) => html! { article.text { (text) } },
+    }
+}
+
+/// The frame with the sender's styles. They can hide words and a frame prints only in part, so it starts closed and
+/// is never printed.
+fn design(context: &MailPageContext, rendered: &RenderedMail) -> Markup {
+    html! {
+        details.design {
+            summary { (context.translate("read-design")) }
+            p.soft {
+                (context.translate("read-design-help"))
+                @if rendered.is_design_incomplete { " " (context.translate("read-styles")) }
+            }
+            iframe src=(context.path("/mail/text")) title=(context.translate("read-text")) loading="lazy"
                 sandbox="allow-popups allow-popups-to-escape-sandbox" {}
-            p.soft { a href=(url) target="_blank" { (context.translate("read-alone")) } }
             @if !rendered.links.is_empty() {
                 p.soft { (context.translate("read-links")) " " (rendered.links.join(", ")) }
             }
-        },
-        Text::Inline(text) => html! { div.text { (text) } },
+        }
     }
 }
 
@@ -192,7 +203,7 @@ fn files(context: &MailPageContext, files: &[Attachment], rendered: &RenderedMai
         if file.role == AttachmentRole::Source {
             sources.push(link);
         } else if rendered.is_in_text(file) {
-            // A style sheet can hide a picture, so those in the text are offered too.
+            // A picture can be too small to read in the text, so it is offered too.
             pictures.push(link);
         } else {
             attachments.push(

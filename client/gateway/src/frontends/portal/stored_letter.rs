@@ -80,7 +80,7 @@ impl StoredLetter {
         // A part of a later `multipart/alternative` branch carries the text's length before the first branch, which
         // shows whether an earlier branch has supplied the text.
         let mut pending = Vec::from_iter(root.map(|root| (root, None)));
-        while let Some((Entity { header, body, parts }, length_before_alternatives)) = pending.pop() {
+        while let Some((Entity { header, body, parts, .. }, length_before_alternatives)) = pending.pop() {
             let (media_type, name) = (header.content_type().value, header.file_name(charset_hint.as_deref()));
             if !parts.is_empty() {
                 let length = (media_type == "multipart/alternative").then_some(text_and_files.text.len());

@@ -16,7 +16,7 @@ const MAX_DEPTH: usize = 512;
 const MAX_ATTRIBUTES: usize = 64;
 /// How many bytes are parsed between checks of the budget.
 const CHUNK_BYTES: usize = 1 << 10;
-/// The id of everything that is not kept: comments, and nodes beyond the budget.
+/// The id of everything that is not kept: other comments, and nodes beyond the budget.
 const DISCARDED_NODE_ID: usize = usize::MAX;
 
 /// The remaining parsing budget, which all HTML parts of a mail share.
@@ -65,6 +65,8 @@ pub(super) enum NodeData {
     Document,
     Text(StrTendril),
     Element(Element),
+    /// The HTML in `<!--[if …]>`, which Outlook displays.
+    ConditionalComment(String),
 }
 
 pub(super) struct Element {
@@ -82,6 +84,12 @@ impl Element {
             .iter()
             .find(|attribute| &*attribute.name.local == name)
             .map(|attribute| &*attribute.value)
+    }
+
+    /// The source of an `<img>`.
+    pub(super) fn picture_url(&self) -> Option<&str> {
+        let first_srcset_url = || self.attribute("srcset")?.split_whitespace().next();
+        self.attribute("src").filter(|url| !url.trim().is_empty()).or_else(first_srcset_url)
     }
 }
 
@@ -146,6 +154,19 @@ impl Dom {
     ) -> impl Iterator<Item = (usize, &'a Element)> {
         self.descendants(id).filter_map(move |(id, node)| match &node.data {
             NodeData::Element(element) if element.tag() == tag => Some((id, element)),
+            _ => None,
+        })
+    }
+
+    /// The children of a node that have one of these tags.
+    pub(super) fn child_elements<'a>(
+        &'a self,
+        id: usize,
+        tags: &'a [&str],
+    ) -> impl Iterator<Item = (usize, &'a Element)> {
+        let children = self.node(id).into_iter().flat_map(|node| &node.children);
+        children.filter_map(move |child| match &self.node(*child)?.data {
+            NodeData::Element(element) if tags.contains(&element.tag()) => Some((*child, element)),
             _ => None,
         })
     }
@@ -284,9 +305,15 @@ impl TreeSink for Sink {
         }
     }
 
-    fn create_comment(&self, _text: StrTendril) -> Handle {
+    fn create_comment(&self, text: StrTendril) -> Handle {
         self.attribute_separator_count.set(0);
-        self.unnamed_handle(DISCARDED_NODE_ID)
+        let condition_and_html = text.split_once('>');
+        let conditional = condition_and_html.filter(|(condition, _)| {
+            condition.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("[if"))
+        });
+        self.unnamed_handle(conditional.map_or(DISCARDED_NODE_ID, |(_, html)| {
+            self.create_node(NodeData::ConditionalComment(html.to_owned()), 0)
+        }))
     }
 
     fn create_pi(&self, _target: StrTendril, _data: StrTendril) -> Handle {

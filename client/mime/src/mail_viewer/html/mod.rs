@@ -1,5 +1,5 @@
-//! Sanitizes a mail's HTML. What is left is the text with its formatting, the mail's own pictures, and links that show
-//! where they lead.
+//! Sanitizes a mail's HTML. What is left is the text, the mail's own pictures, and links that show where they lead.
+//! `unstyled` writes the text for the page, and `writer` the sender's design for a frame.
 //!
 //! The output is written from the parsed tree and has only allowed elements and attributes, with all text escaped.
 //! Apart from `<style>`, none of these elements changes how a browser tokenizes its content, so the output can't be
@@ -11,6 +11,7 @@ mod dark_background;
 mod dom;
 #[cfg(test)]
 mod tests;
+mod unstyled;
 mod writer;
 
 use html5ever::interface::QuirksMode;
@@ -20,9 +21,11 @@ use maud::{Markup, PreEscaped, html};
 use super::OmittedContent;
 use super::images_and_links::ImageAndLinkResolver;
 use super::render::Document;
+use super::wording::Wording;
 use crate::mime::find;
 pub(super) use dom::ParseBudget;
 use dom::{Dom, NodeData};
+use unstyled::LineWriter;
 
 /// Sanitizes HTML that is the whole text of the mail.
 pub(super) fn sanitize_document(
@@ -53,6 +56,21 @@ pub(super) fn sanitize_fragment(
     PreEscaped(writer::write(&dom, Some(part_index), resources).concat() + "</mail-html>")
 }
 
+/// The text without the sender's styles; `None` if it has none. Appends its words to `wording`.
+pub(super) fn unstyled_text(
+    source: &str,
+    resources: &mut ImageAndLinkResolver<'_>,
+    budget: &mut ParseBudget,
+    wording: &mut Wording,
+) -> Option<Markup> {
+    let mut lines = LineWriter::new(wording);
+    match Dom::parse(source, budget) {
+        Some(dom) => unstyled::write(&dom, &mut lines, resources, budget),
+        None => lines.text(&text_without_tags(source, resources), true),
+    }
+    lines.finish().map(|text| html! { div.plain { (PreEscaped(text)) } })
+}
+
 /// Whether HTML certainly shows nothing, as the HTML part of many calendar invitations does.
 pub(super) fn is_blank(source: &str) -> bool {
     let mut budget = ParseBudget::BLANK_DOCUMENT;
@@ -69,12 +87,20 @@ pub(super) fn is_blank(source: &str) -> bool {
             }
             _ => node.text().is_none_or(|text| text.trim().is_empty()),
         })
+        && {
+            let (resources, budget) =
+                (&mut ImageAndLinkResolver::new(&[], false), &mut ParseBudget::default());
+            unstyled_text(source, resources, budget, &mut Wording::default()).is_none()
+        }
+}
+
+fn plain_text_fallback(source: &str, resources: &mut ImageAndLinkResolver<'_>) -> Markup {
+    html! { div.plain dir="auto" { (text_without_tags(source, resources)) } }
 }
 
 /// The fallback for HTML that exceeds a limit.
-fn plain_text_fallback(source: &str, resources: &mut ImageAndLinkResolver<'_>) -> Markup {
+fn text_without_tags(source: &str, resources: &mut ImageAndLinkResolver<'_>) -> String {
     resources.record_omission(OmittedContent::Styles);
     // Without a space before each end tag, the text of adjacent cells and blocks would run together.
-    let spaced = source.replace("</", " </");
-    html! { div.plain dir="auto" { (html_to_text(&spaced)) } }
+    html_to_text(&source.replace("</", " </"))
 }

@@ -35,7 +35,6 @@ pub(super) fn write(
     scoped_part_index: Option<usize>,
     resources: &mut ImageAndLinkResolver<'_>,
 ) -> [String; 3] {
-    let base = dom.find_elements(0, "base").find_map(|(_, base)| Url::parse(base.attribute("href")?).ok());
     let mut writer = Writer {
         dom,
         css: CssSanitizer {
@@ -43,7 +42,7 @@ pub(super) fn write(
             scoped_part_index,
             dark_background_detector: DarkBackgroundDetector::default(),
         },
-        base_url: base,
+        base_url: base_url(dom),
         out: String::new(),
     };
     let [root_tag, body_tag] =
@@ -72,7 +71,7 @@ pub(super) fn write(
     [root, styles, writer.out]
 }
 
-fn is_in_word_list(list: &str, name: &str) -> bool {
+pub(super) fn is_in_word_list(list: &str, name: &str) -> bool {
     list.split(' ').any(|entry| entry == name)
 }
 
@@ -215,9 +214,9 @@ impl<'a> Writer<'a, '_> {
     fn write_start_tag(&mut self, tag: &str, id: usize, element: &Element) {
         self.out.extend(["<", tag]);
         let href = element.attribute("href").filter(|_| tag == "a");
-        if let Some(url) = href.and_then(|href| self.parse_link(href)) {
+        if let Some(url) = href.and_then(|href| parse_link(href, self.base_url.as_ref())) {
             // The label and the title show where the link leads, whatever its text claims.
-            let target = url.host_str().map_or_else(|| url.path().chars().take(100).collect(), str::to_owned);
+            let target = link_target(&url);
             self.write_attribute("href", url.as_str());
             self.write_attribute("data-to", &target);
             self.write_attribute("title", &target);
@@ -255,7 +254,7 @@ impl<'a> Writer<'a, '_> {
         if !style.is_empty() {
             self.write_attribute("style", &style);
         }
-        if matches!(tag, "td" | "th") && self.is_numeric_cell(id) {
+        if matches!(tag, "td" | "th") && is_numeric_cell(self.dom, id) {
             self.out.push_str(" data-number");
         }
         self.out.push('>');
@@ -263,9 +262,7 @@ impl<'a> Writer<'a, '_> {
 
     /// Writes the source of an `<img>`, and returns the declarations that scale it on a narrow screen.
     fn write_image_source(&mut self, element: &Element) -> String {
-        let first_srcset_url = || element.attribute("srcset")?.split_whitespace().next();
-        let source = element.attribute("src").filter(|url| !url.trim().is_empty()).or_else(first_srcset_url);
-        let Some(url) = source.and_then(|url| self.css.resources.resolve_picture(url)) else {
+        let Some(url) = element.picture_url().and_then(|url| self.css.resources.resolve_picture(url)) else {
             return String::new();
         };
         self.write_attribute("src", &url);
@@ -274,33 +271,6 @@ impl<'a> Writer<'a, '_> {
             (Some(width @ 1..), Some(height @ 1..)) => format!("aspect-ratio:{width}/{height};height:auto;"),
             _ => String::new(),
         }
-    }
-
-    /// Parses a URL as a browser does, so that the link leads where its label says.
-    fn parse_link(&self, href: &str) -> Option<Url> {
-        // A long base would be repeated in every link.
-        let base = self.base_url.as_ref().filter(|base| base.as_str().len() <= 128);
-        Url::options()
-            .base_url(base)
-            .parse(href)
-            .ok()
-            .filter(|url| ALLOWED_LINK_SCHEMES.contains(&url.scheme()))
-    }
-
-    /// Whether a cell holds an amount, a date or the like, which must not be wrapped at its spaces and hyphens.
-    fn is_numeric_cell(&self, cell: usize) -> bool {
-        let mut nodes = self.dom.descendants(cell);
-        let texts = nodes.by_ref().take(MAX_NUMERIC_CELL_SIZE).filter_map(|(_, node)| node.text());
-        let characters: Vec<char> = texts
-            .flat_map(str::split_whitespace)
-            .flat_map(str::chars)
-            .take(MAX_NUMERIC_CELL_SIZE + 1)
-            .collect();
-        let digits = characters.iter().filter(|letter| letter.is_numeric()).count();
-        nodes.next().is_none()
-            && characters.len() <= MAX_NUMERIC_CELL_SIZE
-            && digits > 0
-            && digits * 3 >= characters.len()
     }
 
     fn write_attribute(&mut self, name: &str, value: &str) {
@@ -312,4 +282,33 @@ impl<'a> Writer<'a, '_> {
     fn record_omission(&mut self, omission: OmittedContent) {
         self.css.resources.record_omission(omission);
     }
+}
+
+/// A long base would be repeated in every link, and is ignored.
+pub(super) fn base_url(dom: &Dom) -> Option<Url> {
+    let base = dom.find_elements(0, "base").find_map(|(_, base)| Url::parse(base.attribute("href")?).ok());
+    base.filter(|base| base.as_str().len() <= 128)
+}
+
+/// Parses a URL as a browser does, so that the link leads where its label says.
+pub(super) fn parse_link(href: &str, base: Option<&Url>) -> Option<Url> {
+    Url::options().base_url(base).parse(href).ok().filter(|url| ALLOWED_LINK_SCHEMES.contains(&url.scheme()))
+}
+
+/// The host or address that a link leads to.
+pub(super) fn link_target(url: &Url) -> String {
+    url.host_str().map_or_else(|| url.path().chars().take(100).collect(), str::to_owned)
+}
+
+/// Whether a cell holds an amount, a date or the like, which must not be wrapped at its spaces and hyphens.
+pub(super) fn is_numeric_cell(dom: &Dom, cell: usize) -> bool {
+    let mut nodes = dom.descendants(cell);
+    let texts = nodes.by_ref().take(MAX_NUMERIC_CELL_SIZE).filter_map(|(_, node)| node.text());
+    let characters: Vec<char> =
+        texts.flat_map(str::split_whitespace).flat_map(str::chars).take(MAX_NUMERIC_CELL_SIZE + 1).collect();
+    let digits = characters.iter().filter(|letter| letter.is_numeric()).count();
+    nodes.next().is_none()
+        && characters.len() <= MAX_NUMERIC_CELL_SIZE
+        && digits > 0
+        && digits * 3 >= characters.len()
 }

@@ -6,8 +6,8 @@ use std::io::{self, Read as _};
 
 use super::spooled_content::TempFileRange;
 use super::{
-    Attachment, AttachmentRole, BodyBlock, DisplayedHeaders, MailStructure, OmittedContent, attachment_names,
-    calendar, data_urls, html, plain_text, tnef,
+    Attachment, AttachmentRole, BodyBlock, DisplayedHeaders, MailStructure, OmittedContent, Origin,
+    attachment_names, calendar, data_urls, html, plain_text, tnef,
 };
 use crate::mail_viewer::Texts;
 use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
@@ -19,6 +19,11 @@ const MAX_TEXT_BYTES: usize = 2 << 20;
 const MAX_FILES: usize = 2000;
 const MAX_URL_BYTES: usize = 1024;
 const MAX_EVENTS: usize = 20;
+/// The words of the usual notices before the first part, for programs without MIME. As on the verification page.
+const MIME_NOTICE_WORDS: &str = "2440 3156 4880 a all an and be cryptographically does encapsulated encoded encrypted \
+    format formatted in is legible mail may message mime multi multipart not of openpgp or part reader rfc s signed \
+    since some this understand your";
+const MAX_MIME_NOTICE_BYTES: u64 = 256;
 
 pub(super) fn build_structure(
     mail: &Entity,
@@ -40,17 +45,33 @@ pub(super) fn build_structure(
         Context { mode: DisplayMode::Show, depth: 0, message_index: 0, is_in_multipart_digest: false },
     )?;
     let mut structure = walk.structure;
+    name_files(&mut structure.files, texts);
     // Download URLs number the files in this order: real attachments first, then other forms of what is shown
     // (`Source`).
     structure.files.sort_by_key(|file| file.role == AttachmentRole::Source);
-    for (index, file) in structure.files.iter_mut().enumerate() {
-        // A file without a name has only its extension so far.
-        if file.name.starts_with('.') {
-            let stem = if file.role == AttachmentRole::Source { "read-source" } else { "read-file" };
-            file.name.insert_str(0, &texts.format(stem, &[("number", &(index + 1).to_string())]));
+    Ok(structure)
+}
+
+/// Names the files that have only an extension so far, with the numbers that the verification page gives them.
+fn name_files(files: &mut [Attachment], texts: &dyn Texts) {
+    let (mut attachment_count, mut picture_count) = (0, 0);
+    let (mime_parts, others): (Vec<_>, Vec<_>) =
+        files.iter_mut().partition(|file| file.origin == Origin::MimePart);
+    for file in mime_parts.into_iter().chain(others) {
+        let is_unnamed = file.name.starts_with('.');
+        let stem = if is_unnamed && file.role == AttachmentRole::Source {
+            texts.get("read-version-file")
+        } else if file.origin == Origin::DataUrl {
+            picture_count += 1;
+            texts.format("read-picture-file", &[("number", &picture_count.to_string())])
+        } else {
+            attachment_count += 1;
+            texts.format("read-file", &[("number", &attachment_count.to_string())])
+        };
+        if is_unnamed {
+            file.name.insert_str(0, &stem);
         }
     }
-    Ok(structure)
 }
 
 struct MimeWalker<'a> {
@@ -77,8 +98,8 @@ struct Context {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DisplayMode {
     Show,
-    /// It is in an alternative other than the one that is shown.
-    HiddenAlternative,
+    /// It is in an alternative other than the preferred one. Its text is shown if the words differ.
+    OtherAlternative,
     /// It is a resource of a multipart/related.
     RelatedResource,
 }
@@ -89,6 +110,7 @@ struct Part {
     name: Option<String>,
     media_type: String,
     role: AttachmentRole,
+    origin: Origin,
     urls: Vec<String>,
     content: TempFileRange,
     encoding: Encoding,
@@ -98,7 +120,15 @@ impl Part {
     fn new_attachment(name: Option<String>, content: TempFileRange, encoding: Encoding) -> Self {
         let guess = name.as_ref().and_then(|name| mime_guess::from_path(name).first_raw());
         let media_type = guess.unwrap_or(attachment_names::UNKNOWN_TYPE).to_owned();
-        Self { name, media_type, role: AttachmentRole::Attached, urls: Vec::new(), content, encoding }
+        Self {
+            name,
+            media_type,
+            role: AttachmentRole::Attached,
+            origin: Origin::Container,
+            urls: Vec::new(),
+            content,
+            encoding,
+        }
     }
 
     fn decoded(&self) -> io::Result<TempFileRange> {
@@ -126,6 +156,17 @@ impl MimeWalker<'_> {
         if entity.parts.is_empty() {
             return self.visit_leaf(entity, source, context);
         }
+        // Mail programs skip the text around the parts, but a court is shown it.
+        let (preamble, epilogue) =
+            (source.slice(entity.preamble.clone()), source.slice(entity.epilogue.clone()));
+        if !is_mime_notice(&preamble)? {
+            self.add_plain_text(&preamble, None, None, context)?;
+        }
+        self.visit_parts(entity, source, context)?;
+        self.add_plain_text(&epilogue, None, None, context)
+    }
+
+    fn visit_parts(&mut self, entity: &Entity, source: &TempFileRange, context: Context) -> io::Result<()> {
         let content_type = entity.header.content_type();
         let context = Context { is_in_multipart_digest: content_type.value == "multipart/digest", ..context };
         let root_part_index = match content_type.value.as_str() {
@@ -153,7 +194,7 @@ impl MimeWalker<'_> {
         Ok(())
     }
 
-    /// Shows the best alternative that has any text: HTML before plain text, and a later one before an earlier one.
+    /// Prefers the best alternative that has any text: HTML before plain text, and a later one before an earlier one.
     fn visit_alternatives(
         &mut self,
         parts: &[Entity],
@@ -162,15 +203,19 @@ impl MimeWalker<'_> {
     ) -> io::Result<()> {
         let mut ranked: Vec<_> = parts.iter().enumerate().collect();
         ranked.sort_by_cached_key(|(_, part)| has_type(part, "text/html"));
-        let mut files = Vec::new();
+        let (mut files, mut versions) = (Vec::new(), Vec::new());
         for (index, part) in ranked.into_iter().rev() {
             let (blocks_before, files_before) =
                 (self.structure.body_blocks.len(), self.structure.files.len());
             self.visit_entity(part, source, context)?;
             files.push((index, self.structure.files.split_off(files_before)));
             if self.structure.body_blocks.len() > blocks_before {
-                context.mode = DisplayMode::HiddenAlternative;
+                versions.push(self.structure.body_blocks.split_off(blocks_before));
+                context.mode = DisplayMode::OtherAlternative;
             }
+        }
+        if !versions.is_empty() {
+            self.structure.body_blocks.push(BodyBlock::Versions(versions));
         }
         files.sort_by_key(|(index, _)| *index);
         self.structure.files.extend(files.into_iter().flat_map(|(_, files)| files));
@@ -190,6 +235,7 @@ impl MimeWalker<'_> {
             media_type: if content_type.value.contains('/') { &content_type.value } else { default_type }
                 .to_owned(),
             role: if disposition == "attachment" { AttachmentRole::Attached } else { AttachmentRole::Inline },
+            origin: if context.depth == 0 { Origin::MimePart } else { Origin::Container },
             urls: urls.into_iter().flatten().filter(|url| (1..=MAX_URL_BYTES).contains(&url.len())).collect(),
             content: source.slice(entity.body.clone()),
             encoding: header.encoding().unwrap_or(Encoding::Plain),
@@ -209,20 +255,20 @@ impl MimeWalker<'_> {
         let charset = content_type.charset();
         match part.media_type.as_str() {
             "text/plain" | "text/html" => {
-                let is_body =
-                    part.name.is_none() || disposition == "inline" || self.structure.body_blocks.is_empty();
-                if is_shown && is_body && part.media_type == "text/html" {
+                // A court is shown every text that is not declared an attachment.
+                let is_body = part.role == AttachmentRole::Inline;
+                if is_body && part.media_type == "text/html" {
                     self.add_html(&part.decoded()?, charset.as_deref(), context)?;
-                } else if is_shown && is_body {
+                } else if is_body {
                     let has_parameter = |name, value| content_type.token(name).as_deref() == Some(value);
                     let flowed_delsp =
                         has_parameter("format", "flowed").then(|| has_parameter("delsp", "yes"));
                     self.add_plain_text(&part.decoded()?, charset.as_deref(), flowed_delsp, context)?;
                 }
-                if part.name.is_none() && part.role == AttachmentRole::Inline {
+                if part.name.is_none() && is_body {
                     if is_shown || part.content.len() < 16 && part.magic_bytes()?.trim_ascii().is_empty() {
                         return Ok(());
-                    } else if context.mode == DisplayMode::HiddenAlternative {
+                    } else if context.mode == DisplayMode::OtherAlternative {
                         part.role = AttachmentRole::Source;
                     }
                 }
@@ -270,6 +316,7 @@ impl MimeWalker<'_> {
                 .unwrap_or_else(|| format!(".{}", attachment_names::extension(&part.media_type, &head))),
             media_type: attachment_names::media_type(&part.media_type).to_owned(),
             role: part.role,
+            origin: part.origin,
             key: self.next_file_key - 1,
             message_index: context.message_index,
             urls: part.urls,
@@ -328,7 +375,13 @@ impl MimeWalker<'_> {
         for data_urls::Picture { url, media_type, base64 } in extracted.pictures {
             let part = Part::new_attachment(None, base64, Encoding::Base64);
             self.add_download(
-                Part { media_type, role: AttachmentRole::Inline, urls: vec![url], ..part },
+                Part {
+                    media_type,
+                    role: AttachmentRole::Inline,
+                    origin: Origin::DataUrl,
+                    urls: vec![url],
+                    ..part
+                },
                 context,
             )?;
         }
@@ -371,6 +424,15 @@ impl MimeWalker<'_> {
 fn has_type(entity: &Entity, media_type: &str) -> bool {
     entity.header.content_type().value == media_type
         || entity.parts.iter().any(|part| has_type(part, media_type))
+}
+
+fn is_mime_notice(preamble: &TempFileRange) -> io::Result<bool> {
+    let text = preamble.head(MAX_MIME_NOTICE_BYTES)?.to_ascii_lowercase();
+    let mut words = text.split(|byte| !byte.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    Ok(preamble.len() <= MAX_MIME_NOTICE_BYTES
+        && text.is_ascii()
+        && words.clone().any(|word| word == b"mime")
+        && words.all(|word| MIME_NOTICE_WORDS.split(' ').any(|usual| usual.as_bytes() == word)))
 }
 
 fn is_picture(head: &[u8]) -> bool {

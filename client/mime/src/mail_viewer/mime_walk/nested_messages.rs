@@ -2,8 +2,6 @@
 
 use std::io;
 
-use mail_parser::decoders::html::html_to_text;
-
 use super::{Context, MAX_HTML_BYTES, MimeWalker, Part};
 use crate::mail_viewer::spooled_content::is_malformed;
 use crate::mail_viewer::{
@@ -111,7 +109,7 @@ impl MimeWalker<'_> {
         }
         let blocks_before = self.structure.body_blocks.len();
         self.add_tnef_body(&message, inner_context)?;
-        self.drop_repeated_text(blocks_before);
+        self.group_with_plain_copy(blocks_before);
         let is_empty = message.files.is_empty()
             && message.plain.is_none()
             && message.html.is_none()
@@ -179,22 +177,13 @@ impl MimeWalker<'_> {
         }
     }
 
-    /// Outlook sends the body of a TNEF message as plain text too. Drops that copy if it says the same as the block at
-    /// `index`.
-    fn drop_repeated_text(&mut self, index: usize) {
+    /// Outlook sends the body of a TNEF message as plain text too. Makes that a version of the blocks from `index` on.
+    fn group_with_plain_copy(&mut self, index: usize) {
+        let blocks = &mut self.structure.body_blocks;
         let Some(previous) = index.checked_sub(1) else { return };
-        let without_whitespace = |text: &str| text.replace(char::is_whitespace, "");
-        let is_repeated = match self.structure.body_blocks.get(previous..) {
-            Some([BodyBlock::Plain(copy), BodyBlock::Plain(text), ..]) => {
-                without_whitespace(copy) == without_whitespace(text)
-            }
-            Some([BodyBlock::Plain(copy), BodyBlock::Html { source, .. }, ..]) => {
-                without_whitespace(copy) == without_whitespace(&html_to_text(source))
-            }
-            _ => false,
-        };
-        if is_repeated {
-            self.structure.body_blocks.remove(previous);
+        if let Some([BodyBlock::Plain(_), _, ..]) = blocks.get(previous..) {
+            let versions = vec![blocks.split_off(index), blocks.split_off(previous)];
+            blocks.push(BodyBlock::Versions(versions));
         }
     }
 

@@ -72,12 +72,12 @@ async fn no_picture_is_lost() {
         ("cid-background", &["plan.png"][..], 1),
         ("cid-link", &["scan.png"], 0),
         ("cid-prefix", &["damage.png", "Attachment 1.png"], 1),
-        ("data-uri", &["Attachment 1.png"], 1),
+        ("data-uri", &["Image 1.png"], 1),
     ] {
         let shown = world.show(input(mail)).await;
         assert_eq!(shown.names(), names);
         assert!(shown.files.iter().all(|(_, content)| content.starts_with(b"\x89PNG")));
-        assert_eq!(shown.text().matches("data:image/png;base64,iVBOR").count(), drawn, "{mail}");
+        assert_eq!(shown.frame.text().matches("data:image/png;base64,iVBOR").count(), drawn, "{mail}");
         assert!(shown.omissions().is_empty());
     }
 }
@@ -87,7 +87,12 @@ async fn escaped_data_urls_are_decoded() {
     let html = "<img src='DATA:image/gif;base64,R0lG\r\nODlh&#43;&#x2B;%2B/'>\
         <p style='background:url(&quot;data:image/gif;base64,R0lGODlh+++/&quot;)'>";
     let shown = World::new().await.show(part("text/html", html)).await;
-    assert_eq!(shown.text().matches("data:image/gif;base64,R0lGODlh+++/").count(), 2, "{}", shown.text());
+    assert_eq!(
+        shown.frame.text().matches("data:image/gif;base64,R0lGODlh+++/").count(),
+        2,
+        "{}",
+        shown.frame.text()
+    );
 }
 
 #[tokio::test]
@@ -163,9 +168,8 @@ async fn all_alternatives_keep_their_attachments() {
     let html =
         [part("text/html", "one"), base64_part("application/pdf; name=b.pdf", PDF), part("text/html", "two")];
     let shown = world.show(multipart("alternative", &[plain, multipart("mixed", &html)])).await;
-    shown.assert_text(&[">one<", ">two<"]);
-    assert!(!shown.text().contains("plain"));
-    assert_eq!(shown.names(), ["a.pdf", "b.pdf", "Version 3.txt"]);
+    shown.assert_text(&[">one<", ">two<", read("other-version"), ">plain<"]);
+    assert_eq!(shown.names(), ["a.pdf", "b.pdf", "Other version.txt"]);
 
     let parts = [part("text/plain", "only here"), part("text/html", "<html><body> </body></html>")];
     world.show(multipart("alternative", &parts)).await.assert_text(&["only here"]);

@@ -26,7 +26,7 @@ async fn data_urls_do_not_count_as_text() {
         format!("<img src='data:image/gif;base64,{}'>\"data:a/b;base64,AAAA\"", STANDARD.encode(&picture));
     let shown = world.show(part("text/html", &html)).await;
     shown.assert_text(&["<img src=\"data:image/gif;base64,R0lG", "data:a/b;base64,AAAA"]);
-    assert!(shown.omissions().is_empty() && shown.file("Attachment 1.gif") == picture);
+    assert!(shown.omissions().is_empty() && shown.file("Image 1.gif") == picture);
 }
 
 #[tokio::test]
@@ -36,7 +36,7 @@ async fn a_repeated_picture_does_not_fill_memory() {
         base64_part("image/gif\r\nContent-ID: <a>", &picture(1 << 20)),
     ];
     let shown = World::new().await.show(multipart("related", &parts)).await;
-    assert!((1 << 20..9 << 20).contains(&shown.frame.bytes.len()));
+    assert!([shown.frame.bytes.len(), shown.page.len()].iter().all(|size| (1 << 20..9 << 20).contains(size)));
     assert_eq!(shown.omissions(), [read("pictures")]);
 }
 

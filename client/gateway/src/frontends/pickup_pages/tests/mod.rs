@@ -6,6 +6,7 @@ mod chromium;
 mod display;
 mod downloads;
 mod factors;
+mod letters;
 mod limits;
 mod logins;
 mod lost_and_late;

@@ -31,7 +31,10 @@ async fn hostile_html_is_harmless_in_its_frame() {
         "{}",
         page.text()
     );
-    assert!(!page.text().contains("bank.example") && page.text().contains("lead to: evil.example</p>"));
+    assert!(page.text().contains("data-to=\"evil.example\"") && page.text().contains("to: evil.example</p>"));
+    for trace in ["<script", "alert", "spy.example", "<input"] {
+        assert!(!page.text().contains(trace), "{trace}\n{}", page.text());
+    }
     let text = browser.get(&format!("/m/{}/mail/text", delivery.link)).await;
     for trace in ["<script", "alert", "spy.example", "<form", "<input"] {
         assert!(!text.text().contains(trace), "{trace}\n{}", text.text());

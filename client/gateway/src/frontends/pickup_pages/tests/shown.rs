@@ -44,10 +44,9 @@ impl World {
 }
 
 impl Shown {
-    /// Returns the body of the page's iframe, or of the page itself if it has none.
+    /// Returns the body of the page, without the frame's content.
     pub(super) fn text(&self) -> &str {
-        let document = if self.page.contains("<iframe") { self.frame.text() } else { &self.page };
-        document.split_once("<body").unwrap().1
+        self.page.split_once("<body").unwrap().1
     }
 
     pub(super) fn names(&self) -> Vec<&str> {

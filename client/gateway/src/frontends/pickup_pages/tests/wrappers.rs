@@ -72,7 +72,7 @@ async fn an_rtf_body_is_shown_and_listed() {
     let container = tnef(&[(0x6_9003, properties(&[(0x1009_0102, &stored)]))]);
     let shown = World::new().await.show(base64_part(TNEF, &container)).await;
     shown.assert_text(&["The rent is <s>800</s> 900."]);
-    assert_eq!((shown.omissions(), shown.file("Version 1.rtf")), (vec![read("styles")], &rtf[..]));
+    assert_eq!((shown.omissions(), shown.file("Other version.rtf")), (vec![read("styles")], &rtf[..]));
 }
 
 #[tokio::test]

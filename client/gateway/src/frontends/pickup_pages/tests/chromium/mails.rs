@@ -107,9 +107,106 @@ pub(super) fn generate(count: usize) -> Vec<String> {
             sheets.push(sheet);
             body.push_str(&piece);
         }
-        let body: String =
-            body.split("@@").enumerate().map(|(word, text)| format!("{text}w{word}")).collect();
-        format!("{start}<style>{}</style>{body}", sheets.join("\n"))
+        format!("{start}<style>{}</style>{}", sheets.join("\n"), with_words(&body))
     });
     documents.collect()
+}
+
+fn with_words(body: &str) -> String {
+    body.split("@@").enumerate().map(|(word, text)| format!("{text}w{word}")).collect()
+}
+
+/// More content for letters. A browser does not show all of it, but a court is shown it.
+const LETTER_CONTENTS: [(&str, &str); 10] = [
+    ("", "@@ <q>@@ <q>@@</q></q> <img alt='@@ @@' src=cid:missing> "),
+    (".a{display:none}.a{display:inline} p .b{display:none}", "<p><i class=a>@@</i> <i class=b>@@</i></p>"),
+    (
+        "@media print{p{display:none}}html{height:9px;overflow:hidden}",
+        "<p>@@<span style=font-size:0>x</span></p>",
+    ),
+    (
+        "",
+        "<sub><sub><sub><sub><small><small><small><font size=1>@@</font></small></small></small></sub></sub></sub></sub> ",
+    ),
+    ("", "<svg><title>@@</title><text>@@</text></svg> <math><mi>@@</mi></math> <noembed>@@</noembed> "),
+    ("", "<select><option>@@<option selected>@@</select> <input value=@@> <textarea>@@\n@@</textarea>"),
+    ("", "@@ <!--[if mso]><table><tr><td><b>@@</table><![endif]--> <dialog>@@</dialog><iframe>@@</iframe> "),
+    ("", "@@<br><br><br><br><br><br><p>&nbsp;</p><p>&nbsp;</p><hr>@@<div></div>@@ "),
+    ("", "<div style='white-space:pre'>@@   @@\n\n@@\n</div>"),
+    ("ol.roman{list-style:lower-roman}", "<ol class=roman start=8><li>@@<li><li>@@</ol>"),
+];
+const LIST_ATTRIBUTES: [&str; 7] = [
+    "",
+    "type=A",
+    "reversed",
+    "start=26 style='list-style-type: lower-alpha'",
+    "type=a style='LIST-STYLE:upper-roman inside!important'",
+    "style='list-style-type:\"§1) \"'",
+    "style=list-style:decimal-leading-zero",
+];
+
+/// Generates a letter with styles, quotations, lists and merged cells.
+pub(super) fn generate_letter(seed: u64) -> String {
+    let mut generator = LetterGenerator { random: StdRng::seed_from_u64(seed), sheets: Vec::new() };
+    let (sheet, start) = DOCUMENTS.choose(&mut generator.random).unwrap();
+    let body: String = (0..4).map(|_| generator.block(3)).collect();
+    format!(
+        "{start}<style>{sheet}{}</style>{}",
+        generator.sheets.join("\n"),
+        with_words(&format!("{body}<p>"))
+    )
+}
+
+struct LetterGenerator {
+    random: StdRng,
+    sheets: Vec<&'static str>,
+}
+
+impl LetterGenerator {
+    fn block(&mut self, depth: usize) -> String {
+        match self.random.gen_range(if depth == 0 { 4..6 } else { 0..6 }) {
+            0 => format!("<blockquote>{}{}</blockquote>", self.block(depth - 1), self.block(depth - 1)),
+            1 => {
+                let attributes = LIST_ATTRIBUTES.choose(&mut self.random).unwrap();
+                format!("<ol {attributes}><li>@@ {}<li>@@</ol>", self.block(depth - 1))
+            }
+            2 => self.table(depth - 1),
+            3 => self.sample(&CONTAINERS).replace("##", &self.block(depth - 1)),
+            4 => self.sample(&CONTENTS),
+            _ => self.sample(&LETTER_CONTENTS),
+        }
+    }
+
+    fn sample(&mut self, samples: &[(&'static str, &str)]) -> String {
+        let (sheet, html) = samples.choose(&mut self.random).unwrap();
+        self.sheets.push(sheet);
+        (*html).to_owned()
+    }
+
+    /// Its first row has a heading for each column.
+    fn table(&mut self, depth: usize) -> String {
+        const COLUMNS: usize = 3;
+        let mut html = format!("<table><tr>{}", "<th>@@".repeat(COLUMNS));
+        let mut first_free_rows = [0; COLUMNS];
+        for row in 0..3 {
+            html.push_str("<tr>");
+            for column in 0..COLUMNS {
+                let free_count =
+                    first_free_rows[column..].iter().take_while(|free_row| **free_row <= row).count();
+                if free_count == 0 {
+                    continue;
+                }
+                let [width, height] = [free_count.min(2), 2].map(|max| self.random.gen_range(1..=max));
+                first_free_rows[column..column + width].fill(row + height);
+                let content = match self.random.gen_range(0..6) {
+                    0 => String::new(),
+                    1 => self.block(depth.min(1)),
+                    2 => "@@<br>@@".to_owned(),
+                    _ => "@@".to_owned(),
+                };
+                html.push_str(&format!("<td colspan={width} rowspan={height}>{content}</td>"));
+            }
+        }
+        html + "</table>"
+    }
 }

@@ -35,10 +35,10 @@ function marker(item, style) {
   ].join(' ');
 }
 
-function words(frame) {
+function words(frame, root = frame.contentDocument.body) {
   const document = frame.contentDocument;
   const style = (element, pseudo) => frame.contentWindow.getComputedStyle(element, pseudo);
-  const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+  const walker = document.createTreeWalker(root, NodeFilter.SHOW_TEXT);
   const found = [];
   let previous;
   while (walker.nextNode()) {
@@ -73,10 +73,13 @@ function words(frame) {
   return found;
 }
 
-addEventListener('load', () => {
-  const views = [...document.querySelectorAll('iframe')].map((frame) => {
-    const root = frame.contentDocument.scrollingElement;
-    return { words: words(frame), scrolls: root.scrollWidth > frame.clientWidth };
+function view(frame) {
+  return { words: words(frame), scrolls: frame.contentDocument.scrollingElement.scrollWidth > frame.clientWidth };
+}
+
+function report(describe) {
+  addEventListener('load', () => {
+    const views = [...document.querySelectorAll('iframe')].map(describe);
+    document.body.textContent = `RESULT ${encodeURIComponent(JSON.stringify(views))} END`;
   });
-  document.body.textContent = `RESULT ${encodeURIComponent(JSON.stringify(views))} END`;
-});
+}

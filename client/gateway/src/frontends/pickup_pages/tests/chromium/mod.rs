@@ -1,6 +1,7 @@
 //! Compares the original HTML of mails with our frame in Chromium: the visible text and its order, list markers,
 //! strike-through, direction and contrast. All documents are frames of one page, which one run of Chromium measures.
 
+mod exhibit;
 mod mails;
 
 use std::process::Stdio;
@@ -14,6 +15,7 @@ use axum::response::Html;
 use axum::routing::get;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
@@ -63,12 +65,16 @@ impl Frames {
         self.add(frame.text(), width)
     }
 
-    async fn measure(&self) -> Vec<View> {
+    /// Returns what `script` passes to `report` of `measure.js`.
+    async fn measure<T: DeserializeOwned>(&self, script: &str) -> Vec<T> {
         let frames = self.0.iter().enumerate();
         let frames: String = frames
             .map(|(number, (_, width))| format!("<iframe src=/{number} width={width}></iframe>"))
             .collect();
-        let page = format!("<!DOCTYPE html><script>{}</script>{frames}", include_str!("measure.js"));
+        let page = format!(
+            "<!DOCTYPE html><meta charset=utf-8><script>{}\n{script}</script>{frames}",
+            include_str!("measure.js")
+        );
         let documents = Arc::new(self.0.clone());
         let document = async move |Path(number): Path<usize>| {
             let headers = [(CONTENT_TYPE, "text/html; charset=utf-8"), (CONTENT_SECURITY_POLICY, POLICY)];
@@ -78,15 +84,15 @@ impl Frames {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let server = tokio::spawn(axum::serve(listener, router).into_future());
-        let dom = dump_dom(&format!("http://{address}/")).await;
+        let dom = run_chromium(&["--dump-dom", &format!("http://{address}/")]).await;
         server.abort();
         let result = dom.rsplit_once("RESULT ").and_then(|(_, rest)| rest.split_once(" END")).unwrap().0;
         serde_json::from_str(&percent_decode_str(result).decode_utf8().unwrap()).expect("the script failed")
     }
 }
 
-/// The page as Chromium has it once it has loaded.
-async fn dump_dom(url: &str) -> String {
+/// Returns Chromium's output.
+async fn run_chromium(arguments: &[&str]) -> String {
     let profile = tempfile::tempdir().unwrap();
     let mut chromium = Command::new("chromium");
     chromium
@@ -101,7 +107,7 @@ async fn dump_dom(url: &str) -> String {
         .arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
         .args(rustix::process::geteuid().is_root().then_some("--no-sandbox"))
         .arg(format!("--user-data-dir={}", profile.path().display()))
-        .args(["--dump-dom", url])
+        .args(arguments)
         .env("HOME", profile.path())
         .stdin(Stdio::null())
         .kill_on_drop(true);
@@ -138,7 +144,7 @@ async fn the_recipient_sees_what_the_sender_saw() {
     let dark = frames.add_mail(&world, input("style-sheet"), WIDE).await;
     let plain = frames.add_mail(&world, input("rtl-plain"), WIDE).await;
 
-    let views = frames.measure().await;
+    let views: Vec<View> = frames.measure("report(view)").await;
     for (original, ours) in pairs {
         let (expected, found) = (&views[original].words, &views[ours].words);
         let documents = format!("{}\n\n{}", frames.0[original].0, frames.0[ours].0);
