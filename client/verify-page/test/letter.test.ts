@@ -234,6 +234,7 @@ test("HTML keeps quotations, columns and labels", () => {
     [`${headings}<td rowspan=2>Rent<td>1<tr><td><td>2<tr><td>Fee`]: "Item | Debit | Credit\nRent | 1\n |  | 2\nFee",
     [`${headings}<td>Rent<td>1<br>2<td>3`]: "Item | Debit | Credit\nRent | 1\n | 2 | 3",
     [`${headings}<td><table><td>A<td>B</table><td>1`]: "Item | Debit | Credit\nA ¦ B | 1",
+    [`${headings}<td><table><td>A<td>B`]: "Item | Debit | Credit\nA ¦ B",
     "<table><td><blockquote>A</blockquote><td>B": "> A\n | B",
     "<table><tfoot><td>Sum<tbody><td rowspan=0>A<td>1<tr><td>2<thead><td>Item": "Item\nA | 1\n | 2\nSum",
     "<ol style='list-style-type:lower-alpha'><li>A<li style='list-style:\"b) \"'>B</ol>": "a. A\nb) B",

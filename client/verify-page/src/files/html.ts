@@ -110,7 +110,7 @@ interface Scope {
   isInComment?: boolean;
   isInQuotationMarks?: boolean;
   list?: List;
-  /** The cells of a table within a row of several cells get another separator than that row's. */
+  /** The cells of a table within a table of several columns get another separator. */
   isInColumn?: boolean;
 }
 
@@ -215,7 +215,10 @@ class TextWriter {
   }
 
   private writeTable(table: Tree.Element, outer: Scope): void {
-    for (const part of TABLE_PARTS.flatMap((tag) => childElements(table, tag))) {
+    const parts = TABLE_PARTS.flatMap((tag) => childElements(table, tag));
+    const rows = parts.flatMap((part) => childElements(part, "tr"));
+    const hasColumns = rows.some((row) => childElements(row, "td", "th").length > 1);
+    for (const part of parts) {
       if (part.tagName === "caption") {
         this.visit(part, outer);
         continue;
@@ -226,7 +229,7 @@ class TextWriter {
       for (const [index, row] of childElements(part, "tr").entries()) {
         this.lines.breakLine(1);
         this.namePictures(row);
-        this.writeRow(placeCells(row, index, firstFreeRows), innerScope(row, this.styleOf(row), scope));
+        this.writeRow(placeCells(row, index, firstFreeRows), innerScope(row, this.styleOf(row), scope), hasColumns);
       }
     }
     // The parser leaves style sheets, hidden inputs and conditional comments between the cells.
@@ -236,7 +239,7 @@ class TextWriter {
     }
   }
 
-  private writeRow(cells: [column: number, cell: Tree.Element][], scope: Scope): void {
+  private writeRow(cells: [column: number, cell: Tree.Element][], scope: Scope, hasColumns: boolean): void {
     const { lines } = this;
     const separator = scope.isInColumn ? " ¦ " : " | ";
     let lastColumn = 0;
@@ -244,7 +247,7 @@ class TextWriter {
       const [spanCount, lineEnds, quotations] = [lines.spans.length, lines.pendingLineEnds, this.quotations];
       const margin = separator.repeat(column);
       lines.within({ label: separator.repeat(column - lastColumn), labelInNewLine: margin, margin }, () => {
-        this.visit(cell, { ...scope, isInColumn: scope.isInColumn || cells.length > 1 });
+        this.visit(cell, { ...scope, isInColumn: scope.isInColumn || hasColumns || column > 0 });
       });
       const isEmpty = lines.spans.length === spanCount;
       if (!isEmpty) lastColumn = column;

@@ -149,7 +149,9 @@ const LIST_ATTRIBUTES: [&str; 7] = [
 pub(super) fn generate_letter(seed: u64) -> String {
     let mut generator = LetterGenerator { random: StdRng::seed_from_u64(seed), sheets: Vec::new() };
     let (sheet, start) = DOCUMENTS.choose(&mut generator.random).unwrap();
-    let body: String = (0..4).map(|_| generator.block(3)).collect();
+    let mut body: String = (0..4).map(|_| generator.block(3)).collect();
+    // The text of a PDF has a right-to-left line in its visual order.
+    body.retain(|letter| !('\u{590}'..='\u{6ff}').contains(&letter));
     format!(
         "{start}<style>{sheet}{}</style>{}",
         generator.sheets.join("\n"),
