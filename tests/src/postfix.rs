@@ -212,6 +212,11 @@ impl MailServer {
         self.postfix("flush")
     }
 
+    /// Runs `postfix reload`.
+    pub fn reload(&self) -> anyhow::Result<()> {
+        self.postfix("reload")
+    }
+
     /// Kills one of Postfix's processes with SIGKILL, or kills all of them and restarts Postfix, as after a power
     /// failure. `choice` selects the victim, whose name is returned.
     pub async fn kill_process(&self, choice: usize) -> anyhow::Result<String> {
@@ -232,14 +237,15 @@ impl MailServer {
     }
 
     /// Makes Postfix deliver the gateway's mail to whichever of these hosts answers on the gateway's submission port.
-    /// It is for the `configure` of [`Self::start_with`].
     pub fn route_to_gateways(&self, gateways: &[IpAddr]) -> anyhow::Result<()> {
         let port = self.ports.submission.port();
         let places: Vec<String> = gateways.iter().map(|address| format!("[{address}]:{port}")).collect();
-        for name in ["postfix/main.cf", "postfix/master.cf"] {
-            self.edit(name, |text| text.replace(&format!("[127.0.0.1]:{port}"), &places.join(",")))?;
+        for name in ["main.cf", "master.cf"] {
+            let file = self.folder.path().join("postfix").join(name);
+            let text = fs::read_to_string(&file)?;
+            fs::write(&file, text.replace(&format!("[127.0.0.1]:{port}"), &places.join(",")))?;
         }
-        Ok(())
+        self.postfix("reload")
     }
 
     /// Verifies a mail's DKIM signature as a receiving server would, and returns OpenDKIM's output.

@@ -46,6 +46,18 @@ async fn customers_get_inbound_mails_with_their_own_link() {
 const NOTE: &str = "From: eve@example.net\r\nSubject: Note\r\n\r\nHello\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
+async fn mail_from_unusual_senders_passes() {
+    let site = Site::start().await;
+    let long = format!("{}@example.net", "a".repeat(300));
+    for (index, from) in ["scanner@[203.0.113.7]", &long, "\"a> b\"@example.net"].into_iter().enumerate() {
+        let to = format!("user{index}@example.com");
+        site.mails.deliver_inbound(from, &[&to], NOTE).await.unwrap();
+        let mail = site.mails.wait_for_mails(&to, 1).await.unwrap().remove(0);
+        assert!(mail.contains(&format!("Return-Path: <{from}>")), "{mail}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn filtered_mail_has_its_aliases_expanded_once() {
     let site = Site::start().await;
     site.mails.deliver_inbound("eve@example.net", &[FORWARDS], NOTE).await.unwrap();

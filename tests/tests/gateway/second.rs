@@ -7,7 +7,6 @@ use std::path::Path;
 
 use fairpost::SealedMail;
 use fairpost_fixtures::{postgres, seaweed};
-use fairpost_tests::postfix::MailServer;
 use fairpost_tests::{Cluster, Settings};
 
 use super::browser::Browser;
@@ -48,13 +47,12 @@ async fn two_gateways_lose_and_double_nothing() {
     let login = [("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")];
     let login = login.map(|(name, value)| (name.into(), value.into())).to_vec();
     let cluster = Cluster::start(Settings::default()).await.unwrap();
+    let site = Site::start_with(cluster, &keys, login).await;
     let (here, there) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
-    let gateways = [here, there].map(IpAddr::from);
-    let mails = MailServer::start_with("fairpost", |mails| mails.route_to_gateways(&gateways)).await.unwrap();
-    let site = Site::start_on(cluster, mails, &keys, login).await;
     let second = site.second_gateway(there.into());
     site.gateway.wait_ready().await;
     second.wait_ready().await;
+    site.mails.route_to_gateways(&[here, there].map(IpAddr::from)).unwrap();
 
     // Beside each other.
     let all = MAILS * RECIPIENTS.len();

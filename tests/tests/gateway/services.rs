@@ -16,7 +16,11 @@ async fn postfixs_rate_limit_costs_few_connections() {
         MailServer::start_with("fairpost", |server| server.edit("postfix/main.cf", |text| text + limit));
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let site = Site::stopped(cluster, mails.await.unwrap(), "provider.notify = false", vec![]).await;
-    site.edit("[relay]", "[relay]\nconnections = 1");
+    // Only a hosted relay's connections are kept.
+    site.edit(
+        "[relay]",
+        &format!("[relay]\nconnections = 1\nhost = '{}'\ntls = 'none'", site.mails.ports.sealed),
+    );
     site.gateway.launch();
     site.gateway.wait_ready().await;
     let all: Vec<_> = (0..12).map(|number| format!("r{number}@example.net")).collect();

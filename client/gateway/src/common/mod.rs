@@ -1,4 +1,4 @@
-//! What knows nothing of a mail's path: translations, domain names, metrics and the local machine.
+//! What knows nothing of a mail's path: translations, domain names, metrics, connections and the local machine.
 //!
 //! May use: nothing else.
 
@@ -6,3 +6,4 @@ pub mod i18n;
 pub(crate) mod idn;
 pub(crate) mod loopback_and_user;
 pub mod metrics;
+pub(crate) mod network;

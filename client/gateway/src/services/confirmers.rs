@@ -31,6 +31,7 @@ use fairpost_proto::ids::Digest;
 use reqwest::{Client, StatusCode, Url, redirect};
 use zeroize::Zeroizing;
 
+use crate::common::network;
 use crate::config::{Config, ConfirmerConfig};
 
 pub(crate) const PATH: &str = "/confirmations";
@@ -74,7 +75,7 @@ impl Confirmer {
         let url = Url::parse(&format!("{}{PATH}", settings.url.trim_end_matches('/'))).ok();
         let fingerprints = settings.fingerprints.iter().map(|text| confirmation::parse_fingerprint(text));
         Ok(Self {
-            client: Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?,
+            client: network::http_client().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?,
             url: url
                 .filter(|url| matches!(url.scheme(), "https" | "http"))
                 .context("url must begin with https:// or http://")?,

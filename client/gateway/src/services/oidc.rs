@@ -20,6 +20,7 @@ use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
 
 use crate::common::metrics;
+use crate::common::network;
 use crate::config;
 use crate::model::{random_id, sanitized_line};
 use claims::text_claim;
@@ -131,7 +132,7 @@ impl OpenIdProvider {
 
     /// Builds an HTTP client. That loads the system's CAs, so providers should share one client.
     pub(crate) fn client() -> reqwest::Result<Client> {
-        Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()
+        network::http_client().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()
     }
 
     fn with_client(settings: &config::Oidc, client: Client) -> anyhow::Result<Self> {

@@ -28,13 +28,14 @@ use fairpost_mime::mail_viewer::{Attachment, MailStructure, TempFileRange};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::common::i18n::LocalizedTexts;
 use crate::common::metrics;
+use crate::common::network;
 use crate::config::{ScannerConfig, Unscanned};
 use crate::model::sanitized_line;
 
@@ -266,7 +267,7 @@ impl Scanner {
         let reply = if self.address.starts_with('/') {
             send_instream(UnixStream::connect(&self.address).await?, content).await?
         } else {
-            let stream = TcpStream::connect(&self.address).await?;
+            let stream = network::connect(&self.address).await?;
             stream.set_nodelay(true)?;
             send_instream(stream, content).await?
         };

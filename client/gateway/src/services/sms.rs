@@ -9,6 +9,7 @@ use reqwest::{Client, Url, redirect};
 use serde_json::Value;
 use zeroize::Zeroizing;
 
+use crate::common::network;
 use crate::config;
 use crate::model::{sanitized_line, without_secrets};
 
@@ -42,7 +43,7 @@ impl SmsService {
     pub fn open(settings: &config::Sms) -> anyhow::Result<Self> {
         let url = Url::parse(&settings.url).ok().filter(|url| matches!(url.scheme(), "https" | "http"));
         Ok(Self {
-            client: Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?,
+            client: network::http_client().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?,
             url: url.context("url: the SMS service's URL must begin with https:// or http://")?,
             token: settings.token_file.as_deref().map(secret_file::read).transpose().context("token_file")?,
         })

@@ -1,6 +1,6 @@
 //! Everything that is stored: all SQL, files in directories and buckets, and their encryption.
 //!
-//! May use: `model`.
+//! May use: `model`, `common`.
 
 pub mod encryption_at_rest;
 pub mod files;

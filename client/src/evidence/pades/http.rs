@@ -35,6 +35,8 @@ impl HttpClient {
 
     fn build(builder: reqwest::ClientBuilder) -> Result<Self, Error> {
         builder
+            // Web application firewalls block requests without one.
+            .user_agent(concat!("fairpost/", env!("CARGO_PKG_VERSION")))
             .timeout(REQUEST_TIMEOUT)
             .build()
             .map(Self)

@@ -387,9 +387,13 @@ pub(super) async fn dial(
 }
 
 /// Connects to whichever of these addresses accepts first. They are tried in order, each as soon as the previous one
-/// has failed or [`CONNECTION_ATTEMPT_DELAY`] has passed, so that one which drops packets (such as unrouted IPv6) does
-/// not delay the others.
-async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+/// has failed or a short delay has passed, so that one which drops packets (such as unrouted IPv6) does not delay
+/// the others.
+///
+/// # Errors
+///
+/// The last address's error if none accepts. The caller has to limit the time.
+pub async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
     let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the host name does not resolve");
     let mut attempts = FuturesUnordered::new();
     for address in addresses {

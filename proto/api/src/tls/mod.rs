@@ -48,7 +48,7 @@ mod task_yielding_reader;
 
 pub use channel::{
     ChannelOptions, ConnectError, Target, TargetError, channel, channel_through, connect_error,
-    server_certificate,
+    connect_to_any, server_certificate,
 };
 pub use concurrency::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, ConnectionCounts};
 pub use config::{ExpectedPeer, client_config, server_config};

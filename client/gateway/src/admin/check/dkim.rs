@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 use super::postfix::Postfix;
 use super::{Check, Finding, Severity};
+use crate::common::network;
 use crate::config::Config;
 use crate::frontends::lmtp::dkim_tag;
 use crate::services::smtp::dns;
@@ -88,7 +89,7 @@ async fn signing_key_name(
     for milter in postfix.milters(service) {
         let milter_session = async {
             match milter.address.split_once(':').context("its address has no type")? {
-                ("inet", address) => collect_signatures(TcpStream::connect(address).await?, &commands).await,
+                ("inet", address) => collect_signatures(network::connect(address).await?, &commands).await,
                 (_, path) => {
                     // For a chrooted smtpd, even an absolute path is inside the queue directory.
                     let queue = Path::new(postfix.value("", "queue_directory"));

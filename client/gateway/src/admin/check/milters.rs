@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::postfix::{Postfix, split_list};
 use super::{Check, Finding, Severity};
+use crate::common::network;
 use crate::config::Config;
 
 pub(super) async fn check_milters(postfix: &Postfix, config: &Config, time_limit: Duration) -> Vec<Finding> {
@@ -28,7 +28,7 @@ pub(super) async fn check_milters(postfix: &Postfix, config: &Config, time_limit
 async fn check_reachability(milter: &str, time_limit: Duration) -> Option<Finding> {
     let check = Check { name: "Postfix", subject: "smtpd_milters" };
     let address = milter.strip_prefix("inet:")?;
-    Some(match timeout(time_limit, TcpStream::connect(address)).await {
+    Some(match timeout(time_limit, network::connect(address)).await {
         Ok(Ok(_)) => check.ok(format!("{milter} answers")),
         _ => {
             let message = format!("{milter} does not answer, so the gateway's mail is not signed");

@@ -9,6 +9,7 @@ use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
 
 use super::{Check, Finding, Severity};
+use crate::common::network;
 use crate::config::Config;
 
 /// A web server's certificate that expires within this many days should have been renewed.
@@ -56,10 +57,8 @@ async fn check_url(setting: &str, address: &str, time_limit: Duration) -> Findin
 }
 
 async fn check_https(check: Check<'_>, url: Url, time_limit: Duration) -> Finding {
-    let client = reqwest::Client::builder()
-        .timeout(time_limit)
-        .tls_info(true)
-        .redirect(reqwest::redirect::Policy::none());
+    let client =
+        network::http_client().timeout(time_limit).tls_info(true).redirect(reqwest::redirect::Policy::none());
     let result = match client.build() {
         Ok(client) => client.head(url.clone()).send().await,
         Err(error) => Err(error),

@@ -203,7 +203,6 @@ async fn probe_ca(gateway: &Gateway, group: CertifiedUserGroup) -> anyhow::Resul
 }
 
 async fn probe_relay(gateway: &Gateway, next_probe_at: &mut Instant) {
-    gateway.inbound_relay.close_spare_connections(Instant::now()).await;
     gateway.relay.close_spare_connections(Instant::now()).await;
     if let Some(probe_result) = gateway.relay.probe(next_probe_at, PROBE_TIMEOUT).await {
         record_probe_result(gateway, Service::Relay, probe_result.map_err(Into::into)).await;

@@ -75,3 +75,15 @@ fn connector_headers() {
             .memory(64, 1 << 20),
     ]);
 }
+
+#[test]
+fn inbound_paths() {
+    let target = Target::lenient("inbound-path", |input| {
+        if let Some(path) = super::raw_path::RawPath::parse(input, "MAIL FROM:") {
+            let bracketed = [b"<", path.address, b">"].concat();
+            assert!(input.windows(bracketed.len()).any(|window| window == bracketed));
+            std::hint::black_box((path.size(), path.is_utf8()));
+        }
+    });
+    run(vec![target.seed("MAIL FROM:<\"a\\\">\"@[192.0.2.1]> SIZE=1 SMTPUTF8\r\n").memory(64, 1 << 20)]);
+}

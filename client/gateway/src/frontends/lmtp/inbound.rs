@@ -5,6 +5,7 @@
 //!
 //! - The reply to a mail is Postfix's reply to its re-injection: it is in one queue or the other at any time.
 //! - What is not a sealed mail for its recipient, of a cluster that is known here, is forwarded unchanged.
+//! - The envelope's addresses go back to Postfix byte for byte.
 
 use std::io::Seek as _;
 
@@ -24,10 +25,11 @@ use crate::storage::files::SpooledBuffer;
 pub(super) async fn handle_mail(
     gateway: &Gateway,
     envelope: &Envelope,
-    to: &str,
+    raw_to: &[u8],
     mail: SpooledBuffer,
 ) -> Reply {
-    let mail = match address::read(to) {
+    let to = String::from_utf8_lossy(raw_to).into_owned();
+    let mail = match address::read(&to) {
         Ok(recipient) if gateway.config.is_customer(&recipient) => {
             with_pickup_link(gateway, &recipient, mail).await
         }
@@ -41,8 +43,9 @@ pub(super) async fn handle_mail(
         }
     };
     let outgoing = OutgoingMail {
-        from: envelope.from.clone(),
-        to: to.to_owned(),
+        from: envelope.sender().into_owned(),
+        to,
+        original_paths: Some([envelope.from.clone(), raw_to.to_vec()]),
         customer_domain: None,
         envelope_id: None,
         is_utf8: envelope.is_utf8,

@@ -26,6 +26,7 @@ mod bounce;
 mod connector;
 #[cfg(test)]
 mod fuzzing;
+mod raw_path;
 mod reply;
 
 mod inbound;

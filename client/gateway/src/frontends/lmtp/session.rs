@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use smtp_proto::request::receiver::DataReceiver;
-use smtp_proto::{Error as Fault, MAIL_SMTPUTF8, MailFrom, Request};
+use smtp_proto::{Error as Fault, MAIL_SMTPUTF8, Request};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+use super::raw_path::RawPath;
 use super::reply::Reply;
 use super::{Settings, bounce, connector, inbound, submission};
 use crate::common::metrics;
@@ -48,11 +49,17 @@ pub(super) enum ListenerKind {
 /// A mail's LMTP envelope.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Envelope {
-    /// Empty for the null sender.
-    pub(super) from: String,
-    pub(super) to: Vec<String>,
+    /// Empty for the null sender. On the inbound port, both are as Postfix wrote them: quoted, and in any encoding.
+    pub(super) from: Vec<u8>,
+    pub(super) to: Vec<Vec<u8>>,
     /// Whether its addresses or header contain non-ASCII characters (RFC 6531).
     pub(super) is_utf8: bool,
+}
+
+impl Envelope {
+    pub(super) fn sender(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(&self.from)
+    }
 }
 
 enum CloseReason {
@@ -137,6 +144,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 continue;
             };
             self.gateway = self.gateway.current();
+            if self.listener_kind == ListenerKind::Inbound && self.handle_raw_path(&line).await {
+                continue;
+            }
             match Request::parse(&mut line.iter()) {
                 Ok(Request::Quit) => return Ok(()),
                 Ok(Request::Data) => self.handle_data().await?,
@@ -147,7 +157,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 // header.
                 Err(Fault::InvalidRecipientAddress) if self.listener_kind == ListenerKind::Connector => {
                     let line = String::from_utf8_lossy(&line);
-                    let result = self.add_recipient(line.split_once(':').unwrap_or_default().1.trim()).await;
+                    let result = self
+                        .add_recipient(line.split_once(':').unwrap_or_default().1.trim().as_bytes())
+                        .await;
                     self.queue_reply(&result.err().unwrap_or_else(|| Reply::new(250, "2.1.5", "ok")));
                 }
                 Err(Fault::InvalidRecipientAddress) => {
@@ -157,6 +169,26 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 }
                 Err(error) => self.reject_command(501, "5.5.4", error.to_string())?,
             }
+        }
+    }
+
+    /// Returns `false` if the line is neither MAIL nor RCPT.
+    async fn handle_raw_path(&mut self, line: &[u8]) -> bool {
+        if let Some(path) = RawPath::parse(line, "MAIL FROM:") {
+            let reply = self.begin_transaction(path.address, path.size(), path.is_utf8());
+            self.queue_reply(&reply);
+        } else if let Some(path) = RawPath::parse(line, "RCPT TO:") {
+            self.handle_recipient(path.address).await;
+        } else {
+            return false;
+        }
+        true
+    }
+
+    async fn handle_recipient(&mut self, to: &[u8]) {
+        match self.add_recipient(to).await {
+            Ok(()) => self.queue_reply(&Reply::new(250, "2.1.5", "ok")),
+            Err(reply) => self.queue_final_reply(&reply),
         }
     }
 
@@ -176,13 +208,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 let text = "this port speaks LMTP: the transport in Postfix's master.cf must end with lmtp, not smtp";
                 self.reject_command(500, "5.5.1", text)?;
             }
-            Request::Mail { from } => match self.begin_transaction(&from) {
-                Ok(reply) | Err(reply) => self.queue_reply(&reply),
-            },
-            Request::Rcpt { to } => match self.add_recipient(&to.address).await {
-                Ok(()) => self.queue_reply(&Reply::new(250, "2.1.5", "ok")),
-                Err(reply) => self.queue_final_reply(&reply),
-            },
+            Request::Mail { from } => {
+                let is_utf8 = from.flags & MAIL_SMTPUTF8 != 0;
+                let reply = self.begin_transaction(from.address.as_bytes(), from.size as u64, is_utf8);
+                self.queue_reply(&reply);
+            }
+            Request::Rcpt { to } => self.handle_recipient(to.address.as_bytes()).await,
             Request::Rset => {
                 self.envelope = None;
                 self.queue_reply(&Reply::new(250, "2.0.0", "ok"));
@@ -198,23 +229,22 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         Ok(())
     }
 
-    fn begin_transaction(&mut self, from: &MailFrom<Cow<'_, str>>) -> Result<Reply, Reply> {
+    fn begin_transaction(&mut self, from: &[u8], size: u64, is_utf8: bool) -> Reply {
         if self.envelope.is_some() {
-            return Err(Reply::new(503, "5.5.1", "nested MAIL command"));
+            return Reply::new(503, "5.5.1", "nested MAIL command");
         }
-        let limit = self.max_mail_bytes(&from.address);
-        if from.size as u64 > limit {
-            let reply = too_large(from.size as u64, limit);
+        let limit = self.max_mail_bytes(from);
+        if size > limit {
+            let reply = too_large(size, limit);
             metrics::submission_answered(reply.code);
-            return Err(reply);
+            return reply;
         }
-        let is_utf8 = from.flags & MAIL_SMTPUTF8 != 0;
-        self.envelope = Some(Envelope { from: from.address.to_string(), to: Vec::new(), is_utf8 });
-        Ok(Reply::new(250, "2.1.0", "ok"))
+        self.envelope = Some(Envelope { from: from.to_vec(), to: Vec::new(), is_utf8 });
+        Reply::new(250, "2.1.0", "ok")
     }
 
     /// The size limit for a mail from this sender, including the header fields that Postfix has added.
-    fn max_mail_bytes(&self, from: &str) -> u64 {
+    fn max_mail_bytes(&self, from: &[u8]) -> u64 {
         const ADDED_HEADER_BYTES: u64 = 64 << 10;
         match self.listener_kind {
             ListenerKind::Submission if from.is_empty() => MAX_BOUNCE_BYTES,
@@ -225,7 +255,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         }
     }
 
-    async fn add_recipient(&mut self, to: &str) -> Result<(), Reply> {
+    async fn add_recipient(&mut self, to: &[u8]) -> Result<(), Reply> {
         let Some(envelope) = &mut self.envelope else {
             return Err(Reply::new(503, "5.5.1", "send MAIL FROM first"));
         };
@@ -237,10 +267,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             return Err(Reply::new(452, "4.5.3", text));
         }
         if self.listener_kind == ListenerKind::Submission {
+            let to = &*String::from_utf8_lossy(to);
             if bounce::is_for_gateway(&self.gateway.config, to) {
-                bounce::check_envelope(&self.gateway.config, &envelope.from, to)?;
+                bounce::check_envelope(&self.gateway.config, &envelope.sender(), to)?;
             } else if !Box::pin(bounce::is_former_return_path(&self.gateway, to)).await? {
-                submission::check_envelope(&self.gateway.config, &envelope.from, to)?;
+                submission::check_envelope(&self.gateway.config, &envelope.sender(), to)?;
             }
         }
         envelope.to.push(to.to_owned());
@@ -398,15 +429,16 @@ async fn dispatch_mail(
     gateway: &Gateway,
     listener_kind: ListenerKind,
     envelope: &Envelope,
-    to: &str,
+    raw_to: &[u8],
     mail: SpooledBuffer,
 ) -> Reply {
+    let (from, to) = (&*envelope.sender(), &*String::from_utf8_lossy(raw_to));
     match listener_kind {
-        ListenerKind::Connector => connector::handle_mail(gateway, &envelope.from, to, mail).await,
-        ListenerKind::Inbound => inbound::handle_mail(gateway, envelope, to, mail).await,
+        ListenerKind::Connector => connector::handle_mail(gateway, from, to, mail).await,
+        ListenerKind::Inbound => inbound::handle_mail(gateway, envelope, raw_to, mail).await,
         ListenerKind::Submission => match Box::pin(bounce::is_former_return_path(gateway, to)).await {
             Ok(false) if !bounce::is_for_gateway(&gateway.config, to) => {
-                submission::handle_mail(gateway, &envelope.from, to, mail).await
+                submission::handle_mail(gateway, from, to, mail).await
             }
             Ok(_) => bounce::handle_mail(gateway, to, mail).await,
             Err(deferral) => deferral,

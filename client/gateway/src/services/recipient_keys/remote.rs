@@ -11,6 +11,7 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, StatusCode, Url};
 
 use super::{PATH, Sources};
+use crate::common::network;
 use crate::model::{address_hash, is_same};
 use crate::services::ssrf_guard::{ANY_ADDRESS, AddressFilter, PublicOnlyResolver, is_public, proxy};
 use crate::storage::store::Store;
@@ -51,10 +52,7 @@ impl RemoteKeyDirectories {
             Ok((domain.to_ascii_lowercase(), url))
         });
         let client = || -> ClientBuilder {
-            let builder = Client::builder()
-                .user_agent(proxy::USER_AGENT_VALUE)
-                .timeout(TIMEOUT)
-                .connect_timeout(CONNECT_TIMEOUT);
+            let builder = network::http_client().timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
             // A proxy would resolve names by itself, so only `proxy::send` uses one.
             builder.redirect(Policy::none()).no_proxy()
         };

@@ -30,10 +30,6 @@ const ENVELOPE_STEPS: [(SmtpStep, u16); 3] =
 const MAX_REPLY_BYTES: usize = 64 << 10;
 /// From the tenth error without a mail in between, Postfix delays each reply by a second (`smtpd_soft_error_limit`).
 const MAX_ERRORS: usize = 8;
-/// How long a connection is reused, as by Postfix's own client. A process that serves a connection across `postfix
-/// reload` keeps the old configuration. If it accepted the connection during the reload, Postfix also counts it as
-/// idle, and starts no other process for that port until the connection closes.
-const REUSE_PERIOD: Duration = Duration::from_secs(300);
 
 /// A mail with its SMTP envelope.
 #[derive(Debug)]
@@ -41,6 +37,8 @@ pub(crate) struct OutgoingMail {
     /// Empty for the null sender.
     pub(crate) from: String,
     pub(crate) to: String,
+    /// What Postfix has written between the angle brackets of MAIL and RCPT. It is sent in place of `from` and `to`.
+    pub(crate) original_paths: Option<[Vec<u8>; 2]>,
     /// The domain whose mails slow down if the relay throttles this one.
     pub(crate) customer_domain: Option<String>,
     /// Whether the addresses or the header contain non-ASCII characters (RFC 6531).
@@ -72,6 +70,7 @@ pub(super) struct Connection<S = Box<dyn Stream>> {
     pending_replies: usize,
     /// How many commands were refused since the last mail was taken.
     refused_commands: usize,
+    /// Set by the pool.
     pub(super) reusable_until: Instant,
 }
 
@@ -83,7 +82,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             time_limit,
             pending_replies: 0,
             refused_commands: 0,
-            reusable_until: Instant::now() + REUSE_PERIOD,
+            reusable_until: Instant::now(),
         }
     }
 
@@ -145,7 +144,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     pub(super) async fn quit(mut self) -> io::Result<()> {
         self.write(b"QUIT\r\n").await?;
-        self.read_raw_reply().await.map(drop)
+        for _ in 0..=self.pending_replies {
+            self.read_raw_reply().await?;
+        }
+        Ok(())
     }
 
     async fn expect_code(&mut self, code: u16) -> io::Result<()> {
@@ -174,7 +176,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         // Don't pipeline after a refusal: each command behind a refused one would count towards the relay's error
         // limit.
         if self.extensions.has_capability(EXT_PIPELINING) && self.refused_commands == 0 {
-            self.write(commands.concat().as_bytes()).await.map_err(SmtpFailure::BeforeEndOfData)?;
+            self.write(&commands.concat()).await.map_err(SmtpFailure::BeforeEndOfData)?;
             self.pending_replies = ENVELOPE_STEPS.len();
             for (step, class) in ENVELOPE_STEPS {
                 self.pending_replies -= 1;
@@ -182,7 +184,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         } else {
             for (command, (step, class)) in commands.iter().zip(ENVELOPE_STEPS) {
-                self.write(command.as_bytes()).await.map_err(SmtpFailure::BeforeEndOfData)?;
+                self.write(command).await.map_err(SmtpFailure::BeforeEndOfData)?;
                 self.expect_reply_class(step, class).await?;
             }
         }
@@ -204,7 +206,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    fn envelope_commands(&self, outgoing: &mut OutgoingMail) -> io::Result<[String; 3]> {
+    fn envelope_commands(&self, outgoing: &mut OutgoingMail) -> io::Result<[Vec<u8>; 3]> {
         let mut parameters = String::new();
         if self.extensions.has_capability(EXT_SIZE) {
             parameters.push_str(&format!(" SIZE={}", outgoing.mail.size()?));
@@ -220,8 +222,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             parameters.push_str(&format!(" RET=HDRS ENVID={id}"));
             notify = " NOTIFY=SUCCESS,FAILURE,DELAY";
         }
-        let from = format!("MAIL FROM:<{}>{parameters}\r\n", smtp_path(&outgoing.from));
-        Ok([from, format!("RCPT TO:<{}>{notify}\r\n", smtp_path(&outgoing.to)), "DATA\r\n".to_owned()])
+        let [from, to] = match outgoing.original_paths.clone() {
+            Some(paths) => {
+                paths.map(|path| path.into_iter().filter(|byte| !b"\r\n".contains(byte)).collect())
+            }
+            None => [&outgoing.from, &outgoing.to].map(|address| smtp_path(address).into_bytes()),
+        };
+        Ok([
+            [b"MAIL FROM:<", from.as_slice(), b">", parameters.as_bytes(), b"\r\n"].concat(),
+            [b"RCPT TO:<", to.as_slice(), b">", notify.as_bytes(), b"\r\n"].concat(),
+            b"DATA\r\n".to_vec(),
+        ])
     }
 
     /// Sends the mail's content, ending with CR LF but without the final dot.

@@ -15,6 +15,7 @@ async fn send(replies: &[u8]) -> Result<(), Error> {
     let mut outgoing = OutgoingMail {
         from,
         to,
+        original_paths: None,
         customer_domain: None,
         envelope_id: None,
         is_utf8: true,

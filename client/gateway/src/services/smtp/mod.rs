@@ -6,6 +6,7 @@
 //!   breaks, at the moment of the reply, the mail is sent again with the same Message-ID.
 //! - There are never more than `relay.connections`: one is opened only with a permit, and only if none is idle
 //!   or in place of one that was closed.
+//! - A connection's state is not taken for the server's (`pool`).
 //! - No address or text can inject an SMTP command or a line (`connection`).
 
 mod connection;
@@ -13,19 +14,20 @@ pub(crate) mod dns;
 #[cfg(test)]
 mod fuzzing;
 mod pace;
+mod pool;
 mod probe;
 mod refusal;
 mod return_path;
 mod server;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use fairpost::Address;
 
 use sha2::{Digest as _, Sha256};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::SemaphorePermit;
 
 use crate::common::metrics;
 use crate::config::{Config, Relay as Settings};
@@ -34,6 +36,7 @@ use crate::storage::files::SpooledBuffer;
 pub(crate) use connection::OutgoingMail;
 use connection::{Connection, SmtpFailure};
 use pace::RelayRateLimiter;
+use pool::Pool;
 pub(crate) use refusal::RelayFailure;
 pub use return_path::ReturnPath;
 use server::Server;
@@ -47,7 +50,6 @@ const INTERACTIVE_RETRY_PERIOD: Duration = Duration::from_secs(20);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(400);
 const MAX_BACKOFF: Duration = Duration::from_secs(4);
 const RESET_TIMEOUT: Duration = Duration::from_secs(5);
-const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why Postfix did not accept a mail.
 #[derive(Debug, thiserror::Error)]
@@ -65,10 +67,8 @@ pub struct Relay {
     server: Server,
     is_inbound: bool,
     timeout: Duration,
-    connection_permits: Semaphore,
+    pool: Arc<Pool>,
     rate_limiter: Mutex<RelayRateLimiter>,
-    /// Each with the time since which it is idle.
-    idle_connections: Mutex<Vec<(Connection, Instant)>>,
     /// Whether it has accepted a mail since the last probe.
     has_accepted_mail: AtomicBool,
     is_unavailable: AtomicBool,
@@ -87,19 +87,19 @@ impl Relay {
     ///
     /// Names the key that is wrong.
     pub fn open(settings: &Settings) -> anyhow::Result<Self> {
-        Ok(Self::with_server(Server::from_settings(settings)?, settings))
+        Ok(Self::with_server(Server::from_settings(settings)?, settings.host.is_some(), settings))
     }
 
     /// The relay at `settings.address`, without TLS.
     pub fn new(settings: &Settings) -> Self {
-        Self::with_server(Server::without_tls(settings.address), settings)
+        Self::with_server(Server::without_tls(settings.address), false, settings)
     }
 
     /// The relay for re-injecting incoming mail.
     pub fn for_inbound(settings: &Settings) -> Self {
         Self {
             is_inbound: true,
-            ..Self::with_server(Server::without_tls(settings.inbound_address), settings)
+            ..Self::with_server(Server::without_tls(settings.inbound_address), false, settings)
         }
     }
 
@@ -109,14 +109,13 @@ impl Relay {
         self
     }
 
-    fn with_server(server: Server, settings: &Settings) -> Self {
+    fn with_server(server: Server, is_hosted: bool, settings: &Settings) -> Self {
         Self {
             server,
             is_inbound: false,
             timeout: Duration::from_secs(settings.timeout_seconds),
-            connection_permits: Semaphore::new(settings.connections.max(1)),
+            pool: Arc::new(Pool::new(settings.connections.max(1), is_hosted)),
             rate_limiter: Mutex::new(RelayRateLimiter::new(settings.mails_per_minute, Instant::now())),
-            idle_connections: Mutex::default(),
             has_accepted_mail: AtomicBool::new(false),
             is_unavailable: AtomicBool::new(false),
         }
@@ -185,9 +184,7 @@ impl Relay {
 
     /// Connects, logs in and names a sender, without sending a mail.
     pub(crate) async fn check(&self, time_limit: Duration) -> Result<(), Error> {
-        let connection = self.connect_and_probe(time_limit).await?;
-        // QUIT only keeps a "lost connection" warning out of the relay's log, so its result is ignored.
-        drop(connection.quit().await);
+        pool::close(self.connect_and_probe(time_limit).await?).await;
         Ok(())
     }
 
@@ -200,7 +197,7 @@ impl Relay {
     pub(crate) async fn reserve_connection(&self) -> Result<ConnectionReservation<'_>, Error> {
         let requested_at = Instant::now();
         let permit =
-            self.connection_permits.acquire().await.map_err(|error| Error::Temporary(error.to_string()))?;
+            self.pool.permits.acquire().await.map_err(|error| Error::Temporary(error.to_string()))?;
         Ok(ConnectionReservation { _permit: permit, requested_at })
     }
 
@@ -231,14 +228,17 @@ impl Relay {
     async fn try_send(&self, outgoing: &mut OutgoingMail) -> Result<(), RelayFailure> {
         // The relay may have closed an idle connection. Retrying on a new one is safe as long as the final dot was not
         // sent.
-        if let Some(mut connection) = self.take_idle_connection().await {
+        if let Some(mut connection) = self.pool.take().await {
             match connection.send(outgoing).await {
                 Err(SmtpFailure::BeforeEndOfData(_)) => {}
                 Err(SmtpFailure::Refused(reply)) if reply.ends_idle_connection() => {}
+                Err(SmtpFailure::Refused(reply)) if reply.may_stem_from_connection(self.pool.is_hosted) => {
+                    pool::close(connection).await;
+                }
                 result => return self.finish_attempt(connection, result).await,
             }
         }
-        let mut connection = self.server.connect(self.timeout).await?;
+        let mut connection = self.pool.admit(self.server.connect(self.timeout).await?);
         let result = connection.send(outgoing).await;
         self.finish_attempt(connection, result).await
     }
@@ -249,31 +249,25 @@ impl Relay {
         connection: Connection,
         result: Result<(), SmtpFailure>,
     ) -> Result<(), RelayFailure> {
-        let reusable_connection = match &result {
-            Ok(()) => Some(connection),
-            Err(SmtpFailure::Refused(reply)) if matches!(reply.response.code, 400..=420 | 422..=499) => {
-                tokio::time::timeout(RESET_TIMEOUT, connection.reset()).await.ok().flatten()
+        match &result {
+            Ok(()) => self.pool.put(connection).await,
+            Err(SmtpFailure::Refused(reply)) if reply.may_stem_from_connection(self.pool.is_hosted) => {
+                pool::close(connection).await;
             }
-            Err(_) => None,
-        };
-        self.lock_idle_connections()
-            .extend(reusable_connection.map(|connection| (connection, Instant::now())));
+            Err(SmtpFailure::Refused(reply)) if matches!(reply.response.code, 400..=420 | 422..=499) => {
+                if let Ok(Some(connection)) = tokio::time::timeout(RESET_TIMEOUT, connection.reset()).await {
+                    self.pool.put(connection).await;
+                }
+            }
+            Err(_) => {}
+        }
         self.has_accepted_mail.fetch_or(result.is_ok(), Ordering::Relaxed);
         result.map_err(|failure| failure.into_relay_failure(self.is_inbound))
     }
 
-    /// The most recently used connection. If that is too old, it is closed, and the caller opens its replacement.
-    async fn take_idle_connection(&self) -> Option<Connection> {
-        let (connection, _) = self.lock_idle_connections().pop()?;
-        if Instant::now() < connection.reusable_until {
-            return Some(connection);
-        }
-        drop(tokio::time::timeout(QUIT_TIMEOUT, connection.quit()).await);
-        None
-    }
-
-    fn lock_idle_connections(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
-        self.idle_connections.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Closes a hosted relay's connections that are no longer needed.
+    pub(crate) async fn close_spare_connections(&self, now: Instant) {
+        self.pool.close_spare_connections(now).await;
     }
 }
 
@@ -282,6 +276,7 @@ fn outgoing_mail(from: Option<&str>, to: &Address, mail: SpooledBuffer) -> Outgo
     OutgoingMail {
         from,
         to: to.to_string(),
+        original_paths: None,
         customer_domain: None,
         envelope_id: None,
         is_utf8: false,

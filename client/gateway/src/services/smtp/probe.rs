@@ -8,9 +8,8 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
-use super::{Connection, Error, QUIT_TIMEOUT, Relay};
+use super::{Connection, Error, Relay};
 
-/// The pause between probes, and how long a spare connection is kept.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after a first refused login. It is too short for a single refusal to become an outage.
 const FIRST_LOGIN_BACKOFF: Duration = Duration::from_secs(100);
@@ -52,10 +51,10 @@ impl Relay {
     }
 
     async fn send_probe(&self, idle_timeout: Duration) -> Result<(), Error> {
-        let _permit = self.connection_permits.acquire().await;
+        let _permit = self.pool.permits.acquire().await;
         let connection = loop {
-            let Some(mut connection) = self.take_idle_connection().await else {
-                break self.connect_and_probe(self.timeout).await?;
+            let Some(mut connection) = self.pool.take().await else {
+                break self.pool.admit(self.connect_and_probe(self.timeout).await?);
             };
             if matches!(
                 timeout(idle_timeout, connection.probe_sender(&self.probe_address())).await,
@@ -64,7 +63,7 @@ impl Relay {
                 break connection;
             }
         };
-        self.lock_idle_connections().push((connection, Instant::now()));
+        self.pool.put(connection).await;
         Ok(())
     }
 
@@ -78,20 +77,5 @@ impl Relay {
 
     fn probe_address(&self) -> String {
         self.server.ehlo_name.as_ref().map(|domain| format!("bounce@{domain}")).unwrap_or_default()
-    }
-
-    /// Closes the connections that are no longer needed, except one for the probe.
-    pub(crate) async fn close_spare_connections(&self, now: Instant) {
-        while let Ok(_permit) = self.connection_permits.try_acquire() {
-            let (connection, _) = {
-                let mut pool = self.lock_idle_connections();
-                let is_old = pool.first().is_some_and(|(_, idle_since)| *idle_since + PROBE_INTERVAL <= now);
-                if !is_old || pool.len() == 1 && !self.is_inbound {
-                    return;
-                }
-                pool.remove(0)
-            };
-            drop(timeout(QUIT_TIMEOUT, connection.quit()).await);
-        }
     }
 }

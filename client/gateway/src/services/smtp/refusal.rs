@@ -122,6 +122,13 @@ impl Reply {
             || self.response.esc == [4, 4, 2] && self.step == SmtpStep::MailFrom
     }
 
+    /// Whether a new connection might get another reply. An smtpd process that has lost its milter refuses each sender
+    /// until the connection ends. A hosted relay limits connections, so there only Postfix's reply for that counts.
+    pub(super) fn may_stem_from_connection(&self, is_hosted: bool) -> bool {
+        self.step == SmtpStep::MailFrom
+            && (!is_hosted || self.response.code == 451 && self.response.esc == [4, 7, 1])
+    }
+
     /// Whether this is a 5xx reply about the mail or its recipient. All others are about the gateway, and end when the
     /// operator has fixed Postfix: it reports a refused client, HELO or sender at RCPT (`smtpd_delay_reject`).
     fn is_about_mail(&self) -> bool {

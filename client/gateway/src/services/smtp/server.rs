@@ -13,7 +13,6 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use fairpost::{armor, secret_file};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
@@ -23,6 +22,7 @@ use zeroize::Zeroizing;
 
 use super::connection::Connection;
 use super::refusal::RelayFailure;
+use crate::common::network;
 use crate::config::{Relay as Settings, RelayTls};
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -101,7 +101,7 @@ impl Server {
     }
 
     async fn handshake(&self, time_limit: Duration) -> io::Result<Connection> {
-        let stream = timeout(time_limit, TcpStream::connect(&self.address)).await??;
+        let stream = timeout(time_limit, network::connect(&self.address)).await??;
         stream.set_nodelay(true)?;
         let ehlo_name = match (&self.ehlo_name, stream.local_addr()?.ip()) {
             (Some(name), _) => name.clone(),

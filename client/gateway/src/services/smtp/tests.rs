@@ -18,7 +18,13 @@ async fn server(
     script: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
 ) -> (Relay, UnboundedReceiver<SmtpEvent>) {
     let (address, hearing) = serve(script).await;
-    (Relay::new(&Settings { address, ..Settings::default() }), hearing)
+    (hosted_relay(address), hearing)
+}
+
+/// Unlike a connection to Postfix, one to a hosted relay outlasts any test.
+pub(super) fn hosted_relay(address: SocketAddr) -> Relay {
+    let (host, tls) = (Some(address.to_string()), Some(crate::config::RelayTls::None));
+    Relay::open(&Settings { host, tls, ..Settings::default() }).unwrap()
 }
 
 fn mail(text: &str) -> Spool {
@@ -259,8 +265,7 @@ async fn probes_share_the_connection_of_the_mails() {
         assert_eq!(news(), expected);
     }
     assert!(relay.probe(&mut (Instant::now() + PATIENCE), PATIENCE).await.is_none());
-    let _busy =
-        relay.connection_permits.acquire_many(relay.connection_permits.available_permits() as u32).await;
+    let _busy = relay.pool.permits.acquire_many(relay.pool.permits.available_permits() as u32).await;
     relay.probe(&mut Instant::now(), Duration::from_millis(50)).await.unwrap().unwrap_err();
     assert_eq!(news(), []);
 }
@@ -284,11 +289,11 @@ async fn mails_and_probes_replace_an_old_connection() {
     let (relay, mut heard) = server(accept_all).await;
     let began = Instant::now();
     relay.send(None, &ben(), mail("a")).await.unwrap();
-    let opened_at = relay.lock_idle_connections()[0].0.reusable_until - Duration::from_secs(300);
+    let opened_at = relay.pool.lock_idle_connections()[0].0.reusable_until - Duration::from_secs(300);
     assert!((began..=Instant::now()).contains(&opened_at));
     for is_probe in [false, true] {
         while heard.try_recv().is_ok() {}
-        relay.lock_idle_connections()[0].0.reusable_until = Instant::now();
+        relay.pool.lock_idle_connections()[0].0.reusable_until = Instant::now();
         if is_probe {
             relay.has_accepted_mail.store(false, Ordering::Relaxed);
             relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
@@ -322,10 +327,10 @@ async fn only_old_spare_connections_are_quit() {
     for each in [&relay, &other] {
         each.send(None, &ben(), mail("a")).await.unwrap();
     }
-    relay.lock_idle_connections().append(&mut other.lock_idle_connections());
+    relay.pool.lock_idle_connections().append(&mut other.pool.lock_idle_connections());
     for (now, left) in [(began, 2), (began + PATIENCE, 1)] {
         relay.close_spare_connections(now).await;
-        assert_eq!(relay.lock_idle_connections().len(), left);
+        assert_eq!(relay.pool.lock_idle_connections().len(), left);
     }
     while heard.recv().await.unwrap() != SmtpEvent::Command("QUIT".to_owned()) {}
 }
@@ -350,4 +355,74 @@ async fn a_refused_login_pauses_only_the_probe() {
     }
     relay.send(None, &ben(), mail("code")).await.unwrap();
     relay.probe(&mut due, PATIENCE).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn connections_to_postfix_end_by_themselves() {
+    let (address, mut heard) = serve(accept_all).await;
+    let settings = Settings { address, inbound_address: address, ..Settings::default() };
+    for (relay, is_probe) in [(Relay::new(&settings), true), (Relay::for_inbound(&settings), false)] {
+        if is_probe {
+            relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
+        } else {
+            relay.send(None, &ben(), mail("a")).await.unwrap();
+        }
+        let latest_end = Instant::now() + Duration::from_secs(2);
+        assert!(relay.pool.lock_idle_connections().iter().all(|(idle, _)| idle.reusable_until <= latest_end));
+        let quit = async { while heard.recv().await.unwrap() != SmtpEvent::Command("QUIT".to_owned()) {} };
+        tokio::time::timeout(PATIENCE / 10, quit).await.expect("the idle connection is closed");
+    }
+}
+
+#[tokio::test]
+async fn a_restarted_milter_costs_no_attempt() {
+    for is_hosted in [false, true] {
+        // As in Postfix, only a new connection reaches the milter again.
+        let has_milter = Arc::new(AtomicBool::new(true));
+        let is_connected = Arc::clone(&has_milter);
+        let (address, _heard) = serve(move |command| {
+            is_connected.fetch_or(command.is_empty(), Ordering::Relaxed);
+            match command.get(..4).filter(|_| !is_connected.load(Ordering::Relaxed)) {
+                Some("MAIL") => Some("451 4.7.1 Service unavailable - try again later\r\n"),
+                Some("RCPT" | "DATA") => Some("503 5.5.1 Error: need MAIL command\r\n"),
+                _ => accept_all(command),
+            }
+        })
+        .await;
+        let settings = Settings { address, ..Settings::default() };
+        let relay = if is_hosted { hosted_relay(address) } else { Relay::new(&settings) };
+        for _ in 0..2 {
+            relay.send(None, &ben(), mail("a")).await.unwrap();
+            has_milter.store(false, Ordering::Relaxed);
+        }
+        assert!(relay.rate_limiter().interval(Instant::now()).is_zero());
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root and IPv6"]
+async fn a_silent_address_hides_no_working_one() {
+    const HAS_OWN_HOSTS: &str = "FAIRPOST_TEST_HAS_OWN_HOSTS";
+    if std::env::var_os(HAS_OWN_HOSTS).is_none() {
+        let hosts = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&hosts, "::1 relay.test\n127.0.0.1 relay.test\n").unwrap();
+        let output = std::process::Command::new("unshare")
+            .args(["-mn", "sh", "-ec", r#"ip link set lo up; mount --bind "$0" /etc/hosts; exec "$@""#])
+            .args([hosts.path(), &std::env::current_exe().unwrap()])
+            .args(["--ignored", "a_silent_address_hides_no_working_one"])
+            .env(HAS_OWN_HOSTS, "1")
+            .output()
+            .unwrap();
+        return assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed"), "{output:?}");
+    }
+    let host = format!("relay.test:{}", serve(accept_all).await.0.port());
+    let first_address = tokio::net::lookup_host(&host).await.unwrap().next().unwrap();
+    // Linux drops the packets for a listener whose backlog is full.
+    let silent = tokio::net::TcpSocket::new_v6().unwrap();
+    silent.bind(first_address).unwrap();
+    let _listener = silent.listen(0).unwrap();
+    let _backlog = tokio::net::TcpStream::connect(first_address).await.unwrap();
+    let settings =
+        Settings { host: Some(host), tls: Some(crate::config::RelayTls::None), ..Settings::default() };
+    Relay::open(&settings).unwrap().send(None, &ben(), mail("a")).await.unwrap();
 }

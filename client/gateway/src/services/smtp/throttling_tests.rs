@@ -33,7 +33,7 @@ async fn relay(
         }
     };
     let (address, heard) = serve(script).await;
-    let mut relay = Relay::new(&Settings { address, ..Settings::default() });
+    let mut relay = super::tests::hosted_relay(address);
     relay.server.login = Some(("gateway".to_owned(), "secret".to_owned().into()));
     (relay, heard)
 }

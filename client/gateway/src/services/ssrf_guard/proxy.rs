@@ -22,8 +22,8 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 use url::Position;
 
 use super::{AddressFilter, resolve};
+use crate::common::network::USER_AGENT_VALUE;
 
-pub(crate) const USER_AGENT_VALUE: &str = concat!("fairpost-gateway/", env!("CARGO_PKG_VERSION"));
 /// How many of a host's addresses are tried.
 const MAX_ADDRESSES: usize = 8;
 

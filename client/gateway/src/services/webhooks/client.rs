@@ -13,9 +13,8 @@ use anyhow::Context as _;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Url};
 
-use crate::services::ssrf_guard::{
-    ANY_ADDRESS, AddressFilter, NOT_PUBLIC, PublicOnlyResolver, is_public, proxy,
-};
+use crate::common::network;
+use crate::services::ssrf_guard::{ANY_ADDRESS, AddressFilter, NOT_PUBLIC, PublicOnlyResolver, is_public};
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,10 +45,7 @@ impl WebhookClient {
             })
         };
         let client = || -> ClientBuilder {
-            let builder = Client::builder()
-                .user_agent(proxy::USER_AGENT_VALUE)
-                .timeout(REQUEST_TIMEOUT)
-                .connect_timeout(CONNECT_TIMEOUT);
+            let builder = network::http_client().timeout(REQUEST_TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
             // A proxy would resolve names by itself, so only `proxy::send` uses one.
             builder.redirect(Policy::none()).no_proxy()
         };

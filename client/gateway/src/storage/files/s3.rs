@@ -20,6 +20,7 @@ use rusty_s3::{S3Action, UrlStyle};
 use tokio::task::spawn_blocking;
 
 use super::SpooledBuffer;
+use crate::common::network;
 pub(super) use credentials::CredentialSource;
 use large_object::LargeObject;
 use upload::Upload;
@@ -59,7 +60,7 @@ impl Bucket {
         let (bucket, prefix) = parse_location(location)
             .with_context(|| format!("files: {location} is not a valid S3 location"))?;
         // A request's signature would not be valid for the target of a redirect.
-        let client = Client::builder().redirect(redirect::Policy::none());
+        let client = network::http_client().redirect(redirect::Policy::none());
         let client = client.connect_timeout(CONNECT_TIMEOUT).timeout(REQUEST_TIMEOUT).build()?;
         Ok(Self { bucket, prefix, credential_source, client })
     }

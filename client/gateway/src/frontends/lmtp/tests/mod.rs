@@ -461,3 +461,30 @@ async fn customers_mails_wait_while_postfix_refuses() {
     let answers = postfix.send("eve@example.net", &["bea@example.com", "anna@example.org"], MAIL).await;
     assert_eq!(answers, ["550 5.1.1 nobody of this name", "450 4.2.0 later"]);
 }
+
+#[tokio::test]
+async fn incoming_envelopes_go_back_as_they_came() {
+    let provider = Provider::new();
+    let (address, mut heard) = serve_relay(accept_all).await;
+    let gateway = relaying(&provider, address, "").await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
+    let long = format!("{}@example.net", "a".repeat(1000));
+    for path in [
+        "scanner@[203.0.113.7]",
+        "a@[IPv6:::1]",
+        &long,
+        "root",
+        "\"a> \\\"b\"@example.net",
+        "a..b@c_d",
+        "ü@ü.example",
+    ] {
+        assert_eq!(postfix.send(path, &[path], MAIL).await, ["250 2.0.0 forwarded"], "{path}");
+        let events: Vec<_> = std::iter::from_fn(|| heard.try_recv().ok()).collect();
+        for start in [format!("MAIL FROM:<{path}> SIZE="), format!("RCPT TO:<{path}>")] {
+            let is_expected =
+                |event: &SmtpEvent| matches!(event, SmtpEvent::Command(line) if line.starts_with(&start));
+            assert!(events.iter().any(is_expected), "{start}: {events:?}");
+        }
+    }
+    assert!(postfix.say("MAIL FROM:<a> AUTH=<> SIZE=100000001\r\n").await.starts_with("552 "));
+}
