@@ -34,6 +34,7 @@ pub(super) fn check_filters(postfix: &Postfix, config: &Config) -> Vec<Finding> 
     }
     for port in submission.iter().flat_map(|submission| postfix.services_filtered_by(submission.listen)) {
         findings.extend(check_bypassed_restrictions(postfix, port));
+        findings.extend(check_login_maps(postfix, port));
     }
     let connector = config.connector.as_ref().map(|connector| connector.listen);
     for gateway in submission.map(|submission| submission.listen).into_iter().chain(connector) {
@@ -180,6 +181,29 @@ fn check_bypassed_restrictions(postfix: &Postfix, port: &str) -> Option<Finding>
         Severity::Warning,
         format!("mail to {port} bypasses `{bypassed_rule}`, which customers' other mail passes"),
         &format!("append it to `-o smtpd_sender_restrictions=` of {port} in master.cf"),
+    ))
+}
+
+/// The submission port has a login map of its own, and so refuses logins and aliases that work elsewhere. The
+/// provider's map is not copied, since an entry for a whole domain would let one login sign as everybody.
+fn check_login_maps(postfix: &Postfix, port: &str) -> Option<Finding> {
+    let tables = |service| split_list(postfix.value(service, "smtpd_sender_login_maps"));
+    let port_tables = tables(port);
+    let mut ordinary_tables = [postfix.ordinary_submission_service(), ""].into_iter().flat_map(tables);
+    let unused_table = ordinary_tables.find(|table| !port_tables.contains(table))?;
+    let file = port_tables.iter().find_map(|table| table.strip_prefix("regexp:"));
+    // The template's rules derive the login from the address. Any other rule shows that the provider knows the file.
+    let rules = file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default();
+    if rules.lines().any(|rule| rule.starts_with('/') && !rule.contains("/ $")) {
+        return None;
+    }
+    Some(Check { name: "Postfix", subject: "smtpd_sender_login_maps" }.finding(
+        Severity::Warning,
+        format!("{port} does not use {unused_table}, so it refuses the logins and aliases that only this table allows"),
+        &format!(
+            "list each such address at the top of {}, as in `/^office@example\\.org$/ anna, carl`, and reload Postfix",
+            file.unwrap_or("that port's smtpd_sender_login_maps")
+        ),
     ))
 }
 

@@ -130,3 +130,28 @@ async fn filters_that_bypass_the_gateway_are_found() {
     let both = "add inbound; postconf -P smtp/inet/smtpd_proxy_filter=127.0.0.1:10024";
     assert!(problems("", SMTP, both).await.contains("never reaches the gateway"));
 }
+
+#[tokio::test]
+#[ignore = "needs Postfix"]
+async fn an_unused_login_map_is_reported() {
+    let map = "smtpd_sender_login_maps=hash:/etc/postfix/logins";
+    let submission = format!("submission inet n - n - - smtpd -o {map}");
+    let with_rules = |rules: &str| {
+        format!(
+            "add submission; cd $MAIL_CONFIG; cp {}/../../ops/postfix/fairpost-senders.regexp .; 
+             echo '{rules}' >> fairpost-senders.regexp
+             postconf -P 10587/inet/smtpd_sender_login_maps=regexp:$PWD/fairpost-senders.regexp",
+            env!("CARGO_MANIFEST_DIR")
+        )
+    };
+    for (main, master) in [(map, SMTP), ("", &*submission)] {
+        assert!(
+            problems(main, master, &with_rules("")).await.contains("does not use hash:/etc/postfix/logins")
+        );
+        assert_eq!(problems(main, master, &with_rules("/^carl@example.org$/ carl")).await, "");
+        assert_eq!(
+            problems(main, master, &format!("add submission; postconf -P 10587/inet/{map}")).await,
+            ""
+        );
+    }
+}
