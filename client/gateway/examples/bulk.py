@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Sends one personalised certified mail for each row of a CSV file.
 
-    export FAIRPOST_API=https://certified.example.org FAIRPOST_KEY=fp_...
+    export FAIRPOST_API=https://certified.example.org FAIRPOST_API_KEY=fp_...
     python3 bulk.py --campaign rent-2027 --sender anna@example.org --subject 'Your rent, $name' rows.csv letter.txt
 
 The first row names the columns, in any letter case; one of them is `email`. In subject, letter and reference, $name
@@ -32,6 +32,8 @@ import urllib.request
 from string import Template
 from typing import Any
 
+# Earlier versions of this script knew only the first name.
+API_KEY = os.environ.get("FAIRPOST_KEY") or os.environ.get("FAIRPOST_API_KEY")
 MAX_TRIES = 20
 MAX_SUBJECT_BYTES = 900
 MAX_REFERENCE_CHARS = 200
@@ -179,7 +181,7 @@ def sent_to(address: str) -> dict[str, Mail]:
 
 def call(path: str, mail: Mail | None = None) -> Any:
     """Repeats a request until the gateway has done or refused it. Raises ValueError for a refused mail."""
-    headers = {"Authorization": f"Bearer {os.environ['FAIRPOST_KEY']}", "Content-Type": "application/json"}
+    headers = {"Authorization": f"Bearer {API_KEY}", "Content-Type": "application/json"}
     if mail:
         headers["Idempotency-Key"] = mail["metadata"]["letter"]
     body = json.dumps(mail).encode() if mail else None
@@ -192,7 +194,7 @@ def call(path: str, mail: Mail | None = None) -> Any:
         except urllib.error.HTTPError as error:
             if error.code in (413, 422):
                 raise ValueError(json.load(error)["detail"]) from None
-            if error.code < 500 and error.code not in (409, 429):
+            if error.code < 500 and "Retry-After" not in error.headers:
                 sys.exit(f"{error}: {error.read().decode(errors='replace')}")
             pause = int(error.headers.get("Retry-After", pause))
         except (OSError, http.client.HTTPException) as error:
@@ -218,9 +220,9 @@ def main() -> None:
     parser.add_argument("rows", type=pathlib.Path)
     parser.add_argument("letter", type=pathlib.Path)
     arguments = parser.parse_args()
-    is_online = {"FAIRPOST_API", "FAIRPOST_KEY"} <= os.environ.keys()
+    is_online = "FAIRPOST_API" in os.environ and bool(API_KEY)
     if not is_online and not arguments.dry_run:
-        sys.exit("set FAIRPOST_API and FAIRPOST_KEY")
+        sys.exit("set FAIRPOST_API and FAIRPOST_API_KEY")
     try:
         mails = compose_all(arguments)
         addresses = {mail["to"] for mail in mails.values() if is_online}

@@ -27,6 +27,7 @@ mod killed;
 mod large;
 mod letters;
 mod mount;
+mod oversized;
 mod owners;
 mod previous;
 mod probes;

@@ -6,6 +6,7 @@ pub mod brand;
 pub mod certify_mail;
 pub mod evidence;
 pub mod gateway;
+mod header_text;
 pub(crate) mod health;
 pub(crate) mod mailing;
 pub(crate) mod message;

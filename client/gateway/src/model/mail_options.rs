@@ -205,6 +205,13 @@ impl SecondFactor {
         }
     }
 
+    /// The passphrase that a sender has typed. The keyword `generate` gives an empty one, which asks for a random one.
+    /// So does each spelling that would match the keyword, which anybody could guess.
+    pub(crate) fn requested_passphrase(text: &str) -> Self {
+        let passphrase = if is_same_passphrase(text, "generate") { "" } else { text };
+        Self::Passphrase { passphrase: passphrase.to_owned(), is_generated: false }
+    }
+
     /// A random passphrase of 59 bits, without characters that are mistaken for each other.
     pub(crate) fn generated_passphrase() -> Self {
         let character = |_| {

@@ -7,11 +7,12 @@ use base64::prelude::BASE64_STANDARD;
 use fairpost::spool::Spool;
 use fairpost::{Address, Timestamp};
 use mail_builder::MessageBuilder;
-use mail_builder::headers::address;
+use mail_builder::headers::HeaderType;
 use mail_builder::headers::content_type::ContentType;
 use mail_builder::headers::message_id::MessageId;
 use mail_builder::mime::MimePart;
 
+use crate::delivery::header_text;
 use crate::model::{domain, random_id};
 use crate::storage::files::SpooledBuffer;
 
@@ -93,41 +94,69 @@ impl Letter {
         let id = MessageId::new(format!("{seed}@{}", domain(&self.from.address)));
         let message = MessageBuilder::new()
             .date(self.time.seconds())
-            .from(self.from.header())
-            .to(self.to.header())
-            .subject(one_line(&self.subject))
+            .header("From", self.from.header())
+            .header("To", self.to.header())
+            .header("Subject", header_text::subject(one_line(&self.subject)))
             .message_id(id)
             .body(body);
-        self.reply_to.iter().fold(message, |message, mailbox| message.reply_to(mailbox.header()))
+        self.reply_to.iter().fold(message, |message, mailbox| message.header("Reply-To", mailbox.header()))
     }
 }
 
 impl Mailbox {
-    fn header(&self) -> address::Address<'static> {
-        address::Address::new_address(self.name.as_deref().map(one_line), self.address.to_string())
+    fn header(&self) -> HeaderType<'static> {
+        header_text::mailbox(self.name.as_deref().map(one_line), self.address.to_string())
     }
 }
 
 impl LetterFile {
-    /// Whether its type is `type/subtype` of a single part, without parameters (RFC 2045 §5.1).
+    /// Whether its type is that of a single part, with well-formed parameters if any (RFC 2045 §5.1).
     pub(crate) fn has_valid_type(&self) -> bool {
-        let is_token = |word: &str| {
-            (1..=127).contains(&word.len())
-                && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))
-        };
-        self.media_type.split_once('/').is_some_and(|(kind, subtype)| {
-            is_token(kind) && is_token(subtype) && !kind.eq_ignore_ascii_case("multipart")
-        })
+        self.content_type().is_some()
+    }
+
+    pub(crate) fn type_without_parameters(&self) -> &str {
+        self.media_type.split(';').next().unwrap_or_default()
+    }
+
+    /// Adds the parameter `charset` to its type, unless that would invalidate the type.
+    pub(crate) fn add_charset(&mut self, charset: &str) {
+        if is_token(charset) {
+            self.media_type.push_str(&format!("; charset={charset}"));
+        }
+    }
+
+    fn content_type(&self) -> Option<ContentType<'static>> {
+        let mut parts = self.media_type.split(';').map(str::trim);
+        let media_type = parts.next()?;
+        let (kind, subtype) = media_type.split_once('/')?;
+        if !is_token(kind) || !is_token(subtype) || kind.eq_ignore_ascii_case("multipart") {
+            return None;
+        }
+        let mut content_type = ContentType::new(media_type.to_owned());
+        for parameter in parts.filter(|parameter| !parameter.is_empty()) {
+            let (name, value) = parameter.split_once('=').filter(|(name, _)| is_token(name))?;
+            let quoted_value = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
+            let value = quoted_value
+                .filter(|value| !value.contains(['"', '\\']))
+                .or(is_token(value).then_some(value))?;
+            // A second name would let mail clients show different ones.
+            if !name.eq_ignore_ascii_case("name") {
+                content_type = content_type.attribute(name.to_owned(), value.to_owned());
+            }
+        }
+        Some(content_type)
     }
 
     fn placeholder_part(&self, marker: &str) -> MimePart<'static> {
         // A `message/*` part may not be in base64 (RFC 2046 §5.2.1). Mail clients also recognize it by its file name.
-        let is_usable =
-            self.has_valid_type() && !self.media_type.to_ascii_lowercase().starts_with("message/");
-        let media_type = if is_usable { &self.media_type } else { "application/octet-stream" };
-        let part = MimePart::new(ContentType::new(media_type.to_owned()), marker.as_bytes().to_vec());
+        let usable_type =
+            self.content_type().filter(|usable| !usable.c_type.to_ascii_lowercase().starts_with("message/"));
+        let content_type = usable_type.unwrap_or_else(|| ContentType::new("application/octet-stream"));
         // Text files get base64 too, since their line endings would otherwise be changed.
-        part.attachment(one_line(&self.name)).transfer_encoding("base64")
+        MimePart::new(content_type, marker.as_bytes().to_vec())
+            .header("Content-Disposition", header_text::attachment(one_line(&self.name)))
+            .transfer_encoding("base64")
     }
 
     fn write_base64(&mut self, out: &mut impl Write) -> io::Result<()> {
@@ -143,6 +172,11 @@ impl LetterFile {
         }
         Ok(())
     }
+}
+
+fn is_token(word: &str) -> bool {
+    (1..=127).contains(&word.len())
+        && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))
 }
 
 fn one_line(text: &str) -> String {

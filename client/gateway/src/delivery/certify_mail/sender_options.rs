@@ -166,8 +166,7 @@ impl RequestedOptions {
                 _ = self.reminders.get_or_insert(value.split(',').map(str::parse).collect::<Result<_, _>>()?)
             }
             (PASSPHRASE, _) => {
-                let passphrase = if keyword == "generate" { String::new() } else { value.to_owned() };
-                self.factor.get_or_insert(SecondFactor::Passphrase { passphrase, is_generated: false });
+                _ = self.factor.get_or_insert_with(|| SecondFactor::requested_passphrase(value))
             }
             (SMS, _) => _ = self.factor.get_or_insert(SecondFactor::Sms { number: value.to_owned() }),
             (OIDC, _) => {

@@ -16,7 +16,6 @@ use mail_builder::headers::Header;
 use mail_builder::headers::address::Address as Mailbox;
 use mail_builder::headers::content_type::ContentType;
 use mail_builder::headers::date::Date;
-use mail_builder::headers::text::Text;
 use mail_builder::mime::MimePart;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
@@ -24,6 +23,7 @@ use sha2::{Digest as _, Sha256};
 use crate::common::i18n::LocalizedTexts;
 use crate::config::Config;
 use crate::delivery::brand::Brand;
+use crate::delivery::header_text;
 use crate::model::{reference, sanitized_line};
 use crate::storage::files::SpooledBuffer;
 pub(crate) use layout::TextBlock;
@@ -120,10 +120,14 @@ impl Message {
         write_field(
             &mut head,
             "From",
-            &Mailbox::new_address(Some(name).filter(|name| !name.is_empty()), address),
+            &header_text::mailbox(Some(name).filter(|name| !name.is_empty()), address),
         );
         write_field(&mut head, "To", &Mailbox::new_address(None::<&str>, self.to.as_str()));
-        write_field(&mut head, "Subject", &Text::new(sanitized_line(&self.subject, MAX_SUBJECT_CHARS)));
+        write_field(
+            &mut head,
+            "Subject",
+            &header_text::folded_subject(sanitized_line(&self.subject, MAX_SUBJECT_CHARS)),
+        );
         write_field(&mut head, "Date", &Date::new(i64::try_from(self.date.seconds()).unwrap_or_default()));
         let standard_fields = [
             ("Message-ID", format!("<{}>", self.id)),

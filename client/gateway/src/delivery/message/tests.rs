@@ -121,3 +121,19 @@ async fn unusable_identity_settings_are_named() {
         assert!(error.contains(expected) && error.contains("example.org"), "{error}");
     }
 }
+
+#[tokio::test]
+async fn long_ascii_subjects_are_folded_not_encoded() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    for (subject, is_encoded) in
+        [("A long subject. ".repeat(9) + "End", false), ("=?utf-8?q?a?=".to_owned(), true)]
+    {
+        let message = invitation(&gateway, "anna@example.org", &MailOptions::default());
+        let bytes = written(Message { subject: subject.clone(), ..message }, &gateway, "anna@example.org");
+        let mail = MessageParser::new().parse(&bytes).unwrap();
+        let raw_subject = mail.header_raw("Subject").unwrap();
+        assert_eq!((mail.subject(), raw_subject.contains("=?")), (Some(&*subject), is_encoded));
+        assert!(raw_subject.lines().all(|line| line.len() <= 78));
+    }
+}

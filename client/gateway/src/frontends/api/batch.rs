@@ -1,5 +1,7 @@
 //! One mail for several recipients.
 
+use std::io::{self, Seek as _};
+
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
@@ -7,22 +9,19 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use serde::Serialize;
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
-use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
 use super::compose_mime::NewMail;
 use super::error_response::Problem;
-use super::idempotency::{ApiResponse, StoredRandomSeedAndTime, run_idempotently};
+use super::idempotency::{ApiResponse, Attempt, StoredRandomSeedAndTime, ids_of, run_idempotently};
+use super::large_text::run_blocking;
 use super::request_digest::RequestDigest;
 use super::submit::{idempotency_key, rejection_problem, submission_from_fields};
 use super::upload::{self, MULTIPART_FORM, Upload};
-use super::{SharedApi, body};
+use super::{MAX_BATCH_RECIPIENTS, SharedApi, body};
 use crate::delivery::certify_mail::{self, LetterFile, SubmittedMail};
-use crate::model::{ApiKey, MailObject, is_same};
+use crate::model::{ApiKey, Mail, MailObject, Repetition, is_same};
 use crate::storage::files::SpooledBuffer;
-
-pub(super) const MAX_RECIPIENTS: usize = 100;
 
 /// The mails of one request.
 #[derive(Serialize, ToSchema)]
@@ -34,11 +33,12 @@ pub(super) struct Batch {
 /// Send one mail to several recipients
 ///
 /// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of their own, which names
-/// none of the others. If one would be refused, none is sent. If it fails halfway, the problem's `mails` names those
-/// that were.
+/// none of the others. If one would be refused, none is sent. It can still stop halfway, as when other requests use
+/// up a limit: then the problem's `mails` names those that were sent.
 #[utoipa::path(post, path = "/v1/batches", operation_id = "send_batch", tag = "Mails",
     params(("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key \
-        returns the first response for 24 hours. After a 5xx, a retry sends only the mails that are missing.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d13")),
+        returns the first response for 24 hours. After an error, it sends only the mails that are missing.",
+        example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d13")),
     request_body = Object,
     responses((status = 201, description = "All mails are sealed and stored.", body = Batch)))]
 pub(super) async fn send(
@@ -54,60 +54,100 @@ pub(super) async fn send(
     let upload = upload::receive(&api, &key, &headers, &uri, content).await?;
     let (digest, upload) =
         RequestDigest::of_upload(&api, key.owner.domain(), &headers, &uri, upload, true).await?;
-    let work = async |seed_and_time| {
+    let work = async |Attempt { seed_and_time, earlier_mails: mut sent_mails, .. }| {
         let _permits = api.batch_limiter.acquire(key.owner.domain()).await?;
-        let mut request =
-            spawn_blocking(move || parse_request(upload)).await.map_err(Problem::internal)??;
-        let count = request.to.len();
-        let mut recipients = Vec::new();
-        let mut mails = Vec::new();
-        for index in 0..count {
-            let submission = compose_submission(&api, &key, &mut request, index, seed_and_time).await?;
-            if recipients.iter().any(|earlier| is_same(earlier, &submission.recipient)) {
-                return Err(Problem::invalid_field(
-                    format!("to[{index}]"),
-                    format!("{} is in the list of recipients twice.", submission.recipient),
-                ));
-            }
-            recipients.push(submission.recipient.clone());
-            let submission = SubmittedMail { key: idempotency_key(&key, &headers), ..submission };
-            Box::pin(certify_mail::check(&api.gateway, submission, (count - index) as u64))
-                .await
-                .map_err(rejection_problem)?;
-        }
-        let mut sent_ids = Vec::new();
-        let mut is_replay = true;
-        for index in 0..count {
-            let submission = compose_submission(&api, &key, &mut request, index, seed_and_time).await;
-            let mut submission = submission.map_err(|problem| problem.with_sent_mails(sent_ids.clone()))?;
-            submission.key = idempotency_key(&key, &headers);
-            submission.requested.api_key = Some(key.id.clone());
-            let result = Box::pin(certify_mail::submit(&api.gateway, submission)).await;
-            let (mail, repetition) =
-                result.map_err(|rejection| rejection_problem(rejection).with_sent_mails(sent_ids.clone()))?;
-            is_replay &= repetition.is_some();
-            mails.push(MailObject::for_submission(&mail, repetition));
-            sent_ids.push(mail.id);
-        }
-        Ok(ApiResponse::new(StatusCode::CREATED, None, &Batch { mails })?.with_replay_flag(is_replay))
+        let request = run_blocking(upload.json_bytes(true)?, move || parse_request(upload)).await??;
+        let result = send_missing(&api, &key, &headers, request, seed_and_time, &mut sent_mails).await;
+        result.map_err(|problem| problem.with_sent_mails(ids_of(&sent_mails)))
     };
     run_idempotently(&api.gateway, &key.owner, &headers, &digest, work).await
 }
 
+/// Checks and then sends the mails that are not among `sent_mails`, and adds them there.
+async fn send_missing(
+    api: &SharedApi,
+    key: &ApiKey,
+    headers: &HeaderMap,
+    mut request: BatchRequest,
+    seed_and_time: StoredRandomSeedAndTime,
+    sent_mails: &mut Vec<Mail>,
+) -> Result<ApiResponse, Problem> {
+    let earlier_mail = |index| {
+        let message_id = seed_and_time.for_batch_index(index).message_id(key.owner.domain());
+        let mail = sent_mails.iter().find(|mail| mail.message_id == message_id)?;
+        Some(MailObject::for_submission(mail, Some(Repetition::Exact)))
+    };
+    let mut mails: Vec<_> = (0..request.to.len()).map(earlier_mail).collect();
+    let missing_indexes: Vec<_> =
+        mails.iter().enumerate().filter(|(_, mail)| mail.is_none()).map(|(index, _)| index).collect();
+    let mut recipients = Vec::new();
+    for &index in &missing_indexes {
+        let submission = compose_submission(api, key, &mut request, index, seed_and_time).await?;
+        if recipients.iter().any(|earlier| is_same(earlier, &submission.recipient)) {
+            return Err(Problem::invalid_field(
+                format!("to[{index}]"),
+                format!("{} is in the list of recipients twice.", submission.recipient),
+            ));
+        }
+        let unchecked_count = (missing_indexes.len() - recipients.len()) as u64;
+        recipients.push(submission.recipient.clone());
+        let submission = SubmittedMail { key: idempotency_key(key, headers), ..submission };
+        Box::pin(certify_mail::check(&api.gateway, submission, unchecked_count))
+            .await
+            .map_err(rejection_problem)?;
+    }
+    let mut is_replay = true;
+    for (index, slot) in mails.iter_mut().enumerate() {
+        if slot.is_some() {
+            continue;
+        }
+        let mut submission = compose_submission(api, key, &mut request, index, seed_and_time).await?;
+        submission.key = idempotency_key(key, headers);
+        submission.requested.api_key = Some(key.id.clone());
+        let (mail, repetition) =
+            Box::pin(certify_mail::submit(&api.gateway, submission)).await.map_err(rejection_problem)?;
+        is_replay &= repetition.is_some();
+        *slot = Some(MailObject::for_submission(&mail, repetition));
+        sent_mails.push(mail);
+    }
+    let batch = Batch { mails: mails.into_iter().flatten().collect() };
+    Ok(ApiResponse::new(StatusCode::CREATED, None, &batch)?.with_replay_flag(is_replay))
+}
+
 struct BatchRequest {
     to: Vec<String>,
+    /// Without what is in `content`.
     fields: NewMail,
+    content: SpooledContent,
+}
+
+/// The large parts of a batch, which wait on disk between its mails.
+#[derive(Default)]
+struct SpooledContent {
+    text_and_html: [SpooledBuffer; 2],
     files: Vec<LetterFile>,
+}
+
+impl SpooledContent {
+    /// Puts the texts back into `fields`. An empty text makes the same mail as none.
+    fn restore_texts(&mut self, fields: &mut NewMail) -> io::Result<()> {
+        for (field, spooled) in [&mut fields.text, &mut fields.html].into_iter().zip(&mut self.text_and_html)
+        {
+            spooled.rewind()?;
+            *field = Some(io::read_to_string(spooled)?);
+        }
+        Ok(())
+    }
 }
 
 fn parse_request(mut upload: Upload) -> Result<BatchRequest, Problem> {
     let (mut fields, large_contents) = upload::parse::<Value>(&mut upload.content)?;
     let to = match fields.get_mut("to").map(|to| std::mem::replace(to, "".into())) {
-        Some(Value::Array(to)) if (1..=MAX_RECIPIENTS).contains(&to.len()) => to,
+        Some(Value::Array(to)) if (1..=MAX_BATCH_RECIPIENTS).contains(&to.len()) => to,
         _ => {
             return Err(Problem::invalid_field(
                 "to",
-                format!("Give a list of 1 to {MAX_RECIPIENTS} addresses."),
+                format!("Give a list of 1 to {MAX_BATCH_RECIPIENTS} addresses."),
             ));
         }
     };
@@ -121,7 +161,12 @@ fn parse_request(mut upload: Upload) -> Result<BatchRequest, Problem> {
     };
     let to = to.into_iter().enumerate().map(parse_address).collect::<Result<_, _>>()?;
     let mut fields: NewMail = body::from_value(fields)?;
-    Ok(BatchRequest { to, files: fields.take_files(large_contents, upload.files)?, fields })
+    let files = fields.take_files(large_contents, upload.files)?;
+    let spool = |text: Option<String>| {
+        SpooledBuffer::of(text.unwrap_or_default().as_bytes()).map_err(Problem::internal)
+    };
+    let text_and_html = [spool(fields.text.take())?, spool(fields.html.take())?];
+    Ok(BatchRequest { to, fields, content: SpooledContent { text_and_html, files } })
 }
 
 /// Composes the mail for the recipient at `index`.
@@ -130,18 +175,24 @@ async fn compose_submission(
     key: &ApiKey,
     request: &mut BatchRequest,
     index: usize,
-    mut seed_and_time: StoredRandomSeedAndTime,
+    seed_and_time: StoredRandomSeedAndTime,
 ) -> Result<SubmittedMail<SpooledBuffer>, Problem> {
-    let (mut fields, mut files) = (request.fields.clone(), std::mem::take(&mut request.files));
+    let (mut fields, mut content) = (request.fields.clone(), std::mem::take(&mut request.content));
     fields.to = request.to.get(index).cloned().unwrap_or_default();
-    // Each mail has a Message-ID of its own.
-    let seed =
-        Sha256::new().chain_update(seed_and_time.seed).chain_update((index as u64).to_be_bytes()).finalize();
-    seed_and_time.seed.iter_mut().zip(seed).for_each(|(to, from)| *to = from);
+    let seed_and_time = seed_and_time.for_batch_index(index);
     let (owner, texts) = (key.owner.clone(), api.gateway.texts.clone());
-    let compose = move || (submission_from_fields(fields, &mut files, &owner, &texts, &seed_and_time), files);
-    let (submission, files) = spawn_blocking(compose).await.map_err(Problem::internal)?;
-    request.files = files;
+    let text_bytes = content.text_and_html.iter().map(SpooledBuffer::size).sum::<io::Result<u64>>();
+    let text_bytes = text_bytes.map_err(Problem::internal)?;
+    let compose = move || {
+        let restored = content.restore_texts(&mut fields).map_err(Problem::internal);
+        let files = &mut content.files;
+        (
+            restored.and_then(|()| submission_from_fields(fields, files, &owner, &texts, &seed_and_time)),
+            content,
+        )
+    };
+    let (submission, content) = run_blocking(text_bytes, compose).await?;
+    request.content = content;
     let submission = submission.map_err(|problem| match problem.field.as_deref() {
         Some("to") => Problem { field: Some(format!("to[{index}]")), ..problem },
         _ => problem,

@@ -29,22 +29,22 @@ const MAX_ATTACHMENTS: usize = 100;
 #[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewMail {
-    /// The sender: an address that the API key is for, with an optional display name.
+    /// The sender: an address that the API key is for, with an optional display name; up to 900 bytes.
     #[schema(example = "Anna Muster <anna@example.org>")]
     from: String,
-    /// The recipient: one address, with an optional display name. `POST /v1/batches` accepts several.
+    /// The recipient: one address, with an optional display name; up to 900 bytes. `POST /v1/batches` accepts several.
     #[schema(example = "ben@example.net")]
     pub(super) to: String,
-    /// The subject. The recipient sees it only after accepting.
+    /// The subject, of up to 900 bytes. The recipient sees it only after accepting.
     #[schema(example = "Notice of termination")]
     subject: String,
     /// The content as plain text.
     #[schema(example = "Dear Ben,\nour contract ends in June.")]
-    text: Option<String>,
+    pub(super) text: Option<String>,
     /// The content as HTML. Give `text` too, for mail programs that don't show HTML.
     #[schema(example = "<p>Dear Ben,<br>our contract ends in June.</p>")]
-    html: Option<String>,
-    /// The attachments.
+    pub(super) html: Option<String>,
+    /// Up to 100 attachments.
     #[schema(example = json!([{"name": "contract.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"}]))]
     attachments: Option<Vec<Attachment>>,
     /// How many days the recipient has to accept. The default is your provider's, or else three.
@@ -83,10 +83,11 @@ pub(super) struct NewMail {
     #[serde(default, alias = "cc", deserialize_with = "super::mail_options::one_or_many")]
     #[schema(value_type = Option<Vec<String>>, example = json!(["counsel@example.com"]))]
     copy_to: Vec<String>,
-    /// Your own reference, by which mails can be listed. The recipient does not see it.
+    /// Your own reference of up to 200 characters, by which mails can be listed. The recipient does not see it.
     #[schema(example = "claim-1027")]
     reference: Option<String>,
-    /// Up to 50 keys and values of your own, which are returned with the mail and its events.
+    /// Up to 50 keys and values of your own, which are returned with the mail and its events. A key has up to 40
+    /// characters, and a value up to 500.
     #[schema(example = json!({"customer": "4711"}))]
     metadata: Option<BTreeMap<String, String>>,
 }
@@ -95,10 +96,11 @@ pub(super) struct NewMail {
 #[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Attachment {
-    /// Its name, as the recipient sees it.
+    /// Its name, as the recipient sees it, of up to 900 bytes.
     #[schema(example = "contract.pdf")]
     name: String,
-    /// Its media type. The default is `application/octet-stream`.
+    /// Its media type, which may have parameters such as `; charset=windows-1252`. The default is
+    /// `application/octet-stream`.
     #[serde(rename = "type")]
     #[schema(example = "application/pdf")]
     media_type: Option<String>,
@@ -207,6 +209,7 @@ impl Attachment {
         decoder.push(&self.content)?;
         let content = large_contents.remove(&index).map_or_else(|| decoder.finish(), Ok)?;
         let media_type = self.media_type.unwrap_or_else(|| "application/octet-stream".to_owned());
+        check_single_line(&format!("attachments[{index}].type"), &media_type)?;
         let file = LetterFile { name: self.name, media_type, content };
         if !file.has_valid_type() {
             let detail =

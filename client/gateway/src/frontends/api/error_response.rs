@@ -184,11 +184,16 @@ pub(super) struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "attachments[0].content")]
     pub(super) field: Option<String>,
-    /// The ids of mails that were sent nevertheless: by the earlier request that this one conflicts with, or by a batch
-    /// before it failed.
+    /// The ids of mails that were sent nevertheless: by the earlier request that this one conflicts with, or by this
+    /// or an earlier attempt with the same `Idempotency-Key`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Vec<String>, required = false, example = json!(["5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f"]))]
     pub(super) mails: Option<Box<[String]>>,
+    /// With `mail_refused`, if the cause is a daily limit, which ends at midnight UTC: `mails`, or `sms_mails` for
+    /// those with a code by SMS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = String, required = false, example = "mails")]
+    pub(super) daily_limit: Option<Box<str>>,
     /// After how many seconds the request can be retried.
     #[serde(skip)]
     pub(super) retry_after: Option<u64>,
@@ -204,6 +209,7 @@ impl Problem {
             code,
             field: None,
             mails: None,
+            daily_limit: None,
             retry_after: None,
         }
     }
@@ -213,9 +219,9 @@ impl Problem {
         Self { field: Some(name.into()), ..Self::new(Code::InvalidField, detail) }
     }
 
-    /// Names the mails that were sent, if there are any.
+    /// Names the mails that were sent, if there are any and it names none yet.
     pub(super) fn with_sent_mails(self, ids: Vec<String>) -> Self {
-        if ids.is_empty() {
+        if ids.is_empty() || self.mails.is_some() {
             return self;
         }
         let detail = format!("{} Already sent: {}.", self.detail, ids.join(", "));

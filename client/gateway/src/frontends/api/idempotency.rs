@@ -8,14 +8,17 @@
 //! | with the same request, which is in progress | 409 `request_under_way` |
 //! | with another request | 422 `idempotency_key_reused`, which names the first one's mails |
 //!
-//! Only successful responses are stored. A request that was refused can be sent again, corrected or not.
+//! Only successful responses are stored. A request that was refused can be sent again. It can also be corrected, unless
+//! it has sent a mail: then it keeps its key, and each refusal names its mails (`tests::partial_batches`).
 //!
 //! # Guarantees
 //!
-//! - If the gateway dies while a request is in progress, the next one with its key produces the same bytes: both get
-//!   the same [`StoredRandomSeedAndTime`], from which everything random or time-dependent is derived. So sealing
-//!   recognizes the mail as a duplicate.
+//! - All attempts at a request get the same [`StoredRandomSeedAndTime`], from which everything random or time-dependent
+//!   is derived. So a retry finds the earlier attempts' mails by their Message-IDs, even if it would now refuse them or
+//!   write them differently. Concurrent attempts produce the same bytes, which sealing recognizes as a duplicate.
 //! - The keys are in the database: any gateway can replay the response.
+
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
@@ -27,14 +30,19 @@ use rand::rngs::OsRng;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
+use super::MAX_BATCH_RECIPIENTS;
 use super::error_response::{Code, Problem};
 use super::request_digest::RequestDigest;
 use crate::delivery::gateway::Gateway;
-use crate::model::AddressOrDomain;
+use crate::model::{AddressOrDomain, Mail};
+use crate::storage::store::idempotent_requests::StoredRequest;
 
-/// How long a request may be in progress. After that its gateway is presumed dead.
+/// A gateway that has not renewed a request's lease for this long is presumed dead.
 pub(super) const LEASE_DURATION: Span = Span::from_seconds(60);
+const LEASE_RENEWAL_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_KEY_LENGTH: usize = 255;
 
 /// The header with a request's key.
@@ -47,6 +55,28 @@ pub(super) struct StoredRandomSeedAndTime {
     pub(super) seed: [u8; 16],
     /// When the request first arrived.
     pub(super) time: Timestamp,
+}
+
+impl StoredRandomSeedAndTime {
+    /// The inputs for the mail at `index` of a batch, which needs a Message-ID of its own.
+    pub(super) fn for_batch_index(mut self, index: usize) -> Self {
+        let digest = Sha256::new().chain_update(self.seed).chain_update((index as u64).to_be_bytes());
+        self.seed.iter_mut().zip(digest.finalize()).for_each(|(to, from)| *to = from);
+        self
+    }
+
+    /// The Message-ID of the mail that is made with these inputs, in angle brackets.
+    pub(super) fn message_id(self, domain: &str) -> String {
+        format!("<{}@{domain}>", hex::encode(self.seed))
+    }
+}
+
+/// One execution of a request.
+pub(super) struct Attempt {
+    pub(super) seed_and_time: StoredRandomSeedAndTime,
+    pub(super) is_retry: bool,
+    /// The mails of earlier attempts, except a raw message that came with its Message-ID.
+    pub(super) earlier_mails: Vec<Mail>,
 }
 
 /// A successful response, in the form in which it is stored for replay.
@@ -101,7 +131,7 @@ impl IntoResponse for ApiResponse {
 
 enum RequestState {
     /// The caller holds the request's lease, and must execute it.
-    Leased(StoredRandomSeedAndTime),
+    Leased(Attempt),
     /// An earlier attempt succeeded, with this response.
     Completed(ApiResponse),
 }
@@ -112,21 +142,87 @@ pub(super) async fn run_idempotently(
     owner: &AddressOrDomain,
     headers: &HeaderMap,
     request_digest: &RequestDigest,
-    work: impl AsyncFnOnce(StoredRandomSeedAndTime) -> Result<ApiResponse, Problem>,
+    work: impl AsyncFnOnce(Attempt) -> Result<ApiResponse, Problem>,
 ) -> Result<Response, Problem> {
+    let now = fairpost::now();
     let Some(key) = headers.get(KEY_HEADER) else {
         let mut seed = [0; 16];
         OsRng.fill_bytes(&mut seed);
-        return Ok(work(StoredRandomSeedAndTime { seed, time: fairpost::now() }).await?.into_response());
+        return Ok(work(first_attempt(StoredRandomSeedAndTime { seed, time: now })).await?.into_response());
     };
     let stored_key = database_key(owner, key)?;
-    let seed_and_time = match lease_or_replay(gateway, &stored_key, request_digest, fairpost::now()).await? {
-        RequestState::Leased(seed_and_time) => seed_and_time,
+    let attempt = match Box::pin(lease_or_replay(gateway, owner, &stored_key, request_digest, now)).await? {
+        RequestState::Leased(attempt) => attempt,
         RequestState::Completed(response) => return Ok(response.with_replay_flag(true).into_response()),
     };
-    let result = work(seed_and_time).await;
-    record_result(gateway, &stored_key, &result).await?;
+    let earlier_ids = ids_of(&attempt.earlier_mails);
+    let finished = Notify::new();
+    let working = async {
+        let result = Box::pin(work(attempt)).await;
+        finished.notify_one();
+        result.map_err(|problem| problem.with_sent_mails(earlier_ids))
+    };
+    let renewing = Box::pin(renew_lease(gateway, &stored_key, now.plus(LEASE_DURATION), &finished));
+    let (result, lease_end) = tokio::join!(working, renewing);
+    if let Err(problem) = record_result(gateway, &stored_key, lease_end, &result).await {
+        let sent_ids = result
+            .map_or_else(|refusal| refusal.mails.unwrap_or_default().into(), |response| response.mail_ids());
+        return Err(problem.with_sent_mails(sent_ids));
+    }
     Ok(result?.into_response())
+}
+
+/// Names the mails of the request's key in a refusal that precedes [`run_idempotently`].
+pub(super) async fn with_earlier_mails(
+    gateway: &Gateway,
+    owner: &AddressOrDomain,
+    headers: &HeaderMap,
+    refusal: Problem,
+) -> Result<Problem, Problem> {
+    let Some(Ok(stored_key)) = headers.get(KEY_HEADER).map(|key| database_key(owner, key)) else {
+        return Ok(refusal);
+    };
+    let Some(stored) = gateway.store.idempotent_request(&stored_key).await? else { return Ok(refusal) };
+    Ok(refusal.with_sent_mails(sent_ids(gateway, owner, &stored_key, &stored).await?))
+}
+
+const fn first_attempt(seed_and_time: StoredRandomSeedAndTime) -> Attempt {
+    Attempt { seed_and_time, is_retry: false, earlier_mails: Vec::new() }
+}
+
+pub(super) fn ids_of(mails: &[Mail]) -> Vec<String> {
+    mails.iter().map(|mail| mail.id.clone()).collect()
+}
+
+/// The mails that were made with these inputs, as a single mail or in a batch, in the order of the batch.
+async fn find_mails(
+    gateway: &Gateway,
+    owner: &AddressOrDomain,
+    seed_and_time: StoredRandomSeedAndTime,
+) -> Result<Vec<Mail>, Problem> {
+    let batch = (0..MAX_BATCH_RECIPIENTS).map(|index| seed_and_time.for_batch_index(index));
+    let message_ids: Vec<_> =
+        batch.chain([seed_and_time]).map(|inputs| inputs.message_id(owner.domain())).collect();
+    let mut mails = gateway.store.mails_of_request(owner.domain(), seed_and_time.time, &message_ids).await?;
+    mails.sort_by_key(|mail| message_ids.iter().position(|id| *id == mail.message_id));
+    Ok(mails)
+}
+
+fn stored_response(stored: &StoredRequest) -> Result<Option<ApiResponse>, Problem> {
+    stored.response.as_deref().map(serde_json::from_slice).transpose().map_err(Problem::internal)
+}
+
+/// The ids of the mails that a request has sent so far.
+async fn sent_ids(
+    gateway: &Gateway,
+    owner: &AddressOrDomain,
+    stored_key: &str,
+    stored: &StoredRequest,
+) -> Result<Vec<String>, Problem> {
+    Ok(match stored_response(stored)? {
+        Some(response) => response.mail_ids(),
+        None => ids_of(&find_mails(gateway, owner, derive_seed_and_time(stored_key, stored.created)).await?),
+    })
 }
 
 /// The request's key in the database. An owner's API keys share their idempotency keys, so that a program may change
@@ -157,6 +253,7 @@ fn derive_seed_and_time(stored_key: &str, created: Timestamp) -> StoredRandomSee
 
 async fn lease_or_replay(
     gateway: &Gateway,
+    owner: &AddressOrDomain,
     stored_key: &str,
     request_digest: &RequestDigest,
     now: Timestamp,
@@ -164,7 +261,7 @@ async fn lease_or_replay(
     let (store, lease_end) = (&gateway.store, now.plus(LEASE_DURATION));
     store.remove_old_requests(now).await?;
     if store.add_request(stored_key, &request_digest.canonical, now, lease_end).await? {
-        return Ok(RequestState::Leased(derive_seed_and_time(stored_key, now)));
+        return Ok(RequestState::Leased(first_attempt(derive_seed_and_time(stored_key, now))));
     }
     let in_progress = |until: Timestamp| {
         let wait_seconds = until.millis().saturating_sub(now.millis()).div_ceil(1000).clamp(1, 5);
@@ -174,10 +271,8 @@ async fn lease_or_replay(
     };
     // The record is missing if the first request has just been rejected.
     let Some(stored) = store.idempotent_request(stored_key).await? else { return Err(in_progress(now)) };
-    let response = stored.response.as_deref().map(serde_json::from_slice::<ApiResponse>);
-    let response = response.transpose().map_err(Problem::internal)?;
     if !request_digest.matches(&stored.digest) {
-        let outcome = match response {
+        let outcome = match stored.response {
             Some(_) => "succeeded",
             None => "has not finished, and may have sent mail: repeat it unchanged to find out",
         };
@@ -185,25 +280,43 @@ async fn lease_or_replay(
             "This Idempotency-Key was used for another request, which {outcome}. Use a new key only if this request \
              should take effect as well."
         );
-        let mails = response.as_ref().map(ApiResponse::mail_ids).unwrap_or_default();
+        let mails = sent_ids(gateway, owner, stored_key, &stored).await?;
         return Err(Problem::new(Code::IdempotencyKeyReused, detail).with_sent_mails(mails));
     }
-    if let Some(response) = response {
+    if let Some(response) = stored_response(&stored)? {
         return Ok(RequestState::Completed(response));
     }
-    if stored.lease_expires_at > now {
-        return Err(in_progress(stored.lease_expires_at));
+    let is_leased = stored.lease_expires_at <= now
+        && store.lease_request(stored_key, stored.lease_expires_at, lease_end).await?;
+    let seed_and_time = derive_seed_and_time(stored_key, stored.created);
+    let earlier_mails = find_mails(gateway, owner, seed_and_time).await?;
+    if !is_leased {
+        return Err(in_progress(stored.lease_expires_at).with_sent_mails(ids_of(&earlier_mails)));
     }
-    if store.lease_request(stored_key, stored.lease_expires_at, lease_end).await? {
-        Ok(RequestState::Leased(derive_seed_and_time(stored_key, stored.created)))
-    } else {
-        Err(in_progress(lease_end))
+    Ok(RequestState::Leased(Attempt { seed_and_time, is_retry: true, earlier_mails }))
+}
+
+/// Renews a request's lease until it has `finished`, and returns the lease's end. Otherwise a retry could overtake a
+/// slow attempt, be refused, and free the key just before that attempt stores a mail.
+async fn renew_lease(
+    gateway: &Gateway,
+    stored_key: &str,
+    mut lease_end: Timestamp,
+    finished: &Notify,
+) -> Timestamp {
+    while timeout(LEASE_RENEWAL_INTERVAL, finished.notified()).await.is_err() {
+        let new_end = fairpost::now().plus(LEASE_DURATION);
+        if matches!(gateway.store.lease_request(stored_key, lease_end, new_end).await, Ok(true)) {
+            lease_end = new_end;
+        }
     }
+    lease_end
 }
 
 async fn record_result(
     gateway: &Gateway,
     stored_key: &str,
+    lease_end: Timestamp,
     result: &Result<ApiResponse, Problem>,
 ) -> Result<(), Problem> {
     let store = &gateway.store;
@@ -213,11 +326,11 @@ async fn record_result(
                 .store_response(stored_key, &serde_json::to_vec(response).map_err(Problem::internal)?)
                 .await?
         }
-        // Part of the work may be done: keep the record, so that a retry gets the same seed and time.
-        Err(problem) if problem.code.status().is_server_error() => {
-            store.release_request_lease(stored_key).await?
+        // Part of the work is or may be done: keep the record, so that a retry gets the same seed and time.
+        Err(problem) if problem.mails.is_some() || problem.code.status().is_server_error() => {
+            store.lease_request(stored_key, lease_end, Timestamp::EPOCH).await.map(drop)?
         }
-        Err(_) => store.remove_request(stored_key).await?,
+        Err(_) => store.remove_request(stored_key, lease_end).await?,
     }
     Ok(())
 }

@@ -1,4 +1,7 @@
 //! Takes large attachments out of a mail's JSON as it is read, so that only the rest is parsed in memory.
+//!
+//! It also bounds what that rest costs to parse (`tests::oversized`): a value takes hundreds of bytes however short it
+//! is, and an option's text is copied, normalized and quoted in errors.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Read as _, Write as _};
@@ -8,11 +11,17 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use super::error_response::{Code, Problem};
+use crate::model::sanitized_line;
 use crate::storage::files::SpooledBuffer;
 
 pub(super) const MAX_IN_MEMORY_BYTES: usize = 64 << 20;
 /// A shorter attachment stays in the JSON.
 pub(super) const CHUNK_BYTES: u64 = 64 << 10;
+/// The largest valid request has about a thousand.
+const MAX_VALUES: usize = 10_000;
+/// The limits for one string and for all of them, besides a mail's text, its HTML and its attachments' contents.
+const MAX_OPTION_BYTES: usize = 64 << 10;
+const MAX_TOTAL_OPTION_BYTES: usize = 2 << 20;
 
 /// Programs write base64 with and without `=` at its end.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -33,7 +42,9 @@ pub(super) fn split(
     let (mut json, mut contents) = (Vec::new(), DecodedAttachments::new());
     let mut depth = 0_i64;
     let mut attachment_index = 0;
-    let mut is_in_attachments = false;
+    // The name of the current member of the outermost object.
+    let mut field = Vec::new();
+    let (mut value_count, mut total_option_bytes) = (0, 0);
     let mut is_after_content_key = false;
     loop {
         let mut between_strings = Vec::new();
@@ -44,8 +55,10 @@ pub(super) fn split(
             .map_err(Problem::internal)?
             == 0
         {
+            json.shrink_to_fit();
             return Ok((json, contents));
         }
+        let is_in_attachments = field == b"attachments";
         for byte in &between_strings {
             match byte {
                 b'{' | b'[' => depth += 1,
@@ -54,19 +67,34 @@ pub(super) fn split(
                 _ => {}
             }
         }
+        value_count += between_strings.iter().filter(|byte| matches!(byte, b'{' | b'[' | b',')).count();
+        if value_count > MAX_VALUES {
+            return Err(excess_problem(&field, &format!("The JSON has more than {MAX_VALUES} values")));
+        }
         append_within_limit(&mut json, &between_strings)?;
         if !between_strings.ends_with(b"\"") {
             continue;
         }
         let (mut text, mut is_string_end) = read_string_chunk(&mut input, chunk_bytes)?;
-        let is_content =
-            is_in_attachments && depth == 3 && is_after_content_key && between_strings.contains(&b':');
+        let is_member_value =
+            between_strings.strip_suffix(b"\"").is_some_and(|gap| gap.trim_ascii_end().ends_with(b":"));
+        let is_content = is_in_attachments && depth == 3 && is_after_content_key && is_member_value;
+        let is_body = depth == 1 && is_member_value && matches!(field.as_slice(), b"text" | b"html");
         let mut decoder = (is_content && !is_string_end).then(|| Base64Decoder::new(attachment_index));
         is_after_content_key = text == b"content";
-        if depth == 1 {
-            is_in_attachments = text == b"attachments";
+        if depth == 1 && !is_member_value {
+            field.clone_from(&text);
         }
+        let mut option_bytes = 0;
         loop {
+            if !is_content && !is_body {
+                option_bytes += text.len();
+                total_option_bytes += text.len();
+                if option_bytes > MAX_OPTION_BYTES || total_option_bytes > MAX_TOTAL_OPTION_BYTES {
+                    let excess = "The JSON has too much text outside `text`, `html` and the attachments";
+                    return Err(excess_problem(&field, excess));
+                }
+            }
             match &mut decoder {
                 Some(decoder) => {
                     let text = serde_json::from_slice::<String>(&[b"\"", text.as_slice(), b"\""].concat());
@@ -84,6 +112,16 @@ pub(super) fn split(
             super::compose_mime::check_file_count(attachment_index + 1)?;
             contents.insert(attachment_index, decoder.finish()?);
         }
+    }
+}
+
+/// The refusal of a request that has exceeded a limit within its member `field`, which is empty outside an object.
+fn excess_problem(field: &[u8], excess: &str) -> Problem {
+    let detail =
+        format!("{excess}. /v1/openapi.json has each field's limit, such as 100 recipients in a batch.");
+    match sanitized_line(&String::from_utf8_lossy(field), 40) {
+        field if field.is_empty() => Problem::new(Code::InvalidRequest, detail),
+        field => Problem::invalid_field(field, detail),
     }
 }
 

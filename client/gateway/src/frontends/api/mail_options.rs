@@ -15,7 +15,8 @@ use crate::model::SecondFactor;
 #[serde(deny_unknown_fields)]
 pub(super) struct SecondFactorRequest {
     /// A passphrase of at least six characters, which you pass on yourself. Letter case, spaces and hyphens are
-    /// ignored.
+    /// ignored. The word `generate` asks for a random one, for each recipient, which is mailed to the sender and shown
+    /// in `generated_passphrase`.
     #[schema(example = "blue harbour 1027")]
     passphrase: Option<String>,
     /// In place of a passphrase: the recipient's mobile number for a code by SMS, such as `+41 79 123 45 67`.
@@ -37,7 +38,7 @@ impl SecondFactorRequest {
     pub(super) fn into_factor(self) -> Result<SecondFactor, Problem> {
         match (self.passphrase, self.sms, self.oidc, self.claims) {
             (Some(passphrase), None, None, None) if !passphrase.is_empty() => {
-                Ok(SecondFactor::Passphrase { passphrase, is_generated: false })
+                Ok(SecondFactor::requested_passphrase(&passphrase))
             }
             (None, Some(number), None, None) => Ok(SecondFactor::Sms { number }),
             (None, None, Some(provider), claims) => {

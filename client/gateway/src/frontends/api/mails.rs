@@ -178,7 +178,7 @@ async fn withdrawal_notice(body: Body) -> Result<Option<String>, Problem> {
 /// Remind the recipient
 ///
 /// At most once an hour, and until the mail has had ten reminders. Nothing is sent if the cluster has a verdict by
-/// then.
+/// then. After a lost response, 429 with a `Retry-After` of nearly an hour means that the reminder was sent.
 #[utoipa::path(post, path = "/v1/mails/{id}/remind", operation_id = "remind_recipient", tag = "Mails",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 202, description = "The reminder is queued.", body = MailObject)))]

@@ -31,6 +31,7 @@ mod fuzzing;
 mod idempotency;
 pub mod keys;
 mod large_json;
+mod large_text;
 mod mail_options;
 mod mails;
 mod openapi;
@@ -69,6 +70,7 @@ use rate_limit::RateLimiter;
 use strict_input::{query_pairs, refuse_query, refuse_query_and_body};
 use turns::FairLimiter;
 
+const MAX_BATCH_RECIPIENTS: usize = 100;
 /// How many mails are composed in memory concurrently.
 const MAX_CONCURRENT_COMPOSITIONS: usize = 4;
 /// Batches have their own limit, because they take too long for a single mail to wait behind them.

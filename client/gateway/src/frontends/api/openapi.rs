@@ -19,7 +19,9 @@ use crate::model::{Event, Stage};
         description = "Certified mail for applications: the recipient can read a mail if and only if you can \
                        prove that it was delivered.\n\n\
                        Each request needs the header `Authorization: Bearer fp_…` with a key that your provider \
-                       gives you. A POST with the header `Idempotency-Key` can be retried safely. Errors are \
+                       gives you. Retry after a lost response, a 5xx or a response with `Retry-After`, for at most 15 \
+                       minutes in all. Give each call that lists the header `Idempotency-Key` one of up to 255 \
+                       characters, and keep it for the retries; other calls ignore it. Errors are \
                        `application/problem+json` (RFC 9457): branch on `code`, and read `detail`. Each response \
                        has a `Request-Id` header, which your provider can look up in its log."
     ),
@@ -226,7 +228,7 @@ fn allow_null_factor(document: &mut Value) {
 fn describe_batch(document: &mut Value) {
     let mut schema = document.pointer("/components/schemas/NewMail").cloned().unwrap_or_default();
     let to = json!({
-        "type": "array", "items": {"type": "string"}, "minItems": 1, "maxItems": batch::MAX_RECIPIENTS,
+        "type": "array", "items": {"type": "string"}, "minItems": 1, "maxItems": super::MAX_BATCH_RECIPIENTS,
         "description": "The recipients: addresses, each with an optional display name.",
         "example": ["ben@example.net", "Carla <carla@example.com>"],
     });

@@ -14,6 +14,8 @@ use crate::model::domain;
 use crate::storage::files::SpooledBuffer;
 
 const MAX_HEADER_BYTES: u64 = 1 << 20;
+/// The parser needs about a hundred bytes for each field, address or parameter, however short it is.
+const MAX_HEADER_ITEMS: usize = 20_000;
 
 /// Returns the mail's sender, and the mail with `Date` and `Message-ID` added if they are missing, as a submission
 /// server would.
@@ -21,9 +23,7 @@ pub(super) fn read(
     mut mail: SpooledBuffer,
     seed_and_time: &StoredRandomSeedAndTime,
 ) -> Result<(Address, SpooledBuffer), Problem> {
-    let mut header_bytes = Vec::new();
-    (&mut mail).take(MAX_HEADER_BYTES).read_to_end(&mut header_bytes).map_err(Problem::internal)?;
-    mail.rewind().map_err(Problem::internal)?;
+    let header_bytes = read_start(&mut mail)?;
     let advice = "Send a complete mail as message/rfc822: lines such as `From: anna@example.org`, an empty line, \
                   and the content.";
     let unreadable = || Problem::new(Code::InvalidRequest, format!("This is not a mail. {advice}"));
@@ -47,8 +47,8 @@ pub(super) fn read(
         Date::from(seed_and_time.time.seconds()).write_header(&mut added_fields, 0);
     }
     if message.message_id().is_none() {
-        let id = hex::encode(seed_and_time.seed);
-        added_fields.extend(format!("Message-ID: <{id}@{}>\r\n", domain(&sender)).into_bytes());
+        added_fields
+            .extend(format!("Message-ID: {}\r\n", seed_and_time.message_id(domain(&sender))).into_bytes());
     }
     if added_fields.is_empty() {
         return Ok((sender, mail));
@@ -58,6 +58,32 @@ pub(super) fn read(
         completed_mail.write_all(&added_fields).and_then(|()| std::io::copy(&mut mail, &mut completed_mail));
     copy_result.and_then(|_| completed_mail.rewind()).map_err(Problem::internal)?;
     Ok((sender, completed_mail))
+}
+
+/// The mail's own Message-ID, in angle brackets.
+pub(super) fn message_id(mail: &mut SpooledBuffer) -> Result<Option<String>, Problem> {
+    let header_bytes = read_start(mail)?;
+    let message = MessageParser::new().parse_headers(&header_bytes);
+    // PostgreSQL fails on a NUL, and no stored Message-ID has one.
+    Ok(message
+        .and_then(|message| Some(format!("<{}>", message.message_id().filter(|id| !id.contains('\0'))?))))
+}
+
+/// Reads as much of the mail as its header may take, and rewinds it.
+fn read_start(mail: &mut SpooledBuffer) -> Result<Vec<u8>, Problem> {
+    let mut start = Vec::new();
+    (&mut *mail).take(MAX_HEADER_BYTES).read_to_end(&mut start).map_err(Problem::internal)?;
+    mail.rewind().map_err(Problem::internal)?;
+    let header_lines = start.split(|byte| *byte == b'\n').take_while(|line| !matches!(line, [] | [b'\r']));
+    let count_items = |line: &[u8]| 1 + line.iter().filter(|byte| b",;<".contains(byte)).count();
+    if header_lines.map(count_items).sum::<usize>() > MAX_HEADER_ITEMS {
+        let detail = format!(
+            "The mail's header has more than {MAX_HEADER_ITEMS} lines and list items: shorten it, and end it with an \
+             empty line."
+        );
+        return Err(Problem::new(Code::MailRefused, detail));
+    }
+    Ok(start)
 }
 
 #[cfg(test)]

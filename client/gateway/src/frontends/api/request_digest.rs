@@ -8,9 +8,9 @@ use std::io::{self, Seek as _};
 use axum::http::{HeaderMap, Uri};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use tokio::task::spawn_blocking;
 
 use super::error_response::Problem;
+use super::large_text::run_blocking;
 use super::upload::{self, Upload};
 use super::{Api, idempotency};
 use crate::storage::files::SpooledBuffer;
@@ -32,8 +32,9 @@ impl RequestDigest {
         let mut query: Vec<_> = query.filter(|(name, _)| name != "_").collect();
         query.sort();
         body.sort_all_objects();
-        let hash =
-            Sha256::new().chain_update(json!([uri.path(), query]).to_string()).chain_update(body.to_string());
+        let mut hash = Sha256::new().chain_update(json!([uri.path(), query]).to_string());
+        // Neither serializing a `Value` nor writing to a hash can fail.
+        drop(serde_json::to_writer(&mut hash, &body));
         Self { canonical: hex::encode(hash.finalize()), raw }
     }
 
@@ -52,10 +53,10 @@ impl RequestDigest {
             return Ok((Self::exact(raw), upload));
         }
         let _permits = api.compose_limiter.acquire(domain).await?;
-        let uri = uri.clone();
+        let (uri, json_bytes) = (uri.clone(), upload.json_bytes(is_json)?);
         let compute_digest =
             move || Ok((Self::of_json(&uri, with_hashed_contents(&mut upload, is_json)?, raw), upload));
-        spawn_blocking(compute_digest).await.map_err(Problem::internal)?
+        run_blocking(json_bytes, compute_digest).await?
     }
 
     pub(super) fn matches(&self, stored: &str) -> bool {
@@ -79,7 +80,7 @@ fn with_hashed_contents(upload: &mut Upload, is_json: bool) -> Result<Value, Pro
     }
     upload.content.rewind().map_err(Problem::internal)?;
     for file in &mut upload.files {
-        parts.push(json!([file.name, file.media_type, hash(&mut file.content)?]));
+        parts.push(json!([file.name, file.type_without_parameters(), hash(&mut file.content)?]));
     }
     Ok(parts.into())
 }

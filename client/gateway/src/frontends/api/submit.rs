@@ -11,13 +11,16 @@ use serde::Deserialize;
 
 use super::compose_mime::{ComposedMail, NewMail};
 use super::error_response::{Code, Problem};
-use super::idempotency::{ApiResponse, KEY_HEADER, StoredRandomSeedAndTime, run_idempotently};
+use super::idempotency::{
+    ApiResponse, Attempt, KEY_HEADER, StoredRandomSeedAndTime, ids_of, run_idempotently,
+};
+use super::large_text::run_blocking;
 use super::request_digest::RequestDigest;
 use super::upload::{self, MULTIPART_FORM, Upload};
 use super::{SharedApi, body, parse_query, raw_message};
 use crate::common::i18n::Catalog;
 use crate::delivery::certify_mail::{LetterFile, SubmissionRejection, SubmittedMail, submit};
-use crate::model::{AddressOrDomain, ApiKey, MailObject, is_same};
+use crate::model::{AddressOrDomain, ApiKey, Mail, MailObject, Repetition, is_same};
 use crate::storage::files::SpooledBuffer;
 
 /// The media type of a complete MIME message.
@@ -74,26 +77,60 @@ pub(super) async fn hand_in(
     }
     let (is_json, query): (_, SubmitQuery) = (media_type != RAW_MESSAGE, parse_query(&uri)?);
     let upload = upload::receive(&api, &key, &headers, &uri, content).await?;
-    let (digest, upload) =
+    let (digest, mut upload) =
         RequestDigest::of_upload(&api, key.owner.domain(), &headers, &uri, upload, is_json).await?;
-    let work = async |seed_and_time| {
-        // The fields are in memory while the mail is written.
-        let permits = api.compose_limiter.acquire(key.owner.domain()).await?;
-        let (owner, texts) = (key.owner.clone(), api.gateway.texts.clone());
-        let parse = move || parse_submission(upload, is_json, query, &owner, &texts, &seed_and_time);
-        let mut submission = tokio::task::spawn_blocking(parse).await.map_err(Problem::internal)??;
-        drop(permits);
-        (submission.key, submission.max_bytes) =
-            (idempotency_key(&key, &headers), Some(api.max_composed_bytes()));
-        submission.requested.api_key = Some(key.id.clone());
+    let work = async |Attempt { seed_and_time, is_retry, mut earlier_mails }| {
+        if let Some(mail) = earlier_mails.pop() {
+            return created_response(&mail, Some(Repetition::Exact));
+        }
+        let mut earlier_copies = Vec::new();
+        if is_retry && !is_json {
+            earlier_copies = find_raw_copies(&api, &key, &mut upload, &query, seed_and_time).await?;
+        }
+        let submitting = async {
+            // The fields are in memory while the mail is written.
+            let permits = api.compose_limiter.acquire(key.owner.domain()).await?;
+            let (owner, texts) = (key.owner.clone(), api.gateway.texts.clone());
+            let json_bytes = upload.json_bytes(is_json)?;
+            let parse = move || parse_submission(upload, is_json, query, &owner, &texts, &seed_and_time);
+            let mut submission = run_blocking(json_bytes, parse).await??;
+            drop(permits);
+            (submission.key, submission.max_bytes) =
+                (idempotency_key(&key, &headers), Some(api.max_composed_bytes()));
+            submission.requested.api_key = Some(key.id.clone());
+            Box::pin(submit(&api.gateway, submission)).await.map_err(rejection_problem)
+        };
         let (mail, repetition) =
-            Box::pin(submit(&api.gateway, submission)).await.map_err(rejection_problem)?;
-        let is_replay = repetition.is_some();
-        let location = Some(format!("/v1/mails/{}", mail.id));
-        Ok(ApiResponse::new(StatusCode::CREATED, location, &MailObject::for_submission(&mail, repetition))?
-            .with_replay_flag(is_replay))
+            submitting.await.map_err(|problem| problem.with_sent_mails(ids_of(&earlier_copies)))?;
+        created_response(&mail, repetition)
     };
     run_idempotently(&api.gateway, &key.owner, &headers, &digest, work).await
+}
+
+fn created_response(mail: &Mail, repetition: Option<Repetition>) -> Result<ApiResponse, Problem> {
+    let is_replay = repetition.is_some();
+    let location = Some(format!("/v1/mails/{}", mail.id));
+    Ok(ApiResponse::new(StatusCode::CREATED, location, &MailObject::for_submission(mail, repetition))?
+        .with_replay_flag(is_replay))
+}
+
+/// The mails to the request's recipient with the raw message's own Message-ID. A refusal names them, but they replace
+/// no submission, since another key may have sent them.
+async fn find_raw_copies(
+    api: &SharedApi,
+    key: &ApiKey,
+    upload: &mut Upload,
+    query: &SubmitQuery,
+    seed_and_time: StoredRandomSeedAndTime,
+) -> Result<Vec<Mail>, Problem> {
+    let recipient = query.to.as_deref().and_then(|to| parse_recipient(to).ok());
+    let Some((recipient, message_id)) = recipient.zip(raw_message::message_id(&mut upload.content)?) else {
+        return Ok(Vec::new());
+    };
+    let mut mails =
+        api.gateway.store.mails_of_request(key.owner.domain(), seed_and_time.time, &[message_id]).await?;
+    mails.retain(|mail| key.owner.owns(&mail.sender) && is_same(&mail.recipient, &recipient));
+    Ok(mails)
 }
 
 pub(super) fn idempotency_key(key: &ApiKey, headers: &HeaderMap) -> Option<String> {
@@ -213,6 +250,10 @@ pub(super) fn rejection_problem(rejection: SubmissionRejection) -> Problem {
     }
     if let SubmissionRejection::Quota { .. } = rejection {
         return Problem::new(Code::QuotaExceeded, format!("{rejection}."));
+    }
+    if let SubmissionRejection::DailyLimit { is_sms, .. } = rejection {
+        let daily_limit = Some(if is_sms { "sms_mails" } else { "mails" }.into());
+        return Problem { daily_limit, ..Problem::new(Code::MailRefused, format!("{rejection}.")) };
     }
     if let SubmissionRejection::Later(error) = &rejection {
         tracing::error!("temporarily failed to process a submitted certified mail: {error:#}");

@@ -95,5 +95,6 @@ pub(super) async fn resend(
         Refusal::TooOften => Code::TooManyRequests,
         Refusal::Store(error) => return Err(error.into()),
     };
-    Err(Problem::new(code, format!("Nothing was sent: {rejection}.")))
+    let problem = Problem::new(code, format!("Nothing was sent: {rejection}."));
+    Err(if code == Code::TooManyRequests { problem.retry_after(3600) } else { problem })
 }

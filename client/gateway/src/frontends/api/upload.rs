@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Uri};
+use fairpost::armor;
 use fairpost_mime::mime::{Encoding, Entity, TransferDecoder};
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
@@ -12,6 +13,7 @@ use tokio::task::spawn_blocking;
 
 use super::compose_mime::check_file_count;
 use super::error_response::{Code, Problem};
+use super::idempotency::with_earlier_mails;
 use super::large_json::{self, DecodedAttachments, MAX_IN_MEMORY_BYTES};
 use super::submit::{idempotency_key, rejection_problem};
 use super::{Api, body};
@@ -30,8 +32,28 @@ pub(super) struct Upload {
     pub(super) digest: String,
 }
 
-/// A request whose length shows that it is over a limit is refused before its body is read.
+impl Upload {
+    pub(super) fn json_bytes(&self, is_json: bool) -> Result<u64, Problem> {
+        if is_json { self.content.size().map_err(Problem::internal) } else { Ok(0) }
+    }
+}
+
 pub(super) async fn receive(
+    api: &Api,
+    key: &ApiKey,
+    headers: &HeaderMap,
+    uri: &Uri,
+    content: Body,
+) -> Result<Upload, Problem> {
+    match Box::pin(receive_within_limits(api, key, headers, uri, content)).await {
+        Ok(upload) => Ok(upload),
+        // A limit may have been lowered since an earlier attempt.
+        Err(refusal) => Err(with_earlier_mails(&api.gateway, &key.owner, headers, refusal).await?),
+    }
+}
+
+/// A request whose length shows that it is over a limit is refused before its body is read.
+async fn receive_within_limits(
     api: &Api,
     key: &ApiKey,
     headers: &HeaderMap,
@@ -92,13 +114,21 @@ pub(super) fn parse<T: DeserializeOwned>(
         .and_then(|_| json.rewind())
         .map_err(Problem::internal)?;
     if matches!(*first_bytes, [0xff, 0xfe] | [0xfe, 0xff]) {
-        if json.size().map_err(Problem::internal)? > MAX_IN_MEMORY_BYTES as u64 {
+        let size = json.size().map_err(Problem::internal)?;
+        if size > MAX_IN_MEMORY_BYTES as u64 {
             return Err(Problem::new(
                 Code::TooLarge,
                 format!("JSON of more than {MAX_IN_MEMORY_BYTES} bytes must be UTF-8, not UTF-16."),
             ));
         }
-        return Ok((body::parse(json)?, DecodedAttachments::new()));
+        let mut utf16 = Vec::with_capacity(size as usize);
+        json.read_to_end(&mut utf16).map_err(Problem::internal)?;
+        let mut utf8 = armor::text(&utf16).into_bytes();
+        drop(utf16);
+        utf8.shrink_to_fit();
+        // This only checks the limits: the stored digests of such requests cover their attachments inline.
+        large_json::split(utf8.as_slice(), large_json::CHUNK_BYTES)?;
+        return Ok((body::parse_bytes(utf8)?, DecodedAttachments::new()));
     }
     let (remaining_json, contents) = large_json::split(BufReader::new(json), large_json::CHUNK_BYTES)?;
     Ok((body::parse_bytes(remaining_json)?, contents))
@@ -139,7 +169,13 @@ pub(super) fn read_form(
         let content = copy().map_err(Problem::internal)?;
         match (header.disposition().token("name").as_deref() == Some("mail"), name) {
             (true, _) if json.is_none() => json = Some(content),
-            (false, Some(name)) => files.push(LetterFile { name, media_type, content }),
+            (false, Some(name)) => {
+                let mut file = LetterFile { name, media_type, content };
+                if let Some(charset) = header.content_type().charset() {
+                    file.add_charset(&charset);
+                }
+                files.push(file);
+            }
             _ => return Err(invalid()),
         }
     }

@@ -257,10 +257,13 @@ pub(super) fn requested_options(user: &User, fields: &Fields, sender: &Address) 
         default_fields(user, sender).non_empty("reminders") == Some(fields.get("reminders"));
     let text = |name| fields.non_empty(name).map(str::to_owned);
     let factor = fields.non_empty("factor").map(|factor| match factor {
-        // An empty field means a generated passphrase, which the mail's page shows to the sender.
-        "passphrase" => text("passphrase").map_or_else(SecondFactor::generated_passphrase, |passphrase| {
-            SecondFactor::Passphrase { passphrase, is_generated: false }
-        }),
+        // The mail's page shows a generated passphrase, so here it needs no notification.
+        "passphrase" => match SecondFactor::requested_passphrase(fields.get("passphrase")) {
+            SecondFactor::Passphrase { passphrase, .. } if passphrase.is_empty() => {
+                SecondFactor::generated_passphrase()
+            }
+            own_passphrase => own_passphrase,
+        },
         "sms" => SecondFactor::Sms { number: single_line(fields, "phone") },
         other => SecondFactor::Oidc {
             provider: other.trim_start_matches("oidc:").to_owned(),

@@ -3,9 +3,13 @@
 use fairpost::{Span, Timestamp};
 use sqlx::Row as _;
 
-use super::{Result, Store, millis, time};
+use super::columns::MAIL_COLUMNS;
+use super::{Result, Store, millis, placeholders, time};
+use crate::model::Mail;
 
 const REQUEST_RETENTION: Span = Span::from_seconds(86_400);
+/// A request's mails may have been dated by another gateway's clock.
+const MAX_CLOCK_SKEW_MILLIS: i64 = 3_600_000;
 
 /// An earlier request with the same key.
 pub(crate) struct StoredRequest {
@@ -51,7 +55,7 @@ impl Store {
         }))
     }
 
-    /// Takes over an unanswered request if its lease is unchanged. Returns `false` if another gateway has taken it.
+    /// Replaces an unanswered request's lease if it is unchanged. Returns `false` if another gateway has taken it.
     pub(crate) async fn lease_request(
         &self,
         request_key: &str,
@@ -64,9 +68,22 @@ impl Store {
         Ok(self.database.execute(query).await? > 0)
     }
 
-    pub(crate) async fn release_request_lease(&self, request_key: &str) -> Result<()> {
-        let query = sqlx::query("UPDATE api_requests SET lease = 0 WHERE name = $1").bind(request_key);
-        self.database.execute(query).await.map(drop)
+    /// The domain's mails that have one of these Message-IDs, and are not older than a request that `arrived_at`.
+    pub(crate) async fn mails_of_request(
+        &self,
+        domain: &str,
+        arrived_at: Timestamp,
+        message_ids: &[String],
+    ) -> Result<Vec<Mail>> {
+        let count = message_ids.len();
+        let query = format!(
+            "SELECT {MAIL_COLUMNS} FROM mails WHERE message_id IN ({}) AND domain = ${} AND created >= ${}",
+            placeholders(count),
+            count + 1,
+            count + 2
+        );
+        let query = message_ids.iter().fold(sqlx::query(&query), |query, id| query.bind(id.as_str()));
+        self.fetch_mails(query.bind(domain).bind(millis(arrived_at) - MAX_CLOCK_SKEW_MILLIS)).await
     }
 
     /// Stores the response, encrypted: it may hold a subject or a webhook's secret.
@@ -75,10 +92,9 @@ impl Store {
         self.database.execute(query.bind(self.encrypt(response)?)).await.map(drop)
     }
 
-    pub(crate) async fn remove_request(&self, request_key: &str) -> Result<()> {
-        self.database
-            .execute(sqlx::query("DELETE FROM api_requests WHERE name = $1").bind(request_key))
-            .await
-            .map(drop)
+    /// Frees the key of an unanswered request, unless another attempt has taken over its lease.
+    pub(crate) async fn remove_request(&self, request_key: &str, lease_expires_at: Timestamp) -> Result<()> {
+        let query = sqlx::query("DELETE FROM api_requests WHERE name = $1 AND lease = $2 AND answer IS NULL");
+        self.database.execute(query.bind(request_key).bind(millis(lease_expires_at))).await.map(drop)
     }
 }

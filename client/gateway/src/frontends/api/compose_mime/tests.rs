@@ -5,11 +5,13 @@ use std::io::Read as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairpost::Timestamp;
+use fairpost_mime::mime::Entity;
 use mail_parser::{MessageParser, MimeHeaders as _};
 use serde_json::{Value, json};
 
 use super::*;
 use crate::frontends::api::error_response::Code;
+use crate::frontends::api::upload::read_form;
 
 const ATTEMPT: StoredRandomSeedAndTime = StoredRandomSeedAndTime { seed: [7; 16], time: Timestamp::EPOCH };
 
@@ -130,4 +132,43 @@ fn an_invalid_field_is_named_in_the_problem() {
         let problem = compose(fields).unwrap_err();
         assert_eq!(problem.field.as_deref(), Some(field), "{problem:?}");
     }
+}
+
+#[test]
+fn text_like_an_encoded_word_stays_text() {
+    for text in ["=?utf-8?q?Final_notice=0A=1B?=".to_owned(), "a =?utf-8?B?YQ==?= b".repeat(9)] {
+        let mailbox = format!("{text} <anna@example.org>");
+        let file = json!({"name": text, "content": ""});
+        let fields = json!({
+            "subject": text, "from": mailbox, "to": mailbox, "reply_to": mailbox, "attachments": [file],
+        });
+        let mail = compose(fields).unwrap();
+        let root = Entity::read(mail.as_bytes()).unwrap().unwrap();
+        assert_eq!(root.header.text("subject", None), text);
+        assert_eq!(["from", "to"].map(|name| root.header.mailboxes(name, None).concat()), [&*mailbox; 2]);
+        assert_eq!(root.parts[1].header.file_name(None).unwrap(), text);
+        assert!(!mail.contains(&text[..20]) && mail.lines().all(|line| line.len() <= 78), "{mail}");
+    }
+}
+
+#[test]
+fn a_files_type_keeps_its_parameters() {
+    let with_type = |media_type: &str| {
+        compose(json!({"attachments": [{"name": "a", "type": media_type, "content": ""}]}))
+    };
+    for media_type in
+        ["text/csv; charset=windows-1252", "text/csv;header=present;name=b; charset=\"windows-1252\";"]
+    {
+        let root = Entity::read(with_type(media_type).unwrap().as_bytes()).unwrap().unwrap();
+        let found = root.parts[1].header.content_type();
+        assert_eq!((found.charset().unwrap(), found.text("name", None)), ("windows-1252".to_owned(), None));
+    }
+    for media_type in ["text/csv; charset", "text/csv; a=\"b", "text/csv; a=b c"] {
+        assert_eq!(with_type(media_type).unwrap_err().field.as_deref(), Some("attachments[0].type"));
+    }
+    let form = "--b\r\nContent-Disposition: form-data; name=mail\r\n\r\n{}\r\n--b\r\n\
+                Content-Disposition: form-data; name=file; filename=a\r\nContent-Type: text/csv; charset=KOI8-R\r\n\r\n\
+                a\r\n--b--\r\n";
+    let upload = read_form(b"multipart/form-data; boundary=b", "/", std::io::Cursor::new(form)).unwrap();
+    assert_eq!(upload.files[0].media_type, "text/csv; charset=koi8-r");
 }

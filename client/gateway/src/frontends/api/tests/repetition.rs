@@ -136,3 +136,39 @@ async fn an_empty_attachment_only_warns() {
         [&json!(["empty_attachment"]), &json!(["notice.pdf"])]
     );
 }
+
+#[tokio::test]
+async fn generate_gives_each_recipient_a_random_passphrase() {
+    let site = Site::with(PICKUP).await;
+    let mut ids = vec![post(&site, 1, "Fairpost-Passphrase: Gene-rate\r\n", "").await.text("id")];
+    for keyword in ["generate", " GENERATE "] {
+        let mut batch = new_mail();
+        batch["factor"] = json!({"passphrase": keyword});
+        ids.push(site.post("/v1/mails", &batch).await.text("id"));
+        batch["to"] = json!(["ben@example.net", "carla@example.net"]);
+        let sent = site.post("/v1/batches", &batch).await.json();
+        ids.extend([0, 1].map(|index| sent["mails"][index]["id"].as_str().unwrap().to_owned()));
+    }
+    let mut passphrases = std::collections::BTreeSet::new();
+    for id in &ids {
+        passphrases.insert(site.get(&format!("/v1/mails/{id}")).await.text("generated_passphrase"));
+    }
+    assert_eq!(passphrases.len(), ids.len());
+}
+
+#[tokio::test]
+async fn other_keywords_mean_the_same_or_are_refused() {
+    let site = Site::with(PICKUP).await;
+    for (field, value, status) in [
+        ("confirmer", json!("None"), 201),
+        ("reminders", json!("none"), 400),
+        ("reminders", json!(["none"]), 400),
+        ("waive", json!("card"), 201),
+        ("notify", json!("no"), 400),
+    ] {
+        let mut mail = new_mail();
+        mail[field] = value;
+        let response = site.post("/v1/mails", &mail).await;
+        assert_eq!((response.status, &response.json()["confirmer"]), (status, &json!(null)), "{mail}");
+    }
+}

@@ -62,6 +62,12 @@ impl Site {
         Self { key: self.key.clone(), ..Self::open(Arc::clone(&self.provider), self.settings.clone()).await }
     }
 
+    /// Like [`Self::second`], with additional lines in the `[api]` table.
+    pub(super) async fn second_with(&self, settings: &str) -> Self {
+        let settings = format!("{}\n{settings}", self.settings);
+        Self { key: self.key.clone(), ..Self::open(Arc::clone(&self.provider), settings).await }
+    }
+
     async fn open(provider: Arc<Provider>, settings: String) -> Self {
         let gateway = Gateway::open(provider.config(&settings)).await.unwrap();
         let router = api::router(Arc::clone(&gateway)).unwrap();
@@ -110,6 +116,7 @@ impl Site {
         let body = to_bytes(body, usize::MAX).await.unwrap().to_vec();
         let answer = ApiResponse { status: parts.status.as_u16(), headers: parts.headers, body };
         conformance::expect_described(&DOCUMENT, &method, path, &answer);
+        super::retries::expect_right_advice(&answer);
         answer
     }
 

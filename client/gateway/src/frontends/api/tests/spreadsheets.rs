@@ -14,7 +14,7 @@ async fn bulk(site: &Site, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool, Str
         .arg(file.path())
         .arg("src/frontends/api/tests/inputs/letter.txt")
         .env("FAIRPOST_API", format!("http://{}", site.listen().await))
-        .env("FAIRPOST_KEY", &site.key)
+        .env("FAIRPOST_API_KEY", &site.key)
         .env("no_proxy", "*")
         .output()
         .await

@@ -136,3 +136,11 @@ async fn a_clerk_needs_no_header_fields() {
         assert_eq!(own_choice.is_ok(), keeps_factor);
     }
 }
+
+#[tokio::test]
+async fn the_keyword_generate_is_no_passphrase() {
+    let site = Site::new().await;
+    site.user(ANNA).await.send(&[("factor", "passphrase"), ("passphrase", "Generate")], &[]).await;
+    let factor = site.mails_of(ANNA).await.remove(0).options.factor;
+    assert!(matches!(factor, Some(SecondFactor::Passphrase { is_generated: true, .. })));
+}

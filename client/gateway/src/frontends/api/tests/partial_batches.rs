@@ -1,0 +1,116 @@
+//! Tests of requests that end with a refusal after they have stored a mail.
+
+use axum::http::Method;
+use fairpost::Timestamp;
+use serde_json::{Value, json};
+
+use super::features::{mail, values};
+use super::idempotency::{lose_answers, new_mail, send};
+use super::{ApiResponse, Site};
+use crate::testing::postgres::Server;
+
+const DAILY_LIMIT: &str = "[domains.'example.org']\nmails_per_day = 6";
+
+async fn send_batch(site: &Site, key: &str, count: usize) -> ApiResponse {
+    let to: Vec<_> = (0..count).map(|index| format!("{key}{index}@example.net")).collect();
+    let headers = [("content-type", "application/json"), ("idempotency-key", key)];
+    site.ask(Method::POST, "/v1/batches", &headers, mail(json!({"to": to})).to_string()).await
+}
+
+async fn execute(site: &Site, statement: &str) {
+    sqlx::raw_sql(statement).execute(&*site.gateway.store.database().pool()).await.unwrap();
+}
+
+fn ids(batch: &ApiResponse) -> Vec<Value> {
+    batch.json()["mails"].as_array().unwrap().iter().map(|mail| mail["id"].clone()).collect()
+}
+
+/// `trigger` lets each stored mail use up two more of the day's, as concurrent requests would.
+async fn check_limit_within_a_batch(database: &str, trigger: &str) {
+    let site = Site::on(database, DAILY_LIMIT).await;
+    execute(&site, trigger).await;
+    let stopped = send_batch(&site, "a", 4).await;
+    assert_eq!((stopped.problem().1, stopped.text("daily_limit")), ("mail_refused".into(), "mails".into()));
+    let sent_ids = stopped.json()["mails"].as_array().unwrap().clone();
+    assert_eq!(sent_ids.len(), 2);
+    for (count, code) in [(4, "mail_refused"), (3, "idempotency_key_reused"), (4, "mail_refused")] {
+        let refused = send_batch(&site, "a", count).await;
+        assert_eq!((refused.problem().1.as_str(), &refused.json()["mails"]), (code, &json!(sent_ids)));
+    }
+    let unsent = send_batch(&site, "b", 4).await;
+    assert_eq!((unsent.status, &unsent.json()["mails"]), (422, &Value::Null));
+
+    execute(&site, "DELETE FROM daily_counts").await;
+    let completed = send_batch(&site.second().await, "a", 4).await;
+    assert_eq!((ids(&completed)[..2].to_vec(), completed.header("idempotent-replayed")), (sent_ids, None));
+    assert_eq!(values(&site, "/v1/mails", "mails", "to").await.len(), 4);
+    execute(&site, "DELETE FROM daily_counts").await;
+    assert_eq!(send_batch(&site, "b", 1).await.status, 201, "a key that has sent nothing is free");
+}
+
+#[tokio::test]
+async fn a_stopped_batch_sends_only_the_rest() {
+    let trigger =
+        "CREATE TRIGGER others AFTER INSERT ON mails BEGIN UPDATE daily_counts SET mails = mails + 2; END";
+    Box::pin(check_limit_within_a_batch("", trigger)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_stopped_batch_continues_on_postgresql() {
+    let server = Server::start();
+    let trigger = "CREATE FUNCTION others() RETURNS trigger LANGUAGE plpgsql \
+                   AS 'BEGIN UPDATE daily_counts SET mails = mails + 2; RETURN NULL; END'; \
+                   CREATE TRIGGER others AFTER INSERT ON mails EXECUTE FUNCTION others()";
+    Box::pin(check_limit_within_a_batch(&format!("database = '{}'", server.address("postgres")), trigger))
+        .await;
+}
+
+#[tokio::test]
+async fn a_refused_retry_after_a_crash_keeps_its_key() {
+    let site = Site::new().await;
+    let send_raw = async |site: &Site| {
+        let headers = [("content-type", "message/rfc822"), ("idempotency-key", "raw")];
+        let message = "From: anna@example.org\r\nMessage-ID: <1@example.org>\r\n\r\nJune.\r\n";
+        site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await
+    };
+    let (batch, raw) = (ids(&send_batch(&site, "a", 3).await), send_raw(&site).await.text("id"));
+    lose_answers(&site, Timestamp::EPOCH).await;
+    execute(&site, "UPDATE mails SET fingerprint = id, message_id = '' WHERE recipient = 'a2@example.net'")
+        .await;
+    // The first refuses the mail, and the second the request before it is read.
+    for settings in ["[domains.'example.org']\nsenders = ['carl@example.org']", "max_bytes = 10"] {
+        let stricter = site.second_with(settings).await;
+        let refused = send_batch(&stricter, "a", 3).await;
+        assert_eq!((refused.status / 100, &refused.json()["mails"]), (4, &json!(batch[..2])), "{settings}");
+    }
+    let stricter = site.second_with("[domains.'example.org']\nsenders = ['carl@example.org']").await;
+    assert_eq!(send_raw(&stricter).await.json()["mails"], json!([raw]));
+    assert_eq!(send(&site, "raw", &new_mail()).await.problem().1, "idempotency_key_reused");
+    assert_eq!(ids(&send_batch(&site, "a", 3).await)[..2], batch[..2]);
+    assert_eq!(send_raw(&site).await.text("id"), raw);
+}
+
+#[tokio::test]
+async fn a_retry_finds_mails_with_other_bytes() {
+    let site = Site::new().await;
+    let (single, batch) = (send(&site, "a", &new_mail()).await, send_batch(&site, "b", 2).await);
+    lose_answers(&site, Timestamp::EPOCH).await;
+    // As if another release had written them.
+    execute(&site, "UPDATE mails SET fingerprint = id").await;
+    assert_eq!(send(&site, "a", &new_mail()).await.json(), single.json());
+    assert_eq!(send_batch(&site, "b", 2).await.json(), batch.json());
+}
+
+#[tokio::test]
+async fn an_overtaken_attempt_cannot_free_the_key() {
+    let site = Site::new().await;
+    let (store, [first, second]) =
+        (&site.gateway.store, [1, 2].map(|at| Timestamp::from_seconds(at).unwrap()));
+    assert!(store.add_request("key", "digest", fairpost::now(), first).await.unwrap());
+    assert!(store.lease_request("key", first, second).await.unwrap());
+    for (lease_end, is_kept) in [(first, true), (second, false)] {
+        store.remove_request("key", lease_end).await.unwrap();
+        assert_eq!(store.idempotent_request("key").await.unwrap().is_some(), is_kept);
+    }
+}

@@ -1,0 +1,57 @@
+//! Tests that the costliest requests within the size limit fit into the manual's 512 MB, four at a time.
+
+use fairpost_tests::fault_injection::command;
+use futures::future::join_all;
+use tokio::process::Command;
+
+use super::site::Site;
+
+/// A little less than the default limit for JSON.
+const BYTES: usize = 24_800_000;
+/// What `sizing.md` states for requests.
+const MAX_GROWTH_KILOBYTES: u64 = 250_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn costly_requests_fit_into_the_stated_memory() {
+    let site = Site::start().await;
+    site.gateway.wait_ready().await;
+    let key = site.gateway.succeed("api-key new --name test example.org").await;
+    command("prlimit", ["--data=512000000", "--pid", &site.gateway.pid().to_string()]).unwrap();
+    let initial_peak = site.gateway.peak_memory_kilobytes();
+
+    let with = |fields: String| format!(r#"{{"from": "anna@example.org", "subject": "Notice", {fields}}}"#);
+    let objects = |bytes: usize| with(format!(r#""to": [{}0]"#, r#"{"a":0},"#.repeat(bytes / 8)));
+    let long = |to: &str, field: &str, text: &str| {
+        with(format!(r#""to": {to}, "{field}": "{}\n""#, text.repeat(BYTES)))
+    };
+    let utf16 = format!("\u{feff}{}", objects(BYTES / 2)).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let header =
+        |line: &str| format!("From: anna@example.org\n{}\n\n", line.repeat(1_000_000 / line.len())).into();
+    let requests: [(&str, &str, Vec<u8>, &str); 8] = [
+        ("mails", "application/json", objects(BYTES).into(), "422"),
+        ("batches", "application/json", objects(BYTES).into(), "422"),
+        ("batches", "application/json", utf16, "422"),
+        ("mails", "application/json", long(r#""ben@example.net""#, "language", "\u{7f}").into(), "422"),
+        ("mails", "application/json", long(r#""ben@example.net""#, "text", "=").into(), "413"),
+        ("batches", "application/json", long(r#"["ben@example.net"]"#, "text", "=").into(), "413"),
+        ("mails?to=ben@example.net", "message/rfc822", header("a:\n"), "422"),
+        ("mails?to=ben@example.net", "message/rfc822", header(&format!("To: {}\n", "a,".repeat(400))), "422"),
+    ];
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (index, (path, media_type, body, status)) in requests.into_iter().enumerate() {
+        std::fs::write(&file, body).unwrap();
+        let send = async |copy| {
+            let mut curl = Command::new("curl");
+            curl.args(["-s", "-w", "%{stderr}%{http_code}", "--oauth2-bearer", key.trim()])
+                .args(["-H", &format!("Content-Type: {media_type}")])
+                .args(["-H", &format!("Idempotency-Key: {index} {copy}")])
+                .args(["--data-binary", &format!("@{}", file.path().display())])
+                .arg(format!("http://{}/v1/{path}", site.mails.ports.others[3]));
+            String::from_utf8(curl.output().await.unwrap().stderr).unwrap()
+        };
+        assert_eq!(join_all((0..4).map(send)).await, [status; 4], "request {index}");
+        let growth = site.gateway.peak_memory_kilobytes() - initial_peak;
+        println!("after request {index}, the peak has grown by {growth} kB");
+        assert!(growth < MAX_GROWTH_KILOBYTES, "request {index}");
+    }
+}
