@@ -14,16 +14,13 @@ from fairpost import AsyncClient, Client, Verdict
 
 # Defines `started`, which is set once a job runs.
 STARTED = """
-        started, wait = threading.Event(), fairpost._steps.select.poll
-        class Poll:
-            def __init__(self):
-                self.inner = wait()
-                self.register = self.inner.register
-            def poll(self, timeout):
+        started = threading.Event()
+        class Selector(fairpost._steps.selectors.DefaultSelector):
+            def select(self, timeout=None):
                 started.set()
-                return self.inner.poll(timeout)
+                return super().select(timeout)
         mail = client.inspect("sealed.eml")
-        fairpost._steps.select.poll = Poll
+        fairpost._steps.selectors.DefaultSelector = Selector
 """
 
 
@@ -35,6 +32,13 @@ def test_threads_share_a_client(anna, ben):
 
     with Client(TRUST, timeout=HANG) as client, ThreadPoolExecutor(8) as threads:
         assert list(threads.map(exchange, range(16))) == [LETTER + b"%d" % number for number in range(16)]
+
+
+def test_blocking_calls_work_without_poll(anna, mail, monkeypatch):
+    # As after eventlet's monkey_patch.
+    monkeypatch.delattr("select.poll")
+    with Client(TRUST, timeout=HANG) as client:
+        assert client.status(anna, mail) is None
 
 
 def test_watches_share_descriptors_and_cancel_separately(anna, ben, mail):

@@ -8,7 +8,7 @@ import asyncio
 import functools
 import inspect
 import itertools
-import select
+import selectors
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import closing
 from typing import Any, NoReturn, ParamSpec, TypeAlias, TypeVar, get_args
@@ -19,8 +19,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 Steps: TypeAlias = Generator[Job | Callable[[], Any], Any, T]
 
-# A signal that is delivered to another thread does not interrupt poll().
-SIGNAL_CHECK_MS = 200
+# A signal that is delivered to another thread does not interrupt select().
+SIGNAL_CHECK_SECONDS = 0.2
 
 
 def run(steps: Steps[T]) -> T:
@@ -46,12 +46,14 @@ async def _run_async(steps: Steps[T]) -> T:
 
 
 def _wait(job: Job) -> Any:
-    notifier, poll = Notifier(), select.poll()
-    poll.register(notifier, select.POLLIN)
+    notifier = Notifier()
     try:
-        job.start(notifier, 0)
-        while not poll.poll(SIGNAL_CHECK_MS):
-            pass
+        # eventlet removes select.poll, but provides this.
+        with selectors.DefaultSelector() as selector:
+            selector.register(notifier, selectors.EVENT_READ)
+            job.start(notifier, 0)
+            while not selector.select(SIGNAL_CHECK_SECONDS):
+                pass
         return job.result()
     finally:
         job.cancel()
