@@ -23,7 +23,7 @@ use crate::site::Site;
 pub(super) use harmless::Harmless;
 use relay::Relay;
 
-const RELAY_CONNECTIONS: usize = 2;
+pub(super) const RELAY_CONNECTIONS: usize = 2;
 const SLOW_MILLIS: i64 = 180_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

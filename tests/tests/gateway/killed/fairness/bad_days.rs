@@ -1,5 +1,6 @@
 //! Draws several things that befall a provider while invitations wait for its relay, and keeps a [`Record`] of them.
 
+mod batches;
 mod mailings;
 mod restores;
 mod services;
@@ -53,6 +54,9 @@ enum Action {
     FailingScanner,
     Theft,
     ClockAhead,
+    ReloadedPostfix,
+    RestartedMilter,
+    LimitedBatches,
 }
 
 const ACTIONS: &[Action] = &[
@@ -76,6 +80,9 @@ const ACTIONS: &[Action] = &[
     Action::FailingScanner,
     Action::Theft,
     Action::ClockAhead,
+    Action::ReloadedPostfix,
+    Action::RestartedMilter,
+    Action::LimitedBatches,
 ];
 /// Without a duration, the seed only orders these.
 const QUICK: &[Action] = &[
@@ -85,6 +92,9 @@ const QUICK: &[Action] = &[
     Action::LostHsm,
     Action::Mailing,
     Action::ReplaceAllKeys,
+    Action::ReloadedPostfix,
+    Action::RestartedMilter,
+    Action::LimitedBatches,
 ];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,6 +113,7 @@ async fn statements_agree_with_what_happened() {
             }
             println!("{} {action:?}", day.now());
             Box::pin(day.act(*action)).await;
+            day.expect_one_mail_for_each_recipient();
             day.try_invitations(&day.record.stopped).await;
             Box::pin(day.go_on()).await;
         }
@@ -237,6 +248,9 @@ impl Day {
             Action::LimitedCustomer => Box::pin(self.limit_customer()).await,
             Action::LimitedPeriod => Box::pin(self.limit_period()).await,
             Action::FailingScanner => Box::pin(self.fail_scanner()).await,
+            Action::ReloadedPostfix => Box::pin(self.reload_postfix()).await,
+            Action::RestartedMilter => Box::pin(self.restart_milter()).await,
+            Action::LimitedBatches => Box::pin(self.limit_batches()).await,
         }
     }
 

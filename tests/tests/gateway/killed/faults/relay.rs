@@ -34,6 +34,10 @@ pub(crate) struct State {
     pub(crate) limited: Option<&'static str>,
     /// How many mails may begin in each `PERIOD`.
     pub(crate) per_period: Option<u32>,
+    /// How often Postfix has refused a command because its milter was gone.
+    pub(crate) milter_refusals: usize,
+    /// Each open connection holds a copy of the value that this had when it was opened.
+    pub(crate) generation: Arc<()>,
     /// When the period began, and how many mails have begun in it.
     period: (Instant, u32),
     pub(super) ahead: Span,
@@ -58,6 +62,8 @@ impl Relay {
             throttled: 0,
             limited: None,
             per_period: None,
+            milter_refusals: 0,
+            generation: Arc::default(),
             period: (Instant::now(), 0),
             ahead: Span::from_seconds(0),
         }));
@@ -89,11 +95,11 @@ async fn serve(
         }
         let (mut limit, counted, state) = (limit.clone(), Arc::clone(&open), Arc::clone(&state));
         tokio::spawn(async move {
-            let _counted = counted;
+            let _generation = Arc::clone(&state.lock().unwrap().generation);
             tokio::select! {
                 biased;
                 _ = limit.wait_for(|limit| *limit == 0) => {}
-                _ = forward(client, postfix, &state) => {}
+                _ = forward(client, postfix, &state, counted) => {}
             }
         });
     }
@@ -107,7 +113,12 @@ async fn connect(postfix: SocketAddr) -> io::Result<(BufReader<TcpStream>, Strin
     Ok((postfix, greeting))
 }
 
-async fn forward(client: TcpStream, address: SocketAddr, state: &Mutex<State>) -> io::Result<()> {
+async fn forward(
+    client: TcpStream,
+    address: SocketAddr,
+    state: &Mutex<State>,
+    counted: Arc<()>,
+) -> io::Result<()> {
     client.set_nodelay(true)?;
     let (mut client, mut to) = (BufReader::new(client), String::new());
     let (mut postfix, mut reply) = connect(address).await?;
@@ -116,6 +127,12 @@ async fn forward(client: TcpStream, address: SocketAddr, state: &Mutex<State>) -
         let is_content = reply.starts_with("354");
         let request = read_until(&mut client, if is_content { b"\r\n.\r\n" } else { b"\r\n" }).await?;
         let text = String::from_utf8_lossy(&request).into_owned();
+        if text == "QUIT\r\n" {
+            let reply = ask(&mut postfix, &request).await?;
+            // The client may connect again as soon as it has the reply.
+            drop(counted);
+            return client.write_all(reply.as_bytes()).await;
+        }
         if let Some(path) = text.strip_prefix("RCPT TO:<") {
             to = path.split('>').next().unwrap().to_owned();
         }
@@ -129,6 +146,8 @@ async fn forward(client: TcpStream, address: SocketAddr, state: &Mutex<State>) -
             Some(deferral) => deferral.to_owned(),
             None => ask(&mut postfix, &request).await?,
         };
+        state.lock().unwrap().milter_refusals +=
+            usize::from(reply.starts_with("451 4.7.1 Service unavailable"));
         if is_content && reply.starts_with("250") {
             let delay = state.lock().unwrap().take(&to, &text);
             match delay {

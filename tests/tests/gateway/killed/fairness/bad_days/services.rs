@@ -1,11 +1,14 @@
-//! A relay with limits, and a malware scanner that fails.
+//! A relay with limits, a Postfix that reloads or loses its milter, and a malware scanner that fails.
+
+use std::sync::Arc;
 
 use fairpost_fixtures::clamd::{Clamd, MARKER};
+use fairpost_tests::eventually;
 use rand::Rng as _;
 use serde_json::json;
 
 use super::{CONTENT, Day, LEAVER, SENDER};
-use crate::killed::faults::curl;
+use crate::killed::faults::{RELAY_CONNECTIONS, curl};
 
 impl Day {
     pub(super) async fn limit_customer(&mut self) {
@@ -36,6 +39,31 @@ impl Day {
         }
         self.run.provider.relay.state().per_period = None;
         self.release(letters[0]).await;
+    }
+
+    /// A process that outlives the reload can block its port, so each earlier connection has to end.
+    pub(super) async fn reload_postfix(&mut self) {
+        let before = self.submit(SENDER, 3, false).await;
+        if self.run.random.gen_bool(0.5) {
+            self.release(before).await;
+        }
+        let old_connections = std::mem::take(&mut self.run.provider.relay.state().generation);
+        self.run.provider.site.mails.reload().unwrap();
+        let after = self.submit(SENDER, 3, false).await;
+        assert!(self.try_to_accept(after).await);
+        let are_closed = async || (Arc::strong_count(&old_connections) == 1).then_some(());
+        eventually("the end of the connections from before the reload", are_closed).await.unwrap();
+    }
+
+    pub(super) async fn restart_milter(&mut self) {
+        let letter = self.submit(SENDER, 3, false).await;
+        self.release(letter).await;
+        self.run.provider.site.mails.reconfigure_signer("", "").await.unwrap();
+        self.run.provider.relay.state().milter_refusals = 0;
+        assert!(self.try_to_accept(letter).await, "the recipient gets his code after the milter's restart");
+        // Each connection may have had a command in flight, and may be tried once more.
+        let refusals = self.run.provider.relay.state().milter_refusals;
+        assert!(refusals <= 2 * RELAY_CONNECTIONS, "connections without a milter were used {refusals} times");
     }
 
     /// The status of the API's answer to a mail that must not be sent.
