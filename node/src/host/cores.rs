@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
+use tracing::{info, warn};
+
 /// A core gets caches and threads of its own only if there is this much memory for it.
 const BYTES_PER_CORE: u64 = 256 << 20;
 
@@ -16,16 +18,38 @@ pub fn count() -> usize {
 /// The number of cores, from 2 to 16, by which to size caches and thread pools. It is capped by the memory limit,
 /// because a container often sees all cores of a large host, but has little of its memory.
 pub fn with_memory() -> usize {
-    cap_by_memory(count(), |path| std::fs::read_to_string(path).ok())
+    cap_by_memory(count(), usable_memory(read_file))
 }
 
-fn cap_by_memory(cores: usize, read_file: impl Fn(&Path) -> Option<String>) -> usize {
+/// Logs the cores and the memory that this process has found, and for how many cores it is sized.
+pub fn log_sizing() {
+    let (cores, sized_for_cores) = (count(), with_memory());
+    match usable_memory(read_file) {
+        Some(bytes) => info!(cores, memory_mib = bytes >> 20, sized_for_cores, "sizing caches and threads"),
+        None => warn!(
+            cores,
+            sized_for_cores,
+            "cannot read /proc/meminfo, so caches and threads get their minimum size: remove any ProcSubset=pid from \
+             the systemd unit"
+        ),
+    }
+}
+
+fn read_file(path: &Path) -> Option<String> {
+    std::fs::read_to_string(path).ok()
+}
+
+fn cap_by_memory(cores: usize, usable_bytes: Option<u64>) -> usize {
+    cores.min((usable_bytes.unwrap_or(0) / BYTES_PER_CORE) as usize).clamp(2, 16)
+}
+
+/// The machine's memory in bytes, or the lowest limit of this process's cgroups. `None` if the former is unknown.
+fn usable_memory(read_file: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let read_value = |file: &str, prefix: &str| {
         read_file(Path::new(file))?.lines().find_map(|line| Some(line.strip_prefix(prefix)?.to_owned()))
     };
-    let installed_bytes = read_value("/proc/meminfo", "MemTotal:")
-        .and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok())
-        .map_or(0, |kibibytes| kibibytes << 10);
+    let installed_bytes =
+        read_value("/proc/meminfo", "MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok()? << 10;
     let cgroup =
         Path::new("/sys/fs/cgroup").join(read_value("/proc/self/cgroup", "0::/").unwrap_or_default());
     // The last file holds a container's limit under cgroups v1.
@@ -33,8 +57,7 @@ fn cap_by_memory(cores: usize, read_file: impl Fn(&Path) -> Option<String>) -> u
     let limits = cgroup
         .ancestors()
         .flat_map(|cgroup| files.map(|file| read_file(&cgroup.join(file))?.trim().parse().ok()));
-    let usable_bytes = limits.flatten().fold(installed_bytes, u64::min);
-    cores.min((usable_bytes / BYTES_PER_CORE) as usize).clamp(2, 16)
+    Some(limits.flatten().fold(installed_bytes, u64::min))
 }
 
 /// Runs `read`, which may wait for the disk, in code that can't await. Other tasks move to another thread meanwhile.
@@ -60,8 +83,14 @@ mod tests {
                 "/sys/fs/cgroup/system.slice/memory.max" => Some(limit.into()),
                 _ => None,
             };
-            assert_eq!(cap_by_memory(cores, read), expected, "{cores} cores, {limit}");
+            assert_eq!(cap_by_memory(cores, usable_memory(read)), expected, "{cores} cores, {limit}");
         }
-        assert_eq!(cap_by_memory(64, |_| None), 2, "the memory is unknown");
+        assert_eq!(cap_by_memory(64, usable_memory(|_| None)), 2, "the memory is unknown");
+    }
+
+    #[test]
+    fn the_systemd_unit_does_not_hide_the_memory() {
+        let unit = include_str!("../../../ops/systemd/fairpostd@.service");
+        assert!(!unit.lines().any(|line| line.starts_with("ProcSubset=")));
     }
 }

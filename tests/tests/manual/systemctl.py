@@ -2,7 +2,8 @@
 """A stand-in for systemctl, which runs Fairpost's units without systemd for the manual's tests.
 
 It runs the unit's ExecStart as the unit's user and receives its sd_notify(3) messages; `start` returns at READY=1. Of the
-unit's sandboxing, only the read-only /etc and /var/lib of ProtectSystem=strict are enforced.
+unit's sandboxing, only ProcSubset, ProtectProc, and the read-only /etc and /var/lib of ProtectSystem=strict are
+enforced.
 """
 
 import os
@@ -98,9 +99,11 @@ def supervise(name, settings):
         environment["FAIRPOSTD_METRICS_LISTEN"] = f"{address}:7500"
         if "[::]:7400" in pathlib.Path(settings["AssertPathExists"]).read_text():
             environment["FAIRPOSTD_LISTEN"] = f"{address}:7400"
+    proc = f"hidepid={settings['ProtectProc']}" + (",subset=pid" if settings.get("ProcSubset") == "pid" else "")
+    sandbox = f"mount -t proc -o {proc} proc /proc; {PROTECT}"
     with open(file(name, "log"), "a", encoding="utf8") as log:
         running = subprocess.Popen(
-            ["unshare", "--mount", "sh", "-ec", PROTECT, state, "setpriv", f"--reuid={user.pw_uid}",
+            ["unshare", "--mount", "sh", "-ec", sandbox, state, "setpriv", f"--reuid={user.pw_uid}",
              f"--regid={user.pw_gid}", "--clear-groups", shutil.which(pathlib.Path(program).name), *arguments],
             cwd="/", env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
             umask=int(settings["UMask"], 8),
