@@ -97,7 +97,7 @@ tests:
       - {series: 'fairpost_signing{job="fairpost", instance="n4"}', values: '1x6 0x2 1x70'}
       - {series: 'fairpost_has_leader{job="fairpost", instance="n1"}', values: '1x6 0 1x72'}
       - {series: 'fairpost_era{job="fairpost", instance="n1"}', values: '1x6 0x73'}
-      - {series: 'fairpost_history_fewest_holders{job="fairpost", instance="n1"}', values: '4x6 1x19 4x53'}
+      - {series: 'fairpost_history_fewest_holders{job="fairpost", instance="n1"}', values: '4x6 0x19 4x53'}
       - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '12e9x8 12e9-200e6x19 12e9x51'}
       - {series: 'fairpost_disk_size_bytes{job="fairpost", instance="n1"}', values: '20e9x80'}
       - {series: 'fairpost_disk_mark_bytes{job="fairpost", instance="n1"}', values: '134e6x80'}

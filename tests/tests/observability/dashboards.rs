@@ -197,11 +197,12 @@ fn a_dead_member_shows_as_off() {
         ("consensus: Has a leader", "fairpost_has_leader"),
         ("keys: Key share usable", "fairpost_share_usable"),
     ] {
+        let [alive, dead] = ["n1", "n2"].map(|name| format!("{metric}{{job='f',instance='{name}'}}"));
         let input = [
             ("up{job='f',instance='n1'}", "1x5"),
             ("up{job='f',instance='n2'}", "1 1 0x3"),
-            (&format!("{metric}{{job='f',instance='n1'}}"), "1x5"),
-            (&format!("{metric}{{job='f',instance='n2'}}"), "1 1 stale"),
+            (alive.as_str(), "1x5"),
+            (dead.as_str(), "1 1 stale"),
         ];
         assert_panel_shows(place, &input, &[("{instance='n1'}", 1), ("{instance='n2'}", 0)]);
     }

@@ -95,6 +95,8 @@ pub fn node_problem(node: &MemberStatus) -> Option<String> {
 
 /// The alarm message if a member's disk is full, or soon will be.
 fn disk_problem(node: &MemberStatus) -> Option<String> {
+    // The forecast takes one large write for a trend, so it does not count while a third of the disk is free.
+    let is_roomy = node.disk_free_percent().is_some_and(|percent| percent >= ROOMY);
     match node.disk_full_in_seconds {
         Some(0) => {
             return Some(format!(
@@ -103,7 +105,7 @@ fn disk_problem(node: &MemberStatus) -> Option<String> {
                 node.name
             ));
         }
-        Some(seconds) if seconds < DISK_WARNING_SECONDS => {
+        Some(seconds) if seconds < DISK_WARNING_SECONDS && !is_roomy => {
             let hours = seconds.div_ceil(3600);
             return Some(format!(
                 "the disk of {} will be full within {hours} h at the current rate: it will then accept no new \

@@ -172,6 +172,19 @@ fn the_leader_of_an_old_term_is_not_the_leader() {
 }
 
 #[test]
+fn a_forecast_counts_only_below_a_third_free() {
+    let report = once(|nodes| {
+        for (index, free_gib) in [(0, 98), (1, 33), (2, 32)] {
+            let status = status(nodes, index);
+            (status.disk_free_bytes, status.disk_bytes) = (Some(free_gib << 30), Some(100 << 30));
+            status.disk_full_in_seconds = Some(8 * 3600);
+        }
+    });
+    let is_only_n3 = matches!(&report.alarms[..], [alarm] if alarm.contains("n3 will be full within 8 h"));
+    assert!(is_only_n3, "{:?}", report.alarms);
+}
+
+#[test]
 fn unusable_shares_reduce_the_margin() {
     let report = once(|nodes| {
         status(nodes, 0).set_share(ShareState::Bad);
