@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use fairpost_api::v1::{Drained, SetDrainedRequest, StepDownRequest, TransferLeadRequest};
+use fairpost_api::v1::{
+    Drained, GetNodeStatusRequest, SetDrainedRequest, StepDownRequest, TransferLeadRequest,
+};
 use fairpost_proto::cluster_config::{Member, View};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -229,15 +231,41 @@ fn reported_leader(report: &Report) -> Option<(String, bool, u64)> {
 /// Makes a member reject new client requests and give up leadership, and waits up to `wait` for it to finish. Refuses
 /// if the cluster would lose quorum, unless `force` is set.
 ///
+/// The quorum is checked again after draining. Of two simultaneous drains, at least one then sees the other, and undoes
+/// itself (e2e test `simultaneous_drains_leave_a_quorum`).
+///
 /// # Errors
 ///
 /// If the member is needed for the quorum, does not answer, or has not finished in time.
 pub async fn drain(cluster: &Cluster, name: &str, force: bool, wait: Duration) -> Result<DrainResult, Error> {
     let member = find(cluster.view(), name)?;
-    if !force {
-        check_quorum_without(cluster, name).await?;
+    if force {
+        return drain_and_wait(cluster, member, wait).await;
     }
-    let started_at = Instant::now();
+    check_quorum_without(cluster, name).await?;
+    let was_drained = is_drained(cluster, member).await?;
+    let result = drain_and_wait(cluster, member, wait).await;
+    if matches!(result, Ok(_) | Err(Error::UnderWay { .. }))
+        && let Err(refusal) = check_quorum_without(cluster, name).await
+    {
+        // An earlier drain stays, because its member may be stopped at any time.
+        if !was_drained {
+            set_drained(cluster, member, false).await?;
+        }
+        return Err(refusal);
+    }
+    result
+}
+
+async fn is_drained(cluster: &Cluster, member: &Member) -> Result<bool, Error> {
+    let call_error = |problem: String| Error::Call { name: member.name.clone(), problem };
+    let mut admin = cluster.admin_client(member).map_err(call_error)?;
+    let response = admin.get_node_status(GetNodeStatusRequest {}).await;
+    Ok(response.map_err(|status| call_error(explain(&status)))?.into_inner().drained)
+}
+
+async fn drain_and_wait(cluster: &Cluster, member: &Member, wait: Duration) -> Result<DrainResult, Error> {
+    let (name, started_at) = (member.name.as_str(), Instant::now());
     loop {
         let Drained { under_way: in_flight, leads: is_leader } = set_drained(cluster, member, true).await?;
         if in_flight == 0 && !is_leader {

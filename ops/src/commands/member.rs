@@ -47,7 +47,8 @@ pub(crate) enum Member {
     /// Make a member reject new requests and give up leadership, so that it can be stopped without affecting clients.
     #[command(after_help = "Examples:\n  fairpostctl member drain --dir demo n2\n  \
             fairpostctl member drain --dir demo n2 --undo\n\n\
-            A drained member still votes and signs, and accepts requests again after a restart.\n\n\
+            A drained member still votes and signs, and accepts requests again after a restart. If simultaneous \
+            drains would cost the quorum, one or all of them are refused.\n\n\
             Exit codes: 0 done, 1 error, 2 the cluster would lose quorum, 64 wrong usage, 75 requests are still in \
             flight.")]
     Drain {

@@ -17,6 +17,7 @@ use fairpost_api::v1::{
     StepDownRequest,
 };
 use fairpost_node::config::Config;
+use fairpost_ops::member;
 use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::Method;
@@ -111,6 +112,20 @@ fn passphrase(cluster: &Cluster, name: &str, text: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_steps_down_and_a_node_is_drained_without_a_client_noticing() {
     tokio::time::timeout(Duration::from_secs(900), Box::pin(leaving())).await.expect("told in time");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn simultaneous_drains_leave_a_quorum() {
+    let cluster = Cluster::start(Settings::default()).await.unwrap();
+    cluster.wait_healthy().await.unwrap();
+    let (trust, key) = (cluster.path().join("cluster.trust"), cluster.path().join("operator/operator.key"));
+    let access = fairpost_ops::cluster::Cluster::open(&trust, &key, Duration::from_secs(3)).unwrap();
+    let drain = |name| Box::pin(member::drain(&access, name, false, Duration::from_secs(60)));
+    let results = <[_; 2]>::from(tokio::join!(drain("n1"), drain("n2")));
+    assert!(results.iter().any(|result| matches!(result, Err(member::Error::Needed { .. }))), "{results:?}");
+    for (node, result) in results.iter().enumerate() {
+        assert_eq!(cluster.status(node).await.unwrap().drained, result.is_ok(), "{result:?}");
+    }
 }
 
 async fn leaving() {
