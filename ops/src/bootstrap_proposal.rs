@@ -9,13 +9,13 @@ use ed25519_dalek::{SigningKey, VerifyingKey};
 use fairpost::certificates::CertificateBundle;
 use fairpost::file_import;
 use fairpost::identification::TrustedCa;
-use fairpost_node::config::parse_key_id;
+use fairpost_node::config::{Raft, parse_key_id};
 use fairpost_node::keys::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
 use fairpost_proto::cert_chain::{Anchor, key_id};
 use fairpost_proto::cluster_config::Parameters;
-use fairpost_proto::ids::{Digest, KeyId};
+use fairpost_proto::ids::{Digest, KeyId, Span};
 use fairpost_proto::proposal_approval::{self, ApprovedProposal};
 
 use crate::init;
@@ -200,7 +200,7 @@ pub fn describe(approved: &ApprovedProposal) -> String {
              retention {retention}, feature level {feature_level}"
         ),
     );
-    if let Some(warning) = lost_key_warning(draft) {
+    for warning in lost_key_warning(draft).into_iter().chain(short_skew_warning(skew)) {
         line("warning", warning);
     }
     text
@@ -217,6 +217,18 @@ pub fn lost_key_warning(draft: &ProposedClusterConfig) -> Option<String> {
         format!(
             "{operators} of {operators} operators must approve: if one operator key is lost, the cluster can never \
              be reconfigured or recovered. Have more operators than --agreeing, such as 2 of 3"
+        )
+    })
+}
+
+/// A warning if the allowed clock skew leaves no time for an election that has to be repeated once.
+pub fn short_skew_warning(skew: Span) -> Option<String> {
+    let election_millis = 2 * Raft::default().election_max_millis;
+    (skew.millis() < election_millis).then(|| {
+        format!(
+            "the allowed clock skew of {} ms can never be changed, and an election can take {election_millis} ms: \
+             servers do not vote on a log entry that is delayed by more than the skew. Raise --skew-ms, or omit it",
+            skew.millis()
         )
     })
 }

@@ -118,6 +118,7 @@ impl RunCommand for ClusterProposalCommand {
                     other => anyhow::Error::from(other),
                 })?;
                 bootstrap_proposal::lost_key_warning(proposal.proposal().draft()).into_iter().for_each(warn);
+                bootstrap_proposal::short_skew_warning(parameters.skew).into_iter().for_each(warn);
                 bootstrap_proposal::text(&proposal)
             }
             Self::Show { file } => bootstrap_proposal::describe(&bootstrap_proposal::read(&file)?),

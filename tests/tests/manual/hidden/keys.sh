@@ -9,6 +9,8 @@ create_successors() {
 operators_are_warned() {
     local two=(--name post --card n1.card --operator ada.pub --operator ben.pub --anchor ca/ca.crt)
     expect 0 'warning: 2 of 2 operators' fairpostctl proposal new "${two[@]}"
+    test -z "$(grep 'warning.*skew' said)"
+    expect 0 'warning: the allowed clock skew of 10 ms' fairpostctl proposal new "${two[@]}" --skew-ms 10
     expect 0 '^warning +2 of 2 operators' fairpostctl operator remove cleo.pub
     expect 0 'has not approved' fairpostctl key refresh
     test -z "$(grep -E 'warning|approves|has approved' said)"
