@@ -8,7 +8,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use fairpost_api::help_examples;
 use fairpost_node::config::{Config, Telemetry};
 use fairpost_node::consensus;
 use fairpost_node::host::log_output::{self, LogLayer};
@@ -41,7 +42,8 @@ enum Command {
         /// The configuration file; its relative paths are resolved against its directory.
         #[arg(long, env = "FAIRPOSTD_CONFIG", value_name = "FILE")]
         config: PathBuf,
-        /// Log filter: a level such as `debug`, or comma-separated `MODULE=LEVEL` directives.
+        /// Log filter: a level such as `debug`, or comma-separated `MODULE=LEVEL` directives. Without a level,
+        /// the other modules log their errors.
         #[arg(long, env = "FAIRPOSTD_LOG", default_value = consensus::LOG, value_name = "FILTER")]
         log: String,
         /// Format of the log on standard error.
@@ -65,7 +67,8 @@ enum LogFormat {
 const TASKS_PER_IO_POLL: u32 = 7;
 
 fn main() -> ExitCode {
-    let arguments = match Arguments::try_parse() {
+    let parsed = help_examples::unwrapped(Arguments::command()).try_get_matches();
+    let arguments = match parsed.and_then(|parsed| Arguments::from_arg_matches(&parsed)) {
         Ok(arguments) => arguments,
         Err(error) => {
             let is_usage_error = error.use_stderr();
@@ -159,7 +162,9 @@ fn run_server(
         let trace_layer = exporter.as_ref().map(|exporter| exporter.layer().boxed());
         let layers: Vec<_> = [log_layer].into_iter().chain(trace_layer).collect();
         tracing_subscriber::registry().with(layers).init();
+        log_output::report_unknown_level();
         fairpost_node::config::warn_of_ignored_variables();
+        fairpost_node::host::cores::log_sizing();
         let (mut terminate, mut interrupt) =
             (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
         // Handle SIGHUP from now on, or it would kill the process during the key ceremony, before the TLS reload

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use clap::{ArgMatches, Command, Parser};
 use cli::{ERROR, ExitError, USAGE, print_stderr};
 use fairpost::path_args::refuse_dash;
+use fairpost_api::help_examples;
 
 const SUBCOMMANDS: &[SubcommandEntry] = &[
     subcommand::<commands::init::Init>("init"),
@@ -74,7 +75,7 @@ const fn subcommand<V: RunCommand>(name: &'static str) -> SubcommandEntry {
 }
 
 fn main() -> ExitCode {
-    let arguments = match refuse_dash(command()).try_get_matches() {
+    let arguments = match help_examples::unwrapped(refuse_dash(command())).try_get_matches() {
         Ok(arguments) => arguments,
         Err(error) => {
             let code = if error.use_stderr() { USAGE } else { 0 };

@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use std::{fmt, io};
 
+use fairpost_api::log_filter;
 use fairpost_api::v1::LogFilter;
 use parking_lot::Mutex;
 use tracing::callsite::Identifier;
@@ -109,7 +110,8 @@ fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
         });
         renamed.unwrap_or_else(|| directive.to_owned())
     };
-    let mut env_filter = EnvFilter::try_new(filter.split(',').map(translate).collect::<Vec<_>>().join(","))?;
+    let directives: Vec<_> = log_filter::normalize(filter).split(',').map(translate).collect();
+    let mut env_filter = EnvFilter::try_new(directives.join(","))?;
     if !filter.contains("openraft") {
         for directive in OPENRAFT_DIRECTIVES {
             env_filter = env_filter.add_directive(directive.parse()?);
@@ -142,6 +144,13 @@ impl LogLevelFilter {
 /// The filter of this process's log; `None` if the program that embeds the node has set up its own logging.
 pub(crate) fn filter() -> Option<&'static LogLevelFilter> {
     FILTER.get()
+}
+
+/// Logs an error if the configured filter seems to misspell its level. That filter would hide a warning.
+pub fn report_unknown_level() {
+    if let Some(problem) = filter().and_then(|filter| log_filter::unknown_level(&filter.configured)) {
+        tracing::error!("{problem}");
+    }
 }
 
 /// Wraps a formatter, and limits the lines per minute of each call site.
@@ -204,7 +213,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use tracing::{debug, subscriber, warn};
+    use tracing::{debug, error, subscriber, warn};
     use tracing_subscriber::layer::SubscriberExt as _;
 
     use super::*;
@@ -256,6 +265,32 @@ mod tests {
             assert!(matches!(&lines()[..], [line] if line.ends_with("voted")));
             filter.set("off,fairpost_node::contact").unwrap();
             assert!(matches!(&lines()[..], [line] if line.ends_with("forwarded")));
+        });
+    }
+
+    #[test]
+    fn only_off_hides_errors() {
+        let written = Written::default();
+        let writer = written.clone();
+        let (logs, filter) = build_layer("info", OutputFormat::Text, move || writer.clone()).unwrap();
+        subscriber::with_default(tracing_subscriber::registry().with(logs), || {
+            for (text, expected_lines) in [
+                ("warning", 2),
+                ("info ", 2),
+                ("verbose", 1),
+                ("", 1),
+                ("fairpost_node::consensus=debug", 1),
+                ("openraft=off", 1),
+                ("[request]=debug", 1),
+                ("off", 0),
+                ("fairpost_node::consensus=debug,OFF", 0),
+                ("fairpost_node::keys=off", 0),
+            ] {
+                filter.set(text).unwrap();
+                error!(target: "fairpost_node::keys", "the TLS key is damaged");
+                warn!(target: "fairpost_node::keys", "the certificate expires");
+                assert_eq!(written.lines().len(), expected_lines, "{text:?}");
+            }
         });
     }
 

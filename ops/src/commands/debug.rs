@@ -5,13 +5,14 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use fairpost::interrupt;
+use fairpost_api::log_filter;
 use fairpost_api::v1::LogFilter;
 use fairpost_ops::support_bundle::{Error, Options, make};
 use fairpost_ops::{doctor, operator};
 
 use super::doctor::CheckTargetArgs;
 use crate::RunCommand;
-use crate::cli::{ExitError, INTERRUPTED, ServerArgs, block_on, print};
+use crate::cli::{ExitError, INTERRUPTED, ServerArgs, block_on, print, warn};
 
 /// Collect a support bundle, or change a server's log level.
 #[derive(Debug, Parser)]
@@ -58,6 +59,7 @@ impl RunCommand for Debug {
                 let logging =
                     block_on(node.admin_access()?.set_log_filter(filter))?.map_err(ExitError::from)?;
                 let LogFilter { filter, configured } = logging;
+                log_filter::unknown_level(&filter).into_iter().for_each(warn);
                 let restart_note = if filter == configured {
                     String::new()
                 } else {

@@ -10,7 +10,13 @@
 #[doc(hidden)]
 pub mod completions_and_man;
 pub mod container_environment;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod help_examples;
 pub mod limits;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod log_filter;
 pub mod secret_files;
 pub mod tls;
 

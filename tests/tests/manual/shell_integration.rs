@@ -1,4 +1,4 @@
-//! Tests the completions and man pages that the programs generate, by using them in bash and man.
+//! Tests the help, completions and man pages that the programs generate, by using them in bash and man.
 
 use std::fs;
 use std::path::Path;
@@ -30,6 +30,34 @@ fn bash_completes_each_programs_options() {
         let program = binary(words.first().unwrap());
         let output = Command::new("bash").args(["-c", PRESS_TAB]).arg(program).args(&words).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout).trim(), expected, "{line}: {output:?}");
+    }
+}
+
+/// The help of this command and of all below it, in a terminal of this width.
+fn help_pages(words: &[&str], columns: &str) -> Vec<String> {
+    let mut command = Command::new(binary(words[0]));
+    let output = command.args(&words[1..]).arg("--help").env("COLUMNS", columns).output().unwrap();
+    let help = String::from_utf8(output.stdout).unwrap();
+    let (_, list) = help.split_once("\nCommands:\n").unwrap_or_default();
+    let list = list.split("\nOptions:").next().unwrap();
+    let names = list.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let names = names.filter(|name| !["", "help"].contains(name));
+    let mut pages: Vec<_> = names.flat_map(|name| help_pages(&[words, &[name]].concat(), columns)).collect();
+    pages.push(help);
+    pages
+}
+
+#[test]
+fn examples_can_be_pasted_from_a_narrow_terminal() {
+    for program in ["fairpost", "fairpostd", "fairpostctl", "fairpost-gateway"] {
+        let examples = |columns| -> Vec<String> {
+            let pages = help_pages(&[program], columns);
+            let paragraphs = pages.iter().flat_map(|page| page.split("\n\n"));
+            paragraphs.filter(|paragraph| paragraph.starts_with("Example")).map(str::to_owned).collect()
+        };
+        let narrow = examples("60");
+        assert!(narrow.len() > 3, "{program}: {narrow:?}");
+        assert_eq!(narrow, examples("10000"));
     }
 }
 

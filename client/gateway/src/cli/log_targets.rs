@@ -2,16 +2,18 @@
 
 use std::io::{self, Write};
 
+use fairpost_api::log_filter;
+
 const CRATE_PREFIX: &str = "fairpost_gateway::";
 const SOURCE_DIRECTORIES: [&str; 6] =
     ["admin::", "common::", "delivery::", "frontends::", "services::", "storage::"];
 
-/// Adds the real paths of the modules that a filter names.
+/// Normalizes a filter, and adds the real paths of the modules that it names.
 pub(super) fn filter_with_full_module_paths(filter: &str) -> String {
     let modules = filter.split(',').filter_map(|directive| directive.trim().strip_prefix(CRATE_PREFIX));
     let extra_directives = modules
         .flat_map(|module| SOURCE_DIRECTORIES.map(|directory| format!(",{CRATE_PREFIX}{directory}{module}")));
-    std::iter::once(filter.to_owned()).chain(extra_directives).collect()
+    std::iter::once(log_filter::normalize(filter)).chain(extra_directives).collect()
 }
 
 /// Takes the directory out of a log line's target. Each write is a whole line.
@@ -66,6 +68,27 @@ mod tests {
         let json: serde_json::Value = serde_json::from_str(json).unwrap();
         assert_eq!(json["target"], "fairpost_gateway::store");
         assert_eq!(json["fields"]["message"], STORE);
+    }
+
+    #[test]
+    fn only_off_hides_errors() {
+        for (filter, expected_lines) in
+            [("warning", 2), ("verbose", 1), ("fairpost_gateway::store=debug", 1), ("off", 0)]
+        {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let log = tracing_subscriber::fmt()
+                .with_env_filter(filter_with_full_module_paths(filter))
+                .with_writer(Mutex::new(file.as_file().try_clone().unwrap()));
+            tracing::subscriber::with_default(log.finish(), || {
+                tracing::error!("the database is unreachable");
+                tracing::warn!("the relay is slow");
+            });
+            assert_eq!(
+                std::fs::read_to_string(file.path()).unwrap().lines().count(),
+                expected_lines,
+                "{filter}"
+            );
+        }
     }
 
     #[test]

@@ -34,6 +34,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use fairpost::path_args::refuse_dash;
+use fairpost_api::help_examples;
 use fairpost_gateway::store::closed_accounts::Tenure;
 use fairpost_gateway::{Config, Gateway, config};
 
@@ -143,7 +144,7 @@ impl OwnerArgs {
 
 pub(crate) fn main() -> ExitCode {
     // `refuse_dash` rejects `-` for paths that can't be standard input or output.
-    let parsed = refuse_dash(Arguments::command()).try_get_matches();
+    let parsed = help_examples::unwrapped(refuse_dash(Arguments::command())).try_get_matches();
     let arguments = match parsed.and_then(|parsed| Arguments::from_arg_matches(&parsed)) {
         Ok(arguments) => arguments,
         Err(error) => {

@@ -3,10 +3,11 @@
 use std::io;
 
 use clap::{Args, ValueEnum};
+use fairpost_api::log_filter;
 use fairpost_gateway::run;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing::warn;
+use tracing::{error, warn};
 use tracing_subscriber::EnvFilter;
 
 use super::log_targets::{ShortTargetWriter, filter_with_full_module_paths};
@@ -25,7 +26,7 @@ pub(super) struct Run {
 /// What is logged on standard error.
 #[derive(Debug, Args)]
 struct Log {
-    /// What to log: a level, or levels by module.
+    /// What to log: a level, or levels by module. Without a level, the other modules log their errors.
     #[arg(long, env = "FAIRPOST_GATEWAY_LOG", default_value = "info", value_name = "FILTER")]
     log: String,
     /// The log format.
@@ -75,6 +76,10 @@ impl Log {
         match self.log_format {
             Format::Text => log.init(),
             Format::Json => log.json().init(),
+        }
+        if let Some(problem) = log_filter::unknown_level(&self.log) {
+            // That filter would hide a warning.
+            error!("{problem}");
         }
         Ok(())
     }
