@@ -11,7 +11,7 @@ use ed25519_dalek::pkcs8::{self, DecodePrivateKey as _, EncodePrivateKey as _, K
 use fairpost_api::tls::{
     self, ChannelOptions, Credentials, CredentialsError, ExpectedPeer, Target, TargetError,
 };
-use fairpost_node::keys::{self, read_private, write_private};
+use fairpost_node::keys::{self, read_private_pem, write_private};
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::ids::Timestamp;
 use tonic::transport::Channel;
@@ -67,7 +67,7 @@ impl OperatorCredentials {
 
 /// Reads an identity key from a file. Fails if anybody but the owner may read the file.
 pub fn read_key(path: &Path) -> Result<SigningKey, Error> {
-    let text = read_private(path)?;
+    let text = read_private_pem(path)?;
     SigningKey::from_pkcs8_pem(&text).map_err(|source| Error::Key { path: path.to_owned(), source })
 }
 
@@ -106,6 +106,21 @@ mod tests {
         assert_eq!(read_key(&path).unwrap().to_bytes(), key.to_bytes());
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o640)).unwrap();
         assert!(matches!(read_key(&path), Err(Error::File(keys::Error::Mode { mode: 0o640, .. }))));
+    }
+
+    #[test]
+    fn a_key_is_read_however_it_was_saved() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, key) = (folder.path().join("operator.key"), SigningKey::from_bytes(&[7; 32]));
+        write_key(&path, &key).unwrap();
+        let pem = std::fs::read_to_string(&path).unwrap();
+        for (before, after) in [("    ", "\n"), ("\t", "\r\n"), ("", "  \n"), ("> ", "\u{A0}\n\n")] {
+            let lines: Vec<_> = pem.lines().map(|line| [before, line, after].concat()).collect();
+            for text in [lines.concat(), format!("Ada's key:\n{}\nKeep it safe.", lines.concat())] {
+                write_private(&path, &text).unwrap();
+                assert_eq!(read_key(&path).unwrap().to_bytes(), key.to_bytes(), "{text}");
+            }
+        }
     }
 
     #[test]

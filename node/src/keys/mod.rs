@@ -23,7 +23,7 @@ pub use key_share_file::{Error, KeyShareFile};
 pub use missing_database_check::expect_data;
 pub(crate) use passphrase::Error as PassphraseError;
 pub use passphrase::Passphrase;
-pub use secret_file::{read_passphrase, read_private, write_private};
+pub use secret_file::{read_passphrase, read_private, read_private_pem, write_private};
 pub(crate) use tls_file::load_credentials;
 pub use tls_file::{TlsError, TlsFile};
 

@@ -34,6 +34,24 @@ pub fn read_private(path: &Path) -> Result<Zeroizing<String>, Error> {
     Ok(armor::secret_text(&read_secret(path, MAX_SECRET_BYTES)?))
 }
 
+/// Like `read_private`, but returns only the file's PEM blocks, without the indentation, quoting marks and spaces that
+/// editors and mail programs add, and that strict parsers refuse. Text without a block is returned as it is.
+pub fn read_private_pem(path: &Path) -> Result<Zeroizing<String>, Error> {
+    let text = armor::with_plain_markers(&read_private(path)?);
+    // Allocate once, because growing would leave copies of the secret.
+    let mut pem = Zeroizing::new(String::with_capacity(text.len() + 1));
+    let mut is_in_block = false;
+    for line in text.lines().map(|line| armor::unquoted(line).trim_end()).filter(|line| !line.is_empty()) {
+        is_in_block |= line.starts_with("-----BEGIN ");
+        if is_in_block {
+            pem.push_str(line);
+            pem.push('\n');
+        }
+        is_in_block &= !line.starts_with("-----END ");
+    }
+    Ok(if pem.is_empty() { text } else { pem })
+}
+
 /// Reads a passphrase file. Fails unless it is private to its owner.
 pub fn read_passphrase(path: &Path) -> Result<Passphrase, Error> {
     let bytes = read_secret(path, MAX_SECRET_BYTES)?;

@@ -81,7 +81,7 @@ pub(crate) fn load_credentials(
     name: &str,
     identity: &VerifyingKey,
 ) -> Result<Credentials, TlsError> {
-    let pem = keys::read_private(path)?;
+    let pem = keys::read_private_pem(path)?;
     let credentials = Credentials::from_pem(&pem)
         .map_err(|error| TlsError::Key { path: path.to_owned(), problem: error.to_string() })?;
     let binding_check = credentials.certificate().speaks_for(identity);

@@ -31,7 +31,7 @@ pub(super) fn load_trust(config: &Config, known_trust: Option<&Trust>) -> Result
 }
 
 pub(super) fn read_identity(path: &Path) -> Result<IdentityKey, Error> {
-    SigningKey::from_pkcs8_pem(&keys::read_private(path)?).map(IdentityKey::from).map_err(|error| {
+    SigningKey::from_pkcs8_pem(&keys::read_private_pem(path)?).map(IdentityKey::from).map_err(|error| {
         Error::File { what: "the identity key", path: path.to_owned(), problem: error.to_string() }
     })
 }
