@@ -6,6 +6,7 @@
 //! override the file.
 
 pub mod credential;
+mod epoch;
 
 use std::io;
 use std::net::SocketAddr;

@@ -168,13 +168,12 @@ pub struct RenewedCertificate {
 ///
 /// If the node's files are inconsistent or cannot be written.
 pub async fn renew(config: &Path, now: Timestamp, timeout: Duration) -> Result<RenewedCertificate, Error> {
-    let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
     // All of the server's epochs present the certificate in the same file.
     let servers = crate::local_servers::serving(config)?
         .iter()
-        .map(|path| load(path))
+        .map(|server| crate::local_servers::load(config, server))
         .collect::<Result<Vec<_>, _>>()?;
-    let config = load(config)?;
+    let config = Config::load_from_outside(config).map_err(settings::Error::from)?;
     let trust = settings::own_trust(&config)?;
     let (member, identity) = settings::find_member_and_key(&config, trust.view().members(), &config.trust)?;
     let target: Target =

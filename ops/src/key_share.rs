@@ -31,8 +31,8 @@ use zeroize::Zeroizing;
 
 use crate::cluster::{admin_client, request_for_epoch};
 use crate::operator::{self, OperatorCredentials};
-use crate::settings;
 use crate::status::explain;
+use crate::{local_servers, settings};
 
 /// Why an operation on a key share failed.
 #[derive(Debug, thiserror::Error)]
@@ -153,7 +153,25 @@ impl LocalServerKeyShare {
     ///
     /// If the node's files are inconsistent.
     pub fn open(config: &Path, timeout: Duration) -> Result<Self, Error> {
-        let config = settings::validate(config)?;
+        Self::with_settings(Config::load_from_outside(config).map_err(settings::Error::from)?, timeout)
+    }
+
+    /// Like [`Self::open`], for the member's newest epoch.
+    ///
+    /// # Errors
+    ///
+    /// If the node's files are inconsistent.
+    pub fn open_newest(config: &Path, timeout: Duration) -> Result<Self, Error> {
+        Self::with_settings(local_servers::load_newest(config)?, timeout)
+    }
+
+    /// Like [`Self::open`], for the settings of one epoch.
+    ///
+    /// # Errors
+    ///
+    /// If the node's files are inconsistent.
+    pub fn with_settings(config: Config, timeout: Duration) -> Result<Self, Error> {
+        let config = settings::check(config)?;
         // A server that waits for its first epoch to begin is listed only in the change.
         let (trust, members, is_joining) = match joining::due(&config).map_err(settings::Error::from)? {
             JoinStage::Epoch(trust, change) => (trust, change.change().next().members().to_vec(), true),

@@ -200,11 +200,9 @@ impl FilesForJoiningCluster {
                 Ok(Self { trust: fairpost::trust::load(trust)?, identity_and_old_share: None })
             }
             JoinMode::Stays(config) => {
-                let newest = crate::local_servers::newest(config).unwrap_or_else(|_| config.clone());
-                // Take the key's path from the given configuration: the newest epoch's is wrong if the directory was
-                // moved.
-                let identity = operator::read_key(&Config::load_from_outside(config)?.identity)?;
-                let config = Config::load_from_outside(&newest)?;
+                let first_config = Config::load_from_outside(config)?;
+                let config = crate::local_servers::newest_paths(config).unwrap_or(first_config);
+                let identity = operator::read_key(&config.identity)?;
                 let share = std::path::absolute(&config.share)
                     .map_err(|source| Error::Io { path: config.share.clone(), source })?;
                 let member = Some((identity, OldShareSource::File(share)));

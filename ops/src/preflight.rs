@@ -7,7 +7,7 @@ use fairpost_node::key_ceremony::CeremonyFilePaths;
 use fairpost_node::keys::{self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, read_passphrase};
 use fairpost_node::reconfiguration::joining;
 
-use crate::settings;
+use crate::{local_servers, settings};
 
 /// Why the server would not start or sign.
 #[derive(Debug, thiserror::Error)]
@@ -31,6 +31,16 @@ pub enum Error {
     },
 }
 
+impl Error {
+    /// The message, with the path of the configuration that the owner edits.
+    pub fn with_path(&self, path: &Path) -> String {
+        match self {
+            Self::Settings(settings::Error::Config(_) | settings::Error::Retired { .. }) => self.to_string(),
+            _ => format!("{}: {self}", path.display()),
+        }
+    }
+}
+
 /// Reads the configuration at `path` and every file that it names, and checks that a node would start and sign with
 /// them.
 ///
@@ -38,7 +48,21 @@ pub enum Error {
 ///
 /// If it would not.
 pub fn validate(path: &Path) -> Result<Config, Error> {
-    let config = settings::validate(path)?;
+    check(Config::load_from_outside(path).map_err(settings::Error::from)?)
+}
+
+/// Like [`validate`], for each epoch that the next start would run, oldest first.
+///
+/// # Errors
+///
+/// If one would not start or sign.
+pub fn validate_all(path: &Path) -> Result<Vec<Config>, Error> {
+    local_servers::running(path)?.iter().map(|server| check(local_servers::load(path, server)?)).collect()
+}
+
+/// Like [`validate`], for settings that are already loaded.
+pub(crate) fn check(config: Config) -> Result<Config, Error> {
+    let config = settings::check(config)?;
     let ceremony = CeremonyFilePaths::new(&config);
     // There is no share to check if the server still waits to join or for its key ceremony, or was left without one.
     if !joining::due(&config).map_err(settings::Error::from)?.is_nothing()

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-use fairpost_node::config::Config;
 use fairpost_node::reconfiguration::epoch_files::{self, EpochFilePaths};
 use fairpost_proto::ids::Timestamp;
 
@@ -75,7 +74,7 @@ pub fn retire(
         .into_iter()
         .filter(|server| server.stage != LifecycleStage::Joining)
     {
-        let config = Config::load_from_outside(&server.path).map_err(settings::Error::from)?;
+        let config = local_servers::load(options.config, &server.path)?;
         let trust = settings::own_trust(&config)?;
         let files = EpochFilePaths::new(&config.data);
         let epoch = trust.view().epoch();

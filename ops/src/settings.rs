@@ -9,7 +9,7 @@ use fairpost::trust::{self, Trust};
 use fairpost_api::tls::{Credentials, CredentialsError};
 use fairpost_node::config::{self, Config};
 use fairpost_node::key_ceremony::CeremonyFilePaths;
-use fairpost_node::keys::{self, KeyShareFile, read_private};
+use fairpost_node::keys::{self, KeyShareFile, read_private_pem};
 use fairpost_node::reconfiguration::epoch_files;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_proto::cluster_config::Member;
@@ -65,6 +65,9 @@ pub enum Error {
     /// The server can't join a cluster.
     #[error(transparent)]
     Joining(#[from] joining::Error),
+    /// A later epoch's card can't be read.
+    #[error(transparent)]
+    Card(Box<crate::init::Error>),
     /// The proposal is invalid or not approved.
     #[error(transparent)]
     Proposal(#[from] bootstrap_proposal::Error),
@@ -244,7 +247,11 @@ fn value_source(key: &[String], file: &Table, variables: &[String]) -> ValueSour
 
 /// Reads the configuration at `path` and every file that it names, and checks that they all belong to the same node.
 pub fn validate(path: &Path) -> Result<Config, Error> {
-    let config = Config::load_from_outside(path)?;
+    check(Config::load_from_outside(path)?)
+}
+
+/// Like [`validate`], for settings that are already loaded.
+pub(crate) fn check(config: Config) -> Result<Config, Error> {
     // Before the key ceremony, the proposal says who the members are.
     let ceremony = CeremonyFilePaths::new(&config);
     let join_stage = joining::due(&config)?;
@@ -274,7 +281,7 @@ pub fn validate(path: &Path) -> Result<Config, Error> {
 
 /// Reads a node's TLS key and certificate.
 pub(crate) fn read_credentials(tls: &Path) -> Result<Credentials, Error> {
-    let pem = read_private(tls)?;
+    let pem = read_private_pem(tls)?;
     Credentials::from_pem(&pem).map_err(|source| Error::Credentials { path: tls.to_owned(), source })
 }
 

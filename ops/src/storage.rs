@@ -216,7 +216,7 @@ pub async fn scrub_local(config: &Path, timeout: Duration) -> Vec<MemberStorage>
 /// If the configuration can't be read.
 pub fn paths(config: &Path) -> Result<[(&'static str, PathBuf); 4], settings::Error> {
     let first_config = Config::load_from_outside(config)?;
-    let Config { share, trust, data, .. } = Config::load_from_outside(&local_servers::newest(config)?)?;
+    let Config { share, trust, data, .. } = local_servers::newest_paths(config)?;
     Ok([
         ("share", share),
         ("trust", trust),

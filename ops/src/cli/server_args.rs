@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use fairpost_ops::cluster::Cluster;
 use fairpost_ops::key_share::{Error, LocalServerKeyShare, ServerAdminAccess};
-use fairpost_ops::{local_servers, member};
+use fairpost_ops::member;
 
 use super::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE};
 
@@ -34,9 +34,7 @@ impl ServerArgs {
     /// Admin access to the selected server. On its own machine, that access (`door`) uses the server's identity key.
     pub(crate) fn admin_access(&self) -> anyhow::Result<ServerAdminAccess> {
         match &self.config {
-            Some(config) => {
-                Ok(LocalServerKeyShare::open(&local_servers::newest(config)?, self.timeout())?.door)
-            }
+            Some(config) => Ok(LocalServerKeyShare::open_newest(config, self.timeout())?.door),
             None => self.remote_access(),
         }
     }

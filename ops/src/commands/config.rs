@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use clap::Parser;
 use fairpost_node::key_ceremony::CeremonyFilePaths;
+use fairpost_ops::preflight;
 use fairpost_ops::settings::{Settings, exported};
-use fairpost_ops::{local_servers, preflight};
 
 use crate::RunCommand;
 use crate::cli::{OutputArgs, print};
@@ -26,7 +27,7 @@ pub(crate) enum Config {
         #[command(flatten)]
         output: OutputArgs,
     },
-    /// Validate a server's configuration, and check that the files it refers to are consistent.
+    /// Validate a server's configuration as its next start would use it, with the files that it refers to.
     #[command(after_help = "Example:\n  fairpostctl config validate --config demo/n1/fairpostd.toml")]
     Validate {
         /// The configuration file.
@@ -42,23 +43,20 @@ impl RunCommand for Config {
                 output.show(&Settings::read(&config, &exported())?, |settings| settings.table(effective))?;
             }
             Self::Validate { config } => {
-                for config in local_servers::running(&config)? {
-                    let validated = preflight::validate(&config)?;
-                    let lacks_share = CeremonyFilePaths::new(&validated).is_without_share(&validated);
-                    let is_joining = validated.joins.is_some() && !validated.trust.exists();
-                    let share_note = if is_joining {
-                        "; it gets its key share when the change is applied"
-                    } else if lacks_share {
-                        "; it has no key share, so it will not sign"
+                let epochs =
+                    preflight::validate_all(&config).map_err(|error| anyhow!(error.with_path(&config)))?;
+                let (mut name, mut share_note) = ("", String::new());
+                for epoch in &epochs {
+                    name = &epoch.name;
+                    if epoch.joins.is_some() && !epoch.trust.exists() {
+                        share_note.push_str("; it gets its key share when the change is applied");
+                    } else if CeremonyFilePaths::new(epoch).is_without_share(epoch) {
+                        share_note = "; it has no key share, so it will not sign".into();
                     } else {
-                        ""
-                    };
-                    print(&format!(
-                        "{}: node {} is ready to start{share_note}\n",
-                        config.display(),
-                        validated.name
-                    ))?;
+                        share_note.clear();
+                    }
                 }
+                print(&format!("{}: node {name} is ready to start{share_note}\n", config.display()))?;
             }
         }
         Ok(ExitCode::SUCCESS)

@@ -66,8 +66,9 @@ pub(crate) enum KeyShareCommand {
     /// Write an encrypted backup of a server's key share and identity key. Store it off the machine: if the disk fails,
     /// the next reconfiguration can use it.
     #[command(after_help = "Examples:\n  fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml \
-        --passphrase-file n1.pass > n1.copy\n  \
-        fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --for-operators > n1.copy\n\n\
+        --passphrase-file n1.pass > n1.new && mv n1.new n1.copy\n  \
+        fairpostctl share copy --config /etc/fairpost/n1/fairpostd.toml --for-operators > n1.new && \
+        mv n1.new n1.copy\n\n\
         A copy is never used to sign: `fairpostctl node init --copy` turns it into a server that contributes the \
         share to the next reconfiguration. If the share is encrypted, give the share's own passphrase. A copy is \
         for the current epoch: after each reconfiguration make a new one and destroy the old one, because anyone \
@@ -151,8 +152,7 @@ impl RunCommand for KeyShareCommand {
                 lock(&args, keep_open)?;
             }
             Self::Copy { config, passphrase_file, for_operators } => {
-                let local_share =
-                    LocalServerKeyShare::open(&local_servers::newest(&config)?, Duration::ZERO)?;
+                let local_share = LocalServerKeyShare::open_newest(&config, Duration::ZERO)?;
                 let is_new_passphrase = !local_share.is_encrypted()?;
                 let passphrase = (!is_new_passphrase || !for_operators)
                     .then(|| obtain_passphrase(passphrase_file.as_deref(), is_new_passphrase));
@@ -196,8 +196,7 @@ fn record_backup(config: &Path, local_share: &LocalServerKeyShare) {
 fn check_backup(
     CheckArgs { files, config, passphrase_file, key_part, copy }: &CheckArgs,
 ) -> anyhow::Result<()> {
-    let open =
-        |config| anyhow::Ok(LocalServerKeyShare::open(&local_servers::newest(config)?, Duration::ZERO)?);
+    let open = |config| LocalServerKeyShare::open_newest(config, Duration::ZERO);
     let local_share = config.as_deref().map(open).transpose()?;
     let view = match &local_share {
         Some(local_share) => local_share.view().clone(),
@@ -241,7 +240,7 @@ fn unlock(args: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
     let Some(config) = &args.node.config else {
         return unlock_on_server(&args.node.remote_access()?, Some(args.passphrase(false)?));
     };
-    args.for_each_epoch(&local_servers::running(config)?, |local_share| {
+    args.for_each_epoch(config, &local_servers::running(config)?, |local_share| {
         if local_share.joins() {
             block_on(local_share.open_old(args.passphrase(false)?))?.map_err(ExitError::from)?;
             return Ok(print(
@@ -290,7 +289,7 @@ fn lock(args: &KeyShareArgs, keep_open: bool) -> anyhow::Result<()> {
         }
         return lock_on_server(&args.node.remote_access()?);
     };
-    args.for_each_epoch(&local_servers::serving(config)?, |local_share| {
+    args.for_each_epoch(config, &local_servers::serving(config)?, |local_share| {
         if !local_share.is_encrypted()? {
             local_share.encrypt(args.passphrase(true)?)?;
             print(&format!("the key share in {} is encrypted\n", local_share.file().display()))?;
@@ -306,16 +305,19 @@ impl KeyShareArgs {
     /// Runs `work` on the key share of each epoch that the server runs, even if it fails for one.
     fn for_each_epoch(
         &self,
-        configs: &[PathBuf],
+        config: &Path,
+        servers: &[PathBuf],
         work: impl Fn(&LocalServerKeyShare) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let mut result = Ok(());
-        for config in configs {
-            if configs.len() > 1 {
-                print(&format!("{}:\n", config.display()))?;
-            }
+        for server in servers {
             let local_share =
-                LocalServerKeyShare::open(config, self.node.timeout()).map_err(anyhow::Error::from);
+                local_servers::load(config, server).map_err(anyhow::Error::from).and_then(|settings| {
+                    if servers.len() > 1 {
+                        print(&format!("{}:\n", settings.share.display()))?;
+                    }
+                    Ok(LocalServerKeyShare::with_settings(settings, self.node.timeout())?)
+                });
             result = result.and(local_share.and_then(|local_share| {
                 if local_share.is_erased() {
                     Ok(print("the key share was erased, because its epoch has ended in a reconfiguration\n")?)

@@ -15,7 +15,7 @@ use crate::{node, preflight, settings};
 /// A certificate that expires within this many seconds (30 days) should be renewed.
 pub(super) const EXPIRY_WARNING_SECONDS: u64 = 30 * 86_400;
 
-/// Checks a node's files.
+/// Checks the files of one epoch's settings. `path` is the configuration that the owner edits.
 pub(super) fn check_all(path: &Path, config: &Config, now: Timestamp) -> Vec<Finding> {
     let name = &config.name;
     let mut secrets = [&config.identity, &config.tls, &config.share].into_iter();
@@ -25,7 +25,7 @@ pub(super) fn check_all(path: &Path, config: &Config, now: Timestamp) -> Vec<Fin
         let advice = "start the server, and rerun this command as root";
         return vec![Finding::new(Severity::Note, "configuration", name, message, advice)];
     }
-    let mut findings = vec![match preflight::validate(path) {
+    let mut findings = vec![match preflight::check(config.clone()) {
         Ok(_) => Finding::ok(
             "configuration",
             name,
@@ -45,7 +45,7 @@ pub(super) fn check_all(path: &Path, config: &Config, now: Timestamp) -> Vec<Fin
                      start until then"
                 }
             };
-            Finding::new(Severity::Failure, "configuration", name, error.to_string(), advice)
+            Finding::new(Severity::Failure, "configuration", name, error.with_path(path), advice)
         }
     }];
     findings.push(check_share(config));

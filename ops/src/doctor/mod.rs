@@ -20,7 +20,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use fairpost::diagnostic_report::{Finding, Report, Severity};
-use fairpost_node::config::Config;
 use fairpost_proto::ids::Timestamp;
 
 use crate::cluster::{Cluster, newest_trust_from};
@@ -60,7 +59,7 @@ pub async fn run(targets: &CheckTargets, now: Timestamp) -> Report {
     let mut servers = Vec::new();
     for path in &targets.configs {
         match local_servers::running(path) {
-            Ok(running) => servers.extend(running),
+            Ok(running) => servers.extend(running.into_iter().map(|server| (path, server))),
             Err(retired) => findings.push(Finding::new(
                 Severity::Note,
                 "configuration",
@@ -70,8 +69,8 @@ pub async fn run(targets: &CheckTargets, now: Timestamp) -> Report {
             )),
         }
     }
-    for path in &servers {
-        let config = match Config::load_from_outside(path) {
+    for (path, server) in &servers {
+        let config = match local_servers::load(path, server) {
             Ok(config) => config,
             Err(error) => {
                 let (message, advice) = (
@@ -90,7 +89,7 @@ pub async fn run(targets: &CheckTargets, now: Timestamp) -> Report {
         };
         findings.extend(files::check_all(path, &config, now));
         findings.extend(
-            machine::check_all(&config, files::advertised_address(path, &config), targets.patience).await,
+            machine::check_all(&config, files::advertised_address(server, &config), targets.patience).await,
         );
         // Without an operator key, query the cluster with a local member's identity key. Its newest epoch is used,
         // because that trust file includes all earlier ones.
