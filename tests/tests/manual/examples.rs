@@ -23,6 +23,8 @@ fn the_four_sites_set_every_key_and_agree_on_timeouts_and_limits() {
         let config = Config::load(&path).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(config.name, site);
         assert_eq!(config.data, PathBuf::from(format!("/var/lib/fairpost/{site}/data")));
+        assert!(config.share_escrow.is_some(), "{site} keeps the escrow file of the bootstrap");
+        assert!(!config.evidence_readers.is_empty(), "{site} keeps the backup's key");
         let settings = Settings::read(&path, &[]).unwrap();
         let left_out: BTreeSet<_> = settings
             .values

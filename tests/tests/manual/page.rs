@@ -12,6 +12,7 @@
 //! | `<!-- run on: a host -->` | `tests/package.sh` runs the block, in a separate system |
 //! | `<!-- run for: n1 n2 … -->` | the block runs once per name, with that name substituted for the first |
 //! | `<!-- run as: ada ben -->` | the block runs once with each operator's key |
+//! | `<!-- only with: FILES -->` | the block has no other files and no operator's variables; may precede another comment |
 //! | `<!-- test: FUNCTION ARGUMENTS -->` | needs no block: calls a function in `hidden/`, to inject a fault or to check |
 //! | `<!-- ends with: 2 -->` | the block's shell must exit with this code instead of 0 |
 //! | `<!-- prints -->` | the previous block's expected output: `…` matches any text, or any lines if alone on a line |
@@ -34,8 +35,12 @@ pub(crate) struct Step {
     pub(crate) prints: Option<Vec<String>>,
 }
 
+/// The line before a block that runs with one role's files.
+const ONLY_WITH: &str = ". \"$HIDDEN/roles.sh\"; only_with";
+
 /// Commands that change nothing.
-const LOOKS: [&str; 6] = [
+const LOOKS: [&str; 7] = [
+    ONLY_WITH,
     "fairpostctl status",
     "fairpostctl health",
     "fairpostctl doctor",
@@ -72,6 +77,7 @@ impl Page {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut page = Self::default();
         let mut note: Option<(usize, String)> = None;
+        let mut role_line = None;
         let mut lines = text.lines().enumerate().map(|(index, line)| (index + 1, line)).peekable();
         let mut blank = true;
         while let Some((number, line)) = lines.next() {
@@ -86,6 +92,8 @@ impl Page {
                     page.after = Some(after.to_owned());
                 } else if let Some(call) = comment.strip_prefix("test: ") {
                     page.steps.push(Step::hidden(number, call));
+                } else if let Some(files) = comment.strip_prefix("only with: ") {
+                    role_line = Some(format!("{ONLY_WITH} {files}"));
                 } else {
                     note = Some((number, comment.to_owned()));
                 }
@@ -118,7 +126,8 @@ impl Page {
                 continue;
             };
             blank = true;
-            page.add(number, &dedent(&block), note.take().map(|(_, note)| note).as_deref())
+            let block: Vec<String> = role_line.take().into_iter().chain(dedent(&block)).collect();
+            page.add(number, &block, note.take().map(|(_, note)| note).as_deref())
                 .map_err(|problem| format!("line {number}: {problem}"))?;
         }
         match note {

@@ -70,6 +70,12 @@ pages! {
         "docs/operating/install.md",
         "docs/operating/bootstrap.md",
         "test: operators_are_warned",
+        "test: server_knows_its_memory",
+        // No production cluster stays in its first epoch.
+        "test: end_first_epoch",
+        "test: await_retirement",
+        "test: commands_judge_the_edited_file",
+        "test: misspelt_level_is_reported",
         "docs/operating/operations.md",
         "docs/operating/monitoring.md",
         "docs/operating/upgrade.md",
@@ -96,6 +102,7 @@ pages! {
         "test: rebuild_log_and_rotate_shares",
         "test: deliver_mail",
         "test: rebuild_history",
+        "test: await_retirement",
         "docs/operating/runbooks-availability.md",
         "docs/operating/runbooks-storage.md",
         "docs/operating/runbooks-lost-records.md",
@@ -159,7 +166,7 @@ fn every_page_with_commands_is_run() {
         assert!(tested || page.steps.is_empty(), "{name} has commands that nobody runs");
         left_out += page.left_out;
     }
-    assert!(left_out <= 17, "{left_out} blocks of commands are not run here: too many");
+    assert!(left_out <= 16, "{left_out} blocks of commands are not run here: too many");
 }
 
 #[test]

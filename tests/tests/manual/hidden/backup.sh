@@ -12,6 +12,16 @@ end_first_epoch() {
     await_history
 }
 
+# Runs the guide's renewal where there is no backup, as when its disk is not mounted.
+renewal_needs_the_backup() {
+    sed -n '/^Nothing is erased inside/,/^###/s/^    //p' "$OPS/../docs/operating/backup.md" > renewal.sh
+    grep -q next.backup renewal.sh
+    mkdir unmounted
+    cp -p cluster.trust backup.key unmounted
+    (cd unmounted && if bash ../renewal.sh; then false; else test ! -e post.backup; fi)
+    rm -r unmounted
+}
+
 damage_backup() {
     fairpostctl backup save --timeout 20 post.backup
     truncate -s -1 post.backup/0000-000000000000.evidence
