@@ -42,7 +42,7 @@ use tracing::{info, warn};
 use super::directory_layout::{self, CONFIG, EPOCHS_DIRECTORY};
 use super::epoch_files::{self, EpochFilePaths};
 use super::joining::JoiningServer;
-use crate::config::{ClusterJoinFiles, Config};
+use crate::config::Config;
 use crate::keys::atomic_file;
 
 /// Below level 3 a port is chosen that differs from the member's in the last digit but one, so that several members
@@ -118,17 +118,12 @@ impl StateKeptAcrossEpochs {
         member.map(|(_, member)| member).ok_or(Error::NoMember)
     }
 
-    /// Where to listen for the address that `member` advertises. Behind port forwarding the two ports differ, by the
-    /// same offset as in the first epoch.
+    /// Where to listen for the address that `member` advertises.
     fn listen_address(&self, trust: &Trust, member: &cluster_config::Member) -> Result<SocketAddr, Error> {
-        let (original_port, listen) = (port(self.original_member(trust)?)?, self.config.listen);
-        Ok(SocketAddr::new(
-            listen.ip(),
-            listen.port().wrapping_add(port(member)?).wrapping_sub(original_port),
-        ))
+        self.config.listen_address_for(self.original_member(trust)?, member).ok_or(Error::NoMember)
     }
 
-    /// Derives the configuration of the epoch in `directory`, and updates the copy there that commands read.
+    /// Derives the configuration of the epoch in `directory`, and updates the copy there, which older commands read.
     pub fn config_of(&self, directory: &Path, trust: &Trust, old_share_path: &Path) -> Result<Config, Error> {
         let _guard = self.write_lock.lock();
         let (_, member) = read_card(directory)?
@@ -142,19 +137,7 @@ impl StateKeptAcrossEpochs {
             warn!(%error, "failed to update the server's configuration file for this epoch: command-line tools will \
                 read outdated settings");
         }
-        let in_directory = |path: &Path| directory.join(path);
-        let joins = config.joins.map(|joins| ClusterJoinFiles {
-            change: in_directory(&joins.change),
-            trust: in_directory(&joins.trust),
-            ..joins
-        });
-        Ok(Config {
-            data: in_directory(&config.data),
-            share: in_directory(&config.share),
-            trust: in_directory(&config.trust),
-            joins,
-            ..config
-        })
+        Ok(self.config.for_epoch(directory, config.listen, old_share_path))
     }
 
     /// Derives an epoch's configuration from the member's. The epoch's own files are relative to its directory.
@@ -164,26 +147,7 @@ impl StateKeptAcrossEpochs {
         member: &cluster_config::Member,
         old_share_path: &Path,
     ) -> Result<Config, Error> {
-        let base_config = &self.config;
-        let absolute = |path: &Path| {
-            std::path::absolute(path).map_err(|source| Error::Io { path: path.to_owned(), source })
-        };
-        Ok(Config {
-            listen: self.listen_address(trust, member)?,
-            data: "data".into(),
-            share: "share.toml".into(),
-            trust: TRUST_FILE.into(),
-            proposal: absolute(&base_config.proposal)?,
-            identity: absolute(&base_config.identity)?,
-            tls: absolute(&base_config.tls)?,
-            passphrase: base_config.passphrase.as_deref().map(absolute).transpose()?,
-            joins: Some(ClusterJoinFiles {
-                change: CHANGE_FILE.into(),
-                trust: "before.trust".into(),
-                share: Some(absolute(old_share_path)?),
-            }),
-            ..base_config.clone()
-        })
+        Ok(self.config.for_epoch(Path::new(""), self.listen_address(trust, member)?, old_share_path))
     }
 }
 

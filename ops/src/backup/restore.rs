@@ -133,9 +133,8 @@ pub fn restore_as(
     if is_post_rollback_directory(folder) {
         return Err(Error::Diverged { path: folder.to_owned() });
     }
-    let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
-    let first_config = load(config)?;
-    let newest_config = load(&local_servers::newest(config)?)?;
+    let first_config = Config::load_from_outside(config).map_err(settings::Error::from)?;
+    let newest_config = local_servers::newest_paths(config)?;
     let folders = with_nested_backups(folder);
     let EpochAlignment { server_trust, backup_trust, epoch, diverges_at } =
         EpochAlignment::of(&newest_config, &folders)?;
