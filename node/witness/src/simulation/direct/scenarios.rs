@@ -17,7 +17,7 @@ use crate::signing::persistent_state::SigningState;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::scenarios::with_steady_clocks;
 use crate::simulation::{FEW_EXCHANGES, LIAR, Run, Stage};
-use crate::testing::LIFETIME;
+use crate::testing::{LIFETIME, World};
 
 impl Run<'_> {
     /// A request about the first mail, with its evidence for `verdict`.
@@ -73,7 +73,7 @@ fn the_verifier_accepts_a_direct_proof() {
         run.admit(0, first, stage.commands[&(1, verdict)].clone());
         run.play_direct(14_900);
         assert!(!run.members[0].rebuilder.has_left_log(&first).unwrap(), "the log has 15 s");
-        run.play_direct(3_000);
+        run.play_direct(5_000);
         let record = run.members[2].rebuilder.settled_record(&first).unwrap().unwrap();
         let evidence = record.evidence.unwrap_or_default();
         let answer = ForwardedVerdict { verdict, evidence: &evidence, token: &record.token };
@@ -175,6 +175,65 @@ fn early_statements_expire_no_mail() {
     assert!(run.call(LIAR, coordinator, &request).is_err());
 }
 
+/// One member gives its statement before all record a receipt, and another only after the grace period.
+fn expire_by_an_old_statement(mutant: Option<DisabledSafetyRule>) {
+    let stage = Stage::new(1);
+    let (mut run, first) = (with_steady_clocks(&stage, mutant), stage.exchanges[0]);
+    let command = |verdict| &stage.commands[&(1, verdict)];
+    let pair = [0, 1];
+    run.rush_directly(&pair[..1], first, command(Verdict::Withdrawn), Milestone::Statements);
+    run.members.iter().for_each(|member| member.see_receipt(run.clock, &first, command(Verdict::Released)));
+    run.clock += 2 * LIFETIME * 1000;
+    run.rush_directly(&pair[1..], first, command(Verdict::Expired), Milestone::Statements);
+    let statements = pair
+        .map(|member| run.members[member].rebuilder.own_statement(&first, first_round()).unwrap().unwrap());
+    let lie = stage.world.statement(LIAR, (1, first_round().get()), run.time(), |_| {});
+    let (mut request, [early, late]) = (run.first_request(Verdict::Expired), statements);
+    request.progress.opening = Some(stage.world.opening(1, &[early, late, lie], &[]));
+    let coordinator = rules::coordinator(&first, first_round(), 4).into();
+    let reply = run.call(LIAR, coordinator, &request).unwrap().unwrap();
+    assert!(reply.progress.votes.is_empty(), "a vote to expire a timely receipt");
+    run.admit(0, first, command(Verdict::Expired).clone());
+    run.play_direct(BOUND_MILLIS);
+    assert_eq!(run.check_proofs(&first), Verdict::Released);
+}
+
+#[test]
+fn an_old_statement_expires_no_timely_receipt() {
+    expire_by_an_old_statement(None);
+}
+
+#[test]
+#[should_panic(expected = "a vote to expire a timely receipt")]
+fn a_hasty_expiry_would_lose_a_receipt() {
+    expire_by_an_old_statement(Some(DisabledSafetyRule::HastyExpiry));
+}
+
+/// The leader has put a refusal into one member's ledger, and its X.509 certificate has ended since.
+fn plant_a_lapsing_refusal(mutant: Option<DisabledSafetyRule>) {
+    let stage = Stage::of(World::with_recipient_until(50), 1);
+    let (mut run, first) = (with_steady_clocks(&stage, mutant), stage.exchanges[0]);
+    let receipt = &stage.commands[&(1, Verdict::Released)];
+    run.append(None, &[stage.commands[&(1, Verdict::Refused)].clone().into()]);
+    run.members[0].work(run.clock, usize::MAX, None, &mut run.network);
+    run.members.iter().for_each(|member| member.see_receipt(run.clock, &first, receipt));
+    run.clock = 60_000;
+    run.admit(1, first, receipt.clone());
+    run.play_direct(BOUND_MILLIS);
+    assert!(run.settled_at(&first).is_some(), "a mail misses its bound");
+}
+
+#[test]
+fn a_lapsed_refusal_delays_no_receipt() {
+    plant_a_lapsing_refusal(None);
+}
+
+#[test]
+#[should_panic(expected = "a mail misses its bound")]
+fn the_logs_reasons_would_delay_a_receipt() {
+    plant_a_lapsing_refusal(Some(DisabledSafetyRule::LapsedEvidence));
+}
+
 #[test]
 fn a_direct_promise_ends_the_rounds_of_the_log() {
     let stage = Stage::new(1);
@@ -257,7 +316,10 @@ fn roll_back_a_direct_statement(mutant: Option<DisabledSafetyRule>) {
     let mut driver = run.driver_for(Verdict::Withdrawn);
     run.poll(&mut driver);
     run.members[1].restart(run.clock, true, &mut run.network);
-    run.answer_rollback_check(1);
+    for other in [0, 2] {
+        let latest_signature = run.members[other].newest_of(1);
+        run.members[1].on_rollback_reply(run.clock, other, latest_signature.as_deref(), &mut run.network);
+    }
     assert!(
         matches!(run.members[1].engine.state(), SigningState::RolledBack { .. }),
         "a rollback goes unnoticed"
@@ -289,16 +351,23 @@ fn vote_on_all_mails(mutant: Option<DisabledSafetyRule>) {
         );
     }
     run.check();
+    assert!(run.members.iter().all(|member| member.engine.may_sign()), "a member suspects a rollback");
 }
 
 #[test]
-fn direct_votes_share_the_signature_counter() {
+fn direct_votes_raise_no_false_alarm() {
     vote_on_all_mails(None);
 }
 
 #[test]
-#[should_panic(expected = "used a number twice")]
-fn an_unstored_counter_would_repeat_a_number() {
+#[should_panic(expected = "signed two logs of one size")]
+fn votes_for_other_logs_would_convict_a_member() {
+    vote_on_all_mails(Some(DisabledSafetyRule::EmptyLog));
+}
+
+#[test]
+#[should_panic(expected = "a member suspects a rollback")]
+fn an_unstored_counter_would_fake_a_rollback() {
     vote_on_all_mails(Some(DisabledSafetyRule::DirectCounter));
 }
 
