@@ -311,8 +311,10 @@ impl MailRequestService {
         timeout: Duration,
     ) -> Result<ProofParts, Status> {
         let (exchange, witness) = (admitted_request.verified_request.exchange, &self.contact.witness);
-        // This comes first, because the ledger may have the same verdict in a leaf that no quorum has certified.
-        if let Some(proof) = self.proof_outside_ledger(&exchange).await? {
+        // The ledger says when evidence is erased, unless it lacks the verdict, or a direct round has overtaken it.
+        if (self.contact.is_certified_directly(&exchange) || self.received_bundle(&exchange).await?.is_some())
+            && let Some(proof) = self.proof_outside_ledger(&exchange).await?
+        {
             return Ok(proof);
         }
         let Some((record, token)) = self.current_verdict(admitted_request, Method::Proof).await? else {
@@ -324,20 +326,22 @@ impl MailRequestService {
         if let Some(certificate) = witness.certificate(&record).map_err(error::internal)? {
             return Ok(proof_parts(record, &certificate, token));
         }
+        // No quorum may ever certify the ledger's leaf, although another leaf has the same verdict.
+        if let Some(proof) = self.proof_outside_ledger(&exchange).await? {
+            return Ok(proof);
+        }
         // A token from another member comes without its quorum certificate, which the witness fetches while a caller
         // waits. Time out before the caller does, so that it is told to try another server.
         let log_path = async {
             let certified_outcome = witness.certified(&exchange).await.map_err(error::internal)?;
             Ok((self.with_evidence(&certified_outcome)?, token))
         };
-        if !witness.is_settled_by_bundle(&exchange).map_err(error::internal)? {
-            let request = WaitingRequest { command: None, ..admitted_request.waiting_request() };
-            let certification =
-                tokio::time::timeout(timeout / 10 * 9, self.contact.with_fallback(request, log_path));
-            let (certified_record, _) = certification.await.map_err(|_| missing_certificate_error())??;
-            if let Some(certificate) = witness.certificate(&certified_record).map_err(error::internal)? {
-                return Ok(proof_parts(record, &certificate, token));
-            }
+        let request = WaitingRequest { command: None, ..admitted_request.waiting_request() };
+        let certification =
+            tokio::time::timeout(timeout / 10 * 9, self.contact.with_fallback(request, log_path));
+        let (certified_record, _) = certification.await.map_err(|_| missing_certificate_error())??;
+        if let Some(certificate) = witness.certificate(&certified_record).map_err(error::internal)? {
+            return Ok(proof_parts(record, &certificate, token));
         }
         self.proof_outside_ledger(&exchange).await?.ok_or_else(missing_certificate_error)
     }
