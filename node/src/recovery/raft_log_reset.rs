@@ -19,8 +19,8 @@
 //! is honest.
 //!
 //! A reset can wipe honest ledgers, because a vote does not prove its checkpoint. So at level 5, where direct rounds
-//! decide mails without the log, a member raises an alarm instead of voting. It still begins an era that `f + 1` members
-//! have begun, since they may have done so before the upgrade.
+//! decide mails without the log, a member raises an alarm instead of voting. It still begins an era that `f + 1`
+//! members have begun, since they may have done so before the upgrade.
 //!
 //! # Relies on
 //!
