@@ -186,11 +186,6 @@ impl LogAttacker<'_> {
 
     /// The members' common log, which ends at `last`, if they have the ledger from before the attacks or an empty one.
     fn known_branch(&self, statuses: &[NodeStatus], last: LogId) -> Option<LogBranch> {
-        let sequences = Vec::from_iter(statuses.iter().map(|status| status.sequence));
-        println!(
-            "the rogue leads: the ledgers end at {sequences:?}, and it knows {}",
-            self.branch.state.sequence
-        );
         let state = [self.branch.state.clone(), LedgerState::empty()].into_iter().find(|state| {
             let root = state.log.root();
             statuses.iter().all(|status| {

@@ -81,13 +81,8 @@ impl ImportRules<'_> {
         let closings: Vec<&Closing> = closings_by_member.values().collect();
         let certificates: Vec<_> =
             closings.iter().map(|closing| self.verified_certificate(exchange, closing)).collect();
-        // `EVIDENCE` limits the number of items from one member.
-        let evidence = closings.iter().flat_map(|closing| closing.evidence.iter().take(EVIDENCE));
-        let evidence: Vec<ClientCommand> = evidence
-            .filter_map(|bytes| {
-                if let Ok(Command::Party(command)) = Command::parse(bytes) { Some(command) } else { None }
-            })
-            .collect();
+        let evidence: Vec<_> =
+            closings.iter().flat_map(|closing| relevant_evidence(closing, &certificates)).collect();
         let records = self.records_with_token(exchange, &closings);
         if let Some(token_record) = records.first() {
             // A Byzantine member may send the token without the quorum certificate and evidence that make it a proof.
@@ -268,6 +263,18 @@ impl ImportRules<'_> {
             },
         )
     }
+}
+
+/// The closing's evidence for these certificates, and its first [`EVIDENCE`] receipts. Only receipts cost signature
+/// checks. A limit on all items would let a party crowd out a certificate's evidence.
+fn relevant_evidence(closing: &Closing, certificates: &[Option<QuorumCertificate>]) -> Vec<ClientCommand> {
+    let parse = |bytes: &Vec<u8>| {
+        if let Ok(Command::Party(command)) = Command::parse(bytes) { Some(command) } else { None }
+    };
+    let commands: Vec<_> = closing.evidence.iter().filter_map(parse).collect();
+    let receipts = commands.iter().filter(|command| command.verdict == Verdict::Released).take(EVIDENCE);
+    let leaves = certificates.iter().flatten().map(QuorumCertificate::leaf);
+    receipts.cloned().chain(leaves.filter_map(|leaf| find_leaf_evidence(leaf, &commands))).collect()
 }
 
 fn leaf_without_round(certificate: &QuorumCertificate) -> Leaf {

@@ -4,6 +4,7 @@ use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Span, Timestamp, Verdict};
+use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
@@ -12,6 +13,7 @@ use super::fixture::Fixture;
 use crate::epoch::closing::Closing;
 use crate::epoch::import::{Answers, Finding, ImportRules};
 use crate::epoch::next_view::{Error, NextViewRules, Requester};
+use crate::messages::EVIDENCE;
 use crate::records::may_answer;
 use crate::signing::engine::Storage as _;
 use crate::signing::persistent_state::PreviousEpochMailState;
@@ -47,6 +49,23 @@ fn a_misdated_token_stalls_no_hand_over() {
         judge(&fixture, [closing, Closing::default(), Closing::default()]),
         Finding::Decided(_)
     ));
+}
+
+#[test]
+fn other_evidence_crowds_out_no_certified_evidence() {
+    let fixture = Fixture::new(0);
+    let (mail, world) = (&fixture.mails[0], &fixture.plan(0)[1].stage.world);
+    let encode = |verdict| Command::Party(mail.commands[&verdict].clone()).to_bytes();
+    let mut evidence = vec![encode(Verdict::Released); EVIDENCE];
+    evidence.push(encode(Verdict::Withdrawn));
+    let certificate = world.certificate(mail.leaf(Verdict::Withdrawn, after(1)), &[0, 1, 2]).to_bytes();
+    let closings = [
+        Closing { evidence, ..Closing::default() },
+        Closing { certificate, ..Closing::default() },
+        Closing::default(),
+    ];
+    let Finding::Undecided { evidence, .. } = judge(&fixture, closings) else { panic!("nobody has a token") };
+    assert_eq!(evidence, [mail.commands[&Verdict::Withdrawn].clone()]);
 }
 
 #[test]
