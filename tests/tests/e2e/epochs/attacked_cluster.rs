@@ -9,7 +9,7 @@ use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue::{CompletedAttack, LogAttack, LogAttacker, LogBranch, Rogue, restart_scenario};
-use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole, party_command};
+use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole, party_command, wait_for_equal_raft_logs};
 use fairpost_tests::{
     Cluster, Parties, Settings, eventually, get_proof, prove, request, sign_request, wait_for_epoch_start,
     wait_for_proofs,
@@ -171,7 +171,15 @@ pub(super) async fn start(level: u16, attack: LogAttack) -> (Cluster, EarlierWor
     let settings = Settings { skew_millis: 4000, level: Some(level), ..Settings::default() };
     let (cluster, role) = (Cluster::create(settings).unwrap(), RogueRole::Member(ATTACKER));
     let expired_mail_count = if attack == LogAttack::LongBranch { LONG_BRANCH_LENGTH } else { 1 };
-    let prelude = async |cluster: &mut Cluster| EarlierWork::create(cluster, expired_mail_count).await;
+    let prelude = async |cluster: &mut Cluster| {
+        let work = EarlierWork::create(cluster, expired_mail_count).await;
+        // The rogue takes its ledger from the killed server, which would lose the entries that it has not flushed.
+        wait_for_equal_raft_logs(cluster, &[0, 1, 2, 3]).await.unwrap();
+        cluster.stop(ATTACKER).await.unwrap();
+        cluster.launch(ATTACKER).unwrap();
+        cluster.wait_ready(ATTACKER).await.unwrap();
+        work
+    };
     let (stage, work) = Box::pin(RogueCluster::start_with_prelude(cluster, role, prelude)).await.unwrap();
     let new_commands = [(); 2].map(|()| stage.withdrawal(&stage.seal().unwrap()).unwrap());
     let RogueCluster { cluster, rogue, branch, .. } = stage;
