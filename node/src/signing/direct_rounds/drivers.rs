@@ -1,6 +1,9 @@
 //! Runs the witness's [`Driver`] for one mail: makes its calls, and keeps submitting its requests to the log.
 //!
 //! Until a quorum is ready for a direct round, the log may still answer. The driver then stops, and leaves no promise.
+//!
+//! A reply costs a few signature checks, which run in the task. On a busy host, a queue for blocking threads would
+//! make each step of a round last longer than the round.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +22,6 @@ use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
 use super::{Arrival, DirectRounds};
-use crate::host::cores;
 use crate::ledger::MailOutcomeLookup as _;
 use crate::signing::Error;
 use crate::signing::engine::ClockReading;
@@ -169,11 +171,11 @@ impl DriverTask {
                 // The log's next round may be in a long backoff, and should come first.
                 self.direct_rounds.0.options.round_trigger.stuck(self.exchange);
             }
-            for (member, request) in self.compute(|now| driver.calls(witness.stored_state(), now)).await? {
+            for (member, request) in driver.calls(witness.stored_state(), self.now())? {
                 calls.push(self.direct_rounds.call(member, request).map(move |reply| (member, reply)));
             }
             tokio::select! {
-                Some((member, reply)) = calls.next() => self.take_reply(&mut driver, member, reply).await,
+                Some((member, reply)) = calls.next() => self.take_reply(&mut driver, member, reply),
                 Some((verdict, result)) = attempts.in_flight.next() => {
                     if result == LogResult::Token {
                         return Ok(false);
@@ -200,12 +202,11 @@ impl DriverTask {
         }
     }
 
-    async fn take_reply(&self, driver: &mut Driver, member: u16, reply: Result<AdvanceReply, String>) {
+    fn take_reply(&self, driver: &mut Driver, member: u16, reply: Result<AdvanceReply, String>) {
         let stored_state = self.direct_rounds.witness().stored_state();
         let result = match reply {
             Ok(reply) => {
-                let result = self.compute(|now| driver.on_reply(stored_state, member, reply, now)).await;
-                result.map_err(|error| error.to_string())
+                driver.on_reply(stored_state, member, reply, self.now()).map_err(|error| error.to_string())
             }
             Err(problem) => {
                 driver.on_failure(member, Instant::now());
@@ -220,10 +221,7 @@ impl DriverTask {
             .send_if_modified(|value| std::mem::replace(value, is_too_late) != is_too_late);
     }
 
-    /// Runs `work`, which verifies signatures and reads the stores.
-    async fn compute<T>(&self, work: impl FnOnce(ClockReading) -> T) -> T {
-        let _permit = self.direct_rounds.0.driver_threads.acquire().await;
-        let now = ClockReading { instant: Instant::now(), clock: self.direct_rounds.witness().now() };
-        cores::blocking(|| work(now))
+    fn now(&self) -> ClockReading {
+        ClockReading { instant: Instant::now(), clock: self.direct_rounds.witness().now() }
     }
 }

@@ -79,8 +79,6 @@ struct Inner {
     call_limits: member::CallLimits,
     request_limits: requests::RequestQueue,
     running_drivers: Mutex<HashMap<ExchangeId, drivers::DriverHandle>>,
-    /// Bounds the threads on which drivers verify replies.
-    driver_threads: Semaphore,
     repair_slots: Arc<Semaphore>,
     revocation_calls: Arc<ConcurrencyLimit<u16>>,
     log_stall: log_stall::LogStall,
@@ -97,7 +95,6 @@ impl DirectRounds {
             options,
             request_limits: requests::RequestQueue::default(),
             running_drivers: Mutex::default(),
-            driver_threads: Semaphore::new(crate::host::cores::count()),
             repair_slots: Arc::new(Semaphore::new(marked_mails::MAX_UNDECIDED_MAILS)),
             revocation_calls: ConcurrencyLimit::new(MAX_REVOCATION_CALLS, usize::MAX),
             log_stall: log_stall::LogStall::default(),

@@ -71,11 +71,7 @@ async fn a_direct_verdict_survives_restarts_and_a_refresh() {
     let has_tokens = async || {
         let output = desk.run(&format!("exchange show {} --dir % -o json", sealed.exchange())).await;
         let report: Value = serde_json::from_slice(&output.out).ok()?;
-        report["nodes"]
-            .as_array()?
-            .iter()
-            .all(|node| node["token"] == Verdict::Released.to_string())
-            .then_some(())
+        report["nodes"].as_array()?.iter().all(|node| node["token"] == "released").then_some(())
     };
     eventually("the token on each member, without a client's request", has_tokens).await.unwrap();
     assert_proved_everywhere(&cluster, &people, &mut sealed).await;
@@ -95,7 +91,7 @@ async fn a_direct_verdict_is_audited_and_recovered() {
     assert_proved_everywhere(&cluster, &people, &mut sealed).await;
     let audit = json(&desk, "audit").await;
     assert_eq!((&audit["convicted"], &audit["lost_proofs"]["count"]), (&Value::Array(Vec::new()), &0.into()));
-    println!("{audit:#}");
+    assert!(audit["records"].as_array().unwrap().iter().any(|node| node["records"] == 1), "{audit:#}");
     desk.expect(0, "backup save --dir % @backup").await;
 
     (0..4).for_each(|node| cluster.kill(node).unwrap());
@@ -141,22 +137,26 @@ async fn mails_and_revocations_return_to_the_log() {
     let listing = admin.list_revocations(ListRevocationsRequest {}).await.unwrap();
     assert_eq!(listing.get_ref().revocations.len(), 1);
 
-    // One party's burst is larger than its share of the admission window and of the work permits.
-    let burst = Vec::from_iter((0..40).map(|_| seal(HOUR)));
-    for outcome in join_all(burst.iter().map(|mail| client.redeem(&people.recipient, mail))).await {
-        assert_eq!(outcome.unwrap().verdict, Verdict::Released);
-    }
-    let all_counted = async || (cluster.direct_verdict_count() == burst.len() + 2).then_some(());
-    eventually("each mail's direct verdict", all_counted).await.unwrap();
-
     resume_log(&cluster).await;
     let has_entry = async || Some(cluster.status(0).await.ok()?.sequence).filter(|sequence| *sequence > 0);
     eventually("the revocation in the log", has_entry).await.unwrap();
     for node in 0..4 {
         seal_and_open(&cluster, &people, node).await;
     }
-    assert_eq!(cluster.direct_verdict_count(), burst.len() + 2);
+    assert_eq!(cluster.direct_verdict_count(), 2);
     cluster.wait_healthy().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_is_decided_without_the_log() {
+    let (cluster, people) = start_without_leader(Settings::default()).await;
+    let client = cluster.client(0).unwrap();
+    seal_and_open(&cluster, &people, 0).await;
+    // One party's burst is larger than its share of the admission window and of the work permits.
+    let burst = Vec::from_iter((0..40).map(|_| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap()));
+    for outcome in join_all(burst.iter().map(|mail| client.redeem(&people.recipient, mail))).await {
+        assert_eq!(outcome.unwrap().verdict, Verdict::Released);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
