@@ -230,7 +230,7 @@ describe("in Chromium", () => {
     // Made by `fairpost proof --pdf`. Its HTML has a quotation and a `data:` picture. A mail is forwarded inline.
     await withPage({}, async (page) => {
       await give(page, { trust: given.input("enclosed.trust"), evidence: given.input("enclosed.pdf") });
-      assert.match(await page.innerText(".letter"), /“>” marks quoted lines.*\n> A reduction/s);
+      assert.match(await page.innerText(".letter"), /“>” marks quoted or indented lines.*\n> A reduction/s);
       assert.match(await row(page, "Attachment 1"), /^Subject: My notice/);
       for (const [label, name, start] of [
         ["Save attachment 1", "My notice.eml", "From:"],

@@ -95,6 +95,7 @@ test("remarks on texts that programs may skip", () => {
   assert.deepEqual(outlines(nested('related; start="<p>"', "\r\nA", picture)), ["(file) A", "<picture>"]);
   const around = (preamble: string): string => part("multipart/mixed; boundary=b", `${preamble}\n--b\n\nB\n--b--\nC`);
   assert.deepEqual(outlines(around("A")), ["(stray) A", "B", "(stray) C"]);
+  assert.deepEqual(outlines(around("Dies ist eine mehrteilige Nachricht im MIME-Format.")), ["B", "(stray) C"]);
   assert.deepEqual(outlines(around("This is a multi-part message in MIME format.")), ["B", "(stray) C"]);
 });
 
@@ -219,6 +220,9 @@ test("HTML keeps its meaning as text", () => {
     "<svg><text>A</text></svg><img alt=B>": "[embedded: svg]A[picture: B]",
     "<a href=https://a.example>https://a.example</a> <a href=//b.example>a</a>":
       "https://a.example a [link: //b.example]",
+    "A<a href='The lease ends.'></a><a href='Note: it ends'></a><a href='https://a.example/b c'></a>":
+      "A [link: https://a.example/b%20c]",
+    "<i style=display:block>Flat 12</i>500 <i style=display:inline-block>EUR</i>": "Flat 12\n500 EUR",
     "A<br><br>B<pre>1  2\n3</pre>": "A\n\nB\n\n1  2\n3",
   }))
     assert.equal(htmlText(html), expected);
@@ -239,6 +243,7 @@ test("HTML keeps quotations, columns and labels", () => {
     "<table><tfoot><td>Sum<tbody><td rowspan=0>A<td>1<tr><td>2<thead><td>Item": "Item\nA | 1\n | 2\nSum",
     "<ol style='list-style-type:lower-alpha'><li>A<li style='list-style:\"b) \"'>B</ol>": "a. A\nb) B",
     "<style>ol.x{list-style:upper-roman}</style><ol class=x type=a start=4><li>A</ol>": "IV. A",
+    "<style>ol ol{list-style-type:lower-alpha}</style><ol><li>A<ol><li>B</ol><li>C": "1. A\n   a. B\n2. C",
     "<q>A <q>B</q></q>": "“A ‘B’”",
   }))
     assert.equal(htmlText(html), expected);

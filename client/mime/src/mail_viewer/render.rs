@@ -130,7 +130,11 @@ impl<'a> Renderer<'a> {
                     wording.push_paragraph(text);
                     self.other_block(block)
                 }
-                BodyBlock::Picture(_) | BodyBlock::Forwarded(_) => self.other_block(block),
+                BodyBlock::Picture(_) => {
+                    wording.push_picture("");
+                    self.other_block(block)
+                }
+                BodyBlock::Forwarded(_) => self.other_block(block),
             };
             out.extend(["<section>", &markup.0, "</section>"]);
         }

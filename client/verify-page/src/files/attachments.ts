@@ -25,7 +25,7 @@ const MAX_BOUNDARY = 70;
 const MIME_NOTICE_WORDS = new Set(
   `2440 3156 4880 a all an and be cryptographically does encapsulated encoded encrypted format formatted in is legible
   mail may message mime multi multipart not of openpgp or part reader rfc s signed since some this understand
-  your`.split(/\s+/),
+  your dies eine im ist mehrteilige nachricht au ceci est un`.split(/\s+/),
 );
 const MAX_MIME_NOTICE = 256;
 /** The recipient's page shows no more pictures from the `data:` URLs of a text. */

@@ -40,6 +40,8 @@ const MAX_SPAN = 1000;
 const MAX_COLUMNS = 10_000;
 /** Word's `behavior:url(#default#VML)`, fonts and imported style sheets are no pictures. */
 const CSS_PICTURE = /(?<!(?:src\s{0,9}:|@import)\s{0,9})url\((?![\s"']{0,9}#)/i;
+/** Any other `href` leads nowhere, and could carry sentences that the recipient never saw. */
+const ABSOLUTE_URL = /^([a-z][a-z0-9+.-]*:\S|\/\/)/i;
 
 export interface HtmlText {
   spans: Span[];
@@ -110,6 +112,7 @@ interface Scope {
   isInComment?: boolean;
   isInQuotationMarks?: boolean;
   list?: List;
+  orderedListLevel?: number;
   /** The cells of a table within a table of several columns get another separator. */
   isInColumn?: boolean;
 }
@@ -172,9 +175,9 @@ class TextWriter {
     if (tag === "style") this.recordSheetPictures(ownText(element));
     const isOfficeSettings = outer.isInComment && tag === "xml";
     if (isOfficeSettings || (INVISIBLE.has(tag) && element.namespaceURI !== html.NS.MATHML)) return;
-    const style = this.styleOf(element);
+    const style = this.styleOf(element, outer);
     const scope = innerScope(element, style, outer);
-    const lineEnds = PARAGRAPHS.has(tag) ? 2 : BLOCKS.has(tag) ? 1 : 0;
+    const lineEnds = PARAGRAPHS.has(tag) ? 2 : BLOCKS.has(tag) || style.isBlock ? 1 : 0;
     const writeContent = (): void => {
       this.writeContent(element, scope);
     };
@@ -207,10 +210,10 @@ class TextWriter {
     if (tag === "table") this.writeTable(element, scope);
     else this.visitChildren(element, scope);
 
-    const target = tag === "a" ? attribute(element, "href") : undefined;
-    if (target && !target.startsWith("#") && target.replace(/^mailto:/, "") !== ownText(element).trim()) {
+    const target = tag === "a" ? attribute(element, "href")?.trim() : undefined;
+    if (target && ABSOLUTE_URL.test(target) && target.replace(/^mailto:/, "") !== ownText(element).trim()) {
       lines.hasPendingSpace = true;
-      lines.append(target, "link");
+      lines.append(target.replace(/\s/g, encodeURIComponent), "link");
     }
   }
 
@@ -223,13 +226,17 @@ class TextWriter {
         this.visit(part, outer);
         continue;
       }
-      const scope = innerScope(part, this.styleOf(part), outer);
+      const scope = innerScope(part, this.styleOf(part, outer), outer);
       this.namePictures(part);
       const firstFreeRows: number[] = [];
       for (const [index, row] of childElements(part, "tr").entries()) {
         this.lines.breakLine(1);
         this.namePictures(row);
-        this.writeRow(placeCells(row, index, firstFreeRows), innerScope(row, this.styleOf(row), scope), hasColumns);
+        this.writeRow(
+          placeCells(row, index, firstFreeRows),
+          innerScope(row, this.styleOf(row, scope), scope),
+          hasColumns,
+        );
       }
     }
     // The parser leaves style sheets, hidden inputs and conditional comments between the cells.
@@ -269,8 +276,8 @@ class TextWriter {
     ensure(this.sheetPictures <= MAX_NODES, "too many pictures");
   }
 
-  private styleOf(element: Tree.Element): TextStyle {
-    return this.rules.styleOf(element.tagName, (name) => attribute(element, name));
+  private styleOf(element: Tree.Element, { orderedListLevel = 0 }: Scope): TextStyle {
+    return this.rules.styleOf(element.tagName, orderedListLevel, (name) => attribute(element, name));
   }
 
   private appendText(text: string, { mark, isPreformatted }: Scope): void {
@@ -311,6 +318,7 @@ function innerScope(element: Tree.Element, style: TextStyle, outer: Scope): Scop
     mark: (style.isStruck ?? STRUCK.has(tag)) ? "struck" : (outer.mark ?? script),
     isPreformatted: PREFORMATTED.has(tag) || style.isPreformatted || outer.isPreformatted,
     isInQuotationMarks: tag === "q" || outer.isInQuotationMarks,
+    orderedListLevel: (outer.orderedListLevel ?? 0) + Number(tag === "ol"),
     list: LISTS.has(tag) ? listOf(element, style, outer.list) : outer.list,
   };
 }

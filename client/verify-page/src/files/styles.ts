@@ -6,6 +6,7 @@
 export interface TextStyle {
   isStruck?: boolean;
   isPreformatted?: boolean;
+  isBlock?: boolean;
   /** One of `LIST_STYLES`, or a label in quotation marks. */
   listStyle?: string;
 }
@@ -23,6 +24,9 @@ const LIST_STYLES_BY_TYPE = new Map([
 const QUOTED_LABEL = /^(["']).{0,16}\1$/su;
 /** No standard element has a longer name. */
 const MAX_TAG = 16;
+/** How many `ol` a selector may have before its tag. */
+const MAX_LIST_LEVEL = 3;
+const BLOCK_DISPLAYS = words("block flex grid list-item table table-cell table-row");
 
 function words(text: string): string[] {
   return text.split(/[ \t\n\f\r]+/).filter(Boolean);
@@ -41,14 +45,16 @@ export class StyleRules {
     }
   }
 
-  /** Only selectors of the forms `tag`, `.class`, `tag.class` and `#id` apply. */
-  styleOf(tag: string, attribute: (name: string) => string | undefined): TextStyle {
+  /** Only selectors of the forms `tag`, `ol ol tag`, `.class`, `tag.class` and `#id` apply. */
+  styleOf(tag: string, orderedListLevel: number, attribute: (name: string) => string | undefined): TextStyle {
     const id = attribute("id");
     const classes = words(attribute("class") ?? "").map((name) => `.${name}`);
     const qualified = tag.length <= MAX_TAG ? classes.map((name) => tag + name) : [];
+    const length = Math.min(orderedListLevel, MAX_LIST_LEVEL) + 1;
+    const nested = Array.from({ length }, (_, level) => "ol ".repeat(level) + tag);
     const style: TextStyle = {};
     if (tag === "ol" || tag === "li") style.listStyle = LIST_STYLES_BY_TYPE.get(attribute("type") ?? "");
-    for (const selector of [tag, ...classes, ...qualified, ...(id ? [`#${id}`] : [])])
+    for (const selector of [...nested, ...classes, ...qualified, ...(id ? [`#${id}`] : [])])
       Object.assign(style, this.stylesBySelector.get(selector));
     return Object.assign(style, parseDeclarations(attribute("style") ?? ""));
   }
@@ -61,6 +67,7 @@ function parseDeclarations(declarations: string): TextStyle {
     const [property, keywords] = [name.toLowerCase(), words(rest.toLowerCase())];
     if (/^text-decoration(-line)?$/.test(property)) style.isStruck = keywords.includes("line-through");
     if (property === "white-space") style.isPreformatted = keywords.some((keyword) => keyword.startsWith("pre"));
+    if (property === "display") style.isBlock = keywords.some((keyword) => BLOCK_DISPLAYS.includes(keyword));
     if (/^list-style(-type)?$/.test(property)) {
       const listStyle = QUOTED_LABEL.test(rest) ? rest : keywords.find((keyword) => LIST_STYLES.includes(keyword));
       if (listStyle) style.listStyle = listStyle;

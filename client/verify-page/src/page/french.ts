@@ -189,7 +189,7 @@ export const FRENCH: Texts = {
     framed: "Les textes encadrés sont les propos de l'expéditeur, et non des constats de cette page.",
     framedWithQuotations:
       "Les textes encadrés viennent de l'expéditeur et ne sont pas des constats de cette page. Le signe « > » y" +
-      " marque les lignes citées.",
+      " marque les lignes citées ou en retrait.",
     unreadable:
       "L'e-mail a trop de parties ou un en-tête trop long : ni son texte ni ses pièces jointes ne sont affichés. " +
       "Enregistrez-le et ouvrez-le dans une messagerie.",

@@ -194,7 +194,7 @@ export const GERMAN: Texts = {
     framed: "Die umrahmten Texte sind Worte des Absenders, keine Feststellungen dieser Seite.",
     framedWithQuotations:
       "Die umrahmten Texte stammen vom Absender und sind keine Feststellungen dieser Seite. „>“ kennzeichnet " +
-      "darin zitierte Zeilen.",
+      "darin zitierte oder eingerückte Zeilen.",
     unreadable:
       "Die E-Mail hat zu viele Teile oder zu lange Kopfzeilen, daher werden weder Text noch Anhänge gezeigt. " +
       "Speichern Sie sie, und öffnen Sie sie im E-Mail-Programm.",

@@ -190,7 +190,7 @@ export const ITALIAN: Texts = {
     framed: "I testi nei riquadri sono parole del mittente, non accertamenti di questa pagina.",
     framedWithQuotations:
       "I testi nei riquadri provengono dal mittente e non sono constatazioni di questa pagina. In essi «>» " +
-      "indica le righe citate.",
+      "indica le righe citate o rientrate.",
     unreadable:
       "L'e-mail ha troppe parti o un'intestazione troppo lunga: né il testo né gli allegati sono mostrati. La " +
       "salvi e la apra in un programma di posta.",

@@ -187,7 +187,7 @@ export const SPANISH: Texts = {
     framed: "Los textos enmarcados son palabras del remitente, no conclusiones de esta página.",
     framedWithQuotations:
       "Los textos enmarcados proceden del remitente y no son conclusiones de esta página. En ellos, «>» marca " +
-      "las líneas citadas.",
+      "las líneas citadas o con sangría.",
     unreadable:
       "El correo tiene demasiadas partes o una cabecera demasiado larga, y no se muestran ni su texto ni sus " +
       "adjuntos. Guárdelo y ábralo en un programa de correo.",

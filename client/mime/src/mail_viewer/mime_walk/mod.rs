@@ -22,7 +22,7 @@ const MAX_EVENTS: usize = 20;
 /// The words of the usual notices before the first part, for programs without MIME. As on the verification page.
 const MIME_NOTICE_WORDS: &str = "2440 3156 4880 a all an and be cryptographically does encapsulated encoded encrypted \
     format formatted in is legible mail may message mime multi multipart not of openpgp or part reader rfc s signed \
-    since some this understand your";
+    since some this understand your dies eine im ist mehrteilige nachricht au ceci est un";
 const MAX_MIME_NOTICE_BYTES: u64 = 256;
 
 pub(super) fn build_structure(

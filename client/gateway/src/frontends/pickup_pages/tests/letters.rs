@@ -59,6 +59,29 @@ async fn another_version_appears_if_its_words_differ() {
         ("Hello [image: the lease ends]", "Hello <img alt=logo>", true),
         ("Do [not] pay", "Do pay <img alt=not>", true),
         ("Hello <the lease ends>", "<a href=https://a.example>Hello</a>", true),
+        ("Hello tel:The_lease_ends", "Hello", true),
+        ("Hello <The_lease_ends.png>", "Hello", true),
+        ("Hello tel:The_lease_ends Anna", "Hello <a href=https://a.example>Anna</a>", true),
+        ("Pay to https://a.example/CH11", "Pay to https://a.example/CH99", true),
+        ("https://a.example/CH11", "<a href=https://a.example/CH11>https://a.example/CH99</a>", true),
+        ("We do not agree", "We do <a href=not></a><a href=not:.></a> agree", true),
+        ("Uno\no due", "Uno<br>due", true),
+        ("Call 044 555 <+4144555>", "Call <a href=tel:+4144555>044 555</a>", false),
+        ("Ask Anna <anna@example.org>.", "Ask <a href=mailto:anna@example.org>Anna</a>.", false),
+        (
+            "Chat<sip:a@b> Folder<file:///S:/a>",
+            "<a href=sip:a@b>Chat</a> <a href=file:///S:/a>Folder</a>",
+            false,
+        ),
+        (
+            "See https://a.example<https://a.example/>.",
+            "See <a href=https://a.example>https://a.example</a>.",
+            false,
+        ),
+        ("Pay here today: https://a.example/b", "Pay <a href=https://a.example/b>here</a> today", false),
+        ("[https://a.example/b.png]<https://c.example>", "<a href=//c.example><img></a>", false),
+        ("Flat 12\n500 EUR", "<span style=display:block>Flat 12</span>500 EUR", false),
+        ("* one\n   * two", "<p>·&nbsp;&nbsp;one<p>o<span>&nbsp;&nbsp;</span>two", false),
         ("*Pay* 4,500\n> now!", "<b>Pay</b> 4,500<blockquote>NOW</blockquote>", false),
         ("1. Rent\n  b) Heating\n - Water", "<ol type=I><li>Rent<li>Heating<li>Water", false),
         ("See [terms](https://a.example/b) [cid:a@b]", "See <a href=//c.example>terms</a><img>", false),
@@ -96,6 +119,14 @@ async fn texts_that_mail_programs_skip_are_shown() {
     ] {
         assert!(letter(&world.show(&mail).await).contains(notice), "{mail}");
     }
+    let usual_preamble = around("Dies ist eine mehrteilige Nachricht im MIME-Format.", "");
+    assert!(!letter(&world.show(usual_preamble).await).contains("MIME"));
+}
+
+#[tokio::test]
+async fn nested_clauses_keep_their_labels() {
+    let source = "<style>ol ol{list-style-type:lower-alpha}</style><ol><li>Rent<ol><li>Flat<li>Garage";
+    World::new().await.show(html(source)).await.assert_text(&["1. </span>Rent", "b. </span>Garage"]);
 }
 
 #[tokio::test]

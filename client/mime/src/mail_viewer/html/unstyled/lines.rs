@@ -26,7 +26,7 @@ pub(in crate::mail_viewer::html) struct LineWriter<'a> {
     extent: Extent,
 }
 
-/// Estimates how much room a text needs. A byte counts as the width of a digit.
+/// Estimates how much room a text needs. The unit is the width of a digit.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Extent {
     /// If lines break only between words.
@@ -141,9 +141,11 @@ impl<'a> LineWriter<'a> {
     fn write_char(&mut self, letter: char) {
         letter.encode_utf8(&mut [0; 4]).render_to(&mut self.out);
         self.is_after_space = letter == ' ';
-        self.word_width = if self.is_after_space { 0 } else { self.word_width + letter.len_utf8() };
+        let is_wide = letter.is_ascii_uppercase() || matches!(letter, 'm' | 'w' | '@' | '%');
+        let width = letter.len_utf8() + usize::from(is_wide);
+        self.word_width = if self.is_after_space { 0 } else { self.word_width + width };
         self.extent.min_width = self.extent.min_width.max(self.word_width);
-        self.extent.max_width += letter.len_utf8();
+        self.extent.max_width += width;
     }
 
     /// Writes a picture or embedded object, and its description. Either may be empty.
@@ -164,6 +166,12 @@ impl<'a> LineWriter<'a> {
             self.out.push_str("</small>");
         }
         self.is_after_space &= !words.is_empty();
+    }
+
+    /// Records a link after its text. The page's style sheet adds the label.
+    pub(super) fn end_link(&mut self, target: &str, label: &str) {
+        self.wording.push_link(target, label);
+        self.extent.min_width = self.extent.min_width.max(label.len());
     }
 
     pub(super) fn start_item(&mut self) -> ItemStart {

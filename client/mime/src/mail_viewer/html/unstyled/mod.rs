@@ -54,6 +54,7 @@ struct Writer<'a, 'b, 'c> {
 struct Scope {
     depth: usize,
     quotation_level: usize,
+    ordered_list_level: usize,
     is_struck: bool,
     is_preformatted: bool,
     is_in_comment: bool,
@@ -68,6 +69,7 @@ impl Scope {
         Self {
             depth: self.depth + 1,
             quotation_level: self.quotation_level + usize::from(tag == "blockquote"),
+            ordered_list_level: self.ordered_list_level + usize::from(tag == "ol"),
             is_struck: self.is_struck || style.is_struck.unwrap_or(matches!(tag, "del" | "s" | "strike")),
             is_preformatted: self.is_preformatted
                 || style.is_preformatted.unwrap_or_default()
@@ -149,7 +151,7 @@ impl Writer<'_, '_, '_> {
         outer: Scope,
         list: &mut Option<List>,
     ) {
-        let (tag, style) = (element.tag(), self.rules.style_of(element));
+        let (tag, style) = (element.tag(), self.rules.style_of(element, outer.ordered_list_level));
         let scope = outer.inner(tag, &style);
         if is_in_word_list(LISTS, tag) {
             self.lines.block_tag("<div role=\"list\" dir=\"auto\">");
@@ -168,6 +170,10 @@ impl Writer<'_, '_, '_> {
             self.write_children(dom, id, scope, list);
             self.lines.block_tag(end_tag);
         } else {
+            let is_block = style.is_block.unwrap_or_default();
+            if is_block {
+                self.lines.block_tag("<div>");
+            }
             let end_tag = self.start_inline(dom, id, element, outer);
             self.write_own_content(element, outer, scope);
             self.write_children(dom, id, scope, list);
@@ -175,6 +181,13 @@ impl Writer<'_, '_, '_> {
                 self.write_text(if outer.is_in_quotation_marks { "’" } else { "”" }, scope);
             }
             self.lines.inline_tag(end_tag);
+            if let Some(href) = element.attribute("href").filter(|_| tag == "a") {
+                let label = parse_link(href, self.base_url.as_ref()).map(|url| link_target(&url));
+                self.lines.end_link(href, label.as_deref().unwrap_or_default());
+            }
+            if is_block {
+                self.lines.block_tag("</div>");
+            }
         }
     }
 

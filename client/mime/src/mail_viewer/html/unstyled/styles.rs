@@ -8,11 +8,15 @@ use std::collections::HashMap;
 use html5ever::ns;
 
 use crate::mail_viewer::html::dom::{Dom, Element, NodeData};
+use crate::mail_viewer::html::writer::is_in_word_list;
 
 /// Each item of a list repeats a label, so it must be short.
 const MAX_LABEL_CHARS: usize = 16;
 /// No standard element has a longer name.
 const MAX_TAG_BYTES: usize = 16;
+/// How many `ol` a selector may have before its tag.
+const MAX_LIST_LEVEL: usize = 3;
+const BLOCK_DISPLAYS: &str = "block flex grid list-item table table-cell table-row";
 const LATIN: &str = "abcdefghijklmnopqrstuvwxyz";
 const LATIN_CAPITALS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
 const GREEK: &str = "αβγδεζηθικλμνξοπρστυφχψω";
@@ -26,6 +30,7 @@ const ROMAN_DIGITS: [(&str, i64); 13] = [
 pub(super) struct TextStyle {
     pub(super) is_struck: Option<bool>,
     pub(super) is_preformatted: Option<bool>,
+    pub(super) is_block: Option<bool>,
     pub(super) list_style: Option<ListStyle>,
 }
 
@@ -74,15 +79,15 @@ impl StyleRules {
         }
     }
 
-    /// Only selectors of the forms `tag`, `.class`, `tag.class` and `#id` apply.
-    pub(super) fn style_of(&self, element: &Element) -> TextStyle {
+    /// Only selectors of the forms `tag`, `ol ol tag`, `.class`, `tag.class` and `#id` apply.
+    pub(super) fn style_of(&self, element: &Element, ordered_list_level: usize) -> TextStyle {
         let (tag, mut style) = (element.tag(), TextStyle::default());
         if matches!(tag, "ol" | "li") {
             style.list_style = element.attribute("type").and_then(ListStyle::from_type);
         }
         let classes = element.attribute("class").unwrap_or_default().split_ascii_whitespace();
-        let selectors = [tag.to_owned()]
-            .into_iter()
+        let selectors = (0..=ordered_list_level.min(MAX_LIST_LEVEL))
+            .map(|level| "ol ".repeat(level) + tag)
             .chain(classes.clone().map(|class| format!(".{class}")))
             .chain(classes.filter(|_| tag.len() <= MAX_TAG_BYTES).map(|class| format!("{tag}.{class}")))
             .chain(element.attribute("id").filter(|id| !id.is_empty()).map(|id| format!("#{id}")));
@@ -109,6 +114,9 @@ impl TextStyle {
                 "white-space" => {
                     style.is_preformatted = Some(keywords.any(|keyword| keyword.starts_with("pre")))
                 }
+                "display" => {
+                    style.is_block = Some(keywords.any(|keyword| is_in_word_list(BLOCK_DISPLAYS, keyword)))
+                }
                 "list-style" | "list-style-type" => {
                     let list_style =
                         ListStyle::from_string(&value).or(keywords.find_map(ListStyle::from_keyword));
@@ -123,6 +131,7 @@ impl TextStyle {
     fn apply(&mut self, later: &Self) {
         self.is_struck = later.is_struck.or(self.is_struck);
         self.is_preformatted = later.is_preformatted.or(self.is_preformatted);
+        self.is_block = later.is_block.or(self.is_block);
         self.list_style = later.list_style.clone().or(self.list_style.take());
     }
 }

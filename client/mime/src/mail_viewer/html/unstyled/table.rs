@@ -17,10 +17,11 @@ use crate::mail_viewer::html::writer::is_numeric_cell;
 const MAX_SPAN: usize = 1000;
 /// More columns, with those of inner tables, don't fit on paper. The cells are then listed with their column's number.
 const MAX_COLUMNS: usize = 20;
-/// In digits: the padding of a cell, and what fits on paper in the normal and in the small font.
+/// In digits: the padding of a cell, what fits on a phone, and what fits on the page in the normal and the small font.
 const PADDING_WIDTH: usize = 2;
+const PHONE_WIDTH: usize = 34;
 const NORMAL_FONT_WIDTH: usize = 60;
-const SMALL_FONT_WIDTH: usize = 84;
+const SMALL_FONT_WIDTH: usize = 80;
 
 /// A cell with content.
 struct Cell {
@@ -41,7 +42,8 @@ impl Writer<'_, '_, '_> {
         let (mut cells, mut first_row) = (Vec::new(), 0);
         for tag in [&["thead"], &["tbody"], &["tfoot"]] {
             for (group, element) in dom.child_elements(table, tag) {
-                let scope = scope.inner(element.tag(), &self.rules.style_of(element));
+                let scope =
+                    scope.inner(element.tag(), &self.rules.style_of(element, scope.ordered_list_level));
                 first_row = self.collect_rows(dom, group, first_row, &mut cells, scope, list);
             }
         }
@@ -64,7 +66,7 @@ impl Writer<'_, '_, '_> {
         let end_row = first_row + dom.child_elements(group, &["tr"]).count();
         let mut first_free_rows = Vec::new();
         for (row, (row_id, element)) in (first_row..).zip(dom.child_elements(group, &["tr"])) {
-            let scope = scope.inner("tr", &self.rules.style_of(element));
+            let scope = scope.inner("tr", &self.rules.style_of(element, scope.ordered_list_level));
             let mut next_column = 0;
             for (id, element) in dom.child_elements(row_id, &["td", "th"]) {
                 let (rows, columns) = place(element, row..end_row, next_column, &mut first_free_rows);
@@ -198,8 +200,8 @@ fn grid(cells: &[Cell], columns: &[usize], min_width: usize) -> Markup {
     }
     html! {
         div.table {
-            table.grid[rows.len() > 1].wide[min_width > NORMAL_FONT_WIDTH].widest[min_width > SMALL_FONT_WIDTH]
-                dir="auto" { (PreEscaped(body)) }
+            table.grid[rows.len() > 1].tight[min_width > PHONE_WIDTH].wide[min_width > NORMAL_FONT_WIDTH]
+                .widest[min_width > SMALL_FONT_WIDTH] dir="auto" { (PreEscaped(body)) }
         }
     }
 }

@@ -40,6 +40,7 @@ function compare(frame, mail) {
     exhibit: exhibit(mail),
     recipient: recipient(letter),
     view: { ...view(frame), words: words(frame, letter) },
+    clips_table: [...letter.querySelectorAll('.table')].some((box) => box.scrollWidth > box.clientWidth + 1),
     min_font_size: Math.min(...[...letter.querySelectorAll('*')].map(fontSize)),
   };
 }

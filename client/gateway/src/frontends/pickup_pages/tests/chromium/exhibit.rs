@@ -16,6 +16,7 @@ struct Comparison {
     exhibit: Reading,
     recipient: Reading,
     view: View,
+    clips_table: bool,
     min_font_size: f64,
 }
 
@@ -57,8 +58,10 @@ async fn recipient_and_court_read_the_same_letter() {
     let seed: u64 = std::env::var("FAIRPOST_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("FAIRPOST_TEST_SEED={seed}");
     let letter = |number| mails::generate_letter(seed.wrapping_mul(LETTERS).wrapping_add(number));
-    let letters: Vec<_> =
-        (0..LETTERS).map(|number| part("text/html; charset=utf-8", &letter(number))).collect();
+    let wide_table =
+        |length: usize| format!("<table><tr><td>w0<td>w1<tr><td>{}<td>w2 w3", "W".repeat(length));
+    let sources = (0..LETTERS).map(letter).chain([wide_table(55), wide_table(25)]);
+    let letters: Vec<_> = sources.map(|source| part("text/html; charset=utf-8", &source)).collect();
     let (world, mut frames) = (World::new().await, Frames::default());
     for (index, letter) in letters.iter().enumerate() {
         frames.add(&world.show(letter).await.page, [WIDE, NARROW][index % 2]);
@@ -69,7 +72,9 @@ async fn recipient_and_court_read_the_same_letter() {
     let comparisons: Vec<Comparison> = frames.measure(&script).await;
 
     assert_eq!(comparisons.len(), letters.len());
-    for (Comparison { exhibit, recipient, view, min_font_size }, letter) in comparisons.iter().zip(&letters) {
+    for (Comparison { exhibit, recipient, view, min_font_size, .. }, letter) in
+        comparisons.iter().zip(&letters)
+    {
         assert!(exhibit.places.len() >= 4, "{letter}");
         assert_eq!(recipient.words, exhibit.words, "{letter}");
         for (found, expected) in recipient.places.iter().zip(&exhibit.places) {
@@ -79,6 +84,11 @@ async fn recipient_and_court_read_the_same_letter() {
         let legible_text: String = legible_words.map(|word| word.text.replace(['[', ']'], "")).collect();
         assert_eq!(legible_text, exhibit.words.concat(), "{letter}");
         assert!(!view.scrolls && *min_font_size >= MIN_FONT_SIZE, "{min_font_size}px: {letter}");
+    }
+    for (index, (comparison, letter)) in comparisons.iter().zip(&letters).enumerate() {
+        // On a phone, a generated table may have too many columns.
+        let may_scroll = index % 2 == 1 && (index as u64) < LETTERS;
+        assert!(may_scroll || !comparison.clips_table, "each column is on the screen: {letter}");
     }
 
     // One mail with all letters fills many sheets, and needs only one more run of Chromium.

@@ -117,7 +117,7 @@ fn with_words(body: &str) -> String {
 }
 
 /// More content for letters. A browser does not show all of it, but a court is shown it.
-const LETTER_CONTENTS: [(&str, &str); 10] = [
+const LETTER_CONTENTS: [(&str, &str); 11] = [
     ("", "@@ <q>@@ <q>@@</q></q> <img alt='@@ @@' src=cid:missing> "),
     (".a{display:none}.a{display:inline} p .b{display:none}", "<p><i class=a>@@</i> <i class=b>@@</i></p>"),
     (
@@ -133,7 +133,11 @@ const LETTER_CONTENTS: [(&str, &str); 10] = [
     ("", "@@ <!--[if mso]><table><tr><td><b>@@</table><![endif]--> <dialog>@@</dialog><iframe>@@</iframe> "),
     ("", "@@<br><br><br><br><br><br><p>&nbsp;</p><p>&nbsp;</p><hr>@@<div></div>@@ "),
     ("", "<div style='white-space:pre'>@@   @@\n\n@@\n</div>"),
-    ("ol.roman{list-style:lower-roman}", "<ol class=roman start=8><li>@@<li><li>@@</ol>"),
+    (".line{display:block}", "@@<span class=line>@@</span>@@ "),
+    (
+        "ol.roman{list-style:lower-roman}ol ol{list-style:lower-alpha}",
+        "<ol class=roman start=8><li>@@<li><li>@@</ol>",
+    ),
 ];
 const LIST_ATTRIBUTES: [&str; 7] = [
     "",
