@@ -27,7 +27,10 @@ async fn costly_requests_fit_into_the_stated_memory() {
     let utf16 = format!("\u{feff}{}", objects(BYTES / 2)).encode_utf16().flat_map(u16::to_le_bytes).collect();
     let header =
         |line: &str| format!("From: anna@example.org\n{}\n\n", line.repeat(1_000_000 / line.len())).into();
-    let requests: [(&str, &str, Vec<u8>, &str); 8] = [
+    let recipients =
+        |item: &str, count: usize| format!("From: anna@example.org\nTo: {}\n\nx", item.repeat(count)).into();
+    let accepted_text = format!(r#""to": "ben@example.net", "text": "{}""#, "a".repeat(12_000_000));
+    let requests: [(&str, &str, Vec<u8>, &str); 12] = [
         ("mails", "application/json", objects(BYTES).into(), "422"),
         ("batches", "application/json", objects(BYTES).into(), "422"),
         ("batches", "application/json", utf16, "422"),
@@ -36,6 +39,10 @@ async fn costly_requests_fit_into_the_stated_memory() {
         ("batches", "application/json", long(r#"["ben@example.net"]"#, "text", "=").into(), "413"),
         ("mails?to=ben@example.net", "message/rfc822", header("a:\n"), "422"),
         ("mails?to=ben@example.net", "message/rfc822", header(&format!("To: {}\n", "a,".repeat(400))), "422"),
+        ("mails?to=ben@example.net", "message/rfc822", recipients("a:", 500_000), "422"),
+        ("mails?to=ben@example.net", "message/rfc822", recipients("(a)", 320_000), "422"),
+        ("mails?to=ben@example.net", "message/rfc822", recipients("a:", 39_000), "201"),
+        ("mails", "application/json", with(accepted_text).into(), "201"),
     ];
     let file = tempfile::NamedTempFile::new().unwrap();
     for (index, (path, media_type, body, status)) in requests.into_iter().enumerate() {

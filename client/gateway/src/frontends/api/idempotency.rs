@@ -162,7 +162,13 @@ pub(super) async fn run_idempotently(
         finished.notify_one();
         result.map_err(|problem| problem.with_sent_mails(earlier_ids))
     };
-    let renewing = Box::pin(renew_lease(gateway, &stored_key, now.plus(LEASE_DURATION), &finished));
+    let renewing = Box::pin(renew_lease(
+        gateway,
+        &stored_key,
+        now.plus(LEASE_DURATION),
+        LEASE_RENEWAL_INTERVAL,
+        &finished,
+    ));
     let (result, lease_end) = tokio::join!(working, renewing);
     if let Err(problem) = record_result(gateway, &stored_key, lease_end, &result).await {
         let sent_ids = result
@@ -298,13 +304,14 @@ async fn lease_or_replay(
 
 /// Renews a request's lease until it has `finished`, and returns the lease's end. Otherwise a retry could overtake a
 /// slow attempt, be refused, and free the key just before that attempt stores a mail.
-async fn renew_lease(
+pub(super) async fn renew_lease(
     gateway: &Gateway,
     stored_key: &str,
     mut lease_end: Timestamp,
+    interval: Duration,
     finished: &Notify,
 ) -> Timestamp {
-    while timeout(LEASE_RENEWAL_INTERVAL, finished.notified()).await.is_err() {
+    while timeout(interval, finished.notified()).await.is_err() {
         let new_end = fairpost::now().plus(LEASE_DURATION);
         if matches!(gateway.store.lease_request(stored_key, lease_end, new_end).await, Ok(true)) {
             lease_end = new_end;

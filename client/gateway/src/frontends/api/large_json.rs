@@ -91,7 +91,8 @@ pub(super) fn split(
                 option_bytes += text.len();
                 total_option_bytes += text.len();
                 if option_bytes > MAX_OPTION_BYTES || total_option_bytes > MAX_TOTAL_OPTION_BYTES {
-                    let excess = "The JSON has too much text outside `text`, `html` and the attachments";
+                    let excess = "Check the fields' names: only `text`, `html` and an attachment's `content` may \
+                                  have more than 64 KiB, and all other strings 2 MiB together";
                     return Err(excess_problem(&field, excess));
                 }
             }
@@ -117,8 +118,7 @@ pub(super) fn split(
 
 /// The refusal of a request that has exceeded a limit within its member `field`, which is empty outside an object.
 fn excess_problem(field: &[u8], excess: &str) -> Problem {
-    let detail =
-        format!("{excess}. /v1/openapi.json has each field's limit, such as 100 recipients in a batch.");
+    let detail = format!("{excess}. /v1/openapi.json lists the fields with their limits.");
     match sanitized_line(&String::from_utf8_lossy(field), 40) {
         field if field.is_empty() => Problem::new(Code::InvalidRequest, detail),
         field => Problem::invalid_field(field, detail),

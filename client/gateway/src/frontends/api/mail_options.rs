@@ -15,8 +15,8 @@ use crate::model::SecondFactor;
 #[serde(deny_unknown_fields)]
 pub(super) struct SecondFactorRequest {
     /// A passphrase of at least six characters, which you pass on yourself. Letter case, spaces and hyphens are
-    /// ignored. The word `generate` asks for a random one, for each recipient, which is mailed to the sender and shown
-    /// in `generated_passphrase`.
+    /// ignored. The word `generate` asks for a random one, for each recipient, which is mailed to the sender, so
+    /// `notify` must not be off. `GET /v1/mails/{id}` shows it too.
     #[schema(example = "blue harbour 1027")]
     passphrase: Option<String>,
     /// In place of a passphrase: the recipient's mobile number for a code by SMS, such as `+41 79 123 45 67`.

@@ -13,9 +13,9 @@ use super::idempotency::StoredRandomSeedAndTime;
 use crate::model::domain;
 use crate::storage::files::SpooledBuffer;
 
-const MAX_HEADER_BYTES: u64 = 1 << 20;
-/// The parser needs about a hundred bytes for each field, address or parameter, however short it is.
-const MAX_HEADER_ITEMS: usize = 20_000;
+const MAX_HEADER_BYTES: usize = 256 << 10;
+/// The parser needs about a hundred bytes for each field, address, group, comment or parameter, however short it is.
+const MAX_HEADER_ITEMS: usize = 40_000;
 
 /// Returns the mail's sender, and the mail with `Date` and `Message-ID` added if they are missing, as a submission
 /// server would.
@@ -72,14 +72,18 @@ pub(super) fn message_id(mail: &mut SpooledBuffer) -> Result<Option<String>, Pro
 /// Reads as much of the mail as its header may take, and rewinds it.
 fn read_start(mail: &mut SpooledBuffer) -> Result<Vec<u8>, Problem> {
     let mut start = Vec::new();
-    (&mut *mail).take(MAX_HEADER_BYTES).read_to_end(&mut start).map_err(Problem::internal)?;
+    (&mut *mail).take(MAX_HEADER_BYTES as u64 + 1).read_to_end(&mut start).map_err(Problem::internal)?;
     mail.rewind().map_err(Problem::internal)?;
     let header_lines = start.split(|byte| *byte == b'\n').take_while(|line| !matches!(line, [] | [b'\r']));
-    let count_items = |line: &[u8]| 1 + line.iter().filter(|byte| b",;<".contains(byte)).count();
-    if header_lines.map(count_items).sum::<usize>() > MAX_HEADER_ITEMS {
+    let (mut bytes, mut items) = (0, 0);
+    for line in header_lines {
+        bytes += line.len() + 1;
+        items += 1 + line.iter().filter(|byte| b",;<:(".contains(byte)).count();
+    }
+    if bytes > MAX_HEADER_BYTES || items > MAX_HEADER_ITEMS {
         let detail = format!(
-            "The mail's header has more than {MAX_HEADER_ITEMS} lines and list items: shorten it, and end it with an \
-             empty line."
+            "The mail's header has more than {MAX_HEADER_BYTES} bytes, or {MAX_HEADER_ITEMS} lines and list items: \
+             shorten it, and end it with an empty line."
         );
         return Err(Problem::new(Code::MailRefused, detail));
     }

@@ -27,8 +27,8 @@ async fn too_many_values_or_long_options_are_refused() {
         ("cc", json!(vec![""; 10_001]), "10000 values"),
         ("waive", json!(vec![0; 10_001]), "10000 values"),
         ("factor", json!({"oidc": "a", "claims": map}), "10000 values"),
-        ("language", json!("a".repeat(70_000)), "too much text"),
-        ("copy_to", json!(vec!["a".repeat(60_000); 36]), "too much text"),
+        ("language", json!("a".repeat(70_000)), "64 KiB"),
+        ("copy_to", json!(vec!["a".repeat(60_000); 36]), "64 KiB"),
     ] {
         for (media_type, body) in encodings(&mail(json!({field: value})).to_string()) {
             for path in ["/v1/mails", "/v1/batches"] {
@@ -39,10 +39,19 @@ async fn too_many_values_or_long_options_are_refused() {
             }
         }
     }
-    let message = format!("From: anna@example.org\r\n{}\r\nJune.", "a:\n".repeat(20_000));
-    let headers = [("content-type", "message/rfc822")];
-    let refused = site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await;
-    assert!(refused.text("detail").contains("20000 lines"));
+    for (item, count, status) in [
+        ("\na:", 20_000, 422),
+        ("a:", 40_000, 422),
+        ("(a)", 40_000, 422),
+        ("a ", 140_000, 422),
+        ("a@b.c,\n ", 5000, 201),
+    ] {
+        let message = format!("From: anna@example.org\r\nTo: {}b@b.c\r\n\r\nJune.", item.repeat(count));
+        let headers = [("content-type", "message/rfc822")];
+        let response = site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await;
+        assert_eq!(response.status, status, "{item}");
+        assert!(status == 201 || response.text("detail").contains("lines and list items"), "{item}");
+    }
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::features::{mail, values};
 use super::idempotency::{lose_answers, new_mail, send};
 use super::{ApiResponse, Site};
+use crate::frontends::api::idempotency::renew_lease;
 use crate::testing::postgres::Server;
 
 const DAILY_LIMIT: &str = "[domains.'example.org']\nmails_per_day = 6";
@@ -113,4 +114,22 @@ async fn an_overtaken_attempt_cannot_free_the_key() {
         store.remove_request("key", lease_end).await.unwrap();
         assert_eq!(store.idempotent_request("key").await.unwrap().is_some(), is_kept);
     }
+}
+
+#[tokio::test]
+async fn a_slow_attempt_renews_its_lease() {
+    let site = Site::new().await;
+    let (store, first_end, finished) = (&site.gateway.store, Timestamp::EPOCH, tokio::sync::Notify::new());
+    assert!(store.add_request("key", "digest", fairpost::now(), first_end).await.unwrap());
+    let stored_end = async || store.idempotent_request("key").await.unwrap().unwrap().lease_expires_at;
+    let working = async {
+        while stored_end().await == first_end {
+            tokio::task::yield_now().await;
+        }
+        finished.notify_one();
+    };
+    let renewing =
+        renew_lease(&site.gateway, "key", first_end, std::time::Duration::from_millis(1), &finished);
+    let ((), last_end) = tokio::join!(working, Box::pin(renewing));
+    assert_eq!(stored_end().await, last_end);
 }
