@@ -85,13 +85,14 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostrestarts"
 
       - alert: FairpostQuorumMarginZero
-        # A lost quorum fires after a minute, and a margin of 0 after five, which leaves time for a reboot. Suppressed
-        # while all non-signing members are acknowledged; the next failure then fires. A cluster whose quorum is all its
-        # members never has a margin.
+        # A lost quorum fires after a minute. A margin of 0 gets five, for a reboot, unless it has been 0 for most of
+        # the hour. Suppressed while all non-signing members are acknowledged; the next failure then fires. A cluster
+        # whose quorum is all its members never has a margin.
         expr: >-
           fairpost:quorum_margin <= 0
           and max by (job) (last_over_time(fairpost_members[1d]) - last_over_time(fairpost_quorum[1d])) > 0
-          unless on (job) (fairpost:quorum_margin == 0 and max_over_time(fairpost:quorum_margin[4m]) > 0)
+          unless on (job) (fairpost:quorum_margin == 0 and max_over_time(fairpost:quorum_margin[4m]) > 0
+          and avg_over_time(fairpost:quorum_margin[1h]) > 0.25)
           unless on (job) (
           sum by (job) (max by (job, instance) (fairpost_signing == bool 1)) >= max by (job) (fairpost_quorum)
           and sum by (job) (max by (job, instance) (fairpost_signing == bool 1)) + fairpost:known_away >= max by (job) (fairpost_members))
@@ -104,7 +105,8 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostquorummarginzero"
 
       - alert: FairpostNoLeader
-        expr: min by (job, instance) (fairpost_has_leader) == 0
+        # After a reboot, a server's network may come up later than the server.
+        expr: min by (job, instance) (fairpost_has_leader) == 0 unless on (job, instance) time() - fairpost_start_time_seconds < 120
         for: 30s
         labels:
           severity: critical
@@ -424,11 +426,14 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdiskfilling"
 
       - alert: FairpostDiskFullSoon
-        # The forecast takes one large write for a trend, so it does not count while a third of the disk is free.
+        # A forecast takes one large write for a trend, so none counts while a third of the disk is free. The second
+        # one notices a runaway writer, which hardly moves the trend of six hours.
         expr: >-
           min by (job, instance) (predict_linear(fairpost_disk_free_bytes[6h], 86400) - fairpost_disk_mark_bytes) < 0
           unless min by (job, instance) (fairpost_disk_free_bytes / fairpost_disk_size_bytes) >= 0.33
-        for: 15m
+          or min by (job, instance) (predict_linear(fairpost_disk_free_bytes[30m], 3600) - fairpost_disk_mark_bytes) < 0
+          unless min by (job, instance) (fairpost_disk_free_bytes / fairpost_disk_size_bytes) >= 0.33
+        for: 5m
         labels:
           severity: critical
         annotations:

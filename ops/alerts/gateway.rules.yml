@@ -6,12 +6,12 @@ groups:
     rules:
       - alert: FairpostGatewayDown
         expr: max by (job) (up{job=~"mail-gateway.*"}) == 0
-        for: 2m
+        for: 5m
         labels:
           severity: critical
         annotations:
           summary: "No gateway of {{ $labels.job }} answers"
-          description: "Customers' mails are queued in Postfix, and recipients can't open theirs. Prometheus has scraped no gateway for two minutes."
+          description: "Customers' mails are queued in Postfix, and recipients can't open theirs. Prometheus has scraped no gateway for five minutes."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaydown"
 
       - alert: FairpostGatewayMissing
@@ -26,7 +26,7 @@ groups:
 
       - alert: FairpostGatewayUnhealthy
         expr: min by (job, instance) (fairpost_gateway_healthy) == 0
-        for: 2m
+        for: 5m
         labels:
           severity: critical
         annotations:

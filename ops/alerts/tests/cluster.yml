@@ -238,3 +238,16 @@ tests:
       - eval_time: 10m
         alertname: FairpostRestarts
         exp_alerts: []
+  # n4 signs for a moment every four minutes.
+  - interval: 30s
+    input_series:
+      - {series: 'fairpost_quorum{job="fairpost", instance="n1"}', values: '3x24'}
+      - {series: 'fairpost_members{job="fairpost", instance="n1"}', values: '4x24'}
+      - {series: 'fairpost_signing{job="fairpost", instance="n1"}', values: '1x24'}
+      - {series: 'fairpost_signing{job="fairpost", instance="n2"}', values: '1x24'}
+      - {series: 'fairpost_signing{job="fairpost", instance="n3"}', values: '1x24'}
+      - {series: 'fairpost_signing{job="fairpost", instance="n4"}', values: '1 0x6 1 0x6 1 0x6'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FairpostQuorumMarginZero", alertstate="firing"})
+        eval_time: 11m
+        exp_samples: [{labels: '{job="fairpost"}', value: 1}]

@@ -84,3 +84,12 @@ tests:
       - eval_time: 5m
         alertname: FairpostClockSkew
         exp_alerts: []
+  # A server that has started four minutes ago still has no leader.
+  - interval: 1m
+    input_series:
+      - {series: 'fairpost_has_leader{job="fairpost", instance="n1"}', values: '0x4'}
+      - {series: 'fairpost_start_time_seconds{job="fairpost", instance="n1"}', values: '0x4'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FairpostNoLeader", alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{job="fairpost"}', value: 1}]

@@ -14,7 +14,7 @@ tests:
           - exp_labels: {job: mail-gateway, severity: critical}
             exp_annotations:
               summary: "No gateway of mail-gateway answers"
-              description: "Customers' mails are queued in Postfix, and recipients can't open theirs. Prometheus has scraped no gateway for two minutes."
+              description: "Customers' mails are queued in Postfix, and recipients can't open theirs. Prometheus has scraped no gateway for five minutes."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaydown"
   - interval: 15s
     input_series:

@@ -35,17 +35,24 @@ tests:
       - {series: 'fairpost_disk_mark_bytes{job="fairpost", instance="n3"}', values: '134e6x60'}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{severity="critical", alertstate="firing"}[1h])', eval_time: 1h, exp_samples: []}
+  # Patch day: a server that starts at 300 s needs a minute to find the leader.
+  - interval: 30s
+    input_series:
+      - {series: 'fairpost_has_leader{job="fairpost", instance="n1"}', values: '1x4 stale _x4 0x2 1x7'}
+      - {series: 'fairpost_start_time_seconds{job="fairpost", instance="n1"}', values: '-86400x4 stale _x4 300x10'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{severity="critical", alertstate="firing"}[10m])', eval_time: 10m, exp_samples: []}
   # Patch day, for an owner who scrapes only one server. The cluster has reset its log long ago.
   - interval: 30s
     input_series:
       - {series: 'fairpost_era{job="fairpost", instance="n1"}', values: '1x10 stale _x6 0 1x20'}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{severity="critical", alertstate="firing"}[19m])', eval_time: 19m, exp_samples: []}
-  # Patch day at the gateway: it restarts, and so do its database, Postfix and the scanner, a minute each.
+  # Patch day at the gateway: it reboots, and then its database, for four minutes each. Postfix and the scanner restart.
   - interval: 30s
     input_series:
-      - {series: 'up{job="mail-gateway", instance="g1"}', values: '1x4 0 0 1x33'}
-      - {series: 'fairpost_gateway_healthy{job="mail-gateway", instance="g1"}', values: '1x4 stale _ 1x4 0 0 1x26'}
+      - {series: 'up{job="mail-gateway", instance="g1"}', values: '1x4 0x7 1x27'}
+      - {series: 'fairpost_gateway_healthy{job="mail-gateway", instance="g1"}', values: '1x4 stale _x7 1x4 0x7 1x14'}
       - {series: 'fairpost_gateway_service_up{job="mail-gateway", instance="g1", service="relay"}', values: '1x16 0 0 1x21'}
       - {series: 'fairpost_gateway_scanner_failing{job="mail-gateway", instance="g1"}', values: '0x20 1 1 0x17'}
       - {series: 'fairpost_gateway_scans_total{job="mail-gateway", instance="g1", result="failed"}', values: '0x20 1 2x18'}

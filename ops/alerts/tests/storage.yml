@@ -146,3 +146,13 @@ tests:
               description: "n1 still serves verdicts and proofs. Free up disk space; it then recovers automatically."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfull"
               summary: "n1 of fairpost rejects new exchanges: its disk is full"
+  # After half an hour, a runaway writer fills a nearly empty disk in 45 minutes. Ten of them are left.
+  - interval: 1m
+    input_series:
+      - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '18e9x29 18e9-400e6x35'}
+      - {series: 'fairpost_disk_size_bytes{job="fairpost", instance="n1"}', values: '20e9x65'}
+      - {series: 'fairpost_disk_mark_bytes{job="fairpost", instance="n1"}', values: '134e6x65'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="FairpostDiskFullSoon", alertstate="firing"})
+        eval_time: 65m
+        exp_samples: [{labels: '{job="fairpost"}', value: 1}]
