@@ -108,7 +108,8 @@ pub async fn make(
 ) -> Result<Vec<String>, Error> {
     let mut configs = Vec::new();
     let mut read_errors = Vec::new();
-    // Each epoch has a configuration and a key share of its own.
+    // Each epoch has a key share of its own. Its stored configuration is read on purpose: the logs come from the last
+    // start, whose secrets may be other files than those that the owner's configuration now names.
     for server in targets.configs.iter().flat_map(|path| local_servers::all(path)) {
         match Config::load_from_outside(&server.path) {
             Ok(config) => configs.push((server.path, config)),

@@ -94,6 +94,7 @@ pages! {
         "docs/operating/runbooks-security.md",
         "docs/operating/runbooks-storage.md",
         "docs/operating/runbooks-lost-records.md",
+        "test: await_retirement",
         "docs/operating/runbooks-keys.md",
     ],
     runbooks_after_a_reconfiguration: [

@@ -97,5 +97,8 @@ fn start_log(filter: &str) -> anyhow::Result<Arc<OnceLock<File>>> {
         .with(file_layer.with_filter(EnvFilter::try_new(filter_with_full_module_paths(filter))?))
         .with(stderr_layer.without_time().with_target(false).with_filter(LevelFilter::WARN))
         .init();
+    if let Some(problem) = fairpost_api::log_filter::unknown_level(filter) {
+        tracing::error!("{problem}");
+    }
     Ok(file_slot)
 }

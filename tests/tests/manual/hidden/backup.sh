@@ -6,7 +6,6 @@ current_epoch() {
 }
 
 end_first_epoch() {
-    [ "$(current_epoch)" = 0 ] || return 0
     fairpostctl key refresh > cluster.change
     apply_change
     await_history
