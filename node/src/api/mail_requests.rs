@@ -119,7 +119,8 @@ impl MailRequestService {
                         command => Some(command?),
                     }
                 }
-                _ => None,
+                Some(verdict) => contact.command_despite_verdict(&verified_request, verdict, evidence)?,
+                None => None,
             };
             Ok((verified_request, command))
         });

@@ -35,7 +35,7 @@ type VerdictAndToken = (DecidedMailRecord, VerifiedThresholdSignature);
 pub(crate) struct WaitingRequest<'a> {
     pub(crate) source: ClientIpPrefix,
     pub(crate) verified_request: &'a VerifiedRequest,
-    /// `None` if the mail has a verdict that only lacks its token or proof.
+    /// `None` if the request adds nothing to a verdict that lacks only its token or proof.
     pub(crate) command: Option<&'a ClientCommand>,
 }
 
@@ -167,6 +167,21 @@ impl RequestCoordinator {
         exchange: &ExchangeId,
     ) -> Result<VerdictAndToken, Status> {
         self.direct_rounds.wait_for_proof(exchange).await.map(count_verdict).map_err(error::internal)
+    }
+
+    /// The command for a mail with a verdict in the ledger, if its driver may need one. A verdict without a token may be
+    /// a Byzantine leader's, which no quorum will certify.
+    pub(crate) fn command_despite_verdict(
+        &self,
+        request: &VerifiedRequest,
+        verdict: Verdict,
+        evidence: Option<Vec<u8>>,
+    ) -> Result<Option<ClientCommand>, Status> {
+        let is_late = verdict == Verdict::Released && request.now >= request.nro.payload().terms.expires;
+        let is_needed = !is_late
+            && self.direct_rounds.is_enabled()
+            && !self.collector.has_token(&request.exchange).map_err(error::internal)?;
+        Ok(is_needed.then(|| self.build_command(request, verdict, evidence).ok()).flatten())
     }
 
     /// Whether a request for this mail goes straight to a driver, which has its own limits, and so needs no slot in the

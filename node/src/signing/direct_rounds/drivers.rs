@@ -4,6 +4,9 @@
 //!
 //! A reply costs a few signature checks, which run in the task. On a busy host, a queue for blocking threads would
 //! make each step of a round last longer than the round.
+//!
+//! Drivers take turns for the calls that a timer causes. Within its turn a driver follows up each reply at once, so it
+//! usually ends its mail. If hundreds polled together, their calls would delay each other until every round times out.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,10 +17,10 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_witness::direct::Driver;
 use fairpost_witness::messages::advance::AdvanceReply;
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, Fuse, FusedFuture as _, FutureExt as _};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, SemaphorePermit, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
@@ -152,7 +155,12 @@ impl DriverTask {
 
     async fn drive(&self, mut undecided_slot: Option<OwnedSemaphorePermit>) -> Result<bool, Error> {
         let (witness, log_stall) = (self.direct_rounds.witness(), &self.direct_rounds.0.log_stall);
-        let mut driver = Driver::new(witness.member(), self.exchange, Instant::now());
+        let (own_index, max_faults) = (witness.member().index, witness.member().view.quorum().f());
+        let turns = &self.direct_rounds.0.driver_turns;
+        let (mut turn, mut turn_began_at): (Option<SemaphorePermit<'_>>, _) = (None, Instant::now());
+        let mut next_turn: Fuse<BoxFuture<'_, Option<SemaphorePermit<'_>>>> = Fuse::terminated();
+        let mut driver = Driver::new(witness.member(), self.exchange, turn_began_at);
+        let mut awaited_members = BTreeSet::new();
         let (mut calls, mut attempts) = (FuturesUnordered::new(), LogAttempts::default());
         let serves_requests = !self.new_submissions.by_verdict.lock().is_empty();
         while !driver.is_finished(Instant::now()) {
@@ -171,11 +179,21 @@ impl DriverTask {
                 // The log's next round may be in a long backoff, and should come first.
                 self.direct_rounds.0.options.round_trigger.stuck(self.exchange);
             }
-            for (member, request) in driver.calls(witness.stored_state(), self.now())? {
+            // The driver's timers advance only with a turn.
+            let now = ClockReading { instant: turn_began_at, ..self.now() };
+            for (member, request) in driver.calls(witness.stored_state(), now)? {
+                awaited_members.insert(member);
                 calls.push(self.direct_rounds.call(member, request).map(move |reply| (member, reply)));
             }
+            // Silent members must not prolong a turn.
+            if awaited_members.len() <= max_faults && !awaited_members.contains(&own_index) {
+                drop(turn.take());
+            }
             tokio::select! {
-                Some((member, reply)) = calls.next() => self.take_reply(&mut driver, member, reply),
+                Some((member, reply)) = calls.next() => {
+                    awaited_members.remove(&member);
+                    self.take_reply(&mut driver, member, reply);
+                }
                 Some((verdict, result)) = attempts.in_flight.next() => {
                     if result == LogResult::Token {
                         return Ok(false);
@@ -184,10 +202,13 @@ impl DriverTask {
                     attempts.is_receipt_disputed |= result == LogResult::Disputed;
                 }
                 () = self.new_submissions.added.notified() => {}
-                () = sleep_until(driver.next_wakeup().into()) => {}
+                () = sleep_until(driver.next_wakeup().into()), if next_turn.is_terminated() => {
+                    next_turn = turns.acquire().map(Result::ok).boxed().fuse();
+                }
+                permit = &mut next_turn => (turn, turn_began_at) = (permit, Instant::now()),
             }
             // This member's history has whatever there is to know.
-            if driver.history_sources().any(|member| member == witness.member().index) {
+            if driver.history_sources().any(|member| member == own_index) {
                 return Ok(true);
             }
         }

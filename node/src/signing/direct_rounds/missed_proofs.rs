@@ -69,6 +69,11 @@ impl DirectRounds {
         let mut throttle = self.witness().ledger().background_throttle();
         while let Some(from) = next {
             let page = self.0.options.members.unlogged_proofs(member, from).await?;
+            // A Byzantine member could otherwise list one settled mail for ever.
+            let is_on_page = |id: &ExchangeId| from <= *id && page.next.is_none_or(|next| *id < next);
+            if !(page.ids.is_sorted_by(|first, second| first < second) && page.ids.iter().all(is_on_page)) {
+                return Err("it lists its proofs out of order".into());
+            }
             let missing =
                 cores::blocking(|| self.filter_unsettled(&page.ids)).map_err(|error| error.to_string())?;
             for chunk in missing.chunks(CONCURRENT_FETCHES) {

@@ -55,13 +55,14 @@ use super::signature_replication::ReplicationHandle;
 use super::voting_rounds::NewRoundTrigger;
 use super::{Error, SigningHandle};
 use crate::host::shutdown::wait_for_shutdown;
-use crate::host::ticker;
+use crate::host::{cores, ticker};
 use crate::ledger::{DecidedMailRecord, EpochHandoverStage};
 use crate::members::PeerRpcClient;
 use crate::store::VerifiedThresholdSignature;
 
 /// Interval between the background tasks' checks for work.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const DRIVER_TURNS_PER_CORE: usize = 2;
 /// How many revocations are sent to one member at a time.
 const MAX_REVOCATION_CALLS: usize = 128;
 
@@ -79,6 +80,7 @@ struct Inner {
     call_limits: member::CallLimits,
     request_limits: requests::RequestQueue,
     running_drivers: Mutex<HashMap<ExchangeId, drivers::DriverHandle>>,
+    driver_turns: Semaphore,
     repair_slots: Arc<Semaphore>,
     revocation_calls: Arc<ConcurrencyLimit<u16>>,
     log_stall: log_stall::LogStall,
@@ -95,6 +97,7 @@ impl DirectRounds {
             options,
             request_limits: requests::RequestQueue::default(),
             running_drivers: Mutex::default(),
+            driver_turns: Semaphore::new(DRIVER_TURNS_PER_CORE * cores::count().clamp(2, 16)),
             repair_slots: Arc::new(Semaphore::new(marked_mails::MAX_UNDECIDED_MAILS)),
             revocation_calls: ConcurrencyLimit::new(MAX_REVOCATION_CALLS, usize::MAX),
             log_stall: log_stall::LogStall::default(),
