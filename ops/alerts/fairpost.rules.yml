@@ -51,7 +51,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} is not ready"
-          description: "{{ $labels.instance }} is running but can't serve requests: it has no leader, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
+          description: "{{ $labels.instance }} is running but not ready: it has no leader, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnotready"
 
       - alert: FairpostNotVoting
@@ -112,7 +112,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} has no leader"
-          description: "{{ $labels.instance }} has had no Raft leader for 30 seconds. If all members report this, the cluster makes no progress."
+          description: "{{ $labels.instance }} has had no Raft leader for 30 seconds. If all members report this, the log makes no progress."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnoleader"
 
       - alert: FairpostLeaderChanges

@@ -13,7 +13,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n1, severity: critical}
             exp_annotations:
-              description: "n1 has had no Raft leader for 30 seconds. If all members report this, the cluster makes no progress."
+              description: "n1 has had no Raft leader for 30 seconds. If all members report this, the log makes no progress."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnoleader"
               summary: "n1 of fairpost has no leader"
   # An election.
