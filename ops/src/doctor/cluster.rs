@@ -8,7 +8,8 @@ use fairpost_proto::trust::Trust;
 use super::files::check_certificate;
 use super::{Finding, Severity};
 use crate::status::{
-    ClusterHealth, KeyShareStatus, MemberStatus, Report, ShareBackup, authority, node_problem,
+    ClusterHealth, KeyShareStatus, LEADERLESS_ADVICE, MemberStatus, Report, ShareBackup, authority,
+    lacks_only_a_leader, node_problem,
 };
 
 /// Checks the members' status reports.
@@ -180,6 +181,10 @@ fn check_quorum(status: &Report) -> Finding {
     match status.state {
         ClusterHealth::Unreached => {
             let advice = "no server answered: start the servers, or check DNS and the network path to them";
+            Finding::new(Severity::Failure, "quorum", "", message, advice)
+        }
+        ClusterHealth::NoQuorum if lacks_only_a_leader(status) => {
+            let advice = format!("the log has no working leader: {LEADERLESS_ADVICE}");
             Finding::new(Severity::Failure, "quorum", "", message, advice)
         }
         ClusterHealth::NoQuorum => Finding::new(

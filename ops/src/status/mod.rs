@@ -16,4 +16,5 @@ pub(crate) use fairpost_node::telemetry::cluster_health::{authority, explain, no
 pub use probe::{probe, report, survey};
 pub(crate) use recoverability::is_loss_alarm;
 pub use recoverability::{has_only_acknowledged_losses, unrecoverable};
+pub(crate) use render::{LEADERLESS_ADVICE, lacks_only_a_leader};
 pub use render::{line, table};

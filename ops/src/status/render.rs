@@ -1,8 +1,8 @@
 //! Formats the status report as text.
 
 use fairpost_node::telemetry::cluster_health::{
-    Alarm, EpochHandoverStatus, FetchProgress, MemberStatus, PendingReconfiguration, ReplicationStatus,
-    Report, ShareBackup,
+    Alarm, ClusterHealth, EpochHandoverStatus, FetchProgress, MemberStatus, PendingReconfiguration,
+    ReplicationStatus, Report, ShareBackup,
 };
 
 use crate::table;
@@ -22,6 +22,13 @@ const HEADER: [&str; 12] = [
     "READY",
 ];
 
+pub(crate) const LEADERLESS_ADVICE: &str = "enough members can sign, so at feature level 5 they may still decide mails; if \
+    this lasts, follow the runbook \"There is no leader\"";
+
+pub(crate) fn lacks_only_a_leader(report: &Report) -> bool {
+    report.state == ClusterHealth::NoQuorum && report.quorum.usable >= report.quorum.quorum
+}
+
 /// Formats the whole report: health, quorum, alarms, and a table of the members.
 pub fn table(report: &Report) -> String {
     let quorum = &report.quorum;
@@ -36,6 +43,9 @@ pub fn table(report: &Report) -> String {
         report.margin_in_words(),
         report.leader.as_deref().unwrap_or("none known"),
     );
+    if lacks_only_a_leader(report) {
+        text.push_str(&format!("         {LEADERLESS_ADVICE}\n"));
+    }
     if quorum.faults == 0 {
         text.push_str("         crash-tolerant only: no compromised node is tolerated\n");
     }
@@ -172,7 +182,7 @@ fn row(node: &MemberStatus) -> [String; 12] {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_node::telemetry::cluster_health::{ClusterHealth, KeyShareStatus, QuorumStatus};
+    use fairpost_node::telemetry::cluster_health::{KeyShareStatus, QuorumStatus};
 
     use super::*;
 
@@ -225,8 +235,10 @@ mod tests {
         report.leader = None;
         assert_eq!(line(&report), "no quorum: 4 of 4 ready, waiting for an election, leader none known");
         assert!(!table(&report).contains("may fail"), "{}", table(&report));
-        report.quorum.margin = -1;
+        assert!(table(&report).contains(LEADERLESS_ADVICE));
+        (report.quorum.usable, report.quorum.margin) = (2, -1);
         assert!(line(&report).contains("1 missing"));
+        assert!(!table(&report).contains(LEADERLESS_ADVICE));
     }
 
     #[test]
