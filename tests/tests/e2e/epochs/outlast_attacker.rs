@@ -2,6 +2,8 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cose::Signed;
@@ -20,7 +22,8 @@ const LEVEL: u16 = 5;
 
 /// Runs a `share` command with the passphrase on each honest server.
 async fn on_honest_shares(cluster: &Cluster, desk: &Desk, command: &str) {
-    std::fs::write(desk.path("passphrase"), "twelve words that nobody else would think of\n").unwrap();
+    fs::write(desk.path("passphrase"), "twelve words that nobody else would think of\n").unwrap();
+    fs::set_permissions(desk.path("passphrase"), fs::Permissions::from_mode(0o600)).unwrap();
     for node in HONEST {
         let config = format!("%{}/fairpostd.toml", cluster.nodes[node].name);
         desk.expect(0, &format!("share {command} --config {config} --passphrase-file @passphrase")).await;
