@@ -26,7 +26,8 @@ async fn on_honest_shares(cluster: &Cluster, desk: &Desk, command: &str) {
     fs::set_permissions(desk.path("passphrase"), fs::Permissions::from_mode(0o600)).unwrap();
     for node in HONEST {
         let config = format!("%{}/fairpostd.toml", cluster.nodes[node].name);
-        desk.expect(0, &format!("share {command} --config {config} --passphrase-file @passphrase")).await;
+        let options = "--passphrase-file @passphrase --timeout 120";
+        desk.expect(0, &format!("share {command} --config {config} {options}")).await;
     }
 }
 
