@@ -113,6 +113,14 @@ impl Default for Settings {
     }
 }
 
+impl Settings {
+    /// The last level at which only the log decides mails. For tests of how the log itself recovers, which a direct
+    /// round could otherwise overtake.
+    pub fn log_only() -> Self {
+        Self { level: Some(4), ..Self::default() }
+    }
+}
+
 /// A node's configuration, and its process if it is running.
 pub struct Node {
     pub name: String,

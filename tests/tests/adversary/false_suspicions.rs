@@ -83,7 +83,7 @@ async fn probes_for_undecidable_commands_depose_nobody() {
 /// Sends so many receipts to one member, which must not suspect a rogue that leads in this way.
 async fn is_not_suspected(receipts: usize, lead: impl AsyncFn(Censor<'_>, &mut Receiver<ForwardedBatch>)) {
     run_attack_scenario(async || {
-        let stage = RogueCluster::start(Settings::default(), RogueRole::Leader).await.unwrap();
+        let stage = RogueCluster::start(Settings::log_only(), RogueRole::Leader).await.unwrap();
         stage.rogue.set_share_handler(|_, _| None);
         let (contact, mut orders) = (stage.honest[0], stage.rogue.accept_forwarded_batches().await);
         let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();

@@ -11,9 +11,9 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_tests::rogue::{Censor, restart_scenario};
 use fairpost_tests::rogue_cluster::RogueCluster;
-use fairpost_tests::{eventually, prove, run};
+use fairpost_tests::{Settings, eventually, prove, run};
 
-use crate::cell::{Ally, Random, Role, Trace, run_cells, suspicion_count};
+use crate::cell::{Ally, Random, Role, Trace, run_cells_with, suspicion_count};
 
 /// Runs `victim`, which must succeed although the leader goes on censoring for as long as anybody follows it.
 async fn despite<T>(
@@ -67,41 +67,55 @@ async fn withhold_proof(stage: &RogueCluster, hides: bool, random: &mut Random) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_ignores_rounds_is_replaced() {
-    run_cells("ignored round", Role::Leader, &[Ally::Recipient], async |stage, _, random| {
-        Box::pin(withhold_proof(stage, false, random)).await
-    })
+    run_cells_with(
+        Settings::log_only(),
+        "ignored round",
+        Role::Leader,
+        &[Ally::Recipient],
+        async |stage, _, random| Box::pin(withhold_proof(stage, false, random)).await,
+    )
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hiding_a_round_from_one_member_fails() {
-    run_cells("hidden round", Role::Leader, &[Ally::Recipient], async |stage, _, random| {
-        Box::pin(withhold_proof(stage, true, random)).await
-    })
+    run_cells_with(
+        Settings::log_only(),
+        "hidden round",
+        Role::Leader,
+        &[Ally::Recipient],
+        async |stage, _, random| Box::pin(withhold_proof(stage, true, random)).await,
+    )
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_ignores_revocations_is_replaced() {
-    run_cells("ignored revocation", Role::Leader, &[Ally::Nobody], async |stage, _, random| {
-        let thief = fairpost_tests::certified_identity(
-            &stage.cluster.ca_directory(),
-            "thief@example.org",
-            1,
-            fairpost::now(),
-        )?;
-        let [dir, file] =
-            ["", "stolen.crt"].map(|name| stage.cluster.path().join(name).display().to_string());
-        std::fs::write(&file, &thief.chain().unwrap().certificates()[0])?;
-        let reign = stage.rogue.become_leader(stage.branch.last).await?;
-        let censor = Censor { stage, reign: &reign, branch: stage.branch.clone(), served: &stage.honest };
-        let revoke = Box::pin(async {
-            let ended = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &file], b"").await?;
-            ensure!(ended.code == Some(0), "{ended:?}");
-            Ok(Trace::default())
-        });
-        despite(censor, |command| matches!(command, Command::Revoke(_)), random, revoke).await
-    })
+    run_cells_with(
+        Settings::log_only(),
+        "ignored revocation",
+        Role::Leader,
+        &[Ally::Nobody],
+        async |stage, _, random| {
+            let thief = fairpost_tests::certified_identity(
+                &stage.cluster.ca_directory(),
+                "thief@example.org",
+                1,
+                fairpost::now(),
+            )?;
+            let [dir, file] =
+                ["", "stolen.crt"].map(|name| stage.cluster.path().join(name).display().to_string());
+            std::fs::write(&file, &thief.chain().unwrap().certificates()[0])?;
+            let reign = stage.rogue.become_leader(stage.branch.last).await?;
+            let censor = Censor { stage, reign: &reign, branch: stage.branch.clone(), served: &stage.honest };
+            let revoke = Box::pin(async {
+                let ended = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &file], b"").await?;
+                ensure!(ended.code == Some(0), "{ended:?}");
+                Ok(Trace::default())
+            });
+            despite(censor, |command| matches!(command, Command::Revoke(_)), random, revoke).await
+        },
+    )
     .await;
 }
 
@@ -110,7 +124,7 @@ async fn is_proved(
     behaviour: &str,
     obstruct: impl AsyncFn(Censor<'_>, ExchangeId, Command) -> anyhow::Result<()>,
 ) {
-    run_cells(behaviour, Role::Leader, &[Ally::Recipient], async |stage, _, _| {
+    run_cells_with(Settings::log_only(), behaviour, Role::Leader, &[Ally::Recipient], async |stage, _, _| {
         let (stage, mut sealed) = (&*stage, stage.seal()?);
         let (exchange, receipt) = (sealed.exchange(), stage.receipt(&sealed)?);
         stage.rogue.set_share_handler(|_, _| None);

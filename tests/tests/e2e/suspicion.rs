@@ -70,7 +70,7 @@ fn counted(metrics: &str, name: &str) -> f64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_does_nothing_is_replaced() {
     let story = async {
-        let mut cluster = Cluster::create(Settings { patient: true, ..Settings::default() }).unwrap();
+        let mut cluster = Cluster::create(Settings { patient: true, ..Settings::log_only() }).unwrap();
         cluster.edit_limits(|limits| limits.request_millis = ALONE.as_millis() as u64).unwrap();
         for node in 0..4 {
             cluster.launch(node).unwrap();

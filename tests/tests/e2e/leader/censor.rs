@@ -53,7 +53,7 @@ async fn lead(
 /// the client would ask until its deadline, and get nothing. So many other pairs of people keep the contact busy
 /// meanwhile.
 async fn censored_until_replaced(busy: usize) {
-    let stage = Stage::with_rogue_leader(Settings::default()).await;
+    let stage = Stage::with_rogue_leader(Settings::log_only()).await;
     let orders = stage.rogue.accept_forwarded_batches().await;
     let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
     let (name, term) = (&stage.cluster.nodes[stage.rogue.id() as usize].name, reign.vote.leader_id.term);

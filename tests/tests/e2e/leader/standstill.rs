@@ -21,11 +21,6 @@ use futures::future::try_join_all;
 
 use super::{Stage, run_scenario};
 
-/// Level 4 is the last one with log resets.
-fn with_resets() -> Settings {
-    Settings { level: Some(4), ..Settings::default() }
-}
-
 impl Stage {
     /// What this branch says next, by the leader of a reign: a withdrawal of a new mail.
     fn write(&self, branch: &mut LogBranch, reign: &Leadership) -> BranchEntry {
@@ -50,7 +45,7 @@ impl Stage {
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_of_two_terms_at_one_index_are_reconciled() {
     run_scenario(async || {
-        let stage = Stage::with_rogue_leader(with_resets()).await;
+        let stage = Stage::with_rogue_leader(Settings::log_only()).await;
         let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
         let shows = async |reign: &Leadership, node| {
             // An entry that decides nothing: nobody signs it, and so nobody hears that others have something else.
@@ -75,7 +70,7 @@ async fn entries_of_two_terms_at_one_index_are_reconciled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_with_the_same_leaves_are_reconciled() {
     run_scenario(async || {
-        let stage = Stage::with_rogue_leader(with_resets()).await;
+        let stage = Stage::with_rogue_leader(Settings::log_only()).await;
         let third = stage.honest[2];
         let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
         let (identity, leader, now) = (&stage.rogue.identity, reign.leader(), fairpost::now());
@@ -100,7 +95,7 @@ async fn entries_with_the_same_leaves_are_reconciled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_logs_that_quorums_signed_are_reconciled() {
     run_scenario(async || {
-        let mut stage = Stage::with_rogue_leader(with_resets()).await;
+        let mut stage = Stage::with_rogue_leader(Settings::log_only()).await;
         let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
         let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
         let [one, other] = [(); 2].map(|()| stage.write(&mut stage.branch.clone(), &reign));
