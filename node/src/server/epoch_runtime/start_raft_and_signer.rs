@@ -21,7 +21,7 @@ use crate::coordinator::leader_stall_timers::ProgressTimers;
 use crate::host::stages::Stage;
 use crate::host::{clock, cores};
 use crate::key_ceremony::CeremonyFilePaths;
-use crate::keys::{KeyShareAvailability, KeyShareProvider};
+use crate::keys::{KeyShareAvailability, KeyShareFile, KeyShareProvider};
 use crate::ledger::EpochHandoverStage;
 use crate::members::{MemberClients, PeerRpcClient};
 use crate::reconfiguration::boundary::Boundary;
@@ -152,16 +152,13 @@ pub(super) async fn start(
         view.parameters().retention,
     );
     tasks.spawn(retention_task.run(tasks.shutdown_signal()));
-    let (has_manual_share, signer) = (Arc::clone(&shared.has_manual_share), witness.clone());
     let restart_limiter = RestartLimiter {
         view: Arc::clone(&view),
         ledger: ledger.clone(),
         log: log.clone(),
         witness: witness_store.clone(),
         conditions: shared.conditions.clone(),
-        was_unlocked_by_hand: Box::new(move || {
-            has_manual_share.load(Ordering::Relaxed) && !signer.is_share_locked()
-        }),
+        was_unlocked_by_hand: Box::new(manual_unlock_probe(context, witness.clone())),
         fork_point,
         restart: signals.truncate_to.clone(),
     };
@@ -384,6 +381,20 @@ async fn start_raft(
         raft.initialize(voters).await?;
     }
     Ok(raft)
+}
+
+/// Tells whether a restart would lock a key share that works now. Its owner may have encrypted it since the start.
+fn manual_unlock_probe(
+    context: &EngineContext<'_>,
+    witness: crate::signing::SigningHandle,
+) -> impl Fn() -> bool + Send + Sync + use<> {
+    let (config, trust) = (context.config.clone(), Arc::clone(context.trust));
+    let was_locked_at_start = Arc::clone(&context.shared.has_manual_share);
+    move || {
+        let needs_passphrase = config.passphrase.is_none()
+            && KeyShareFile::is_encrypted(&config.share, trust.view(), &config.name).unwrap_or(false);
+        (needs_passphrase || was_locked_at_start.load(Ordering::Relaxed)) && !witness.is_share_locked()
+    }
 }
 
 /// At level 5, keeps a leader from filling the disk with entries that no quorum signs.
