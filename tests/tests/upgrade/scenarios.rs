@@ -46,7 +46,7 @@ pub(crate) async fn level_rises_under_load(old: Release) {
     for node in 0..4 {
         if node == 3 {
             let refusal = ctl(&site.cluster, &new, "upgrade finish").await;
-            assert!(refusal.code != Some(0) && refusal.err.contains("n4"), "{refusal:?}");
+            assert_eq!(refusal.code, Some(2), "one server lacks the level: {refusal:?}");
         }
         Box::pin(site.change_version(node, &old, &new, End::Drained)).await;
     }
