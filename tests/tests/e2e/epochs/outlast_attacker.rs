@@ -102,6 +102,11 @@ async fn outlast(attack: LogAttack) -> Duration {
         save_and_audit(&cluster, &desk, &work).await;
         assert!(attack != LogAttack::ThreeLedgers || ledger_roots(&cluster).await.len() == 3);
         on_honest_shares(&cluster, &desk, "open --decrypt-file").await;
+        if attack == LogAttack::EmptyBallots {
+            let has_restarted = async || (start_count(&cluster) > starts).then_some(());
+            eventually("the stranded member's postponed truncation", has_restarted).await.unwrap();
+            ledger_roots(&cluster).await;
+        }
         let mut pending_mail = work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
         let direct_verdicts = cluster.direct_verdict_count();
         Box::pin(replace_attacker(&mut cluster, &mut work, &mut pending_mail)).await;
