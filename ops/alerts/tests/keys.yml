@@ -168,8 +168,12 @@ tests:
     input_series:
       - {series: 'fairpost_direct_verdicts_total{job="fairpost", instance="n1"}', values: '0x4 1+1x3 4x20'}
     alert_rule_test:
-      - {eval_time: 11m, alertname: FairpostDirectVerdicts, exp_alerts: []}
-      - {eval_time: 16m, alertname: FairpostDirectVerdicts, exp_alerts: []}
+      - eval_time: 11m
+        alertname: FairpostDirectVerdicts
+        exp_alerts: []
+      - eval_time: 16m
+        alertname: FairpostDirectVerdicts
+        exp_alerts: []
   # The log was reset; a restarting server briefly reports era 0.
   - interval: 1m
     input_series:
