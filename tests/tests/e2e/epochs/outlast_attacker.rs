@@ -16,7 +16,7 @@ use futures::future::join_all;
 use super::HOUR;
 use super::attacked_cluster::{self, EarlierWork, HONEST};
 use super::replace_attacker::{assert_history_is_complete, ledger_roots, replace_attacker, save_and_audit};
-use crate::helpers::{Desk, identity, run_scenario};
+use crate::helpers::{Desk, identity, run_scenario, seal_and_open};
 
 const LEVEL: u16 = 5;
 
@@ -108,8 +108,10 @@ async fn outlast(attack: LogAttack) -> Duration {
             ledger_roots(&cluster).await;
         }
         let mut pending_mail = work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-        let direct_verdicts = cluster.direct_verdict_count();
         Box::pin(replace_attacker(&mut cluster, &mut work, &mut pending_mail)).await;
+        // Until its end, the old epoch may decide the attacker's own mails.
+        let direct_verdicts = cluster.direct_verdict_count();
+        seal_and_open(&cluster, &work.people, 0).await;
         assert_eq!(cluster.direct_verdict_count(), direct_verdicts, "the new epoch uses its log");
         Box::pin(assert_history_is_complete(&mut cluster, &desk, &mut work)).await;
     })
