@@ -183,7 +183,8 @@ export const ENGLISH: Texts = {
     signedOnly: "The proof shows that the sender signed this content, not that the recipient received it.",
     framed: "The framed texts are the sender's own words, not findings of this page.",
     framedWithQuotations:
-      "The framed texts come from the sender, and are not findings of this page. In them, “>” marks quoted or indented lines.",
+      "The framed texts come from the sender, and are not findings of this page. In them, “>” marks " +
+      "quoted or indented lines.",
     unreadable:
       "The mail has too many parts or too long a header, so neither its text nor its attachments are shown. Save " +
       "the mail, and open it in a mail program.",

@@ -33,7 +33,7 @@ fn uploads() {
     run(vec![
         json.seed(JSON)
             .dictionary(b"\\|\"|\\u|=|{|],")
-            .places(&["JSON", "base64", "attachments"])
+            .places(&["JSON", "base64", "attachment"])
             .memory(128, 1 << 20)
             .slow(),
         form.seed(FORM)
