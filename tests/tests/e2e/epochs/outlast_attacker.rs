@@ -111,7 +111,7 @@ async fn outlast(attack: LogAttack) -> Duration {
         Box::pin(replace_attacker(&mut cluster, &mut work, &mut pending_mail)).await;
         // Until its end, the old epoch may decide the attacker's own mails.
         let direct_verdicts = cluster.direct_verdict_count();
-        seal_and_open(&cluster, &work.people, 0).await;
+        Box::pin(seal_and_open(&cluster, &work.people, 0)).await;
         assert_eq!(cluster.direct_verdict_count(), direct_verdicts, "the new epoch uses its log");
         Box::pin(assert_history_is_complete(&mut cluster, &desk, &mut work)).await;
     })
