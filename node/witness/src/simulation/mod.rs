@@ -485,6 +485,14 @@ impl<'s> Run<'s> {
         }
     }
 
+    /// To a member whose clock is behind by more than the skew, every new leaf looks postdated.
+    fn correct_slow_clocks(&mut self) {
+        let min_offset = -(self.skew().millis() as i64) / 3;
+        for member in &mut self.members {
+            member.offset = member.offset.max(min_offset);
+        }
+    }
+
     fn deliver_all(&mut self) {
         for _ in 0..4 {
             while self.network.len() > 0 {
@@ -558,6 +566,8 @@ fn play(stage: &Stage, faults: Faults, seed: u64) -> usize {
         run.play(400);
         run.check();
         if !faults.fork {
+            run.settle();
+            run.correct_slow_clocks();
             run.settle();
             run.check();
             run.check_decided();
