@@ -64,7 +64,7 @@ impl DirectRounds {
         join_all(members).await;
     }
 
-    async fn fetch_proofs_from(&self, member: u16) -> Result<(), String> {
+    pub(in crate::signing) async fn fetch_proofs_from(&self, member: u16) -> Result<(), String> {
         let (mut next, mut failures) = (Some(IdPage::FIRST), 0);
         let mut throttle = self.witness().ledger().background_throttle();
         while let Some(from) = next {

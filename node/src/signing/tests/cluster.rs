@@ -55,6 +55,8 @@ pub(super) enum Fault {
     Silent,
     /// It gets no share while its calls for statements are under way.
     Hasty,
+    /// It lists the proof of mail 1 on every page, and always names a next page.
+    EndlessProofList,
 }
 
 #[derive(Default)]
@@ -313,6 +315,13 @@ impl PeerRpcClient for Link {
     }
 
     fn unlogged_proofs(&self, member: u16, from: ExchangeId) -> CallFuture<store::IdPage> {
+        if self.net.has(Fault::EndlessProofList, member) {
+            let mut next = *from.as_bytes();
+            let page_number = u128::from_be_bytes(next[16..].try_into().unwrap());
+            next[16..].copy_from_slice(&(page_number + 1).to_be_bytes());
+            let ids = vec![self.world.exchange(1); store::IdPage::SIZE];
+            return Box::pin(async move { Ok(store::IdPage { ids, next: Some(ExchangeId::new(next)) }) });
+        }
         let (handle, own) = (self.direct_rounds(member), self.own);
         Box::pin(async move { handle?.list_proofs(own, from).await.map_err(|error| error.to_string()) })
     }

@@ -34,6 +34,27 @@ async fn a_flooding_member_leaves_others_their_turn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_alone_makes_others_store_nothing() {
+    let cluster = Cluster::at_level_5().await;
+    let (exchange, member) = (cluster.world.exchange(1), &cluster.members[0]);
+    let stores_receipt = async |receipt| {
+        let progress = MailProgress { evidence: vec![receipt], ..MailProgress::default() };
+        // The call may fail as a whole, or only lose its evidence.
+        let _ = member.advance(exchange, progress).await;
+        member.witness.inspect(&exchange).unwrap().receipt.is_some()
+    };
+    let receipt = cluster.world.command(1, Verdict::Released);
+    let (mut forged_terms, mut forged_receipt) = (receipt.clone(), receipt.clone());
+    *forged_terms.nro.last_mut().unwrap() ^= 1;
+    *forged_receipt.evidence.as_mut().unwrap().last_mut().unwrap() ^= 1;
+    for command in [forged_terms, forged_receipt, cluster.world.command(2, Verdict::Released)] {
+        assert!(!stores_receipt(command).await);
+    }
+    assert_eq!(member.witness.evidence(&exchange).unwrap(), []);
+    assert!(stores_receipt(receipt).await, "the parties' own signatures are stored");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn large_calls_use_up_their_callers_budget() {
     let cluster = Cluster::at_level_5().await;
     let direct_rounds = &cluster.members[0].direct_rounds;

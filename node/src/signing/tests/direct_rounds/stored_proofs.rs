@@ -23,6 +23,19 @@ async fn a_member_that_was_down_fetches_direct_proofs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_endless_list_of_proofs_is_refused() {
+    let cluster = Cluster::at_level_5().await;
+    cluster.decide_directly(1, Verdict::Withdrawn).await;
+    cluster.set(Fault::EndlessProofList, &[3]);
+    let compare_with = async |member| {
+        let comparison = cluster.members[0].direct_rounds.fetch_proofs_from(member);
+        tokio::time::timeout(EVENT_TIMEOUT, Box::pin(comparison)).await.expect("the comparison ends")
+    };
+    assert_eq!(compare_with(1).await, Ok(()));
+    assert_eq!(compare_with(3).await, Err("it lists its proofs out of order".into()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bundle_without_its_token_is_driven() {
     let cluster = Cluster::at_level_5().await;
     let (exchange, member) = (cluster.order(1, Verdict::Refused).await, &cluster.members[0]);
