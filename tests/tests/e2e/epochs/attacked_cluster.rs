@@ -5,6 +5,7 @@ use std::time::Duration;
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::exchange_client::ExchangeClient;
+use fairpost_proto::evidence::{MailReference, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
@@ -133,6 +134,8 @@ pub(super) struct Attacker {
     pub(super) rogue: Rogue,
     attack: LogAttack,
     branch: LogBranch,
+    /// The undecided mails whose withdrawals the attacker may put into ledgers.
+    pub(super) planted_mails: [SealedMail; 2],
     new_commands: [Command; 2],
     old_commands: Vec<Command>,
     completed: watch::Sender<Vec<CompletedAttack>>,
@@ -181,7 +184,11 @@ pub(super) async fn start(level: u16, attack: LogAttack) -> (Cluster, EarlierWor
         work
     };
     let (stage, work) = Box::pin(RogueCluster::start_with_prelude(cluster, role, prelude)).await.unwrap();
-    let new_commands = [(); 2].map(|()| stage.withdrawal(&stage.seal().unwrap()).unwrap());
+    let planted_mails = [(); 2].map(|()| work.people.seal(&stage.cluster, Protocol::Cmp2, HOUR).unwrap());
+    let new_commands = planted_mails.each_ref().map(|mail| {
+        let withdrawal = work.people.sender.sign(Withdrawal(MailReference::to(mail.nro()))).unwrap();
+        party_command(Verdict::Withdrawn, mail, Some(withdrawal.bytes()))
+    });
     let RogueCluster { cluster, rogue, branch, .. } = stage;
     let old_commands = if attack == LogAttack::LongBranch {
         work.expiries.clone()
@@ -191,7 +198,7 @@ pub(super) async fn start(level: u16, attack: LogAttack) -> (Cluster, EarlierWor
         vec![party_command(*verdict, mail, outcome.evidence.as_deref())]
     };
     let completed = watch::Sender::default();
-    (cluster, work, Attacker { rogue, attack, branch, new_commands, old_commands, completed })
+    (cluster, work, Attacker { rogue, attack, branch, planted_mails, new_commands, old_commands, completed })
 }
 
 /// Submits a receipt for the mail again and again, as a gateway does, until the mail is released.

@@ -6,11 +6,15 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
+use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::State;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::raft_log_reset::{EraId, ResetVote};
+use fairpost_proto::request::Method;
 use fairpost_tests::rogue::{LogAttack, ResetVoting, Rogue};
-use fairpost_tests::{Cluster, eventually, with_timeout};
+use fairpost_tests::{Cluster, call, eventually, request, sign_request, with_timeout};
 use futures::future::join_all;
 
 use super::HOUR;
@@ -72,6 +76,40 @@ async fn decide_new_mails(cluster: &Cluster, work: &mut EarlierWork) -> Duration
     waits.into_iter().max().unwrap()
 }
 
+/// Opens a mail through the only member whose ledger has a withdrawal of it, which no quorum will certify.
+async fn open_despite_planted_leaf(cluster: &Cluster, work: &EarlierWork, mail: &SealedMail) {
+    let (channel, recipient) = (cluster.channel(HONEST[0]).unwrap(), &work.people.recipient);
+    let receipt = recipient.sign(Nrr(MailReference::to(mail.nro()))).unwrap();
+    let redeem = async || {
+        let request = request(cluster.trust.cluster(), Method::Redeem, mail.nro(), Some(receipt.bytes()));
+        let message = sign_request(recipient, request, mail.nro().bytes(), Some(receipt.bytes())).unwrap();
+        call(&channel, Method::Redeem, message).await.ok()
+    };
+    assert_eq!(
+        eventually("a verdict despite the planted leaf", redeem).await.unwrap().state(),
+        State::Released
+    );
+}
+
+/// Keeps requests waiting for the log until `fairpostctl status` names the repair.
+async fn wait_for_stall_alarm(cluster: &Cluster, work: &mut EarlierWork) {
+    let names_repair = async || {
+        let status = cluster.ctl("status").await.unwrap();
+        String::from_utf8_lossy(&status.out)
+            .contains("`fairpostctl key refresh` starts a new log")
+            .then_some(())
+    };
+    let requests = async {
+        loop {
+            decide_new_mails(cluster, work).await;
+        }
+    };
+    tokio::select! {
+        alarm = Box::pin(eventually("the alarm about the stalled log", names_repair)) => alarm.unwrap(),
+        () = Box::pin(requests) => {}
+    }
+}
+
 /// Decides mails and a revocation under this attack, and then replaces the attacker. Returns a mail's longest wait.
 async fn outlast(attack: LogAttack) -> Duration {
     let longest_wait = Cell::default();
@@ -86,10 +124,16 @@ async fn outlast(attack: LogAttack) -> Duration {
             if attack == LogAttack::InventedCheckpoint {
                 announce_invented_checkpoint(&cluster, &attacker.rogue).await;
             }
+            if attack == LogAttack::ThreeLedgers {
+                open_despite_planted_leaf(&cluster, &work, &attacker.planted_mails[0]).await;
+            }
             longest_wait.set(decide_new_mails(&cluster, &mut work).await);
             with_timeout("a revocation under attack", work.add_revocation(&cluster)).await.unwrap();
             work.assert_revocations_hold(&cluster, &HONEST).await;
             work.assert_proofs_are_served(&cluster, &HONEST).await;
+            if attack == LogAttack::StaleResetVote {
+                wait_for_stall_alarm(&cluster, &mut work).await;
+            }
         };
         attacker.attack_during(under_attack).await;
         println!(
@@ -98,6 +142,9 @@ async fn outlast(attack: LogAttack) -> Duration {
             cluster.direct_verdict_count()
         );
         assert_eq!(start_count(&cluster), starts, "no server restarts");
+        for node in HONEST {
+            assert_eq!(cluster.status(node).await.unwrap().era, 0, "no server resets its log");
+        }
         drop(attacker);
         save_and_audit(&cluster, &desk, &work).await;
         assert!(attack != LogAttack::ThreeLedgers || ledger_roots(&cluster).await.len() == 3);
@@ -138,6 +185,11 @@ mod system {
     #[tokio::test(flavor = "multi_thread")]
     async fn mails_outlast_an_invented_checkpoint() {
         outlast(LogAttack::InventedCheckpoint).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn mails_outlast_a_log_that_nobody_resets() {
+        outlast(LogAttack::StaleResetVote).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -236,6 +236,11 @@ mod system {
             let seal = || work.people.seal_for(&trust, Protocol::Cmp2, HOUR).unwrap();
             let leave_out_honest_members = async {
                 attacker.wait_for_attacks(1).await;
+                // `FairpostNoLeader` leads the operators to the runbook.
+                let lacks_leader = async || {
+                    cluster.metrics(0).await.ok()?.contains("\nfairpost_has_leader 0\n").then_some(())
+                };
+                eventually("the condition of the alert", lacks_leader).await.unwrap();
                 let blames = cluster.ctl("blame list -o json").await.unwrap();
                 let blames: Value = serde_json::from_slice(&blames.out).unwrap();
                 assert_eq!(blames["blames"], Value::Array(Vec::new()));
