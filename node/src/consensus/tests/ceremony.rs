@@ -10,7 +10,9 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::mocks::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
+use super::mocks::{
+    self, Hub, HubTransport, WAIT, allow_elections, fixed_clock, members, options, pin_leader,
+};
 use crate::consensus::signed_election_votes::tests::electorate;
 use crate::consensus::{RaftHandle, start};
 use crate::key_ceremony::leader_liveness_probe::ProbeRequester;
@@ -19,149 +21,162 @@ use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::testing;
 use crate::testing::{World, until};
 
-/// Who takes messages and orders none, and everybody's way to the log.
+/// Connects the members' proposers.
 #[derive(Default)]
-struct Net {
-    mute: Mutex<Option<u16>>,
-    orderers: Mutex<Vec<(u16, RaftProposer)>>,
+struct CeremonyNetwork {
+    /// A member that receives messages, but never orders or answers them.
+    unresponsive: Mutex<Option<u16>>,
+    proposers: Mutex<Vec<(u16, RaftProposer)>>,
 }
 
-/// One member's way to the others.
-struct Link {
-    net: Arc<Net>,
-    own: u16,
+/// One member's connection to the others.
+struct CeremonyTransport {
+    network: Arc<CeremonyNetwork>,
+    own_id: u16,
 }
 
-impl PeerTransport for Link {
+impl PeerTransport for CeremonyTransport {
     fn submit(&self, member: u16, message: Vec<u8>) -> BoxFuture<'static, Result<String, String>> {
-        let orderers = self.net.orderers.lock();
-        let found = orderers.iter().find(|(of, _)| *of == member).map(|(_, orderer)| orderer.clone());
-        let (mute, own) = (*self.net.mute.lock() == Some(member), self.own);
+        let proposers = self.network.proposers.lock();
+        let target = proposers.iter().find(|(id, _)| *id == member).map(|(_, proposer)| proposer.clone());
+        let (is_unresponsive, own_id) = (*self.network.unresponsive.lock() == Some(member), self.own_id);
         Box::pin(async move {
-            if mute {
+            if is_unresponsive {
                 return std::future::pending().await;
             }
-            found.ok_or("no such member")?.submit(ProbeRequester::Member(own), message, true).await
+            target.ok_or("no such member")?.submit(ProbeRequester::Member(own_id), message, true).await
         })
     }
 
     fn suspect(&self, suspicions: Vec<Vec<u8>>, message: Vec<u8>) -> BoxFuture<'static, ()> {
-        let (net, own) = (Arc::clone(&self.net), self.own);
+        let (network, own_id) = (Arc::clone(&self.network), self.own_id);
         Box::pin(async move {
-            let mute = *net.mute.lock();
-            for (of, orderer) in net.orderers.lock().iter().filter(|(of, _)| *of != own && Some(*of) != mute)
+            let unresponsive = *network.unresponsive.lock();
+            for (id, proposer) in
+                network.proposers.lock().iter().filter(|(id, _)| *id != own_id && Some(*id) != unresponsive)
             {
-                orderer
-                    .hear(own, &suspicions, message.clone())
-                    .unwrap_or_else(|fault| panic!("{of}: {fault}"));
+                proposer
+                    .hear(own_id, &suspicions, message.clone())
+                    .unwrap_or_else(|fault| panic!("{id}: {fault}"));
             }
         })
     }
 }
 
 struct Node {
-    orderer: RaftProposer,
+    proposer: RaftProposer,
     _folder: tempfile::TempDir,
 }
 
-/// Four members that keep the log of a ceremony.
-async fn four(world: &World, net: &Arc<Net>) -> Vec<Node> {
+/// Starts four members with a key ceremony's Raft log.
+async fn start_members(world: &World, network: &Arc<CeremonyNetwork>) -> Vec<Node> {
     let proposal = Proposal::new("ours", world.view.constitution().draft()).unwrap();
-    let (hub, mut nodes) = (Arc::new(Hub::of(4)), Vec::new());
+    let (hub, mut nodes) = (Arc::new(Hub::new(4)), Vec::new());
     for id in 1..=4_u16 {
         let folder = tempfile::tempdir().unwrap();
-        let stored = mocks::log(folder.path(), fixed_clock(1)).await;
+        let log_store = mocks::log(folder.path(), fixed_clock(1)).await;
         let log = KeyCeremonyStateMachine::new(&proposal, ApprovedProposal::new(proposal.clone()));
-        let (own, wire) = (u64::from(id), Wire { from: id.into(), hub: Arc::clone(&hub) });
+        let (own_id, transport) = (u64::from(id), HubTransport { from: id.into(), hub: Arc::clone(&hub) });
         let consensus =
-            start(options(own), electorate(own, 4), stored, Arc::new(log.clone()), wire).await.unwrap();
+            start(options(own_id), electorate(own_id, 4), log_store, Arc::new(log.clone()), transport)
+                .await
+                .unwrap();
         hub.add(consensus.clone());
-        let orderer = RaftProposer::new(consensus, log, Arc::new(Link { net: Arc::clone(net), own: id }));
-        tokio::spawn(orderer.clone().pass_on());
-        net.orderers.lock().push((id, orderer.clone()));
-        nodes.push(Node { orderer, _folder: folder });
+        let proposer = RaftProposer::new(
+            consensus,
+            log,
+            Arc::new(CeremonyTransport { network: Arc::clone(network), own_id: id }),
+        );
+        tokio::spawn(proposer.clone().pass_on());
+        network.proposers.lock().push((id, proposer.clone()));
+        nodes.push(Node { proposer, _folder: folder });
     }
     for node in &nodes {
-        node.orderer.consensus.initialize(members(4)).await.unwrap();
+        node.proposer.consensus.initialize(members(4)).await.unwrap();
     }
     nodes
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_members_leader_probes_are_queued_and_bounded() {
-    let (world, net) = (World::new(), Arc::new(Net::default()));
-    let nodes = four(&world, &net).await;
-    let orderer = &nodes[0].orderer;
-    let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel::<()>());
+    let (world, network) = (World::new(), Arc::new(CeremonyNetwork::default()));
+    let nodes = start_members(&world, &network).await;
+    let proposer = &nodes[0].proposer;
+    let ((started_sender, started), (release, released)) = (oneshot::channel(), mpsc::channel::<()>());
     let member = ProbeRequester::Member(2);
-    let first = orderer.run_queued(member, move || {
-        begin.send(()).unwrap();
-        ended.recv()
+    let first = proposer.run_queued(member, move || {
+        started_sender.send(()).unwrap();
+        released.recv()
     });
     let others = async {
-        begun.await.unwrap();
+        started.await.unwrap();
         for number in 0..100_u8 {
-            orderer.hear(2, &[], vec![number]).unwrap();
+            proposer.hear(2, &[], vec![number]).unwrap();
         }
-        // They have their places before anybody looks what they are, and there are no more than that.
-        assert_eq!(orderer.leader_probes.running_count(), 8);
-        assert!(futures::poll!(std::pin::pin!(orderer.run_queued(member, || ()))).is_pending());
-        drop(end);
+        // Probes take their slots before they are parsed, and the slots are limited.
+        assert_eq!(proposer.leader_probes.running_count(), 8);
+        assert!(futures::poll!(std::pin::pin!(proposer.run_queued(member, || ()))).is_pending());
+        drop(release);
     };
     let (first, ()) = tokio::join!(first, others);
     first.unwrap().unwrap_err();
-    until("the end of trials", || orderer.leader_probes.running_count() == 0).await;
+    until("the end of the leader probes", || proposer.leader_probes.running_count() == 0).await;
     for node in nodes {
-        node.orderer.consensus.shutdown().await;
+        node.proposer.consensus.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_does_not_order_a_message_is_replaced() {
-    let (world, net) = (World::new(), Arc::new(Net::default()));
-    let nodes = four(&world, &net).await;
-    let leads = |node: &Node| node.orderer.consensus.leader().map(|leader| leader.id as u16);
+    let (world, network) = (World::new(), Arc::new(CeremonyNetwork::default()));
+    let nodes = start_members(&world, &network).await;
+    let leader_of = |node: &Node| node.proposer.consensus.leader().map(|leader| leader.id as u16);
     let mut state = testing::state(&world, "ours");
     let first = testing::begin(&mut state, &world);
-    // One that does what it has to is not suspected, whoever would have it tried.
-    until("a leader", || nodes.iter().all(|node| leads(node).is_some_and(|of| Some(of) == leads(&nodes[0]))))
-        .await;
-    let (began, patience) = (Instant::now(), nodes[0].orderer.consensus.progress_timeout());
-    nodes[0].orderer.order_with_retry(ProbeRequester::Own, first.clone());
-    let attempt = |node: &Node| node.orderer.log.ceremony().progress().attempt;
-    let begun = async {
-        while nodes[0].orderer.submit(ProbeRequester::Own, first.clone(), false).await.is_err() {
+    // A leader that orders the message is not suspected, whoever asks for a leader probe.
+    until("a leader", || {
+        nodes.iter().all(|node| leader_of(node).is_some_and(|leader| Some(leader) == leader_of(&nodes[0])))
+    })
+    .await;
+    let (started_at, progress_timeout) = (Instant::now(), nodes[0].proposer.consensus.progress_timeout());
+    nodes[0].proposer.order_with_retry(ProbeRequester::Own, first.clone());
+    let attempt = |node: &Node| node.proposer.log.ceremony().progress().attempt;
+    let submission = async {
+        while nodes[0].proposer.submit(ProbeRequester::Own, first.clone(), false).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(WAIT, begun).await.expect("it is ordered");
+    timeout(WAIT, submission).await.expect("the leader orders the first message");
     until("the first attempt", || nodes.iter().all(|node| attempt(node) == 1)).await;
-    nodes[1].orderer.hear(1, &[], first).unwrap();
-    until("the end of trials", || nodes.iter().all(|node| node.orderer.leader_probes.running_count() == 0))
-        .await;
-    // Unless the machine was so busy that it did it too late.
-    let in_time = began.elapsed() < patience;
-    assert!(!in_time || nodes.iter().all(|node| node.orderer.consensus.suspicions().is_empty()));
+    nodes[1].proposer.hear(1, &[], first).unwrap();
+    until("the end of the leader probes", || {
+        nodes.iter().all(|node| node.proposer.leader_probes.running_count() == 0)
+    })
+    .await;
+    // Unless the machine was so busy that the leader missed the timeout.
+    let in_time = started_at.elapsed() < progress_timeout;
+    assert!(!in_time || nodes.iter().all(|node| node.proposer.consensus.suspicions().is_empty()));
 
-    let all: Vec<&RaftHandle> = nodes.iter().map(|node| &node.orderer.consensus).collect();
-    let mute = settle(&all).await.0 as u16;
-    all.iter().for_each(|node| may_call(node, true));
-    *net.mute.lock() = Some(mute);
-    let others: Vec<&Node> = (1..).zip(&nodes).filter(|(id, _)| *id != mute).map(|(_, node)| node).collect();
+    let handles: Vec<&RaftHandle> = nodes.iter().map(|node| &node.proposer.consensus).collect();
+    let unresponsive = pin_leader(&handles).await.0 as u16;
+    handles.iter().for_each(|node| allow_elections(node, true));
+    *network.unresponsive.lock() = Some(unresponsive);
+    let others: Vec<&Node> =
+        (1..).zip(&nodes).filter(|(id, _)| *id != unresponsive).map(|(_, node)| node).collect();
     let second = testing::begin(&mut state, &world);
-    // Whoever sent it goes on until it is there.
-    let insist = || others[0].orderer.order_with_retry(ProbeRequester::Operators, second.clone());
-    let replaced = || {
-        insist();
-        others.iter().all(|node| leads(node).is_some_and(|of| of != mute))
+    // The sender retries until its message is in the log.
+    let resubmit = || others[0].proposer.order_with_retry(ProbeRequester::Operators, second.clone());
+    let has_new_leader = || {
+        resubmit();
+        others.iter().all(|node| leader_of(node).is_some_and(|leader| leader != unresponsive))
     };
-    until("another leader", replaced).await;
-    let comes = || {
-        insist();
+    until("another leader", has_new_leader).await;
+    let has_second_attempt = || {
+        resubmit();
         others.iter().all(|node| attempt(node) == 2)
     };
-    until("the second attempt", comes).await;
+    until("the second attempt", has_second_attempt).await;
     for node in nodes {
-        node.orderer.consensus.shutdown().await;
+        node.proposer.consensus.shutdown().await;
     }
 }

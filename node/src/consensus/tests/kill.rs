@@ -19,92 +19,96 @@ use crate::consensus::types::{Entry, LogId, Proposal, Vote};
 use crate::store::{DatabaseKind, Writer};
 
 const ROUNDS: usize = 15;
-/// Tells a process of this test that it is the one to be killed, and where its log is.
-const VICTIM: &str = "FAIRPOST_TEST_VICTIM";
-const NAME: &str = "consensus::tests::kill::acknowledged_log_writes_survive_a_kill";
+/// Set in the child process that is to be killed, to the path of its log.
+const CHILD_LOG_VARIABLE: &str = "FAIRPOST_TEST_VICTIM";
+const TEST_NAME: &str = "consensus::tests::kill::acknowledged_log_writes_survive_a_kill";
 
 fn entry(index: u64) -> Entry {
     let log_id = LogId::new(CommittedLeaderId::new(1, 1), index);
-    let page = Bytes::from(format!("page {index}").repeat(10));
-    Entry { log_id, payload: EntryPayload::Normal(Proposal(page)) }
+    let proposal = Bytes::from(format!("proposal {index}").repeat(10));
+    Entry { log_id, payload: EntryPayload::Normal(Proposal(proposal)) }
 }
 
 async fn log(folder: &Path) -> LogStore {
     let db = open(folder, LogStore::COLUMNS).await;
-    // An acknowledgement that does not wait for the disk is far ahead when the kill comes.
-    let slow = Disk(db.clone(), |_| {
+    // On a slow disk, an acknowledgement that did not wait for the write would be far ahead of it at the kill.
+    let slow_disk = Disk(db.clone(), |_| {
         thread::sleep(Duration::from_millis(3));
         Ok(())
     });
-    let (writer, _) = Writer::start_with(slow, DatabaseKind::Log, |_| {}).unwrap();
+    let (writer, _) = Writer::start_with(slow_disk, DatabaseKind::Log, |_| {}).unwrap();
     LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap()
 }
 
-async fn state(log: &mut LogStore) -> (Option<u64>, u64) {
+async fn last_index_and_term(log: &mut LogStore) -> (Option<u64>, u64) {
     let last = log.get_log_state().await.unwrap().last_log_id.map(|last| last.index);
     (last, log.read_vote().await.unwrap().map_or(0, |vote| vote.leader_id.term))
 }
 
-/// Appends and votes, and says so, until it is killed.
-async fn victim(folder: &Path) {
+/// Appends entries and saves votes, and reports each acknowledged write on stdout.
+async fn write_until_killed(folder: &Path) {
     let mut log = log(folder).await;
-    let (last, mut term) = state(&mut log).await;
+    let (last, mut term) = last_index_and_term(&mut log).await;
     let mut next = last.map_or(0, |last| last + 1);
-    let say = |what: &str, number: u64| {
-        // Not println: the test harness would hold that back.
-        writeln!(std::io::stdout(), "\nacknowledged {what} {number}").unwrap();
+    let report = |kind: &str, number: u64| {
+        // The test harness would capture `println!`.
+        writeln!(std::io::stdout(), "\nacknowledged {kind} {number}").unwrap();
         std::io::stdout().flush().unwrap();
     };
     loop {
         let count = rand::thread_rng().gen_range(1..4);
         log.blocking_append((next..next + count).map(entry)).await.unwrap();
         next += count;
-        say("entry", next - 1);
+        report("entry", next - 1);
         if rand::random() {
             term += 1;
             log.save_vote(&Vote::new(term, 1)).await.unwrap();
-            say("vote", term);
+            report("vote", term);
         }
     }
 }
 
 #[tokio::test]
 async fn acknowledged_log_writes_survive_a_kill() {
-    if let Some(folder) = env::var_os(VICTIM) {
-        victim(Path::new(&folder)).await;
+    if let Some(folder) = env::var_os(CHILD_LOG_VARIABLE) {
+        write_until_killed(Path::new(&folder)).await;
     }
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().join("log");
-    let (mut entries, mut term) = (None, 0);
+    let (mut acked_index, mut acked_term) = (None, 0);
     for round in 0..ROUNDS {
         let mut child = Command::new(env::current_exe().unwrap())
-            .args([NAME, "--exact", "--nocapture"])
-            .env(VICTIM, &folder)
+            .args([TEST_NAME, "--exact", "--nocapture"])
+            .env(CHILD_LOG_VARIABLE, &folder)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
-        let mut heard = 0;
-        let mut note = |line: &str| {
-            let number = |what: &str| line.strip_prefix(what).map(|number| number.parse::<u64>().unwrap());
-            entries = number("acknowledged entry ").or(entries);
-            term = number("acknowledged vote ").unwrap_or(term);
-            heard += usize::from(line.starts_with("acknowledged"));
-            heard
+        let mut ack_count = 0;
+        let mut parse_line = |line: &str| {
+            let number =
+                |prefix: &str| line.strip_prefix(prefix).map(|number| number.parse::<u64>().unwrap());
+            acked_index = number("acknowledged entry ").or(acked_index);
+            acked_term = number("acknowledged vote ").unwrap_or(acked_term);
+            ack_count += usize::from(line.starts_with("acknowledged"));
+            ack_count
         };
-        let enough = rand::thread_rng().gen_range(1..12);
-        let reached = lines.by_ref().any(|line| note(&line) >= enough);
-        assert!(reached, "the victim of round {round} ended by itself");
+        let acks_before_kill = rand::thread_rng().gen_range(1..12);
+        let reached = lines.by_ref().any(|line| parse_line(&line) >= acks_before_kill);
+        assert!(reached, "round {round}: the child exited before it was killed");
         thread::sleep(Duration::from_micros(rand::thread_rng().gen_range(0..4000)));
         child.kill().unwrap();
-        lines.for_each(|line| _ = note(&line));
+        lines.for_each(|line| _ = parse_line(&line));
         child.wait().unwrap();
 
         let mut log = log(&folder).await;
-        let (last, voted) = state(&mut log).await;
-        assert!(last >= entries, "round {round}: {entries:?} was acknowledged, {last:?} is there");
-        assert!(voted >= term, "round {round}: vote {term} was acknowledged, {voted} is there");
+        let (last, stored_term) = last_index_and_term(&mut log).await;
+        assert!(last >= acked_index, "round {round}: {acked_index:?} was acknowledged, {last:?} is stored");
+        assert!(
+            stored_term >= acked_term,
+            "round {round}: vote {acked_term} was acknowledged, {stored_term} is stored"
+        );
         let found = log.try_get_log_entries(0..).await.unwrap();
         let expected: Vec<Entry> = (0..=last.unwrap()).map(entry).collect();
         assert!(found == expected, "round {round}: the entries are not those that were appended");

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, EntryPayload, RaftLogReader as _};
 
-use super::mocks::{self, Disk, Noted, fixed_clock, note, open};
+use super::mocks::{self, Disk, Durabilities, fixed_clock, open, record_durabilities};
 use crate::consensus::LogRetention;
 use crate::consensus::log_store::{Error, LogStore};
 use crate::consensus::signed_election_votes::ElectionVotes;
@@ -52,7 +52,11 @@ async fn large_entries_are_read_one_by_one_and_small_ones_together() {
     assert_eq!(log.limited_get_log_entries(0, 4).await.unwrap().len(), 1);
     assert_eq!(log.limited_get_log_entries(1, 4).await.unwrap().len(), 1);
     assert_eq!(log.limited_get_log_entries(2, 4).await.unwrap().len(), 2);
-    assert_eq!(log.try_get_log_entries(0..).await.unwrap().len(), 4, "asked for without a limit");
+    assert_eq!(
+        log.try_get_log_entries(0..).await.unwrap().len(),
+        4,
+        "a read without a limit returns all entries"
+    );
 }
 
 #[tokio::test]
@@ -69,7 +73,7 @@ async fn the_space_of_purged_entries_is_given_back_and_the_next_one_stays() {
 }
 
 /// A log with the entries 1 to 10.
-async fn with_ten() -> (tempfile::TempDir, LogStore) {
+async fn log_with_ten_entries() -> (tempfile::TempDir, LogStore) {
     let folder = tempfile::tempdir().unwrap();
     let mut log = mocks::log(folder.path(), fixed_clock(1)).await;
     log.blocking_append((1..=10).map(|index| entry(1, index, 1))).await.unwrap();
@@ -80,22 +84,27 @@ async fn with_ten() -> (tempfile::TempDir, LogStore) {
 async fn an_uninstalled_snapshot_marks_no_applied_entry_as_lost() {
     let at = |index| LogId::new(CommittedLeaderId::new(1, 1), index);
     for (applied, lost) in [(Some(at(10)), None), (Some(at(9)), Some(at(50))), (None, Some(at(50)))] {
-        let (_folder, mut log) = with_ten().await;
+        let (_folder, mut log) = log_with_ten_entries().await;
         log.purge(at(50)).await.unwrap();
         assert_eq!(log.reconcile_with_applied(applied).await.unwrap(), lost, "applied: {applied:?}");
-        assert_eq!(log.get_log_state().await.unwrap().last_log_id, None, "a snapshot can come");
+        assert_eq!(
+            log.get_log_state().await.unwrap().last_log_id,
+            None,
+            "the log is empty, ready for a snapshot"
+        );
         assert_eq!(log.reconcile_with_applied(applied).await.unwrap(), lost, "at the next start");
     }
 
-    // It was installed, and the log went on: then an old ledger lacks what this node has confirmed since.
-    let (_folder, mut log) = with_ten().await;
+    // The snapshot was installed and the log has grown since, so an old ledger lacks entries that this node has
+    // acknowledged.
+    let (_folder, mut log) = log_with_ten_entries().await;
     log.purge(at(50)).await.unwrap();
     log.blocking_append((51..=60).map(|index| entry(1, index, 1))).await.unwrap();
     log.purge(at(60)).await.unwrap();
     assert_eq!(log.reconcile_with_applied(Some(at(10))).await.unwrap(), Some(at(60)));
 
-    // The log contradicted the snapshot, and Raft cut it before it was purged.
-    let (_folder, mut log) = with_ten().await;
+    // The log contradicted the snapshot, so Raft truncated it before the purge.
+    let (_folder, mut log) = log_with_ten_entries().await;
     log.truncate(at(4)).await.unwrap();
     let later = LogId::new(CommittedLeaderId::new(2, 2), 20);
     log.purge(later).await.unwrap();
@@ -115,8 +124,8 @@ async fn a_damaged_or_missing_entry_is_an_error() {
         writer.write(ops, Durability::Buffered).await.unwrap();
     };
 
-    let whole = db.get(ENTRIES, 2_u64.to_be_bytes()).unwrap().unwrap();
-    change(&|ops| _ = ops.put(ENTRIES, 2_u64.to_be_bytes(), whole[..20].to_vec())).await;
+    let intact = db.get(ENTRIES, 2_u64.to_be_bytes()).unwrap().unwrap();
+    change(&|ops| _ = ops.put(ENTRIES, 2_u64.to_be_bytes(), intact[..20].to_vec())).await;
     let error = log.try_get_log_entries(1..4).await.unwrap_err().to_string();
     assert!(error.contains("damaged: the data is truncated: 8 more bytes expected"), "{error}");
 
@@ -129,7 +138,7 @@ async fn a_damaged_or_missing_entry_is_an_error() {
     let error = log.try_get_log_entries(0..5).await.unwrap_err().to_string();
     assert!(error.contains("the Raft log has a gap: entry 2 expected, 3 found"), "{error}");
 
-    change(&|ops| _ = ops.put(ENTRIES, 9_u64.to_be_bytes(), whole.clone())).await;
+    change(&|ops| _ = ops.put(ENTRIES, 9_u64.to_be_bytes(), intact.clone())).await;
     let error = log.get_log_state().await.unwrap_err().to_string();
     assert!(error.contains("the Raft log has entry 2 where entry 9 should be"), "{error}");
 }
@@ -144,11 +153,11 @@ async fn a_log_id_is_read_from_the_entrys_prefix() {
     let id = |term, index| Some(entry(term, index, 0).log_id);
     assert_eq!([0, 1, 2].map(|index| log.log_id_at(index).unwrap()), [id(1, 0), id(2, 1), None]);
 
-    let front = db.get_front(ENTRIES, 1_u64.to_be_bytes(), 32).unwrap().unwrap();
-    assert_eq!(front.len(), 32);
+    let prefix = db.get_front(ENTRIES, 1_u64.to_be_bytes(), 32).unwrap().unwrap();
+    assert_eq!(prefix.len(), 32);
     let mut ops = WriteOps::new();
-    ops.put(ENTRIES, 0_u64.to_be_bytes(), front.clone());
-    ops.put(ENTRIES, 1_u64.to_be_bytes(), front[..31].to_vec());
+    ops.put(ENTRIES, 0_u64.to_be_bytes(), prefix.clone());
+    ops.put(ENTRIES, 1_u64.to_be_bytes(), prefix[..31].to_vec());
     writer.write(ops, Durability::Buffered).await.unwrap();
     assert!(matches!(log.log_id_at(0), Err(Error::Misplaced { expected: 0, found: 1 })));
     assert!(matches!(log.log_id_at(1), Err(Error::Damaged { .. })));
@@ -158,8 +167,8 @@ async fn a_log_id_is_read_from_the_entrys_prefix() {
 async fn every_log_write_is_synced() {
     let folder = tempfile::tempdir().unwrap();
     let (db, _) = database(&folder).await;
-    let noted = Noted::default();
-    let disk = Disk(db.clone(), note(&noted));
+    let durabilities = Durabilities::default();
+    let disk = Disk(db.clone(), record_durabilities(&durabilities));
     let (writer, _) = Writer::start_with(disk, DatabaseKind::Log, |_| {}).unwrap();
     let mut log =
         LogStore::open(db.clone(), writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
@@ -168,12 +177,16 @@ async fn every_log_write_is_synced() {
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.truncate(last).await.unwrap();
     log.put_grants(&ElectionVotes::default()).await.unwrap();
-    // An election waits for no disk, but they are written.
-    until("what is written", || noted.lock().len() >= 4).await;
+    // Grants are written in the background, so that an election does not wait for the disk.
+    until("the write of the grants", || durabilities.lock().len() >= 4).await;
     log.save_committed(Some(last)).await.unwrap();
-    assert_eq!(*noted.lock(), [Durability::Synced; 4], "what is committed waits for the next entry");
+    assert_eq!(
+        *durabilities.lock(),
+        [Durability::Synced; 4],
+        "the commit index is written only with the next entry"
+    );
     log.blocking_append([entry(1, 1, 1)]).await.unwrap();
-    assert_eq!(*noted.lock(), [Durability::Synced; 5]);
+    assert_eq!(*durabilities.lock(), [Durability::Synced; 5]);
     let mut log = LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap();
     assert_eq!(log.read_committed().await.unwrap(), Some(last));
 }
@@ -181,11 +194,11 @@ async fn every_log_write_is_synced() {
 #[tokio::test]
 async fn merging_a_stand_in_keeps_acknowledged_entries() {
     for (term, last) in [(3, entry(3, 1, 1)), (1, entry(2, 2, 1))] {
-        let [folder, beside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [folder, stand_in_folder] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let mut original = mocks::log(folder.path(), fixed_clock(1)).await;
         original.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
         original.blocking_append([entry(1, 0, 1), entry(2, 1, 1), entry(2, 2, 1)]).await.unwrap();
-        let (db, writer) = database(&beside).await;
+        let (db, writer) = database(&stand_in_folder).await;
         let mut stand_in =
             LogStore::open(db.clone(), writer, fixed_clock(1), LogRetention::default()).unwrap();
         stand_in.forget().await.unwrap();

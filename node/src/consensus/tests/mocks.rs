@@ -37,81 +37,95 @@ use crate::store::{
     WriteOps, Writer,
 };
 
-const PAGES: ColumnFamilySpec = ColumnFamilySpec::new("pages");
+const PROPOSALS: ColumnFamilySpec = ColumnFamilySpec::new("proposals");
 const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 
-/// A state machine that stores each proposal as a "page" under its log index. The outcome is `done: ` and the proposal.
-pub(in crate::consensus) struct Book {
+/// A state machine that stores each proposal under its log index. The outcome is `done: ` and the proposal.
+pub(in crate::consensus) struct RecordingStateMachine {
     db: Database,
     writer: store::WriterHandle,
-    applied: watch::Sender<u64>,
+    apply_count: watch::Sender<u64>,
     /// Whether the state machine still lacks the records that a snapshot contains.
-    pub(in crate::consensus) lacks: Arc<AtomicBool>,
+    pub(in crate::consensus) lacks_snapshot: Arc<AtomicBool>,
     /// Whether entries that were applied during a snapshot's transfer contradict the snapshot.
-    pub(in crate::consensus) parted: Arc<AtomicBool>,
-    /// What goes into snapshots, if it is not what there is.
-    held: Mutex<Option<Snapshot>>,
-    steps: Arc<Mutex<Option<Steps>>>,
+    pub(in crate::consensus) contradicts_snapshot: Arc<AtomicBool>,
+    /// The snapshot to send instead of the current state, if any.
+    frozen_snapshot: Mutex<Option<Snapshot>>,
+    snapshot_gate: Arc<Mutex<Option<SnapshotGate>>>,
     /// Whether applying entries is paused.
-    pub(in crate::consensus) stands_still: watch::Sender<bool>,
+    pub(in crate::consensus) is_apply_paused: watch::Sender<bool>,
 }
 
-/// Holds up whoever takes in a snapshot.
-struct Steps {
-    begun: mpsc::UnboundedSender<()>,
-    go_on: std::sync::mpsc::Receiver<()>,
+/// Blocks each verification or installation of a snapshot until the test releases it.
+struct SnapshotGate {
+    reached: mpsc::UnboundedSender<()>,
+    release: std::sync::mpsc::Receiver<()>,
 }
 
-fn failed(error: store::Error) -> state_machine_trait::Error {
-    state_machine_trait::Error::new("keeping the book", error)
+fn storage_error(error: store::Error) -> state_machine_trait::Error {
+    state_machine_trait::Error::new("using the test's state machine", error)
 }
 
-impl Book {
-    pub(in crate::consensus) const COLUMNS: &'static [ColumnFamilySpec] = &[PAGES, META];
+impl RecordingStateMachine {
+    pub(in crate::consensus) const COLUMNS: &'static [ColumnFamilySpec] = &[PROPOSALS, META];
 
     pub(in crate::consensus) fn new(db: Database, writer: store::WriterHandle) -> Self {
-        let (lacks, parted) = (Arc::new(AtomicBool::new(true)), Arc::default());
-        let (applied, held, steps) = (watch::Sender::new(0), Mutex::default(), Arc::default());
-        let stands_still = watch::Sender::new(false);
-        Self { db, writer, applied, lacks, parted, held, steps, stands_still }
+        let (lacks_snapshot, contradicts_snapshot) = (Arc::new(AtomicBool::new(true)), Arc::default());
+        let (apply_count, frozen_snapshot, snapshot_gate) =
+            (watch::Sender::new(0), Mutex::default(), Arc::default());
+        let is_apply_paused = watch::Sender::new(false);
+        Self {
+            db,
+            writer,
+            apply_count,
+            lacks_snapshot,
+            contradicts_snapshot,
+            frozen_snapshot,
+            snapshot_gate,
+            is_apply_paused,
+        }
     }
 
     /// Makes every later verification or installation of a snapshot signal its start on the returned receiver, and then
     /// block until the returned sender releases it.
-    pub(in crate::consensus) fn hold_up(&self) -> (mpsc::UnboundedReceiver<()>, std::sync::mpsc::Sender<()>) {
-        let ((begun, steps), (release, go_on)) = (mpsc::unbounded_channel(), std::sync::mpsc::channel());
-        *self.steps.lock() = Some(Steps { begun, go_on });
-        (steps, release)
+    pub(in crate::consensus) fn gate_snapshots(
+        &self,
+    ) -> (mpsc::UnboundedReceiver<()>, std::sync::mpsc::Sender<()>) {
+        let (reached, reached_receiver) = mpsc::unbounded_channel();
+        let (release_sender, release) = std::sync::mpsc::channel();
+        *self.snapshot_gate.lock() = Some(SnapshotGate { reached, release });
+        (reached_receiver, release_sender)
     }
 
     /// Makes every later snapshot contain only the current state.
-    pub(in crate::consensus) fn hold(&self) {
-        let held = self.snapshot().unwrap();
-        *self.held.lock() = Some(held);
+    pub(in crate::consensus) fn freeze_snapshot(&self) {
+        let frozen_snapshot = self.snapshot().unwrap();
+        *self.frozen_snapshot.lock() = Some(frozen_snapshot);
     }
 
     /// Returns all applied proposals, in log order.
-    pub(in crate::consensus) fn pages(&self) -> Vec<Bytes> {
-        let pages = self.db.range(PAGES, &[], None, ScanOrder::Ascending).unwrap();
-        pages.map(|page| Bytes::from(page.unwrap().1)).collect()
+    pub(in crate::consensus) fn proposals(&self) -> Vec<Bytes> {
+        let rows = self.db.range(PROPOSALS, &[], None, ScanOrder::Ascending).unwrap();
+        rows.map(|row| Bytes::from(row.unwrap().1)).collect()
     }
 
-    pub(in crate::consensus) async fn wait_for(&self, page: &[u8]) {
-        let mut applied = self.applied.subscribe();
-        let there = async {
-            while !self.pages().iter().any(|found| found == page) {
-                applied.changed().await.unwrap();
+    pub(in crate::consensus) async fn wait_for(&self, proposal: &[u8]) {
+        let mut apply_count = self.apply_count.subscribe();
+        let applied_proposal = async {
+            while !self.proposals().iter().any(|found| found == proposal) {
+                apply_count.changed().await.unwrap();
             }
         };
-        let what = String::from_utf8_lossy(page);
-        tokio::time::timeout(WAIT, there).await.unwrap_or_else(|_| panic!("{what} did not come"));
+        let text = String::from_utf8_lossy(proposal);
+        tokio::time::timeout(WAIT, applied_proposal)
+            .await
+            .unwrap_or_else(|_| panic!("{text} was not applied"));
     }
 }
 
-impl ReplicatedStateMachine for Book {
+impl ReplicatedStateMachine for RecordingStateMachine {
     async fn apply(&self, entries: Vec<CommittedEntry>) -> Result<Vec<Bytes>, state_machine_trait::Error> {
-        // A test that has ended lets it go on.
-        let _ = self.stands_still.subscribe().wait_for(|still| !still).await;
+        let _ = self.is_apply_paused.subscribe().wait_for(|is_paused| !is_paused).await;
         let mut outcomes = Vec::new();
         for entry in entries {
             let mut ops = WriteOps::new();
@@ -120,103 +134,112 @@ impl ReplicatedStateMachine for Book {
                 ops.put(META, "membership", membership);
             }
             outcomes.push(match entry.proposal {
-                Some(page) => {
-                    let outcome = Bytes::from(format!("done: {}", String::from_utf8_lossy(&page)));
-                    ops.put(PAGES, entry.index.to_be_bytes(), page);
+                Some(proposal) => {
+                    let outcome = Bytes::from(format!("done: {}", String::from_utf8_lossy(&proposal)));
+                    ops.put(PROPOSALS, entry.index.to_be_bytes(), proposal);
                     outcome
                 }
                 None => Bytes::new(),
             });
-            self.writer.write(ops, Durability::Buffered).await.map_err(failed)?;
+            self.writer.write(ops, Durability::Buffered).await.map_err(storage_error)?;
         }
-        self.applied.send_modify(|count| *count += 1);
+        self.apply_count.send_modify(|count| *count += 1);
         Ok(outcomes)
     }
 
     fn applied(&self) -> Result<AppliedPosition, state_machine_trait::Error> {
-        let read = |key: &str| self.db.get(META, key).map(|value| value.map(Bytes::from)).map_err(failed);
+        let read =
+            |key: &str| self.db.get(META, key).map(|value| value.map(Bytes::from)).map_err(storage_error);
         Ok(AppliedPosition { position: read("position")?, membership: read("membership")? })
     }
 
     fn snapshot(&self) -> Result<Snapshot, state_machine_trait::Error> {
-        if let Some(held) = &*self.held.lock() {
-            return Ok(held.clone());
+        if let Some(frozen_snapshot) = &*self.frozen_snapshot.lock() {
+            return Ok(frozen_snapshot.clone());
         }
         let view = self.db.view();
-        let read = |key: &str| view.get(META, key).map(|value| value.map(Bytes::from)).map_err(failed);
+        let read = |key: &str| view.get(META, key).map(|value| value.map(Bytes::from)).map_err(storage_error);
         let applied = AppliedPosition { position: read("position")?, membership: read("membership")? };
-        let pages = view.range(PAGES, &[], None, ScanOrder::Ascending).map_err(failed)?;
-        let pages = pages.map(|page| page.map(|(key, page)| [key, page].concat()));
-        let pages = pages.collect::<Result<_, _>>().map_err(failed)?;
-        Ok(Snapshot { applied, source: Arc::new(Pages(pages)) })
+        let records = view.range(PROPOSALS, &[], None, ScanOrder::Ascending).map_err(storage_error)?;
+        let records = records.map(|row| row.map(|(key, proposal)| [key, proposal].concat()));
+        let records = records.collect::<Result<_, _>>().map_err(storage_error)?;
+        Ok(Snapshot { applied, source: Arc::new(StoredRecords(records)) })
     }
 
     async fn sync(&self) -> Result<(), state_machine_trait::Error> {
-        self.writer.write(WriteOps::new(), Durability::Synced).await.map_err(failed)
+        self.writer.write(WriteOps::new(), Durability::Synced).await.map_err(storage_error)
     }
 }
 
-struct Pages(Vec<Vec<u8>>);
+struct StoredRecords(Vec<Vec<u8>>);
 
-impl SnapshotSource for Pages {
+impl SnapshotSource for StoredRecords {
     fn read(
         &self,
         _: &[u8],
         sink: &mut state_machine_trait::RecordSink<'_>,
     ) -> Result<(), state_machine_trait::Error> {
-        self.0.iter().try_for_each(|page| sink(page))
+        self.0.iter().try_for_each(|record| sink(record))
     }
 }
 
-impl SnapshotStager for Book {
+impl SnapshotStager for RecordingStateMachine {
     fn stage(
         &self,
         applied: AppliedPosition,
         mut records: SnapshotRecords,
     ) -> BoxFuture<'_, Result<Box<dyn StagedSnapshot>, state_machine_trait::Error>> {
         Box::pin(async move {
-            let mut pages = Vec::new();
-            while let Some(page) = records.next().await? {
-                let lacks = Arc::clone(&self.lacks);
-                records.accept(move || lacks.load(Ordering::SeqCst));
-                if page.ends_with(b"lie") {
+            let mut staged_records = Vec::new();
+            while let Some(record) = records.next().await? {
+                let lacks_snapshot = Arc::clone(&self.lacks_snapshot);
+                records.accept(move || lacks_snapshot.load(Ordering::SeqCst));
+                if record.ends_with(b"lie") {
                     return Err(state_machine_trait::Error::new(
                         "taking a snapshot",
-                        "it has a page with a lie",
+                        "it has a forged record",
                     ));
                 }
-                pages.push(page);
+                staged_records.push(record);
             }
-            let (writer, done) = (self.writer.clone(), self.applied.clone());
-            let (parted, steps) = (Arc::clone(&self.parted), Arc::clone(&self.steps));
-            Ok(Box::new(Copied { applied, pages, writer, done, parted, steps }) as Box<dyn StagedSnapshot>)
+            let (writer, apply_count) = (self.writer.clone(), self.apply_count.clone());
+            let (contradicts_snapshot, snapshot_gate) =
+                (Arc::clone(&self.contradicts_snapshot), Arc::clone(&self.snapshot_gate));
+            Ok(Box::new(StagedRecords {
+                applied,
+                staged_records,
+                writer,
+                apply_count,
+                contradicts_snapshot,
+                snapshot_gate,
+            }) as Box<dyn StagedSnapshot>)
         })
     }
 }
 
-/// Another book's pages.
-struct Copied {
+/// The records of a received snapshot, before they are installed.
+struct StagedRecords {
     applied: AppliedPosition,
-    pages: Vec<Bytes>,
+    staged_records: Vec<Bytes>,
     writer: store::WriterHandle,
-    done: watch::Sender<u64>,
-    parted: Arc<AtomicBool>,
-    steps: Arc<Mutex<Option<Steps>>>,
+    apply_count: watch::Sender<u64>,
+    contradicts_snapshot: Arc<AtomicBool>,
+    snapshot_gate: Arc<Mutex<Option<SnapshotGate>>>,
 }
 
-fn step(steps: &Mutex<Option<Steps>>) {
-    if let Some(Steps { begun, go_on }) = &*steps.lock() {
-        // A test that has failed lets everything go on.
-        let _ = (begun.send(()), go_on.recv());
+fn wait_at_gate(snapshot_gate: &Mutex<Option<SnapshotGate>>) {
+    if let Some(SnapshotGate { reached, release }) = &*snapshot_gate.lock() {
+        // A failed test has dropped its ends of the channels, which opens the gate.
+        let _ = (reached.send(()), release.recv());
     }
 }
 
-impl StagedSnapshot for Copied {
+impl StagedSnapshot for StagedRecords {
     fn check(&self) -> Result<(), state_machine_trait::Error> {
-        step(&self.steps);
-        let parted = self.parted.load(Ordering::SeqCst);
-        if parted {
-            Err(state_machine_trait::Error::new("taking a snapshot", "another page has come"))
+        wait_at_gate(&self.snapshot_gate);
+        let contradicts_snapshot = self.contradicts_snapshot.load(Ordering::SeqCst);
+        if contradicts_snapshot {
+            Err(state_machine_trait::Error::new("taking a snapshot", "an applied entry contradicts it"))
         } else {
             Ok(())
         }
@@ -224,22 +247,22 @@ impl StagedSnapshot for Copied {
 
     fn install(self: Box<Self>) -> BoxFuture<'static, Result<(), state_machine_trait::Error>> {
         Box::pin(async move {
-            let steps = Arc::clone(&self.steps);
-            tokio::task::spawn_blocking(move || step(&steps)).await.unwrap();
+            let snapshot_gate = Arc::clone(&self.snapshot_gate);
+            tokio::task::spawn_blocking(move || wait_at_gate(&snapshot_gate)).await.unwrap();
             let mut ops = WriteOps::new();
-            ops.delete_range(PAGES, [], [0xff; 9]).delete_range(META, [], [0xff; 9]);
+            ops.delete_range(PROPOSALS, [], [0xff; 9]).delete_range(META, [], [0xff; 9]);
             for (key, value) in [("position", self.applied.position), ("membership", self.applied.membership)]
             {
                 if let Some(value) = value {
                     ops.put(META, key, value);
                 }
             }
-            for mut record in self.pages {
+            for mut record in self.staged_records {
                 let key = record.split_to(8);
-                ops.put(PAGES, key, record);
+                ops.put(PROPOSALS, key, record);
             }
-            self.writer.write(ops, Durability::Synced).await.map_err(failed)?;
-            self.done.send_modify(|count| *count += 1);
+            self.writer.write(ops, Durability::Synced).await.map_err(storage_error)?;
+            self.apply_count.send_modify(|count| *count += 1);
             Ok(())
         })
     }
@@ -264,15 +287,15 @@ impl<F: FnMut(Durability) -> Result<(), store::Error> + Send + 'static> WriteBat
 }
 
 /// The durability that was requested for each write to a [`Disk`].
-pub(in crate::consensus) type Noted = Arc<Mutex<Vec<Durability>>>;
+pub(in crate::consensus) type Durabilities = Arc<Mutex<Vec<Durability>>>;
 
-/// Returns a hook for [`Disk`] that records each write's durability in `noted`.
-pub(in crate::consensus) fn note(
-    noted: &Noted,
+/// Returns a hook for [`Disk`] that records each write's durability in `durabilities`.
+pub(in crate::consensus) fn record_durabilities(
+    durabilities: &Durabilities,
 ) -> impl FnMut(Durability) -> Result<(), store::Error> + use<> {
-    let noted = Arc::clone(noted);
+    let durabilities = Arc::clone(durabilities);
     move |durability| {
-        noted.lock().push(durability);
+        durabilities.lock().push(durability);
         Ok(())
     }
 }
@@ -286,75 +309,75 @@ pub(in crate::consensus) fn fixed_clock(millis: u64) -> Clock {
 }
 
 /// Prepends the wire header to `message`, with the fixed time 1 and no attachment.
-pub(in crate::consensus) fn in_front(message: &Bytes) -> Bytes {
-    shown_in_front(Bytes::new(), message)
+pub(in crate::consensus) fn with_header(message: &Bytes) -> Bytes {
+    with_attachment(Bytes::new(), message)
 }
 
-/// Like [`in_front`], with the grants in `shown` attached.
-pub(in crate::consensus) fn shown_in_front(shown: Bytes, message: &Bytes) -> Bytes {
-    MessageHeader { time: fixed_clock(1)(), shown }.before(message).unwrap()
+/// Like [`with_header`], with `attachment` (such as grants) in the header.
+pub(in crate::consensus) fn with_attachment(attachment: Bytes, message: &Bytes) -> Bytes {
+    MessageHeader { time: fixed_clock(1)(), shown: attachment }.before(message).unwrap()
 }
 
 /// An in-process network that connects the nodes and injects faults.
 pub(in crate::consensus) struct Hub {
-    /// How many may vote.
+    /// The number of voters.
     size: u64,
     nodes: Mutex<BTreeMap<u64, RaftHandle>>,
-    /// Whether a machine that stands still for seconds brings about no election.
-    patient: bool,
-    /// Who calls elections sooner than the others, all the same.
-    hasty: Option<u64>,
+    /// Whether election timeouts are so long that a machine's stall of seconds causes no election.
+    has_long_timeouts: bool,
+    /// A node that has short election timeouts even so.
+    short_timeout_node: Option<u64>,
     pub(in crate::consensus) faults: Mutex<Faults>,
-    /// How often each has asked others whether they would vote for it.
-    asked: Mutex<BTreeMap<u64, u64>>,
+    /// How many pre-vote requests each node has sent.
+    pre_vote_counts: Mutex<BTreeMap<u64, u64>>,
 }
 
 /// The faults that are injected into nodes and into the links between them.
 #[derive(Default)]
 pub(in crate::consensus) struct Faults {
     /// Isolated nodes, which neither send nor receive messages.
-    pub(in crate::consensus) cut: BTreeSet<u64>,
+    pub(in crate::consensus) isolated: BTreeSet<u64>,
     /// A node that, as leader, sends heartbeats but no entries.
-    pub(in crate::consensus) mute: Option<u64>,
+    pub(in crate::consensus) heartbeat_only_leader: Option<u64>,
     /// One-way partitions: the first node of each pair cannot reach the second.
-    pub(in crate::consensus) silent: BTreeSet<(u64, u64)>,
+    pub(in crate::consensus) blocked_links: BTreeSet<(u64, u64)>,
     /// Nodes that answer every leader and candidate with an ever higher term. The value is the last term claimed.
-    pub(in crate::consensus) boasts: BTreeMap<u64, u64>,
+    pub(in crate::consensus) false_terms: BTreeMap<u64, u64>,
     /// Nodes behind a slow link.
-    pub(in crate::consensus) far: BTreeMap<u64, Far>,
+    pub(in crate::consensus) slow_links: BTreeMap<u64, SlowLink>,
     /// Nodes that support only the RPCs of the first release.
-    pub(in crate::consensus) old: BTreeSet<u64>,
+    pub(in crate::consensus) first_release_nodes: BTreeSet<u64>,
 }
 
 /// The speed of a slow link to a node.
 #[derive(Clone, Copy, Default)]
-pub(in crate::consensus) struct Far {
+pub(in crate::consensus) struct SlowLink {
     /// The bandwidth for entries, in bytes per millisecond.
-    pub(in crate::consensus) entries: Option<u64>,
-    pub(in crate::consensus) snapshot: Duration,
+    pub(in crate::consensus) bytes_per_milli: Option<u64>,
+    pub(in crate::consensus) snapshot_delay: Duration,
 }
 
 impl Default for Hub {
     fn default() -> Self {
-        Self::of(2)
+        Self::new(2)
     }
 }
 
 impl Hub {
-    pub(in crate::consensus) fn of(size: u64) -> Self {
-        let (nodes, faults, asked) = Default::default();
-        Self { size, patient: false, hasty: None, nodes, faults, asked }
+    pub(in crate::consensus) fn new(size: u64) -> Self {
+        let (nodes, faults, pre_vote_counts) = Default::default();
+        Self { size, has_long_timeouts: false, short_timeout_node: None, nodes, faults, pre_vote_counts }
     }
 
     /// Creates a hub with long election timeouts, so that a reachable leader stays in office. It is for tests that wait
     /// only for the first election.
-    pub(in crate::consensus) fn patient(size: u64) -> Self {
-        Self { patient: true, ..Self::of(size) }
+    pub(in crate::consensus) fn with_long_timeouts(size: u64) -> Self {
+        Self { has_long_timeouts: true, ..Self::new(size) }
     }
 
-    /// Like [`Self::patient`], except that `node` has short election timeouts and so times out long before the others.
-    pub(in crate::consensus) fn hasty(size: u64, node: u64) -> Self {
-        Self { hasty: Some(node), ..Self::patient(size) }
+    /// Like [`Self::with_long_timeouts`], except that `node` has short timeouts, and so campaigns first.
+    pub(in crate::consensus) fn with_short_timeouts_on(size: u64, node: u64) -> Self {
+        Self { short_timeout_node: Some(node), ..Self::with_long_timeouts(size) }
     }
 
     pub(in crate::consensus) const fn size(&self) -> u64 {
@@ -365,41 +388,42 @@ impl Hub {
         let members = usize::try_from(self.size).unwrap();
         let agreement = SkewPolicy { members, quorum: members / 2 + 1, skew: Span::from_seconds(10) };
         let options = Options { agreement, ..options(id) };
-        if !self.patient || self.hasty == Some(id) {
+        if !self.has_long_timeouts || self.short_timeout_node == Some(id) {
             return options;
         }
         Options { election_min: Duration::from_secs(5), election_max: Duration::from_secs(10), ..options }
     }
 
-    fn far(&self, node: u64) -> Far {
-        self.faults.lock().far.get(&node).copied().unwrap_or_default()
+    fn slow_link(&self, node: u64) -> SlowLink {
+        self.faults.lock().slow_links.get(&node).copied().unwrap_or_default()
     }
 
     pub(in crate::consensus) fn add(&self, node: RaftHandle) {
         self.nodes.lock().insert(node.id(), node);
     }
 
-    fn reach(&self, from: u64, to: u64) -> Result<RaftHandle, Error> {
-        let Faults { cut, silent, .. } = &*self.faults.lock();
+    fn connect(&self, from: u64, to: u64) -> Result<RaftHandle, Error> {
+        let Faults { isolated, blocked_links, .. } = &*self.faults.lock();
         let node = self.nodes.lock().get(&to).cloned();
-        let is_cut = cut.contains(&from) || cut.contains(&to) || silent.contains(&(from, to));
-        let node = node.filter(|_| !is_cut);
-        node.ok_or_else(|| Error::Unreachable(format!("node {to} is not there")))
+        let is_blocked =
+            isolated.contains(&from) || isolated.contains(&to) || blocked_links.contains(&(from, to));
+        let node = node.filter(|_| !is_blocked);
+        node.ok_or_else(|| Error::Unreachable(format!("node {to} is unreachable")))
     }
 
     /// Returns how many pre-vote requests `node` has sent.
-    pub(in crate::consensus) fn asked(&self, node: u64) -> u64 {
-        self.asked.lock().get(&node).copied().unwrap_or_default()
+    pub(in crate::consensus) fn pre_vote_count(&self, node: u64) -> u64 {
+        self.pre_vote_counts.lock().get(&node).copied().unwrap_or_default()
     }
 
-    fn is_old(&self, node: u64) -> bool {
-        self.faults.lock().old.contains(&node)
+    fn runs_first_release(&self, node: u64) -> bool {
+        self.faults.lock().first_release_nodes.contains(&node)
     }
 
-    /// The term that this node claims now.
-    fn boasted(&self, node: u64) -> Option<u64> {
+    /// Returns the next term that `node` claims, if it is one of [`Faults::false_terms`].
+    fn next_false_term(&self, node: u64) -> Option<u64> {
         let mut faults = self.faults.lock();
-        let term = faults.boasts.get_mut(&node)?;
+        let term = faults.false_terms.get_mut(&node)?;
         *term += 1;
         Some(*term)
     }
@@ -407,67 +431,67 @@ impl Hub {
 
 /// One node's connection to the hub.
 #[derive(Clone)]
-pub(in crate::consensus) struct Wire {
+pub(in crate::consensus) struct HubTransport {
     pub(in crate::consensus) from: u64,
     pub(in crate::consensus) hub: Arc<Hub>,
 }
 
-impl Wire {
-    /// The heartbeat that a mute leader makes of entries.
-    fn without_entries(&self, request: &Bytes) -> Option<Bytes> {
-        if self.hub.faults.lock().mute != Some(self.from) {
+impl HubTransport {
+    /// Turns `request` into a heartbeat, if this node is the [`Faults::heartbeat_only_leader`].
+    fn strip_entries(&self, request: &Bytes) -> Option<Bytes> {
+        if self.hub.faults.lock().heartbeat_only_leader != Some(self.from) {
             return None;
         }
-        let (front, message) = MessageHeader::split(request.clone()).unwrap();
+        let (header, message) = MessageHeader::split(request.clone()).unwrap();
         let append: AppendRequest = message::decode(message).unwrap();
-        let beat = AppendRequest { entries: Vec::new(), ..append };
-        Some(front.before(&message::encode(&beat).unwrap()).unwrap())
+        let heartbeat = AppendRequest { entries: Vec::new(), ..append };
+        Some(header.before(&message::encode(&heartbeat).unwrap()).unwrap())
     }
 }
 
-fn refused(refusal: PeerMessageError) -> Error {
+fn transport_error(refusal: PeerMessageError) -> Error {
     Error::Refused(refusal.to_string())
 }
 
-impl Transport for Wire {
+impl Transport for HubTransport {
     async fn append_entries(&self, to: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
-        if let Some(beat) = self.without_entries(&request) {
-            // The follower hears it; what it answers is true of a message that the leader never sent.
-            let _ = self.hub.reach(self.from, to)?.append_entries(self.from, beat).await;
-            return Err(Error::Unreachable("mute".into()));
+        if let Some(heartbeat) = self.strip_entries(&request) {
+            // The response is dropped, or the leader would take it for an acknowledgement of the entries.
+            let _ = self.hub.connect(self.from, to)?.append_entries(self.from, heartbeat).await;
+            return Err(Error::Unreachable("the entries were dropped".into()));
         }
-        if let Some(term) = self.hub.boasted(to) {
-            let boast = message::encode(&AppendResponse::HigherVote(Vote::new(term, to))).unwrap();
-            return Ok(in_front(&boast));
+        if let Some(term) = self.hub.next_false_term(to) {
+            let response = message::encode(&AppendResponse::HigherVote(Vote::new(term, to))).unwrap();
+            return Ok(with_header(&response));
         }
-        if let Some(rate) = self.hub.far(to).entries {
+        if let Some(rate) = self.hub.slow_link(to).bytes_per_milli {
             tokio::time::sleep(Duration::from_millis(request.len() as u64 / rate)).await;
         }
-        self.hub.reach(self.from, to)?.append_entries(self.from, request).await.map_err(refused)
+        self.hub.connect(self.from, to)?.append_entries(self.from, request).await.map_err(transport_error)
     }
 
     async fn vote(&self, to: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
-        if let Some(term) = self.hub.boasted(to) {
+        if let Some(term) = self.hub.next_false_term(to) {
             let vote = Vote::new(term, to);
-            let boast = ElectionResponse { vote, vote_granted: false, last_log_id: None };
-            return Ok(in_front(&message::encode(&boast).unwrap()));
+            let response = ElectionResponse { vote, vote_granted: false, last_log_id: None };
+            return Ok(with_header(&message::encode(&response).unwrap()));
         }
-        self.hub.reach(self.from, to)?.vote(self.from, request).await.map_err(refused)
+        self.hub.connect(self.from, to)?.vote(self.from, request).await.map_err(transport_error)
     }
 
     async fn pre_vote(&self, to: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
-        self.hub.asked.lock().entry(self.from).and_modify(|asked| *asked += 1).or_insert(1);
-        if self.hub.is_old(to) {
+        self.hub.pre_vote_counts.lock().entry(self.from).and_modify(|count| *count += 1).or_insert(1);
+        if self.hub.runs_first_release(to) {
             return Err(Error::Unsupported);
         }
-        self.hub.reach(self.from, to)?.pre_vote(self.from, request).await.map_err(refused)
+        self.hub.connect(self.from, to)?.pre_vote(self.from, request).await.map_err(transport_error)
     }
 
     async fn take_lead(&self, to: u64, _: &Member, request: Bytes) -> Result<Bytes, Error> {
-        if self.hub.is_old(to) {
+        if self.hub.runs_first_release(to) {
             return Err(Error::Unsupported);
         }
-        self.hub.reach(self.from, to)?.take_lead(self.from, request).await.map_err(refused)
+        self.hub.connect(self.from, to)?.take_lead(self.from, request).await.map_err(transport_error)
     }
 
     async fn install_snapshot(
@@ -476,9 +500,9 @@ impl Transport for Wire {
         _: &Member,
         chunks: BoxStream<'static, Bytes>,
     ) -> Result<Bytes, Error> {
-        tokio::time::sleep(self.hub.far(to).snapshot).await;
+        tokio::time::sleep(self.hub.slow_link(to).snapshot_delay).await;
         let chunks = chunks.map(Ok::<_, Infallible>);
-        self.hub.reach(self.from, to)?.install_snapshot(self.from, chunks).await.map_err(refused)
+        self.hub.connect(self.from, to)?.install_snapshot(self.from, chunks).await.map_err(transport_error)
     }
 }
 
@@ -495,7 +519,7 @@ pub(in crate::consensus) fn options(id: u64) -> Options {
 }
 
 /// Returns the initial peer state of node 1 in a cluster of `size`, before it has received any message.
-pub(in crate::consensus) fn known(log: LogStore, size: u64) -> PeerState {
+pub(in crate::consensus) fn peer_state(log: LogStore, size: u64) -> PeerState {
     let (options, electorate) = (options(1), electorate(1, size));
     PeerState {
         clocks: ClockSkewTracker::new(fixed_clock(1), options.agreement),
@@ -511,8 +535,8 @@ pub(in crate::consensus) fn known(log: LogStore, size: u64) -> PeerState {
 
 /// Allows or forbids `node` to start elections. Forbidding them keeps it from deposing a leader just because the
 /// machine stalled.
-pub(in crate::consensus) fn may_call(node: &RaftHandle, may: bool) {
-    if may {
+pub(in crate::consensus) fn allow_elections(node: &RaftHandle, is_allowed: bool) {
+    if is_allowed {
         node.allow_leadership();
     } else {
         node.decline_leadership(None);
@@ -520,40 +544,40 @@ pub(in crate::consensus) fn may_call(node: &RaftHandle, may: bool) {
 }
 
 /// Pins the current leader by forbidding all other nodes to start elections. Returns the leader and its term.
-pub(in crate::consensus) async fn settle(nodes: &[&RaftHandle]) -> (u64, u64) {
-    let followed = async || {
+pub(in crate::consensus) async fn pin_leader(nodes: &[&RaftHandle]) -> (u64, u64) {
+    let common_leader = async || {
         let mut votes = Vec::new();
         for node in nodes {
             votes.push(node.vote_and_committed().await.unwrap().0);
         }
-        let one = votes.iter().all(|vote| vote.committed && *vote == votes[0]);
-        one.then_some((votes[0].leader_id.node_id, votes[0].leader_id.term))
+        let is_unanimous = votes.iter().all(|vote| vote.committed && *vote == votes[0]);
+        is_unanimous.then_some((votes[0].leader_id.node_id, votes[0].leader_id.term))
     };
-    let settled = async {
+    let pinning = async {
         loop {
-            if let Some((leader, term)) = followed().await {
-                nodes.iter().for_each(|node| may_call(node, node.id() == leader));
-                // One may just have called.
-                if followed().await == Some((leader, term)) {
+            if let Some((leader, term)) = common_leader().await {
+                nodes.iter().for_each(|node| allow_elections(node, node.id() == leader));
+                // A node may have started an election just before it was forbidden to.
+                if common_leader().await == Some((leader, term)) {
                     return (leader, term);
                 }
-                nodes.iter().for_each(|node| may_call(node, true));
+                nodes.iter().for_each(|node| allow_elections(node, true));
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(WAIT, settled).await.expect("no leader whom all follow")
+    tokio::time::timeout(WAIT, pinning).await.expect("all nodes follow one leader")
 }
 
 /// Returns whether Raft is running on `node`. It retries, because a health check that times out may only mean a slow
 /// node, whereas a stopped Raft never recovers.
-pub(in crate::consensus) async fn works(node: &RaftHandle) -> bool {
-    let works = async {
+pub(in crate::consensus) async fn is_running(node: &RaftHandle) -> bool {
+    let health_check = async {
         while !node.is_healthy().await {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(WAIT, works).await.is_ok()
+    tokio::time::timeout(WAIT, health_check).await.is_ok()
 }
 
 pub(in crate::consensus) fn member(id: u64) -> Member {
@@ -574,7 +598,7 @@ pub(in crate::consensus) async fn open(path: &Path, columns: &[ColumnFamilySpec]
             }
         }
     };
-    tokio::time::timeout(WAIT, open).await.expect("nobody lets go of the database")
+    tokio::time::timeout(WAIT, open).await.expect("the previous user closes the database")
 }
 
 pub(in crate::consensus) async fn log(folder: &Path, clock: Clock) -> LogStore {
@@ -583,18 +607,18 @@ pub(in crate::consensus) async fn log(folder: &Path, clock: Clock) -> LogStore {
     LogStore::open(db, writer, clock, LogRetention::default()).unwrap()
 }
 
-pub(in crate::consensus) async fn book(folder: &Path) -> Arc<Book> {
-    let db = open(&folder.join("ledger"), Book::COLUMNS).await;
+pub(in crate::consensus) async fn open_machine(folder: &Path) -> Arc<RecordingStateMachine> {
+    let db = open(&folder.join("ledger"), RecordingStateMachine::COLUMNS).await;
     let (writer, _) = Writer::start(db.clone(), DatabaseKind::Ledger, |_| {}).unwrap();
-    Arc::new(Book::new(db, writer))
+    Arc::new(RecordingStateMachine::new(db, writer))
 }
 
-/// Proposes `page` to whichever of `servers` is the leader, and retries until it is applied. Returns the outcome.
-pub(in crate::consensus) async fn propose(servers: &[&Server], page: Bytes) -> Bytes {
-    let proposed = async {
+/// Submits `proposal` to whichever of `servers` is the leader, and retries until it is applied. Returns the outcome.
+pub(in crate::consensus) async fn propose(servers: &[&Server], proposal: Bytes) -> Bytes {
+    let retries = async {
         loop {
             for server in servers {
-                match server.handle.propose(page.clone()).await {
+                match server.handle.propose(proposal.clone()).await {
                     Ok(outcome) => return outcome,
                     Err(consensus::Error::NotLeader { .. } | consensus::Error::Unavailable { .. }) => {}
                     Err(error) => panic!("{error}"),
@@ -603,40 +627,40 @@ pub(in crate::consensus) async fn propose(servers: &[&Server], page: Bytes) -> B
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(WAIT, proposed).await.expect("nobody took the proposal")
+    tokio::time::timeout(WAIT, retries).await.expect("a leader applies the proposal")
 }
 
 pub(in crate::consensus) struct Server {
     pub(in crate::consensus) handle: RaftHandle,
-    pub(in crate::consensus) book: Arc<Book>,
+    pub(in crate::consensus) machine: Arc<RecordingStateMachine>,
     writers: Vec<(store::WriterHandle, JoinHandle<Result<(), store::Error>>)>,
 }
 
 impl Server {
     pub(in crate::consensus) async fn start(folder: &Path, id: u64, hub: &Arc<Hub>, clock: Clock) -> Self {
-        Self::keeping(folder, id, hub, clock, LogRetention::default()).await
+        Self::start_with_retention(folder, id, hub, clock, LogRetention::default()).await
     }
 
-    /// Starts a node with its data in `folder` and the log retention `keep`.
-    pub(in crate::consensus) async fn keeping(
+    /// Like [`Self::start`], with the given log retention.
+    pub(in crate::consensus) async fn start_with_retention(
         folder: &Path,
         id: u64,
         hub: &Arc<Hub>,
         clock: Clock,
-        keep: LogRetention,
+        retention: LogRetention,
     ) -> Self {
         std::fs::create_dir_all(folder).unwrap();
         let log = open(&folder.join("log"), LogStore::COLUMNS).await;
-        let ledger = open(&folder.join("ledger"), Book::COLUMNS).await;
+        let ledger = open(&folder.join("ledger"), RecordingStateMachine::COLUMNS).await;
         let log_writer = Writer::start(log.clone(), DatabaseKind::Log, |_| {}).unwrap();
         let ledger_writer = Writer::start(ledger.clone(), DatabaseKind::Ledger, |_| {}).unwrap();
-        let log = LogStore::open(log, log_writer.0.clone(), clock, keep).unwrap();
-        let book = Arc::new(Book::new(ledger, ledger_writer.0.clone()));
-        let wire = Wire { from: id, hub: Arc::clone(hub) };
+        let log = LogStore::open(log, log_writer.0.clone(), clock, retention).unwrap();
+        let machine = Arc::new(RecordingStateMachine::new(ledger, ledger_writer.0.clone()));
+        let transport = HubTransport { from: id, hub: Arc::clone(hub) };
         let electorate = electorate(id, hub.size);
-        let handle = start(hub.options(id), electorate, log, Arc::clone(&book), wire).await.unwrap();
+        let handle = start(hub.options(id), electorate, log, Arc::clone(&machine), transport).await.unwrap();
         hub.add(handle.clone());
-        Self { handle, book, writers: vec![log_writer, ledger_writer] }
+        Self { handle, machine, writers: vec![log_writer, ledger_writer] }
     }
 
     pub(in crate::consensus) async fn stop(self, hub: &Hub) {
@@ -650,14 +674,14 @@ impl Server {
 }
 
 /// Deletes a stopped node's ledger once it is closed: the last of the node's tasks may end a moment after it.
-pub(in crate::consensus) async fn lose_ledger(folder: &Path) {
-    drop(open(&folder.join("ledger"), Book::COLUMNS).await);
+pub(in crate::consensus) async fn delete_ledger(folder: &Path) {
+    drop(open(&folder.join("ledger"), RecordingStateMachine::COLUMNS).await);
     std::fs::remove_dir_all(folder.join("ledger")).unwrap();
 }
 
-/// Like [`lose_ledger`], but deletes all of the node's data.
-pub(in crate::consensus) async fn lose_all(folder: &Path) {
-    lose_ledger(folder).await;
+/// Like [`delete_ledger`], but deletes all of the node's data.
+pub(in crate::consensus) async fn delete_all_data(folder: &Path) {
+    delete_ledger(folder).await;
     drop(open(&folder.join("log"), LogStore::COLUMNS).await);
     std::fs::remove_dir_all(folder).unwrap();
 }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::mocks::{WAIT, book, fixed_clock, in_front, known, log, member, members};
+use super::mocks::{WAIT, fixed_clock, log, member, members, open_machine, peer_state, with_header};
 use crate::consensus::Member;
 use crate::consensus::log_store::LogStore;
 use crate::consensus::message::{self, AppendRequest, AppendResponse, MessageHeader};
@@ -32,7 +32,7 @@ impl Transport for ManualFollower {
         let (sender, receiver) = oneshot::channel();
         self.0.lock().push(sender);
         let response = receiver.await.unwrap();
-        Ok(in_front(&message::encode(&response).unwrap()))
+        Ok(with_header(&message::encode(&response).unwrap()))
     }
 
     async fn vote(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
@@ -60,7 +60,7 @@ impl Transport for EntriesOnlyFollower {
             self.0.send_modify(|log_id| *log_id = request.prev_log_id.max(*log_id));
             std::future::pending::<()>().await;
         }
-        Ok(in_front(&message::encode(&AppendResponse::Success).unwrap()))
+        Ok(with_header(&message::encode(&AppendResponse::Success).unwrap()))
     }
 
     async fn vote(&self, _: u64, _: &Member, _: Bytes) -> Result<Bytes, Error> {
@@ -90,12 +90,13 @@ fn request(entries: Vec<Entry>) -> AppendRequest {
 /// Returns a connection on which entry 1 has just overtaken a heartbeat.
 async fn overtake(mut log: LogStore, follower: &ManualFollower) -> Connection<ManualFollower> {
     log.blocking_append([entry(0)]).await.unwrap();
-    let network = Network::new(follower.clone(), WAIT, OutgoingSnapshots::default(), known(log.clone(), 4));
+    let network =
+        Network::new(follower.clone(), WAIT, OutgoingSnapshots::default(), peer_state(log.clone(), 4));
     let mut connection = network.connection(2, &member(2));
     let mut heartbeat = Box::pin(connection.append_entries(request(Vec::new()), RPCOption::new(WAIT)));
     assert!(heartbeat.as_mut().now_or_never().is_none(), "the log has no later entry yet");
     log.blocking_append([entry(1)]).await.unwrap();
-    let result = timeout(WAIT, heartbeat).await.expect("the heartbeat holds up the entry");
+    let result = timeout(WAIT, heartbeat).await.expect("the new entry ends the wait for the heartbeat");
     assert!(matches!(result, Err(RPCError::Network(_))), "{result:?}");
     connection
 }
@@ -124,7 +125,7 @@ async fn a_follower_has_one_overtaken_heartbeat_until_it_times_out() {
         assert!(matches!(result, Some(Err(RPCError::Network(_)))), "{result:?}");
     }
     let mut first_request = follower.0.lock().remove(0);
-    timeout(WAIT, first_request.closed()).await.expect("the heartbeat has no timeout");
+    timeout(WAIT, first_request.closed()).await.expect("the overtaken heartbeat times out");
     assert_eq!(follower.0.lock().len(), 0, "further heartbeats were sent");
 }
 
@@ -134,7 +135,7 @@ async fn a_heartbeat_cancels_no_entries_in_flight() {
     let mut log = log(directory.path(), fixed_clock(1)).await;
     log.blocking_append([entry(0), entry(1)]).await.unwrap();
     let follower = ManualFollower::default();
-    let network = Network::new(follower.clone(), WAIT, OutgoingSnapshots::default(), known(log, 4));
+    let network = Network::new(follower.clone(), WAIT, OutgoingSnapshots::default(), peer_state(log, 4));
     let mut connection = network.connection(2, &member(2));
     // Drops a pending call, as openraft's timeout does.
     let mut poll_once = |request| connection.append_entries(request, RPCOption::new(WAIT)).now_or_never();
@@ -144,7 +145,7 @@ async fn a_heartbeat_cancels_no_entries_in_flight() {
         let result = poll_once(AppendRequest { prev_log_id, ..request(Vec::new()) });
         assert!(matches!(result, Some(Err(RPCError::Network(_)))), "{result:?}");
     }
-    follower.0.lock().remove(0).send(AppendResponse::Success).expect("the entry was cancelled");
+    follower.0.lock().remove(0).send(AppendResponse::Success).expect("the entry's request is still pending");
     let result = poll_once(request(vec![entry(1)]));
     assert!(matches!(result, Some(Ok(AppendResponse::Success))), "{result:?}");
 }
@@ -155,7 +156,7 @@ async fn a_snapshot_stops_overtaking_only_for_its_receiver() {
     let mut log = log(directory.path(), fixed_clock(1)).await;
     log.blocking_append([entry(0), entry(1)]).await.unwrap();
     let snapshots = OutgoingSnapshots::default();
-    let network = Network::new(ManualFollower::default(), WAIT, snapshots.clone(), known(log, 4));
+    let network = Network::new(ManualFollower::default(), WAIT, snapshots.clone(), peer_state(log, 4));
     let is_overtaken = |id: u64| {
         let mut connection = network.connection(id, &member(id));
         let mut poll_once = |request| connection.append_entries(request, RPCOption::new(WAIT)).now_or_never();
@@ -176,23 +177,23 @@ async fn an_overtaken_heartbeat_is_measured_but_not_counted() {
     let mut log = log(directory.path(), fixed_clock(1)).await;
     log.blocking_append([entry(0)]).await.unwrap();
     // Only large clusters track acknowledgements.
-    let peers = known(log.clone(), 7);
+    let peers = peer_state(log.clone(), 7);
     let follower = ManualFollower::default();
     let network = Network::new(follower.clone(), WAIT, OutgoingSnapshots::default(), peers.clone());
     let mut connection = network.connection(2, &member(2));
     let mut heartbeat = Box::pin(connection.append_entries(request(Vec::new()), RPCOption::new(WAIT)));
     assert!(heartbeat.as_mut().now_or_never().is_none());
     log.blocking_append([entry(1)]).await.unwrap();
-    timeout(WAIT, heartbeat).await.unwrap().unwrap_err();
+    timeout(WAIT, heartbeat).await.expect("the new entry ends the wait for the heartbeat").unwrap_err();
     follower.0.lock().remove(0).send(AppendResponse::Success).unwrap();
     let sample = async {
         while !recorder.handle().render().contains("fairpost_peer_rtt_seconds_count{member=\"node-2\"} 1") {
             tokio::task::yield_now().await;
         }
     };
-    timeout(WAIT, sample).await.expect("the round trip was not recorded");
+    timeout(WAIT, sample).await.expect("the heartbeat's round trip is recorded");
     let conflict = peers.follower_acks.check_conflict(2, request(Vec::new()).vote, entry(0).log_id);
-    conflict.expect("the response was counted as an acknowledgement");
+    conflict.expect("the response is not counted as an acknowledgement");
 }
 
 #[tokio::test]
@@ -208,10 +209,10 @@ async fn openraft_replicates_past_an_unanswered_heartbeat() {
     let backoff = Duration::from_millis(HOUR_MILLIS);
     let directory = tempfile::tempdir().unwrap();
     let log = log(directory.path(), fixed_clock(1)).await;
-    let machine = StateMachine::new(book(directory.path()).await);
+    let machine = StateMachine::new(open_machine(directory.path()).await);
     let (sender, mut last_heartbeat) = watch::channel(None);
     let follower = EntriesOnlyFollower(Arc::new(sender));
-    let network = Network::new(follower, backoff, OutgoingSnapshots::default(), known(log.clone(), 4));
+    let network = Network::new(follower, backoff, OutgoingSnapshots::default(), peer_state(log.clone(), 4));
     let raft = Box::pin(Raft::<TypeConfig>::new(1, Arc::new(config), network, log, machine)).await.unwrap();
     let wait = raft.wait(Some(WAIT));
     // A learner gets entries as a voter does, and needs to sign no election vote.
@@ -226,7 +227,8 @@ async fn openraft_replicates_past_an_unanswered_heartbeat() {
         );
         replication.await.unwrap();
         raft.trigger().heartbeat().await.unwrap();
-        timeout(WAIT, last_heartbeat.wait_for(|prev_log_id| *prev_log_id == log_id)).await.unwrap().unwrap();
+        let heartbeat = last_heartbeat.wait_for(|prev_log_id| *prev_log_id == log_id);
+        timeout(WAIT, heartbeat).await.expect("the follower receives a heartbeat").unwrap();
     }
     raft.shutdown().await.unwrap();
 }

@@ -55,7 +55,7 @@ impl ForkedServer {
 }
 
 async fn node_at(level: FeatureLevel) -> Node {
-    let node = Node::with(4).await;
+    let node = Node::with_commands(4).await;
     node.ledger.record_level(level).unwrap();
     node.set_checkpoint(CHECKPOINT).await;
     node
@@ -100,7 +100,7 @@ async fn a_later_checkpoint_cancels_a_postponed_truncation() {
     assert_eq!(node.log.planned().unwrap(), Some(CHECKPOINT));
 
     node.set_checkpoint(CHECKPOINT + 1).await;
-    until("that fork detection resumes", || server.fork_point.borrow().is_none()).await;
+    until("the resumption of fork detection", || server.fork_point.borrow().is_none()).await;
     assert_eq!((node.log.planned().unwrap(), *server.restart.borrow()), (None, None));
     assert_eq!(server.conditions.all(), []);
 }

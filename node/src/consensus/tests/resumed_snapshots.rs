@@ -21,10 +21,10 @@ use crate::testing::{LIFETIME, World, after};
 
 const ENTRIES: u64 = 6;
 
-/// Three members that have signed the logs of these ledgers, and had all that is said of them.
-struct Vouching(Vec<Ledger>);
+/// Three members that have voted for every entry of these ledgers, and confirm that any snapshot is committed.
+struct ConfirmingPeers(Vec<Ledger>);
 
-impl PeerRpcClient for Vouching {
+impl PeerRpcClient for ConfirmingPeers {
     fn votes(&self, sequence: u64) -> BoxFuture<'static, Vec<ReceivedVote>> {
         let world = World::new();
         let blocks = self.0.iter().filter_map(|ledger| ledger.block(sequence).unwrap());
@@ -44,29 +44,34 @@ impl PeerRpcClient for Vouching {
     }
 }
 
-/// The machine of a server to which members vouch for what these have.
-fn machine(of: &Node, vouched: &[&Node]) -> LedgerStateMachine {
-    let ledgers = vouched.iter().map(|node| node.ledger.clone()).collect();
-    let view = Arc::new(of.world.view.clone());
-    LedgerStateMachine::new(view, of.ledger.clone(), Arc::new(Vouching(ledgers)))
+/// Returns `node`'s state machine, with peers that have voted for the ledgers of `confirmed`.
+fn machine(node: &Node, confirmed: &[&Node]) -> LedgerStateMachine {
+    let ledgers = confirmed.iter().map(|other| other.ledger.clone()).collect();
+    let view = Arc::new(node.world.view.clone());
+    LedgerStateMachine::new(view, node.ledger.clone(), Arc::new(ConfirmingPeers(ledgers)))
         .with_clock(|| after(LIFETIME))
 }
 
-/// Sends a snapshot that breaks off after so many records. Gives how many there would be, and what came of it.
-async fn send(from: &Node, to: &LedgerStateMachine, most: usize) -> (usize, Option<Box<dyn StagedSnapshot>>) {
+/// Sends a snapshot, but at most `max_messages` of its records and its end marker. Returns the number of records that
+/// the sender had to send, and the snapshot if it was staged.
+async fn send(
+    from: &Node,
+    to: &LedgerStateMachine,
+    max_messages: usize,
+) -> (usize, Option<Box<dyn StagedSnapshot>>) {
     let Snapshot { applied, source } = from.machine.snapshot().unwrap();
-    let mut sent = Vec::new();
+    let mut messages = Vec::new();
     let read = source.read(&to.held(), &mut |record| {
-        sent.push(Some(Bytes::copy_from_slice(record)));
+        messages.push(Some(Bytes::copy_from_slice(record)));
         Ok(())
     });
     read.unwrap();
-    let count = sent.len();
-    sent.push(None);
+    let count = messages.len();
+    messages.push(None);
     let (feed, records) = SnapshotRecords::channel();
     let feeding = async move {
-        for record in sent.into_iter().take(most) {
-            // Whoever has refused it takes no more.
+        for record in messages.into_iter().take(max_messages) {
+            // A receiver that has refused the snapshot closes the channel.
             let _ = feed.send(record).await;
         }
     };
@@ -76,76 +81,77 @@ async fn send(from: &Node, to: &LedgerStateMachine, most: usize) -> (usize, Opti
 
 #[tokio::test]
 async fn an_interrupted_snapshot_is_resumed() {
-    let (leader, returning) = (Node::with(ENTRIES).await, Node::new().await);
-    let machine = machine(&returning, &[&leader]);
-    let (all, none) = send(&leader, &machine, 4).await;
-    assert!(none.is_none(), "it broke off");
-    // The state came, and three records behind it.
-    let mut left = all - 4;
-    while left > 0 {
-        // The state again, and what is there; then one more.
-        let (count, none) = send(&leader, &machine, 3).await;
-        assert_eq!((count, none.is_none()), (left + 2, true));
-        left -= 1;
+    let (leader, receiver) = (Node::with_commands(ENTRIES).await, Node::new().await);
+    let machine = machine(&receiver, &[&leader]);
+    let (total, partial) = send(&leader, &machine, 4).await;
+    assert!(partial.is_none(), "an interrupted snapshot is not staged");
+    // The ledger's state has arrived, and three records after it.
+    let mut remaining = total - 4;
+    while remaining > 0 {
+        // Each attempt repeats the state and says what is omitted, which leaves room for one new record.
+        let (count, partial) = send(&leader, &machine, 3).await;
+        assert_eq!((count, partial.is_none()), (remaining + 2, true));
+        remaining -= 1;
     }
-    let (count, whole) = send(&leader, &machine, usize::MAX).await;
-    assert_eq!(count, 2, "all is there");
-    whole.unwrap().install().await.unwrap();
-    assert_eq!(returning.records(), leader.records());
+    let (count, staged_snapshot) = send(&leader, &machine, usize::MAX).await;
+    assert_eq!(count, 2, "the receiver has all records");
+    staged_snapshot.unwrap().install().await.unwrap();
+    assert_eq!(receiver.records(), leader.records());
 }
 
 #[tokio::test]
 async fn a_snapshot_omits_records_that_the_receiver_has() {
-    for has in 1..=ENTRIES {
-        let (leader, returning) = (Node::with(ENTRIES).await, Node::with(has).await);
-        let machine = machine(&returning, &[&leader]);
-        let (count, whole) = send(&leader, &machine, usize::MAX).await;
+    for receiver_entries in 1..=ENTRIES {
+        let (leader, receiver) =
+            (Node::with_commands(ENTRIES).await, Node::with_commands(receiver_entries).await);
+        let machine = machine(&receiver, &[&leader]);
+        let (count, staged_snapshot) = send(&leader, &machine, usize::MAX).await;
         // Each entry here has one exchange.
-        assert_eq!(count as u64, 2 + 2 * (ENTRIES - has));
-        whole.unwrap().install().await.unwrap();
-        assert_eq!(returning.records(), leader.records());
-        assert_eq!(returning.ledger.state().history, leader.ledger.state().history);
+        assert_eq!(count as u64, 2 + 2 * (ENTRIES - receiver_entries));
+        staged_snapshot.unwrap().install().await.unwrap();
+        assert_eq!(receiver.records(), leader.records());
+        assert_eq!(receiver.ledger.state().history, leader.ledger.state().history);
     }
 }
 
 #[tokio::test]
 async fn a_snapshot_tells_the_clusters_level() {
-    let (mut leader, returning) = (Node::with(2).await, Node::with(1).await);
+    let (mut leader, receiver) = (Node::with_commands(2).await, Node::with_commands(1).await);
     let upgrade = leader.world.upgrade(2, 3);
     leader.add(6, Some(upgrade)).await;
     leader.add(7, Some(leader.world.command(5, Verdict::Withdrawn).into())).await;
-    let machine = machine(&returning, &[&leader]);
+    let machine = machine(&receiver, &[&leader]);
     send(&leader, &machine, usize::MAX).await.1.unwrap().install().await.unwrap();
-    assert_eq!(returning.ledger.level(&returning.world.view), FeatureLevel::SECOND);
-    assert_eq!(returning.records(), leader.records());
-    // Versions that know no levels don't open it any more.
-    let identity = std::fs::read_to_string(returning.path().join("node.json")).unwrap();
+    assert_eq!(receiver.ledger.level(&receiver.world.view), FeatureLevel::SECOND);
+    assert_eq!(receiver.records(), leader.records());
+    // Versions without levels can no longer open the data directory.
+    let identity = std::fs::read_to_string(receiver.path().join("node.json")).unwrap();
     assert!(identity.contains("\"format\": 5"), "{identity}");
 }
 
 #[tokio::test]
 async fn only_an_installed_snapshot_records_level_5() {
-    let (mut leader, returning) = (Node::with(2).await, Node::with(1).await);
+    let (mut leader, receiver) = (Node::with_commands(2).await, Node::with_commands(1).await);
     let upgrade = leader.world.upgrade(5, 3);
     leader.add(6, Some(upgrade)).await;
     leader.add(7, Some(leader.world.command(5, Verdict::Withdrawn).into())).await;
-    let machine = machine(&returning, &[&leader]);
+    let machine = machine(&receiver, &[&leader]);
     let staged_snapshot = send(&leader, &machine, usize::MAX).await.1.unwrap();
-    assert!(!returning.ledger.uses_direct_rounds(&returning.world.view));
+    assert!(!receiver.ledger.uses_direct_rounds(&receiver.world.view));
     staged_snapshot.install().await.unwrap();
-    assert!(returning.ledger.uses_direct_rounds(&returning.world.view));
+    assert!(receiver.ledger.uses_direct_rounds(&receiver.world.view));
 }
 
 #[tokio::test]
 async fn another_leaders_false_partial_snapshot_is_replaced() {
-    let (leader, mut liar) = (Node::with(ENTRIES).await, Node::new().await);
+    let (leader, mut liar) = (Node::with_commands(ENTRIES).await, Node::new().await);
     for (index, number) in [(2, 7), (3, 8)] {
         liar.add(index, Some(liar.world.command(number, Verdict::Withdrawn).into())).await;
     }
-    let returning = Node::new().await;
-    let machine = machine(&returning, &[&leader, &liar]);
+    let receiver = Node::new().await;
+    let machine = machine(&receiver, &[&leader, &liar]);
     assert!(send(&liar, &machine, 4).await.1.is_none());
-    let (_, whole) = send(&leader, &machine, usize::MAX).await;
-    whole.unwrap().install().await.unwrap();
-    assert_eq!(returning.records(), leader.records());
+    let (_, staged_snapshot) = send(&leader, &machine, usize::MAX).await;
+    staged_snapshot.unwrap().install().await.unwrap();
+    assert_eq!(receiver.records(), leader.records());
 }

@@ -32,27 +32,26 @@ use crate::members::PeerRpcClient;
 use crate::store::{self, Database, Ledger, MemoryBudget};
 use crate::testing::{EVENT_TIMEOUT, Files, LedgerMessages, OpenLedger, Opened, World, after, open, until};
 
-/// Does this with the store that member 0 has in this folder, while nobody else has it open.
-async fn with_store<T>(folder: &Path, world: &World, act: impl AsyncFnOnce(&Store) -> T) -> T {
+/// Opens member 0's store in `folder`, runs `action` on it, and closes it again.
+async fn with_store<T>(folder: &Path, world: &World, action: impl AsyncFnOnce(&Store) -> T) -> T {
     let Opened { store, files, .. } = open(folder, world, 0).await;
-    let done = act(&store).await;
+    let result = action(&store).await;
     drop(store);
     files.close().await;
-    done
+    result
 }
 
-/// A member's witness over its store and ledger, among these others, and what writes down who is blamed: neither runs
-/// yet.
-fn witness(
+/// Builds a member's signing task, its handle and its misbehaviour recorder, without running the tasks.
+fn build_witness(
     world: &World,
     member: usize,
     (store, share, state): (Store, KeyShareFile, SigningState),
     ledger: &Ledger,
     (log, members): (Arc<dyn LocalRaftLog>, Arc<dyn PeerRpcClient>),
-    change: impl FnOnce(&mut Options),
+    configure: impl FnOnce(&mut Options),
 ) -> (SigningTask, SigningHandle, misbehavior::MisbehaviorRecorder) {
     let options = misbehavior::Options { trust: Arc::new(world.trust()), clock: || after(20) };
-    let (service, blame) = misbehavior::MisbehaviorRecorder::open(options, store.clone()).unwrap();
+    let (recorder, blame) = misbehavior::MisbehaviorRecorder::open(options, store.clone()).unwrap();
     let mut options = Options {
         view: Arc::new(world.view.clone()),
         index: member as u16,
@@ -67,30 +66,30 @@ fn witness(
         clock: || after(20),
         incomplete: 4096,
     };
-    change(&mut options);
+    configure(&mut options);
     let (actor, witness) = SigningTask::new(options, store, state);
-    (actor, witness, service)
+    (actor, witness, recorder)
 }
 
 fn round(number: u32) -> VotingRound {
     VotingRound::new(number).unwrap()
 }
 
-/// What a member answers when it is asked to state for this round, once the one before has had its time.
-async fn asked(
+/// Asks a member for its statement for round `number`, and retries until the previous round has timed out.
+async fn request_statement(
     witness: &SigningHandle,
     exchange: &ExchangeId,
     number: u32,
 ) -> Result<Signed<RoundChangeStatement>, Error> {
-    let asking = async {
+    let retries = async {
         loop {
             match witness.statement(exchange, round(number)).await {
                 Err(Error::Refused(RefusalToSign::TooSoon { .. })) => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
-                answer => return answer,
+                response => return response,
             }
         }
     };
-    tokio::time::timeout(EVENT_TIMEOUT, asking).await.expect("an answer in time")
+    tokio::time::timeout(EVENT_TIMEOUT, retries).await.expect("the member gives or refuses its statement")
 }

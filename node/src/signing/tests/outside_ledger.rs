@@ -53,15 +53,15 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_truncated_verdict_is_proved_without_the_ledger() {
     let cluster = Cluster::start().await;
-    cluster.set(Fault::Lost, &[3]);
+    cluster.set_fault(Fault::Isolated, &[3]);
     cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released))]).await;
     let exchange = cluster.world.exchange(1);
-    cluster.certified(&[1, 2], &exchange).await;
-    cluster.set(Fault::Lost, &[0, 3]);
+    cluster.wait_for_certificate(&[1, 2], &exchange).await;
+    cluster.set_fault(Fault::Isolated, &[0, 3]);
     for member in &cluster.members[1..3] {
         member.truncate_ledger().await;
     }
-    cluster.set(Fault::Lost, &[0]);
+    cluster.set_fault(Fault::Isolated, &[0]);
     let collector = &cluster.members[1].collector;
     assert!(collector.received_bundle(&exchange).await.unwrap().is_none());
     let attempts = [(); 2].map(|()| collector.attempt_outside_ledger(exchange));
@@ -77,7 +77,7 @@ async fn proofs_outside_the_log_come_in_pages() {
     let cluster = Cluster::start().await;
     let Member { ledger, witness, .. } = &cluster.members[0];
     cluster.fork(&[(&[0, 1, 2, 3], (1, Verdict::Released))]).await;
-    cluster.certified(&[0], &cluster.world.exchange(1)).await;
+    cluster.wait_for_certificate(&[0], &cluster.world.exchange(1)).await;
     for (number, time) in [(1, 10), (2, 12), (3, 11)] {
         cluster.store_proof(number, after(time)).await;
     }
@@ -100,8 +100,8 @@ async fn proofs_outside_the_log_come_in_pages() {
 async fn a_truncation_loses_no_proof() {
     let cluster = Cluster::start().await;
     let member @ Member { ledger, witness, collector, .. } = &cluster.members[0];
-    let exchange = cluster.order(1, Verdict::Withdrawn).await;
-    cluster.token(0, &exchange).await.unwrap();
+    let exchange = cluster.commit(1, Verdict::Withdrawn).await;
+    cluster.collect_token(0, &exchange).await.unwrap();
     let proof = witness.verdict_record(&exchange).unwrap().unwrap();
     let unlogged_mails =
         || Vec::from_iter(UnloggedProofs::find(witness, ledger, after(20)).unwrap().exchanges().copied());
@@ -135,12 +135,12 @@ async fn revocations_count_after_a_truncation_but_not_a_loss() {
     let cluster = Cluster::start().await;
     let certificate = cluster.world.recipient.certificate();
     for command in [cluster.world.upgrade(2, 3), cluster.world.revocation(&cluster.world.recipient, 3)] {
-        cluster.net.order(&cluster.world, command, Span::from_millis(0)).await;
+        cluster.net.commit(&cluster.world, command, Span::from_millis(0)).await;
     }
-    let exchange = cluster.order(1, Verdict::Withdrawn).await;
-    cluster.certified(&[0, 1, 2, 3], &exchange).await;
+    let exchange = cluster.commit(1, Verdict::Withdrawn).await;
+    cluster.wait_for_certificate(&[0, 1, 2, 3], &exchange).await;
     for member in 0..3 {
-        cluster.voted(member).await;
+        cluster.wait_for_votes(member).await;
     }
     let [copied, truncated, lost, _] = &cluster.members[..] else { panic!("four members") };
     copied.store.copy_revocations_once(&copied.ledger).await.unwrap();

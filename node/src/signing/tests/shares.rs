@@ -14,80 +14,84 @@ use crate::signing::misbehavior::MisbehaviorKind;
 async fn an_invalid_share_is_detected_and_replaced() {
     let cluster = Cluster::start().await;
     for liar in 0..MEMBERS as u16 {
-        cluster.set(Fault::WrongShare, &[liar]);
-        let exchange = cluster.order(10 + liar as u8, Verdict::Released).await;
+        cluster.set_fault(Fault::WrongShare, &[liar]);
+        let exchange = cluster.commit(10 + liar as u8, Verdict::Released).await;
         let contact = (usize::from(liar) + 1) % MEMBERS;
-        assert_eq!(cluster.token(contact, &exchange).await.unwrap(), Verdict::Released);
+        assert_eq!(cluster.collect_token(contact, &exchange).await.unwrap(), Verdict::Released);
     }
-    // Nor does it help to say that one has the token.
+    // A false token is detected too.
     let blame = cluster.members[0].witness.blame();
-    cluster.set(Fault::WrongShare, &[]);
-    cluster.set(Fault::WrongToken, &[3]);
+    cluster.set_fault(Fault::WrongShare, &[]);
+    cluster.set_fault(Fault::WrongToken, &[3]);
     for number in 14.. {
-        let exchange = cluster.order(number, Verdict::Released).await;
-        assert_eq!(cluster.token(0, &exchange).await.unwrap(), Verdict::Released);
+        let exchange = cluster.commit(number, Verdict::Released).await;
+        assert_eq!(cluster.collect_token(0, &exchange).await.unwrap(), Verdict::Released);
         if blame.is_blamed(3) {
             break;
         }
     }
-    cluster.set(Fault::WrongToken, &[]);
-    cluster.set(Fault::WrongShare, &[1, 2]);
-    let exchange = cluster.order(200, Verdict::Released).await;
-    let failed = cluster.token(0, &exchange).await;
+    cluster.set_fault(Fault::WrongToken, &[]);
+    cluster.set_fault(Fault::WrongShare, &[1, 2]);
+    let exchange = cluster.commit(200, Verdict::Released).await;
+    let result = cluster.collect_token(0, &exchange).await;
     assert!(
-        matches!(failed, Err(collect_signature_shares::Error::TooFew { needed: 3, found: 2 })),
-        "{failed:?}"
+        matches!(result, Err(collect_signature_shares::Error::TooFew { needed: 3, found: 2 })),
+        "{result:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sender_of_invalid_shares_is_asked_last_until_cleared() {
-    for fault in [Fault::WrongShare, Fault::Garbage] {
+    for fault in [Fault::WrongShare, Fault::MalformedShare] {
         let cluster = Cluster::start().await;
-        cluster.set(fault, &[2]);
+        cluster.set_fault(fault, &[2]);
         let blame = cluster.members[0].witness.blame();
         let mut numbers = 1..60;
-        let mut next = async || {
-            cluster.net.asked.lock().clear();
-            let exchange = cluster.order(numbers.next().unwrap(), Verdict::Released).await;
-            cluster.voted(0).await;
-            assert_eq!(cluster.token(0, &exchange).await.unwrap(), Verdict::Released);
-            let asked = cluster.net.asked.lock().clone();
-            asked.into_iter().filter(|(by, ..)| *by == 0).map(|(_, member, _)| member).collect::<Vec<_>>()
+        let mut collect_next = async || {
+            cluster.net.share_requests.lock().clear();
+            let exchange = cluster.commit(numbers.next().unwrap(), Verdict::Released).await;
+            cluster.wait_for_votes(0).await;
+            assert_eq!(cluster.collect_token(0, &exchange).await.unwrap(), Verdict::Released);
+            let requests = cluster.net.share_requests.lock().clone();
+            requests
+                .into_iter()
+                .filter(|(requester, ..)| *requester == 0)
+                .map(|(_, member, _)| member)
+                .collect::<Vec<_>>()
         };
-        let mut asked = next().await;
+        let mut targets = collect_next().await;
         while !blame.is_blamed(2) {
-            asked = next().await;
+            targets = collect_next().await;
         }
-        assert!(asked.contains(&2), "{asked:?}");
+        assert!(targets.contains(&2), "{targets:?}");
         for _ in 0..8 {
-            let asked = next().await;
-            let place = asked.iter().position(|member| *member == 2);
-            // A slow machine makes it impatient: then all are asked, and this one last.
-            assert!(place.is_none_or(|place| place == 2), "{asked:?}");
+            let targets = collect_next().await;
+            let position = targets.iter().position(|member| *member == 2);
+            // On a slow machine the hedge delay may pass. Then all members are asked, and the blamed one last.
+            assert!(position.is_none_or(|position| position == 2), "{targets:?}");
         }
         let record = blame.records().remove(0);
         assert_eq!((record.kind, blame.records().len()), (MisbehaviorKind::Share, 1));
         assert!(!record.evidence.is_empty());
 
-        // It goes on counting: with another member gone it is needed, and its valid share taken.
-        cluster.set(Fault::Lost, &[1]);
-        cluster.set(fault, &[]);
-        let asked = next().await;
-        assert!(asked.contains(&2), "{asked:?}");
-        assert!(blame.is_blamed(2), "one good share changes nothing");
-        cluster.set(Fault::Lost, &[]);
+        // A blamed member's valid share still counts when it is needed.
+        cluster.set_fault(Fault::Isolated, &[1]);
+        cluster.set_fault(fault, &[]);
+        let targets = collect_next().await;
+        assert!(targets.contains(&2), "{targets:?}");
+        assert!(blame.is_blamed(2), "a valid share does not clear the blame");
+        cluster.set_fault(Fault::Isolated, &[]);
 
-        let third = cluster.world.key(2);
-        assert_eq!(blame.clear(third, third).await, Ok(1));
-        let mut asked = next().await;
+        let liar_key = cluster.world.key(2);
+        assert_eq!(blame.clear(liar_key, liar_key).await, Ok(1));
+        let mut targets = collect_next().await;
         for _ in 0..8 {
-            if asked.iter().take(2).any(|member| *member == 2) {
+            if targets.iter().take(2).any(|member| *member == 2) {
                 break;
             }
-            asked = next().await;
+            targets = collect_next().await;
         }
-        assert!(asked.iter().take(2).any(|member| *member == 2), "{asked:?}");
+        assert!(targets.iter().take(2).any(|member| *member == 2), "{targets:?}");
     }
 }
 
@@ -96,15 +100,15 @@ async fn a_blamed_members_invalid_share_is_not_combined() {
     let cluster = Cluster::start().await;
     let blame = cluster.members[0].witness.blame();
     blame.share(2, &ExchangeId::new([1; 32]), Verdict::Released, b"before");
-    cluster.set(Fault::WrongShare, &[2]);
-    let exchange = cluster.order(1, Verdict::Released).await;
-    cluster.certified(&[0, 2], &exchange).await;
-    // Two are gone: it is asked, and two shares are not even combined.
-    cluster.set(Fault::Lost, &[1, 3]);
-    let failed = cluster.token(0, &exchange).await;
+    cluster.set_fault(Fault::WrongShare, &[2]);
+    let exchange = cluster.commit(1, Verdict::Released).await;
+    cluster.wait_for_certificate(&[0, 2], &exchange).await;
+    // With two members isolated, the blamed one is asked. Its share is verified on arrival, and does not count.
+    cluster.set_fault(Fault::Isolated, &[1, 3]);
+    let result = cluster.collect_token(0, &exchange).await;
     assert!(
-        matches!(failed, Err(collect_signature_shares::Error::TooFew { needed: 3, found: 1 })),
-        "{failed:?}"
+        matches!(result, Err(collect_signature_shares::Error::TooFew { needed: 3, found: 1 })),
+        "{result:?}"
     );
     assert_eq!(blame.records()[0].count, 2);
 }
@@ -112,52 +116,61 @@ async fn a_blamed_members_invalid_share_is_not_combined() {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_asked_before_the_own_certificate_and_once_more_if_they_had_none() {
     let cluster = Arc::new(Cluster::start().await);
-    cluster.set(Fault::Lost, &[1, 2, 3]);
-    let exchange = cluster.order(1, Verdict::Released).await;
+    cluster.set_fault(Fault::Isolated, &[1, 2, 3]);
+    let exchange = cluster.commit(1, Verdict::Released).await;
     let (contact, id) = (Arc::clone(&cluster), exchange);
-    let token = tokio::spawn(async move { contact.token(0, &id).await });
-    until("who asks before there is a certificate", || cluster.net.asked.lock().len() >= 2).await;
+    let token = tokio::spawn(async move { contact.collect_token(0, &id).await });
+    until("requests for shares before the certificate exists", || {
+        cluster.net.share_requests.lock().len() >= 2
+    })
+    .await;
     let decided = cluster.members[0].ledger.exchange(&exchange).unwrap().unwrap();
-    assert!(cluster.members[0].witness.certificate(&decided).unwrap().is_none(), "nobody's vote has come");
-    cluster.set(Fault::Lost, &[]);
+    assert!(
+        cluster.members[0].witness.certificate(&decided).unwrap().is_none(),
+        "no other member's vote has arrived"
+    );
+    cluster.set_fault(Fault::Isolated, &[]);
     assert_eq!(token.await.unwrap().unwrap(), Verdict::Released);
-    let asked = cluster.net.asked.lock().clone();
-    assert!(asked.len() <= 5, "two early, and then each other member at most once: {asked:?}");
+    let requests = cluster.net.share_requests.lock().clone();
+    assert!(requests.len() <= 5, "two early, and then each other member at most once: {requests:?}");
 
-    // Where the certificate is stored already, only as many are asked as are needed, and others only when those keep
-    // silent.
-    cluster.net.asked.lock().clear();
-    let exchange = cluster.order(2, Verdict::Released).await;
+    // If the certificate is already stored, only as many members are asked as are needed, and the others only after the
+    // hedge delay.
+    cluster.net.share_requests.lock().clear();
+    let exchange = cluster.commit(2, Verdict::Released).await;
     cluster.members[0].witness.certified(&exchange).await.unwrap();
-    assert_eq!(cluster.token(0, &exchange).await.unwrap(), Verdict::Released);
-    let asked: Vec<Instant> = cluster.net.asked.lock().iter().map(|(.., at)| *at).collect();
-    assert!(asked.len() >= 2, "{asked:?}");
-    assert!(asked[2..].iter().all(|later| later.duration_since(asked[1]) >= MIN_HEDGE_DELAY), "{asked:?}");
+    assert_eq!(cluster.collect_token(0, &exchange).await.unwrap(), Verdict::Released);
+    let requests: Vec<Instant> = cluster.net.share_requests.lock().iter().map(|(.., at)| *at).collect();
+    assert!(requests.len() >= 2, "{requests:?}");
+    assert!(
+        requests[2..].iter().all(|later| later.duration_since(requests[1]) >= MIN_HEDGE_DELAY),
+        "{requests:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_exchange_is_found_at_once_however_many_came_since() {
     let cluster = Cluster::start().await;
-    let old = cluster.order(1, Verdict::Released).await;
+    let old = cluster.commit(1, Verdict::Released).await;
     let witness = &cluster.members[0].witness;
-    let at_once = async || {
+    let assert_old_is_certified = async || {
         let found = tokio::time::timeout(EVENT_TIMEOUT, witness.certified(&old)).await;
-        found.expect("an exchange that was certified long ago").unwrap();
+        found.expect("the old exchange is still found to be certified").unwrap();
     };
-    // Entries that decide nothing new; and now and then one that does, upon which the oldest leave memory.
+    // Many entries decide nothing. Each one that decides something evicts the oldest tallies from memory.
     for number in 2..6 {
         for _ in 0..270 {
-            cluster.order(1, Verdict::Released).await;
+            cluster.commit(1, Verdict::Released).await;
         }
-        let new = cluster.order(number, Verdict::Released).await;
+        let new = cluster.commit(number, Verdict::Released).await;
         witness.certified(&new).await.unwrap();
-        at_once().await;
+        assert_old_is_certified().await;
     }
-    // Just before the oldest would leave again, at every fill of memory.
+    // Check again after each entry, for every fill level of the cache up to the next eviction.
     for _ in 0..300 {
-        cluster.order(1, Verdict::Released).await;
-        cluster.voted(0).await;
-        at_once().await;
+        cluster.commit(1, Verdict::Released).await;
+        cluster.wait_for_votes(0).await;
+        assert_old_is_certified().await;
     }
 }
 
@@ -166,63 +179,69 @@ async fn entries_that_decide_nothing_do_not_keep_the_log_for_ever() {
     let cluster = Cluster::start().await;
     let invalid = ClientCommand { nro: b"no NRO".to_vec(), ..cluster.world.command(1, Verdict::Released) };
     for _ in 0..300 {
-        cluster.net.order(&cluster.world, invalid.clone(), Span::from_millis(0)).await;
+        cluster.net.commit(&cluster.world, invalid.clone(), Span::from_millis(0)).await;
     }
     for Member { ledger, witness, .. } in &cluster.members {
         assert_eq!(ledger.state().sequence, 300);
-        // A few may be left.
-        until("a log that may go", || witness.done_with().unwrap() > 280).await;
+        // The last few entries may still be needed.
+        until("the release of the entries for log compaction", || witness.done_with().unwrap() > 280).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn incomplete_tallies_are_evicted_and_completed_on_demand() {
     const INCOMPLETE: usize = 80;
-    let cluster = Cluster::of(World::new(), |options| options.incomplete = INCOMPLETE).await;
-    cluster.set(Fault::Lost, &[1, 2, 3]);
-    let (oldest, old) = (cluster.order(1, Verdict::Released).await, cluster.order(2, Verdict::Refused).await);
+    let cluster = Cluster::start_with(World::new(), |options| options.incomplete = INCOMPLETE).await;
+    cluster.set_fault(Fault::Isolated, &[1, 2, 3]);
+    let (oldest, old) =
+        (cluster.commit(1, Verdict::Released).await, cluster.commit(2, Verdict::Refused).await);
     let witness = cluster.members[0].witness.clone();
     let waiting = {
         let (witness, oldest) = (witness.clone(), oldest);
         tokio::spawn(async move { witness.certified(&oldest).await.map(|exchange| exchange.verdict) })
     };
-    until("who waits for it", || witness.awaited_exchange_count() > 0).await;
-    // Nobody votes for what follows, ever: all saw it too late.
-    let late = Span::from_millis(cluster.world.view.parameters().skew.millis() + 1);
+    until("the waiter's registration", || witness.awaited_exchange_count() > 0).await;
+    // The following entries never get votes, because all members see them too late.
+    let delay = Span::from_millis(cluster.world.view.parameters().skew.millis() + 1);
     for number in 3..=3 + 2 * INCOMPLETE as u8 {
-        cluster.order_seen(number, Verdict::Released, late).await;
+        cluster.commit_seen_late(number, Verdict::Released, delay).await;
     }
     let last = cluster.members[0].ledger.state().sequence;
-    // They are dropped once all have been taken up. One more while it is looked at.
-    let bounded = || (INCOMPLETE..=INCOMPLETE + 1).contains(&witness.uncertified());
-    until("as many as may be", || witness.is_held(last) && bounded()).await;
+    // Tallies are evicted once all entries are loaded. There is one more while a tally is being examined.
+    let is_bounded = || (INCOMPLETE..=INCOMPLETE + 1).contains(&witness.uncertified());
+    until("the eviction of tallies down to the limit", || witness.is_held(last) && is_bounded()).await;
 
-    // Now all but one are there, who is missing for every one of them: what somebody asks for must come first.
-    cluster.set(Fault::Lost, &[3]);
-    let waited = tokio::time::timeout(EVENT_TIMEOUT, waiting).await;
-    let verdict = waited.expect("what somebody waits for stays").unwrap().unwrap();
+    // Member 3 stays isolated, so every tally lacks its vote. The awaited one must be completed first.
+    cluster.set_fault(Fault::Isolated, &[3]);
+    let result = tokio::time::timeout(EVENT_TIMEOUT, waiting).await;
+    let verdict = result.expect("an awaited tally is not evicted").unwrap().unwrap();
     assert_eq!(verdict, Verdict::Released);
-    assert_eq!(cluster.token(0, &old).await.unwrap(), Verdict::Refused, "dropped, and taken up again");
+    assert_eq!(
+        cluster.collect_token(0, &old).await.unwrap(),
+        Verdict::Refused,
+        "an evicted tally is loaded again"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_requests_share_one_collection() {
     let cluster = Cluster::start().await;
-    let exchange = cluster.order(1, Verdict::Released).await;
-    cluster.voted(0).await;
-    for token in futures::future::join_all((0..20).map(|_| cluster.token(0, &exchange))).await {
+    let exchange = cluster.commit(1, Verdict::Released).await;
+    cluster.wait_for_votes(0).await;
+    for token in futures::future::join_all((0..20).map(|_| cluster.collect_token(0, &exchange))).await {
         assert_eq!(token.unwrap(), Verdict::Released);
     }
     // A member that had no certificate yet is asked twice.
-    let asked = cluster.net.asked.lock().iter().filter(|(by, ..)| *by == 0).count();
-    assert!(asked <= 2 * (MEMBERS - 1), "{asked} shares were asked for");
+    let request_count =
+        cluster.net.share_requests.lock().iter().filter(|(requester, ..)| *requester == 0).count();
+    assert!(request_count <= 2 * (MEMBERS - 1), "{request_count} shares were asked for");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_share_is_computed_only_once() {
     let cluster = Cluster::start().await;
-    let exchange = cluster.order(1, Verdict::Released).await;
-    cluster.certified(&[0, 1], &exchange).await;
+    let exchange = cluster.commit(1, Verdict::Released).await;
+    cluster.wait_for_certificate(&[0, 1], &exchange).await;
     let share = |member: usize| cluster.members[member].witness.share_for(&exchange).unwrap().1;
     let (own, marker) = (share(0), share(1));
     // Signing is deterministic, so only a planted value tells a cached share from a new one.
@@ -235,11 +254,11 @@ async fn a_share_is_computed_only_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_member_gives_no_share() {
     let cluster = Cluster::start().await;
-    let exchange = cluster.order(1, Verdict::Released).await;
-    cluster.certified(&[0], &exchange).await;
+    let exchange = cluster.commit(1, Verdict::Released).await;
+    cluster.wait_for_certificate(&[0], &exchange).await;
     let Member { witness, ledger, .. } = &cluster.members[0];
     witness.share_for(&exchange).unwrap();
-    // Its share is not erased, as a credential can't be.
+    // Freeze the member without erasing its share, as happens if the share is a read-only credential.
     ledger.tenure().reach(crate::ledger::EpochHandoverStage::Frozen);
     assert!(witness.share_for(&exchange).is_err());
     assert!(witness.undecided(&exchange).unwrap().certificate.is_some(), "its closing has the certificate");

@@ -16,20 +16,20 @@ use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::store::ColumnFamilySpec;
 use crate::testing::Memory as LedgerMemory;
 
-/// A new store, in a folder that goes with what is given.
-async fn new(world: &World) -> (Store, tempfile::TempDir) {
+/// Opens a new store. Its directory is deleted when the returned guard is dropped.
+async fn new_store(world: &World) -> (Store, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     (open(folder.path(), world, 0).await.store, folder)
 }
 
-/// The block of an entry that decides exchange 1 so.
-fn decided(world: &World, verdict: Verdict) -> AppliedEntryRecord {
+/// The block of an entry that gives exchange 1 this verdict.
+fn block_with(world: &World, verdict: Verdict) -> AppliedEntryRecord {
     let mut ledger = LedgerMemory::new();
     ledger.order(world, after(10), &[world.command(1, verdict)]);
     ledger.blocks.remove(0)
 }
 
-/// The certificate of a block's only leaf.
+/// Stores a certificate for a block's only leaf.
 async fn certify(store: &Store, block: &AppliedEntryRecord) {
     store.put_certificates(&[(Tally::new(block.clone()), VoteBitmap::of(1, [0]))]).await.unwrap();
 }
@@ -44,12 +44,12 @@ async fn a_share_without_its_store_does_not_sign() {
         state
     };
     assert_eq!(state().await, SigningState::Open, "the first use binds share and store");
-    assert_eq!(state().await, SigningState::Open, "and so they stay");
-    let (store, away) = (folder.path().join("witness"), folder.path().join("away"));
-    fs::rename(&store, &away).unwrap();
+    assert_eq!(state().await, SigningState::Open, "the binding survives a restart");
+    let (store, moved_store) = (folder.path().join("witness"), folder.path().join("away"));
+    fs::rename(&store, &moved_store).unwrap();
     assert!(matches!(state().await, SigningState::Lost { found: None, .. }));
     fs::remove_dir_all(&store).unwrap();
-    fs::rename(&away, &store).unwrap();
+    fs::rename(&moved_store, &store).unwrap();
     assert_eq!(state().await, SigningState::Open);
     assert!(open(folder.path(), &world, 0).await.share.witness().is_some());
 }
@@ -62,7 +62,7 @@ async fn a_share_from_a_backup_never_signs() {
     for _ in 0..2 {
         let Opened { store, share, state, files } = open(folder.path(), &world, 0).await;
         assert!(matches!(state, SigningState::Lost { found: None, .. }), "{state:?}");
-        assert!(share.share().is_some(), "it can be dealt on");
+        assert!(share.share().is_some(), "the share can still be dealt in a resharing");
         drop(store);
         files.close().await;
     }
@@ -71,14 +71,14 @@ async fn a_share_from_a_backup_never_signs() {
 #[tokio::test]
 async fn a_stored_ballot_applies_only_to_its_own_leaves() {
     let world = World::new();
-    let (store, _folder) = new(&world).await;
-    let (chosen, other) = (decided(&world, Verdict::Released), decided(&world, Verdict::Withdrawn));
+    let (store, _folder) = new_store(&world).await;
+    let (chosen, other) = (block_with(&world, Verdict::Released), block_with(&world, Verdict::Withdrawn));
     let leaves = VoteBitmap::of(1, [0]);
     store.choose(&[(chosen.clone(), leaves.clone())], &[]).await.unwrap();
     assert_eq!(store.chosen(&chosen).unwrap(), Some(PersistedVoteBatch { number: 1, leaves }));
     assert_eq!(store.chosen(&other).unwrap(), None, "the same sequence, another block");
-    let elsewhere = AppliedEntryRecord { log_root: Digest::of(b"other leaves before"), ..chosen.clone() };
-    assert_eq!(store.chosen(&elsewhere).unwrap(), None, "the same leaves, another log");
+    let in_other_log = AppliedEntryRecord { log_root: Digest::of(b"other leaves before"), ..chosen.clone() };
+    assert_eq!(store.chosen(&in_other_log).unwrap(), None, "the same leaves, another log");
     assert_eq!(store.last_chosen().unwrap(), 1);
     let exchange = chosen.leaves[0].exchange;
     assert_eq!(store.signed(&exchange, VotingRound::FIRST).unwrap().voted, Some(chosen.leaves[0].hash()));
@@ -87,11 +87,11 @@ async fn a_stored_ballot_applies_only_to_its_own_leaves() {
 #[tokio::test]
 async fn the_latest_ballot_never_goes_back() {
     let world = World::new();
-    let (store, _folder) = new(&world).await;
+    let (store, _folder) = new_store(&world).await;
     for (time, leaves) in
         [(50, VoteBitmap::of(1, [0])), (20, VoteBitmap::of(1, [0])), (90, VoteBitmap::none(1))]
     {
-        let block = AppliedEntryRecord { time: after(time), ..decided(&world, Verdict::Released) };
+        let block = AppliedEntryRecord { time: after(time), ..block_with(&world, Verdict::Released) };
         store.choose(&[(block, leaves)], &[]).await.unwrap();
         assert_eq!(store.latest_ballot().unwrap(), after(50));
     }
@@ -99,7 +99,7 @@ async fn the_latest_ballot_never_goes_back() {
 
 #[tokio::test]
 async fn a_receipts_first_arrival_time_is_kept() {
-    let (store, _folder) = new(&World::new()).await;
+    let (store, _folder) = new_store(&World::new()).await;
     let exchange = ExchangeId::new([9; 32]);
     assert_eq!(store.receipt(&exchange).unwrap(), None);
     let now = clock::now();
@@ -109,17 +109,17 @@ async fn a_receipts_first_arrival_time_is_kept() {
         store.put_receipt(&exchange, &receipt(seen, signed)).await.unwrap();
         assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
     }
-    // Nor does a ballot's own sight of another change it.
+    // Nor does a ballot overwrite it with the time at which it saw the receipt.
     store.choose(&[], &[(exchange, after(5)), (ExchangeId::new([8; 32]), after(6))]).await.unwrap();
     assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
-    let bare = ReceiptArrivalRecord { seen: after(6), signed: None };
-    assert_eq!(store.receipt(&ExchangeId::new([8; 32])).unwrap(), Some(bare));
+    let arrival_only = ReceiptArrivalRecord { seen: after(6), signed: None };
+    assert_eq!(store.receipt(&ExchangeId::new([8; 32])).unwrap(), Some(arrival_only));
 }
 
 #[tokio::test]
 async fn a_certificate_of_another_log_is_known() {
     let world = World::new();
-    let (store, _folder) = new(&world).await;
+    let (store, _folder) = new_store(&world).await;
     let mut ledger = LedgerMemory::new();
     ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
     let statements = [0, 1, 2].map(|member| world.statement(member, (1, 2), after(40), |_| {}));
@@ -127,45 +127,48 @@ async fn a_certificate_of_another_log_is_known() {
     ledger.order(&world, after(41), &[opening]);
     let exchange = ledger.blocks[0].leaves[0].exchange;
     assert_eq!(store.held(&exchange).unwrap(), None);
-    for (place, expected) in [(1, 2), (0, 2)] {
-        certify(&store, &ledger.blocks[place]).await;
-        let held = store.held(&exchange).unwrap().unwrap();
-        assert_eq!(held.round.get(), expected, "the highest round, whichever came last");
-        assert_eq!((held.sequence, held.entry, held.place), (2, name(&ledger.blocks[1]), 0));
+    for (index, expected) in [(1, 2), (0, 2)] {
+        certify(&store, &ledger.blocks[index]).await;
+        let certified = store.held(&exchange).unwrap().unwrap();
+        assert_eq!(certified.round.get(), expected, "the highest round, whichever came last");
+        assert_eq!((certified.sequence, certified.entry, certified.place), (2, name(&ledger.blocks[1]), 0));
     }
 }
 
 #[tokio::test]
 async fn entries_with_the_same_log_root_do_not_share_votes() {
     let world = World::new();
-    let (store, _folder) = new(&world).await;
+    let (store, _folder) = new_store(&world).await;
     let mut ledger = LedgerMemory::new();
     ledger.order(&world, after(1), &[1, 2].map(|number| world.command(number, Verdict::Released)));
-    // In another branch the first of both came with the entry before.
-    let whole = ledger.blocks[0].clone();
-    let second = AppliedEntryRecord { leaves: whole.leaves[1..].to_vec(), ..whole.clone() };
+    // On another branch, the first of the two leaves was in the previous entry.
+    let both_leaves = ledger.blocks[0].clone();
+    let second = AppliedEntryRecord { leaves: both_leaves.leaves[1..].to_vec(), ..both_leaves.clone() };
     certify(&store, &second).await;
-    let held = store.held(&second.leaves[0].exchange).unwrap().unwrap();
-    assert_eq!(store.left_block(held.sequence, &held.entry).unwrap(), Some(second));
-    assert_eq!(store.left_block(held.sequence, &name(&whole)).unwrap(), None);
+    let certified = store.held(&second.leaves[0].exchange).unwrap().unwrap();
+    assert_eq!(store.left_block(certified.sequence, &certified.entry).unwrap(), Some(second));
+    assert_eq!(store.left_block(certified.sequence, &name(&both_leaves)).unwrap(), None);
 }
 
 #[tokio::test]
 async fn votes_statements_and_acknowledgements_share_one_counter() {
     let world = World::new();
-    let (store, _folder) = new(&world).await;
-    let block = decided(&world, Verdict::Released);
+    let (store, _folder) = new_store(&world).await;
+    let block = block_with(&world, Verdict::Released);
     let (first, second) = (block.leaves[0], round(2));
     store.choose(&[(block, VoteBitmap::none(1))], &[]).await.unwrap();
     let certificate = Some(world.certificate(first, &[0, 1, 2]));
-    let stated = StoredPaxosPromise { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
-    assert_eq!(store.state(&first.exchange, second, stated, &[]).await.unwrap().number, 2);
+    let promise = StoredPaxosPromise { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
+    assert_eq!(store.state(&first.exchange, second, promise, &[]).await.unwrap().number, 2);
     let leaf = Leaf { round: second, ..first };
     store.acknowledge(&[leaf]).await.unwrap();
     assert_eq!(store.acknowledged(&leaf.exchange, second).unwrap(), Some((3, leaf.hash())));
-    let held = store.stated(&leaf.exchange, second).unwrap().unwrap();
-    assert_eq!((held.number, held.receipt, held.clock), (2, Some(after(9)), after(12)));
-    held.certificate.unwrap().check(&world.view).unwrap();
+    let stored_promise = store.stated(&leaf.exchange, second).unwrap().unwrap();
+    assert_eq!(
+        (stored_promise.number, stored_promise.receipt, stored_promise.clock),
+        (2, Some(after(9)), after(12))
+    );
+    stored_promise.certificate.unwrap().check(&world.view).unwrap();
     let expected = safety_rules::PriorSignatures {
         voted: None,
         acknowledged: Some(leaf.hash()),
@@ -195,9 +198,9 @@ async fn latest_signatures_are_stored_along_with_other_writes() {
 #[tokio::test]
 async fn a_store_of_an_earlier_version_opens() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-    let before = Store::COLUMNS.iter().copied().filter(|column| column.name() != "newest");
-    let before: Vec<ColumnFamilySpec> = before.collect();
-    drop(Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap());
+    let old_columns = Store::COLUMNS.iter().copied().filter(|column| column.name() != "newest");
+    let old_columns: Vec<ColumnFamilySpec> = old_columns.collect();
+    drop(Database::open(&folder.path().join("witness"), &old_columns, &MemoryBudget::new(8 << 20)).unwrap());
     let store = open(folder.path(), &world, 0).await.store;
     assert_eq!((store.newest(&world.key(1)), store.log().unwrap()), (None, None));
 }

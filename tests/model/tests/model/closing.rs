@@ -58,21 +58,21 @@ struct Knowledge {
 /// An honest server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Server {
-    knows: Knowledge,
+    knowledge: Knowledge,
     first_vote: Option<Verdict>,
     statement: Option<Knowledge>,
-    /// By verdict.
+    /// For each verdict, whether it has given its signature share.
     has_shared: [bool; 2],
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
     epoch: u32,
-    /// Sorted: which is which matters to no rule.
+    /// Sorted, because no rule distinguishes the servers.
     servers: [Server; HONEST],
     later_round: Option<Verdict>,
-    /// The certificates of earlier epochs, which a Byzantine server may show.
-    earlier: Vec<Certificate>,
+    /// The certificates of earlier epochs, which a Byzantine server may present.
+    earlier_certificates: Vec<Certificate>,
     /// By verdict: whether anybody can have the token.
     tokens: [bool; 2],
     /// Whether all honest servers of the first epoch saw a receipt in time.
@@ -83,45 +83,46 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Without {
     Nothing,
-    /// A server tells its closing first, and gives shares afterwards.
+    /// A server sends its closing, and still gives shares afterwards.
     Freezing,
     /// A server erases its share, and its closing has no certificate.
     Certificates,
-    /// Fewer closings than a quorum's count.
+    /// A server inherits from fewer closings than a quorum.
     Quorum,
-    /// What the lists don't name is free, although they leave out the common log.
+    /// An exchange that the old servers' lists omit counts as unknown to them, although the lists leave out the common
+    /// log.
     Scanning,
-    /// A server closes without what it has inherited.
-    PassingOn,
+    /// A server's closing omits the certificate that it has inherited.
+    InheritedInClosing,
     /// Certificates are ranked by their rounds alone.
     EpochOrder,
     /// A server with an inherited certificate votes in round 1.
     Abstaining,
     /// Statements leave inherited certificates out.
-    Stating,
-    /// One statement's word for an inherited certificate counts, and the keys of past members are lost.
+    InheritedInStatement,
+    /// An inherited certificate counts on a single statement, although past members' keys are compromised.
     Agreement,
-    /// Closings tell nothing of receipts.
+    /// Closings omit receipts.
     Receipts,
-    /// One closing blocks an exchange.
+    /// A single closing can block an exchange.
     Corroboration,
-    /// The closings of all are awaited.
-    Impatience,
-    /// One new server's word for what it has inherited counts.
+    /// A server waits for the closings of all old servers.
+    QuorumSuffices,
+    /// A single new server's report of what it has inherited counts.
     SecondRelay,
-    /// The words of two new servers count although they disagree.
+    /// Two new servers' reports count although they disagree.
     RelayAgreement,
     /// Only old servers are asked.
     Relays,
     /// One closing's certificate counts, however old its epoch.
     OldKeys,
-    /// An old certificate that too few report is dropped, without asking further.
-    AskingOn,
+    /// An old certificate that too few report is dropped, instead of waiting for more closings.
+    AwaitingMoreClosings,
 }
 
-const ONCE: &str = "no exchange has two tokens";
-const RECEIPT: &str = "a receipt that all honest servers saw in time counts";
-const ENDS: &str = "the honest servers alone reach a verdict, and that of any token";
+const ONE_TOKEN: &str = "no exchange has two tokens";
+const RECEIPT_COUNTS: &str = "a receipt that all honest servers saw in time counts";
+const REACHES_VERDICT: &str = "the honest servers alone reach a verdict, which agrees with any token";
 const CATCHES_UP: &str = "two new servers that have inherited the same are enough for a third";
 
 struct Machine(Without);
@@ -156,9 +157,9 @@ impl State {
         all.map(|(is_later_round, verdict)| Certificate { epoch: self.epoch, is_later_round, verdict })
     }
 
-    fn with(&self, place: usize, server: Server) -> Self {
+    fn with_server(&self, server_index: usize, server: Server) -> Self {
         let mut next = self.clone();
-        next.servers[place] = server;
+        next.servers[server_index] = server;
         next.servers.sort_unstable();
         for verdict in 0..2 {
             let shares = next.servers.iter().filter(|server| server.has_shared[verdict]).count();
@@ -168,18 +169,19 @@ impl State {
     }
 }
 
-/// All that a Byzantine server may say with these certificates.
-fn false_words(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowledge> {
+/// Every report that a Byzantine server can make from these certificates.
+fn false_reports(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowledge> {
     let certificates = certificates.map(Some).chain([None]);
     let flags = [(false, false), (true, false), (false, true)];
-    let words = certificates.flat_map(|certificate| {
+    let reports = certificates.flat_map(|certificate| {
         flags.map(|(has_receipt, is_blocked)| Knowledge { certificate, has_receipt, is_blocked })
     });
-    words.collect()
+    reports.collect()
 }
 
 impl Machine {
-    /// The closings of `epoch`, as far as they count; `None` if more are needed.
+    /// Summarizes the closings of `epoch`, without uncorroborated certificates. Returns `None` if more closings are
+    /// needed.
     fn summaries(&self, epoch: u32, closings: &[Knowledge]) -> Option<Vec<ReportedMailState>> {
         let summary = |closing: &Knowledge| ReportedMailState {
             certified: closing.certificate.map(|it| (it.epoch, round(it.is_later_round))),
@@ -192,7 +194,7 @@ impl Machine {
             closings.iter().map(|closing| closing.certificate.map(|it| it.verdict)).collect();
         let mut counted = match (self.0, corroborate(&reports, &leaves, epoch, FAULTS)) {
             (Without::OldKeys, _) => reports,
-            (Without::AskingOn, None) => {
+            (Without::AwaitingMoreClosings, None) => {
                 reports.iter().map(|it| ReportedMailState { certified: None, ..*it }).collect()
             }
             (_, counted) => counted?,
@@ -203,16 +205,16 @@ impl Machine {
         Some(counted)
     }
 
-    /// What a server inherits from these words of other new servers, if they are enough.
-    fn relay(&self, epoch: u32, words: &[Knowledge]) -> Option<Knowledge> {
-        let summaries = self.summaries(epoch, words)?;
+    /// What a server inherits from other new servers' reports, if they suffice.
+    fn relay(&self, epoch: u32, reports: &[Knowledge]) -> Option<Knowledge> {
+        let summaries = self.summaries(epoch, reports)?;
         let combined = match self.0 {
             Without::Relays => None,
             Without::SecondRelay => combine_imported(&summaries, 0),
-            Without::RelayAgreement => (words.len() > FAULTS).then(|| combine(&summaries, FAULTS)),
+            Without::RelayAgreement => (reports.len() > FAULTS).then(|| combine(&summaries, FAULTS)),
             _ => combine_imported(&summaries, FAULTS),
         }?;
-        let certificate = combined.highest.and_then(|place| words[place].certificate);
+        let certificate = combined.highest.and_then(|position| reports[position].certificate);
         Some(Knowledge {
             certificate,
             has_receipt: combined.receipt.is_some(),
@@ -223,42 +225,50 @@ impl Machine {
     fn inherit(&self, epoch: u32, closings: &[Knowledge]) -> Option<Knowledge> {
         let combined = combine(&self.summaries(epoch, closings)?, FAULTS);
         Some(Knowledge {
-            certificate: combined.highest.and_then(|place| closings[place].certificate),
+            certificate: combined.highest.and_then(|position| closings[position].certificate),
             has_receipt: combined.receipt.is_some(),
             is_blocked: combined.is_blocked
                 || self.0 == Without::Corroboration && closings.iter().any(|closing| closing.is_blocked),
         })
     }
 
-    /// What a server may inherit, by the closings that reach it first.
-    fn inheritances(&self, epoch: u32, honest: [Knowledge; HONEST], shown: &[Certificate]) -> Vec<Knowledge> {
-        let mut all = Vec::from_iter(self.inherit(epoch, &honest));
-        for word in false_words(shown.iter().copied()) {
-            let heard_all = self.inherit(epoch, &[honest[0], honest[1], honest[2], word]);
-            all.push(heard_all.expect("the Byzantine server stalls an import"));
-            all.extend(PAIRS.into_iter().filter_map(|[one, other]| match self.0 {
-                Without::Quorum => self.inherit(epoch, &[honest[one], word]),
-                _ => self.inherit(epoch, &[honest[one], honest[other], word]),
+    /// Everything that a server may inherit, depending on which closings reach it first.
+    fn inheritances(
+        &self,
+        epoch: u32,
+        honest: [Knowledge; HONEST],
+        presentable: &[Certificate],
+    ) -> Vec<Knowledge> {
+        let mut outcomes = Vec::from_iter(self.inherit(epoch, &honest));
+        for false_report in false_reports(presentable.iter().copied()) {
+            let from_all_closings = self.inherit(epoch, &[honest[0], honest[1], honest[2], false_report]);
+            outcomes.push(
+                from_all_closings
+                    .expect("the Byzantine server cannot stall an import once all closings have arrived"),
+            );
+            outcomes.extend(PAIRS.into_iter().filter_map(|[one, other]| match self.0 {
+                Without::Quorum => self.inherit(epoch, &[honest[one], false_report]),
+                _ => self.inherit(epoch, &[honest[one], honest[other], false_report]),
             }));
         }
-        all.extend((self.0 == Without::Scanning).then(Knowledge::default));
+        outcomes.extend((self.0 == Without::Scanning).then(Knowledge::default));
         // What was relayed may be relayed again.
-        let mut known = Vec::new();
+        let mut previous_outcomes = Vec::new();
         loop {
-            all.sort_unstable();
-            all.dedup();
-            if all == known {
-                return all;
+            outcomes.sort_unstable();
+            outcomes.dedup();
+            if outcomes == previous_outcomes {
+                return outcomes;
             }
-            known.clone_from(&all);
-            for word in false_words(shown.iter().copied()) {
-                for (place, one) in known.iter().enumerate() {
-                    for other in &known[place..] {
-                        let words = [word, *one, *other];
-                        all.extend(
+            previous_outcomes.clone_from(&outcomes);
+            for false_report in false_reports(presentable.iter().copied()) {
+                for (position, one) in previous_outcomes.iter().enumerate() {
+                    for other in &previous_outcomes[position..] {
+                        let reports = [false_report, *one, *other];
+                        outcomes.extend(
                             [0..1, 0..2, 1..3, 0..3]
                                 .into_iter()
-                                .filter_map(|heard| self.relay(epoch, &words[heard])),
+                                .filter_map(|received| self.relay(epoch, &reports[received])),
                         );
                     }
                 }
@@ -267,15 +277,16 @@ impl Machine {
     }
 
     fn closings(&self, state: &State) -> [Knowledge; HONEST] {
-        let is_told = |certificate: &Certificate| match self.0 {
+        let is_reported = |certificate: &Certificate| match self.0 {
             Without::Certificates => false,
             Without::Freezing => certificate.epoch < state.epoch,
-            Without::PassingOn => certificate.epoch == state.epoch,
+            Without::InheritedInClosing => certificate.epoch == state.epoch,
             _ => true,
         };
-        state
-            .servers
-            .map(|Server { knows, .. }| Knowledge { certificate: knows.certificate.filter(is_told), ..knows })
+        state.servers.map(|Server { knowledge, .. }| Knowledge {
+            certificate: knowledge.certificate.filter(is_reported),
+            ..knowledge
+        })
     }
 
     /// What the statements of a quorum decide in this epoch.
@@ -288,48 +299,56 @@ impl Machine {
             nro: Digest::new([0; 32]),
             evidence: None,
         };
-        let known = |statement: &Knowledge| {
+        let promise = |statement: &Knowledge| {
             let own = statement.certificate.filter(|it| it.epoch == epoch || self.0 == Without::Agreement);
-            let inherited = statement.certificate.filter(|_| own.is_none() && self.0 != Without::Stating);
+            let inherited =
+                statement.certificate.filter(|_| own.is_none() && self.0 != Without::InheritedInStatement);
             let receipt = statement.has_receipt.then(time);
             PaxosPromise { certified: own.map(leaf), inherited: inherited.map(leaf), receipt, clock: time() }
         };
-        match choose(&statements.iter().map(known).collect::<Vec<_>>(), Timestamp::MAX, FAULTS) {
+        match choose(&statements.iter().map(promise).collect::<Vec<_>>(), Timestamp::MAX, FAULTS) {
             ValueToPropose::Certified(leaf) => leaf.verdict,
             ValueToPropose::Released(_) => Verdict::Released,
             ValueToPropose::Unreleased(_) => Verdict::Expired,
         }
     }
 
-    /// What one step may make of a server.
+    /// The states that `server` can reach in one step.
     fn steps(&self, state: &State, server: Server) -> Vec<Server> {
-        let (knows, mut steps) = (server.knows, Vec::new());
-        let is_inherited = knows.certificate.is_some_and(|it| it.epoch < state.epoch);
+        let (knowledge, mut steps) = (server.knowledge, Vec::new());
+        let is_inherited = knowledge.certificate.is_some_and(|it| it.epoch < state.epoch);
         let abstains = self.0 != Without::Abstaining
             && may_vote_on_inherited(is_inherited, None, VotingRound::FIRST).is_err();
-        if !knows.is_blocked && server.statement.is_none() && state.later_round.is_none() {
-            steps.push(Server { statement: Some(knows), ..server });
+        if !knowledge.is_blocked && server.statement.is_none() && state.later_round.is_none() {
+            steps.push(Server { statement: Some(knowledge), ..server });
         }
-        if !knows.is_blocked && server.statement.is_none() && server.first_vote.is_none() && !abstains {
-            let verdicts = VERDICTS.into_iter().filter(|it| *it == Verdict::Released || !knows.has_receipt);
+        if !knowledge.is_blocked && server.statement.is_none() && server.first_vote.is_none() && !abstains {
+            let verdicts =
+                VERDICTS.into_iter().filter(|it| *it == Verdict::Released || !knowledge.has_receipt);
             steps.extend(verdicts.map(|verdict| Server { first_vote: Some(verdict), ..server }));
         }
-        for certificate in state.certificates().filter(|it| Some(*it) > knows.certificate) {
-            let mut after = Server { knows: Knowledge { certificate: Some(certificate), ..knows }, ..server };
-            after.has_shared[index(certificate.verdict)] |=
+        for certificate in state.certificates().filter(|it| Some(*it) > knowledge.certificate) {
+            let mut next_server =
+                Server { knowledge: Knowledge { certificate: Some(certificate), ..knowledge }, ..server };
+            next_server.has_shared[index(certificate.verdict)] |=
                 certificate.is_later_round || server.statement.is_none();
-            steps.push(after);
+            steps.push(next_server);
         }
         steps
     }
 
     fn later_rounds(&self, state: &State) -> Vec<Verdict> {
         let forged = VERDICTS.map(|verdict| Certificate { epoch: 0, is_later_round: true, verdict });
-        let words = false_words(state.certificates().chain(forged.into_iter().filter(|_| state.epoch > 0)));
+        let byzantine_reports =
+            false_reports(state.certificates().chain(forged.into_iter().filter(|_| state.epoch > 0)));
         let mut verdicts = Vec::new();
         for [one, other] in PAIRS {
             if let Some((one, other)) = state.servers[one].statement.zip(state.servers[other].statement) {
-                verdicts.extend(words.iter().map(|word| self.decide(state.epoch, &[one, other, *word])));
+                verdicts.extend(
+                    byzantine_reports
+                        .iter()
+                        .map(|false_report| self.decide(state.epoch, &[one, other, *false_report])),
+                );
             }
         }
         verdicts.sort_unstable();
@@ -337,58 +356,70 @@ impl Machine {
         verdicts
     }
 
-    /// How the next epoch may begin.
+    /// The possible initial states of the next epoch.
     fn hand_overs(&self, state: &State) -> Vec<State> {
-        let earlier: Vec<_> = state.earlier.iter().copied().chain(state.certificates()).collect();
+        let earlier_certificates: Vec<_> =
+            state.earlier_certificates.iter().copied().chain(state.certificates()).collect();
         let forged = (0..state.epoch)
             .flat_map(|epoch| VERDICTS.map(|verdict| Certificate { epoch, is_later_round: true, verdict }));
-        let shown = earlier.iter().copied().chain(forged).collect();
-        let inheritances = INHERITANCES.with_borrow_mut(|known| {
-            let entry = known.entry((self.0, state.epoch, self.closings(state), shown));
+        let presentable = earlier_certificates.iter().copied().chain(forged).collect();
+        let inheritances = INHERITANCES.with_borrow_mut(|cache| {
+            let entry = cache.entry((self.0, state.epoch, self.closings(state), presentable));
             entry
-                .or_insert_with_key(|(_, epoch, closings, shown)| self.inheritances(*epoch, *closings, shown))
+                .or_insert_with_key(|(_, epoch, closings, presentable)| {
+                    self.inheritances(*epoch, *closings, presentable)
+                })
                 .clone()
         });
-        // Nobody is shown them after the last hand-over.
-        let earlier = if state.epoch + 2 < EPOCHS { earlier } else { Vec::new() };
+        // After the last hand-over, no step uses these certificates.
+        let earlier_certificates = if state.epoch + 2 < EPOCHS { earlier_certificates } else { Vec::new() };
         let State { tokens, is_receipt_seen, .. } = *state;
-        let next = State { epoch: state.epoch + 1, earlier, tokens, is_receipt_seen, ..State::default() };
-        let mut all = Vec::new();
+        let next = State {
+            epoch: state.epoch + 1,
+            earlier_certificates,
+            tokens,
+            is_receipt_seen,
+            ..State::default()
+        };
+        let mut next_states = Vec::new();
         for (first, one) in inheritances.iter().enumerate() {
             for (second, other) in inheritances.iter().enumerate().skip(first) {
-                all.extend(inheritances[second..].iter().map(|third| State {
-                    servers: [one, other, third].map(|knows| Server { knows: *knows, ..Server::default() }),
-                    ..next.clone()
+                next_states.extend(inheritances[second..].iter().map(|third| {
+                    State {
+                        servers: [one, other, third]
+                            .map(|knowledge| Server { knowledge: *knowledge, ..Server::default() }),
+                        ..next.clone()
+                    }
                 }));
             }
         }
-        all
+        next_states
     }
 
-    /// The verdicts of fair runs in which the Byzantine server is silent from now on: in this epoch, and after a
-    /// hand-over. None if there is none.
+    /// The verdicts of two fair runs in which the Byzantine server is silent from now on: one in this epoch, and one
+    /// after a hand-over. `None` means that the run reaches no verdict.
     fn fair_verdicts(&self, state: &State) -> [Option<Verdict>; 2] {
-        let decide = |epoch, known: [Knowledge; HONEST]| {
-            known.iter().all(|knows| !knows.is_blocked).then(|| self.decide(epoch, &known))
+        let decide = |epoch, statements: [Knowledge; HONEST]| {
+            statements.iter().all(|knowledge| !knowledge.is_blocked).then(|| self.decide(epoch, &statements))
         };
         let inherited =
-            self.inherit(state.epoch, &self.closings(state)).filter(|_| self.0 != Without::Impatience);
+            self.inherit(state.epoch, &self.closings(state)).filter(|_| self.0 != Without::QuorumSuffices);
         [
-            decide(state.epoch, state.servers.map(|server| server.knows)),
-            inherited.and_then(|knows| decide(state.epoch + 1, [knows; HONEST])),
+            decide(state.epoch, state.servers.map(|server| server.knowledge)),
+            inherited.and_then(|knowledge| decide(state.epoch + 1, [knowledge; HONEST])),
         ]
     }
 }
 
 impl Model for Machine {
     type State = State;
-    /// The state that it leads to.
+    /// The next state.
     type Action = State;
 
     fn init_states(&self) -> Vec<State> {
         let seen_by = |count: usize| {
-            let servers = std::array::from_fn(|place| Server {
-                knows: Knowledge { has_receipt: place + count >= HONEST, ..Knowledge::default() },
+            let servers = std::array::from_fn(|server_index| Server {
+                knowledge: Knowledge { has_receipt: server_index + count >= HONEST, ..Knowledge::default() },
                 ..Server::default()
             });
             State { servers, is_receipt_seen: count == HONEST, ..State::default() }
@@ -397,8 +428,10 @@ impl Model for Machine {
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<State>) {
-        for (place, server) in state.servers.iter().enumerate() {
-            actions.extend(self.steps(state, *server).into_iter().map(|after| state.with(place, after)));
+        for (server_index, server) in state.servers.iter().enumerate() {
+            actions.extend(
+                self.steps(state, *server).into_iter().map(|after| state.with_server(server_index, after)),
+            );
         }
         if state.later_round.is_none() {
             let opened = self.later_rounds(state).into_iter();
@@ -415,15 +448,15 @@ impl Model for Machine {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(ONCE, |_, state: &State| state.tokens != [true; 2]),
-            Property::always(RECEIPT, |_, state: &State| {
+            Property::always(ONE_TOKEN, |_, state: &State| state.tokens != [true; 2]),
+            Property::always(RECEIPT_COUNTS, |_, state: &State| {
                 !(state.is_receipt_seen && state.tokens[index(Verdict::Expired)])
             }),
             Property::always(CATCHES_UP, |machine: &Self, state: &State| {
                 let inherited = machine.inherit(state.epoch, &machine.closings(state));
                 inherited.and_then(|it| machine.relay(state.epoch, &[it; FAULTS + 1])).is_some()
             }),
-            Property::always(ENDS, |machine: &Self, state| {
+            Property::always(REACHES_VERDICT, |machine: &Self, state| {
                 machine
                     .fair_verdicts(state)
                     .iter()
@@ -435,36 +468,36 @@ impl Model for Machine {
 
 #[test]
 fn closings_give_each_exchange_one_verdict() {
-    let whole = Machine(Without::Nothing).checker().spawn_dfs().join();
-    whole.assert_properties();
-    println!("{} states", whole.unique_state_count());
+    let checker = Machine(Without::Nothing).checker().spawn_dfs().join();
+    checker.assert_properties();
+    println!("{} states", checker.unique_state_count());
 }
 
 #[test]
 #[ignore = "needs much CPU time"]
 fn each_rule_of_closings_is_needed() {
-    for (without, breaks) in [
-        (Without::Freezing, ONCE),
-        (Without::Certificates, ENDS),
-        (Without::Quorum, ONCE),
-        (Without::Scanning, ONCE),
-        (Without::PassingOn, ONCE),
-        (Without::EpochOrder, ONCE),
-        (Without::Abstaining, ONCE),
-        (Without::Stating, ONCE),
-        (Without::Agreement, ONCE),
-        (Without::Receipts, RECEIPT),
-        (Without::Corroboration, ENDS),
-        (Without::Impatience, ENDS),
-        (Without::SecondRelay, ONCE),
-        (Without::RelayAgreement, RECEIPT),
+    for (without, property) in [
+        (Without::Freezing, ONE_TOKEN),
+        (Without::Certificates, REACHES_VERDICT),
+        (Without::Quorum, ONE_TOKEN),
+        (Without::Scanning, ONE_TOKEN),
+        (Without::InheritedInClosing, ONE_TOKEN),
+        (Without::EpochOrder, ONE_TOKEN),
+        (Without::Abstaining, ONE_TOKEN),
+        (Without::InheritedInStatement, ONE_TOKEN),
+        (Without::Agreement, ONE_TOKEN),
+        (Without::Receipts, RECEIPT_COUNTS),
+        (Without::Corroboration, REACHES_VERDICT),
+        (Without::QuorumSuffices, REACHES_VERDICT),
+        (Without::SecondRelay, ONE_TOKEN),
+        (Without::RelayAgreement, RECEIPT_COUNTS),
         (Without::Relays, CATCHES_UP),
-        (Without::OldKeys, RECEIPT),
-        (Without::AskingOn, ONCE),
+        (Without::OldKeys, RECEIPT_COUNTS),
+        (Without::AwaitingMoreClosings, ONE_TOKEN),
     ] {
-        let until = HasDiscoveries::AnyOf([breaks].into());
-        let checker = Machine(without).checker().finish_when(until).spawn_dfs().join();
+        let stop_condition = HasDiscoveries::AnyOf([property].into());
+        let checker = Machine(without).checker().finish_when(stop_condition).spawn_dfs().join();
         println!("{without:?}: {} states", checker.unique_state_count());
-        assert!(checker.discovery(breaks).is_some(), "{without:?}");
+        assert!(checker.discovery(property).is_some(), "{without:?} does not violate {property:?}");
     }
 }

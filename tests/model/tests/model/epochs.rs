@@ -15,53 +15,56 @@ use fairpost_witness::epoch::tenure::{EpochEndTime, EpochResponsibleForMail, Ten
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 const HONEST: usize = 3;
-const LIAR: usize = 1;
+const BYZANTINE: usize = 1;
 const QUORUM: usize = 3;
-/// The last step of time.
-const LAST: u8 = 3;
+/// The last time step.
+const LAST_STEP: u8 = 3;
 
 /// What a server is asked to sign: one of two next views, and when it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Next {
+struct NextView {
     view: u8,
-    from: u8,
+    start: u8,
 }
 
-const ALL: [Next; 4] = [
-    Next { view: 0, from: 1 },
-    Next { view: 0, from: 2 },
-    Next { view: 1, from: 1 },
-    Next { view: 1, from: 2 },
+const NEXT_VIEWS: [NextView; 4] = [
+    NextView { view: 0, start: 1 },
+    NextView { view: 0, start: 2 },
+    NextView { view: 1, start: 1 },
+    NextView { view: 1, start: 2 },
 ];
 
 /// An honest server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Server {
-    signed: Option<Next>,
-    /// What a quorum has signed, once the server has heard of it.
-    heard: Option<Next>,
-    /// For the exchanges of which steps it has voted.
-    voted: [bool; LAST as usize + 1],
+    signed: Option<NextView>,
+    /// The next view that a quorum has signed, once the server has learned of it.
+    agreed_view: Option<NextView>,
+    /// For each time step, whether it has voted for that step's exchange.
+    voted: [bool; LAST_STEP as usize + 1],
 }
 
 impl Server {
-    fn has_voted_since(&self, from: u8) -> bool {
-        (from + 1..=LAST).any(|created| self.voted[usize::from(created)])
+    fn has_voted_since(&self, start: u8) -> bool {
+        (start + 1..=LAST_STEP).any(|created| self.voted[usize::from(created)])
     }
 
-    /// Whether it votes for an exchange that was created then.
+    /// Whether it may vote for the exchange of the time step `created`.
     fn votes_for(&self, created: u8, keeps_earliest: bool) -> bool {
         let tenure = Tenure::<std::convert::Infallible>::default();
-        if let Some((signed, heard)) = self.signed.zip(self.heard)
+        if let Some((signed, agreed_view)) = self.signed.zip(self.agreed_view)
             && keeps_earliest
-            && signed.view == heard.view
+            && signed.view == agreed_view.view
         {
-            tenure.keep_promised_end(time(signed.from));
+            tenure.keep_promised_end(time(signed.start));
         }
-        let ends = |next: Option<Next>, is_agreed| {
-            next.map(|next| EpochEndTime { with: time(next.from), is_agreed })
+        let end_time = |next: Option<NextView>, is_agreed| {
+            next.map(|next| EpochEndTime { with: time(next.start), is_agreed })
         };
-        ends(self.signed, false).into_iter().chain(ends(self.heard, true)).for_each(|end| tenure.end(end));
+        end_time(self.signed, false)
+            .into_iter()
+            .chain(end_time(self.agreed_view, true))
+            .for_each(|end| tenure.end(end));
         tenure.owner(time(created)) == EpochResponsibleForMail::This
     }
 }
@@ -69,7 +72,7 @@ impl Server {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
     now: u8,
-    /// In a canonical order: which is which matters to no rule.
+    /// Sorted, because no rule distinguishes the servers.
     servers: [Server; HONEST],
 }
 
@@ -81,8 +84,8 @@ fn time(step: u8) -> Timestamp {
 enum Step {
     Wait,
     SetClocksBack,
-    Sign(usize, Next),
-    Hear(usize, Next),
+    Sign(usize, NextView),
+    Learn(usize, NextView),
     Vote(usize, u8),
 }
 
@@ -90,52 +93,53 @@ enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Without {
     Nothing,
-    /// A server signs late, whatever it has voted for since.
-    LookingBack,
-    /// A server takes its clock's word that it has voted for nothing later.
+    /// A server signs a start even if it has voted for a later exchange.
+    VoteCheck,
+    /// A server skips that check if the start is ahead of its clock, which may have been set back.
     StoredVotes,
-    /// A server that has signed votes on.
-    Stopping,
-    /// A server signs whatever it is asked for last.
-    OneWord,
-    /// Fewer than a quorum make the next epoch begin.
+    /// A server keeps voting after the start that it has signed.
+    EndOfVoting,
+    /// A server signs any further view or start, and honours only the last.
+    SingleSignature,
+    /// Fewer signatures than a quorum start the next epoch.
     Quorum,
-    /// A server that was away signs nothing any more.
-    Joining,
-    /// From level 4 on: a server signs its view with other starts too, and keeps to the earliest.
+    /// A server signs no start that has passed, as after an absence.
+    LateSigning,
+    /// The protocol from level 4 on: a server also signs its view with other starts, and honours the earliest.
     OneStart,
-    /// The same, but the agreed start takes the place of the earliest.
+    /// Like `OneStart`, but the agreed start replaces the earliest.
     EarliestStart,
 }
 
-const ONE: &str = "one epoch follows";
-const OWNED: &str = "no exchange is decided by two epochs";
-const ENDS: &str = "whoever was away can join the others";
+const ONE_SUCCESSOR: &str = "one epoch follows";
+const ONE_OWNER: &str = "no exchange is decided by two epochs";
+const CAN_END: &str = "a server that was down can still sign the others' next view";
 
 struct Machine(Without);
 
 impl Machine {
-    fn may_sign(&self, state: &State, server: &Server, next: Next) -> bool {
-        let is_free = server.signed.is_none() || self.0 == Without::OneWord && server.signed != Some(next);
-        let in_time = next_view::is_in_time(time(next.from), time(state.now), Span::from_seconds(0));
+    fn may_sign(&self, state: &State, server: &Server, next: NextView) -> bool {
+        let is_free =
+            server.signed.is_none() || self.0 == Without::SingleSignature && server.signed != Some(next);
+        let in_time = next_view::is_in_time(time(next.start), time(state.now), Span::from_seconds(0));
         let is_safe = match self.0 {
-            Without::LookingBack => true,
+            Without::VoteCheck => true,
             Without::StoredVotes if in_time => true,
-            Without::Joining if !in_time => false,
-            _ => !server.has_voted_since(next.from),
+            Without::LateSigning if !in_time => false,
+            _ => !server.has_voted_since(next.start),
         };
         let is_earlier =
-            server.signed.is_some_and(|signed| signed.view == next.view && next.from < signed.from);
-        is_safe && (is_free || self.moves_starts() && is_earlier && in_time && server.heard.is_none())
+            server.signed.is_some_and(|signed| signed.view == next.view && next.start < signed.start);
+        is_safe && (is_free || self.moves_starts() && is_earlier && in_time && server.agreed_view.is_none())
     }
 
     fn moves_starts(&self) -> bool {
         matches!(self.0, Without::OneStart | Without::EarliestStart)
     }
 
-    fn has_signed(&self, server: &Server, next: Next) -> bool {
+    fn has_signed(&self, server: &Server, next: NextView) -> bool {
         let implies =
-            |signed: Next| self.moves_starts() && signed.view == next.view && signed.from < next.from;
+            |signed: NextView| self.moves_starts() && signed.view == next.view && signed.start < next.start;
         server.signed.is_some_and(|signed| signed == next || implies(signed))
     }
 
@@ -144,27 +148,30 @@ impl Machine {
         agreed.iter().all(|next| agreed[0] == *next || self.moves_starts() && agreed[0].view == next.view)
     }
 
-    /// What enough have signed for the next epoch to begin.
-    fn agreed(&self, state: &State) -> Vec<Next> {
+    /// The next views that have enough signatures to start the next epoch.
+    fn agreed(&self, state: &State) -> Vec<NextView> {
         let needed = if self.0 == Without::Quorum { QUORUM - 1 } else { QUORUM };
-        let words =
-            |next: &Next| state.servers.iter().filter(|server| self.has_signed(server, *next)).count();
-        ALL.into_iter().filter(|next| words(next) + LIAR >= needed).collect()
+        let signer_count =
+            |next: &NextView| state.servers.iter().filter(|server| self.has_signed(server, *next)).count();
+        NEXT_VIEWS.into_iter().filter(|next| signer_count(next) + BYZANTINE >= needed).collect()
     }
 
     fn has_one_owner(&self, state: &State) -> bool {
         let votes = |created: u8| {
-            state.servers.iter().filter(|server| server.voted[usize::from(created)]).count() + LIAR
+            state.servers.iter().filter(|server| server.voted[usize::from(created)]).count() + BYZANTINE
         };
-        self.agreed(state).iter().all(|next| (next.from + 1..=LAST).all(|created| votes(created) < QUORUM))
+        self.agreed(state)
+            .iter()
+            .all(|next| (next.start + 1..=LAST_STEP).all(|created| votes(created) < QUORUM))
     }
 
-    /// Where all that have signed have signed the same, and the others have voted for nothing since.
+    /// Whether every server that has not signed yet may sign the others' next view. This is required only if the
+    /// signers agree, and the server has voted for no later exchange.
     fn can_end(&self, state: &State) -> bool {
         let Some(next) = state.servers.iter().find_map(|server| server.signed) else { return true };
         state.servers.iter().all(|server| match server.signed {
-            Some(signed) => signed == next || self.0 == Without::OneWord,
-            None => server.has_voted_since(next.from) || self.may_sign(state, server, next),
+            Some(signed) => signed == next || self.0 == Without::SingleSignature,
+            None => server.has_voted_since(next.start) || self.may_sign(state, server, next),
         }) || state.servers.iter().any(|server| server.signed.is_some_and(|signed| signed != next))
     }
 }
@@ -178,26 +185,27 @@ impl Model for Machine {
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
-        if state.now < LAST {
+        if state.now < LAST_STEP {
             steps.push(Step::Wait);
         } else {
             steps.push(Step::SetClocksBack);
         }
-        for (place, server) in state.servers.iter().enumerate() {
+        for (index, server) in state.servers.iter().enumerate() {
             steps.extend(
-                ALL.into_iter()
+                NEXT_VIEWS
+                    .into_iter()
                     .filter(|next| self.may_sign(state, server, *next))
-                    .map(|next| Step::Sign(place, next)),
+                    .map(|next| Step::Sign(index, next)),
             );
-            if server.heard.is_none() {
-                steps.extend(self.agreed(state).into_iter().map(|next| Step::Hear(place, next)));
+            if server.agreed_view.is_none() {
+                steps.extend(self.agreed(state).into_iter().map(|next| Step::Learn(index, next)));
             }
             let votes = (1..=state.now).filter(|created| {
                 !server.voted[usize::from(*created)]
-                    && (self.0 == Without::Stopping
+                    && (self.0 == Without::EndOfVoting
                         || server.votes_for(*created, self.0 == Without::OneStart))
             });
-            steps.extend(votes.map(|created| Step::Vote(place, created)));
+            steps.extend(votes.map(|created| Step::Vote(index, created)));
         }
     }
 
@@ -206,9 +214,9 @@ impl Model for Machine {
         match step {
             Step::Wait => state.now += 1,
             Step::SetClocksBack => state.now = 0,
-            Step::Sign(place, next) => state.servers[place].signed = Some(next),
-            Step::Hear(place, next) => state.servers[place].heard = Some(next),
-            Step::Vote(place, created) => state.servers[place].voted[usize::from(created)] = true,
+            Step::Sign(index, next) => state.servers[index].signed = Some(next),
+            Step::Learn(index, next) => state.servers[index].agreed_view = Some(next),
+            Step::Vote(index, created) => state.servers[index].voted[usize::from(created)] = true,
         }
         state.servers.sort_unstable();
         Some(state)
@@ -216,31 +224,36 @@ impl Model for Machine {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(ONE, |machine: &Self, state| machine.has_one_successor(state)),
-            Property::always(OWNED, |machine: &Self, state| machine.has_one_owner(state)),
-            Property::always(ENDS, |machine: &Self, state| machine.can_end(state)),
+            Property::always(ONE_SUCCESSOR, |machine: &Self, state| machine.has_one_successor(state)),
+            Property::always(ONE_OWNER, |machine: &Self, state| machine.has_one_owner(state)),
+            Property::always(CAN_END, |machine: &Self, state| machine.can_end(state)),
         ]
     }
 }
 
-/// What breaks first without this rule.
-fn broken(without: Without) -> Vec<&'static str> {
+/// The first properties that the checker finds violated without this rule.
+fn violated_properties(without: Without) -> Vec<&'static str> {
     let checker = Machine(without).checker().finish_when(HasDiscoveries::Any).spawn_bfs().join();
     checker.discoveries().into_keys().collect()
 }
 
 #[test]
 fn each_exchange_belongs_to_one_epoch() {
-    assert!(broken(Without::Nothing).is_empty() && broken(Without::OneStart).is_empty());
-    for (without, breaks) in [
-        (Without::LookingBack, OWNED),
-        (Without::StoredVotes, OWNED),
-        (Without::Stopping, OWNED),
-        (Without::OneWord, OWNED),
-        (Without::EarliestStart, OWNED),
-        (Without::Quorum, ONE),
-        (Without::Joining, ENDS),
+    assert!(
+        violated_properties(Without::Nothing).is_empty() && violated_properties(Without::OneStart).is_empty()
+    );
+    for (without, property) in [
+        (Without::VoteCheck, ONE_OWNER),
+        (Without::StoredVotes, ONE_OWNER),
+        (Without::EndOfVoting, ONE_OWNER),
+        (Without::SingleSignature, ONE_OWNER),
+        (Without::EarliestStart, ONE_OWNER),
+        (Without::Quorum, ONE_SUCCESSOR),
+        (Without::LateSigning, CAN_END),
     ] {
-        assert!(broken(without).contains(&breaks), "{without:?}");
+        assert!(
+            violated_properties(without).contains(&property),
+            "{without:?} does not violate {property:?}"
+        );
     }
 }

@@ -11,7 +11,7 @@ use stateright::{Checker as _, Model, Property};
 
 const EPOCHS: usize = 3;
 const HONEST: usize = 3;
-const LIAR: usize = 1;
+const BYZANTINE: usize = 1;
 const QUORUM: usize = 3;
 
 /// An honest server.
@@ -26,98 +26,106 @@ struct Server {
     is_erased: bool,
 }
 
-/// Each epoch's servers in a canonical order: which is which matters to no rule.
+/// Each epoch's servers, sorted because no rule distinguishes them.
 type State = [[Server; HONEST]; EPOCHS];
 
 /// A rule that is left out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Without {
     Nothing,
-    /// Claims are those of the ledger alone, and the vote was in another branch.
+    /// A server's claims come from its ledger alone, and miss a vote on a truncated branch.
     Votes,
-    /// A server votes on after it has closed.
+    /// A server keeps voting after it has closed.
     Closing,
-    /// Fewer than a quorum leave the exchange.
+    /// The next epoch takes the exchange over although fewer than a quorum have left it unclaimed.
     Quorum,
-    /// Claims say nothing of what earlier epochs have claimed.
+    /// A server's claims omit what earlier epochs have claimed.
     Inheritance,
-    /// A server erases its share once it has settled itself.
-    Others,
+    /// A server erases its share as soon as it has settled, without waiting for a quorum.
+    SettledQuorum,
     /// A server settles without the token.
     Tokens,
     /// The next epoch waits for the claims of all.
-    Patience,
+    QuorumSuffices,
 }
 
-const ONCE: &str = "no exchange is decided by two epochs";
-const KEPT: &str = "no token is the liar's alone for good";
-const GOES_ON: &str = "what all honest servers leave, the next epoch decides";
+const ONE_EPOCH: &str = "no exchange is decided by two epochs";
+const TOKEN_SURVIVES: &str = "the honest servers can obtain any token that the Byzantine member has";
+const NEXT_EPOCH_DECIDES: &str = "the next epoch decides an exchange that no honest server claims";
 
 struct Machine(Without);
 
-fn count(servers: &[Server; HONEST], is: impl Fn(&Server) -> bool) -> usize {
-    servers.iter().filter(|server| is(server)).count()
+fn count(servers: &[Server; HONEST], predicate: impl Fn(&Server) -> bool) -> usize {
+    servers.iter().filter(|server| predicate(server)).count()
 }
 
 fn is_certified(servers: &[Server; HONEST]) -> bool {
-    count(servers, |server| server.has_voted) + LIAR >= QUORUM
+    count(servers, |server| server.has_voted) + BYZANTINE >= QUORUM
 }
 
 impl Machine {
-    /// Whether a server of this epoch can have claims by which the exchange is its own, so many liars giving theirs.
-    fn is_left_to(&self, state: &State, epoch: usize, liars: usize) -> bool {
+    /// Whether `epoch` may decide the exchange, if `byzantine_count` Byzantine members of the previous epoch leave it
+    /// unclaimed too.
+    fn may_decide(&self, state: &State, epoch: usize, byzantine_count: usize) -> bool {
         let needed = match self.0 {
             Without::Quorum => QUORUM - 1,
-            Without::Patience => HONEST + LIAR,
+            Without::QuorumSuffices => HONEST + BYZANTINE,
             _ => QUORUM,
         };
-        epoch == 0 || count(&state[epoch - 1], |server| server.claims == Some(false)) + liars >= needed
+        epoch == 0
+            || count(&state[epoch - 1], |server| server.claims == Some(false)) + byzantine_count >= needed
     }
 
-    /// What a server of this epoch may become by one step.
+    /// The states that a server of this epoch can reach in one step.
     fn steps(&self, state: &State, epoch: usize, server: Server) -> Vec<Server> {
-        let (servers, is_own) = (&state[epoch], self.is_left_to(state, epoch, LIAR));
-        let votes = is_own && (server.claims != Some(false) || self.0 == Without::Closing);
-        let mut steps = vec![(votes, Server { has_voted: true, ..server })];
+        let (servers, is_own) = (&state[epoch], self.may_decide(state, epoch, BYZANTINE));
+        let may_vote = is_own && (server.claims != Some(false) || self.0 == Without::Closing);
+        let mut steps = vec![(may_vote, Server { has_voted: true, ..server })];
         // Nothing follows the last epoch.
         if epoch + 1 < EPOCHS {
             let is_open = server.claims.is_none();
-            let omits =
+            let may_leave_unclaimed =
                 (!server.has_voted || self.0 == Without::Votes) && (is_own || self.0 == Without::Inheritance);
-            let is_made = count(servers, |server| server.has_shared) + LIAR >= QUORUM;
+            let has_quorum_of_shares = count(servers, |server| server.has_shared) + BYZANTINE >= QUORUM;
             let is_done = server.has_token || server.claims == Some(false) || self.0 == Without::Tokens;
-            let settled = count(servers, |server| server.is_settled) + LIAR;
-            let erases = if self.0 == Without::Others { server.is_settled } else { settled >= QUORUM };
+            let settled = count(servers, |server| server.is_settled) + BYZANTINE;
+            let may_erase =
+                if self.0 == Without::SettledQuorum { server.is_settled } else { settled >= QUORUM };
             steps.extend([
                 (is_open, Server { claims: Some(true), ..server }),
-                (is_open && omits, Server { claims: Some(false), ..server }),
+                (is_open && may_leave_unclaimed, Server { claims: Some(false), ..server }),
                 (is_certified(servers) && !server.is_erased, Server { has_shared: true, ..server }),
-                (is_made, Server { has_token: true, ..server }),
+                (has_quorum_of_shares, Server { has_token: true, ..server }),
                 (!is_open && is_done, Server { is_settled: true, ..server }),
-                (erases, Server { is_erased: true, ..server }),
+                (may_erase, Server { is_erased: true, ..server }),
             ]);
         }
-        steps.into_iter().filter(|(may, after)| *may && *after != server).map(|(_, after)| after).collect()
+        steps
+            .into_iter()
+            .filter(|(is_enabled, next_server)| *is_enabled && *next_server != server)
+            .map(|(_, next_server)| next_server)
+            .collect()
     }
 
-    /// Where the Byzantine member can have made the token, an honest server has it, or the honest can make it.
+    /// Whether, in each epoch whose Byzantine member can have the token, an honest server has it or can still assemble
+    /// it.
     fn keeps_tokens(state: &State) -> bool {
         state.iter().all(|servers| {
-            count(servers, |server| server.has_shared) + LIAR < QUORUM
+            count(servers, |server| server.has_shared) + BYZANTINE < QUORUM
                 || count(servers, |server| server.has_token) > 0
                 || count(servers, |server| server.is_erased) == 0
         })
     }
 
-    fn goes_on(&self, state: &State) -> bool {
-        let leave = |epoch: usize| count(&state[epoch], |server| server.claims == Some(false));
-        (1..EPOCHS).all(|epoch| leave(epoch - 1) < HONEST || self.is_left_to(state, epoch, 0))
+    fn next_epoch_decides(&self, state: &State) -> bool {
+        let unclaimed_count = |epoch: usize| count(&state[epoch], |server| server.claims == Some(false));
+        (1..EPOCHS).all(|epoch| unclaimed_count(epoch - 1) < HONEST || self.may_decide(state, epoch, 0))
     }
 }
 
 impl Model for Machine {
     type State = State;
-    /// An epoch, a server's place, and what that becomes.
+    /// An epoch, a server's index, and that server's next state.
     type Action = (usize, usize, Server);
 
     fn init_states(&self) -> Vec<State> {
@@ -126,47 +134,50 @@ impl Model for Machine {
 
     fn actions(&self, state: &State, actions: &mut Vec<Self::Action>) {
         for (epoch, servers) in state.iter().enumerate() {
-            for (place, server) in servers.iter().enumerate() {
-                actions
-                    .extend(self.steps(state, epoch, *server).into_iter().map(|after| (epoch, place, after)));
+            for (index, server) in servers.iter().enumerate() {
+                actions.extend(
+                    self.steps(state, epoch, *server)
+                        .into_iter()
+                        .map(|next_server| (epoch, index, next_server)),
+                );
             }
         }
     }
 
-    fn next_state(&self, state: &State, (epoch, place, after): Self::Action) -> Option<State> {
+    fn next_state(&self, state: &State, (epoch, index, next_server): Self::Action) -> Option<State> {
         let mut state = *state;
-        state[epoch][place] = after;
+        state[epoch][index] = next_server;
         state[epoch].sort_unstable();
         Some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(ONCE, |_, state: &State| {
+            Property::always(ONE_EPOCH, |_, state: &State| {
                 state.iter().filter(|servers| is_certified(servers)).count() <= 1
             }),
-            Property::always(KEPT, |_, state| Self::keeps_tokens(state)),
-            Property::always(GOES_ON, |machine: &Self, state| machine.goes_on(state)),
+            Property::always(TOKEN_SURVIVES, |_, state| Self::keeps_tokens(state)),
+            Property::always(NEXT_EPOCH_DECIDES, |machine: &Self, state| machine.next_epoch_decides(state)),
         ]
     }
 }
 
 #[test]
 fn hand_overs_decide_nothing_twice() {
-    let whole = Machine(Without::Nothing).checker().spawn_bfs().join();
-    whole.assert_properties();
-    println!("{} states", whole.unique_state_count());
-    for (without, breaks) in [
-        (Without::Votes, ONCE),
-        (Without::Closing, ONCE),
-        (Without::Quorum, ONCE),
-        (Without::Inheritance, ONCE),
-        (Without::Others, KEPT),
-        (Without::Tokens, KEPT),
-        (Without::Patience, GOES_ON),
+    let checker = Machine(Without::Nothing).checker().spawn_bfs().join();
+    checker.assert_properties();
+    println!("{} states", checker.unique_state_count());
+    for (without, property) in [
+        (Without::Votes, ONE_EPOCH),
+        (Without::Closing, ONE_EPOCH),
+        (Without::Quorum, ONE_EPOCH),
+        (Without::Inheritance, ONE_EPOCH),
+        (Without::SettledQuorum, TOKEN_SURVIVES),
+        (Without::Tokens, TOKEN_SURVIVES),
+        (Without::QuorumSuffices, NEXT_EPOCH_DECIDES),
     ] {
-        let until = stateright::HasDiscoveries::AnyOf([breaks].into());
-        let checker = Machine(without).checker().finish_when(until).spawn_bfs().join();
-        assert!(checker.discovery(breaks).is_some(), "{without:?}");
+        let stop_condition = stateright::HasDiscoveries::AnyOf([property].into());
+        let checker = Machine(without).checker().finish_when(stop_condition).spawn_bfs().join();
+        assert!(checker.discovery(property).is_some(), "{without:?} does not violate {property:?}");
     }
 }

@@ -70,7 +70,7 @@ async fn large_calls_use_up_their_callers_budget() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flooding_source_leaves_others_their_drivers() {
     let cluster = Cluster::at_level_5().await;
-    cluster.set(Fault::Lost, &[1, 2, 3]);
+    cluster.set_fault(Fault::Isolated, &[1, 2, 3]);
     let direct_rounds = &cluster.members[0].direct_rounds;
     let request = |number, source, party| DriverRequest {
         exchange: unknown_exchange(number),

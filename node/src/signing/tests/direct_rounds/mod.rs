@@ -110,7 +110,7 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_decide_a_mail_without_a_log() {
     let cluster = Cluster::at_level_5().await;
-    cluster.set(Fault::Lost, &[3]);
+    cluster.set_fault(Fault::Isolated, &[3]);
     for (number, verdict) in [(1, Verdict::Released), (2, Verdict::Withdrawn)] {
         let Member { store, witness, .. } = &cluster.members[2];
         let signature_count = store.number().unwrap();
@@ -155,7 +155,7 @@ async fn only_the_members_make_a_disputed_receipt_late() {
     assert!(matches!(end, RequestEnd::Settled(..)), "all members have the receipt in time");
 
     let late_cluster =
-        Cluster::of(World::new(), |options| options.clock = || after(crate::testing::LIFETIME)).await;
+        Cluster::start_with(World::new(), |options| options.clock = || after(crate::testing::LIFETIME)).await;
     late_cluster.members.iter().for_each(|member| member.ledger.record_level(FeatureLevel::FIFTH).unwrap());
     let end = late_cluster.drive(late_cluster.request(1, Verdict::Released, disputed())).await;
     assert!(matches!(end, RequestEnd::TooLate));
@@ -189,7 +189,7 @@ async fn a_member_finishes_what_another_has_begun() {
     assert_eq!(member.advance(exchange, progress).await.unwrap().progress.statements.len(), 1);
     tokio::spawn(member.direct_rounds.clone().run());
     assert_eq!(cluster.wait_until_settled(0..4, &exchange).await.leaf.verdict, Verdict::Withdrawn);
-    until("the mail is no longer marked", || !member.store.is_marked(&exchange).unwrap()).await;
+    until("the removal of the mail's mark", || !member.store.is_marked(&exchange).unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

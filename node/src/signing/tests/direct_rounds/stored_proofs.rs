@@ -11,10 +11,10 @@ use crate::recovery::evidence_retention::{BATCH_SIZE, RetentionTask};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_was_down_fetches_direct_proofs() {
     let cluster = Cluster::at_level_5().await;
-    cluster.set(Fault::Lost, &[3]);
+    cluster.set_fault(Fault::Isolated, &[3]);
     let exchange = cluster.decide_directly(1, Verdict::Released).await.leaf.exchange;
     until("the driver's end", || !cluster.members[0].direct_rounds.has_driver(&exchange)).await;
-    cluster.set(Fault::Lost, &[]);
+    cluster.set_fault(Fault::Isolated, &[]);
     let late_member = &cluster.members[3];
     assert!(late_member.settled_record(&exchange).is_none());
     tokio::spawn(late_member.direct_rounds.clone().run());
@@ -26,7 +26,7 @@ async fn a_member_that_was_down_fetches_direct_proofs() {
 async fn an_endless_list_of_proofs_is_refused() {
     let cluster = Cluster::at_level_5().await;
     cluster.decide_directly(1, Verdict::Withdrawn).await;
-    cluster.set(Fault::EndlessProofList, &[3]);
+    cluster.set_fault(Fault::EndlessProofList, &[3]);
     let compare_with = async |member| {
         let comparison = cluster.members[0].direct_rounds.fetch_proofs_from(member);
         tokio::time::timeout(EVENT_TIMEOUT, Box::pin(comparison)).await.expect("the comparison ends")
@@ -38,8 +38,8 @@ async fn an_endless_list_of_proofs_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bundle_without_its_token_is_driven() {
     let cluster = Cluster::at_level_5().await;
-    let (exchange, member) = (cluster.order(1, Verdict::Refused).await, &cluster.members[0]);
-    cluster.certified(&[0, 1, 2, 3], &exchange).await;
+    let (exchange, member) = (cluster.commit(1, Verdict::Refused).await, &cluster.members[0]);
+    cluster.wait_for_certificate(&[0, 1, 2, 3], &exchange).await;
     let outcome = member.ledger.standing(&exchange).unwrap().unwrap();
     member.store.take_over(&[member.witness.certificate_bundle(&outcome).unwrap().unwrap()]).await.unwrap();
     member.ledger.undo(0, Bytes::from_static(b"position")).await.unwrap();
@@ -50,7 +50,7 @@ async fn a_bundle_without_its_token_is_driven() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bundle_adds_the_acknowledgements_to_its_certificate() {
     let cluster = Cluster::at_level_5().await;
-    cluster.set(Fault::Lost, &[3]);
+    cluster.set_fault(Fault::Isolated, &[3]);
     let proof = cluster.decide_directly(1, Verdict::Withdrawn).await;
     let (exchange, member) = (proof.leaf.exchange, &cluster.members[3]);
     let certificate = QuorumCertificate::parse(&proof.certificate.unwrap()).unwrap();
@@ -71,10 +71,10 @@ async fn a_direct_verdict_is_erased_by_its_own_time() {
     let cluster = Cluster::at_level_5().await;
     let leaf = cluster.decide_directly(1, Verdict::Withdrawn).await.leaf;
     // The log takes the request after all, in an entry with an earlier time that gets no votes.
-    cluster.order(1, Verdict::Withdrawn).await;
-    cluster.voted(0).await;
+    cluster.commit(1, Verdict::Withdrawn).await;
+    cluster.wait_for_votes(0).await;
     let member @ Member { ledger, store, witness, .. } = &cluster.members[0];
-    until("no mail counts as stuck", || witness.uncertified() == 0).await;
+    until("the end of the mail's wait for a certificate", || witness.uncertified() == 0).await;
     let retention = cluster.world.view.parameters().retention;
     let has_evidence_after = async |time: Timestamp| {
         let task = RetentionTask::new(ledger.clone(), store.clone(), retention);
@@ -93,12 +93,12 @@ async fn a_direct_verdict_is_erased_by_its_own_time() {
 async fn a_leaf_on_a_branch_is_repaired_directly() {
     let cluster = Cluster::at_level_5().await;
     cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released)), (&[3], (1, Verdict::Withdrawn))]).await;
-    let Member { copying, copies, collector, witness, direct_rounds, .. } = &cluster.members[3];
-    let replication = copying.lock().take().unwrap().with_direct_rounds(direct_rounds.clone());
-    tokio::spawn(replication.run(collector.clone(), witness.clone(), cluster.stop.subscribe()));
-    until("a missing proof", || copies.missing().all == 1).await;
+    let Member { replication_task, replication, collector, witness, direct_rounds, .. } = &cluster.members[3];
+    let task = replication_task.lock().take().unwrap().with_direct_rounds(direct_rounds.clone());
+    tokio::spawn(task.run(collector.clone(), witness.clone(), cluster.stop.subscribe()));
+    until("the detection of the missing proof", || replication.missing().all == 1).await;
     let proof = cluster.wait_until_settled(3..4, &cluster.world.exchange(1)).await;
     assert_eq!((proof.leaf.verdict, proof.leaf.round), (Verdict::Released, VotingRound::FIRST));
-    until("no missing proof", || copies.missing().all == 0).await;
-    until("no mail counts as stuck", || witness.uncertified() == 0).await;
+    until("the repair of the missing proof", || replication.missing().all == 0).await;
+    until("the end of the mail's wait for a certificate", || witness.uncertified() == 0).await;
 }

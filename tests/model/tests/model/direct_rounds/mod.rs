@@ -22,7 +22,7 @@ mod rules;
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 use self::rules::{Mutant, Rules};
-use crate::machine::rules::{LIAR, Verdicts};
+use crate::machine::rules::{BYZANTINE, Verdicts};
 use crate::machine::state::{HONEST, RELEASED, Verdict, WITHDRAWN};
 
 const QUORUM: usize = 3;
@@ -73,7 +73,7 @@ impl State {
     fn acknowledgement_count(&self, (round, verdict): Leaf) -> usize {
         let has_acknowledged =
             |member: &&Member| member.acknowledgements[usize::from(round)] == Some(verdict);
-        LIAR + self.members.iter().filter(has_acknowledged).count()
+        BYZANTINE + self.members.iter().filter(has_acknowledged).count()
     }
 }
 
@@ -160,7 +160,7 @@ impl Machine {
                 || certificates
                     .any(|leaf| self.0.may_share(member.promised, state.acknowledgement_count(leaf), leaf))
         };
-        LIAR + state.members.iter().filter(can_share).count() >= QUORUM
+        BYZANTINE + state.members.iter().filter(can_share).count() >= QUORUM
     }
 
     fn forget_closed_rounds(&self, state: &mut State) {
@@ -243,15 +243,15 @@ fn second_token(rounds: &'static [u32], mutant: Option<Mutant>) -> Option<Vec<St
 
 #[test]
 fn direct_rounds_never_give_two_tokens() {
-    let states = crate::all_states(Machine(Rules::new(&[1, 2, DIRECT, DIRECT + 7], None)));
-    assert_eq!(states, 38_737, "another number: does the machine still have all steps?");
+    let states = crate::check_all_states(Machine(Rules::new(&[1, 2, DIRECT, DIRECT + 7], None)));
+    assert_eq!(states, 38_737, "the state count has changed: does the model still have all its steps?");
 }
 
 #[test]
 #[ignore = "needs much CPU time"]
 fn three_direct_rounds_never_give_two_tokens() {
-    let states = crate::all_states(Machine(Rules::new(&[1, 2, DIRECT, DIRECT + 1, DIRECT + 7], None)));
-    assert_eq!(states, 450_862, "another number: does the machine still have all steps?");
+    let states = crate::check_all_states(Machine(Rules::new(&[1, 2, DIRECT, DIRECT + 1, DIRECT + 7], None)));
+    assert_eq!(states, 450_862, "the state count has changed: does the model still have all its steps?");
 }
 
 #[test]
@@ -275,7 +275,10 @@ fn each_mutant_of_direct_rounds_gives_two_tokens() {
         (Mutant::LowestCertificate, &[1, DIRECT, DIRECT + 7]),
         (Mutant::PromisesSuffice, &[1, DIRECT, DIRECT + 1, DIRECT + 7]),
     ] {
-        assert!(second_token(rounds, Some(mutant)).is_some(), "{mutant:?} breaks nothing in {rounds:?}");
+        assert!(
+            second_token(rounds, Some(mutant)).is_some(),
+            "{mutant:?} has no counterexample in {rounds:?}"
+        );
         assert_eq!(second_token(rounds, None), None, "without {mutant:?}");
     }
 }

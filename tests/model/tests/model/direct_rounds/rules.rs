@@ -10,7 +10,7 @@ use fairpost_witness::signing::safety_rules::{
 };
 
 use super::{DIRECT, Leaf, MAX_ROUNDS, QUORUM, RoundIndex, Statement, VERDICTS};
-use crate::machine::rules::{LIAR, Verdicts, deadline, leaf, time, verdict};
+use crate::machine::rules::{BYZANTINE, Verdicts, deadline, leaf, time, verdict};
 use crate::machine::state::{HONEST, Verdict};
 
 /// A rule that is broken. Wherever it can, a mutant leaves the log's rounds among themselves intact.
@@ -108,7 +108,7 @@ impl Rules {
             let promised = without_direct_promise(promised, Mutant::AcknowledgementAfterPromise);
             may_acknowledge(&signatures(promised, round, acknowledged), &leaf_of(round, verdict)).is_ok()
         });
-        let share = Table::new([count + 1, HONEST + LIAR + 1, count], |[promised, found, round]| {
+        let share = Table::new([count + 1, HONEST + BYZANTINE + 1, count], |[promised, found, round]| {
             if is_direct(round) && is(Mutant::PromisesSuffice) {
                 return promised <= round + 1;
             }
@@ -144,7 +144,7 @@ impl Rules {
             // The order of the statements breaks a tie, and depends on the members' keys.
             let rotations = (0..promises.len()).map(|_| {
                 promises.rotate_left(1);
-                match voting_round::choose(&promises, deadline(), LIAR) {
+                match voting_round::choose(&promises, deadline(), BYZANTINE) {
                     ValueToPropose::Certified(leaf) => vec![verdict(&leaf)],
                     ValueToPropose::Released(_) | ValueToPropose::Unreleased(_) => VERDICTS.to_vec(),
                 }

@@ -15,28 +15,29 @@ pub(crate) enum Logs {
     CutBack,
 }
 
-/// A fair run from here.
+/// A fair run in progress, with the last round in the log and its verdict.
 struct Run<'a> {
     rules: &'a Rules,
     state: State,
     round: u8,
     verdict: Verdict,
-    /// Whether an honest one has acknowledgements of a quorum for this leaf, one of them the liar's, which it hands on.
+    /// Whether an honest member has a quorum's acknowledgements of this leaf, including the Byzantine member's, which
+    /// it passes on.
     acknowledged: bool,
 }
 
 /// A fair run that stalls because too few members give a statement for the next round.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stuck {
+pub(crate) struct Stall {
     /// The last round in the log with which the honest members began the run, and its verdict.
-    pub(crate) left: (u8, Verdict),
+    pub(crate) initial_leaf: (u8, Verdict),
     /// The round that cannot be opened.
     pub(crate) round: u8,
     /// The members' states when the run stalls.
     pub(crate) members: [Member; HONEST],
 }
 
-impl Stuck {
+impl Stall {
     /// Whether an honest member has the token despite the stall.
     pub(crate) fn is_decided(&self) -> bool {
         self.members.iter().any(|member| member.token != 0)
@@ -45,12 +46,12 @@ impl Stuck {
 
 /// Returns the outcome of a fair run for each log that the honest members may be left with: the verdict whose token all
 /// of them obtain, or the stall.
-pub(crate) fn ends(machine: &Machine, state: &State) -> impl Iterator<Item = Result<Verdict, Stuck>> {
+pub(crate) fn outcomes(machine: &Machine, state: &State) -> impl Iterator<Item = Result<Verdict, Stall>> {
     let Machine { rules, logs, .. } = machine;
     let reached = state.members.iter().map(|member| member.witness.reached()).max().unwrap_or(1);
     let certified = state.members.iter().map(|member| member.witness.highest()).max().unwrap_or_default();
-    let least = if *logs == Logs::Kept { reached } else { certified.0.max(1) };
-    let logs = (least..=rules.rounds()).flat_map(move |round| {
+    let min_round = if *logs == Logs::Kept { reached } else { certified.0.max(1) };
+    let logs = (min_round..=rules.rounds()).flat_map(move |round| {
         let mut verdicts: Verdicts = state.openable(round, rules);
         if round == certified.0 {
             verdicts = [certified.1].into_iter().collect();
@@ -62,7 +63,7 @@ pub(crate) fn ends(machine: &Machine, state: &State) -> impl Iterator<Item = Res
             .members
             .iter()
             .any(|member| member.token == verdict && made_in(state, rules, member, verdict) == Some(round));
-        Run { rules, state: state.clone(), round, verdict, acknowledged }.end()
+        Run { rules, state: state.clone(), round, verdict, acknowledged }.finish()
     })
 }
 
@@ -70,15 +71,15 @@ pub(crate) fn ends(machine: &Machine, state: &State) -> impl Iterator<Item = Res
 fn made_in(state: &State, rules: &Rules, member: &Member, verdict: Verdict) -> Option<u8> {
     let mut rounds = (1..=ROUNDS as u8).filter(|round| {
         let found = state.acknowledgements(*round, verdict);
-        member.witness.held.get(*round) == verdict && (*round == 1 || found >= rules.quorum())
+        member.witness.certified.get(*round) == verdict && (*round == 1 || found >= rules.quorum())
     });
     let first = rounds.next();
     first.filter(|_| rounds.next().is_none())
 }
 
 impl Run<'_> {
-    fn end(mut self) -> Result<Verdict, Stuck> {
-        let left = (self.round, self.verdict);
+    fn finish(mut self) -> Result<Verdict, Stall> {
+        let initial_leaf = (self.round, self.verdict);
         loop {
             self.certify();
             self.combine();
@@ -87,12 +88,13 @@ impl Run<'_> {
             }
             if self.open().is_none() {
                 let State { members, .. } = self.state;
-                return Err(Stuck { left, round: self.round + 1, members });
+                return Err(Stall { initial_leaf, round: self.round + 1, members });
             }
         }
     }
 
-    /// All vote that may; the certificate is everywhere if votes are enough or one has it; all acknowledge it that may.
+    /// Every member votes if it may. If there is then a certificate, every member stores it, and acknowledges it if it
+    /// may.
     fn certify(&mut self) {
         let (rules, round, verdict) = (self.rules, self.round, self.verdict);
         let members = &mut self.state.members;
@@ -104,12 +106,14 @@ impl Run<'_> {
             }
         }
         let votes = members.iter().filter(|member| member.witness.voted.get(round) == verdict).count();
-        if votes < rules.quorum() && members.iter().all(|member| member.witness.held.get(round) != verdict) {
+        if votes < rules.quorum()
+            && members.iter().all(|member| member.witness.certified.get(round) != verdict)
+        {
             return;
         }
         for member in members {
             let witness = &mut member.witness;
-            witness.held.set(round, verdict);
+            witness.certified.set(round, verdict);
             let acknowledged = witness.acknowledged.get(round);
             if rules.may_acknowledge(acknowledged, witness.promised(), (round, verdict)) {
                 witness.acknowledged.set(round, verdict);
@@ -117,51 +121,52 @@ impl Run<'_> {
         }
     }
 
-    /// Whoever has what a share takes asks the others for theirs, or for the token.
+    /// Each member that has what a share requires asks the others for their shares, or for the token.
     fn combine(&mut self) {
         let (rules, round, verdict) = (self.rules, self.round, self.verdict);
         let members = &mut self.state.members;
-        let certified = |member: &Member| member.witness.held.get(round) == verdict;
+        let certified = |member: &Member| member.witness.certified.get(round) == verdict;
         let acknowledged = |member: &&Member| member.witness.acknowledged.get(round) == verdict;
         let found = members.iter().filter(acknowledged).count();
         let shares = members.iter().filter(|member| {
-            let follows = !rules.is(Change::SharesFollowVotes) || member.votes().none_but(verdict);
+            let agrees_with_votes = !rules.is(Change::SharesFollowVotes) || member.votes().none_but(verdict);
             let promised = member.witness.promised();
-            certified(member) && follows && rules.may_share(promised, (round, verdict), found)
+            certified(member) && agrees_with_votes && rules.may_share(promised, (round, verdict), found)
         });
-        let enough = shares.count() >= rules.quorum();
+        let has_quorum_of_shares = shares.count() >= rules.quorum();
         let handed_over =
             !rules.is(Change::NoHandOver) && members.iter().any(|member| member.token == verdict);
-        let ripe = round == 1 || found >= rules.quorum() || self.acknowledged;
+        let is_acknowledged = round == 1 || found >= rules.quorum() || self.acknowledged;
         for member in members.iter_mut() {
-            let collects = certified(member) && ripe;
-            if member.token != verdict && collects && (enough || handed_over) {
+            let collects = certified(member) && is_acknowledged;
+            if member.token != verdict && collects && (has_quorum_of_shares || handed_over) {
                 member.token = verdict;
             }
         }
     }
 
-    /// All state for the next round that may; if they are a quorum, it is opened.
+    /// Every member gives its statement for the next round if it may. Opens that round, or returns `None` without a
+    /// quorum.
     fn open(&mut self) -> Option<()> {
-        let (rules, last) = (self.rules, self.verdict);
+        let (rules, last_verdict) = (self.rules, self.verdict);
         let round = self.round + 1;
         if usize::from(round) > ROUNDS {
             return None;
         }
         let mut stated = [Statement::default(); HONEST];
-        let acknowledged = |member: &&Member| member.witness.acknowledged.get(self.round) == last;
+        let acknowledged = |member: &&Member| member.witness.acknowledged.get(self.round) == last_verdict;
         let found = self.state.members.iter().filter(acknowledged).count();
         let found = if self.acknowledged { rules.quorum() } else { found };
         for (member, stated) in self.state.members.iter_mut().zip(&mut stated) {
-            let settled = rules.settles(member, (self.round, last), found);
+            let settled = rules.settles(member, (self.round, last_verdict), found);
             let witness = &mut member.witness;
-            if !witness.stated(round).is_there() && rules.may_state(witness.promised(), round, settled) {
+            if !witness.stated(round).is_present() && rules.may_state(witness.promised(), round, settled) {
                 let certificate = if rules.is(Change::NoHighest) { (0, 0) } else { witness.highest() };
                 witness.state(round, Statement::new(certificate, witness.saw_receipt()));
             }
             *stated = witness.stated(round);
         }
-        if stated.iter().filter(|statement| statement.is_there()).count() < rules.quorum() {
+        if stated.iter().filter(|statement| statement.is_present()).count() < rules.quorum() {
             return None;
         }
         self.acknowledged = false;

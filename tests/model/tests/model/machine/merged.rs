@@ -13,13 +13,13 @@ use super::rules::Change;
 use super::state::{EXPIRED, HONEST, PerRound, State, Statement};
 use super::{Machine, Rule};
 
-/// Says nothing that matters.
-const ANY: Statement = Statement::new((0, 0), true);
+/// The placeholder for a statement whose content no longer matters.
+const IRRELEVANT_STATEMENT: Statement = Statement::new((0, 0), true);
 
 impl Machine {
     /// Creates the merged model with two interchangeable verdicts. A third verdict marks rounds without a certificate.
     pub(crate) fn merged(rounds: u8, changes: &'static [Change]) -> Self {
-        let mut machine = Self::new(rounds, 2, changes).must(&[Rule::OneToken]);
+        let mut machine = Self::new(rounds, 2, changes).with_properties(&[Rule::OneToken]);
         (machine.reduced, machine.merged) = (true, true);
         machine.rules.ignore_receipts();
         machine
@@ -29,28 +29,29 @@ impl Machine {
     pub(crate) fn merge(&self, state: &mut State) {
         let (rules, quorum) = (&self.rules, self.rules.quorum());
         for round in 1..=rules.rounds() {
-            let may = |state: &State, done: &dyn Fn(usize) -> bool| {
+            let count_able = |state: &State, has_signed: &dyn Fn(usize) -> bool| {
                 (0..HONEST)
-                    .filter(|place| !done(*place) && state.members[*place].witness.promised() <= round)
+                    .filter(|index| !has_signed(*index) && state.members[*index].witness.promised() <= round)
                     .count()
             };
-            let left = may(state, &|place| state.members[place].witness.voted.get(round) != 0);
+            let remaining = count_able(state, &|index| state.members[index].witness.voted.get(round) != 0);
             let certified = rules.verdicts().iter().find(|verdict| state.votes(round, *verdict) >= quorum);
             if certified.is_none()
-                && rules.verdicts().iter().any(|verdict| state.votes(round, verdict) + left >= quorum)
+                && rules.verdicts().iter().any(|verdict| state.votes(round, verdict) + remaining >= quorum)
             {
                 continue;
             }
             let verdict = certified.unwrap_or(EXPIRED);
             let acknowledged = state.acknowledgements(round, verdict);
-            let left = may(state, &|place| state.members[place].witness.acknowledged.get(round) != 0);
+            let remaining =
+                count_able(state, &|index| state.members[index].witness.acknowledged.get(round) != 0);
             for member in &mut state.members {
                 let witness = &mut member.witness;
                 witness.voted.set(round, verdict);
-                if witness.stated(round).is_there() {
-                    witness.state(round, ANY);
+                if witness.stated(round).is_present() {
+                    witness.state(round, IRRELEVANT_STATEMENT);
                 }
-                if certified.is_none() || acknowledged + left < quorum {
+                if certified.is_none() || acknowledged + remaining < quorum {
                     witness.acknowledged.set(round, 0);
                 } else if acknowledged >= quorum {
                     witness.acknowledged.set(round, verdict);
@@ -59,9 +60,9 @@ impl Machine {
         }
         for member in &mut state.members {
             let (round, verdict) = member.witness.highest();
-            member.witness.held = PerRound::default();
+            member.witness.certified = PerRound::default();
             if round != 0 {
-                member.witness.held.set(round, verdict);
+                member.witness.certified.set(round, verdict);
             }
         }
     }

@@ -96,7 +96,7 @@ pub(crate) struct Machine {
     /// Which logs the honest members may be left with once the Byzantine member is silent.
     pub(crate) logs: Logs,
     /// The properties to check.
-    pub(crate) must: Vec<Rule>,
+    pub(crate) properties: Vec<Rule>,
     /// Whether to use the [`reduced`] model, in which certificates, acknowledgements, shares and tokens are not
     /// separate steps.
     pub(crate) reduced: bool,
@@ -111,81 +111,84 @@ impl Machine {
         Self {
             rules: Rules::new(rounds, verdicts, changes),
             logs: Logs::Kept,
-            must: Rule::ALL.to_vec(),
+            properties: Rule::ALL.to_vec(),
             reduced: false,
             merged: false,
         }
     }
 
     /// Checks only these properties.
-    pub(crate) fn must(mut self, rules: &[Rule]) -> Self {
-        self.must = rules.to_vec();
+    pub(crate) fn with_properties(mut self, rules: &[Rule]) -> Self {
+        self.properties = rules.to_vec();
         self
     }
 
-    /// Verdicts of which there may be a token.
-    fn combined(&self, state: &State) -> Verdicts {
-        let there = |verdict: &Verdict| state.shares(*verdict) >= self.rules.quorum();
-        self.rules.verdicts().iter().filter(there).collect()
+    /// The verdicts that have enough shares for a token.
+    fn verdicts_with_token(&self, state: &State) -> Verdicts {
+        let has_quorum = |verdict: &Verdict| state.shares(*verdict) >= self.rules.quorum();
+        self.rules.verdicts().iter().filter(has_quorum).collect()
     }
 
     /// Whether `rule` holds in this state and, in the reduced model, after any of the steps that it defers.
     pub(crate) fn holds(&self, rule: Rule, state: &State) -> bool {
-        if self.reduced { self.worst(rule, state).is_none() } else { self.holds_now(rule, state) }
+        if self.reduced { self.find_violation(rule, state).is_none() } else { self.holds_now(rule, state) }
     }
 
     fn holds_now(&self, rule: Rule, state: &State) -> bool {
-        let tokens = self.combined(state);
+        let tokens = self.verdicts_with_token(state);
         match rule {
             Rule::OneToken => tokens.iter().count() <= 1,
             Rule::Proof => tokens.iter().all(|verdict| {
-                state.members.iter().filter(|member| member.proves(verdict)).count() >= HONEST - rules::LIAR
+                state.members.iter().filter(|member| member.proves(verdict)).count()
+                    >= HONEST - rules::BYZANTINE
             }),
             Rule::Decided => tokens.iter().all(|verdict| {
-                fair::ends(self, state).all(|end| end.is_ok_and(|end| end == verdict) || end.is_err())
+                fair::outcomes(self, state)
+                    .all(|outcome| outcome.is_ok_and(|outcome| outcome == verdict) || outcome.is_err())
             }),
-            Rule::Live => {
-                fair::ends(self, state).all(|end| end.map_or_else(|stuck| stuck.is_decided(), |_| true))
-            }
-            Rule::Everywhere => fair::ends(self, state).all(|end| end.is_ok()),
+            Rule::Live => fair::outcomes(self, state)
+                .all(|outcome| outcome.map_or_else(|stall| stall.is_decided(), |_| true)),
+            Rule::Everywhere => fair::outcomes(self, state).all(|outcome| outcome.is_ok()),
         }
     }
 
-    /// Steps of one member. What each round may be opened with is worked out once for all.
-    fn steps(&self, state: &State, place: usize, openable: &[Verdicts], steps: &mut Vec<(usize, Step)>) {
-        let (rules, member) = (&self.rules, &state.members[place]);
+    /// Appends the enabled steps of the member at `index`. `openable` has each round's possible verdicts, computed once
+    /// for all members.
+    fn steps(&self, state: &State, index: usize, openable: &[Verdicts], steps: &mut Vec<(usize, Step)>) {
+        let (rules, member) = (&self.rules, &state.members[index]);
         let Member { witness, .. } = member;
         let promised = witness.promised();
-        let mut step = |step| steps.push((place, step));
+        let mut step = |step| steps.push((index, step));
         for round in 1..=rules.rounds() {
-            let shown = openable[usize::from(round)];
+            let proposable = openable[usize::from(round)];
             for verdict in rules.verdicts().iter() {
                 let leaf = (round, verdict);
                 let voted = witness.voted.get(round);
                 if voted == 0
-                    && shown.has(verdict)
+                    && proposable.has(verdict)
                     && rules.may_vote(voted, promised, leaf, witness.saw_receipt())
                 {
                     step(Step::Vote(round, verdict));
                 }
-                let held = witness.held.get(round) == verdict;
-                if witness.held.get(round) == 0 && state.votes(round, verdict) >= rules.quorum() {
+                let has_certificate = witness.certified.get(round) == verdict;
+                if witness.certified.get(round) == 0 && state.votes(round, verdict) >= rules.quorum() {
                     step(Step::Certify(round, verdict));
                 }
                 let acknowledged = witness.acknowledged.get(round);
-                if held && acknowledged == 0 && rules.may_acknowledge(acknowledged, promised, leaf) {
+                if has_certificate && acknowledged == 0 && rules.may_acknowledge(acknowledged, promised, leaf)
+                {
                     step(Step::Acknowledge(round, verdict));
                 }
                 if !member.shared.has(verdict) && self.may_share(state, member, leaf) {
                     step(Step::Share(round, verdict));
                 }
             }
-            if round > 1 && !witness.stated(round).is_there() {
+            if round > 1 && !witness.stated(round).is_present() {
                 self.statements(state, member, round, openable[usize::from(round) - 1])
                     .for_each(|statement| step(Step::State(round, statement)));
             }
         }
-        for verdict in self.combined(state).iter().filter(|_| member.token == 0) {
+        for verdict in self.verdicts_with_token(state).iter().filter(|_| member.token == 0) {
             if member.proves(verdict) {
                 step(Step::Combine(verdict));
             }
@@ -198,44 +201,50 @@ impl Machine {
     /// Whether a member may give its share on the certificate of this leaf.
     fn may_share(&self, state: &State, member: &Member, leaf: (u8, Verdict)) -> bool {
         let (rules, (round, verdict)) = (&self.rules, leaf);
-        let held = member.witness.held.get(round) == verdict
+        let has_certificate = member.witness.certified.get(round) == verdict
             || rules.is(Change::NoCertificates) && member.witness.voted.get(round) == verdict;
-        let follows = !rules.is(Change::SharesFollowVotes) || member.votes().none_but(verdict);
+        let agrees_with_votes = !rules.is(Change::SharesFollowVotes) || member.votes().none_but(verdict);
         let found = state.acknowledgements(round, verdict);
-        held && follows && rules.may_share(member.witness.promised(), leaf, found)
+        has_certificate && agrees_with_votes && rules.may_share(member.witness.promised(), leaf, found)
     }
 
-    /// What a member may state for a round, if the one before it, in its log, has one of these verdicts.
+    /// The statements that a member may give for `round`, if the previous round in its log has one of
+    /// `previous_verdicts`.
     fn statements(
         &self,
         state: &State,
         member: &Member,
         round: u8,
-        last: Verdicts,
+        previous_verdicts: Verdicts,
     ) -> impl Iterator<Item = Statement> + use<> {
         let Member { witness, .. } = member;
         let promised = witness.promised();
-        let may = last.iter().any(|last| {
-            let found = state.acknowledgements(round - 1, last);
-            self.rules.may_state(promised, round, self.rules.settles(member, (round - 1, last), found))
+        let may_state = previous_verdicts.iter().any(|previous_verdict| {
+            let found = state.acknowledgements(round - 1, previous_verdict);
+            self.rules.may_state(
+                promised,
+                round,
+                self.rules.settles(member, (round - 1, previous_verdict), found),
+            )
         });
         let certificate = if self.rules.is(Change::NoHighest) { (0, 0) } else { witness.highest() };
-        let saw = witness.saw_receipt();
-        let receipts = [false, true].into_iter().filter(move |receipt| may && (*receipt || !saw));
+        let saw_receipt = witness.saw_receipt();
+        let receipts =
+            [false, true].into_iter().filter(move |receipt| may_state && (*receipt || !saw_receipt));
         receipts.map(move |receipt| Statement::new(certificate, receipt))
     }
 
     /// Returns the state after a step, without re-sorting the members.
-    pub(crate) fn after(&self, state: &State, (place, step): (usize, Step)) -> State {
+    pub(crate) fn apply(&self, state: &State, (index, step): (usize, Step)) -> State {
         if let Step::Promise(..) = step {
-            let steps = self.parts(state, place, step);
-            return steps.into_iter().fold(state.clone(), |state, step| self.after(&state, (place, step)));
+            let steps = self.expand(state, index, step);
+            return steps.into_iter().fold(state.clone(), |state, step| self.apply(&state, (index, step)));
         }
         let mut state = state.clone();
-        let member = &mut state.members[place];
+        let member = &mut state.members[index];
         match step {
             Step::Vote(round, verdict) => member.witness.voted.set(round, verdict),
-            Step::Certify(round, verdict) => member.witness.held.set(round, verdict),
+            Step::Certify(round, verdict) => member.witness.certified.set(round, verdict),
             Step::State(round, statement) => member.witness.state(round, statement),
             Step::Acknowledge(round, verdict) => member.witness.acknowledged.set(round, verdict),
             Step::Share(_, verdict) => member.shared.add([verdict].into_iter().collect()),
@@ -264,20 +273,20 @@ impl Model for Machine {
         for round in 1..=self.rules.rounds() {
             openable[usize::from(round)] = state.openable(round, &self.rules);
         }
-        for place in 0..HONEST {
-            // Of those that are alike it is enough to look at one.
-            if place == 0 || state.members[place] != state.members[place - 1] {
+        for index in 0..HONEST {
+            // Equal members have the same steps, so one of them suffices.
+            if index == 0 || state.members[index] != state.members[index - 1] {
                 if self.reduced {
-                    self.few_steps(state, place, &openable, actions);
+                    self.reduced_steps(state, index, &openable, actions);
                 } else {
-                    self.steps(state, place, &openable, actions);
+                    self.steps(state, index, &openable, actions);
                 }
             }
         }
     }
 
     fn next_state(&self, state: &State, action: Self::Action) -> Option<State> {
-        let mut next = self.after(state, action);
+        let mut next = self.apply(state, action);
         if self.merged {
             self.merge(&mut next);
         }
@@ -303,6 +312,6 @@ impl Model for Machine {
                 Property::always(rule.name(), |machine: &Self, state| machine.holds(Rule::Everywhere, state))
             }
         };
-        self.must.iter().map(property).collect()
+        self.properties.iter().map(property).collect()
     }
 }

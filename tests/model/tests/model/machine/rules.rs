@@ -1,7 +1,7 @@
 //! The server's production safety rules as lookup tables: each rule is evaluated once for every possible input.
 
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
+use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as ProtoVerdict};
 use fairpost_proto::quorum::Quorum;
 use fairpost_witness::ledger::voting_round::{self, PaxosPromise, ValueToPropose};
 use fairpost_witness::signing::safety_rules::{
@@ -12,7 +12,7 @@ use fairpost_witness::signing::safety_rules::{
 use super::state::{EXPIRED, HONEST, Member, RELEASED, ROUNDS, Statement, Verdict, WITHDRAWN};
 
 /// The number of Byzantine members.
-pub(crate) const LIAR: usize = 1;
+pub(crate) const BYZANTINE: usize = 1;
 
 /// A set of verdicts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -118,8 +118,8 @@ pub(crate) struct Rules {
     pub(crate) heeds_receipts: bool,
 }
 
-const VERDICTS: usize = 4;
-const END: usize = Statement::END as usize;
+const VERDICT_CODES: usize = 4;
+const STATEMENT_CODES: usize = Statement::END as usize;
 
 pub(crate) fn time() -> Timestamp {
     Timestamp::EPOCH.plus(Span::from_seconds(1000))
@@ -129,40 +129,40 @@ pub(crate) fn deadline() -> Timestamp {
     time().plus(Span::from_seconds(1000))
 }
 
-fn number(round: usize) -> Option<VotingRound> {
+fn round_number(round: usize) -> Option<VotingRound> {
     VotingRound::new(round as u32)
 }
 
 pub(crate) fn leaf(round: usize, verdict: usize) -> Leaf {
-    let decided = match verdict as Verdict {
-        RELEASED => Decided::Released,
-        WITHDRAWN => Decided::Withdrawn,
-        _ => Decided::Expired,
+    let proto_verdict = match verdict as Verdict {
+        RELEASED => ProtoVerdict::Released,
+        WITHDRAWN => ProtoVerdict::Withdrawn,
+        _ => ProtoVerdict::Expired,
     };
     Leaf {
         exchange: ExchangeId::new([1; 32]),
-        round: number(round).unwrap(),
-        verdict: decided,
+        round: round_number(round).unwrap(),
+        verdict: proto_verdict,
         time: time(),
         nro: Digest::of(b"nro"),
-        evidence: (decided != Decided::Expired).then(|| Digest::of(&[verdict as u8])),
+        evidence: (proto_verdict != ProtoVerdict::Expired).then(|| Digest::of(&[verdict as u8])),
     }
 }
 
 pub(crate) fn verdict(leaf: &Leaf) -> Verdict {
     match leaf.verdict {
-        Decided::Released => RELEASED,
-        Decided::Withdrawn => WITHDRAWN,
+        ProtoVerdict::Released => RELEASED,
+        ProtoVerdict::Withdrawn => WITHDRAWN,
         _ => EXPIRED,
     }
 }
 
-/// The place of an answer, for these values below these bounds.
-fn place(of: &[(usize, usize)]) -> usize {
-    of.iter().fold(0, |place, (value, bound)| place * bound + value)
+/// The position in a lookup table of these arguments, each given with its exclusive bound.
+fn table_index(arguments: &[(usize, usize)]) -> usize {
+    arguments.iter().fold(0, |position, (value, bound)| position * bound + value)
 }
 
-fn hash(round: usize, verdict: usize) -> Option<Digest> {
+fn leaf_hash(round: usize, verdict: usize) -> Option<Digest> {
     (verdict != 0).then(|| leaf(round, verdict).hash())
 }
 
@@ -180,80 +180,88 @@ impl Rules {
             opened: vec![],
             heeds_receipts: true,
         };
-        rules.ask();
+        rules.fill_tables();
         rules
     }
 
-    fn ask(&mut self) {
-        let second = Span::from_seconds(1);
+    fn fill_tables(&mut self) {
+        let timeout = Span::from_seconds(1);
         let changes = self.changes;
-        let promise = |round: usize| number(round).filter(|_| !changes.contains(&Change::NoPromises));
+        let promise = |round: usize| round_number(round).filter(|_| !changes.contains(&Change::NoPromises));
         let Self { vote, acknowledge, share, state, .. } = &mut *self;
         for promised in 0..=ROUNDS {
             for round in 1..=ROUNDS {
-                for decided in 1..VERDICTS {
-                    let leaf = leaf(round, decided);
-                    for held in 0..VERDICTS {
-                        let (held, promised) = (hash(round, held), promise(promised));
-                        let signed = PriorSignatures { voted: held, acknowledged: held, promised };
+                for verdict_code in 1..VERDICT_CODES {
+                    let leaf = leaf(round, verdict_code);
+                    for prior_signature in 0..VERDICT_CODES {
+                        let (prior_signature, promised) =
+                            (leaf_hash(round, prior_signature), promise(promised));
+                        let signed = PriorSignatures {
+                            voted: prior_signature,
+                            acknowledged: prior_signature,
+                            promised,
+                        };
                         for receipt in [None, Some(time())] {
                             let seen = MailFirstSeenTimes { entry: Some(time()), receipt };
-                            vote.push(may_vote(&signed, &seen, &leaf, second).is_ok());
+                            vote.push(may_vote(&signed, &seen, &leaf, timeout).is_ok());
                         }
                         acknowledge.push(may_acknowledge(&signed, &leaf).is_ok());
                     }
                     let signed =
                         PriorSignatures { promised: promise(promised), ..PriorSignatures::default() };
-                    for found in 0..=HONEST + LIAR {
+                    for found in 0..=HONEST + BYZANTINE {
                         let acknowledged = PeerAcknowledgementCount { needed: HONEST, found };
-                        let asked = (leaf.exchange, leaf.round);
-                        share.push(may_share(&signed, asked, Some(&leaf), acknowledged).is_ok());
+                        let request = (leaf.exchange, leaf.round);
+                        share.push(may_share(&signed, request, Some(&leaf), acknowledged).is_ok());
                     }
                 }
                 for token in [false, true] {
                     let outlook = ReasonsToRetryVoting { answered: true, ..ReasonsToRetryVoting::default() };
-                    let last = number(round - 1);
-                    let contested = VotingRoundStatus { last, waited: second, token, outlook };
-                    let late = changes.contains(&Change::LateStatements);
+                    let last = round_number(round - 1);
+                    let status = VotingRoundStatus { last, waited: timeout, token, outlook };
+                    let allows_late_statements = changes.contains(&Change::LateStatements);
                     let signed = PriorSignatures {
-                        promised: number(promised).filter(|_| !late),
+                        promised: round_number(promised).filter(|_| !allows_late_statements),
                         ..PriorSignatures::default()
                     };
-                    let asked = number(round).unwrap();
-                    state.push(may_state(&signed, &contested, asked, second).is_ok());
+                    let next_round = round_number(round).unwrap();
+                    state.push(may_state(&signed, &status, next_round, timeout).is_ok());
                 }
             }
         }
-        self.opened = vec![Verdicts::default(); END * END * END];
-        let known = |code: usize| {
+        self.opened = vec![Verdicts::default(); STATEMENT_CODES * STATEMENT_CODES * STATEMENT_CODES];
+        let decode = |code: usize| {
             let statement = Statement(code as u8);
             let certified = statement.certificate();
-            statement.is_there().then(|| PaxosPromise {
+            statement.is_present().then(|| PaxosPromise {
                 certified: certified.map(|(round, verdict)| leaf(round.into(), verdict.into())),
                 inherited: None,
                 receipt: statement.receipt().then(time),
                 clock: time(),
             })
         };
-        let known: Vec<Option<PaxosPromise>> = (0..END).map(known).collect();
-        let f = Quorum::new(HONEST + LIAR, LIAR).unwrap().f();
-        for first in 0..END {
-            for second in first..END {
-                for third in second..END {
-                    let set = [first, second, third].map(|code| known[code]);
+        let promises: Vec<Option<PaxosPromise>> = (0..STATEMENT_CODES).map(decode).collect();
+        let f = Quorum::new(HONEST + BYZANTINE, BYZANTINE).unwrap().f();
+        for first in 0..STATEMENT_CODES {
+            for second in first..STATEMENT_CODES {
+                for third in second..STATEMENT_CODES {
+                    let set = [first, second, third].map(|code| promises[code]);
                     let set: Vec<PaxosPromise> = set.into_iter().flatten().collect();
                     if set.len() < self.quorum() {
                         continue;
                     }
-                    self.opened[place(&[(first, END), (second, END), (third, END)])] =
-                        match voting_round::choose(&set, deadline(), f) {
-                            ValueToPropose::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
-                            ValueToPropose::Released(_) => [RELEASED].into_iter().collect(),
-                            // Whether there is a withdrawal is up to those who cheat.
-                            ValueToPropose::Unreleased(_) => {
-                                self.verdicts.iter().filter(|verdict| *verdict != RELEASED).collect()
-                            }
-                        };
+                    self.opened[table_index(&[
+                        (first, STATEMENT_CODES),
+                        (second, STATEMENT_CODES),
+                        (third, STATEMENT_CODES),
+                    ])] = match voting_round::choose(&set, deadline(), f) {
+                        ValueToPropose::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
+                        ValueToPropose::Released(_) => [RELEASED].into_iter().collect(),
+                        // The cheating parties choose whether there is a withdrawal.
+                        ValueToPropose::Unreleased(_) => {
+                            self.verdicts.iter().filter(|verdict| *verdict != RELEASED).collect()
+                        }
+                    };
                 }
             }
         }
@@ -262,11 +270,15 @@ impl Rules {
     /// Lets a round have any verdict, regardless of receipts, unless a certificate dictates one.
     pub(crate) fn ignore_receipts(&mut self) {
         self.heeds_receipts = false;
-        for first in 0..END {
-            for second in first..END {
-                for third in second..END {
+        for first in 0..STATEMENT_CODES {
+            for second in first..STATEMENT_CODES {
+                for third in second..STATEMENT_CODES {
                     let certified = |code: usize| Statement(code as u8).certificate().is_some();
-                    let opened = &mut self.opened[place(&[(first, END), (second, END), (third, END)])];
+                    let opened = &mut self.opened[table_index(&[
+                        (first, STATEMENT_CODES),
+                        (second, STATEMENT_CODES),
+                        (third, STATEMENT_CODES),
+                    ])];
                     if *opened != Verdicts::default() && ![first, second, third].into_iter().any(certified) {
                         *opened = self.verdicts;
                     }
@@ -291,29 +303,29 @@ impl Rules {
     }
 
     pub(crate) fn quorum(&self) -> usize {
-        let quorum = Quorum::new(HONEST + LIAR, LIAR).unwrap().q();
+        let quorum = Quorum::new(HONEST + BYZANTINE, BYZANTINE).unwrap().q();
         if self.is(Change::SmallQuorum) { quorum - 1 } else { quorum }
     }
 
     /// Whether a member may vote for `leaf`. `voted` is its earlier vote in that round, and `receipt` is whether it has
     /// seen a receipt.
     pub(crate) fn may_vote(&self, voted: Verdict, promised: u8, leaf: (u8, Verdict), receipt: bool) -> bool {
-        self.vote[place(&[
+        self.vote[table_index(&[
             (promised.into(), ROUNDS + 1),
             (usize::from(leaf.0) - 1, ROUNDS),
-            (usize::from(leaf.1) - 1, VERDICTS - 1),
-            (voted.into(), VERDICTS),
+            (usize::from(leaf.1) - 1, VERDICT_CODES - 1),
+            (voted.into(), VERDICT_CODES),
             (receipt.into(), 2),
         ])]
     }
 
     /// Whether a member that has the certificate of `leaf` may acknowledge it.
     pub(crate) fn may_acknowledge(&self, acknowledged: Verdict, promised: u8, leaf: (u8, Verdict)) -> bool {
-        self.acknowledge[place(&[
+        self.acknowledge[table_index(&[
             (promised.into(), ROUNDS + 1),
             (usize::from(leaf.0) - 1, ROUNDS),
-            (usize::from(leaf.1) - 1, VERDICTS - 1),
-            (acknowledged.into(), VERDICTS),
+            (usize::from(leaf.1) - 1, VERDICT_CODES - 1),
+            (acknowledged.into(), VERDICT_CODES),
         ])]
     }
 
@@ -323,13 +335,13 @@ impl Rules {
         if self.is(Change::PromisesSuffice) && promised > leaf.0 {
             return false;
         }
-        let none = self.is(Change::NoAcknowledgements) || self.is(Change::PromisesSuffice);
-        let found = if none { HONEST } else { found + missing };
-        self.share[place(&[
+        let skips_acknowledgements = self.is(Change::NoAcknowledgements) || self.is(Change::PromisesSuffice);
+        let found = if skips_acknowledgements { HONEST } else { found + missing };
+        self.share[table_index(&[
             (promised.into(), ROUNDS + 1),
             (usize::from(leaf.0) - 1, ROUNDS),
-            (usize::from(leaf.1) - 1, VERDICTS - 1),
-            (found.min(HONEST + LIAR), HONEST + LIAR + 1),
+            (usize::from(leaf.1) - 1, VERDICT_CODES - 1),
+            (found.min(HONEST + BYZANTINE), HONEST + BYZANTINE + 1),
         ])]
     }
 
@@ -338,20 +350,24 @@ impl Rules {
     /// members can obtain the token.
     pub(crate) fn settles(&self, member: &Member, leaf: (u8, Verdict), found: usize) -> bool {
         let (round, verdict) = leaf;
-        let ripe = member.witness.held.get(round) == verdict && (round == 1 || found >= self.quorum());
-        member.token == verdict && (ripe || self.is(Change::SilentHolder))
+        let can_share =
+            member.witness.certified.get(round) == verdict && (round == 1 || found >= self.quorum());
+        member.token == verdict && (can_share || self.is(Change::SilentHolder))
     }
 
-    /// Whether a member may give its first statement for round `asked`, which follows the last round in its log.
-    pub(crate) fn may_state(&self, promised: u8, asked: u8, token: bool) -> bool {
-        self.state
-            [place(&[(promised.into(), ROUNDS + 1), (usize::from(asked) - 1, ROUNDS), (token.into(), 2)])]
+    /// Whether a member may give its first statement for `round`, which follows the last round in its log.
+    pub(crate) fn may_state(&self, promised: u8, round: u8, token: bool) -> bool {
+        self.state[table_index(&[
+            (promised.into(), ROUNDS + 1),
+            (usize::from(round) - 1, ROUNDS),
+            (token.into(), 2),
+        ])]
     }
 
     /// The verdicts that a round may propose if a quorum opens it with these statements.
     pub(crate) fn opened(&self, statements: [Statement; 3]) -> Verdicts {
         let mut codes = statements.map(|statement| usize::from(statement.0));
         codes.sort_unstable();
-        self.opened[place(&codes.map(|code| (code, END)))]
+        self.opened[table_index(&codes.map(|code| (code, STATEMENT_CODES)))]
     }
 }

@@ -1,6 +1,6 @@
 //! The model's state: a compact encoding of what the honest members have persisted and sent.
 
-use super::rules::{LIAR, Rules, Verdicts};
+use super::rules::{BYZANTINE, Rules, Verdicts};
 
 /// The number of honest members. The Byzantine member is the fourth.
 pub(crate) const HONEST: usize = 3;
@@ -36,7 +36,7 @@ impl PerRound {
         (17 - self.0.leading_zeros() as u8) / 2
     }
 
-    /// Which verdicts there are.
+    /// The verdicts of all rounds.
     fn all(self) -> Verdicts {
         (1..=ROUNDS as u8).map(|round| self.get(round)).filter(|verdict| *verdict != 0).collect()
     }
@@ -59,7 +59,7 @@ impl Statement {
     }
 
     /// Whether this is a statement, rather than the empty value.
-    pub(crate) const fn is_there(self) -> bool {
+    pub(crate) const fn is_present(self) -> bool {
         self.0 != 0
     }
 
@@ -83,49 +83,52 @@ pub(crate) struct Witness {
     /// The leaf that it voted for in each round.
     pub(crate) voted: PerRound,
     /// The leaf whose quorum certificate it has stored in each round.
-    pub(crate) held: PerRound,
+    pub(crate) certified: PerRound,
     /// The leaf whose certificate it acknowledged in each round.
     pub(crate) acknowledged: PerRound,
-    /// What it stated, from round 2 on.
-    stated: [Statement; ROUNDS - 1],
+    /// Its statements, from round 2 on.
+    statements: [Statement; ROUNDS - 1],
 }
 
 impl Witness {
     /// Returns its statement for `round`. Statements begin with round 2.
     pub(crate) fn stated(&self, round: u8) -> Statement {
-        self.stated.get(usize::from(round).wrapping_sub(2)).copied().unwrap_or_default()
+        self.statements.get(usize::from(round).wrapping_sub(2)).copied().unwrap_or_default()
     }
 
     /// Stores a statement.
     pub(crate) fn state(&mut self, round: u8, statement: Statement) {
-        if let Some(place) = self.stated.get_mut(usize::from(round).wrapping_sub(2)) {
-            *place = statement;
+        if let Some(slot) = self.statements.get_mut(usize::from(round).wrapping_sub(2)) {
+            *slot = statement;
         }
     }
 
     /// The highest round that it promised; 0 if none.
     pub(crate) fn promised(&self) -> u8 {
-        self.stated.iter().rposition(|stated| stated.is_there()).map_or(0, |place| place as u8 + 2)
+        self.statements
+            .iter()
+            .rposition(|statement| statement.is_present())
+            .map_or(0, |index| index as u8 + 2)
     }
 
     /// The certificate of the highest round; round 0 if there is none.
     pub(crate) fn highest(&self) -> (u8, Verdict) {
-        match self.held.last() {
+        match self.certified.last() {
             0 => (0, 0),
-            round => (round, self.held.get(round)),
+            round => (round, self.certified.get(round)),
         }
     }
 
     /// Whether it has committed itself to having seen a receipt in time: it reported one in a statement, or attested
     /// the time of the receipt's entry by voting for it in round 1.
     pub(crate) fn saw_receipt(&self) -> bool {
-        self.voted.get(1) == RELEASED || self.stated.iter().any(|stated| stated.receipt())
+        self.voted.get(1) == RELEASED || self.statements.iter().any(|statement| statement.receipt())
     }
 
     /// The highest round that its log must have contained, given its votes, certificates and statements.
     pub(crate) fn reached(&self) -> u8 {
         let stated = self.promised().saturating_sub(1);
-        self.voted.last().max(self.held.last()).max(stated).max(1)
+        self.voted.last().max(self.certified.last()).max(stated).max(1)
     }
 }
 
@@ -159,7 +162,7 @@ impl Member {
 
     /// Whether it has a certificate for this verdict, of any round.
     pub(crate) fn proves(&self, verdict: Verdict) -> bool {
-        self.witness.held.all().has(verdict)
+        self.witness.certified.all().has(verdict)
     }
 }
 
@@ -175,24 +178,24 @@ pub(crate) struct State {
 impl State {
     /// Counts the votes for a leaf, including the Byzantine member's.
     pub(crate) fn votes(&self, round: u8, verdict: Verdict) -> usize {
-        LIAR + self.members.iter().filter(|member| member.voted(round, verdict)).count()
+        BYZANTINE + self.members.iter().filter(|member| member.voted(round, verdict)).count()
     }
 
     /// Counts the acknowledgements of a leaf's certificate, including the Byzantine member's.
     pub(crate) fn acknowledgements(&self, round: u8, verdict: Verdict) -> usize {
-        LIAR + self.members.iter().filter(|member| member.acknowledged(round, verdict)).count()
+        BYZANTINE + self.members.iter().filter(|member| member.acknowledged(round, verdict)).count()
     }
 
     /// Counts the signature shares for a verdict, including the Byzantine member's.
     pub(crate) fn shares(&self, verdict: Verdict) -> usize {
-        LIAR + self.members.iter().filter(|member| member.shared.has(verdict)).count()
+        BYZANTINE + self.members.iter().filter(|member| member.shared.has(verdict)).count()
     }
 
     /// Sorts the members, and returns the previous index of each.
     pub(crate) fn sort(&mut self) -> [usize; HONEST] {
         let mut order = [0, 1, 2];
-        order.sort_by_key(|place| self.members[*place]);
-        self.members = order.map(|place| self.members[place]);
+        order.sort_by_key(|index| self.members[*index]);
+        self.members = order.map(|index| self.members[index]);
         order
     }
 
@@ -203,48 +206,57 @@ impl State {
             return rules.verdicts();
         }
         let mut found = Verdicts::default();
-        self.sets(round, rules, |set| found.add(rules.opened(set.map(|(_, statement)| statement))));
+        self.for_each_statement_set(round, rules, |set| {
+            found.add(rules.opened(set.map(|(_, statement)| statement)))
+        });
         found
     }
 
     /// Calls `each` with every set of statements that can open a round after the first. Each statement comes with its
     /// author's index, which is [`HONEST`] for the Byzantine member.
-    pub(crate) fn sets(&self, round: u8, rules: &Rules, mut each: impl FnMut([(usize, Statement); 3])) {
-        let of = |member: &Member| {
-            let (now, before) = (member.witness.stated(round), member.lost.stated(round));
-            [now, if before == now { Statement::default() } else { before }]
+    pub(crate) fn for_each_statement_set(
+        &self,
+        round: u8,
+        rules: &Rules,
+        mut each: impl FnMut([(usize, Statement); 3]),
+    ) {
+        let statements_of = |member: &Member| {
+            let (current, lost) = (member.witness.stated(round), member.lost.stated(round));
+            [current, if lost == current { Statement::default() } else { lost }]
         };
-        let stated = self.members.each_ref().map(of);
-        if stated.iter().flatten().filter(|statement| statement.is_there()).count() + LIAR < rules.quorum() {
+        let stated = self.members.each_ref().map(statements_of);
+        if stated.iter().flatten().filter(|statement| statement.is_present()).count() + BYZANTINE
+            < rules.quorum()
+        {
             return;
         }
         let mut lies = Vec::with_capacity(16);
-        let mut lie =
+        let mut add_lies =
             |certificate| lies.extend([false, true].map(|receipt| Statement::new(certificate, receipt)));
-        lie((0, 0));
+        add_lies((0, 0));
         for certified in 1..=rules.rounds() {
             for verdict in rules.verdicts().iter() {
                 if self.votes(certified, verdict) >= rules.quorum() {
-                    lie((certified, verdict));
+                    add_lies((certified, verdict));
                 }
             }
         }
-        let there = |place: usize| {
-            let there = stated[place].into_iter().filter(|statement| statement.is_there());
-            there.map(move |statement| (place, statement))
+        let given_by = |index: usize| {
+            let given = stated[index].into_iter().filter(|statement| statement.is_present());
+            given.map(move |statement| (index, statement))
         };
         let (none, lies) = ((HONEST, Statement::default()), lies.into_iter().map(|lie| (HONEST, lie)));
         for first in 0..HONEST {
-            for one in there(first) {
+            for one in given_by(first) {
                 if rules.quorum() == 2 {
                     lies.clone().for_each(|lie| each([one, lie, none]));
                 }
-                for two in (first + 1..HONEST).flat_map(there) {
+                for two in (first + 1..HONEST).flat_map(given_by) {
                     if rules.quorum() == 2 {
                         each([one, two, none]);
                         continue;
                     }
-                    (two.0 + 1..HONEST).flat_map(there).for_each(|three| each([one, two, three]));
+                    (two.0 + 1..HONEST).flat_map(given_by).for_each(|three| each([one, two, three]));
                     lies.clone().for_each(|lie| each([one, two, lie]));
                 }
             }
