@@ -19,9 +19,6 @@ STAGES = {
     "combine": "combining shares",
     "copies": "verifying the other members' tokens",
 }
-CORES = 16
-# The most commands in a log entry.
-BATCH = 1024
 
 
 def render(results: Report) -> str:
@@ -157,28 +154,13 @@ def cores(run: Report, times: Report) -> str:
         | {f"{part} (µs)": f"{times[f'{stage} {part}'] * 1e6:.0f}" for part in ("serial", "parallel")}
         for stage, work in STAGES.items()
     ]
-    cpu = max(node["cpu_seconds_per_exchange"] for node in run["nodes"])
-    serial = sum(times[f"{stage} serial"] for stage in STAGES)
-    low = 1 / (serial + (cpu - serial) / CORES)
-    # The next entry waits for these.
-    chain = times["order serial"] + times["write serial"] + times["apply serial"] + times["apply parallel"] / CORES
-    high = 1 / max(cpu / CORES, chain, times["witness serial"] + times["write serial"])
-    far = BATCH / (2 * ROUND_TRIP + BATCH * chain)
-    return f"""## Serial time, and an estimate for {CORES} cores
+    return f"""## Serial time
 
 These stages work on one batch at a time. The table shows their CPU time for one mail on the leader, with
 {run["clients"]} clients (`fairpost_stage_cpu_seconds_total`). Verifying requests and signing shares are concurrent for
 each request, and TLS for each connection.
 
-{table(rows)}
-
-A mail takes {cpu * 1e6:,.0f} µs on the busiest server, so a stage would limit {CORES} cores if its serial part exceeded
-{cpu / CORES * 1e6:.0f} µs. Servers with {CORES} cores each should deliver between {round(low, -2):,.0f} mails a second,
-if no serial work overlaps with any other (Amdahl's law), and {round(high, -2):,.0f}, if only ordering, writing and
-applying an entry wait for each other. One log entry of at most {BATCH:,} commands and 2 MiB is in flight. If a full one
-takes two round trips, because of flow control, sites that are {ROUND_TRIP * 1e3:.0f} ms apart, with that entry's
-serial work, reach at most {round(far, -2):,.0f}. **These are estimates, not measurements.** They ignore lock contention, the disk and the
-network's bandwidth, and assume [enough concurrent requests](../operating/sizing.md#more-cores)."""
+{table(rows)}"""
 
 
 def cpu_times(run: Report) -> Row:

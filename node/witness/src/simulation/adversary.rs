@@ -1,4 +1,4 @@
-//! What the Byzantine member chooses within an epoch. docs/internals/safety.md lists the values that are its to choose.
+//! What the Byzantine member chooses within an epoch. node/witness/README.md lists the values that are its to choose.
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::VotingRound;
