@@ -40,7 +40,7 @@ class Recipients:
         environment = os.environ | {"FAIRPOST_CLUSTER": "cluster.trust", "XDG_STATE_HOME": str(directory / "state")}
         return output([self._cluster.binaries / "fairpost", *words], cwd=directory, env=environment)
 
-    def _open_new_mail(self, file: str) -> float:
+    def open_new_mail(self, file: str) -> float:
         parties = ["--identity", "sender.id", "--to", "recipient.card"]
         self._fairpost("seal", *parties, "--offline", "--output", file, "mail.eml")
         began = time.monotonic()
@@ -55,7 +55,7 @@ class Recipients:
 
         def arrive() -> None:
             while not stop.wait(ARRIVAL_INTERVAL):
-                waits.append(pool.submit(self._open_new_mail, f"{len(waits)}.sealed"))
+                waits.append(pool.submit(self.open_new_mail, f"{len(waits)}.sealed"))
 
         with ThreadPoolExecutor(MAX_RECIPIENTS) as pool:
             arrivals = pool.submit(arrive)

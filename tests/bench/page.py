@@ -43,6 +43,8 @@ of them with `--baseline`, and not by their pages.
 
 {failover(parts["failover"])}
 
+{dead_log(parts["dead-log"])}
+
 {cores(four["runs"][-1], four["stage_seconds"])}
 
 {gateway(parts["gateway"], setup["sizes"]["mails"])}
@@ -146,6 +148,23 @@ A run's result is the longest wait of any recipient, including the program's sta
 A restarted leader gets SIGTERM, and starts again as soon as it has exited. In the other cases it does not return: it
 gets SIGKILL or SIGSTOP, or a firewall silently drops its packets. etcd is not compared, because its load generator here
 does not fail over as a real client does."""
+
+
+def dead_log(run: Report) -> str:
+    row = {
+        "first mail (s)": figure(run["first"]),
+        "recipients": str(run["recipients"]),
+        "opened": str(run["opened"]),
+        "median wait (s)": figure(run["median"]),
+        "worst wait (s)": figure(run["worst"]),
+    }
+    return f"""## Without the log
+
+The leader and one follower of four lose their Raft logs, so [direct rounds](../internals/direct-rounds.md) decide every
+mail. The first mail is opened alone, as these two servers start. Then a recipient runs `fairpost open` every
+{ARRIVAL_INTERVAL * 1e3:.0f} ms. The waits are of those who succeed within the command's default deadline.
+
+{table([row])}"""
 
 
 def cores(run: Report, times: Report) -> str:
