@@ -1,5 +1,6 @@
 """Tests which systems tools/setup refuses, and what it installs."""
 
+import os
 import subprocess
 import tempfile
 import unittest
@@ -9,11 +10,13 @@ SETUP = Path(__file__).resolve().parents[1] / "setup"
 # Shell functions replace these programs, so that no test installs anything.
 AS_ROOT = "id() { echo 0; }; apt-get() { :; }; env() { :; }"
 WITHOUT_APT = 'command() { [ "$2" != apt-get ] && builtin command "$@"; }'
+WITHOUT_MAKE = 'command() { [ "$2" != make ] && builtin command "$@"; }'
+LOG_APT = 'apt-get() { echo apt-get "$@" >&2; }; env() { echo "$@" >&2; }'
 
 
-def setup(*definitions: str) -> subprocess.CompletedProcess[str]:
+def setup(*definitions: str, stdin: int = subprocess.DEVNULL) -> subprocess.CompletedProcess[str]:
     script = "; ".join(["unset CARGO", AS_ROOT, *definitions, '. "$0" install'])
-    return subprocess.run(["bash", "-c", script, SETUP], capture_output=True, text=True, check=False)
+    return subprocess.run(["bash", "-c", script, SETUP], stdin=stdin, capture_output=True, text=True, check=False)
 
 
 class Systems(unittest.TestCase):
@@ -50,3 +53,28 @@ class Systems(unittest.TestCase):
             self.assert_refused("'cstdint' file not found", headerless)
             repair = "env() { [[ $* = *libstdc++-99-dev* ]] && unset CCC_OVERRIDE_OPTIONS; }"
             self.assertEqual(setup(headerless, repair).returncode, 0)
+
+
+class Confirmation(unittest.TestCase):
+    def setup_on_terminal(self, answer: bytes, *definitions: str) -> subprocess.CompletedProcess[str]:
+        keyboard, terminal = os.openpty()
+        self.addCleanup(os.close, keyboard)
+        self.addCleanup(os.close, terminal)
+        os.write(keyboard, answer)
+        return setup(LOG_APT, *definitions, stdin=terminal)
+
+    def test_a_terminal_user_who_declines_gets_no_package(self) -> None:
+        for answer in (b"n\n", b"\n", b"\x04"):
+            result = self.setup_on_terminal(answer, WITHOUT_MAKE)
+            self.assertEqual(result.returncode, 1, result)
+            self.assertIn("dependencies: make", result.stdout)
+            self.assertIn("still missing: make", result.stderr)
+            self.assertNotIn("apt-get", result.stderr)
+
+    def test_packages_are_installed_after_a_yes_or_without_a_terminal(self) -> None:
+        for result in (self.setup_on_terminal(b"y\n", WITHOUT_MAKE), setup(LOG_APT, WITHOUT_MAKE)):
+            self.assertEqual(result.returncode, 0, result)
+            self.assertRegex(result.stderr, "apt-get install .* make")
+
+    def test_nothing_is_asked_if_nothing_is_missing(self) -> None:
+        self.assertEqual(self.setup_on_terminal(b"n\n").stderr, "")
