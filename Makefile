@@ -20,7 +20,7 @@ help:
 	@echo "make test-system run all other tests; needs root, and installs Postfix, PostgreSQL, Chromium and more"
 	@echo "make test-long   run fuzzers, models and fault injection for hours, with new seeds; needs the same"
 	@echo "make fuzz        run each fuzz target under libFuzzer for 30 seconds"
-	@echo "make lint        check formatting, clippy, dependencies, layers and Python"
+	@echo "make lint        check formatting, clippy, dependencies, layers, Python and shell scripts"
 	@echo "make advisories  check the dependencies for known vulnerabilities; needs a network"
 	@echo "make docs        build the API documentation into $(TARGET)/doc"
 	@echo "make bench       run the benchmarks and write docs/reference/performance.md; needs root"
@@ -66,6 +66,7 @@ lint: deny
 	$(CARGO) fmt --all --check
 	tools/check-layers
 	tools/check-python
+	tools/check-shell
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
 deny:
