@@ -15,6 +15,7 @@ from runner import programs, scheduler
 from runner.tiers import Tiers
 
 ROOT = Path(__file__).resolve().parents[2]
+RELEASES = [path.name for path in (ROOT / "tests/released").iterdir() if path.is_dir()]
 # The tests with which `make test` shows each part of the product on real processes.
 PARTS = {
     "CMP1 and CMP2": "e2e exchange::an_exchange_ends_in_one_verdict_that_both_can_prove",
@@ -60,8 +61,13 @@ class TierRules(unittest.TestCase):
 
     def test_ci_checks_every_release(self):
         tiers = Tiers((ROOT / "tests/tiers.txt").read_text())
-        for script in ["public-api", *(f"released-{path.name}" for path in (ROOT / "tests/released").iterdir())]:
+        for script in ["public-api", *(f"released-{commit}" for commit in RELEASES)]:
             self.assertIn("ci", tiers.of("script", script), script)
+
+    def test_the_table_of_versions_lists_every_release(self) -> None:
+        table = (ROOT / "tests/released/README.md").read_text()
+        for commit in RELEASES:
+            self.assertIn(f"| [{commit}]({commit}) |", table)
 
     def test_ci_can_ask_for_a_release_without_compiling_it(self) -> None:
         with tempfile.TemporaryDirectory() as cache:
