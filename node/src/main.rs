@@ -213,6 +213,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_argument_definitions_are_consistent() {
+        Arguments::command().debug_assert();
+    }
+
+    /// Without `clap_builder.debug-assertions` in Cargo.toml, `debug_assert` checks nothing, in any program.
+    #[test]
+    #[should_panic(expected = "'confg' specified in 'requires*' for 'log' does not exist")]
+    fn a_misspelt_requires_is_detected() {
+        let misspell = |run: clap::Command| run.mut_arg("log", |log| log.requires("confg"));
+        Arguments::command().mut_subcommand("run", misspell).debug_assert();
+    }
+
+    #[test]
     fn a_signal_during_runtime_shutdown_cancels_the_restart() {
         let stopped =
             shut_down_runtime(Runtime::new().unwrap(), server::StopReason::TruncateFork, pending()).unwrap();
