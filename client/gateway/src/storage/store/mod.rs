@@ -1,32 +1,6 @@
 //! The gateway's storage: all SQL, and the files that belong to mails.
 //!
-//! | table | a row is |
-//! |---|---|
-//! | `mails` | a certified mail as its sender sees it: one recipient, one exchange, one stage |
-//! | `deliveries` | the same as its recipient sees it: a link, and what is needed to open the mail |
-//! | `reports` | news about a mail for its sender, such as a delay |
-//! | `postings`, `timeline` | a mail's proof of posting; something that happened on its way |
-//! | `sealed_headers`, `file_store` | a copy of a sealed mail's header; the name of the file store's marker |
-//! | `heartbeats`, `outages` | since when a service has not been seen working; an outage that has ended |
-//! | `retention` | a retention setting's value in force |
-//! | `return_paths` | a mail that the gateway sent, and whose reports it follows |
-//! | `tasks` | a queued task, when it is due, and whether a gateway has leased it |
-//! | `customers`, `retired_identities` | a customer's identity, and those that it has replaced |
-//! | `pickup_codes`, `pickup_sessions` | the code for a link, and the browsers that have typed it |
-//! | `api_keys`, `api_requests`, `api_webhooks`, `api_calls` | keys, idempotent answers, endpoints, pending events |
-//! | `confirmations` | another provider's request for a confirmation, and the recipient's answer |
-//! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
-//! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
-//! | `event_feed` | the highest number that events have got for polling |
-//! | `mail_sizes` | the size of a large mail, for its customer's quota |
-//! | `reference_terms`, `secrets` | a keyed hash by which a mail's reference is found; the key of those hashes |
-//! | `portal_sessions`, `portal_accounts` | a sender's browser; the OpenID account of her address |
-//! | `portal_drafts`, `portal_files` | a draft in the portal; one of its files |
-//! | `mailings`, `mailing_rows` | a letter to the rows of a table; one row, and the mail that it became |
-//! | `closed_accounts`, `daily_counts` | when a domain's owner left; a domain's mails of a day, if it has a limit |
-//! | `journal` | something that an administrator or the support desk did |
-//! | `cleanups` | when the cleanup last completed |
-//! | `directories` | when another provider's card directory last answered |
+//! `schema.sql` shows and explains the current tables.
 //!
 //! SQLite and PostgreSQL get the same SQL: times are milliseconds since 1970 in a `BIGINT`, and placeholders are `$1`.
 //!

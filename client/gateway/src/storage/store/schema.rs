@@ -3,6 +3,8 @@
 //! Migration `n` turns version `n - 1` into `n`. Once released it never changes: add another. All that are missing run
 //! in one transaction. A database that is up to date gets no DDL, which would queue behind PostgreSQL's locks and block
 //! the writers behind it. CONTRIBUTING.md says how to write one under which older gateways keep running.
+//!
+//! `schema.sql` shows the result of all migrations (`tests::schema`).
 
 use anyhow::{Context as _, ensure};
 use sqlx::{AnyConnection, Executor as _, Row as _};

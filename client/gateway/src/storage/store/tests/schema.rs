@@ -1,12 +1,37 @@
 //! Tests of schema versions, and of how the store handles a locked, unresponsive or standby database.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use sqlx::Executor as _;
+use sqlx::{Executor as _, Row as _};
 
 use crate::storage::store::{Database, schema};
 use crate::testing::{Provider, postgres};
+
+/// The statements of `sql`, without comments and with one space between tokens.
+fn normalized_statements(sql: &str) -> BTreeSet<String> {
+    let lines: Vec<_> = sql.lines().map(|line| line.split("--").next().unwrap()).collect();
+    let code = lines.join(" ").replace('(', " ( ").replace(')', " ) ").replace(',', " , ");
+    let statements =
+        code.split(';').map(|statement| statement.split_whitespace().collect::<Vec<_>>().join(" "));
+    statements.filter(|statement| !statement.is_empty()).collect()
+}
+
+#[tokio::test]
+async fn schema_sql_matches_a_migrated_database() {
+    let provider = Provider::new();
+    let database = Database::open(&provider.config("").database()).await.unwrap();
+    let query = sqlx::query("SELECT sql FROM sqlite_master WHERE sql IS NOT NULL");
+    let rows = database.fetch_all(query).await.unwrap();
+    let migrated: BTreeSet<_> = rows.iter().flat_map(|row| normalized_statements(row.get("sql"))).collect();
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/storage/store/schema.sql");
+    let documented = normalized_statements(&std::fs::read_to_string(path).unwrap());
+
+    let missing: Vec<_> = migrated.difference(&documented).collect();
+    let outdated: Vec<_> = documented.difference(&migrated).collect();
+    assert!(migrated == documented, "schema.sql should have {missing:#?} in place of {outdated:#?}");
+}
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
