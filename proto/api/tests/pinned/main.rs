@@ -31,12 +31,12 @@ use rcgen::{CertificateParams, CustomExtension, KeyPair, PublicKeyData as _};
 use rustls::crypto::ring;
 use rustls::server::ResolvesServerCert;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{ClientConfig, ServerConfig};
+use rustls::{ClientConfig, HandshakeKind, NamedGroup, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tonic::{Code, Request, Response, Status};
 use x509_cert::der::Encode as _;
 use x509_cert::der::asn1::OctetStringRef;
@@ -169,6 +169,22 @@ async fn a_client_reaches_the_identity_that_it_pinned() {
     for pin in [pin(MEMBER), any, ExpectedPeer::FirstContact] {
         assert_eq!(server.call(client_config(pin, None).unwrap()).await.unwrap(), "node-1");
     }
+}
+
+/// Released clients send a key share only for X25519, so a server that prefers another group costs them a round trip.
+#[tokio::test]
+async fn a_server_accepts_the_key_share_of_released_clients() {
+    let config = client_config(pin(MEMBER), None).unwrap();
+    let first_group = config.crypto_provider().kx_groups.first().unwrap().name();
+    assert_eq!(first_group, NamedGroup::X25519, "see the note on rustls in Cargo.toml");
+
+    let (client_stream, server_stream) = tokio::io::duplex(1 << 16);
+    let (client, _server) = tokio::try_join!(
+        TlsConnector::from(config).connect(ServerName::try_from("node-1").unwrap(), client_stream),
+        TlsAcceptor::from(server_config(&credentials(MEMBER)).unwrap()).accept(server_stream),
+    )
+    .unwrap();
+    assert_eq!(client.get_ref().1.handshake_kind(), Some(HandshakeKind::Full), "no HelloRetryRequest");
 }
 
 #[tokio::test]

@@ -76,12 +76,22 @@ fn all_fields_arrive_as_they_were() {
     assert_eq!(files[4], ("e.csv", &b"a\nb\r\nc\r"[..]));
 }
 
+/// Gateways of consecutive releases recognize a retried request's mail by its bytes, so `expected.eml` never changes.
+/// It has each encoding, and a long ASCII subject, which mail-builder folds since 2.0.2 instead of encoding it.
 #[test]
 fn the_same_request_makes_the_same_mail() {
-    let fields = json!({"html": "<p>June.", "attachments": [{"name": "a", "content": "YQ=="}]});
-    let first = compose(fields.clone()).unwrap();
-    assert_eq!(first, compose(fields).unwrap());
-    assert!(first.contains(&format!("Message-ID: <{}@example.org>\r\n", "07".repeat(16))), "{first}");
+    let mail = compose(json!({
+        "from": "Anna Müller-Lüdenscheid von der Hausverwaltung <anna@example.org>",
+        "to": "Борис Петров <ben@example.net>",
+        "reply_to": "\"Claims, North\" <claims@example.org>",
+        "subject": "Notice of termination of the lease for the flat on the second floor, with effect from June",
+        "text": "Dear Ben,\nthe lease for the flat on the second floor in Königstraße ends on the last day of June. \n",
+        "html": "<p>Договор аренды заканчивается в июне.</p>",
+        "attachments": [{"name": "Kündigung.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"}],
+    }));
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/frontends/api/compose_mime/expected.eml");
+    let expected = std::fs::read_to_string(path).unwrap();
+    assert_eq!(mail.unwrap(), expected, "see the note on mail-builder in Cargo.toml");
 }
 
 #[test]
