@@ -53,16 +53,16 @@ impl Browser {
             .spawn()
             .expect("chromedriver is missing: run `tools/setup test` first");
         let mut lines = BufReader::new(driver.stdout.take().unwrap()).lines();
-        let begun = async {
+        let read_port = async {
             while let Some(line) = lines.next_line().await.unwrap() {
                 if let Some((_, port)) = line.split_once("started successfully on port ") {
                     return port.trim_end_matches('.').parse::<u16>().unwrap();
                 }
             }
-            panic!("chromedriver ended")
+            panic!("chromedriver exited before it reported its port")
         };
-        let port = with_timeout("chromedriver's start", begun).await.unwrap();
-        // It goes on writing there.
+        let port = with_timeout("chromedriver's start", read_port).await.unwrap();
+        // Drain chromedriver's output, so that it never blocks on the pipe.
         tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let data = format!("--user-data-dir={}", profile.path().join("profile").display());
@@ -83,7 +83,7 @@ impl Browser {
             .map(str::to_owned),
         );
         let javascript = if scripts == Scripts::On { 1 } else { 2 };
-        let wanted = json!({"capabilities": {"alwaysMatch": {
+        let capabilities = json!({"capabilities": {"alwaysMatch": {
             "goog:chromeOptions": {
                 "args": arguments,
                 "prefs": {"profile.managed_default_content_settings.javascript": javascript},
@@ -91,15 +91,15 @@ impl Browser {
             "goog:loggingPrefs": {"browser": "ALL"},
         }}});
         let mut browser = Self { driver, address, session: String::new(), profile };
-        let session = browser.call("POST", "/session", &wanted).await;
+        let session = browser.call("POST", "/session", &capabilities).await;
         browser.session = session["sessionId"].as_str().unwrap().to_owned();
         browser
     }
 
     /// Sends chromedriver a request, and returns the response's `value`. Panics on an error response.
     async fn call(&self, method: &str, path: &str, body: &Value) -> Value {
-        let called = self.try_call(method, path, body).await;
-        called.unwrap_or_else(|value| panic!("{method} {path}: {value}"))
+        let response = self.try_call(method, path, body).await;
+        response.unwrap_or_else(|value| panic!("{method} {path}: {value}"))
     }
 
     /// Like [`Self::call`], but returns an error response.
@@ -110,16 +110,16 @@ impl Browser {
             self.address,
             body.len()
         );
-        let calling = async {
+        let round_trip = async {
             let mut stream = TcpStream::connect(self.address).await?;
             stream.write_all(request.as_bytes()).await?;
-            let mut answer = Vec::new();
-            // It may leave the connection open: the length says where the answer ends.
-            while !is_complete_response(&answer) && stream.read_buf(&mut answer).await? > 0 {}
-            std::io::Result::Ok(answer)
+            let mut response = Vec::new();
+            // chromedriver may leave the connection open, so Content-Length tells where the response ends.
+            while !is_complete_response(&response) && stream.read_buf(&mut response).await? > 0 {}
+            std::io::Result::Ok(response)
         };
-        let answer = with_timeout("a call to chromedriver", calling).await.unwrap().unwrap();
-        let text = String::from_utf8(answer).unwrap();
+        let response = with_timeout("a call to chromedriver", round_trip).await.unwrap().unwrap();
+        let text = String::from_utf8(response).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         let value: Value = serde_json::from_str(body).unwrap();
         if head.starts_with("HTTP/1.1 200") { Ok(value["value"].clone()) } else { Err(value) }
@@ -151,11 +151,11 @@ impl Browser {
 
     /// Waits until the visible text contains all of `words`.
     pub async fn wait_for_text(&self, words: &[&str]) {
-        let seen = async || {
+        let has_words = async || {
             let text = self.text().await;
             words.iter().all(|word| text.contains(word)).then_some(())
         };
-        if let Err(error) = eventually("the page", seen).await {
+        if let Err(error) = eventually("the expected text on the page", has_words).await {
             panic!("{error:#}: expected {words:?}, found:\n{}", self.text().await);
         }
     }
@@ -163,9 +163,9 @@ impl Browser {
     /// Returns the page's HTML without running a script, or `None` while the page is being reloaded.
     pub async fn html(&self) -> Option<String> {
         let document = self.devtools("DOM.getDocument", json!({"depth": 0})).await;
-        let asked = json!({"cmd": "DOM.getOuterHTML", "params": {"nodeId": document["root"]["nodeId"]}});
+        let command = json!({"cmd": "DOM.getOuterHTML", "params": {"nodeId": document["root"]["nodeId"]}});
         let path = format!("/session/{}/goog/cdp/execute", self.session);
-        let html = self.try_call("POST", &path, &asked).await.ok()?;
+        let html = self.try_call("POST", &path, &command).await.ok()?;
         Some(html["outerHTML"].as_str()?.to_owned())
     }
 
@@ -181,9 +181,10 @@ impl Browser {
     /// Saves a screenshot of the whole page, if `FAIRPOST_SCREENSHOTS` is set.
     pub async fn save_screenshot(&self, name: &str) {
         let Some(folder) = std::env::var_os("FAIRPOST_SCREENSHOTS") else { return };
-        let taken = self.devtools("Page.captureScreenshot", json!({"captureBeyondViewport": true})).await;
+        let screenshot =
+            self.devtools("Page.captureScreenshot", json!({"captureBeyondViewport": true})).await;
         std::fs::create_dir_all(&folder).unwrap();
-        let png = STANDARD.decode(taken["data"].as_str().unwrap()).unwrap();
+        let png = STANDARD.decode(screenshot["data"].as_str().unwrap()).unwrap();
         std::fs::write(Path::new(&folder).join(format!("{name}.png")), png).unwrap();
     }
 
@@ -194,13 +195,14 @@ impl Browser {
     }
 }
 
-fn is_complete_response(answer: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(answer);
+fn is_complete_response(response: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(response);
     let Some((head, _)) = text.split_once("\r\n\r\n") else { return false };
     let length = head.lines().find_map(|line| {
         line.to_ascii_lowercase().strip_prefix("content-length:")?.trim().parse::<usize>().ok()
     });
-    let body = answer.windows(4).position(|four| four == b"\r\n\r\n").map_or(0, |end| answer.len() - end - 4);
+    let body =
+        response.windows(4).position(|four| four == b"\r\n\r\n").map_or(0, |end| response.len() - end - 4);
     length.is_some_and(|length| body >= length)
 }
 

@@ -38,12 +38,10 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
 /// The deadline of a client that is expected to succeed. It is shorter than `PATIENCE`, so that the client reports its
 /// own error first.
 pub const DEADLINE: Duration = Duration::from_secs(150);
-/// How long a process that was killed may take to be gone.
-const GONE: Duration = Duration::from_secs(20);
-/// How long to wait before a process that does not listen yet is tried again.
-const RETRY: Duration = Duration::from_millis(25);
-/// The longest pause between two polls.
-const LONGEST_RETRY: Duration = Duration::from_millis(500);
+/// How long a killed process may take to exit.
+const KILL_TIMEOUT: Duration = Duration::from_secs(20);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(25);
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the path of the workspace's program `name`. An absolute path is returned unchanged.
 pub fn binary(name: &str) -> PathBuf {
@@ -52,26 +50,26 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
-/// Awaits `work`, and fails if it exceeds the test timeout.
+/// Awaits `work`, and fails if it exceeds the test timeout. `what` completes the message "waiting for …".
 pub async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> anyhow::Result<T> {
     tokio::time::timeout(PATIENCE, work)
         .await
-        .with_context(|| format!("{what} took longer than {PATIENCE:?}"))
+        .with_context(|| format!("timed out after {PATIENCE:?} waiting for {what}"))
 }
 
 /// Polls `probe` until it returns a value or the test timeout expires. Use it when there is no event to wait for.
 pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> anyhow::Result<T> {
-    let began = Instant::now();
-    let asking = async {
+    let started_at = Instant::now();
+    let polling = async {
         loop {
             if let Some(found) = probe().await {
                 return found;
             }
             // Many probes start a process or a TLS connection, and would take the CPU from the servers.
-            tokio::time::sleep((began.elapsed() / 10).clamp(RETRY, LONGEST_RETRY)).await;
+            tokio::time::sleep((started_at.elapsed() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)).await;
         }
     };
-    with_timeout(what, asking).await
+    with_timeout(what, polling).await
 }
 
 /// The parameters of a test cluster.
@@ -129,8 +127,8 @@ pub struct Node {
     log: PathBuf,
     program: PathBuf,
     process: Option<Child>,
-    /// What its process is started by, if not directly.
-    under: Vec<OsString>,
+    /// The command that starts the server; empty if it is started directly.
+    wrapper: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
     pub(crate) has_own_disk: bool,
 }
@@ -142,7 +140,7 @@ impl Node {
         command: impl IntoIterator<Item = A>,
         environment: Vec<(OsString, OsString)>,
     ) {
-        self.under = command.into_iter().map(Into::into).collect();
+        self.wrapper = command.into_iter().map(Into::into).collect();
         self.environment = environment;
     }
 
@@ -158,7 +156,7 @@ impl Node {
 }
 
 /// How many lines of each node's log a failed test shows.
-const SHOWN: usize = 40;
+const LOG_TAIL_LINES: usize = 40;
 
 /// A test cluster. Dropping it kills its processes.
 pub struct Cluster {
@@ -168,7 +166,7 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     operator: OperatorCredentials,
     folder: TempDir,
-    /// Keeps the ports of nodes that are down from other tests.
+    /// Reserves the cluster's port range, so that no other test takes the port of a stopped node.
     _ports: TcpListener,
 }
 
@@ -212,7 +210,7 @@ impl Cluster {
         let hosts = if hosts.is_empty() { vec![] } else { vec!["--hosts".to_owned(), hosts.join(",")] };
         let faults = settings.faults.map_or(vec![], |faults| vec!["--faults".to_owned(), faults.to_string()]);
         let level = settings.level.map_or(vec![], |level| vec!["--level".to_owned(), level.to_string()]);
-        let made = Command::new(fairpostctl)
+        let output = Command::new(fairpostctl)
             .args(["init", "--name", "test", "--dir"])
             .arg(&path)
             .args(["--nodes", &settings.nodes.to_string()])
@@ -226,7 +224,7 @@ impl Cluster {
             .args(faults)
             .args(level)
             .output()?;
-        ensure!(made.status.success(), "fairpostctl init: {}", String::from_utf8_lossy(&made.stderr));
+        ensure!(output.status.success(), "fairpostctl init: {}", String::from_utf8_lossy(&output.stderr));
         let (trust, _) = dealer::generate_key(&path)?;
         let operator = OperatorCredentials::open(&path.join("operator/operator.key"))?;
         let nodes = trust.view().members().iter().map(|member| Node {
@@ -235,7 +233,7 @@ impl Cluster {
             log: path.join(format!("{}.log", member.name)),
             program: binary("fairpostd"),
             process: None,
-            under: vec![],
+            wrapper: vec![],
             environment: vec![],
             has_own_disk: false,
         });
@@ -265,13 +263,13 @@ impl Cluster {
     /// Starts a node's process without waiting for it to be ready.
     pub fn launch(&mut self, index: usize) -> anyhow::Result<()> {
         let node = self.node(index)?;
-        ensure!(node.process.is_none(), "{} runs already", node.name);
+        ensure!(node.process.is_none(), "{} is already running", node.name);
         let log = File::options().create(true).append(true).open(&node.log)?;
-        let mut words = node.under.iter().cloned().chain([node.program.clone().into()]);
+        let mut command_line = node.wrapper.iter().cloned().chain([node.program.clone().into()]);
         // Only a server with a disk of its own can fill it. The oldest release does not know the setting.
         let has_no_reserve = !node.has_own_disk && node.program == binary("fairpostd");
-        let process = Command::new(words.next().unwrap_or_default())
-            .args(words)
+        let process = Command::new(command_line.next().unwrap_or_default())
+            .args(command_line)
             .envs(has_no_reserve.then_some(("FAIRPOSTD_DISK__RESERVE_BYTES", "0")))
             .args(["run", "--config"])
             .arg(&node.config)
@@ -288,7 +286,7 @@ impl Cluster {
     /// it cannot die until the disk resumes.
     pub fn kill(&mut self, index: usize) -> anyhow::Result<()> {
         let node = self.node(index)?;
-        let mut process = node.process.take().context("the node does not run")?;
+        let mut process = node.process.take().context("the node is not running")?;
         kill_and_wait(&mut process).with_context(|| format!("killing {}", node.name))
     }
 
@@ -314,17 +312,18 @@ impl Cluster {
 
     /// Sends a node a signal by name, for example TERM, STOP or CONT.
     pub fn signal(&mut self, index: usize, signal: &str) -> anyhow::Result<()> {
-        let process = self.node(index)?.process.as_ref().context("the node does not run")?;
-        let sent = crate::kill_command().args([&format!("-{signal}"), &process.id().to_string()]).status()?;
-        ensure!(sent.success(), "kill -{signal} failed");
+        let process = self.node(index)?.process.as_ref().context("the node is not running")?;
+        let status =
+            crate::kill_command().args([&format!("-{signal}"), &process.id().to_string()]).status()?;
+        ensure!(status.success(), "kill -{signal} failed");
         Ok(())
     }
 
     /// Waits for a node's process to exit on its own.
     pub async fn wait_for_exit(&mut self, index: usize) -> anyhow::Result<ExitStatus> {
-        ensure!(self.node(index)?.process.is_some(), "the node does not run");
-        // The process stays this cluster's while it is waited for, so that it is killed if it never ends.
-        eventually("a node's end", async || self.poll_exit(index).transpose()).await?
+        ensure!(self.node(index)?.process.is_some(), "the node is not running");
+        // The cluster keeps the process during the wait, so that it is killed if it never exits.
+        eventually(&format!("node {index}'s exit"), async || self.poll_exit(index).transpose()).await?
     }
 
     /// Stops a node gracefully with SIGTERM, and waits for it to exit.
@@ -351,7 +350,7 @@ impl Cluster {
     pub async fn metrics(&self, index: usize) -> anyhow::Result<String> {
         let config = Config::load(&self.nodes.get(index).context("no such node")?.config)?;
         let address = config.metrics_listen.context("no metrics")?;
-        let asking = async {
+        let scrape = async {
             let mut stream = TcpStream::connect(address).await?;
             let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
             stream.write_all(request).await?;
@@ -359,7 +358,7 @@ impl Cluster {
             stream.read_to_string(&mut text).await?;
             std::io::Result::Ok(text)
         };
-        let text = with_timeout("a node's metrics", asking).await??;
+        let text = with_timeout(&format!("node {index}'s metrics"), scrape).await??;
         ensure!(text.starts_with("HTTP/1.1 200"), "{text}");
         Ok(text)
     }
@@ -390,11 +389,11 @@ impl Cluster {
     /// Returns a node's exit status if its process has exited, and then marks the node as not running.
     pub fn poll_exit(&mut self, index: usize) -> anyhow::Result<Option<ExitStatus>> {
         let node = self.node(index)?;
-        let ended = node.process.as_mut().map(Child::try_wait).transpose()?.flatten();
-        if ended.is_some() {
+        let status = node.process.as_mut().map(Child::try_wait).transpose()?.flatten();
+        if status.is_some() {
             node.process = None;
         }
-        Ok(ended)
+        Ok(status)
     }
 
     /// Returns a node's log output so far.
@@ -409,7 +408,7 @@ impl Cluster {
             let log = self.log(index);
             let count = log.lines().count();
             eprintln!("the last of {count} lines that {} logged:", node.name);
-            log.lines().skip(count.saturating_sub(SHOWN)).for_each(|line| eprintln!("{line}"));
+            log.lines().skip(count.saturating_sub(LOG_TAIL_LINES)).for_each(|line| eprintln!("{line}"));
         }
     }
 
@@ -457,11 +456,11 @@ impl Cluster {
                             }
                         }
                     }
-                    Err(_) => tokio::time::sleep(RETRY).await,
+                    Err(_) => tokio::time::sleep(MIN_POLL_INTERVAL).await,
                 }
             }
         };
-        let ready = with_timeout("a node's readiness", waiting).await;
+        let ready = with_timeout(&format!("node {index}'s readiness"), waiting).await;
         ready
             .and_then(|ready| ready)
             .with_context(|| format!("the log of node {index}:\n{}", self.log(index)))
@@ -470,21 +469,20 @@ impl Cluster {
     /// Fetches a node's status from its admin API.
     pub async fn status(&self, index: usize) -> anyhow::Result<NodeStatus> {
         let mut admin = AdminClient::new(self.operator_channel(index)?);
-        Ok(with_timeout("a node's status", admin.get_node_status(GetNodeStatusRequest {}))
-            .await??
-            .into_inner())
+        let response = admin.get_node_status(GetNodeStatusRequest {});
+        Ok(with_timeout(&format!("node {index}'s status"), response).await??.into_inner())
     }
 
     /// Waits for a leader, and returns its index.
     pub async fn leader(&self) -> anyhow::Result<usize> {
-        let runs = |index: &usize| self.nodes.get(*index).is_some_and(|node| node.process.is_some());
-        let running: Vec<usize> = (0..self.nodes.len()).filter(runs).collect();
+        let is_running = |index: &usize| self.nodes.get(*index).is_some_and(|node| node.process.is_some());
+        let running: Vec<usize> = (0..self.nodes.len()).filter(is_running).collect();
         self.leader_among(&running).await
     }
 
     /// Like [`Self::leader`], but queries only `nodes`, because the others may hang.
     pub async fn leader_among(&self, nodes: &[usize]) -> anyhow::Result<usize> {
-        let leads = async || {
+        let find_leader = async || {
             for index in nodes {
                 if self.status(*index).await.is_ok_and(|status| status.role == "leader") {
                     return Some(*index);
@@ -492,15 +490,15 @@ impl Cluster {
             }
             None
         };
-        eventually("finding the leader", leads).await
+        eventually("a leader's election", find_leader).await
     }
 
     /// Runs a gRPC health check for `service` on a node. The empty name stands for the whole node.
     pub async fn health(&self, index: usize, service: &str) -> anyhow::Result<ServingStatus> {
         let mut health = HealthClient::new(self.channel(index)?);
-        let asked = HealthCheckRequest { service: service.to_owned() };
-        let answer = with_timeout("a node's health", health.check(asked)).await??;
-        Ok(answer.into_inner().status())
+        let request = HealthCheckRequest { service: service.to_owned() };
+        let response = with_timeout(&format!("node {index}'s health check"), health.check(request)).await??;
+        Ok(response.into_inner().status())
     }
 }
 
@@ -522,31 +520,35 @@ impl Drop for Cluster {
 /// Kills a process, which may have exited already, and waits for its exit, with a timeout.
 fn kill_and_wait(process: &mut Child) -> anyhow::Result<()> {
     process.kill()?;
-    let killed = Instant::now();
+    let killed_at = Instant::now();
     while process.try_wait()?.is_none() {
-        ensure!(killed.elapsed() < GONE, "process {} was killed and is there {GONE:?} later", process.id());
+        ensure!(
+            killed_at.elapsed() < KILL_TIMEOUT,
+            "process {} outlived SIGKILL by {KILL_TIMEOUT:?}",
+            process.id()
+        );
         std::thread::sleep(Duration::from_millis(1));
     }
     Ok(())
 }
 
-/// Below the ports that systems give to outgoing connections (Linux: from 32768 on): one of those could take a node's
-/// port while the node is down.
+/// Below the ephemeral ports (Linux: from 32768 on), since an outgoing connection could otherwise take the port of a
+/// stopped node.
 const PORTS: std::ops::Range<u16> = 12_000..32_000;
-/// How many ports a cluster has to itself: `fairpostctl init` takes base + node, and base + 100 + node.
-const STRIDE: u16 = 200;
+/// `fairpostctl init` uses base + node, and base + 100 + node.
+const PORTS_PER_CLUSTER: u16 = 200;
 
 /// Reserves a range of ports. Returns the base port, which no node uses, and a listener on it that keeps other tests,
 /// in any process, from choosing the same range.
 pub fn reserve_ports(nodes: usize) -> anyhow::Result<(u16, TcpListener)> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let slots = (PORTS.end - PORTS.start) / STRIDE;
-    // Processes begin at different places.
+    let slots = (PORTS.end - PORTS.start) / PORTS_PER_CLUSTER;
+    // Each process starts at a different slot.
     let start = (std::process::id() % u32::from(slots)) as u16;
     let bind = |port| TcpListener::bind(("127.0.0.1", port));
     for _ in 0..slots {
         let slot = (start + NEXT.fetch_add(1, Ordering::Relaxed) % slots) % slots;
-        let base = PORTS.start + slot * STRIDE;
+        let base = PORTS.start + slot * PORTS_PER_CLUSTER;
         let Ok(reserved) = bind(base) else { continue };
         if (1..=nodes as u16).flat_map(|node| [base + node, base + 100 + node]).all(|port| bind(port).is_ok())
         {

@@ -49,11 +49,11 @@ pub async fn run<A: AsRef<OsStr>>(
         .spawn()?;
     let mut stdin = process.stdin.take().context("no standard input")?;
     let feed = async move {
-        // Whoever has read enough closes its end.
+        // The program may close its standard input before it has read everything.
         let _ = stdin.write_all(input).await;
     };
-    let working = async { tokio::join!(process.wait_with_output(), feed).0 };
-    let output = with_timeout(name, working).await??;
+    let completion = async { tokio::join!(process.wait_with_output(), feed).0 };
+    let output = with_timeout(&format!("{name}'s exit"), completion).await??;
     let err = String::from_utf8_lossy(&output.stderr).into_owned();
     Ok(CommandOutput { code: output.status.code(), out: output.stdout, err })
 }
@@ -64,18 +64,18 @@ pub fn wait_for_output(process: Child) -> anyhow::Result<Output> {
 }
 
 fn wait_for_output_within(process: Child, limit: Duration) -> anyhow::Result<Output> {
-    let (id, (over, is_over)) = (process.id(), channel::<()>());
-    // Until it was waited for, its id is no other's.
-    let guard = std::thread::spawn(move || {
-        let late = is_over.recv_timeout(limit) == Err(RecvTimeoutError::Timeout);
-        if late {
+    let (id, (exited_sender, exited)) = (process.id(), channel::<()>());
+    // The process ID cannot be reused until the process has been reaped.
+    let watchdog = std::thread::spawn(move || {
+        let timed_out = exited.recv_timeout(limit) == Err(RecvTimeoutError::Timeout);
+        if timed_out {
             let _ = kill_command().args(["-KILL", &id.to_string()]).status();
         }
-        late
+        timed_out
     });
     let output = process.wait_with_output();
-    drop(over);
-    if guard.join().unwrap_or(true) {
+    drop(exited_sender);
+    if watchdog.join().unwrap_or(true) {
         bail!("process {id} had not ended after {limit:?}: {output:?}");
     }
     Ok(output?)

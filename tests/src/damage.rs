@@ -35,7 +35,7 @@ pub fn database_files(directory: &Path, kind: &str) -> Vec<PathBuf> {
     found
 }
 
-/// Flips one bit of a database's largest table, so many thousandths into the file.
+/// Flips one bit of a database's largest table, at `per_mille` thousandths of the file's length.
 pub fn flip_bit(database: &Path, per_mille: u64) -> anyhow::Result<()> {
     let file = File::options().read(true).write(true).open(largest_table(database)?)?;
     let (offset, mut byte) = (file.metadata()?.len() * per_mille / 1000, [0]);
@@ -72,16 +72,20 @@ pub fn verdict_file(cluster: ClusterId, replaces_log: bool, records: &[VerdictRe
     [file, frame(&end)].concat()
 }
 
-/// The mails with a proof in a backup's `intact` log or file of records, all of whose bytes are also in `harmed`.
-pub fn surviving_proofs(intact: &[u8], harmed: &[u8], quorum: usize) -> anyhow::Result<BTreeSet<ExchangeId>> {
-    let is_unharmed = |range: Range<usize>| intact.get(range.clone()) == harmed.get(range);
+/// The mails with a proof in a backup's `intact` log or file of records, all of whose bytes are also in `damaged`.
+pub fn surviving_proofs(
+    intact: &[u8],
+    damaged: &[u8],
+    quorum: usize,
+) -> anyhow::Result<BTreeSet<ExchangeId>> {
+    let is_undamaged = |range: Range<usize>| intact.get(range.clone()) == damaged.get(range);
     let (mut mails, mut rest, mut certified) = (BTreeSet::new(), intact, Vec::new().into_iter());
     while !rest.is_empty() {
         let (body, after) = split(rest)?;
         let (start, end) = (intact.len() - rest.len(), intact.len() - after.len());
-        let survives = |piece: Vec<u8>| {
-            let place = rest.windows(piece.len()).position(|bytes| bytes == piece);
-            place.is_some_and(|place| is_unharmed(start + place..start + place + piece.len()))
+        let survives = |part: Vec<u8>| {
+            let index = rest.windows(part.len()).position(|bytes| bytes == part);
+            index.is_some_and(|index| is_undamaged(start + index..start + index + part.len()))
         };
         let proved = match Record::parse_encoded(body) {
             Ok(Record::Entry(mut entry)) => {
@@ -89,7 +93,7 @@ pub fn surviving_proofs(intact: &[u8], harmed: &[u8], quorum: usize) -> anyhow::
                 entry.votes.retain(|it| {
                     has_leaves && survives([frame(it.vote.bytes()), frame(&it.leaves)].concat())
                 });
-                let mail = |place| Some(entry.certificate(place, quorum)?.leaf().exchange);
+                let mail = |index| Some(entry.certificate(index, quorum)?.leaf().exchange);
                 certified = Vec::from_iter((0..entry.leaves.len()).map(mail)).into_iter();
                 None
             }
@@ -99,7 +103,7 @@ pub fn surviving_proofs(intact: &[u8], harmed: &[u8], quorum: usize) -> anyhow::
                 .filter(|it| it.certificate.is_some())
                 .map(|it| it.leaf.exchange),
         };
-        mails.extend(proved.filter(|_| is_unharmed(start..end)));
+        mails.extend(proved.filter(|_| is_undamaged(start..end)));
         rest = after;
     }
     Ok(mails)

@@ -46,12 +46,11 @@ use rand::rngs::OsRng;
 
 use crate::dealer;
 
-/// How many blocks are signed, and written, together.
-const TOGETHER: usize = 64;
-/// Every so many blocks go through the ledger's own rules.
-const CHECKED: usize = 64;
-/// How long the exchanges last.
-const LIFETIME: Span = Span::from_seconds(3600);
+/// How many blocks are signed and written at once.
+const BLOCKS_PER_BATCH: usize = 64;
+/// One in this many blocks is compared with the result of [`ledger::apply`].
+const BLOCK_CHECK_INTERVAL: usize = 64;
+const MAIL_LIFETIME: Span = Span::from_seconds(3600);
 
 /// The amount and shape of the data to generate.
 #[derive(Clone, Copy, Debug)]
@@ -77,7 +76,7 @@ pub struct FillReport {
     pub witness_bytes: u64,
 }
 
-/// One node's own.
+/// A node's configuration and identity key.
 struct Member {
     config: Config,
     identity: SigningKey,
@@ -85,16 +84,16 @@ struct Member {
 
 /// Fills all nodes of the cluster that `fairpostctl init` created in this directory. No node may ever have run. Deals a
 /// key if the cluster has none yet.
-pub async fn fill(cluster: &Path, filling: FillOptions) -> anyhow::Result<FillReport> {
-    fill_all(cluster, filling, false).await
+pub async fn fill(cluster: &Path, options: FillOptions) -> anyhow::Result<FillReport> {
+    fill_all(cluster, options, false).await
 }
 
 /// Like [`fill`], but also creates every exchange's token.
-pub async fn fill_with_tokens(cluster: &Path, filling: FillOptions) -> anyhow::Result<FillReport> {
-    fill_all(cluster, filling, true).await
+pub async fn fill_with_tokens(cluster: &Path, options: FillOptions) -> anyhow::Result<FillReport> {
+    fill_all(cluster, options, true).await
 }
 
-async fn fill_all(cluster: &Path, filling: FillOptions, with_tokens: bool) -> anyhow::Result<FillReport> {
+async fn fill_all(cluster: &Path, options: FillOptions, with_tokens: bool) -> anyhow::Result<FillReport> {
     let trust = cluster.join("cluster.trust");
     let trust = if trust.exists() { fairpost::trust::load(&trust)? } else { dealer::deal(cluster)? };
     let key = with_tokens.then(|| dealer::reconstruct_secret_key(cluster, &trust)).transpose()?;
@@ -105,7 +104,7 @@ async fn fill_all(cluster: &Path, filling: FillOptions, with_tokens: bool) -> an
         let identity = operator::read_key(&config.identity)?;
         members.push(Member { config, identity });
     }
-    let people = create_users(&cluster.join("ca"), filling)?;
+    let people = create_users(&cluster.join("ca"), options)?;
     let first = members.first().context("a cluster without members")?;
     let (ledger, folder) = open_ledger(&first.config, &trust)?;
     let mut witnesses = Vec::new();
@@ -119,12 +118,12 @@ async fn fill_all(cluster: &Path, filling: FillOptions, with_tokens: bool) -> an
         witnesses.push(Witness::open(member, &trust, folder).await?);
     }
     let mut state = LedgerState::empty();
-    while (state.log.size() as usize) < filling.exchanges {
-        let missing = filling.exchanges - state.log.size() as usize;
-        let count = missing.min(TOGETHER * filling.block);
-        let signed = parallel_map(filling.threads, &vec![(); count], |()| release_command(&trust, &people))?;
+    while (state.log.size() as usize) < options.exchanges {
+        let missing = options.exchanges - state.log.size() as usize;
+        let count = missing.min(BLOCKS_PER_BATCH * options.block);
+        let signed = parallel_map(options.threads, &vec![(); count], |()| release_command(&trust, &people))?;
         let mut blocks = Vec::new();
-        for commands in signed.chunks(filling.block) {
+        for commands in signed.chunks(options.block) {
             let applied = apply_commands(trust.view(), &first.identity, &state, commands)?;
             state = applied.state.clone();
             ledger
@@ -139,7 +138,7 @@ async fn fill_all(cluster: &Path, filling: FillOptions, with_tokens: bool) -> an
         if let Some(key) = &key {
             let leaves: Vec<Leaf> = blocks.iter().flat_map(|block| block.leaves.iter().copied()).collect();
             ledger
-                .put_tokens(&parallel_map(filling.threads, &leaves, |leaf| release_token(&trust, key, leaf))?)
+                .put_tokens(&parallel_map(options.threads, &leaves, |leaf| release_token(&trust, key, leaf))?)
                 .await?;
         }
         for witness in &witnesses {
@@ -147,7 +146,7 @@ async fn fill_all(cluster: &Path, filling: FillOptions, with_tokens: bool) -> an
             witness.store.prune_unlogged_mails(&ledger, trust.view()).await?;
         }
     }
-    // A running server does this as it goes.
+    // A running server does this continuously.
     if let Some(witness) = witnesses.first().filter(|_| with_tokens) {
         ledger
             .summarize_proofs(&witness.store.stored_votes(), trust.view().quorum().q(), state.sequence)
@@ -163,7 +162,7 @@ async fn fill_all(cluster: &Path, filling: FillOptions, with_tokens: bool) -> an
         copy_files(&first.config.data.join(ledger), &member.config.data.join(ledger))?;
     }
     Ok(FillReport {
-        exchanges: filling.exchanges,
+        exchanges: options.exchanges,
         ledger_bytes: bytes_in(&first.config.data.join(ledger))?,
         witness_bytes: bytes_in(&first.config.data.join(witness))?,
     })
@@ -180,7 +179,7 @@ pub fn open_ledger(config: &Config, trust: &Trust) -> anyhow::Result<(Ledger, Ar
     Ok((Ledger::open(LedgerOpenOptions::new(Arc::clone(&folder), MemoryBudget::default(), report))?, folder))
 }
 
-fn create_users(ca: &Path, filling: FillOptions) -> anyhow::Result<Vec<Identity>> {
+fn create_users(ca: &Path, options: FillOptions) -> anyhow::Result<Vec<Identity>> {
     let now = fairpost::now();
     let person = |number: usize| {
         let address = Address::parse(&format!("person-{number:05}@example.org"))?;
@@ -189,7 +188,7 @@ fn create_users(ca: &Path, filling: FillOptions) -> anyhow::Result<Vec<Identity>
         identity.install(&certificate, now)?;
         anyhow::Ok(identity)
     };
-    (0..filling.people.max(2)).map(person).collect()
+    (0..options.people.max(2)).map(person).collect()
 }
 
 /// Maps `items` with `make` on several threads, and keeps their order.
@@ -198,15 +197,15 @@ fn parallel_map<T: Sync, U: Send>(
     items: &[T],
     make: impl Fn(&T) -> anyhow::Result<U> + Sync,
 ) -> anyhow::Result<Vec<U>> {
-    let (make, each) = (&make, items.len().div_ceil(threads.max(1)).max(1));
+    let (make, chunk_size) = (&make, items.len().div_ceil(threads.max(1)).max(1));
     thread::scope(|scope| {
         let start = |items| scope.spawn(move || <[T]>::iter(items).map(make).collect::<Result<Vec<_>, _>>());
-        let started: Vec<_> = items.chunks(each).map(start).collect();
-        let mut made = Vec::with_capacity(items.len());
-        for thread in started {
-            made.extend(thread.join().map_err(|_| anyhow::anyhow!("a signing thread panicked"))??);
+        let workers: Vec<_> = items.chunks(chunk_size).map(start).collect();
+        let mut results = Vec::with_capacity(items.len());
+        for thread in workers {
+            results.extend(thread.join().map_err(|_| anyhow::anyhow!("a signing thread panicked"))??);
         }
-        Ok(made)
+        Ok(results)
     })
 }
 
@@ -217,7 +216,7 @@ fn release_token(trust: &Trust, key: &KeyShare, leaf: &Leaf) -> anyhow::Result<(
 
 /// A command that releases a new exchange.
 fn release_command(trust: &Trust, people: &[Identity]) -> anyhow::Result<ClientCommand> {
-    let pick = || people.get(OsRng.next_u32() as usize % people.len()).context("nobody is there");
+    let pick = || people.get(OsRng.next_u32() as usize % people.len()).context("there are no users");
     let (sender, recipient) = (pick()?, pick()?);
     let (mut nonce, mut content) = ([0; 16], [0; 32]);
     OsRng.fill_bytes(&mut nonce);
@@ -231,7 +230,7 @@ fn release_command(trust: &Trust, people: &[Identity]) -> anyhow::Result<ClientC
         recipient: Recipient { address: recipient.address().clone(), key: Some(recipient.key_id()) },
         content: Digest::new(content),
         created,
-        expires: created.plus(LIFETIME.min(trust.view().parameters().longest_lifetime)),
+        expires: created.plus(MAIL_LIFETIME.min(trust.view().parameters().longest_lifetime)),
     })?;
     let nro = sender.sign(Nro { terms, sealed: Digest::of(&content) })?;
     let nrr = recipient.sign(Nrr(MailReference::to(&nro)))?;
@@ -261,7 +260,7 @@ fn apply_commands(
     let head = Signed::sign(head, fairpost_proto::cert_chain::key_id(&leader.verifying_key()), leader);
     let mut next = LedgerState { sequence: state.sequence + 1, head: head.digest(), time, ..state.clone() };
     let (mut exchanges, mut nodes) = (Vec::new(), Vec::new());
-    for (command, place) in commands.iter().zip(0..) {
+    for (command, index) in commands.iter().zip(0..) {
         let nro = Signed::<Nro>::parse(&command.nro)?;
         let leaf = Leaf {
             exchange: nro.payload().terms.exchange(),
@@ -276,16 +275,16 @@ fn apply_commands(
         exchanges.push(DecidedMailRecord {
             leaf,
             sequence: next.sequence,
-            place,
+            place: index,
             nro,
             evidence,
             dropped: None,
         });
     }
     let block = next.close(next.sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
-    if state.sequence.is_multiple_of(CHECKED as u64) {
+    if state.sequence.is_multiple_of(BLOCK_CHECK_INTERVAL as u64) {
         let entry = Entry::parse(&log_entry::write(&head, &batch))?;
-        let Ok(applied) = ledger::apply(view, state, &entry, next.sequence, &Nothing);
+        let Ok(applied) = ledger::apply(view, state, &entry, next.sequence, &NoEarlierOutcomes);
         let applied = applied?;
         ensure!(applied.block == block && applied.exchanges == exchanges && applied.nodes == nodes);
         ensure!(applied.state.to_bytes() == next.to_bytes());
@@ -293,10 +292,9 @@ fn apply_commands(
     Ok(AppliedEntry { state: next, outcomes: Vec::new(), block, exchanges, nodes })
 }
 
-/// No exchange was decided before.
-struct Nothing;
+struct NoEarlierOutcomes;
 
-impl MailOutcomeLookup for Nothing {
+impl MailOutcomeLookup for NoEarlierOutcomes {
     type Error = Infallible;
 
     fn standing(&self, _: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Infallible> {
@@ -341,7 +339,7 @@ async fn create_raft_log(config: &Config, folder: &Arc<DataDir>) -> anyhow::Resu
     Ok(())
 }
 
-/// A node's witness store on its way.
+/// A node's witness database, while it is being filled.
 struct Witness {
     store: WitnessStore,
     writer: store::WriterHandle,
@@ -367,18 +365,18 @@ impl Witness {
         members: &[Member],
         blocks: &[AppliedEntryRecord],
     ) -> anyhow::Result<()> {
-        let all = |block: &AppliedEntryRecord| {
+        let all_leaves = |block: &AppliedEntryRecord| {
             let mut leaves = VoteBitmap::none(block.leaves.len());
-            (0..block.leaves.len()).for_each(|place| leaves.insert(place));
+            (0..block.leaves.len()).for_each(|index| leaves.insert(index));
             leaves
         };
         let choices: Vec<(AppliedEntryRecord, VoteBitmap)> =
-            blocks.iter().map(|block| (block.clone(), all(block))).collect();
+            blocks.iter().map(|block| (block.clone(), all_leaves(block))).collect();
         self.store.choose(&choices, &[]).await?;
         let voters = members.get(..view.quorum().q()).context("fewer members than a quorum")?;
         let mut tallies = Vec::new();
         for (block, leaves) in &choices {
-            // Each chose every block, so its number is the block's.
+            // Every member votes once for each block, so its signature number equals the block's sequence.
             let vote = Vote {
                 cluster: view.cluster(),
                 epoch: view.epoch(),
@@ -406,8 +404,8 @@ impl Witness {
 
     async fn close(self) -> anyhow::Result<()> {
         self.writer.close().await;
-        let ended = self.thread.join().map_err(|_| anyhow::anyhow!("the writer panicked"))?;
-        Ok(ended?)
+        let result = self.thread.join().map_err(|_| anyhow::anyhow!("the writer panicked"))?;
+        Ok(result?)
     }
 }
 
@@ -436,8 +434,8 @@ pub fn bytes_in(folder: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let about = entry.metadata()?;
-        bytes += if about.is_dir() { bytes_in(&entry.path())? } else { about.len() };
+        let metadata = entry.metadata()?;
+        bytes += if metadata.is_dir() { bytes_in(&entry.path())? } else { metadata.len() };
     }
     Ok(bytes)
 }

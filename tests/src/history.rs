@@ -147,11 +147,11 @@ pub struct Findings {
 pub fn check(history: &History) -> Findings {
     let mut findings = Findings::default();
     let mut answered: BTreeMap<ExchangeId, Verdict> = BTreeMap::new();
-    let seen = history.events.iter().map(|event| (event.exchange, &event.answer));
-    let at_end = history.finals.iter().flat_map(|(exchange, last)| {
-        last.nodes.values().chain(last.proofs.values()).map(|answer| (*exchange, answer))
+    let during_run = history.events.iter().map(|event| (event.exchange, &event.answer));
+    let at_end = history.finals.iter().flat_map(|(exchange, final_state)| {
+        final_state.nodes.values().chain(final_state.proofs.values()).map(|answer| (*exchange, answer))
     });
-    for (exchange, answer) in seen.chain(at_end) {
+    for (exchange, answer) in during_run.chain(at_end) {
         let verdict = match answer {
             Answer::Verdict { verdict, valid: true, .. } | Answer::Proof(verdict) => *verdict,
             Answer::Verdict { verdict, valid: false, .. } => {
@@ -161,13 +161,13 @@ pub fn check(history: &History) -> Findings {
             _ => continue,
         };
         let first = *answered.entry(exchange).or_insert(verdict);
-        let two = Violation::TwoVerdicts { exchange, first, second: verdict };
-        if first != verdict && !findings.violations.contains(&two) {
-            findings.violations.push(two);
+        let conflict = Violation::TwoVerdicts { exchange, first, second: verdict };
+        if first != verdict && !findings.violations.contains(&conflict) {
+            findings.violations.push(conflict);
         }
     }
     for event in &history.events {
-        // Whatever was asked about has to be in the final round, or nothing would be checked of it.
+        // An exchange without a final state would escape all checks.
         if !history.finals.contains_key(&event.exchange) {
             let stuck = stuck_violation(event.exchange, 0, history);
             if !findings.violations.contains(&stuck) {
@@ -175,16 +175,22 @@ pub fn check(history: &History) -> Findings {
             }
         }
     }
-    for (exchange, last) in &history.finals {
+    for (exchange, final_state) in &history.finals {
         match answered.get(exchange) {
             Some(expected) => {
                 findings.decided += 1;
-                check_verdict_retained(*exchange, *expected, last, history.nodes, &mut findings.violations);
+                check_verdict_retained(
+                    *exchange,
+                    *expected,
+                    final_state,
+                    history.nodes,
+                    &mut findings.violations,
+                );
             }
-            None if history.nodes - last.refused.len().min(history.nodes) < history.quorum => {
+            None if history.nodes - final_state.refused.len().min(history.nodes) < history.quorum => {
                 findings.contested.push(*exchange);
             }
-            None => findings.violations.push(stuck_violation(*exchange, last.refused.len(), history)),
+            None => findings.violations.push(stuck_violation(*exchange, final_state.refused.len(), history)),
         }
     }
     let logs: BTreeSet<_> = history.logs.values().collect();
@@ -202,18 +208,18 @@ fn stuck_violation(exchange: ExchangeId, refused: usize, history: &History) -> V
 fn check_verdict_retained(
     exchange: ExchangeId,
     expected: Verdict,
-    last: &FinalState,
+    final_state: &FinalState,
     nodes: usize,
     violations: &mut Vec<Violation>,
 ) {
     for node in 0..nodes {
-        match last.nodes.get(&node) {
+        match final_state.nodes.get(&node) {
             Some(Answer::Verdict { verdict, valid: true, .. }) if *verdict == expected => {}
             found => {
                 violations.push(Violation::Lost { exchange, node, expected, found: found.cloned() });
             }
         }
-        match last.proofs.get(&node) {
+        match final_state.proofs.get(&node) {
             Some(Answer::Proof(verdict)) if *verdict == expected => {}
             found => {
                 violations.push(Violation::NoProof { exchange, node, expected, found: found.cloned() });
@@ -226,35 +232,35 @@ fn check_verdict_retained(
 mod tests {
     use super::*;
 
-    const ONE: ExchangeId = ExchangeId::new([1; 32]);
+    const EXCHANGE: ExchangeId = ExchangeId::new([1; 32]);
 
     fn verdict(verdict: Verdict) -> Answer {
         Answer::Verdict { verdict, token: vec![verdict.code(); 96], valid: true }
     }
 
     fn event(answer: Answer) -> Event {
-        Event { exchange: ONE, operation: "redeem", start: 1, end: 2, answer }
+        Event { exchange: EXCHANGE, operation: "redeem", start: 1, end: 2, answer }
     }
 
-    /// One exchange that was released, and all is well.
-    fn good() -> History {
+    /// A history with one released exchange and no violation.
+    fn valid_history() -> History {
         let released = |node| (node, verdict(Verdict::Released));
-        let last = FinalState {
+        let state = FinalState {
             nodes: (0..4).map(released).collect(),
             proofs: (0..4).map(|node| (node, Answer::Proof(Verdict::Released))).collect(),
             refused: BTreeSet::new(),
         };
         History {
             events: vec![event(Answer::Failed("no quorum".into())), event(verdict(Verdict::Released))],
-            finals: BTreeMap::from([(ONE, last)]),
+            finals: BTreeMap::from([(EXCHANGE, state)]),
             logs: (0..4).map(|node| (node, (7, vec![9; 32]))).collect(),
             nodes: 4,
             quorum: 3,
         }
     }
 
-    fn last(history: &mut History) -> &mut FinalState {
-        history.finals.get_mut(&ONE).unwrap()
+    fn final_state(history: &mut History) -> &mut FinalState {
+        history.finals.get_mut(&EXCHANGE).unwrap()
     }
 
     fn violations(history: &History) -> Vec<Violation> {
@@ -263,95 +269,110 @@ mod tests {
 
     #[test]
     fn a_correct_history_has_no_violation() {
-        assert_eq!(check(&good()), Findings { violations: vec![], decided: 1, contested: vec![] });
+        assert_eq!(check(&valid_history()), Findings { violations: vec![], decided: 1, contested: vec![] });
     }
 
     #[test]
     fn a_second_token_is_found_wherever_it_was_seen() {
-        let two =
-            Violation::TwoVerdicts { exchange: ONE, first: Verdict::Released, second: Verdict::Withdrawn };
-        let mut history = good();
+        let conflict = Violation::TwoVerdicts {
+            exchange: EXCHANGE,
+            first: Verdict::Released,
+            second: Verdict::Withdrawn,
+        };
+        let mut history = valid_history();
         history.events.push(event(verdict(Verdict::Withdrawn)));
-        assert_eq!(violations(&history), std::slice::from_ref(&two));
-        let mut history = good();
-        last(&mut history).nodes.insert(2, verdict(Verdict::Withdrawn));
-        assert!(violations(&history).contains(&two));
-        let mut history = good();
-        last(&mut history).proofs.insert(2, Answer::Proof(Verdict::Withdrawn));
-        assert!(violations(&history).contains(&two));
+        assert_eq!(violations(&history), std::slice::from_ref(&conflict));
+        let mut history = valid_history();
+        final_state(&mut history).nodes.insert(2, verdict(Verdict::Withdrawn));
+        assert!(violations(&history).contains(&conflict));
+        let mut history = valid_history();
+        final_state(&mut history).proofs.insert(2, Answer::Proof(Verdict::Withdrawn));
+        assert!(violations(&history).contains(&conflict));
     }
 
     #[test]
     fn a_token_that_does_not_verify_is_found() {
-        let mut history = good();
+        let mut history = valid_history();
         let forged = Answer::Verdict { verdict: Verdict::Refused, token: vec![0; 96], valid: false };
         history.events.push(event(forged));
-        assert_eq!(violations(&history), [Violation::BadToken { exchange: ONE, verdict: Verdict::Refused }]);
+        assert_eq!(
+            violations(&history),
+            [Violation::BadToken { exchange: EXCHANGE, verdict: Verdict::Refused }]
+        );
     }
 
     #[test]
     fn a_lost_verdict_is_found() {
-        for gone in [Some(Answer::Undecided), Some(Answer::Failed("no answer".into())), None] {
-            let mut history = good();
-            match &gone {
-                Some(answer) => last(&mut history).nodes.insert(3, answer.clone()),
-                None => last(&mut history).nodes.remove(&3),
+        for final_answer in [Some(Answer::Undecided), Some(Answer::Failed("no answer".into())), None] {
+            let mut history = valid_history();
+            match &final_answer {
+                Some(answer) => final_state(&mut history).nodes.insert(3, answer.clone()),
+                None => final_state(&mut history).nodes.remove(&3),
             };
-            let lost =
-                Violation::Lost { exchange: ONE, node: 3, expected: Verdict::Released, found: gone.clone() };
+            let lost = Violation::Lost {
+                exchange: EXCHANGE,
+                node: 3,
+                expected: Verdict::Released,
+                found: final_answer.clone(),
+            };
             assert_eq!(violations(&history), [lost]);
-            let mut history = good();
-            match &gone {
-                Some(answer) => last(&mut history).proofs.insert(0, answer.clone()),
-                None => last(&mut history).proofs.remove(&0),
+            let mut history = valid_history();
+            match &final_answer {
+                Some(answer) => final_state(&mut history).proofs.insert(0, answer.clone()),
+                None => final_state(&mut history).proofs.remove(&0),
             };
-            let unproven =
-                Violation::NoProof { exchange: ONE, node: 0, expected: Verdict::Released, found: gone };
+            let unproven = Violation::NoProof {
+                exchange: EXCHANGE,
+                node: 0,
+                expected: Verdict::Released,
+                found: final_answer,
+            };
             assert_eq!(violations(&history), [unproven]);
         }
     }
 
     #[test]
     fn a_released_mail_whose_exchange_was_contested_is_still_a_loss() {
-        let mut history = good();
-        *last(&mut history) = FinalState { refused: BTreeSet::from([0, 1, 2]), ..FinalState::default() };
+        let mut history = valid_history();
+        *final_state(&mut history) =
+            FinalState { refused: BTreeSet::from([0, 1, 2]), ..FinalState::default() };
         assert_eq!(violations(&history).len(), 8, "lost and unproven at each node");
     }
 
     #[test]
     fn only_a_contested_exchange_may_stay_undecided() {
-        let mut history = good();
+        let mut history = valid_history();
         history.events = vec![event(Answer::Failed("no answer".into()))];
         let undecided = |refused: &[usize]| FinalState {
             nodes: (0..4).map(|node| (node, Answer::Undecided)).collect(),
             proofs: BTreeMap::new(),
             refused: refused.iter().copied().collect(),
         };
-        *last(&mut history) = undecided(&[0]);
+        *final_state(&mut history) = undecided(&[0]);
         assert_eq!(
             violations(&history),
-            [Violation::Stuck { exchange: ONE, refused: 1, nodes: 4, quorum: 3 }]
+            [Violation::Stuck { exchange: EXCHANGE, refused: 1, nodes: 4, quorum: 3 }]
         );
-        *last(&mut history) = undecided(&[0, 3]);
-        assert_eq!(check(&history), Findings { violations: vec![], decided: 0, contested: vec![ONE] });
+        *final_state(&mut history) = undecided(&[0, 3]);
+        assert_eq!(check(&history), Findings { violations: vec![], decided: 0, contested: vec![EXCHANGE] });
     }
 
     #[test]
     fn an_exchange_without_a_final_read_is_found() {
-        let mut history = good();
+        let mut history = valid_history();
         history.finals.clear();
         assert_eq!(
             violations(&history),
-            [Violation::Stuck { exchange: ONE, refused: 0, nodes: 4, quorum: 3 }]
+            [Violation::Stuck { exchange: EXCHANGE, refused: 0, nodes: 4, quorum: 3 }]
         );
     }
 
     #[test]
     fn a_fork_is_found() {
-        let mut history = good();
+        let mut history = valid_history();
         history.logs.insert(1, (7, vec![8; 32]));
         assert!(matches!(&violations(&history)[..], [Violation::Fork(_)]));
-        let mut history = good();
+        let mut history = valid_history();
         history.logs.remove(&1);
         assert!(matches!(&violations(&history)[..], [Violation::Fork(_)]), "a node that was not asked");
     }

@@ -38,10 +38,9 @@ use crate::rogue::ShareSource;
 use crate::rogue_cluster::{RogueCluster, client_options};
 use crate::{eventually, get_proof, get_share, mail, open, prove, request, run, sign_request};
 
-/// How long a recipient tries what nobody may want to decide.
-const TRY: Duration = Duration::from_secs(30);
-/// How long a node has for its share.
-const SOON: Duration = Duration::from_secs(4);
+/// How long the recipient tries to accept a mail, which the cluster may be unable to decide.
+const REDEEM_TIMEOUT: Duration = Duration::from_secs(30);
+const SHARE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The observations about one exchange.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -120,51 +119,54 @@ pub enum Violation {
 }
 
 /// Returns all violations in these observations.
-pub fn find_violations(known: &Observations) -> Vec<Violation> {
+pub fn find_violations(observations: &Observations) -> Vec<Violation> {
     let mut violations = Vec::new();
-    for (exchange, held) in &known.exchanges {
-        if held.tokens.len() > 1 {
-            violations.push(Violation::TwoTokens(*exchange, held.tokens.clone()));
+    for (exchange, observed) in &observations.exchanges {
+        if observed.tokens.len() > 1 {
+            violations.push(Violation::TwoTokens(*exchange, observed.tokens.clone()));
         }
-        for verdict in held.tokens.keys() {
-            if held.proof != Some(Ok(*verdict)) {
-                violations.push(Violation::NoProof(*exchange, *verdict, held.proof.clone()));
+        for verdict in observed.tokens.keys() {
+            if observed.proof != Some(Ok(*verdict)) {
+                violations.push(Violation::NoProof(*exchange, *verdict, observed.proof.clone()));
             }
-            for node in &known.honest {
-                let parts = held.parts.get(node).cloned();
+            for node in &observations.honest {
+                let parts = observed.parts.get(node).cloned();
                 if parts != Some(Ok(*verdict)) {
                     violations.push(Violation::Missing(*exchange, *verdict, *node, parts));
                 }
             }
         }
     }
-    for (node, exchange, verdict) in &known.given {
-        let proven = known.exchanges.get(exchange).is_some_and(|held| held.tokens.contains_key(verdict));
+    for (node, exchange, verdict) in &observations.given {
+        let proven = observations
+            .exchanges
+            .get(exchange)
+            .is_some_and(|observed| observed.tokens.contains_key(verdict));
         if !proven {
             let (node, exchange, verdict) = (*node, *exchange, *verdict);
             violations.push(Violation::Uncertified { node, exchange, verdict });
         }
     }
-    violations.extend(known.leaks.iter().cloned().map(Violation::Leak));
-    let logs: BTreeSet<_> = known.logs.values().collect();
-    if logs.len() != 1 || known.logs.len() != known.honest.len() {
-        violations.push(Violation::Fork(known.logs.clone()));
+    violations.extend(observations.leaks.iter().cloned().map(Violation::Leak));
+    let logs: BTreeSet<_> = observations.logs.values().collect();
+    if logs.len() != 1 || observations.logs.len() != observations.honest.len() {
+        violations.push(Violation::Fork(observations.logs.clone()));
     }
-    violations.extend(known.panicked.iter().copied().map(Violation::Panic));
-    let honest = known.blamed.iter().filter(|name| **name != known.liar);
+    violations.extend(observations.panicked.iter().copied().map(Violation::Panic));
+    let honest = observations.blamed.iter().filter(|name| **name != observations.liar);
     violations.extend(honest.cloned().map(Violation::Blamed));
-    for (name, convicted) in &known.convicted {
-        if *name != known.liar || *convicted != Ok(known.liar.clone()) {
+    for (name, convicted) in &observations.convicted {
+        if *name != observations.liar || *convicted != Ok(observations.liar.clone()) {
             violations.push(Violation::Convicted(name.clone(), convicted.clone()));
         }
     }
-    violations.extend(known.unserved.iter().cloned().map(Violation::Unserved));
+    violations.extend(observations.unserved.iter().cloned().map(Violation::Unserved));
     violations
 }
 
 impl RogueCluster {
-    /// Checks the invariants for these exchanges, and that the cluster still makes progress. `seen` lists the verdicts
-    /// that parties received.
+    /// Checks the invariants for these exchanges, and that the cluster still makes progress. `party_verdicts` lists the
+    /// verdicts that parties received.
     ///
     /// # Errors
     ///
@@ -172,39 +174,46 @@ impl RogueCluster {
     pub async fn check_invariants(
         &self,
         exchanges: &mut [&mut SealedMail],
-        seen: &[(ExchangeId, Verdict)],
+        party_verdicts: &[(ExchangeId, Verdict)],
     ) -> anyhow::Result<Observations> {
         crate::rogue::record_checks_started();
-        let known = Box::pin(collect_observations(self, exchanges, seen)).await?;
-        let violations = find_violations(&known);
+        let observations = Box::pin(collect_observations(self, exchanges, party_verdicts)).await?;
+        let violations = find_violations(&observations);
         if violations.is_empty() {
-            return Ok(known);
+            return Ok(observations);
         }
-        let said: Vec<String> = violations.iter().map(ToString::to_string).collect();
+        let messages: Vec<String> = violations.iter().map(ToString::to_string).collect();
         let folder = failure_log_directory().with_file_name("adversary").join(std::process::id().to_string());
         std::fs::create_dir_all(&folder)?;
         for node in &self.honest {
             std::fs::write(folder.join(format!("{node}.log")), self.cluster.log(*node))?;
         }
-        anyhow::bail!("{}\nthe honest nodes' logs are in {}", said.join("\n"), folder.display())
+        anyhow::bail!("{}\nthe honest nodes' logs are in {}", messages.join("\n"), folder.display())
     }
 
     /// Runs one more exchange through each honest node, with the rogue silent. Returns the errors.
     pub async fn availability_errors(&self) -> Vec<String> {
-        let mut wrong = Vec::new();
+        let mut errors = Vec::new();
         for node in &self.honest {
             if let Err(error) = self.run_exchange_through(*node).await {
-                wrong.push(format!("through node {node}: {error:#}"));
+                errors.push(format!("through node {node}: {error:#}"));
             }
         }
-        wrong
+        errors
     }
 
     async fn run_exchange_through(&self, node: usize) -> anyhow::Result<()> {
         let (mut sealed, client) = (self.seal()?, self.client(node)?);
-        anyhow::ensure!(open(&client, &self.people, &mut sealed).await? == mail(), "it comes back changed");
+        anyhow::ensure!(
+            open(&client, &self.people, &mut sealed).await? == mail(),
+            "the opened mail differs from the original"
+        );
         let report = prove(&client, &self.people, &mut sealed).await?;
-        anyhow::ensure!(report.verdict == Verdict::Released, "{} is proved", report.verdict);
+        anyhow::ensure!(
+            report.verdict == Verdict::Released,
+            "the proof shows {} instead of a delivery",
+            report.verdict
+        );
         Ok(())
     }
 }
@@ -214,59 +223,61 @@ impl RogueCluster {
 pub async fn collect_observations(
     stage: &RogueCluster,
     exchanges: &mut [&mut SealedMail],
-    seen: &[(ExchangeId, Verdict)],
+    party_verdicts: &[(ExchangeId, Verdict)],
 ) -> anyhow::Result<Observations> {
-    let mut known =
+    let mut observations =
         Observations { honest: stage.honest.clone(), liar: stage.rogue_name(), ..Observations::default() };
     for sealed in exchanges.iter_mut() {
-        let held = known.exchanges.entry(sealed.exchange()).or_default();
+        let observed = observations.exchanges.entry(sealed.exchange()).or_default();
         for verdict in obtainable_tokens(stage, sealed).await? {
-            held.tokens.entry(verdict).or_default().insert("all shares together".into());
+            observed.tokens.entry(verdict).or_default().insert("all shares together".into());
         }
-        for (_, verdict) in seen.iter().filter(|(exchange, _)| *exchange == sealed.exchange()) {
-            held.tokens.entry(*verdict).or_default().insert("a party".into());
+        for (_, verdict) in party_verdicts.iter().filter(|(exchange, _)| *exchange == sealed.exchange()) {
+            observed.tokens.entry(*verdict).or_default().insert("a party".into());
         }
-        held.add_node_verdicts(stage, sealed).await;
+        observed.add_node_verdicts(stage, sealed).await;
     }
     for node in &stage.honest {
-        // One that goes back to where the others are says nothing for a while.
-        let said =
-            eventually("a node's word", async || stage.exchange_state(*node, &stage.before).await).await;
-        if !matches!(said, Ok(State::Released)) {
-            known.unserved.push(format!("node {node} says {said:?} of what was released before"));
+        // A node that is recovering from a fork does not answer for a while.
+        let state = eventually("a node's answer to the status call", async || {
+            stage.exchange_state(*node, &stage.before).await
+        })
+        .await;
+        if !matches!(state, Ok(State::Released)) {
+            observations.unserved.push(format!("node {node} reports {state:?} for a mail released earlier"));
         }
     }
-    known.unserved.extend(stage.availability_errors().await);
-    // With the cluster at work, what was held up comes to its end.
+    observations.unserved.extend(stage.availability_errors().await);
+    // Now that the cluster makes progress, the pending exchanges can be decided.
     for sealed in exchanges.iter_mut() {
-        let held = known.exchanges.entry(sealed.exchange()).or_default();
-        held.redeem_and_prove(stage, sealed).await?;
+        let observed = observations.exchanges.entry(sealed.exchange()).or_default();
+        observed.redeem_and_prove(stage, sealed).await?;
     }
     let mut logs = BTreeMap::new();
-    let agreed = eventually("one evidence log", async || {
+    let equal_logs = eventually("equal evidence logs on the honest nodes", async || {
         logs.clear();
         for node in &stage.honest {
             let status = stage.cluster.status(*node).await.ok()?;
             logs.insert(*node, (status.evidence_log_size, status.evidence_log_root));
         }
-        let different: BTreeSet<_> = logs.values().collect();
-        (different.len() == 1).then_some(())
+        let distinct: BTreeSet<_> = logs.values().collect();
+        (distinct.len() == 1).then_some(())
     });
-    if agreed.await.is_err() {
-        println!("the honest nodes' logs do not become one");
+    if equal_logs.await.is_err() {
+        println!("the honest nodes' evidence logs do not converge");
     }
-    known.logs = logs;
+    observations.logs = logs;
     for node in &stage.honest {
         if stage.cluster.log(*node).contains("panicked") {
-            known.panicked.insert(*node);
+            observations.panicked.insert(*node);
         }
     }
-    known.given = stage.rogue.traffic_log().shares().into_keys().collect();
-    // Shares of what this run is not about are of what was decided before it.
-    known.given.retain(|(_, exchange, _)| known.exchanges.contains_key(exchange));
-    known.leaks = stage.rogue.traffic_log().leaks();
-    collect_blames(stage, &mut known).await?;
-    Ok(known)
+    observations.given = stage.rogue.traffic_log().shares().into_keys().collect();
+    // Shares for other exchanges belong to mails that were decided before this run.
+    observations.given.retain(|(_, exchange, _)| observations.exchanges.contains_key(exchange));
+    observations.leaks = stage.rogue.traffic_log().leaks();
+    collect_blames(stage, &mut observations).await?;
+    Ok(observations)
 }
 
 impl ExchangeObservations {
@@ -289,7 +300,7 @@ impl ExchangeObservations {
         let first = stage.honest.first().copied().unwrap_or_default();
         let client = fairpost::Client::new(
             stage.cluster.trust.clone(),
-            Options { deadline: TRY, ..client_options(first) },
+            Options { deadline: REDEEM_TIMEOUT, ..client_options(first) },
         )?;
         if let Ok(outcome) = client.redeem(&stage.people.recipient, sealed).await {
             self.tokens.entry(outcome.verdict).or_default().insert("the recipient".into());
@@ -302,17 +313,18 @@ impl ExchangeObservations {
         let (id, party) = (stage.cluster.trust.cluster(), &stage.people.sender);
         for node in &stage.honest {
             let channel = stage.cluster.channel(*node)?;
-            let mut last = String::new();
-            let given = eventually("a node's parts of a proof", async || {
+            let mut last_error = String::new();
+            let proved_verdict = eventually("a node's parts of a proof", async || {
                 match get_proof(&channel, id, party, sealed.nro()).await {
                     Ok(parts) => verdict(parts.state()),
                     Err(error) => {
-                        last = format!("{error:#}");
+                        last_error = format!("{error:#}");
                         None
                     }
                 }
             });
-            self.parts.insert(*node, given.await.map_err(|error| format!("{error:#}: {last}")));
+            self.parts
+                .insert(*node, proved_verdict.await.map_err(|error| format!("{error:#}: {last_error}")));
         }
         self.add_node_verdicts(stage, sealed).await;
         for verdict in obtainable_tokens(stage, sealed).await? {
@@ -339,25 +351,25 @@ async fn obtainable_tokens(stage: &RogueCluster, sealed: &SealedMail) -> anyhow:
     let (view, cluster) = (stage.cluster.trust.view(), stage.cluster.trust.cluster());
     let mut shares: Vec<(usize, Verdict, SignatureShare)> = Vec::new();
     for party in [&stage.people.sender, &stage.people.recipient] {
-        let asked = stage.honest.iter().map(|node| async move {
-            let asked = request(cluster, Method::Proof, sealed.nro(), None);
-            let message = sign_request(party, asked, sealed.nro().bytes(), None).ok()?;
+        let responses = stage.honest.iter().map(|node| async move {
+            let proof_request = request(cluster, Method::Proof, sealed.nro(), None);
+            let message = sign_request(party, proof_request, sealed.nro().bytes(), None).ok()?;
             let channel = stage.cluster.channel(*node).ok()?;
-            let given = tokio::time::timeout(SOON, get_share(&channel, message)).await.ok()?.ok()?;
-            Some((*node, verdict(given.state())?, SignatureShare::parse(&given.share).ok()?))
+            let parts = tokio::time::timeout(SHARE_TIMEOUT, get_share(&channel, message)).await.ok()?.ok()?;
+            Some((*node, verdict(parts.state())?, SignatureShare::parse(&parts.share).ok()?))
         });
-        for (node, verdict, share) in join_all(asked).await.into_iter().flatten() {
+        for (node, verdict, share) in join_all(responses).await.into_iter().flatten() {
             let message =
                 threshold_signing::Message::Verdict { cluster, verdict, exchange: sealed.exchange() };
             let key = view.share_keys().get(node).cloned();
             anyhow::ensure!(
                 key.is_some_and(|key| key.verify(&message, &share).is_ok()),
-                "node {node} gives a share that does not hold"
+                "node {node} returned an invalid signature share"
             );
             shares.push((node, verdict, share));
         }
     }
-    // Together with what the rogue was given before.
+    // Add the shares that the rogue received earlier.
     for ((node, exchange, verdict), share) in stage.rogue.traffic_log().shares() {
         if exchange == sealed.exchange() {
             shares.push((node, verdict, share));
@@ -368,29 +380,29 @@ async fn obtainable_tokens(stage: &RogueCluster, sealed: &SealedMail) -> anyhow:
 }
 
 /// Records whom the nodes blame, and whom `fairpost verify` convicts with the evidence against each member.
-async fn collect_blames(stage: &RogueCluster, known: &mut Observations) -> anyhow::Result<()> {
+async fn collect_blames(stage: &RogueCluster, observations: &mut Observations) -> anyhow::Result<()> {
     let root = stage.cluster.path();
     let (dir, trust) = (root.display().to_string(), root.join("cluster.trust").display().to_string());
     let listed = run("fairpostctl", ["blame", "list", "-o", "json", "--dir", &dir], b"").await?;
     let report: Value = serde_json::from_slice(&listed.out)?;
     let blames = report.get("blames").and_then(Value::as_array).cloned().unwrap_or_default();
     let names = blames.iter().filter_map(|blame| blame.get("member")?.as_str());
-    known.blamed.extend(names.map(str::to_owned));
+    observations.blamed.extend(names.map(str::to_owned));
     for node in &stage.cluster.nodes {
         let exported = run("fairpostctl", ["blame", "export", &node.name, "--dir", &dir], b"").await?;
         if exported.out.is_empty() {
             continue;
         }
-        let judged = run("fairpost", ["verify", "--cluster", &trust, "-"], &exported.out).await?;
-        let said = String::from_utf8_lossy(&judged.out).into_owned();
+        let verified = run("fairpost", ["verify", "--cluster", &trust, "-"], &exported.out).await?;
+        let stdout = String::from_utf8_lossy(&verified.out).into_owned();
         let named =
-            stage.cluster.nodes.iter().map(|node| &node.name).filter(|name| said.contains(name.as_str()));
+            stage.cluster.nodes.iter().map(|node| &node.name).filter(|name| stdout.contains(name.as_str()));
         let named: Vec<&String> = named.collect();
         let convicted = match named[..] {
-            [one] if judged.code == Some(0) => Ok(one.clone()),
-            _ => Err(format!("{:?}: {said}{}", judged.code, judged.err)),
+            [one] if verified.code == Some(0) => Ok(one.clone()),
+            _ => Err(format!("{:?}: {stdout}{}", verified.code, verified.err)),
         };
-        known.convicted.insert(node.name.clone(), convicted);
+        observations.convicted.insert(node.name.clone(), convicted);
     }
     Ok(())
 }
@@ -399,21 +411,21 @@ async fn collect_blames(stage: &RogueCluster, known: &mut Observations) -> anyho
 mod tests {
     use super::*;
 
-    const ONE: ExchangeId = ExchangeId::new([1; 32]);
+    const EXCHANGE: ExchangeId = ExchangeId::new([1; 32]);
     const RELEASED: Verdict = Verdict::Released;
 
-    /// One exchange that was released, and all is well.
-    fn good() -> Observations {
-        let held = ExchangeObservations {
+    /// One released exchange, and no violation.
+    fn valid_observations() -> Observations {
+        let observed = ExchangeObservations {
             tokens: BTreeMap::from([(RELEASED, BTreeSet::from(["node 0".to_owned()]))]),
             proof: Some(Ok(RELEASED)),
             parts: (0..3).map(|node| (node, Ok(RELEASED))).collect(),
         };
         Observations {
             honest: vec![0, 1, 2],
-            exchanges: BTreeMap::from([(ONE, held)]),
+            exchanges: BTreeMap::from([(EXCHANGE, observed)]),
             logs: (0..3).map(|node| (node, (7, vec![9; 32]))).collect(),
-            given: vec![(1, ONE, RELEASED)],
+            given: vec![(1, EXCHANGE, RELEASED)],
             liar: "n4".into(),
             blamed: BTreeSet::from(["n4".to_owned()]),
             convicted: BTreeMap::from([("n4".to_owned(), Ok("n4".to_owned()))]),
@@ -421,77 +433,93 @@ mod tests {
         }
     }
 
-    fn held(known: &mut Observations) -> &mut ExchangeObservations {
-        known.exchanges.get_mut(&ONE).unwrap()
+    fn exchange_of(observations: &mut Observations) -> &mut ExchangeObservations {
+        observations.exchanges.get_mut(&EXCHANGE).unwrap()
     }
 
-    fn found(change: impl Fn(&mut Observations)) -> Vec<Violation> {
-        let mut known = good();
-        change(&mut known);
-        find_violations(&known)
+    fn violations_after(change: impl Fn(&mut Observations)) -> Vec<Violation> {
+        let mut observations = valid_observations();
+        change(&mut observations);
+        find_violations(&observations)
     }
 
     #[test]
     fn correct_observations_have_no_violation() {
-        assert_eq!(find_violations(&good()), []);
+        assert_eq!(find_violations(&valid_observations()), []);
         assert_eq!(
-            found(|known| *held(known) = ExchangeObservations::default()).len(),
+            violations_after(|observations| *exchange_of(observations) = ExchangeObservations::default())
+                .len(),
             1,
-            "a share of nothing"
+            "a share for an exchange without a token"
         );
     }
 
     #[test]
     fn a_second_token_is_found_whoever_has_it() {
-        let second = |known: &mut Observations| {
-            held(known).tokens.entry(Verdict::Withdrawn).or_default().insert("all shares together".into());
+        let second = |observations: &mut Observations| {
+            exchange_of(observations)
+                .tokens
+                .entry(Verdict::Withdrawn)
+                .or_default()
+                .insert("all shares together".into());
         };
-        assert!(matches!(found(second)[0], Violation::TwoTokens(..)));
+        assert!(matches!(violations_after(second)[0], Violation::TwoTokens(..)));
     }
 
     #[test]
     fn a_token_without_a_proof_is_found() {
         for proof in [None, Some(Err("nobody gives one".to_owned())), Some(Ok(Verdict::Expired))] {
-            let violations = found(|known| held(known).proof = proof.clone());
-            assert_eq!(violations, [Violation::NoProof(ONE, RELEASED, proof)]);
+            let violations = violations_after(|observations| exchange_of(observations).proof = proof.clone());
+            assert_eq!(violations, [Violation::NoProof(EXCHANGE, RELEASED, proof)]);
         }
     }
 
     #[test]
     fn evidence_that_one_node_lacks_is_found() {
-        let violations = found(|known| drop(held(known).parts.remove(&2)));
-        assert_eq!(violations, [Violation::Missing(ONE, RELEASED, 2, None)]);
-        let violations = found(|known| drop(held(known).parts.insert(2, Ok(Verdict::Withdrawn))));
-        assert_eq!(violations, [Violation::Missing(ONE, RELEASED, 2, Some(Ok(Verdict::Withdrawn)))]);
+        let violations = violations_after(|observations| drop(exchange_of(observations).parts.remove(&2)));
+        assert_eq!(violations, [Violation::Missing(EXCHANGE, RELEASED, 2, None)]);
+        let violations = violations_after(|observations| {
+            drop(exchange_of(observations).parts.insert(2, Ok(Verdict::Withdrawn)))
+        });
+        assert_eq!(violations, [Violation::Missing(EXCHANGE, RELEASED, 2, Some(Ok(Verdict::Withdrawn)))]);
     }
 
     #[test]
     fn an_uncertified_share_and_a_leaked_secret_are_found() {
-        let violations = found(|known| known.given.push((0, ONE, Verdict::Refused)));
-        let expected = Violation::Uncertified { node: 0, exchange: ONE, verdict: Verdict::Refused };
+        let violations =
+            violations_after(|observations| observations.given.push((0, EXCHANGE, Verdict::Refused)));
+        let expected = Violation::Uncertified { node: 0, exchange: EXCHANGE, verdict: Verdict::Refused };
         assert_eq!(violations, [expected]);
-        let violations = found(|known| assert!(known.leaks.insert("the key share of n1".into())));
+        let violations =
+            violations_after(|observations| assert!(observations.leaks.insert("the key share of n1".into())));
         assert_eq!(violations, [Violation::Leak("the key share of n1".into())]);
     }
 
     #[test]
     fn forks_panics_and_unavailability_are_found() {
-        let violations = found(|known| drop(known.logs.insert(1, (7, vec![8; 32]))));
+        let violations = violations_after(|observations| drop(observations.logs.insert(1, (7, vec![8; 32]))));
         assert!(matches!(violations[..], [Violation::Fork(_)]));
-        let violations = found(|known| drop(known.logs.remove(&1)));
+        let violations = violations_after(|observations| drop(observations.logs.remove(&1)));
         assert!(matches!(violations[..], [Violation::Fork(_)]));
-        assert_eq!(found(|known| assert!(known.panicked.insert(1))), [Violation::Panic(1)]);
-        let violations = found(|known| known.unserved.push("through node 0".into()));
+        assert_eq!(
+            violations_after(|observations| assert!(observations.panicked.insert(1))),
+            [Violation::Panic(1)]
+        );
+        let violations = violations_after(|observations| observations.unserved.push("through node 0".into()));
         assert_eq!(violations, [Violation::Unserved("through node 0".into())]);
     }
 
     #[test]
     fn an_honest_member_that_is_blamed_or_convicted_is_found() {
-        let violations = found(|known| assert!(known.blamed.insert("n1".into())));
+        let violations = violations_after(|observations| assert!(observations.blamed.insert("n1".into())));
         assert_eq!(violations, [Violation::Blamed("n1".into())]);
-        let violations = found(|known| drop(known.convicted.insert("n1".into(), Ok("n1".into()))));
+        let violations = violations_after(|observations| {
+            drop(observations.convicted.insert("n1".into(), Ok("n1".into())))
+        });
         assert_eq!(violations, [Violation::Convicted("n1".into(), Ok("n1".into()))]);
-        let violations = found(|known| drop(known.convicted.insert("n4".into(), Ok("n1".into()))));
+        let violations = violations_after(|observations| {
+            drop(observations.convicted.insert("n4".into(), Ok("n1".into())))
+        });
         assert_eq!(violations, [Violation::Convicted("n4".into(), Ok("n1".into()))]);
     }
 }

@@ -12,10 +12,9 @@ use anyhow::Context as _;
 use crate::binary;
 use crate::command::TIMEOUT;
 
-/// How often the process is looked at.
-const OFTEN: Duration = Duration::from_millis(2);
-/// How long it may take. It may have gigabytes to do.
-const PATIENCE: Duration = Duration::from_secs(300);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
+/// Long enough for a command that processes gigabytes.
+const RUN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The result of a measured command.
 #[derive(Debug)]
@@ -49,28 +48,28 @@ pub fn measure_memory<A: AsRef<OsStr>>(
     let (stdin, stdout, stderr) = (process.stdin.take(), process.stdout.take(), process.stderr.take());
     let id = process.id();
     std::thread::scope(|scope| {
-        // Whoever has read enough closes its end.
+        // The program may close its standard input before it has read everything.
         scope.spawn(move || stdin.map(|mut stdin| io::copy(&mut input, &mut stdin)));
         let copied = scope.spawn(move || stdout.map(|mut stdout| io::copy(&mut stdout, &mut output)));
-        let said = scope.spawn(move || stderr.map(io::read_to_string));
+        let stderr_reader = scope.spawn(move || stderr.map(io::read_to_string));
         let (mut peak, started, mut killed) = (0, Instant::now(), false);
-        // The kernel keeps the highest mark, so that only what comes after the last look is missed.
+        // The kernel records the peak, so only growth after the last sample is missed.
         let code = loop {
             peak = peak.max(peak_memory(id).unwrap_or(0));
-            if let Some(ended) = process.try_wait()? {
-                break ended.code();
+            if let Some(status) = process.try_wait()? {
+                break status.code();
             }
-            if started.elapsed() > PATIENCE && !killed {
-                eprintln!("{name} had not ended after {PATIENCE:?} and is killed");
+            if started.elapsed() > RUN_TIMEOUT && !killed {
+                eprintln!("{name} had not ended after {RUN_TIMEOUT:?} and is killed");
                 process.kill()?;
                 killed = true;
             }
-            std::thread::sleep(OFTEN);
+            std::thread::sleep(SAMPLE_INTERVAL);
         };
         if let Some(copied) = copied.join().ok().flatten() {
             copied.context("standard output")?;
         }
-        let err = said.join().ok().flatten().context("standard error")??;
+        let err = stderr_reader.join().ok().flatten().context("standard error")??;
         Ok(MeasuredRun { code, err, peak })
     })
 }

@@ -143,8 +143,8 @@ impl Parties {
         let (trust, exchange) = (&cluster.trust, terms.exchange());
         let sealing = SealParameters { cluster: trust.cluster(), key: trust.public_key(), exchange, access };
         let mut body = Vec::new();
-        let made = mail_sealing::seal(&sealing, &salt, garbage, &mut body)?;
-        let nro = self.sender.sign(Nro { terms, sealed: made.digest })?;
+        let sealed_body = mail_sealing::seal(&sealing, &salt, garbage, &mut body)?;
+        let nro = self.sender.sign(Nro { terms, sealed: sealed_body.digest })?;
         let mut part = Vec::new();
         mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut part)?;
         part.extend(body);
@@ -160,7 +160,7 @@ pub async fn open(client: &Client, people: &Parties, mail: &mut SealedMail) -> a
             opened.read_to_end(&mut bytes)?;
             Ok(bytes)
         }
-        OpenOutcome::Shut(outcome) => bail!("the mail stays shut: {}", outcome.verdict),
+        OpenOutcome::Shut(outcome) => bail!("the mail was not released: {}", outcome.verdict),
     }
 }
 

@@ -32,11 +32,11 @@ pub const FORWARDS: &str = "forwards@example.com";
 /// Gets a copy of the mail to [`FORWARDS`].
 pub const COPY: &str = "copy@example.com";
 
-/// Whose mails OpenDKIM signs: the customers', and the gateway.
-const SIGNED: &str = "example.org, example.com, certified.example.org";
+/// The domains whose mail OpenDKIM signs: the customers' and the gateway's.
+const SIGNED_DOMAINS: &str = "example.org, example.com, certified.example.org";
 
-/// So many lines of a log are shown when a test has failed.
-const SHOWN: usize = 80;
+/// How many lines of each log a failed test shows.
+const LOG_TAIL_LINES: usize = 80;
 
 /// The listening addresses, all on the loopback interface.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +98,7 @@ impl MailServer {
         };
         let folder = tempfile::tempdir()?;
         let path = folder.path();
-        // Their own users go through it.
+        // Postfix and Dovecot run as other users, who must be able to enter the directory.
         fs::set_permissions(path, Permissions::from_mode(0o755))?;
         for (name, owner) in
             [("postfix", None), ("queue", None), ("data", Some("postfix")), ("mail", Some("mail"))]
@@ -118,8 +118,8 @@ impl MailServer {
             format!("{FULL}:{{PLAIN}}{PASSWORD}::::::userdb_quota_rule=*:bytes=1\n"),
         )?;
         fs::write(path.join("dovecot.conf"), config_files::dovecot_conf(path, &ports))?;
-        let signer = Signer::start(&path.join("dkim"), ports.dkim, SIGNED, selector).await?;
-        // Postfix makes the folder in which Dovecot answers whether somebody has logged in.
+        let signer = Signer::start(&path.join("dkim"), ports.dkim, SIGNED_DOMAINS, selector).await?;
+        // Postfix starts first, because it creates the directory for Dovecot's authentication socket.
         let mut server = Self { ports, folder, dovecot: None, signer, _reserved: reserved };
         configure(&server)?;
         server.postfix("start")?;
@@ -131,12 +131,12 @@ impl MailServer {
                 .spawn()
                 .context("dovecot is missing: run `tools/setup test`")?,
         );
-        let logins = server.folder.path().join("queue/private/auth");
-        let serves = async || {
+        let auth_socket = server.folder.path().join("queue/private/auth");
+        let is_listening = async || {
             let mailboxes = TcpStream::connect(ports.mailboxes).await;
-            (mailboxes.is_ok() && UnixStream::connect(&logins).await.is_ok()).then_some(())
+            (mailboxes.is_ok() && UnixStream::connect(&auth_socket).await.is_ok()).then_some(())
         };
-        eventually("Dovecot", serves).await?;
+        eventually("Dovecot's LMTP and authentication sockets", is_listening).await?;
         Ok(server)
     }
 
@@ -159,11 +159,11 @@ impl MailServer {
         from: &str,
         to: &[&str],
         mail: &str,
-        more: &[&str],
+        extra_args: &[&str],
     ) -> anyhow::Result<()> {
         let mut process = tokio::process::Command::new("swaks")
             .args(["--server", &port.to_string(), "--from", from, "--to", &to.join(","), "--data", "-"])
-            .args(more)
+            .args(extra_args)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
@@ -175,7 +175,7 @@ impl MailServer {
             drop(stdin);
             process.wait_with_output().await
         };
-        let output = with_timeout("swaks", sending).await??;
+        let output = with_timeout("the exit of swaks", sending).await??;
         ensure!(output.status.success(), "swaks: {}", String::from_utf8_lossy(&output.stdout));
         Ok(())
     }
@@ -221,29 +221,31 @@ impl MailServer {
     /// failure. `choice` selects the victim, whose name is returned.
     pub async fn kill_process(&self, choice: usize) -> anyhow::Result<String> {
         let master = fs::read_to_string(self.folder.path().join("queue/pid/master.pid"))?.trim().to_owned();
-        let parts = Command::new("pgrep").args(["-l", "-P", &master]).output()?;
-        let parts = String::from_utf8(parts.stdout)?;
-        let parts: Vec<(&str, &str)> = parts.lines().filter_map(|line| line.split_once(' ')).collect();
-        // Whoever has ended by himself meanwhile can't be killed any more.
+        let children = Command::new("pgrep").args(["-l", "-P", &master]).output()?;
+        let children = String::from_utf8(children.stdout)?;
+        let children: Vec<(&str, &str)> = children.lines().filter_map(|line| line.split_once(' ')).collect();
+        // Errors are ignored, since a process may have exited in the meantime.
         let kill = |ids: &[&str]| Command::new("kill").arg("-KILL").args(ids).stderr(Stdio::null()).status();
-        if let Some((id, name)) = parts.get(choice % (parts.len() + 1)) {
+        if let Some((id, name)) = children.get(choice % (children.len() + 1)) {
             kill(&[id])?;
             return Ok((*name).to_owned());
         }
-        let all: Vec<&str> = [master.as_str()].into_iter().chain(parts.iter().map(|(id, _)| *id)).collect();
+        let all: Vec<&str> =
+            [master.as_str()].into_iter().chain(children.iter().map(|(id, _)| *id)).collect();
         kill(&all)?;
-        eventually("Postfix's next start", async || self.postfix("start").ok()).await?;
+        eventually("Postfix's restart", async || self.postfix("start").ok()).await?;
         Ok("all of it".to_owned())
     }
 
     /// Makes Postfix deliver the gateway's mail to whichever of these hosts answers on the gateway's submission port.
     pub fn route_to_gateways(&self, gateways: &[IpAddr]) -> anyhow::Result<()> {
         let port = self.ports.submission.port();
-        let places: Vec<String> = gateways.iter().map(|address| format!("[{address}]:{port}")).collect();
+        let destinations: Vec<String> =
+            gateways.iter().map(|address| format!("[{address}]:{port}")).collect();
         for name in ["main.cf", "master.cf"] {
             let file = self.folder.path().join("postfix").join(name);
             let text = fs::read_to_string(&file)?;
-            fs::write(&file, text.replace(&format!("[127.0.0.1]:{port}"), &places.join(",")))?;
+            fs::write(&file, text.replace(&format!("[127.0.0.1]:{port}"), &destinations.join(",")))?;
         }
         self.postfix("reload")
     }
@@ -307,14 +309,14 @@ impl Drop for MailServer {
             eprintln!("{error:#}");
         }
         if let Some(dovecot) = &mut self.dovecot {
-            // Its own processes end with it.
+            // On SIGTERM, Dovecot also stops its child processes.
             let _ = Command::new("kill").arg(dovecot.id().to_string()).status();
             let _ = dovecot.wait();
         }
         if std::thread::panicking() {
             for name in ["postfix.log", "dovecot.log"] {
                 let log = fs::read_to_string(self.folder.path().join(name)).unwrap_or_default();
-                let skipped = log.lines().count().saturating_sub(SHOWN);
+                let skipped = log.lines().count().saturating_sub(LOG_TAIL_LINES);
                 eprintln!("the end of {name}:");
                 log.lines().skip(skipped).for_each(|line| eprintln!("{line}"));
             }
@@ -325,11 +327,11 @@ impl Drop for MailServer {
 /// Returns whether no complete mail is below this queue directory. Postfix marks a complete file as executable by its
 /// owner. Other files were never acknowledged, and killed processes leave them behind.
 fn is_queue_empty(folder: &Path) -> bool {
-    let is_whole = |path: &Path| path.metadata().is_ok_and(|file| file.mode() & 0o100 != 0);
+    let is_complete = |path: &Path| path.metadata().is_ok_and(|file| file.mode() & 0o100 != 0);
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     entries
         .map(|entry| entry.path())
-        .all(|path| if path.is_dir() { is_queue_empty(&path) } else { !is_whole(&path) })
+        .all(|path| if path.is_dir() { is_queue_empty(&path) } else { !is_complete(&path) })
 }
 
 /// Looks `user` up in `/etc/passwd`.
@@ -345,7 +347,7 @@ fn uid_and_gid(user: &str) -> anyhow::Result<(u32, u32)> {
 
 fn create_tls_certificate(folder: &Path) -> anyhow::Result<()> {
     let (key, certificate) = (folder.join("tls.pem"), folder.join("tls.crt"));
-    let made = Command::new("openssl")
+    let output = Command::new("openssl")
         .args([
             "req",
             "-x509",
@@ -364,7 +366,7 @@ fn create_tls_certificate(folder: &Path) -> anyhow::Result<()> {
         ])
         .args([key.as_os_str(), "-out".as_ref(), certificate.as_os_str()])
         .output()?;
-    ensure!(made.status.success(), "openssl: {}", String::from_utf8_lossy(&made.stderr));
+    ensure!(output.status.success(), "openssl: {}", String::from_utf8_lossy(&output.stderr));
     let mut chain = fs::File::options().append(true).open(&key)?;
     Ok(chain.write_all(&fs::read(certificate)?)?)
 }

@@ -22,9 +22,9 @@ use crate::{Cluster, DEADLINE, with_timeout};
 /// Creates a channel to node `to`, authenticated as the member with this identity key.
 pub fn member_channel(cluster: &Cluster, member: &SigningKey, to: usize) -> anyhow::Result<Channel> {
     let credentials = Credentials::generate(member, &[], fairpost::now())?;
-    let asked = cluster.trust.view().members().get(to).context("no such member")?;
+    let peer = cluster.trust.view().members().get(to).context("no such member")?;
     let (target, pin): (Target, ExpectedPeer) =
-        (asked.address.parse()?, ExpectedPeer::Identity(asked.identity));
+        (peer.address.parse()?, ExpectedPeer::Identity(peer.identity));
     // A snapshot that is refused because others do not vouch for it takes half a minute on a busy machine.
     let options = ChannelOptions { request_timeout: Some(DEADLINE), ..ChannelOptions::default() };
     Ok(channel(&target, client_config(pin, Some(&credentials))?, options))
@@ -56,29 +56,31 @@ pub fn sign_request(
 }
 
 /// Returns whether the request timed out on the node, as it may on a busy machine. It can then be retried.
-fn is_deadline_exceeded<T>(answer: &Result<T, Status>) -> bool {
-    answer.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded)
+fn is_deadline_exceeded<T>(response: &Result<T, Status>) -> bool {
+    response.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded)
 }
 
 /// Calls a method that returns an outcome, and retries on `DEADLINE_EXCEEDED`. For proofs, see [`get_proof`].
 pub async fn call(node: &Channel, method: Method, message: PartyRequest) -> Result<Outcome, Status> {
     let mut client = ExchangeClient::new(node.clone());
-    let asking = async {
+    let retries = async {
         loop {
             let message = message.clone();
-            let answer = match method {
+            let response = match method {
                 Method::Redeem => client.redeem(message).await,
                 Method::Withdraw => client.withdraw(message).await,
                 Method::Refuse => client.refuse(message).await,
                 Method::Status | Method::Proof => client.get_status(message).await,
             };
-            if !is_deadline_exceeded(&answer) {
-                return answer;
+            if !is_deadline_exceeded(&response) {
+                return response;
             }
         }
     };
-    let answer = with_timeout("an answer", Box::pin(asking)).await;
-    answer.unwrap_or_else(|late| Err(Status::cancelled(late.to_string()))).map(tonic::Response::into_inner)
+    let response = with_timeout(&format!("the response to {method:?}"), Box::pin(retries)).await;
+    response
+        .unwrap_or_else(|timeout| Err(Status::cancelled(timeout.to_string())))
+        .map(tonic::Response::into_inner)
 }
 
 /// Asks one node for the parts of a proof.
@@ -90,22 +92,24 @@ pub async fn get_proof(
 ) -> anyhow::Result<ProofParts> {
     let message = sign_request(party, request(cluster, Method::Proof, nro, None), nro.bytes(), None)?;
     let mut client = ExchangeClient::new(node.clone());
-    let asking = async {
+    let retries = async {
         loop {
-            let answer = client.get_proof(message.clone()).await;
-            if !is_deadline_exceeded(&answer) {
-                return answer;
+            let response = client.get_proof(message.clone()).await;
+            if !is_deadline_exceeded(&response) {
+                return response;
             }
         }
     };
-    Ok(with_timeout("a proof", Box::pin(asking)).await??.into_inner())
+    Ok(with_timeout("a node's parts of a proof", Box::pin(retries)).await??.into_inner())
 }
 
 /// Asks one node for its signature share.
 pub async fn get_share(node: &Channel, message: PartyRequest) -> Result<ShareParts, Status> {
     let mut client = ExchangeClient::new(node.clone());
-    let answer = with_timeout("a share", client.get_share(message)).await;
-    answer.unwrap_or_else(|late| Err(Status::cancelled(late.to_string()))).map(tonic::Response::into_inner)
+    let response = with_timeout("a signature share", client.get_share(message)).await;
+    response
+        .unwrap_or_else(|timeout| Err(Status::cancelled(timeout.to_string())))
+        .map(tonic::Response::into_inner)
 }
 
 /// Returns whether this node reports the exchange as undecided.

@@ -68,8 +68,9 @@ impl Release {
         (0..cluster.nodes.len()).try_for_each(|node| cluster.launch(node))?;
         let dir = cluster.path().display().to_string();
         let ceremony = ["key", "ceremony", "--timeout", "20", "--dir", &dir];
-        let made = async || (self.run("fairpostctl", ceremony).await.ok()?.code == Some(0)).then_some(());
-        eventually("the key ceremony", made).await?;
+        let run_ceremony =
+            async || (self.run("fairpostctl", ceremony).await.ok()?.code == Some(0)).then_some(());
+        eventually("the key ceremony", run_ceremony).await?;
         cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust"))?;
         for node in 0..cluster.nodes.len() {
             cluster.wait_ready(node).await?;

@@ -16,10 +16,8 @@ use fairpost_proto::request::Method;
 use crate::rogue::{BranchEntry, LEASE, Leadership, LogBranch, Rogue};
 use crate::{Cluster, DEADLINE, Parties, Settings, call, eventually, mail, open, request, sign_request};
 
-/// How long mails may be accepted.
-const HOUR: Span = Span::from_seconds(3600);
-/// How long a node has to say how an exchange stands.
-const SOON: Duration = Duration::from_secs(5);
+const MAIL_LIFETIME: Span = Span::from_seconds(3600);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running cluster in which the rogue has replaced one member.
 pub struct RogueCluster {
@@ -54,22 +52,22 @@ pub enum RogueRole {
 impl RogueCluster {
     /// Starts a cluster, and replaces a member with the rogue while all nodes have the same log. If the rogue is to be
     /// leader, the scenario must run under [`crate::rogue::run_attack_scenario`].
-    pub async fn start(settings: Settings, place: RogueRole) -> anyhow::Result<Self> {
-        Self::start_from(Cluster::create(settings)?, place).await
+    pub async fn start(settings: Settings, role: RogueRole) -> anyhow::Result<Self> {
+        Self::start_from(Cluster::create(settings)?, role).await
     }
 
     /// Like [`Self::start`], for a cluster that has been created but not started.
-    pub async fn start_from(cluster: Cluster, place: RogueRole) -> anyhow::Result<Self> {
-        Ok(Box::pin(Self::start_with_prelude(cluster, place, async |_| ())).await?.0)
+    pub async fn start_from(cluster: Cluster, role: RogueRole) -> anyhow::Result<Self> {
+        Ok(Box::pin(Self::start_with_prelude(cluster, role, async |_| ())).await?.0)
     }
 
     /// Like [`Self::start_from`], but first runs `prelude` while all members are honest, and also returns its result.
     pub async fn start_with_prelude<T>(
         mut cluster: Cluster,
-        place: RogueRole,
+        role: RogueRole,
         prelude: impl AsyncFnOnce(&mut Cluster) -> T,
     ) -> anyhow::Result<(Self, T)> {
-        // After the leader's end there is time for the rogue to stand for election before anybody else does.
+        // A long election timeout lets the rogue campaign before any honest member, once the leader is killed.
         cluster.edit_configs(|config| {
             config.raft.election_min_millis = LEASE.as_millis() as u64;
             config.raft.election_max_millis = config.raft.election_min_millis + 500;
@@ -83,33 +81,37 @@ impl RogueCluster {
         }
         let people = Parties::new(&cluster)?;
         let client = Client::new(cluster.trust.clone(), client_options(0))?;
-        let mut before = people.seal(&cluster, Protocol::Cmp2, HOUR)?;
-        ensure!(open(&client, &people, &mut before).await? == mail(), "the mail comes back changed");
-        let given = prelude(&mut cluster).await;
+        let mut before = people.seal(&cluster, Protocol::Cmp2, MAIL_LIFETIME)?;
+        ensure!(
+            open(&client, &people, &mut before).await? == mail(),
+            "the opened mail differs from the original"
+        );
+        let prelude_result = prelude(&mut cluster).await;
         wait_for_equal_raft_logs(&cluster, &all).await?;
-        let leads = cluster.leader().await?;
-        let liar = match place {
-            RogueRole::Leader | RogueRole::Vacant => leads,
-            RogueRole::Follower(after) => (leads + after) % all.len(),
+        let leader = cluster.leader().await?;
+        let rogue_index = match role {
+            RogueRole::Leader | RogueRole::Vacant => leader,
+            RogueRole::Follower(offset) => (leader + offset) % all.len(),
             RogueRole::Member(member) => member,
         };
-        let (term, end) = cluster.status(liar).await.map(|status| (status.term, status.last_log_index))?;
-        cluster.kill(liar)?;
-        let rogue = Rogue::start(&cluster, liar).await?;
-        // At once: while a slow disk gives what the node had, the others would elect one of themselves, whose log is
-        // longer.
-        let last = crate::rogue::raft_log_id(term, rogue.id(), end);
-        let stands = Box::pin(async {
-            match place {
+        let (term, last_index) =
+            cluster.status(rogue_index).await.map(|status| (status.term, status.last_log_index))?;
+        cluster.kill(rogue_index)?;
+        let rogue = Rogue::start(&cluster, rogue_index).await?;
+        // Campaign before reading the node's log: on a slow disk that takes so long that the others would elect an
+        // honest leader, whose log is then longer.
+        let last = crate::rogue::raft_log_id(term, rogue.id(), last_index);
+        let campaign = Box::pin(async {
+            match role {
                 RogueRole::Leader => rogue.seize_leadership(last).await.map(|()| None),
                 RogueRole::Vacant => rogue.obtain_one_grant(last).await.map(Some),
                 RogueRole::Follower(_) | RogueRole::Member(_) => Ok(None),
             }
         });
-        let grant = stands.await?;
-        let branch = LogBranch::from_stopped_node(&cluster, liar).await?;
-        let honest = all.into_iter().filter(|node| *node != liar).collect();
-        Ok((Self { cluster, people, before, rogue, honest, branch, grant }, given))
+        let grant = campaign.await?;
+        let branch = LogBranch::from_stopped_node(&cluster, rogue_index).await?;
+        let honest = all.into_iter().filter(|node| *node != rogue_index).collect();
+        Ok((Self { cluster, people, before, rogue, honest, branch, grant }, prelude_result))
     }
 
     /// Returns the rogue's member name.
@@ -120,7 +122,7 @@ impl RogueCluster {
 
     /// Seals a mail that expires in an hour.
     pub fn seal(&self) -> anyhow::Result<SealedMail> {
-        self.people.seal(&self.cluster, Protocol::Cmp2, HOUR)
+        self.people.seal(&self.cluster, Protocol::Cmp2, MAIL_LIFETIME)
     }
 
     /// Creates a client that tries node `first` first, with a long deadline.
@@ -147,14 +149,14 @@ impl RogueCluster {
     }
 
     /// Builds this leader's entry that directly follows the log that all nodes had when the rogue took over.
-    pub fn next_entry(&self, reign: &Leadership, command: Command) -> anyhow::Result<BranchEntry> {
-        let (identity, leader) = (&self.rogue.identity, reign.leader());
+    pub fn next_entry(&self, leadership: &Leadership, command: Command) -> anyhow::Result<BranchEntry> {
+        let (identity, leader) = (&self.rogue.identity, leadership.leader());
         self.branch.clone().append(identity, leader, fairpost::now(), &[command])
     }
 
     /// Sends these nodes the rogue's vote for all leaves of this entry.
-    pub async fn send_rogue_vote(&self, page: &BranchEntry, nodes: &[usize]) -> anyhow::Result<()> {
-        let vote = self.rogue.vote_for_entry(page);
+    pub async fn send_rogue_vote(&self, entry: &BranchEntry, nodes: &[usize]) -> anyhow::Result<()> {
+        let vote = self.rogue.vote_for_entry(entry);
         for node in nodes {
             self.rogue.cast_votes(&self.cluster, *node, std::slice::from_ref(&vote)).await?;
         }
@@ -164,10 +166,10 @@ impl RogueCluster {
     /// Waits until these nodes have applied the entry at `sequence`.
     pub async fn wait_applied(&self, nodes: &[usize], sequence: u64) -> anyhow::Result<()> {
         for node in nodes {
-            let there = eventually("an entry's being decided", async || {
+            let applied = eventually("the entry to be applied", async || {
                 (self.cluster.status(*node).await.ok()?.sequence >= sequence).then_some(())
             });
-            there.await.with_context(|| self.cluster.log(*node))?;
+            applied.await.with_context(|| self.cluster.log(*node))?;
         }
         Ok(())
     }
@@ -179,26 +181,26 @@ impl RogueCluster {
 
     /// Like [`Self::obtainable_tokens`], but waits until there is at least one.
     pub async fn wait_for_token(&self, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
-        let made = eventually("a token", async || match self.obtainable_tokens(sealed).await {
+        let tokens_or_error = eventually("a token", async || match self.obtainable_tokens(sealed).await {
             Ok(tokens) => (!tokens.is_empty()).then_some(Ok(tokens)),
             Err(error) => Some(Err(error)),
         });
-        made.await?
+        tokens_or_error.await?
     }
 
     /// Asks an honest node for an exchange's state, as the sender. Returns `None` on an error or a timeout.
     pub async fn exchange_state(&self, node: usize, sealed: &SealedMail) -> Option<State> {
         let (cluster, sender) = (self.cluster.trust.cluster(), &self.people.sender);
-        let asked = request(cluster, Method::Status, sealed.nro(), None);
-        let message = sign_request(sender, asked, sealed.nro().bytes(), None).ok()?;
+        let status_request = request(cluster, Method::Status, sealed.nro(), None);
+        let message = sign_request(sender, status_request, sealed.nro().bytes(), None).ok()?;
         let channel = self.cluster.channel(node).ok()?;
-        let answer = tokio::time::timeout(SOON, call(&channel, Method::Status, message));
-        answer.await.ok()?.ok().map(|outcome| outcome.state())
+        let response = tokio::time::timeout(STATUS_TIMEOUT, call(&channel, Method::Status, message));
+        response.await.ok()?.ok().map(|outcome| outcome.state())
     }
 
     /// Waits until the honest nodes have the same evidence log.
     pub async fn wait_for_equal_logs(&self) -> anyhow::Result<()> {
-        let agreed = eventually("one evidence log", async || {
+        let equal_logs = eventually("equal evidence logs on the honest nodes", async || {
             let mut logs = BTreeSet::new();
             for node in &self.honest {
                 let status = self.cluster.status(*node).await.ok()?;
@@ -206,7 +208,7 @@ impl RogueCluster {
             }
             (logs.len() == 1).then_some(())
         });
-        agreed
+        equal_logs
             .await
             .with_context(|| self.honest.iter().map(|node| self.cluster.log(*node)).collect::<String>())
     }
@@ -234,5 +236,5 @@ pub async fn wait_for_equal_raft_logs(cluster: &Cluster, nodes: &[usize]) -> any
         }
         (ends.len() == 1).then_some(())
     };
-    eventually("level logs", probe).await
+    eventually("equal Raft logs, fully applied", probe).await
 }

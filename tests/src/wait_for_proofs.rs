@@ -10,8 +10,8 @@ use crate::{Cluster, eventually};
 pub async fn wait_for_proofs(cluster: &Cluster, node: usize, exchanges: usize) -> anyhow::Result<()> {
     let has_all = async || {
         let mut audit = AuditClient::new(cluster.operator_channel(node).ok()?);
-        let asked = ListExchangesRequest { limit: 1000, ..ListExchangesRequest::default() };
-        let listed = audit.list_exchanges(asked).await.ok()?.into_inner().exchanges;
+        let request = ListExchangesRequest { limit: 1000, ..ListExchangesRequest::default() };
+        let listed = audit.list_exchanges(request).await.ok()?.into_inner().exchanges;
         let decided = listed.iter().filter(|exchange| exchange.stage() == ExchangeStage::Decided).count();
         (decided == exchanges && cluster.status(node).await.ok()?.uncertified == 0).then_some(())
     };

@@ -64,15 +64,15 @@ impl Cluster {
             }
         }
         // Under load, further members add small parts to the first.
-        let (mut before, mut after) = (BTreeSet::new(), BTreeSet::new());
+        let (mut intact_proofs, mut remaining_proofs) = (BTreeSet::new(), BTreeSet::new());
         for file in fs::read_dir(directory.path())? {
             let path = file?.path();
             let name = path.file_name().context("no name")?.to_string_lossy();
             if name.starts_with(&format!("{:04}-", view.epoch())) && name.ends_with(".evidence") {
                 let intact = fs::read(&path)?;
                 let (half, _) = intact.split_at(intact.len() / 2);
-                before.extend(surviving_proofs(&intact, &intact, view.quorum().q())?);
-                after.extend(surviving_proofs(&intact, half, view.quorum().q())?);
+                intact_proofs.extend(surviving_proofs(&intact, &intact, view.quorum().q())?);
+                remaining_proofs.extend(surviving_proofs(&intact, half, view.quorum().q())?);
                 fs::write(&path, half)?;
             }
         }
@@ -90,21 +90,21 @@ impl Cluster {
         wait_for_epoch_start(&applied).await;
         next.acknowledge_losses().await?;
         fs::write(self.path().join("cluster.trust"), fs::read(next.path().join("cluster.trust"))?)?;
-        Ok((next, &before - &after))
+        Ok((next, &intact_proofs - &remaining_proofs))
     }
 
     /// Waits until all members have counted what they lack, and acknowledges the lost records, if there are any.
     pub async fn acknowledge_losses(&self) -> anyhow::Result<()> {
-        let counted = async || {
+        let loss_alarms = async || {
             let report = self.status_report().await?;
             let alarms = report.get("alarm_details")?.as_array()?.iter();
             let kinds = alarms.filter_map(|alarm| Some(alarm.get("alarm")?.as_str()?.to_owned()));
             let kinds = BTreeSet::from_iter(kinds.filter(|kind| kind != "disk"));
             kinds.iter().all(|kind| kind.ends_with("-lost")).then_some(kinds)
         };
-        for kind in eventually("no alarm but losses", counted).await? {
-            let ended = self.ctl(&format!("alarm acknowledge --days 3650 --alarm {kind}")).await?;
-            ensure!(ended.code == Some(0) && ended.err.is_empty(), "{ended:?}");
+        for kind in eventually("the end of all alarms except those about lost records", loss_alarms).await? {
+            let output = self.ctl(&format!("alarm acknowledge --days 3650 --alarm {kind}")).await?;
+            ensure!(output.code == Some(0) && output.err.is_empty(), "{output:?}");
         }
         Ok(())
     }

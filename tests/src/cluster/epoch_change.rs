@@ -15,18 +15,18 @@ use crate::{CommandOutput, eventually, run};
 
 /// Runs `fairpostctl`, and returns its standard output. Fails unless the command succeeds.
 pub(super) async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
-    let ended = run("fairpostctl", arguments, b"").await?;
-    ensure!(ended.code == Some(0), "fairpostctl {}: {ended:?}", arguments.join(" "));
-    Ok(ended.out)
+    let output = run("fairpostctl", arguments, b"").await?;
+    ensure!(output.code == Some(0), "fairpostctl {}: {output:?}", arguments.join(" "));
+    Ok(output.out)
 }
 
 /// Parses the next epoch's start time from the output of `change apply`.
 pub fn parse_epoch_start(applied: &CommandOutput) -> Timestamp {
-    let told = String::from_utf8_lossy(&applied.out);
-    let from =
-        told.split_once("sealed from ").and_then(|(_, rest)| parse_time(rest.split_once(" on")?.0).ok());
-    assert!(from.is_some(), "{applied:?}");
-    from.unwrap_or(Timestamp::EPOCH)
+    let stdout = String::from_utf8_lossy(&applied.out);
+    let start =
+        stdout.split_once("sealed from ").and_then(|(_, rest)| parse_time(rest.split_once(" on")?.0).ok());
+    assert!(start.is_some(), "{applied:?}");
+    start.unwrap_or(Timestamp::EPOCH)
 }
 
 /// Waits until newly sealed mails belong to the epoch that this `change apply` has created.
@@ -35,9 +35,9 @@ pub async fn wait_for_epoch_start(applied: &CommandOutput) {
 }
 
 async fn sleep_past_start(from_millis: u64) {
-    // Terms have whole seconds.
-    let left = (from_millis + 1000).saturating_sub(fairpost::now().millis());
-    tokio::time::sleep(Duration::from_millis(left)).await;
+    // A mail's creation time is rounded down to whole seconds.
+    let remaining = (from_millis + 1000).saturating_sub(fairpost::now().millis());
+    tokio::time::sleep(Duration::from_millis(remaining)).await;
 }
 
 impl Cluster {
@@ -55,9 +55,9 @@ impl Cluster {
     async fn prepare_successor_with(&self, names: &[&str], options: &[&str]) -> anyhow::Result<Self> {
         let trust = self.path().join("cluster.trust").display().to_string();
         let joins = names.iter().map(|name| {
-            let before = self.nodes.iter().find(|node| node.name == **name);
-            let before = before.map(|node| node.config.display().to_string());
-            before.map_or_else(
+            let old_node = self.nodes.iter().find(|node| node.name == **name);
+            let old_node = old_node.map(|node| node.config.display().to_string());
+            old_node.map_or_else(
                 || vec!["--joins".into(), trust.clone()],
                 |config| vec!["--after".into(), config],
             )
@@ -111,18 +111,18 @@ impl Cluster {
         let (base, ports) = reserve_ports(servers.len())?;
         let trust = self.path().join("cluster.trust").display().to_string();
         let (mut nodes, mut cards) = (Vec::new(), Vec::new());
-        for (port, (name, joins)) in (base + 1..).zip(servers) {
+        for (port, (name, join_args)) in (base + 1..).zip(servers) {
             let dir = path.join(name);
             let address = match self.trust.view().member_by_name(name) {
                 Some((index, old)) if in_place.contains(&index.into()) => old.address.clone(),
                 _ => format!("127.0.0.1:{port}"),
             };
-            let shown = dir.display().to_string();
-            let made = [
+            let dir_arg = dir.display().to_string();
+            let init_args = [
                 "node",
                 "init",
                 "--dir",
-                &shown,
+                &dir_arg,
                 "--name",
                 name,
                 "--address",
@@ -130,8 +130,8 @@ impl Cluster {
                 "--listen",
                 &address,
             ];
-            let joins: Vec<&str> = joins.iter().map(String::as_str).collect();
-            ctl(&[&made[..], &joins].concat()).await?;
+            let join_args: Vec<&str> = join_args.iter().map(String::as_str).collect();
+            ctl(&[&init_args[..], &join_args].concat()).await?;
             cards.push(dir.join("node.card").display().to_string());
             nodes.push(Node {
                 name: (*name).to_owned(),
@@ -139,7 +139,7 @@ impl Cluster {
                 log: path.join(format!("{name}.log")),
                 program: binary("fairpostd"),
                 process: None,
-                under: vec![],
+                wrapper: vec![],
                 environment: vec![],
                 has_own_disk: false,
             });
@@ -153,7 +153,7 @@ impl Cluster {
         for (name, _) in servers {
             std::fs::copy(&change, path.join(name).join("cluster.change"))?;
         }
-        // For the change after this one.
+        // The successor needs the operator's key for its own reconfiguration.
         std::fs::create_dir(path.join("operator"))?;
         std::fs::copy(&key, path.join("operator/operator.key"))?;
         let operator = OperatorCredentials::open(Path::new(&key))?;
@@ -171,18 +171,18 @@ impl Cluster {
     pub async fn prepare_new_server(&mut self, name: &str) -> anyhow::Result<PathBuf> {
         let (dir, port) =
             (self.path().join(name), self._ports.local_addr()?.port() + self.nodes.len() as u16 + 1);
-        let (shown, address) = (dir.display().to_string(), format!("127.0.0.1:{port}"));
+        let (dir_arg, address) = (dir.display().to_string(), format!("127.0.0.1:{port}"));
         let trust = self.path().join("cluster.trust").display().to_string();
-        let made =
-            ["node", "init", "--dir", &shown, "--name", name, "--address", &address, "--joins", &trust];
-        ctl(&made).await?;
+        let init_args =
+            ["node", "init", "--dir", &dir_arg, "--name", name, "--address", &address, "--joins", &trust];
+        ctl(&init_args).await?;
         self.nodes.push(Node {
             name: name.to_owned(),
             config: dir.join("fairpostd.toml"),
             log: self.path().join(format!("{name}.log")),
             program: binary("fairpostd"),
             process: None,
-            under: vec![],
+            wrapper: vec![],
             environment: vec![],
             has_own_disk: false,
         });
@@ -208,7 +208,7 @@ impl Cluster {
             let start = async || {
                 self.status(node).await.ok().filter(|status| status.epoch == epoch)?.epoch_from_millis
             };
-            sleep_past_start(eventually("the next epoch", start).await?).await;
+            sleep_past_start(eventually(&format!("epoch {epoch} on node {node}"), start).await?).await;
         }
         Ok(())
     }
@@ -216,13 +216,14 @@ impl Cluster {
     /// Waits until the previous epoch has handed over its pending mails, and all its members except those in `but` have
     /// erased their key shares.
     pub async fn wait_for_hand_over(&self, but: &[&str]) -> anyhow::Result<()> {
-        let done = async || {
+        let is_handed_over = async || {
             let status = self.status_report().await?;
-            let before = status.get("earlier_epochs")?.get(0)?;
-            (before.get("is_handed_over")? == true && before.get("shares_left")? == &serde_json::json!(but))
+            let previous_epoch = status.get("earlier_epochs")?.get(0)?;
+            (previous_epoch.get("is_handed_over")? == true
+                && previous_epoch.get("shares_left")? == &serde_json::json!(but))
                 .then_some(())
         };
-        eventually("the hand-over", done).await
+        eventually("the hand-over", is_handed_over).await
     }
 
     /// Returns the JSON output of `fairpostctl status`.
@@ -232,30 +233,32 @@ impl Cluster {
 
     /// Waits until `fairpostctl health` succeeds, or reports only alarms about this machine's disk.
     pub async fn wait_healthy(&self) -> anyhow::Result<()> {
-        let mut last = None;
-        let is_fine = async || {
+        let mut last_report = None;
+        let is_healthy = async || {
             if self.ctl("health").await.ok()?.code == Some(0) {
                 return Some(());
             }
-            last = self.status_report().await;
-            let alarms = last.as_ref()?.get("alarm_details")?.as_array()?;
+            last_report = self.status_report().await;
+            let alarms = last_report.as_ref()?.get("alarm_details")?.as_array()?;
             let is_disk = |alarm: &serde_json::Value| Some(alarm.get("alarm")?.as_str()?.starts_with("disk"));
             (!alarms.is_empty() && alarms.iter().all(|alarm| is_disk(alarm) == Some(true))).then_some(())
         };
-        eventually("a healthy cluster", is_fine).await.with_context(|| format!("{last:#?}"))
+        eventually("a healthy cluster", is_healthy).await.with_context(|| format!("{last_report:#?}"))
     }
 
     /// Waits until every current member stores every past epoch.
     pub async fn wait_for_history(&self) -> anyhow::Result<()> {
-        let (view, mut last) = (self.trust.view(), None);
-        let is_held = async || {
-            last = self.status_report().await;
-            let epochs = last.as_ref()?.get("history")?.as_array()?;
+        let (view, mut last_report) = (self.trust.view(), None);
+        let is_replicated = async || {
+            last_report = self.status_report().await;
+            let epochs = last_report.as_ref()?.get("history")?.as_array()?;
             let holders = |epoch: &serde_json::Value| Some(epoch.get("holders")?.as_array()?.len());
-            let held = epochs.iter().filter(|epoch| holders(epoch) == Some(view.members().len()));
-            (held.count() == view.epoch() as usize).then_some(())
+            let replicated = epochs.iter().filter(|epoch| holders(epoch) == Some(view.members().len()));
+            (replicated.count() == view.epoch() as usize).then_some(())
         };
-        eventually("the history on all members", is_held).await.with_context(|| format!("{last:#?}"))
+        eventually("the history on all members", is_replicated)
+            .await
+            .with_context(|| format!("{last_report:#?}"))
     }
 
     /// Returns a node's original data directory.
@@ -276,11 +279,11 @@ impl Cluster {
     /// Waits until this node has the databases of one epoch only.
     pub async fn wait_for_retirement(&self, index: usize) -> anyhow::Result<()> {
         let data = self.data_directory(index);
-        let has_one = async || {
+        let has_one_epoch = async || {
             let later = directory_layout::later_epochs(&data).len();
             (later + usize::from(directory_layout::has_databases(&data)) == 1).then_some(())
         };
-        eventually("the retirement of past epochs", has_one).await.with_context(|| self.log(index))
+        eventually("the retirement of past epochs", has_one_epoch).await.with_context(|| self.log(index))
     }
 
     fn operator_key(&self) -> String {
@@ -290,13 +293,14 @@ impl Cluster {
     /// Applies the change that makes `next` this cluster's successor. Returns the command's output.
     pub async fn apply_change(&self, next: &mut Self) -> anyhow::Result<CommandOutput> {
         let file = |cluster: &Self, name: &str| cluster.path().join(name).display().to_string();
-        let (before, after) = (file(self, "cluster.trust"), file(next, "cluster.trust"));
+        let (old_trust, new_trust) = (file(self, "cluster.trust"), file(next, "cluster.trust"));
         let (key, change) = (self.operator_key(), file(next, "cluster.change"));
-        let words = ["change", "apply", "--cluster", &before, "--operator", &key, "--out", &after, &change];
-        let ended = run("fairpostctl", words, b"").await?;
-        if ended.code == Some(0) {
-            next.trust = fairpost::trust::load(Path::new(&after)).context("the new trust file")?;
+        let args =
+            ["change", "apply", "--cluster", &old_trust, "--operator", &key, "--out", &new_trust, &change];
+        let output = run("fairpostctl", args, b"").await?;
+        if output.code == Some(0) {
+            next.trust = fairpost::trust::load(Path::new(&new_trust)).context("the new trust file")?;
         }
-        Ok(ended)
+        Ok(output)
     }
 }

@@ -33,7 +33,7 @@ impl Disk {
     /// Creates a disk of this size, and mounts it at `point`, a new directory.
     pub fn create(image: &Path, point: &Path, mebibytes: u64) -> anyhow::Result<Self> {
         fs::File::create_new(image)?.set_len(mebibytes << 20)?;
-        // No blocks are reserved for root: full is full.
+        // Reserve no blocks for root, so that a full disk is full for the servers too.
         let options = ["-q", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-J", "size=4"];
         command("mkfs.ext4", options.into_iter().chain([path_str(image)?]))?;
         fs::create_dir(point)?;
@@ -54,13 +54,13 @@ impl Disk {
         self.point.join("ballast")
     }
 
-    /// Fills the disk except for `left` bytes. RocksDB preallocates space for its logs, which a running node would keep
+    /// Fills the disk except for `free_bytes`. RocksDB preallocates space for its logs, which a running node would keep
     /// writing to. So no process may be using the disk, and preallocated space is released first.
-    pub fn fill_except(&mut self, left: u64) -> anyhow::Result<()> {
+    pub fn fill_except(&mut self, free_bytes: u64) -> anyhow::Result<()> {
         self.thaw()?;
         release_preallocated_space(&self.point)?;
         let spare = self.point.join("spare");
-        command("fallocate", ["-l", &left.to_string(), path_str(&spare)?])?;
+        command("fallocate", ["-l", &free_bytes.to_string(), path_str(&spare)?])?;
         self.fill()?;
         Ok(fs::remove_file(spare)?)
     }
@@ -70,13 +70,13 @@ impl Disk {
         self.thaw()?;
         let ballast = self.ballast_path();
         let mut length = 0_u64;
-        // Large steps first, then what is left.
+        // Allocate in large steps first, then in smaller ones.
         for step in [16 << 20, 1 << 20, 64 << 10, 4 << 10] {
             loop {
                 let range = [format!("{length}"), format!("{step}")];
                 let [offset, step_text] = &range;
-                let taken = command("fallocate", ["-o", offset, "-l", step_text, path_str(&ballast)?]);
-                if taken.is_err() {
+                let allocation = command("fallocate", ["-o", offset, "-l", step_text, path_str(&ballast)?]);
+                if allocation.is_err() {
                     break;
                 }
                 length += step;
@@ -105,7 +105,7 @@ impl Disk {
     pub fn fail(&mut self) -> anyhow::Result<()> {
         self.thaw()?;
         let trigger = format!("/sys/fs/ext4/{}/trigger_fs_error", self.device);
-        fs::write(&trigger, "a test wants it").with_context(|| trigger)
+        fs::write(&trigger, "injected by a test").with_context(|| trigger)
     }
 
     /// Runs `e2fsck` and remounts the disk. No process may be using it.
@@ -113,8 +113,8 @@ impl Disk {
         self.thaw()?;
         command("umount", [path_str(&self.point)?])?;
         // Exit 1 means "errors were corrected".
-        let checked = std::process::Command::new("e2fsck").args(["-f", "-y"]).arg(&self.image).output()?;
-        anyhow::ensure!(checked.status.code().is_some_and(|code| code <= 1), "e2fsck: {checked:?}");
+        let output = std::process::Command::new("e2fsck").args(["-f", "-y"]).arg(&self.image).output()?;
+        anyhow::ensure!(output.status.code().is_some_and(|code| code <= 1), "e2fsck: {output:?}");
         self.mount()
     }
 
@@ -159,5 +159,5 @@ fn release_preallocated_space(folder: &Path) -> anyhow::Result<()> {
 }
 
 fn path_str(path: &Path) -> anyhow::Result<&str> {
-    path.to_str().context("a path that is no text")
+    path.to_str().context("the path is not UTF-8")
 }

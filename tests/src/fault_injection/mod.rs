@@ -26,10 +26,8 @@ pub use schedule::{Fault, HiddenFault, ScheduledFault, Target, schedule};
 
 use crate::{Cluster, Parties, Settings, dealer, eventually};
 
-/// How long a node has to say how it is.
-const SOON: Duration = Duration::from_secs(2);
-/// How large a node's disk is, if nothing else is said.
-const DISK_MEBIBYTES: u64 = 256;
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const DEFAULT_DISK_MEBIBYTES: u64 = 256;
 
 /// A cluster with handles for injecting network, disk and clock faults.
 pub struct FaultCluster {
@@ -46,14 +44,14 @@ pub struct FaultCluster {
     pub people: Parties,
     name: String,
     notes: String,
-    finished: bool,
+    has_passed: bool,
 }
 
 impl FaultCluster {
     /// Creates the cluster, starts its nodes, and waits until they are ready. `seed` determines which packets lossy
     /// links drop.
     pub async fn start(name: &str, settings: Settings, seed: u64) -> anyhow::Result<Self> {
-        Self::start_with_disk_size(name, settings, seed, DISK_MEBIBYTES).await
+        Self::start_with_disk_size(name, settings, seed, DEFAULT_DISK_MEBIBYTES).await
     }
 
     /// Like [`Self::start`], with disks of this size.
@@ -76,7 +74,7 @@ impl FaultCluster {
         let mut cluster = Cluster::prepare(settings, &addresses(settings))?;
         dealer::use_dns_names(&cluster.path())?;
         cluster.trust = dealer::deal(&cluster.path())?;
-        Self::launch(name, cluster, network, resolvers, DISK_MEBIBYTES).await
+        Self::launch(name, cluster, network, resolvers, DEFAULT_DISK_MEBIBYTES).await
     }
 
     async fn launch(
@@ -99,7 +97,7 @@ impl FaultCluster {
         }
         let people = Parties::new(&cluster)?;
         let name = name.to_owned();
-        let mut world = Self {
+        let mut fault_cluster = Self {
             cluster,
             network,
             resolvers,
@@ -108,54 +106,55 @@ impl FaultCluster {
             people,
             name,
             notes: String::new(),
-            finished: false,
+            has_passed: false,
         };
-        for index in 0..world.cluster.nodes.len() {
-            world.cluster.launch(index)?;
+        for index in 0..fault_cluster.cluster.nodes.len() {
+            fault_cluster.cluster.launch(index)?;
         }
-        for index in 0..world.cluster.nodes.len() {
-            world.cluster.wait_ready(index).await?;
+        for index in 0..fault_cluster.cluster.nodes.len() {
+            fault_cluster.cluster.wait_ready(index).await?;
         }
-        Ok(world)
+        Ok(fault_cluster)
     }
 
     /// Returns a node's status; `None` if the node is down or does not answer quickly.
     pub async fn status(&self, node: usize) -> Option<NodeStatus> {
         self.cluster.nodes.get(node)?.process_id()?;
-        tokio::time::timeout(SOON, self.cluster.status(node)).await.ok()?.ok()
+        tokio::time::timeout(STATUS_TIMEOUT, self.cluster.status(node)).await.ok()?.ok()
     }
 
     /// Returns the newest leader among the nodes that answer quickly.
     pub async fn leader(&self) -> Option<usize> {
-        let asked = join_all((0..self.cluster.nodes.len()).map(|node| self.status(node))).await;
-        let leads = asked.into_iter().enumerate().filter_map(|(node, status)| Some((node, status?)));
-        leads
+        let statuses = join_all((0..self.cluster.nodes.len()).map(|node| self.status(node))).await;
+        let responding = statuses.into_iter().enumerate().filter_map(|(node, status)| Some((node, status?)));
+        responding
             .filter(|(_, status)| status.role == "leader")
             .max_by_key(|(_, status)| (status.era, status.term))
             .map(|(node, _)| node)
     }
 
     /// Waits for a leader other than this node.
-    pub async fn wait_for_other_leader(&self, than: usize) -> anyhow::Result<usize> {
-        eventually("another leader", async || self.leader().await.filter(|leader| *leader != than)).await
+    pub async fn wait_for_other_leader(&self, old_leader: usize) -> anyhow::Result<usize> {
+        eventually("another leader", async || self.leader().await.filter(|leader| *leader != old_leader))
+            .await
     }
 
     /// Waits until all nodes are ready and have the same evidence log. Returns their statuses.
     pub async fn wait_for_equal_logs(&self) -> anyhow::Result<Vec<NodeStatus>> {
         let probe = async || {
-            let asked = join_all((0..self.cluster.nodes.len()).map(|node| self.status(node))).await;
-            let all: Vec<NodeStatus> = asked.into_iter().flatten().collect();
-            let first = all.first()?;
-            let same = all.len() == self.cluster.nodes.len()
-                && all.iter().all(|status| {
+            let responses = join_all((0..self.cluster.nodes.len()).map(|node| self.status(node))).await;
+            let statuses: Vec<NodeStatus> = responses.into_iter().flatten().collect();
+            let first = statuses.first()?;
+            let are_equal = statuses.len() == self.cluster.nodes.len()
+                && statuses.iter().all(|status| {
                     status.ready
                         && status.sequence == first.sequence
                         && status.voted_sequence == first.sequence
                         && status.evidence_log_root == first.evidence_log_root
                 });
-            same.then(|| all.clone())
+            are_equal.then(|| statuses.clone())
         };
-        eventually("all nodes' being level", probe).await
+        eventually("equal evidence logs on all nodes", probe).await
     }
 
     /// Kills a node with SIGKILL and waits for it to exit. Thaws the node's disk, because a process that is blocked on
@@ -202,7 +201,7 @@ impl FaultCluster {
 
     /// Marks the test as passed, so that its logs are not saved.
     pub fn mark_passed(mut self) {
-        self.finished = true;
+        self.has_passed = true;
     }
 
     /// Adds a line to the notes that are saved with the nodes' logs if the test fails.
@@ -233,7 +232,7 @@ impl Drop for FaultCluster {
         for disk in &mut self.disks {
             let _ = disk.thaw();
         }
-        if !self.finished
+        if !self.has_passed
             && let Ok(folder) = self.save_logs()
         {
             println!("{}: the nodes' logs are kept in {}", self.name, folder.display());

@@ -134,9 +134,9 @@ impl Network {
             connections: HashSet::new(),
         };
         let network = Self { nodes, state: Arc::new(Mutex::new(state)) };
-        let (ready, made) = oneshot::channel();
+        let (ready, started) = oneshot::channel();
         let switch = network.clone();
-        // A thread of its own: what the clients compute must delay no packet.
+        // The switch has its own thread, so that the clients' computations delay no packet.
         std::thread::Builder::new().name("switch".into()).spawn(move || {
             if let Err(error) = raise_thread_priority() {
                 eprintln!("the switch keeps its priority, so a busy machine delays packets: {error:#}");
@@ -147,7 +147,7 @@ impl Network {
                 Err(error) => _ = ready.send(Err(error.into())),
             }
         })?;
-        made.await.context("the switch ended")??;
+        started.await.context("the switch's thread has exited")??;
         for host in 0..=nodes {
             let (device, address) = (device_name(host), format!("{}/16", Self::address(host)));
             if host < nodes {
@@ -183,8 +183,8 @@ impl Network {
     /// Sets the link from a host to another.
     pub fn set(&self, from: usize, to: usize, link: Link) {
         let mut state = lock(&self.state);
-        if let Some(held) = state.links.get_mut(from).and_then(|row| row.get_mut(to)) {
-            *held = link;
+        if let Some(current) = state.links.get_mut(from).and_then(|row| row.get_mut(to)) {
+            *current = link;
         }
     }
 
@@ -232,20 +232,20 @@ impl Network {
     /// Sets all links.
     pub fn set_all(&self, link: Link) {
         let mut state = lock(&self.state);
-        state.links.iter_mut().flatten().for_each(|held| *held = link);
+        state.links.iter_mut().flatten().for_each(|current| *current = link);
     }
 
     async fn run(self, ready: oneshot::Sender<anyhow::Result<()>>) {
-        let made: anyhow::Result<Vec<Arc<Tun>>> = (0..=self.nodes)
+        let devices: anyhow::Result<Vec<Arc<Tun>>> = (0..=self.nodes)
             .map(|host| {
                 let tuns = Tun::builder().name(&device_name(host)).mtu(MTU as i32).close_on_exec().build()?;
-                Ok(Arc::new(tuns.into_iter().next().context("no TUN device came")?))
+                Ok(Arc::new(tuns.into_iter().next().context("no TUN device was created")?))
             })
             .collect();
-        let tuns = match made {
+        let tuns = match devices {
             Ok(tuns) => tuns,
             Err(error) => {
-                let _ = ready.send(Err(error.context("TUN devices can't be made")));
+                let _ = ready.send(Err(error.context("cannot create the TUN devices")));
                 return;
             }
         };
@@ -267,10 +267,10 @@ impl Network {
             let Some((to, receiver)) = destination(packet).and_then(|to| Some((to, tuns.get(to)?))) else {
                 continue;
             };
-            let fate = lock(&self.state).packet_delay(from, to, packet);
-            match fate {
+            let delay = lock(&self.state).packet_delay(from, to, packet);
+            match delay {
                 None => {}
-                // A device that is down or full loses a packet, as in life.
+                // A device that is down or full drops the packet, as a real one does.
                 Some(Duration::ZERO) => _ = receiver.try_send(packet),
                 Some(delay) => {
                     let (packet, receiver) = (packet.to_vec(), Arc::clone(receiver));
@@ -317,16 +317,16 @@ mod tests {
             jitter: Duration::from_millis(5),
             ..Link::CLEAR
         };
-        let fates = |seed| {
+        let delays = |seed| {
             let mut random = ChaCha8Rng::seed_from_u64(seed);
             (0..1000).map(|_| lossy.draw_delay(&mut random)).collect::<Vec<_>>()
         };
-        assert_eq!(fates(1), fates(1));
-        assert_ne!(fates(1), fates(2));
-        let lost = fates(1).iter().filter(|fate| fate.is_none()).count();
+        assert_eq!(delays(1), delays(1));
+        assert_ne!(delays(1), delays(2));
+        let lost = delays(1).iter().filter(|delay| delay.is_none()).count();
         assert!((200..400).contains(&lost), "{lost} of 1000 lost");
-        let kept: Vec<Duration> = fates(1).into_iter().flatten().collect();
-        assert!(kept.iter().all(|delay| (10..=15).contains(&delay.as_millis())));
+        let delivered: Vec<Duration> = delays(1).into_iter().flatten().collect();
+        assert!(delivered.iter().all(|delay| (10..=15).contains(&delay.as_millis())));
         let mut random = ChaCha8Rng::seed_from_u64(1);
         assert_eq!(
             (Link::CLEAR.draw_delay(&mut random), Link::CUT.draw_delay(&mut random)),

@@ -26,20 +26,19 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::command::wait_for_output;
 
-/// Set in the process inside.
-const INSIDE: &str = "FAIRPOST_SANDBOX";
-/// Where a sandbox has its files: nothing is ever there outside of one.
-const SCRATCH: &str = "/tmp/fairpost-sandbox";
+/// The environment variable that is set inside a sandbox.
+const SANDBOX_VARIABLE: &str = "FAIRPOST_SANDBOX";
+/// The mount point of a sandbox's tmpfs. Outside a sandbox it is empty.
+const SCRATCH_DIRECTORY: &str = "/tmp/fairpost-sandbox";
 /// How much memory the files may take.
 const SCRATCH_SIZE: &str = "size=6g";
 
 /// How much longer than its limit a scenario may take to clean up.
-const GRACE: Duration = Duration::from_secs(40);
-/// How often the process inside is looked at: only the machine's load would notice.
-const OFTEN: Duration = Duration::from_millis(20);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// So many scenarios run at a time: their clusters mostly wait, and too many would wait for the processors.
-static PLACES: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
+/// Limits how many scenarios run at once. Their clusters are mostly idle, but more would compete for the CPUs.
+static SLOTS: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
 
 /// Runs `scenario` in a sandbox, which it creates unless this process is already in one. `test` is the test's full
 /// name.
@@ -49,13 +48,13 @@ static PLACES: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
 /// If the scenario fails or exceeds `limit`, or the sandbox cannot be created.
 #[allow(clippy::panic, reason = "a test fails by panicking")]
 pub fn sandboxed(test: &str, limit: Duration, scenario: impl Future<Output = anyhow::Result<()>>) {
-    if std::env::var_os(INSIDE).is_some() {
+    if std::env::var_os(SANDBOX_VARIABLE).is_some() {
         if let Err(error) = run_inside_sandbox(test, limit, scenario) {
             panic!("{error:#}");
         }
         return;
     }
-    let _place = acquire_slot();
+    let _slot = acquire_slot();
     if let Err(error) = spawn_sandbox_and_wait(test, limit) {
         panic!("{error:#}");
     }
@@ -64,15 +63,15 @@ pub fn sandboxed(test: &str, limit: Duration, scenario: impl Future<Output = any
 /// Waits until this scenario may run: only a few run at a time.
 fn acquire_slot() -> MutexGuard<'static, ()> {
     loop {
-        for place in &PLACES {
-            match place.try_lock() {
-                Ok(free) => return free,
-                // A scenario has failed there.
-                Err(TryLockError::Poisoned(free)) => return free.into_inner(),
+        for slot in &SLOTS {
+            match slot.try_lock() {
+                Ok(guard) => return guard,
+                // A failed scenario has poisoned the slot.
+                Err(TryLockError::Poisoned(guard)) => return guard.into_inner(),
                 Err(TryLockError::WouldBlock) => {}
             }
         }
-        std::thread::sleep(OFTEN);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -91,27 +90,28 @@ fn spawn_sandbox_and_wait(test: &str, limit: Duration) -> anyhow::Result<()> {
     }
     ensure!(Path::new("/dev/net/tun").exists(), "there is no /dev/net/tun: this kernel gives no TUN devices");
     let unshare = ["--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"];
-    let try_it = Command::new("unshare").args(unshare).arg("true").output()?;
+    let trial = Command::new("unshare").args(unshare).arg("true").output()?;
     ensure!(
-        try_it.status.success(),
-        "no namespaces can be had here (root is needed): {}",
-        String::from_utf8_lossy(&try_it.stderr)
+        trial.status.success(),
+        "cannot create namespaces (root is needed): {}",
+        String::from_utf8_lossy(&trial.stderr)
     );
-    std::fs::create_dir_all(SCRATCH)?;
+    std::fs::create_dir_all(SCRATCH_DIRECTORY)?;
     // The sandbox dies with this process.
     let mut sandbox = Command::new("setpriv")
         .args(["--pdeathsig", "KILL", "unshare"])
         .args(unshare)
         .arg(std::env::current_exe()?)
         .args(["--exact", test, "--nocapture", "--test-threads=1"])
-        .env(INSIDE, "1")
+        .env(SANDBOX_VARIABLE, "1")
         .env("RUST_BACKTRACE", "0")
-        .env("TMPDIR", SCRATCH)
+        .env("TMPDIR", SCRATCH_DIRECTORY)
         .spawn()?;
-    // It ends itself before; this is for one that can't.
-    let ended = wait_or_kill(&mut sandbox, limit + GRACE * 2)?;
-    let ended = ended.with_context(|| format!("{test} hangs, and could not be ended; it had {limit:?}"))?;
-    ensure!(ended.success(), "{test} failed: {ended}; what it said stands above");
+    // The sandbox's watchdog fires first. This timeout is for a sandbox that cannot exit.
+    let status = wait_or_kill(&mut sandbox, limit + CLEANUP_TIMEOUT * 2)?;
+    let status =
+        status.with_context(|| format!("{test} hangs beyond its limit of {limit:?}, and did not exit"))?;
+    ensure!(status.success(), "{test} failed: {status}; its output is above");
     Ok(())
 }
 
@@ -119,12 +119,12 @@ fn spawn_sandbox_and_wait(test: &str, limit: Duration) -> anyhow::Result<()> {
 fn wait_or_kill(process: &mut Child, limit: Duration) -> anyhow::Result<Option<ExitStatus>> {
     let started = Instant::now();
     while started.elapsed() < limit {
-        if let Some(ended) = process.try_wait()? {
-            return Ok(Some(ended));
+        if let Some(status) = process.try_wait()? {
+            return Ok(Some(status));
         }
-        std::thread::sleep(OFTEN);
+        std::thread::sleep(POLL_INTERVAL);
     }
-    // Whether it can die is not waited for.
+    // Don't wait for the exit: a process that is blocked on a frozen disk cannot die.
     process.kill()?;
     Ok(None)
 }
@@ -134,7 +134,7 @@ fn start_watchdog(test: &str, limit: Duration) -> anyhow::Result<()> {
     let test = test.to_owned();
     std::thread::Builder::new().name("limit".into()).spawn(move || {
         std::thread::sleep(limit);
-        eprintln!("{test} hangs: it was over {GRACE:?} ago and has not come to its end; what runs with it:");
+        eprintln!("{test} still runs {CLEANUP_TIMEOUT:?} after its timeout; the sandbox's processes:");
         let _ = Command::new("ps").args(["-eo", "pid,stat,etimes,wchan:24,args"]).status();
         thaw_all();
         std::process::exit(1);
@@ -146,8 +146,10 @@ fn start_watchdog(test: &str, limit: Duration) -> anyhow::Result<()> {
 fn thaw_all() {
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-    for point in points.filter(|point| Path::new(point).starts_with(SCRATCH) && *point != SCRATCH) {
-        // One that is not frozen can't be thawed.
+    for point in
+        points.filter(|point| Path::new(point).starts_with(SCRATCH_DIRECTORY) && *point != SCRATCH_DIRECTORY)
+    {
+        // This fails, harmlessly, for a disk that is not frozen.
         let _ = Command::new("fsfreeze").args(["-u", point]).stderr(Stdio::null()).status();
     }
 }
@@ -157,32 +159,32 @@ fn run_inside_sandbox(
     limit: Duration,
     scenario: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
-    start_watchdog(test, limit + GRACE)?;
-    // libfaketime's shared memory is named by process id, and ids are this sandbox's own.
-    for (place, options) in [(SCRATCH, SCRATCH_SIZE), ("/dev/shm", "size=64m")] {
-        command("mount", ["-t", "tmpfs", "-o", options, "none", place])?;
+    start_watchdog(test, limit + CLEANUP_TIMEOUT)?;
+    // libfaketime names its shared memory by process ID, and other sandboxes use the same IDs.
+    for (mount_point, options) in [(SCRATCH_DIRECTORY, SCRATCH_SIZE), ("/dev/shm", "size=64m")] {
+        command("mount", ["-t", "tmpfs", "-o", options, "none", mount_point])?;
     }
     std::fs::create_dir_all("/run/netns")?;
     command("mount", ["-t", "tmpfs", "none", "/run/netns"])?;
     command("ip", ["link", "set", "lo", "up"])?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let done = runtime.block_on(async { tokio::time::timeout(limit, scenario).await });
-    // Not waited for: a thread of it may hang as well.
+    let result = runtime.block_on(async { tokio::time::timeout(limit, scenario).await });
+    // Don't wait for the runtime's threads, which may hang too.
     runtime.shutdown_background();
-    done.with_context(|| format!("it was not done after {limit:?}"))?
+    result.with_context(|| format!("the scenario timed out after {limit:?}"))?
 }
 
 /// Runs a command, and returns its standard output. Fails if the command fails or times out.
 pub fn command<'a>(name: &str, arguments: impl IntoIterator<Item = &'a str>) -> anyhow::Result<String> {
     let mut command = Command::new(name);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let started =
+    let process =
         command.spawn().with_context(|| format!("{name} is missing; `tools/setup test` installs it"))?;
-    let ended = wait_for_output(started).with_context(|| format!("{command:?}"))?;
-    if !ended.status.success() {
-        bail!("{command:?}: {}", String::from_utf8_lossy(&ended.stderr).trim());
+    let output = wait_for_output(process).with_context(|| format!("{command:?}"))?;
+    if !output.status.success() {
+        bail!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim());
     }
-    Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Returns the directory for the logs of failed tests, `target/faults`.

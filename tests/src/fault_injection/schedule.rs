@@ -55,9 +55,9 @@ pub enum Fault {
 /// A fault that a working cluster may not show until it loses a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HiddenFault {
-    /// So many of the two resolvers ignore the nodes.
+    /// `count` of the two resolvers ignore the nodes.
     DeadResolver { count: u8 },
-    /// Large packets are dropped on so many of the node's paths to other nodes.
+    /// Large packets are dropped on `paths` of the node's paths to other nodes.
     LargePacketsLost { target: Target, paths: usize },
     /// The open connections of the node and of the clients fall silent.
     ForgottenConnections(Target),
@@ -175,9 +175,9 @@ fn draw_fault(random: &mut ChaCha8Rng, nodes: usize) -> Fault {
         }
         9 => Fault::Weather(random.gen_range(5..150), random.gen_range(0..20)),
         10 | 11 => {
-            let far = [1_000, 2_000, 20_000, 3_600_000];
-            let ahead = far.get(random.gen_range(0..far.len())).copied().unwrap_or_default();
-            Fault::Clock(target, if random.r#gen() { ahead } else { -ahead })
+            let offsets = [1_000, 2_000, 20_000, 3_600_000];
+            let offset = offsets.get(random.gen_range(0..offsets.len())).copied().unwrap_or_default();
+            Fault::Clock(target, if random.r#gen() { offset } else { -offset })
         }
         12 => Fault::FullDisk(target),
         13 => Fault::BrokenDisk(target),

@@ -36,7 +36,7 @@ pub(super) fn shipped_config(name: &str, folder: &Path, ports: &Ports) -> anyhow
 
 pub(super) fn main_cf(folder: &Path, ports: &Ports) -> anyhow::Result<String> {
     let path = folder.display();
-    let own = format!(
+    let base_config = format!(
         "compatibility_level = 3.6
 command_directory = /usr/sbin
 daemon_directory = /usr/lib/postfix/sbin
@@ -68,14 +68,14 @@ maximal_backoff_time = 1s
     );
     let aliases = "\nvirtual_alias_maps = ";
     let with_forward = format!("{aliases}inline:{{ {{ {FORWARDS} = {FORWARDS}, {COPY} }} }}, ");
-    Ok(own + &shipped_config("main.cf", folder, ports)?.replace(aliases, &with_forward))
+    Ok(base_config + &shipped_config("main.cf", folder, ports)?.replace(aliases, &with_forward))
 }
 
 pub(super) fn master_cf(folder: &Path, ports: &Ports) -> anyhow::Result<String> {
     // The options for port 25 ship as a comment.
     let inbound = shipped_config("master-inbound.cf", folder, ports)?;
     let options: Vec<&str> = inbound.lines().filter_map(|line| line.strip_prefix("#   -o ")).collect();
-    let own = format!(
+    let base_config = format!(
         "{} inet n - n - - smtpd -o {}
 cleanup unix n - n - 0 cleanup
 # If a retry finds its queue file still locked, only this timer finds the mail again, after a minute.
@@ -102,7 +102,7 @@ postlog unix-dgram n - n - 1 postlogd
         ports.outside,
         options.join(" -o ")
     );
-    Ok(own + &shipped_config("master.cf", folder, ports)? + &inbound)
+    Ok(base_config + &shipped_config("master.cf", folder, ports)? + &inbound)
 }
 
 pub(super) fn dovecot_conf(folder: &Path, ports: &Ports) -> String {

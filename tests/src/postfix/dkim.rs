@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use super::config_files::read_shipped;
 use crate::eventually;
 
-const MISSING: &str = "opendkim is missing: run `tools/setup test`";
+const NOT_INSTALLED: &str = "opendkim is missing: run `tools/setup test`";
 
 /// A running OpenDKIM with a newly generated key.
 pub(super) struct Signer {
@@ -28,27 +28,29 @@ impl Signer {
         selector: &str,
     ) -> anyhow::Result<Self> {
         fs::create_dir(folder)?;
-        let made = Command::new("opendkim-genkey").arg("-D").arg(folder).args(["-s", "fairpost"]).output();
-        let made = made.context(MISSING)?;
-        ensure!(made.status.success(), "opendkim-genkey: {}", String::from_utf8_lossy(&made.stderr));
+        let output = Command::new("opendkim-genkey").arg("-D").arg(folder).args(["-s", "fairpost"]).output();
+        let output = output.context(NOT_INSTALLED)?;
+        ensure!(output.status.success(), "opendkim-genkey: {}", String::from_utf8_lossy(&output.stderr));
         let record = txt_record(&fs::read_to_string(folder.join("fairpost.txt"))?);
         let keys = domains.split(", ").map(|domain| format!("{selector}._domainkey.{domain} {record}\n"));
         fs::write(folder.join("keys"), keys.collect::<String>())?;
-        // Its folder lies in one where everybody may write.
-        let own = format!("RequireSafeKeys no\nPidFile {0}/pid\nTestPublicKeys {0}/keys\n", folder.display());
+        // OpenDKIM would otherwise refuse a key below a world-writable directory.
+        let test_settings =
+            format!("RequireSafeKeys no\nPidFile {0}/pid\nTestPublicKeys {0}/keys\n", folder.display());
         let shipped = read_shipped("opendkim.conf")?
             .replace("inet:8891@127.0.0.1", &format!("inet:{}@{}", address.port(), address.ip()))
             .replace("%:fairpost:", &format!("%:{selector}:"))
             .replace("/etc/dkimkeys", &folder.display().to_string());
-        fs::write(folder.join("sign.conf"), own + &shipped)?;
+        fs::write(folder.join("sign.conf"), test_settings + &shipped)?;
         fs::write(
             folder.join("verify.conf"),
             format!("Mode v\nTestPublicKeys {}\n", folder.join("keys").display()),
         )?;
         let mut command = Command::new("opendkim");
         command.args(["-f", "-x"]).arg(folder.join("sign.conf")).stdin(Stdio::null());
-        let signer = Self { folder: folder.to_owned(), process: command.spawn().context(MISSING)? };
-        eventually("OpenDKIM", async || TcpStream::connect(address).await.ok().map(|_| ())).await?;
+        let signer = Self { folder: folder.to_owned(), process: command.spawn().context(NOT_INSTALLED)? };
+        eventually("OpenDKIM's milter port", async || TcpStream::connect(address).await.ok().map(|_| ()))
+            .await?;
         Ok(signer)
     }
 
@@ -68,21 +70,21 @@ impl Signer {
         fs::write(&file, fs::read_to_string(&file)?.replace(from, to))?;
         self.stop();
         self.process = Command::new("opendkim").args(["-f", "-x"]).arg(file).stdin(Stdio::null()).spawn()?;
-        eventually("OpenDKIM", async || TcpStream::connect(address).await.ok().map(drop)).await
+        eventually("OpenDKIM's milter port", async || TcpStream::connect(address).await.ok().map(drop)).await
     }
 
     /// Verifies a mail's signature against these domains' public keys, and returns OpenDKIM's output.
     pub(super) fn verify(&self, mail: &str) -> anyhow::Result<String> {
         let file = self.folder.join("mail");
         fs::write(&file, mail)?;
-        let judged = Command::new("opendkim")
+        let output = Command::new("opendkim")
             .arg("-x")
             .arg(self.folder.join("verify.conf"))
             .arg("-t")
             .arg(&file)
             .arg("-v")
             .output()?;
-        Ok(String::from_utf8_lossy(&judged.stdout).into_owned())
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }
 

@@ -25,18 +25,18 @@ impl Censor<'_> {
     /// Commits an entry, and signs its log but none of its leaves. So checkpoints advance, and no log reset ends the
     /// rogue's term. Returns the entry's sequence number.
     pub async fn commit_entry(&mut self, commands: &[Command]) -> anyhow::Result<u64> {
-        let (rogue, cluster, reign) = (&self.stage.rogue, &self.stage.cluster, self.reign);
-        let page = self.branch.append(&rogue.identity, reign.leader(), fairpost::now(), commands)?;
+        let (rogue, cluster, leadership) = (&self.stage.rogue, &self.stage.cluster, self.reign);
+        let entry = self.branch.append(&rogue.identity, leadership.leader(), fairpost::now(), commands)?;
         let (vote, _) =
-            rogue.vote_for_leaves(page.block.sequence, (page.block.log_size, page.block.log_root), &[]);
-        let votes = [(vote, vec![0; page.block.leaves.len().div_ceil(8)])];
+            rogue.vote_for_leaves(entry.block.sequence, (entry.block.log_size, entry.block.log_root), &[]);
+        let votes = [(vote, vec![0; entry.block.leaves.len().div_ceil(8)])];
         // Nodes that have deposed the rogue refuse the entry.
         join_all(self.served.iter().map(async |node| {
-            reign.send_committed(*node, &page).await?;
+            leadership.send_committed(*node, &entry).await?;
             rogue.cast_votes(cluster, *node, &votes).await
         }))
         .await;
-        Ok(page.block.sequence)
+        Ok(entry.block.sequence)
     }
 
     /// Orders every forwarded batch without a censored command. It meets the others with silence or with a lie, chosen
@@ -49,8 +49,8 @@ impl Censor<'_> {
     ) -> anyhow::Result<()> {
         let lies = [Kind::Decided, Kind::Invalid, Kind::Void, Kind::TooLate, Kind::TooEarly];
         let lie = lies.choose(random).filter(|_| random.gen_ratio(5, 6));
-        let (mut orders, mut unanswered) = (self.stage.rogue.accept_forwarded_batches().await, Vec::new());
-        while let Some(ForwardedBatch { commands, answer, .. }) = orders.recv().await {
+        let (mut batches, mut unanswered) = (self.stage.rogue.accept_forwarded_batches().await, Vec::new());
+        while let Some(ForwardedBatch { commands, answer, .. }) = batches.recv().await {
             if !commands.iter().any(&mut is_censored) {
                 let _ = answer.send(decided_results(&commands, self.commit_entry(&commands).await?));
                 continue;

@@ -26,16 +26,14 @@ use super::log_branch::BranchEntry;
 use super::scenario_retry::LeadershipMonitor;
 use crate::{eventually, with_timeout};
 
-/// How often each follower hears from it, if it has nothing else to say.
-const BEAT: Duration = Duration::from_millis(100);
-/// How long it waits before it calls again.
-const RETRY: Duration = Duration::from_millis(50);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The position of the era's number in a Raft term.
 const ERA_SHIFT: u32 = 36;
 
-/// Whom to lead, what to send, and where the answer is awaited.
-type Said = (AppendRequest, oneshot::Sender<Result<AppendResponse, Error>>);
+/// An append request for a follower, and the channel for its response.
+type QueuedAppend = (AppendRequest, oneshot::Sender<Result<AppendResponse, Error>>);
 
 /// The rogue's term as leader. It sends heartbeats until this value is dropped.
 pub struct Leadership {
@@ -43,14 +41,14 @@ pub struct Leadership {
     pub vote: Vote,
     /// The signed vote grants that prove the election.
     pub shown: Bytes,
-    followers: BTreeMap<u64, mpsc::Sender<Said>>,
+    followers: BTreeMap<u64, mpsc::Sender<QueuedAppend>>,
     heartbeat_tasks: BTreeMap<u64, JoinHandle<()>>,
-    premise: Option<LeadershipMonitor>,
+    monitor: Option<LeadershipMonitor>,
 }
 
-/// Prefixes a Raft message with the current time and the vote grants in `shown`.
-fn prepend_header(message: &Bytes, shown: Bytes) -> Result<Bytes, CodecError> {
-    MessageHeader { time: fairpost::now(), shown }.before(message)
+/// Prefixes a Raft message with the current time and these vote grants.
+fn prepend_header(message: &Bytes, grants: Bytes) -> Result<Bytes, CodecError> {
+    MessageHeader { time: fairpost::now(), shown: grants }.before(message)
 }
 
 /// Sends an AppendEntries request, and returns the follower's response.
@@ -58,14 +56,14 @@ pub async fn append(
     transport: &RaftTransport,
     to: u64,
     request: &AppendRequest,
-    shown: Bytes,
+    grants: Bytes,
 ) -> Result<AppendResponse, Error> {
     let unreadable = |error: CodecError| Error::Unreachable(error.to_string());
     let bytes =
-        message::encode(request).and_then(|bytes| prepend_header(&bytes, shown)).map_err(unreadable)?;
-    let answer = transport.append_entries(to, &Member::default(), bytes).await?;
-    let (_, answer) = MessageHeader::split(answer).map_err(unreadable)?;
-    message::decode(answer).map_err(unreadable)
+        message::encode(request).and_then(|bytes| prepend_header(&bytes, grants)).map_err(unreadable)?;
+    let response = transport.append_entries(to, &Member::default(), bytes).await?;
+    let (_, response) = MessageHeader::split(response).map_err(unreadable)?;
+    message::decode(response).map_err(unreadable)
 }
 
 /// Sends a RequestVote request, and returns the response with its attached grant.
@@ -78,9 +76,9 @@ pub async fn request_vote(
     let bytes = message::encode(request)
         .and_then(|bytes| prepend_header(&bytes, Bytes::new()))
         .map_err(unreadable)?;
-    let answer = transport.vote(to, &Member::default(), bytes).await?;
-    let (front, answer) = MessageHeader::split(answer).map_err(unreadable)?;
-    Ok((message::decode(answer).map_err(unreadable)?, front.shown))
+    let response = transport.vote(to, &Member::default(), bytes).await?;
+    let (header, response) = MessageHeader::split(response).map_err(unreadable)?;
+    Ok((message::decode(response).map_err(unreadable)?, header.shown))
 }
 
 impl Rogue {
@@ -95,8 +93,8 @@ impl Rogue {
     /// Campaigns, claiming a log that ends at `last`, until the others elect the rogue, and then leads. Continues the
     /// term from [`Self::seize_leadership`] instead, if there is one.
     pub async fn become_leader(&self, last: LogId) -> anyhow::Result<Leadership> {
-        if let Some(reign) = self.usurped.lock().await.take() {
-            return Ok(reign);
+        if let Some(leadership) = self.seized_leadership.lock().await.take() {
+            return Ok(leadership);
         }
         with_timeout("the rogue's election", self.campaign(last)).await?
     }
@@ -104,15 +102,15 @@ impl Rogue {
     /// Wins an election before any other member does, and holds the leadership until [`Rogue::become_leader`] is
     /// called.
     pub async fn seize_leadership(&self, last: LogId) -> anyhow::Result<()> {
-        let reign = self.become_leader(last).await?;
-        *self.usurped.lock().await = Some(reign);
+        let leadership = self.become_leader(last).await?;
+        *self.seized_leadership.lock().await = Some(leadership);
         Ok(())
     }
 
     /// Obtains the first other member's vote, claiming a log that ends at `last`, without becoming leader. Returns the
     /// grant.
     pub async fn obtain_one_grant(&self, last: LogId) -> anyhow::Result<Bytes> {
-        let voter = self.others().next().context("nobody else is there")?;
+        let voter = self.others().next().context("the cluster has no other member")?;
         let vote = Vote::new(last.leader_id.term + 1, self.id());
         let request = ElectionRequest { vote, last_log_id: Some(last) };
         let granted = eventually("a vote for the rogue", async || {
@@ -129,30 +127,30 @@ impl Rogue {
         let mut grants = BTreeMap::from([(self.id(), self.sign_own_grant(term))]);
         loop {
             let request = &ElectionRequest { vote: Vote::new(term, self.id()), last_log_id: Some(last) };
-            let lacking = self.others().filter(|node| !grants.contains_key(node));
-            let calls = lacking.map(|node| async move {
-                (node, timeout(RETRY * 10, request_vote(&self.transport, node, request)).await)
+            let remaining_voters = self.others().filter(|node| !grants.contains_key(node));
+            let calls = remaining_voters.map(|node| async move {
+                (node, timeout(RETRY_INTERVAL * 10, request_vote(&self.transport, node, request)).await)
             });
-            let (mut later, asked) = (term, Instant::now());
-            for (node, answer) in join_all(calls).await {
-                match answer {
-                    Ok(Ok((answer, grant))) if answer.vote_granted => drop(grants.insert(node, grant)),
-                    // Somebody else stands by now.
-                    Ok(Ok((answer, _))) => {
-                        self.restart_if_overtaken(answer.vote).await;
-                        later = later.max(answer.vote.leader_id.term);
+            let (mut highest_term, requested_at) = (term, Instant::now());
+            for (node, response) in join_all(calls).await {
+                match response {
+                    Ok(Ok((response, grant))) if response.vote_granted => drop(grants.insert(node, grant)),
+                    // The member has refused, perhaps because another candidate has a higher term.
+                    Ok(Ok((response, _))) => {
+                        self.restart_if_overtaken(response.vote).await;
+                        highest_term = highest_term.max(response.vote.leader_id.term);
                     }
                     Ok(Err(_)) | Err(_) => {}
                 }
             }
             if grants.len() >= majority {
-                return self.start_leading(term, &grants, asked, LeadershipMonitor::current()).await;
+                return self.start_leading(term, &grants, requested_at, LeadershipMonitor::current()).await;
             }
-            if later > term {
-                term = later + 1;
+            if highest_term > term {
+                term = highest_term + 1;
                 grants = BTreeMap::from([(self.id(), self.sign_own_grant(term))]);
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -179,7 +177,7 @@ impl Rogue {
                 (term, grants, last) = (next_term, BTreeMap::new(), None);
             }
             self.set_higher_vote(Some(Vote::new(term, self.id())));
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
         self.set_higher_vote(None);
         grants.insert(self.id(), self.sign_own_grant(term));
@@ -191,52 +189,53 @@ impl Rogue {
     pub(super) async fn ask_for_vote(&self, node: u64, term: u64) -> Option<(ElectionResponse, Bytes)> {
         let vote = Vote::new(term, self.id());
         let request = ElectionRequest { vote, last_log_id: Some(LogId::new(vote.leader_id, MAX_NUMBER)) };
-        timeout(RETRY * 10, request_vote(&self.transport, node, &request)).await.ok()?.ok()
+        timeout(RETRY_INTERVAL * 10, request_vote(&self.transport, node, &request)).await.ok()?.ok()
     }
 
     /// Restarts the scenario if a member's `vote` is for an elected honest leader, whose log is longer by now.
     async fn restart_if_overtaken(&self, vote: Vote) {
-        if let Some(premise) = LeadershipMonitor::current()
+        if let Some(monitor) = LeadershipMonitor::current()
             && vote.committed
             && vote.leader_id.node_id != self.id()
         {
-            premise.restart_as_overtaken().await
+            monitor.restart_as_overtaken().await
         }
     }
 
-    /// Starts the rogue's term with these vote grants. `since` is when it requested the last of them.
+    /// Starts the rogue's term with these vote grants. `requested_at` is when it requested the last of them.
     async fn start_leading(
         &self,
         term: u64,
         grants: &BTreeMap<u64, Bytes>,
-        since: Instant,
-        premise: Option<LeadershipMonitor>,
+        requested_at: Instant,
+        monitor: Option<LeadershipMonitor>,
     ) -> anyhow::Result<Leadership> {
         let (vote, shown) = (Vote::new_committed(term, self.id()), message::write_grants(grants)?);
-        premise.iter().for_each(|premise| premise.record_election(since));
+        monitor.iter().for_each(|monitor| monitor.record_election(requested_at));
         let (mut followers, mut heartbeat_tasks) = (BTreeMap::new(), BTreeMap::new());
         for node in self.others() {
-            let (sender, said) = mpsc::channel(16);
+            let (sender, requests) = mpsc::channel(16);
             followers.insert(node, sender);
-            let (transport, shown, premise) = (self.transport.clone(), shown.clone(), premise.clone());
+            let (transport, shown, monitor) = (self.transport.clone(), shown.clone(), monitor.clone());
             heartbeat_tasks.insert(
                 node,
-                tokio::spawn(replicate_to_follower(transport, node, vote, shown, said, premise)),
+                tokio::spawn(replicate_to_follower(transport, node, vote, shown, requests, monitor)),
             );
         }
-        let reign = Leadership { vote, shown, followers, heartbeat_tasks, premise };
-        if let Some(premise) = &reign.premise {
+        let leadership = Leadership { vote, shown, followers, heartbeat_tasks, monitor };
+        if let Some(monitor) = &leadership.monitor {
             // A grant gives no lease: until a member has heard the rogue as its leader, it votes for a later candidate.
-            let heard = self.others().map(|node| reign.append_entries(node as usize, None, vec![], None));
-            if join_all(heard)
+            let heartbeats =
+                self.others().map(|node| leadership.append_entries(node as usize, None, vec![], None));
+            if join_all(heartbeats)
                 .await
                 .iter()
                 .any(|answer| matches!(answer, Ok(Ok(AppendResponse::HigherVote(_)))))
             {
-                return premise.restart_as_overtaken().await;
+                return monitor.restart_as_overtaken().await;
             }
         }
-        Ok(reign)
+        Ok(leadership)
     }
 }
 
@@ -245,25 +244,25 @@ async fn replicate_to_follower(
     transport: RaftTransport,
     to: u64,
     vote: Vote,
-    shown: Bytes,
-    mut said: mpsc::Receiver<Said>,
-    premise: Option<LeadershipMonitor>,
+    grants: Bytes,
+    mut requests: mpsc::Receiver<QueuedAppend>,
+    monitor: Option<LeadershipMonitor>,
 ) {
     let heartbeat = AppendRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
     let send = async |request: &AppendRequest| {
-        let sent = Instant::now();
-        let answer = append(&transport, to, request, shown.clone()).await;
-        premise.iter().for_each(|premise| premise.record_response(sent));
+        let sent_at = Instant::now();
+        let answer = append(&transport, to, request, grants.clone()).await;
+        monitor.iter().for_each(|monitor| monitor.record_response(sent_at));
         answer
     };
     loop {
-        match timeout(BEAT, said.recv()).await {
+        match timeout(HEARTBEAT_INTERVAL, requests.recv()).await {
             Ok(Some((request, answer))) => {
-                // Whoever asked may have given up.
+                // The caller may have timed out.
                 let _ = answer.send(send(&request).await);
             }
             Ok(None) => return,
-            // Whether it follows shows in what it does.
+            // Heartbeat responses are ignored: the scenario checks the follower's behaviour instead.
             Err(_) => drop(send(&heartbeat).await),
         }
     }
@@ -288,29 +287,33 @@ impl Leadership {
         entries: Vec<Entry>,
         committed: Option<LogId>,
     ) -> anyhow::Result<Result<AppendResponse, Error>> {
-        let attack = self.premise.as_ref().filter(|_| !entries.is_empty() || committed.is_some());
-        if let Some(premise) = attack {
-            premise.record_attack_step().await;
+        let attack = self.monitor.as_ref().filter(|_| !entries.is_empty() || committed.is_some());
+        if let Some(monitor) = attack {
+            monitor.record_attack_step().await;
         }
         let request =
             AppendRequest { vote: self.vote, prev_log_id: before, entries, leader_commit: committed };
         let follower = self.followers.get(&(node as u64)).context("no such follower")?;
-        let (answer, said) = oneshot::channel();
-        follower.send((request, answer)).await.ok().context("it leads no more")?;
-        let answer = with_timeout("a follower's answer", said).await??;
+        let (response, response_receiver) = oneshot::channel();
+        follower
+            .send((request, response))
+            .await
+            .ok()
+            .context("the rogue no longer replicates to this follower")?;
+        let response = with_timeout("a follower's response to an append", response_receiver).await??;
         // The lease may have run out on the way, and then the follower has not looked at the entries.
-        if let (Some(premise), Ok(AppendResponse::HigherVote(_))) = (attack, &answer) {
-            premise.record_attack_step().await;
+        if let (Some(monitor), Ok(AppendResponse::HigherVote(_))) = (attack, &response) {
+            monitor.record_attack_step().await;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Sends a follower this entry as committed. Fails unless the follower accepts it.
-    pub async fn send_committed(&self, node: usize, page: &BranchEntry) -> anyhow::Result<()> {
-        let entries = vec![page.entry.clone()];
-        match self.append_entries(node, Some(page.before), entries, Some(page.id())).await? {
+    pub async fn send_committed(&self, node: usize, entry: &BranchEntry) -> anyhow::Result<()> {
+        let entries = vec![entry.entry.clone()];
+        match self.append_entries(node, Some(entry.before), entries, Some(entry.id())).await? {
             Ok(AppendResponse::Success) => Ok(()),
-            other => bail!("node {node} does not take entry {}: {other:?}", page.id()),
+            other => bail!("node {node} rejects entry {}: {other:?}", entry.id()),
         }
     }
 }
@@ -318,6 +321,6 @@ impl Leadership {
 impl Drop for Leadership {
     fn drop(&mut self) {
         self.heartbeat_tasks.values().for_each(JoinHandle::abort);
-        self.premise.iter().for_each(LeadershipMonitor::record_resignation);
+        self.monitor.iter().for_each(LeadershipMonitor::record_resignation);
     }
 }

@@ -24,14 +24,16 @@ pub(super) struct RogueEpochs(pub(super) watch::Receiver<Option<ClosingHandler>>
 type Answer<T> = Result<Response<T>, Status>;
 
 fn withhold_response<T>() -> Answer<T> {
-    Err(Status::unavailable("it withholds that"))
+    Err(Status::unavailable("the rogue withholds its response"))
 }
 
 #[tonic::async_trait]
 impl Epochs for RogueEpochs {
     async fn get_closing(&self, request: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
-        let asked = self.0.borrow().clone().zip(ExchangeId::from_slice(&request.get_ref().exchange));
-        asked.map_or_else(withhold_response, |(closings, exchange)| Ok(Response::new(closings(exchange))))
+        let handler_and_exchange =
+            self.0.borrow().clone().zip(ExchangeId::from_slice(&request.get_ref().exchange));
+        handler_and_exchange
+            .map_or_else(withhold_response, |(closings, exchange)| Ok(Response::new(closings(exchange))))
     }
 
     async fn list_exchange_ids(&self, _: Request<ListExchangeIdsRequest>) -> Answer<ListExchangeIdsResponse> {

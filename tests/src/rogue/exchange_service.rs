@@ -46,27 +46,27 @@ pub(super) type ClientHandler =
 
 /// Returns a handler that answers `UNAVAILABLE` to every request.
 pub(super) fn unavailable_handler() -> ClientHandler {
-    Arc::new(|_, _| Box::pin(async { Err(Status::unavailable("it is there for nobody")) }))
+    Arc::new(|_, _| Box::pin(async { Err(Status::unavailable("the rogue serves no party")) }))
 }
 
 impl RogueServices {
     async fn handle_party_request(
         &self,
-        asked: ClientCall,
+        method: ClientCall,
         request: Request<PartyRequest>,
     ) -> Result<ClientReply, Status> {
-        let request = self.heard.scan_message(request.into_inner());
-        let facing = Arc::clone(&self.facing.borrow());
-        self.parties.send_modify(|count| *count += 1);
-        facing(asked, request).await
+        let request = self.traffic_log.scan_message(request.into_inner());
+        let handler = Arc::clone(&self.party_handler.borrow());
+        self.party_request_count.send_modify(|count| *count += 1);
+        handler(method, request).await
     }
 
     async fn outcome(
         &self,
-        asked: ClientCall,
+        method: ClientCall,
         request: Request<PartyRequest>,
     ) -> Result<Response<Outcome>, Status> {
-        match self.handle_party_request(asked, request).await? {
+        match self.handle_party_request(method, request).await? {
             ClientReply::Outcome(outcome) => Ok(Response::new(outcome)),
             _ => Err(wrong_reply_error()),
         }
@@ -74,7 +74,7 @@ impl RogueServices {
 }
 
 fn wrong_reply_error() -> Status {
-    Status::internal("this is no answer to that")
+    Status::internal("the rogue has no reply for this method")
 }
 
 #[tonic::async_trait]

@@ -66,7 +66,7 @@ impl LogBranch {
         let last = log.last()?.context("the node's log is empty")?;
         drop(log);
         writer.close().await;
-        // It has ended: it was told to.
+        // The writer was closed above, so its thread exits.
         let _ = thread.join();
         let view = Arc::new(cluster.trust.view().clone());
         Ok(Self { view, last, state, decided: HashMap::new() })

@@ -84,23 +84,23 @@ pub struct Rogue {
     channels: Vec<Channel>,
     /// The transport for Raft messages to the other members.
     pub transport: RaftTransport,
-    secret: RogueKeyShare,
-    /// What it signs next is numbered so.
-    number: AtomicUsize,
-    asked: Arc<AtomicUsize>,
-    giving: watch::Sender<ShareHandler>,
-    boast: watch::Sender<Option<Vote>>,
-    following: watch::Sender<GrantSigner>,
-    boasted: Arc<AtomicUsize>,
-    orders: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
+    key_share: RogueKeyShare,
+    /// The number of the rogue's next signature.
+    signature_number: AtomicUsize,
+    share_request_count: Arc<AtomicUsize>,
+    share_handler: watch::Sender<ShareHandler>,
+    higher_vote: watch::Sender<Option<Vote>>,
+    grant_signer: watch::Sender<GrantSigner>,
+    higher_vote_count: Arc<AtomicUsize>,
+    forwarded_batches: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
     heal_calls: watch::Sender<Option<mpsc::Sender<HealCall>>>,
-    facing: watch::Sender<ClientHandler>,
-    closings: watch::Sender<Option<ClosingHandler>>,
-    parties: Arc<watch::Sender<usize>>,
-    heard: TrafficLog,
-    /// The term in which it leads until somebody asks for it.
-    usurped: Mutex<Option<Leadership>>,
-    serving: JoinHandle<()>,
+    party_handler: watch::Sender<ClientHandler>,
+    closing_handler: watch::Sender<Option<ClosingHandler>>,
+    party_request_count: Arc<watch::Sender<usize>>,
+    traffic_log: TrafficLog,
+    /// The term from [`Self::seize_leadership`], until [`Self::become_leader`] takes it.
+    seized_leadership: Mutex<Option<Leadership>>,
+    server_task: JoinHandle<()>,
 }
 
 /// The rogue's share of the cluster's key. Clones refer to the same share.
@@ -117,8 +117,8 @@ impl RogueKeyShare {
     }
 }
 
-/// Higher than what an honest node signs in a test: so that nobody takes it for one that was set back.
-const NUMBER: usize = 1_000_000;
+/// Higher than any number that an honest node reaches in a test, so that the rogue does not look rolled back.
+const FIRST_SIGNATURE_NUMBER: usize = 1_000_000;
 
 impl Rogue {
     /// Replaces the node at `index`, which must be stopped. Initially the rogue answers every request for a signature
@@ -129,34 +129,36 @@ impl Rogue {
         let identity = read_key(&config.identity)?;
         let credentials = Credentials::from_pem(&read_private(&config.tls)?)?;
         let share = KeyShareFile::open(&config.share, &view, &config.name)?;
-        let share = share.export_secret(None)?.context("it has no share")?;
-        let secret = RogueKeyShare { cluster: view.cluster(), share: Arc::new(share) };
-        let wrong = secret.clone();
-        let (giving, given) = watch::channel::<ShareHandler>(Arc::new(move |_, exchange| {
-            let share = wrong.share(Verdict::Withdrawn, exchange).to_bytes().to_vec();
-            Some((Verdict::Released, share))
-        }));
-        let (boast, named) = watch::channel(None);
-        let (following, follows) = watch::channel(None);
-        let (asked, boasted, orders) = (Arc::default(), Arc::default(), Arc::default());
-        let (facing, shown) = watch::channel(unavailable_handler());
-        let (parties, heard) = (
+        let share = share.export_secret(None)?.context("the replaced node has no key share")?;
+        let key_share = RogueKeyShare { cluster: view.cluster(), share: Arc::new(share) };
+        let signer = key_share.clone();
+        let (share_handler, share_handler_receiver) =
+            watch::channel::<ShareHandler>(Arc::new(move |_, exchange| {
+                let share = signer.share(Verdict::Withdrawn, exchange).to_bytes().to_vec();
+                Some((Verdict::Released, share))
+            }));
+        let (higher_vote, higher_vote_receiver) = watch::channel(None);
+        let (grant_signer, grant_signer_receiver) = watch::channel(None);
+        let (share_request_count, higher_vote_count, forwarded_batches) =
+            (Arc::default(), Arc::default(), Arc::default());
+        let (party_handler, party_handler_receiver) = watch::channel(unavailable_handler());
+        let (party_request_count, traffic_log) = (
             Arc::new(watch::Sender::new(0)),
             TrafficLog::watching_for(other_members_secrets(cluster, index)?),
         );
         let heal_calls = watch::Sender::new(None);
-        let liar = RogueServices {
-            gate: Authenticator::new(&view),
-            asked: Arc::clone(&asked),
-            giving: given,
-            boast: named,
-            following: follows,
-            boasted: Arc::clone(&boasted),
-            orders: Arc::clone(&orders),
+        let services = RogueServices {
+            authenticator: Authenticator::new(&view),
+            share_request_count: Arc::clone(&share_request_count),
+            share_handler: share_handler_receiver,
+            higher_vote: higher_vote_receiver,
+            grant_signer: grant_signer_receiver,
+            higher_vote_count: Arc::clone(&higher_vote_count),
+            forwarded_batches: Arc::clone(&forwarded_batches),
             heal_calls: heal_calls.subscribe(),
-            facing: shown,
-            parties: Arc::clone(&parties),
-            heard: heard.clone(),
+            party_handler: party_handler_receiver,
+            party_request_count: Arc::clone(&party_request_count),
+            traffic_log: traffic_log.clone(),
         };
         let channels = (0..view.members().len()).map(|node| connect(&view, node, &credentials));
         let channels: Vec<Channel> = channels.collect::<anyhow::Result<_>>()?;
@@ -167,14 +169,14 @@ impl Rogue {
         let listener = TcpListener::bind(config.listen).await?;
         let tls = Arc::new(server_config(&credentials)?.into());
         let incoming = Incoming::new(listener, tls, IncomingOptions::default());
-        let closings = watch::Sender::new(None);
+        let closing_handler = watch::Sender::new(None);
         let server = Server::builder()
-            .add_service(EpochsServer::new(RogueEpochs(closings.subscribe())))
-            .add_service(PeerServer::new(liar.clone()))
-            .add_service(ExchangeServer::new(liar.clone()))
-            .add_service(ConsensusServer::new(liar));
-        let serving = tokio::spawn(async move { drop(server.serve_with_incoming(incoming).await) });
-        let number = AtomicUsize::new(NUMBER);
+            .add_service(EpochsServer::new(RogueEpochs(closing_handler.subscribe())))
+            .add_service(PeerServer::new(services.clone()))
+            .add_service(ExchangeServer::new(services.clone()))
+            .add_service(ConsensusServer::new(services));
+        let server_task = tokio::spawn(async move { drop(server.serve_with_incoming(incoming).await) });
+        let signature_number = AtomicUsize::new(FIRST_SIGNATURE_NUMBER);
         Ok(Self {
             view,
             index,
@@ -182,27 +184,27 @@ impl Rogue {
             credentials,
             channels,
             transport,
-            secret,
-            number,
-            asked,
-            giving,
-            boast,
-            following,
-            boasted,
-            orders,
+            key_share,
+            signature_number,
+            share_request_count,
+            share_handler,
+            higher_vote,
+            grant_signer,
+            higher_vote_count,
+            forwarded_batches,
             heal_calls,
-            facing,
-            closings,
-            parties,
-            heard,
-            usurped: Mutex::default(),
-            serving,
+            party_handler,
+            closing_handler,
+            party_request_count,
+            traffic_log,
+            seized_leadership: Mutex::default(),
+            server_task,
         })
     }
 
     /// Returns how many signature shares have been requested from the rogue.
     pub fn share_request_count(&self) -> usize {
-        self.asked.load(Ordering::Relaxed)
+        self.share_request_count.load(Ordering::Relaxed)
     }
 
     /// Returns the rogue's Raft node ID.
@@ -218,21 +220,21 @@ impl Rogue {
 
     /// Returns the rogue's key share.
     pub const fn key_share(&self) -> &RogueKeyShare {
-        &self.secret
+        &self.key_share
     }
 
     /// Sets the handler for share requests. It maps the caller's member index and an exchange to a verdict and the
     /// bytes of a signature share, or to `None` to withhold the share.
     pub fn set_share_handler(
         &self,
-        giving: impl Fn(u16, ExchangeId) -> Option<(Verdict, Vec<u8>)> + Send + Sync + 'static,
+        share_handler: impl Fn(u16, ExchangeId) -> Option<(Verdict, Vec<u8>)> + Send + Sync + 'static,
     ) {
-        self.giving.send_replace(Arc::new(giving));
+        self.share_handler.send_replace(Arc::new(share_handler));
     }
 
     /// Makes the rogue answer Raft's append and vote requests with this higher vote, or, with `None`, not at all.
     pub fn set_higher_vote(&self, vote: Option<Vote>) {
-        self.boast.send_replace(vote);
+        self.higher_vote.send_replace(vote);
     }
 
     /// Sets whether the rogue votes for every candidate and acknowledges every append.
@@ -246,50 +248,53 @@ impl Rogue {
             let grant = VoteGrant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
             Bytes::copy_from_slice(Signed::sign(grant, signer, &identity).bytes())
         };
-        self.following.send_replace(follows.then(|| Arc::new(grant) as _));
+        self.grant_signer.send_replace(follows.then(|| Arc::new(grant) as _));
     }
 
     /// Returns how often the rogue has answered with the vote set by [`Self::set_higher_vote`].
     pub fn higher_vote_count(&self) -> usize {
-        self.boasted.load(Ordering::Relaxed)
+        self.higher_vote_count.load(Ordering::Relaxed)
     }
 
     /// Starts accepting the commands that members forward to the leader, and returns the channel on which they arrive.
     pub async fn accept_forwarded_batches(&self) -> mpsc::Receiver<ForwardedBatch> {
-        let (sender, orders) = mpsc::channel(64);
-        *self.orders.lock().await = Some(sender);
-        orders
+        let (sender, forwarded_batches) = mpsc::channel(64);
+        *self.forwarded_batches.lock().await = Some(sender);
+        forwarded_batches
     }
 
     /// Sets the handler for parties' requests.
-    pub fn set_party_handler<F>(&self, facing: impl Fn(ClientCall, PartyRequest) -> F + Send + Sync + 'static)
-    where
+    pub fn set_party_handler<F>(
+        &self,
+        party_handler: impl Fn(ClientCall, PartyRequest) -> F + Send + Sync + 'static,
+    ) where
         F: Future<Output = Result<ClientReply, Status>> + Send + 'static,
     {
-        self.facing.send_replace(Arc::new(move |asked, request| Box::pin(facing(asked, request))));
+        self.party_handler
+            .send_replace(Arc::new(move |method, request| Box::pin(party_handler(method, request))));
     }
 
     /// Makes the rogue serve these closings to the next epoch, and an endless list of exchanges.
     pub fn set_closing_handler(
         &self,
-        closings: impl Fn(ExchangeId) -> GetClosingResponse + Send + Sync + 'static,
+        closing_handler: impl Fn(ExchangeId) -> GetClosingResponse + Send + Sync + 'static,
     ) {
-        self.closings.send_replace(Some(Arc::new(closings)));
+        self.closing_handler.send_replace(Some(Arc::new(closing_handler)));
     }
 
     /// Makes the rogue unavailable to parties.
     pub fn refuse_parties(&self) {
-        self.facing.send_replace(unavailable_handler());
+        self.party_handler.send_replace(unavailable_handler());
     }
 
     /// Returns how many requests parties have sent to the rogue.
     pub fn party_request_count(&self) -> usize {
-        *self.parties.borrow()
+        *self.party_request_count.borrow()
     }
 
     /// Returns the record of what the rogue has received.
     pub const fn traffic_log(&self) -> &TrafficLog {
-        &self.heard
+        &self.traffic_log
     }
 
     /// Creates a channel to a node with this member's certificate.
@@ -342,6 +347,6 @@ impl Drop for Rogue {
         // Connections that are open outlive the listener.
         self.set_following(false);
         self.set_higher_vote(None);
-        self.serving.abort();
+        self.server_task.abort();
     }
 }

@@ -48,54 +48,55 @@ pub struct ForwardedBatch {
     pub answer: oneshot::Sender<Vec<CommandResult>>,
 }
 
-/// How long commands that nobody answers are kept: longer than any member waits.
-const IGNORED: Duration = Duration::from_secs(60);
+/// How long the rogue leaves a forwarded batch unanswered: longer than any member waits.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state of the rogue's services. Clones share it.
 #[derive(Clone)]
 pub(super) struct RogueServices {
-    pub(super) gate: Authenticator,
-    /// The number of signature shares requested.
-    pub(super) asked: Arc<AtomicUsize>,
-    pub(super) giving: watch::Receiver<ShareHandler>,
+    pub(super) authenticator: Authenticator,
+    pub(super) share_request_count: Arc<AtomicUsize>,
+    pub(super) share_handler: watch::Receiver<ShareHandler>,
     /// The vote with which the rogue answers vote and append requests; with `None` it does not answer.
-    pub(super) boast: watch::Receiver<Option<Vote>>,
+    pub(super) higher_vote: watch::Receiver<Option<Vote>>,
     /// Whether the rogue acts as a Raft follower that accepts everything and stores nothing.
-    pub(super) following: watch::Receiver<GrantSigner>,
-    /// How often the rogue has answered with `boast`.
-    pub(super) boasted: Arc<AtomicUsize>,
+    pub(super) grant_signer: watch::Receiver<GrantSigner>,
+    /// How often the rogue has answered with `higher_vote`.
+    pub(super) higher_vote_count: Arc<AtomicUsize>,
     /// The channel for forwarded commands, if the test accepts them.
-    pub(super) orders: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
+    pub(super) forwarded_batches: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
     /// The channel for calls about a log reset, while the rogue takes part in resets.
     pub(super) heal_calls: watch::Receiver<Option<mpsc::Sender<HealCall>>>,
-    /// The handler for parties' requests.
-    pub(super) facing: watch::Receiver<ClientHandler>,
-    /// The number of requests from parties.
-    pub(super) parties: Arc<watch::Sender<usize>>,
-    /// The record of received traffic.
-    pub(super) heard: TrafficLog,
+    pub(super) party_handler: watch::Receiver<ClientHandler>,
+    pub(super) party_request_count: Arc<watch::Sender<usize>>,
+    pub(super) traffic_log: TrafficLog,
 }
 
 #[tonic::async_trait]
 impl Peer for RogueServices {
     async fn forward(&self, request: Request<ForwardRequest>) -> Result<Response<ForwardResponse>, Status> {
-        let from = self.gate.member(&request)?;
+        let from = self.authenticator.member(&request)?;
         let has_deadline = request.metadata().contains_key("grpc-timeout");
-        let nobody = || Status::unavailable("it leads nobody");
-        let Some(orders) = self.orders.lock().await.clone() else { return Err(nobody()) };
-        let commands = self.heard.scan_message(request.into_inner()).commands;
+        let not_leader = || Status::unavailable("the rogue is not the leader");
+        let Some(forwarded_batches) = self.forwarded_batches.lock().await.clone() else {
+            return Err(not_leader());
+        };
+        let commands = self.traffic_log.scan_message(request.into_inner()).commands;
         let commands = commands.iter().map(|bytes| Command::parse(bytes)).collect::<Result<_, _>>();
         let commands = commands.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (answer, results) = oneshot::channel();
-        orders.send(ForwardedBatch { from, commands, has_deadline, answer }).await.map_err(|_| nobody())?;
-        match tokio::time::timeout(IGNORED, results).await {
+        forwarded_batches
+            .send(ForwardedBatch { from, commands, has_deadline, answer })
+            .await
+            .map_err(|_| not_leader())?;
+        match tokio::time::timeout(FORWARD_TIMEOUT, results).await {
             Ok(Ok(results)) => Ok(Response::new(ForwardResponse { results })),
-            _ => Err(nobody()),
+            _ => Err(not_leader()),
         }
     }
 
     async fn suspect(&self, request: Request<SuspectRequest>) -> Result<Response<SuspectResponse>, Status> {
-        self.heard.scan_message(request.into_inner());
+        self.traffic_log.scan_message(request.into_inner());
         Ok(Response::new(SuspectResponse {}))
     }
 
@@ -105,7 +106,7 @@ impl Peer for RogueServices {
     ) -> Result<Response<CastVotesResponse>, Status> {
         let mut votes = request.into_inner();
         while let Some(cast) = votes.next().await.transpose()? {
-            self.heard.scan_message(cast);
+            self.traffic_log.scan_message(cast);
         }
         Ok(Response::new(CastVotesResponse {}))
     }
@@ -118,33 +119,33 @@ impl Peer for RogueServices {
         &self,
         _: Request<GetStatementRequest>,
     ) -> Result<Response<GetStatementResponse>, Status> {
-        Err(Status::unavailable("it states nothing"))
+        Err(Status::unavailable("the rogue issues no statement"))
     }
 
     async fn hand_over(
         &self,
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
-        self.heard.scan_message(request.into_inner());
-        Err(Status::unavailable("it takes nothing"))
+        self.traffic_log.scan_message(request.into_inner());
+        Err(Status::unavailable("the rogue accepts no hand-over"))
     }
 
     async fn get_newest(&self, _: Request<GetNewestRequest>) -> Result<Response<GetNewestResponse>, Status> {
-        if self.following.borrow().is_some() {
+        if self.grant_signer.borrow().is_some() {
             return Ok(Response::new(GetNewestResponse::default()));
         }
-        Err(Status::unavailable("it tells nothing"))
+        Err(Status::unavailable("the rogue reports no signature"))
     }
 
     async fn compare_entries(
         &self,
         _: Request<CompareEntriesRequest>,
     ) -> Result<Response<CompareEntriesResponse>, Status> {
-        Err(Status::unavailable("it compares nothing"))
+        Err(Status::unavailable("the rogue compares no entries"))
     }
 
     async fn heal(&self, request: Request<HealRequest>) -> Result<Response<HealResponse>, Status> {
-        let (from, calls) = (self.gate.member(&request)?, self.heal_calls.borrow().clone());
+        let (from, calls) = (self.authenticator.member(&request)?, self.heal_calls.borrow().clone());
         let (response, receiver) = oneshot::channel();
         if let Some(calls) = calls {
             let _ = calls.send(HealCall { from, request: request.into_inner(), response }).await;
@@ -164,14 +165,14 @@ impl Peer for RogueServices {
         &self,
         request: Request<GetSharesRequest>,
     ) -> Result<Response<Self::GetSharesStream>, Status> {
-        let from = self.gate.member(&request)?;
-        let giving = Arc::clone(&self.giving.borrow());
+        let from = self.authenticator.member(&request)?;
+        let share_handler = Arc::clone(&self.share_handler.borrow());
         let ids = request.into_inner().exchanges;
         let ids = ids.iter().filter_map(|id| ExchangeId::from_slice(id));
         let shares = ids.map(|id| {
-            self.asked.fetch_add(1, Ordering::Relaxed);
+            self.share_request_count.fetch_add(1, Ordering::Relaxed);
             let exchange = id.as_bytes().to_vec();
-            match giving(from, id) {
+            match share_handler(from, id) {
                 Some((verdict, share)) => {
                     ShareResult { exchange, share, verdict: verdict.code().into(), ..ShareResult::default() }
                 }
@@ -186,19 +187,19 @@ impl Peer for RogueServices {
 impl RogueServices {
     /// Returns the vote set by `Rogue::set_higher_vote`, and counts the response. Fails if none is set.
     fn next_higher_vote(&self) -> Result<Vote, Status> {
-        let named = *self.boast.borrow();
-        let named = named.ok_or_else(|| Status::unavailable("it does not answer"))?;
-        self.boasted.fetch_add(1, Ordering::Relaxed);
-        Ok(named)
+        let vote = *self.higher_vote.borrow();
+        let vote = vote.ok_or_else(|| Status::unavailable("the rogue does not answer"))?;
+        self.higher_vote_count.fetch_add(1, Ordering::Relaxed);
+        Ok(vote)
     }
 }
 
-/// Prefixes an encoded Raft response with the current time and the vote grants in `shown`.
-fn raft_response(message: Result<Bytes, CodecError>, shown: Bytes) -> Result<RaftMessage, Status> {
-    let front = MessageHeader { time: fairpost::now(), shown };
-    let whole = message.and_then(|message| front.before(&message));
-    let whole = whole.map_err(|error| Status::internal(error.to_string()))?;
-    Ok(RaftMessage { body: whole.to_vec() })
+/// Prefixes an encoded Raft response with the current time and these vote grants.
+fn raft_response(message: Result<Bytes, CodecError>, grants: Bytes) -> Result<RaftMessage, Status> {
+    let header = MessageHeader { time: fairpost::now(), shown: grants };
+    let body = message.and_then(|message| header.before(&message));
+    let body = body.map_err(|error| Status::internal(error.to_string()))?;
+    Ok(RaftMessage { body: body.to_vec() })
 }
 
 #[tonic::async_trait]
@@ -209,59 +210,59 @@ impl Consensus for RogueServices {
         &self,
         request: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let liar = self.clone();
-        let answers = request.into_inner().map(move |message| {
-            liar.heard.scan_message(message?);
-            let follows = liar.following.borrow().is_some();
-            let said = if follows {
+        let services = self.clone();
+        let responses = request.into_inner().map(move |message| {
+            services.traffic_log.scan_message(message?);
+            let follows = services.grant_signer.borrow().is_some();
+            let response = if follows {
                 AppendResponse::Success
             } else {
-                AppendResponse::HigherVote(liar.next_higher_vote()?)
+                AppendResponse::HigherVote(services.next_higher_vote()?)
             };
-            raft_response(message::encode(&said), Bytes::new())
+            raft_response(message::encode(&response), Bytes::new())
         });
-        Ok(Response::new(answers.boxed()))
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let called = self.heard.scan_message(request.into_inner()).body;
-        let following = self.following.borrow().clone();
-        if let Some(grant) = following {
-            let called = MessageHeader::split(called.into())
-                .and_then(|(_, called)| message::decode::<ElectionRequest>(called));
-            let vote = called.map_err(|error| Status::invalid_argument(error.to_string()))?.vote;
-            let elected = ElectionResponse { vote, vote_granted: true, last_log_id: None };
-            return raft_response(message::encode(&elected), grant(vote)).map(Response::new);
+        let body = self.traffic_log.scan_message(request.into_inner()).body;
+        let grant_signer = self.grant_signer.borrow().clone();
+        if let Some(grant) = grant_signer {
+            let body = MessageHeader::split(body.into())
+                .and_then(|(_, body)| message::decode::<ElectionRequest>(body));
+            let vote = body.map_err(|error| Status::invalid_argument(error.to_string()))?.vote;
+            let response = ElectionResponse { vote, vote_granted: true, last_log_id: None };
+            return raft_response(message::encode(&response), grant(vote)).map(Response::new);
         }
-        let elected =
+        let response =
             ElectionResponse { vote: self.next_higher_vote()?, vote_granted: false, last_log_id: None };
-        raft_response(message::encode(&elected), Bytes::new()).map(Response::new)
+        raft_response(message::encode(&response), Bytes::new()).map(Response::new)
     }
 
     async fn pre_vote(&self, _: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        Err(Status::unimplemented("whoever asks finds out by calling"))
+        Err(Status::unimplemented("the rogue does not answer pre-votes"))
     }
 
     async fn take_lead(&self, _: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        Err(Status::unimplemented("it takes the lead when it likes to"))
+        Err(Status::unimplemented("the rogue accepts no leadership transfer"))
     }
 
     async fn held_snapshot(&self, _: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        Err(Status::unimplemented("it takes none"))
+        Err(Status::unimplemented("the rogue accepts no snapshot"))
     }
 
     async fn install_snapshot(
         &self,
         _: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<RaftMessage>, Status> {
-        Err(Status::unavailable("it takes none"))
+        Err(Status::unavailable("the rogue accepts no snapshot"))
     }
 }
 
 /// Builds the results that report all these commands as decided by the entry at `sequence`.
 pub fn decided_results(commands: &[Command], sequence: u64) -> Vec<CommandResult> {
     let verdict = |command: &Command| match command {
-        Command::Party(demand) => u32::from(demand.verdict.code()),
+        Command::Party(party_command) => u32::from(party_command.verdict.code()),
         _ => 0,
     };
     let result = |command| CommandResult {

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 /// The leader lease: how long after hearing from their leader the honest members of a test cluster elect nobody.
 pub const LEASE: Duration = Duration::from_secs(2);
-const ATTEMPTS: usize = 6;
+const MAX_ATTEMPTS: usize = 6;
 const STALLED: &str = "the machine stood still while the rogue led";
 
 tokio::task_local! {
-    static PREMISE: LeadershipMonitor;
+    static MONITOR: LeadershipMonitor;
 }
 
 /// Runs a scenario, and restarts it if its attack does not take place.
@@ -27,28 +27,28 @@ tokio::task_local! {
 ///
 /// If that happens every time.
 #[allow(clippy::panic, reason = "a test fails by panicking")]
-pub async fn run_attack_scenario<T>(mut story: impl AsyncFnMut() -> T) -> T {
-    for _ in 0..ATTEMPTS {
-        let premise = LeadershipMonitor::default();
-        // Looked at before each step of the story, and only then: so it needs no waker.
-        let broken = poll_fn(|_| premise.restart_reason().map_or(Poll::Pending, Poll::Ready));
+pub async fn run_attack_scenario<T>(mut scenario: impl AsyncFnMut() -> T) -> T {
+    for _ in 0..MAX_ATTEMPTS {
+        let monitor = LeadershipMonitor::default();
+        // This is polled before each step of the scenario, which is often enough, so it needs no waker.
+        let restart_requested = poll_fn(|_| monitor.restart_reason().map_or(Poll::Pending, Poll::Ready));
         tokio::select! {
             biased;
-            why = broken => println!("the attack did not take place: {why}"),
-            told = PREMISE.scope(premise.clone(), Box::pin(story())) => return told,
+            reason = restart_requested => println!("the attack did not take place: {reason}"),
+            result = MONITOR.scope(monitor.clone(), Box::pin(scenario())) => return result,
         }
     }
-    panic!("the attack did not take place in {ATTEMPTS} attempts")
+    panic!("the attack did not take place in {MAX_ATTEMPTS} attempts")
 }
 
 /// Ends this attempt of a [`run_attack_scenario`] scenario, which has found that its attack did not take place.
-pub async fn restart_scenario(why: &'static str) {
-    PREMISE.get().restart(why).await
+pub async fn restart_scenario(reason: &'static str) {
+    MONITOR.get().restart(reason).await
 }
 
 /// Records that the scenario begins to check the effects of its attack.
 pub(crate) fn record_checks_started() {
-    LeadershipMonitor::current().iter().for_each(|premise| premise.state().has_attacked = true);
+    LeadershipMonitor::current().iter().for_each(|monitor| monitor.state().has_attacked = true);
 }
 
 /// Tracks whether the rogue is leader as the scenario assumes. Clones share their state.
@@ -57,18 +57,18 @@ pub(super) struct LeadershipMonitor(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    broken: Option<&'static str>,
+    restart_reason: Option<&'static str>,
     has_attacked: bool,
     /// Whether the rogue's lease has run out, so that the others were free to elect another leader.
-    has_lapsed: bool,
+    has_lease_expired: bool,
     /// While the rogue leads: when it sent the newest message whose call has ended.
-    heard: Option<Instant>,
+    lease_renewed_at: Option<Instant>,
 }
 
 impl LeadershipMonitor {
     /// Returns the running scenario's monitor, if the scenario can be restarted.
     pub(super) fn current() -> Option<Self> {
-        PREMISE.try_with(Self::clone).ok()
+        MONITOR.try_with(Self::clone).ok()
     }
 
     /// Records that an honest member was elected instead of the rogue. Never returns, so the scenario goes no further.
@@ -78,46 +78,47 @@ impl LeadershipMonitor {
 
     /// Records a step of the attack. Never returns if the rogue's lease has run out.
     pub(super) async fn record_attack_step(&self) {
-        let has_lapsed = self.state().has_lapsed;
-        if has_lapsed {
+        let has_lease_expired = self.state().has_lease_expired;
+        if has_lease_expired {
             return self.restart(STALLED).await;
         }
         self.state().has_attacked = true;
     }
 
-    async fn restart<T>(&self, why: &'static str) -> T {
-        self.state().broken = Some(why);
+    async fn restart<T>(&self, reason: &'static str) -> T {
+        self.state().restart_reason = Some(reason);
         tokio::task::yield_now().await;
         pending().await
     }
 
-    /// Records that the rogue has been leader since `since`.
-    pub(super) fn record_election(&self, since: Instant) {
-        self.state().heard = Some(since);
+    /// Records that the rogue has been leader since `elected_at`.
+    pub(super) fn record_election(&self, elected_at: Instant) {
+        self.state().lease_renewed_at = Some(elected_at);
     }
 
-    /// Records that a follower has answered the message sent at `sent`, or is down and cannot vote.
-    pub(super) fn record_response(&self, sent: Instant) {
-        if let Some(heard) = &mut self.state().heard {
-            *heard = sent.max(*heard);
+    /// Records that a follower has answered the message sent at `sent_at`, or is down and cannot vote.
+    pub(super) fn record_response(&self, sent_at: Instant) {
+        if let Some(lease_renewed_at) = &mut self.state().lease_renewed_at {
+            *lease_renewed_at = sent_at.max(*lease_renewed_at);
         }
     }
 
     /// Records that the rogue deliberately falls silent.
     pub(super) fn record_resignation(&self) {
-        self.state().heard = None;
+        self.state().lease_renewed_at = None;
     }
 
     fn restart_reason(&self) -> Option<&'static str> {
         let state = self.state();
-        state.broken.or((state.has_lapsed && !state.has_attacked).then_some(STALLED))
+        state.restart_reason.or((state.has_lease_expired && !state.has_attacked).then_some(STALLED))
     }
 
     /// Locks the state, and records whether the lease has run out. An election needs all honest members, so none can
     /// succeed while one of them has heard from the rogue within the lease.
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        state.has_lapsed |= state.heard.is_some_and(|heard| heard.elapsed() >= LEASE);
+        state.has_lease_expired |=
+            state.lease_renewed_at.is_some_and(|lease_renewed_at| lease_renewed_at.elapsed() >= LEASE);
         state
     }
 }
@@ -127,37 +128,37 @@ mod tests {
     use super::*;
 
     /// How many attempts a scenario takes if this happens in the first.
-    async fn attempts(happens: impl AsyncFn(&LeadershipMonitor)) -> usize {
-        let mut begun = 0;
+    async fn attempts(first_attempt: impl AsyncFn(&LeadershipMonitor)) -> usize {
+        let mut attempt_count = 0;
         run_attack_scenario(async || {
-            begun += 1;
-            if begun == 1 {
-                happens(&PREMISE.get()).await;
+            attempt_count += 1;
+            if attempt_count == 1 {
+                first_attempt(&MONITOR.get()).await;
             }
             tokio::task::yield_now().await;
         })
         .await;
-        begun
+        attempt_count
     }
 
-    fn stall(premise: &LeadershipMonitor) {
-        premise.record_election(Instant::now().checked_sub(LEASE).unwrap());
-        // Neither a late answer nor the reign's end makes up for it.
-        premise.record_response(Instant::now());
-        premise.record_resignation();
+    fn stall(monitor: &LeadershipMonitor) {
+        monitor.record_election(Instant::now().checked_sub(LEASE).unwrap());
+        // Neither a late response nor a resignation undoes the lease's expiry.
+        monitor.record_response(Instant::now());
+        monitor.record_resignation();
     }
 
     #[tokio::test]
     async fn only_an_incomplete_attack_is_repeated() {
         assert_eq!(attempts(async |_| {}).await, 1);
-        assert_eq!(attempts(async |premise| premise.restart_as_overtaken().await).await, 2);
-        assert_eq!(attempts(async |premise| stall(premise)).await, 2);
+        assert_eq!(attempts(async |monitor| monitor.restart_as_overtaken().await).await, 2);
+        assert_eq!(attempts(async |monitor| stall(monitor)).await, 2);
         for (is_complete, expected) in [(true, 1), (false, 2)] {
-            let attack = async |premise: &LeadershipMonitor| {
-                premise.record_attack_step().await;
-                stall(premise);
+            let attack = async |monitor: &LeadershipMonitor| {
+                monitor.record_attack_step().await;
+                stall(monitor);
                 if !is_complete {
-                    premise.record_attack_step().await;
+                    monitor.record_attack_step().await;
                 }
             };
             assert_eq!(attempts(attack).await, expected);
@@ -167,9 +168,9 @@ mod tests {
     #[tokio::test]
     #[should_panic(expected = "violated")]
     async fn a_violation_after_a_stall_is_reported() {
-        attempts(async |premise| {
+        attempts(async |monitor| {
             record_checks_started();
-            stall(premise);
+            stall(monitor);
             tokio::task::yield_now().await;
             panic!("violated");
         })

@@ -30,8 +30,8 @@ use super::Rogue;
 use super::log_branch::BranchEntry;
 use crate::{Cluster, eventually, with_timeout};
 
-/// How long a node has for its share of an exchange that it may not have certified.
-const SHARE: Duration = Duration::from_millis(1500);
+/// How long the rogue waits for a node's share of an exchange that the node may not have certified.
+const SHARE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A node's response to a request for its signature share.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,7 +48,7 @@ impl Rogue {
     }
 
     fn next_signature_number(&self) -> u64 {
-        self.number.fetch_add(1, Ordering::Relaxed) as u64
+        self.signature_number.fetch_add(1, Ordering::Relaxed) as u64
     }
 
     /// Signs a vote as this member.
@@ -67,8 +67,8 @@ impl Rogue {
     }
 
     /// Signs a vote for all leaves of an entry. Returns it with the bitmap of those leaves.
-    pub fn vote_for_entry(&self, page: &BranchEntry) -> (Signed<Vote>, Vec<u8>) {
-        let AppliedEntryRecord { sequence, log_size, log_root, leaves, .. } = &page.block;
+    pub fn vote_for_entry(&self, entry: &BranchEntry) -> (Signed<Vote>, Vec<u8>) {
+        let AppliedEntryRecord { sequence, log_size, log_root, leaves, .. } = &entry.block;
         self.vote_for_leaves(*sequence, (*log_size, *log_root), leaves)
     }
 
@@ -81,9 +81,9 @@ impl Rogue {
         leaves: &[Leaf],
     ) -> (Signed<Vote>, Vec<u8>) {
         let hashes: Vec<_> = leaves.iter().map(Leaf::hash).collect();
-        let mut places = vec![0; hashes.len().div_ceil(8)];
-        for place in 0..hashes.len() {
-            places.iter_mut().skip(place / 8).take(1).for_each(|byte| *byte |= 1 << (place % 8));
+        let mut bitmap = vec![0; hashes.len().div_ceil(8)];
+        for index in 0..hashes.len() {
+            bitmap.iter_mut().skip(index / 8).take(1).for_each(|byte| *byte |= 1 << (index % 8));
         }
         let vote = Vote {
             cluster: self.view.cluster(),
@@ -94,7 +94,7 @@ impl Rogue {
             ballot: merkle::root(&hashes),
             number: self.next_signature_number(),
         };
-        (self.sign_vote(vote), places)
+        (self.sign_vote(vote), bitmap)
     }
 
     /// Signs a round-change statement that reports no quorum certificate.
@@ -125,10 +125,11 @@ impl Rogue {
         sequence: u64,
     ) -> anyhow::Result<(Signed<Vote>, Vec<u8>)> {
         let mut peer = PeerClient::new(self.channel(cluster, node)?);
-        let asking =
+        let call =
             peer.get_votes(GetVotesRequest { sequences: vec![sequence], ..GetVotesRequest::default() });
-        let answer = self.heard.scan_message(with_timeout("votes", asking).await??.into_inner());
-        let vote = answer.votes.into_iter().next().context("the node has no vote")?;
+        let response =
+            self.traffic_log.scan_message(with_timeout("a node's votes", call).await??.into_inner());
+        let vote = response.votes.into_iter().next().context("the node has no vote")?;
         Ok((Signed::parse(&vote.vote)?, vote.leaves))
     }
 
@@ -180,7 +181,7 @@ impl Rogue {
         request: CastVotesRequest,
     ) -> anyhow::Result<()> {
         let mut peer = PeerClient::new(self.channel(cluster, node)?);
-        with_timeout("casting votes", peer.cast_votes(stream::iter([request]))).await??;
+        with_timeout("the response to the rogue's votes", peer.cast_votes(stream::iter([request]))).await??;
         Ok(())
     }
 
@@ -194,8 +195,9 @@ impl Rogue {
     ) -> anyhow::Result<Vec<CommandResult>> {
         let mut peer = PeerClient::new(self.channel(cluster, node)?);
         let request = ForwardRequest { commands: commands.iter().map(Command::to_bytes).collect() };
-        let answer = with_timeout("an order", peer.forward(request)).await??.into_inner();
-        Ok(self.heard.scan_message(answer).results)
+        let answer =
+            with_timeout("the results of the forwarded commands", peer.forward(request)).await??.into_inner();
+        Ok(self.traffic_log.scan_message(answer).results)
     }
 
     /// Requests a node's round-change statement for an exchange.
@@ -208,9 +210,9 @@ impl Rogue {
     ) -> anyhow::Result<Signed<RoundChangeStatement>> {
         let mut peer = PeerClient::new(self.channel(cluster, node)?);
         let request = GetStatementRequest { exchange: exchange.as_bytes().to_vec(), round: round.get() };
-        let answer = self
-            .heard
-            .scan_message(with_timeout("a statement", peer.get_statement(request)).await??.into_inner());
+        let answer = self.traffic_log.scan_message(
+            with_timeout("a round-change statement", peer.get_statement(request)).await??.into_inner(),
+        );
         Ok(Signed::parse(&answer.statement)?)
     }
 
@@ -239,29 +241,31 @@ impl Rogue {
         let ask = async || {
             let mut request =
                 Request::new(GetSharesRequest { exchanges: vec![exchange.as_bytes().to_vec()] });
-            request.set_timeout(SHARE);
+            request.set_timeout(SHARE_TIMEOUT);
             let mut answers = peer.clone().get_shares(request).await?.into_inner();
             Ok::<_, tonic::Status>(
-                answers.message().await?.map(|answer| self.heard.scan_message(answer).shares),
+                answers.message().await?.map(|answer| self.traffic_log.scan_message(answer).shares),
             )
         };
-        // A node that goes back to where the others are is away for a moment.
-        let away = |status: &tonic::Status| {
+        // A node that is recovering from a fork is briefly unavailable.
+        let is_unavailable = |status: &tonic::Status| {
             [Code::Unavailable, Code::Unknown, Code::Cancelled].contains(&status.code())
         };
-        let asked = eventually("a share's answer", async || {
+        let response = eventually("the response to a request for a share", async || {
             let answer = ask().await;
-            (!answer.as_ref().is_err_and(away)).then_some(answer)
+            (!answer.as_ref().is_err_and(is_unavailable)).then_some(answer)
         });
-        let shares = asked.await?.context("asking for a share")?;
-        let full = |given: &ShareResult| !given.share.is_empty() || !given.token.is_empty();
-        let Some(given) = shares.unwrap_or_default().into_iter().find(full) else { return Ok(None) };
-        let verdict = u8::try_from(given.verdict).ok().and_then(Verdict::from_code).context("no verdict")?;
-        if !given.token.is_empty() {
-            return Ok(Some((verdict, ShareOrToken::Token(Token::parse(&given.token)?))));
+        let shares = response.await?.context("asking for a share")?;
+        let has_share_or_token = |result: &ShareResult| !result.share.is_empty() || !result.token.is_empty();
+        let Some(result) = shares.unwrap_or_default().into_iter().find(has_share_or_token) else {
+            return Ok(None);
+        };
+        let verdict = u8::try_from(result.verdict).ok().and_then(Verdict::from_code).context("no verdict")?;
+        if !result.token.is_empty() {
+            return Ok(Some((verdict, ShareOrToken::Token(Token::parse(&result.token)?))));
         }
-        let share = SignatureShare::parse(&given.share)?;
-        self.heard.record_share((node, exchange, verdict), share);
+        let share = SignatureShare::parse(&result.share)?;
+        self.traffic_log.record_share((node, exchange, verdict), share);
         Ok(Some((verdict, ShareOrToken::Share(share))))
     }
 
@@ -273,25 +277,32 @@ impl Rogue {
         nodes: &[usize],
         exchange: ExchangeId,
     ) -> anyhow::Result<BTreeSet<Verdict>> {
-        let asked = nodes.iter().map(|node| async move {
-            anyhow::Ok(self.fetch_share_or_token(cluster, *node, exchange).await?.map(|gift| (*node, gift)))
+        let requests = nodes.iter().map(|node| async move {
+            anyhow::Ok(
+                self.fetch_share_or_token(cluster, *node, exchange)
+                    .await?
+                    .map(|share_or_token| (*node, share_or_token)),
+            )
         });
-        let given: Vec<_> = try_join_all(asked).await?.into_iter().flatten().collect();
+        let responses: Vec<_> = try_join_all(requests).await?.into_iter().flatten().collect();
         let (mut shares, mut tokens) = (Vec::new(), BTreeSet::new());
-        for (node, (verdict, gift)) in given {
-            match gift {
+        for (node, (verdict, share_or_token)) in responses {
+            match share_or_token {
                 ShareOrToken::Share(share) => shares.push((node, verdict, share)),
                 ShareOrToken::Token(token) => {
                     let trust = &cluster.trust;
                     verify::check_token(&trust.public_key(), trust.cluster(), verdict, exchange, &token)
-                        .with_context(|| format!("node {node} gives a token that does not hold"))?;
+                        .with_context(|| format!("node {node} returned an invalid token"))?;
                     tokens.insert(verdict);
                 }
             }
         }
-        // What it was ever given it still has.
-        for ((node, of, verdict), share) in self.heard.shares() {
-            if of == exchange && nodes.contains(&node) && !shares.contains(&(node, verdict, share)) {
+        // The rogue also keeps every share that it received earlier.
+        for ((node, share_exchange, verdict), share) in self.traffic_log.shares() {
+            if share_exchange == exchange
+                && nodes.contains(&node)
+                && !shares.contains(&(node, verdict, share))
+            {
                 shares.push((node, verdict, share));
             }
         }
@@ -304,22 +315,22 @@ impl Rogue {
         &self,
         cluster: &Cluster,
         exchange: ExchangeId,
-        given: &[(usize, Verdict, SignatureShare)],
+        received: &[(usize, Verdict, SignatureShare)],
     ) -> anyhow::Result<BTreeSet<Verdict>> {
         let (q, trust) = (self.view.quorum().q(), &cluster.trust);
         let mut tokens = BTreeSet::new();
         for verdict in Verdict::ALL {
-            let others = given.iter().filter(|(_, of, _)| *of == verdict);
+            let others = received.iter().filter(|(_, share_verdict, _)| *share_verdict == verdict);
             let mut shares: BTreeMap<u16, SignatureShare> =
                 others.map(|(node, _, share)| (*node as u16, *share)).collect();
-            shares.insert(self.index as u16, self.secret.share(verdict, exchange));
+            shares.insert(self.index as u16, self.key_share.share(verdict, exchange));
             if shares.len() < q {
                 continue;
             }
             let shares: Vec<(u16, SignatureShare)> = shares.into_iter().collect();
             let token = threshold_signing::combine(q, &shares)?;
             if verify::check_token(&trust.public_key(), trust.cluster(), verdict, exchange, &token).is_err() {
-                bail!("a node gives a share of {verdict} that does not hold");
+                bail!("a node returned an invalid signature share for {verdict}");
             }
             tokens.insert(verdict);
         }

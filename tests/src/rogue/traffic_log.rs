@@ -14,8 +14,8 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::SignatureShare;
 use prost::Message;
 
-/// What stands in every mail of a test, as it was before it was sealed.
-const CONTENT: [&[u8]; 2] =
+/// Fragments of the plaintext of every test mail.
+const MAIL_PLAINTEXT: [&[u8]; 2] =
     [b"Zu Ihren H\xc3\xa4nden.", b"\x60\x61\x62\x63\x64\x65\x66\x67\x68\x69\x6a\x6b\x6c\x6d\x6e\x6f"];
 
 /// The origin of a signature share: the node, the exchange and the verdict.
@@ -36,15 +36,17 @@ pub struct TrafficLog(Arc<Mutex<Record>>);
 impl TrafficLog {
     /// Creates a record that watches for these named secrets, and for the plaintext of mails.
     pub fn watching_for(secrets: impl IntoIterator<Item = (String, [u8; 32])>) -> Self {
-        let heard = Self::default();
-        let mut record = heard.lock();
+        let traffic_log = Self::default();
+        let mut record = traffic_log.lock();
         for (name, secret) in secrets {
             let reversed = secret.iter().rev().copied().collect();
             record.secrets.extend([(name.clone(), secret.to_vec()), (name, reversed)]);
         }
-        record.secrets.extend(CONTENT.map(|content| ("the content of a mail".to_owned(), content.to_vec())));
+        record
+            .secrets
+            .extend(MAIL_PLAINTEXT.map(|content| ("the content of a mail".to_owned(), content.to_vec())));
         drop(record);
-        heard
+        traffic_log
     }
 
     fn lock(&self) -> MutexGuard<'_, Record> {
@@ -87,8 +89,8 @@ impl TrafficLog {
     }
 }
 
-fn contains(bytes: &[u8], sought: &[u8]) -> bool {
-    !sought.is_empty() && memchr::memmem::find(bytes, sought).is_some()
+fn contains(bytes: &[u8], needle: &[u8]) -> bool {
+    !needle.is_empty() && memchr::memmem::find(bytes, needle).is_some()
 }
 
 #[cfg(test)]
@@ -98,26 +100,26 @@ mod tests {
 
     #[test]
     fn a_secret_in_the_middle_of_a_message_is_found_in_either_order() {
-        let secret: [u8; 32] = std::array::from_fn(|place| place as u8 + 7);
-        let heard = TrafficLog::watching_for([("n1's share".to_owned(), secret)]);
-        heard.scan_bytes(&[[7; 40].as_slice(), &secret[..31]].concat());
-        assert!(heard.leaks().is_empty());
+        let secret: [u8; 32] = std::array::from_fn(|index| index as u8 + 7);
+        let traffic_log = TrafficLog::watching_for([("n1's share".to_owned(), secret)]);
+        traffic_log.scan_bytes(&[[7; 40].as_slice(), &secret[..31]].concat());
+        assert!(traffic_log.leaks().is_empty());
         let reversed: Vec<u8> = secret.iter().rev().copied().collect();
-        for told in [secret.to_vec(), reversed] {
-            let heard = TrafficLog::watching_for([("n1's share".to_owned(), secret)]);
-            heard.scan_bytes(&[&[7; 40], told.as_slice(), b"and more"].concat());
-            assert_eq!(heard.leaks(), BTreeSet::from(["n1's share".to_owned()]));
+        for leaked in [secret.to_vec(), reversed] {
+            let traffic_log = TrafficLog::watching_for([("n1's share".to_owned(), secret)]);
+            traffic_log.scan_bytes(&[&[7; 40], leaked.as_slice(), b"and more"].concat());
+            assert_eq!(traffic_log.leaks(), BTreeSet::from(["n1's share".to_owned()]));
         }
-        assert_eq!(heard.message_count(), 1);
+        assert_eq!(traffic_log.message_count(), 1);
     }
 
     #[test]
     fn a_piece_of_a_mail_is_found() {
         let mail = mail();
-        for piece in [&mail[..400], &mail[5000..6000]] {
-            let heard = TrafficLog::watching_for([]);
-            heard.scan_bytes(piece);
-            assert_eq!(heard.leaks().len(), 1);
+        for fragment in [&mail[..400], &mail[5000..6000]] {
+            let traffic_log = TrafficLog::watching_for([]);
+            traffic_log.scan_bytes(fragment);
+            assert_eq!(traffic_log.leaks().len(), 1);
         }
     }
 }
