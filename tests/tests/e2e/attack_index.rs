@@ -113,11 +113,11 @@ use std::fs;
 use std::path::Path;
 
 /// Collects the names of all functions in the Rust sources below this directory.
-fn functions(folder: &Path, found: &mut BTreeSet<String>) {
+fn collect_function_names(folder: &Path, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() && !path.ends_with("target") {
-            functions(&path, found);
+            collect_function_names(&path, found);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let text = fs::read_to_string(&path).unwrap();
             let names = text.split("fn ").skip(1).filter_map(|rest| rest.split(['(', '<']).next());
@@ -129,15 +129,15 @@ fn functions(folder: &Path, found: &mut BTreeSet<String>) {
 #[test]
 fn every_test_in_the_threat_model_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let mut there = BTreeSet::new();
+    let mut defined_functions = BTreeSet::new();
     for folder in ["proto", "node", "client", "ops", "tests"] {
-        functions(&root.join(folder), &mut there);
+        collect_function_names(&root.join(folder), &mut defined_functions);
     }
     let header: String =
         include_str!("attack_index.rs").lines().filter(|line| line.starts_with("//!")).collect();
-    let named = header.split('`').skip(1).step_by(2);
-    let tests: Vec<&str> = named.filter(|name| name.matches('_').count() >= 2).collect();
-    assert!(tests.len() > 30, "it names {}", tests.len());
-    let missing: Vec<_> = tests.iter().filter(|name| !there.contains(**name)).collect();
+    let quoted = header.split('`').skip(1).step_by(2);
+    let tests: Vec<&str> = quoted.filter(|name| name.matches('_').count() >= 2).collect();
+    assert!(tests.len() > 30, "the list names only {} tests", tests.len());
+    let missing: Vec<_> = tests.iter().filter(|name| !defined_functions.contains(**name)).collect();
     assert!(missing.is_empty(), "{missing:#?}");
 }

@@ -30,8 +30,8 @@ pub(crate) fn client(cluster: &Cluster) -> Client {
     Client::new(cluster.trust.clone(), options).unwrap()
 }
 
-/// A mail for each verdict, whose token some node has.
-async fn decided(cluster: &Cluster, people: &Parties) -> Vec<(SealedMail, &'static str)> {
+/// Decides one mail with each verdict, and waits until the first node has their tokens.
+async fn decide_one_mail_per_verdict(cluster: &Cluster, people: &Parties) -> Vec<(SealedMail, &'static str)> {
     let client = client(cluster);
     let seal = |lifetime| people.seal(cluster, Protocol::Cmp2, lifetime).unwrap();
     let (released, refused, withdrawn) = (seal(HOUR), seal(HOUR), seal(HOUR));
@@ -41,7 +41,7 @@ async fn decided(cluster: &Cluster, people: &Parties) -> Vec<(SealedMail, &'stat
     client.withdraw(&people.sender, &withdrawn).await.unwrap();
     let outcome = eventually("an expiry", async || client.status(&people.sender, &expired).await.ok()?);
     assert_eq!(outcome.await.unwrap().verdict, Verdict::Expired);
-    // Where nodes are slow a client puts tokens together itself, and no node has them.
+    // If the nodes are slow, the client combines a token itself, and no node has it yet.
     let node = cluster.channel(0).unwrap();
     for sealed in [&released, &refused, &withdrawn, &expired] {
         let proof = eventually("a node's token", async || {
@@ -54,42 +54,46 @@ async fn decided(cluster: &Cluster, people: &Parties) -> Vec<(SealedMail, &'stat
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_auditor_sees_decided_and_undecided_exchanges() {
-    let whole = tokio::time::timeout(Duration::from_secs(900), Box::pin(story()));
-    whole.await.expect("told in time");
+    let steps = tokio::time::timeout(Duration::from_secs(900), Box::pin(run_audit_steps()));
+    steps.await.expect("the audit's steps end within the timeout");
 }
 
-async fn story() {
+async fn run_audit_steps() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     let desk = Desk::new(&cluster);
-    let mails = decided(&cluster, &people).await;
+    let mails = decide_one_mail_per_verdict(&cluster, &people).await;
     wait_for_certified_logs(&cluster, &[0, 1, 2, 3], 4).await;
-    // What is exported has the tokens that a node has by then.
+    // An export contains only the tokens that the node already has.
     for node in 0..4 {
         wait_for_proofs(&cluster, node, 4).await.unwrap();
     }
     exchanges_are_shown(&desk, &mails).await;
     exchanges_are_listed(&desk).await;
-    members_are_no_operators(&cluster, &desk).await;
-    a_log_is_taken_along_and_verified(&desk).await;
-    an_interrupted_export_goes_on(&cluster, &desk).await;
-    pipes_and_disks_may_end(&desk).await;
-    exports_go_on_while_exchanges_do(&cluster, &people, &desk).await;
+    a_members_key_is_refused(&cluster, &desk).await;
+    a_log_is_exported_and_verified(&desk).await;
+    an_interrupted_export_resumes(&cluster, &desk).await;
+    an_export_handles_closed_pipes_and_full_disks(&desk).await;
+    exports_work_under_load(&cluster, &people, &desk).await;
     the_cluster_is_audited(&desk).await;
-    an_interrupted_command_says_so(&mut cluster, &desk).await;
+    an_interrupted_export_is_reported(&mut cluster, &desk).await;
     a_wrong_token_on_a_disk_is_found(&mut cluster, &desk).await;
-    what_is_undecided_says_why(&mut cluster, &people, &desk).await;
+    an_undecided_exchange_is_explained(&mut cluster, &people, &desk).await;
 }
 
 async fn exchanges_are_shown(desk: &Desk, mails: &[(SealedMail, &'static str)]) {
-    for (place, (mail, verdict)) in mails.iter().enumerate() {
-        let shown = desk.json(0, &format!("exchange show --dir % {}", mail.exchange())).await;
-        assert_eq!((&shown["verdict"], &shown["decided"]), (&(*verdict).into(), &true.into()), "{shown:#}");
-        assert_eq!(shown["nodes"].as_array().unwrap().len(), 4);
-        for node in shown["nodes"].as_array().unwrap() {
+    for (index, (mail, verdict)) in mails.iter().enumerate() {
+        let report = desk.json(0, &format!("exchange show --dir % {}", mail.exchange())).await;
+        assert_eq!(
+            (&report["verdict"], &report["decided"]),
+            (&(*verdict).into(), &true.into()),
+            "{report:#}"
+        );
+        assert_eq!(report["nodes"].as_array().unwrap().len(), 4);
+        for node in report["nodes"].as_array().unwrap() {
             let round = &node["rounds"][0];
-            assert_eq!((&round["index"], &round["certified"]), (&place.into(), &true.into()), "{shown:#}");
-            assert!(round["voters"].as_array().unwrap().len() >= 3, "{shown:#}");
+            assert_eq!((&round["index"], &round["certified"]), (&index.into(), &true.into()), "{report:#}");
+            assert!(round["voters"].as_array().unwrap().len() >= 3, "{report:#}");
             assert_eq!(node["protocol"], "CMP2");
             assert!(node["kept_bytes"].as_u64().unwrap() > 500 && node["expires"].is_string());
         }
@@ -130,12 +134,12 @@ async fn exchanges_are_listed(desk: &Desk) {
     assert_eq!(Value::from(paged), all["exchanges"]);
     let text = desk.expect(0, "exchange list --dir % --limit 2").await;
     assert!(text.lines().count() == 3 && text.contains("RECORDED"), "{text}");
-    for wrong in ["--node n9", "--verdict lost", "--since yesterday", "--limit 0", "--cursor xyz"] {
-        desk.expect_failure(64, &format!("exchange list --dir % {wrong}")).await;
+    for bad_option in ["--node n9", "--verdict lost", "--since yesterday", "--limit 0", "--cursor xyz"] {
+        desk.expect_failure(64, &format!("exchange list --dir % {bad_option}")).await;
     }
 }
 
-async fn members_are_no_operators(cluster: &Cluster, desk: &Desk) {
+async fn a_members_key_is_refused(cluster: &Cluster, desk: &Desk) {
     let identity = Config::load(&cluster.nodes[1].config).unwrap().identity;
     fs::copy(&identity, desk.path("member.key")).unwrap();
     fs::set_permissions(desk.path("member.key"), fs::Permissions::from_mode(0o600)).unwrap();
@@ -143,13 +147,13 @@ async fn members_are_no_operators(cluster: &Cluster, desk: &Desk) {
         "exchange list --cluster %cluster.trust --operator @member.key --node n1",
         "evidence export --cluster %cluster.trust --operator @member.key --node n1 --out @stolen",
     ] {
-        let refused = desk.expect_failure(1, line).await;
-        assert!(refused.contains("only operators may call this"), "{refused}");
+        let stderr = desk.expect_failure(1, line).await;
+        assert!(stderr.contains("only operators may call this"), "{stderr}");
     }
     assert!(!desk.path("stolen").exists() && !desk.path("stolen.part").exists());
 }
 
-async fn a_log_is_taken_along_and_verified(desk: &Desk) {
+async fn a_log_is_exported_and_verified(desk: &Desk) {
     let exported = desk.run("evidence export --dir % --node n2 --out @n2.evidence").await;
     assert_eq!((exported.code, exported.out.len()), (Some(0), 0), "{}", exported.err);
     assert!(exported.err.contains("n2: 4 log records, up to entry"), "{}", exported.err);
@@ -167,7 +171,7 @@ async fn a_log_is_taken_along_and_verified(desk: &Desk) {
     let text = desk.expect(0, "evidence verify @n2.evidence --cluster %cluster.trust").await;
     assert!(text.contains("the log is valid") && text.contains("signed statements were valid"), "{text}");
 
-    // From some size on.
+    // An export may start at a later log size.
     desk.expect(0, "evidence export --dir % --node n2 --from 2 --out @later.evidence").await;
     let later = desk.json(0, "evidence verify @later.evidence --cluster %cluster.trust").await;
     assert_eq!((&later["log"]["from_size"], &later["log"]["exchanges"]), (&2.into(), &2.into()));
@@ -176,9 +180,9 @@ async fn a_log_is_taken_along_and_verified(desk: &Desk) {
     desk.expect(0, "audit --cluster %cluster.trust --evidence @end.evidence @n2.evidence").await;
     desk.expect_failure(1, "audit --cluster %cluster.trust --evidence @n2.evidence @nothing").await;
 
-    // What is there stays; what is damaged is found, with the place; another cluster's is no log of this one.
-    let there = desk.expect_failure(1, "evidence export --dir % --node n2 --out @n2.evidence").await;
-    assert!(there.contains("already exists, and was not changed"), "{there}");
+    // An existing file is not overwritten, damage is reported with its position, and another cluster's log is rejected.
+    let stderr = desk.expect_failure(1, "evidence export --dir % --node n2 --out @n2.evidence").await;
+    assert!(stderr.contains("already exists, and was not changed"), "{stderr}");
     assert!(
         desk.expect_failure(64, "evidence export --dir % --node n7 --out @n7")
             .await
@@ -189,13 +193,13 @@ async fn a_log_is_taken_along_and_verified(desk: &Desk) {
             .await
             .contains("leaf 99")
     );
-    let whole = fs::read(desk.path("n2.evidence")).unwrap();
-    let mut spoiled = whole.clone();
-    spoiled[whole.len() / 2] ^= 1;
-    fs::write(desk.path("spoiled"), spoiled).unwrap();
+    let intact = fs::read(desk.path("n2.evidence")).unwrap();
+    let mut corrupted = intact.clone();
+    corrupted[intact.len() / 2] ^= 1;
+    fs::write(desk.path("spoiled"), corrupted).unwrap();
     let text = desk.expect(4, "evidence verify @spoiled --cluster %cluster.trust").await;
     assert!(text.contains("is NOT valid") && text.contains("record"), "{text}");
-    fs::write(desk.path("cut"), &whole[..whole.len() - 1]).unwrap();
+    fs::write(desk.path("cut"), &intact[..intact.len() - 1]).unwrap();
     let text = desk.expect(4, "evidence verify @cut --cluster %cluster.trust").await;
     assert!(text.contains("1 bytes are missing"), "{text}");
     desk.expect_failure(1, "evidence verify @nothing --cluster %cluster.trust").await;
@@ -205,28 +209,40 @@ async fn a_log_is_taken_along_and_verified(desk: &Desk) {
     assert!(text.contains("but the trust file is for"), "{text}");
 }
 
-async fn an_interrupted_export_goes_on(cluster: &Cluster, desk: &Desk) {
-    let whole = fs::read(desk.path("n2.evidence")).unwrap();
-    // Whatever it was cut at: nothing, within the header, between and within records.
-    for part in [0, 10, whole.len() / 3, whole.len() / 2, whole.len() - 1, whole.len()] {
-        fs::write(desk.path("again.part"), &whole[..part]).unwrap();
+async fn an_interrupted_export_resumes(cluster: &Cluster, desk: &Desk) {
+    let complete = fs::read(desk.path("n2.evidence")).unwrap();
+    // An export resumes from any length: empty, within the header, and between or within records.
+    for length in [0, 10, complete.len() / 3, complete.len() / 2, complete.len() - 1, complete.len()] {
+        fs::write(desk.path("again.part"), &complete[..length]).unwrap();
         let resumed = desk.run("evidence export --dir % --out @again --node n2").await;
         assert_eq!(resumed.code, Some(0), "{}", resumed.err);
-        assert_eq!(resumed.err.contains("were already downloaded"), part > 1000, "{part}: {}", resumed.err);
-        assert_eq!(fs::read(desk.path("again")).unwrap(), whole, "cut at {part}");
+        assert_eq!(
+            resumed.err.contains("were already downloaded"),
+            length > 1000,
+            "{length}: {}",
+            resumed.err
+        );
+        assert_eq!(fs::read(desk.path("again")).unwrap(), complete, "cut at {length}");
         fs::remove_file(desk.path("again")).unwrap();
     }
-    fs::write(desk.path("again.part"), &whole[..whole.len() / 2]).unwrap();
-    let other = desk.expect_failure(1, "evidence export --dir % --out @again --node n3").await;
-    assert!(other.contains("a partial export of the log of n2, but the log of n3 was requested"), "{other}");
-    let other = desk.expect_failure(1, "evidence export --dir % --out @again --from 1").await;
-    assert!(other.contains("a log starting at size 0"), "{other}");
-    assert_eq!(fs::metadata(desk.path("again.part")).unwrap().len(), whole.len() as u64 / 2, "untouched");
+    fs::write(desk.path("again.part"), &complete[..complete.len() / 2]).unwrap();
+    let stderr = desk.expect_failure(1, "evidence export --dir % --out @again --node n3").await;
+    assert!(
+        stderr.contains("a partial export of the log of n2, but the log of n3 was requested"),
+        "{stderr}"
+    );
+    let stderr = desk.expect_failure(1, "evidence export --dir % --out @again --from 1").await;
+    assert!(stderr.contains("a log starting at size 0"), "{stderr}");
+    assert_eq!(
+        fs::metadata(desk.path("again.part")).unwrap().len(),
+        complete.len() as u64 / 2,
+        "the partial file is unchanged"
+    );
     fs::remove_file(desk.path("again.part")).unwrap();
     assert_eq!(cluster.nodes.len(), 4);
 }
 
-async fn pipes_and_disks_may_end(desk: &Desk) {
+async fn an_export_handles_closed_pipes_and_full_disks(desk: &Desk) {
     let command = |line: &str| {
         let mut command = Command::new(binary("fairpostctl"));
         command.args(desk.split_arguments(line)).stderr(Stdio::piped());
@@ -236,21 +252,17 @@ async fn pipes_and_disks_may_end(desk: &Desk) {
     let full = fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let export = command(line).stdout(full).spawn().unwrap();
     let output = wait_for_output(export).unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.code() == Some(1) && said.contains("No space left on device"), "{said}");
-    assert!(said.contains("free up space"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.code() == Some(1) && stderr.contains("No space left on device"), "{stderr}");
+    assert!(stderr.contains("free up space"), "{stderr}");
 
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let output = wait_for_output(command(line).stdout(writer).spawn().unwrap()).unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(
-        (output.status.code(), said.as_str()),
-        (Some(0), ""),
-        "whoever closed the pipe has seen enough"
-    );
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!((output.status.code(), stderr.as_str()), (Some(0), ""), "a closed pipe is not an error");
 
-    // Through a pipe, from one command to the other.
+    // The export is piped into the verification.
     let mut export = command(line).stdout(Stdio::piped()).spawn().unwrap();
     let verify = command("evidence verify - --cluster %cluster.trust")
         .stdin(export.stdout.take().unwrap())
@@ -261,21 +273,21 @@ async fn pipes_and_disks_may_end(desk: &Desk) {
     assert_eq!(verified.status.code(), Some(0), "{}", String::from_utf8_lossy(&verified.stdout));
     assert_eq!(wait_for_output(export).unwrap().status.code(), Some(0));
 
-    // A disk that is full by the size that a file may have.
+    // A file size limit simulates a full disk.
     let script = "ulimit -f 1; trap '' XFSZ; exec \"$@\"";
     let mut limited = Command::new("sh");
     limited.args(["-c", script, "sh"]).arg(binary("fairpostctl"));
     let export = "evidence export --dir % --node n1 --out @small";
     let limited = limited.args(desk.split_arguments(export)).stderr(Stdio::piped()).spawn().unwrap();
     let output = wait_for_output(limited).unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.code() == Some(1) && said.contains("resumes where it stopped"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.code() == Some(1) && stderr.contains("resumes where it stopped"), "{stderr}");
     assert!(!desk.path("small").exists() && desk.path("small.part").exists());
     desk.expect(0, export).await;
     desk.expect(0, "evidence verify @small --cluster %cluster.trust").await;
 }
 
-async fn exports_go_on_while_exchanges_do(cluster: &Cluster, people: &Parties, desk: &Desk) {
+async fn exports_work_under_load(cluster: &Cluster, people: &Parties, desk: &Desk) {
     let client = client(cluster);
     let exchanging = async {
         for _ in 0..12 {
@@ -291,7 +303,7 @@ async fn exports_go_on_while_exchanges_do(cluster: &Cluster, people: &Parties, d
     };
     tokio::join!(exchanging, exporting);
     wait_for_certified_logs(cluster, &[0, 1, 2, 3], 16).await;
-    // Logs of one node, taken at different times, agree as well.
+    // Exports of one node from different times agree too.
     let earlier = "audit --cluster %cluster.trust --evidence @busy-0 @busy-3 @busy-5";
     assert_eq!(desk.json(0, earlier).await["state"], "clean");
 }
@@ -303,12 +315,12 @@ async fn the_cluster_is_audited(desk: &Desk) {
     let report: Value = serde_json::from_slice(&fs::read(desk.path("audit.json")).unwrap()).unwrap();
     assert_eq!((&report["state"], &report["compared_size"]), (&"clean".into(), &16.into()), "{report:#}");
     assert_eq!((&report["blames"], &report["missing"]), (&Value::Array(vec![]), &Value::Array(vec![])));
-    let kept = fs::metadata(desk.path("kept")).unwrap().permissions().mode();
-    assert_eq!(kept & 0o777, 0o700);
+    let mode = fs::metadata(desk.path("kept")).unwrap().permissions().mode();
+    assert_eq!(mode & 0o777, 0o700);
     let files = (1..=4).map(|node| format!("@kept/n{node}.evidence")).collect::<Vec<_>>().join(" ");
     let offline = desk.json(0, &format!("audit --cluster %cluster.trust --evidence {files}")).await;
     assert_eq!((&offline["state"], &offline["blames"]), (&"clean".into(), &Value::Null));
-    // One that was interrupted while it verified has its logs, and goes on with them.
+    // An audit that was interrupted during verification resumes with the logs that it has fetched.
     fs::create_dir(desk.path("stopped")).unwrap();
     fs::write(desk.path("stopped/.unfinished"), "").unwrap();
     for node in 1..=4 {
@@ -323,7 +335,7 @@ async fn the_cluster_is_audited(desk: &Desk) {
     forged::an_audit_reports_and_proves_conflicting_logs(desk).await;
 }
 
-async fn an_interrupted_command_says_so(cluster: &mut Cluster, desk: &Desk) {
+async fn an_interrupted_export_is_reported(cluster: &mut Cluster, desk: &Desk) {
     cluster.signal(2, "STOP").unwrap();
     let line = "evidence export --dir % --node n3 --timeout 60 --out @late";
     let export = Command::new(binary("fairpostctl"))
@@ -332,37 +344,38 @@ async fn an_interrupted_command_says_so(cluster: &mut Cluster, desk: &Desk) {
         .spawn()
         .unwrap();
     let id = export.id().to_string();
-    let begun = eventually("the export's beginning", async || {
-        // It listens for the signal as soon as it waits for the node.
+    let started = eventually("the export's start", async || {
+        // The export installs its SIGINT handler before it waits for the node.
         let text = fs::read_to_string(format!("/proc/{id}/status")).ok()?;
         let caught = text.lines().find_map(|line| line.strip_prefix("SigCgt:"))?;
         let caught = u64::from_str_radix(caught.trim(), 16).ok()?;
         (caught & 0b10 != 0 && desk.path("late.part").exists()).then_some(())
     });
-    begun.await.unwrap();
-    // One at a time writes to a file.
+    started.await.unwrap();
+    // Only one export at a time may write to a file.
     let busy = desk.expect_failure(75, "evidence export --dir % --node n3 --out @late").await;
     assert!(busy.contains("another export is writing"), "{busy}");
     assert!(fairpost_tests::kill_command().args(["-INT", &id]).status().unwrap().success());
     let output = wait_for_output(export).unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.code() == Some(75) && said.contains("interrupted"), "{said}");
-    assert!(said.contains("nothing was received yet") && !desk.path("late.part").exists(), "{said}");
-    let silent = desk.expect_failure(75, "evidence export --dir % --node n3 --timeout 1 --out @late").await;
-    assert!(silent.contains("n3 does not answer"), "{silent}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.code() == Some(75) && stderr.contains("interrupted"), "{stderr}");
+    assert!(stderr.contains("nothing was received yet") && !desk.path("late.part").exists(), "{stderr}");
+    let unanswered =
+        desk.expect_failure(75, "evidence export --dir % --node n3 --timeout 1 --out @late").await;
+    assert!(unanswered.contains("n3 does not answer"), "{unanswered}");
     for signal in ["-TERM", "-HUP"] {
-        an_audit_that_is_ended_leaves_no_log(desk, signal).await;
+        a_terminated_audit_leaves_no_log(desk, signal).await;
     }
     cluster.signal(2, "CONT").unwrap();
     desk.expect(0, line).await;
     desk.expect(0, "evidence verify @late --cluster %cluster.trust").await;
 }
 
-/// Ends an audit that has the logs of those that answer, and waits for another's.
-async fn an_audit_that_is_ended_leaves_no_log(desk: &Desk, signal: &str) {
+/// Sends `signal` to an audit that has fetched the logs of the responsive nodes, and waits for the stopped one.
+async fn a_terminated_audit_leaves_no_log(desk: &Desk, signal: &str) {
     let temporary = desk.path("temporary");
     fs::create_dir_all(&temporary).unwrap();
-    // Whoever runs the tests may have started them with nohup.
+    // The tests may run under nohup, which ignores SIGHUP.
     let audit = Command::new("env")
         .arg("--default-signal=HUP")
         .arg(binary("fairpostctl"))
@@ -371,7 +384,7 @@ async fn an_audit_that_is_ended_leaves_no_log(desk: &Desk, signal: &str) {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let fetched = eventually("a log that was fetched", async || {
+    let fetched = eventually("the audit's download of n1's log", async || {
         let folder = fs::read_dir(&temporary).ok()?.next()?.ok()?.path();
         folder.join("n1.evidence").exists().then_some(())
     });
@@ -380,25 +393,25 @@ async fn an_audit_that_is_ended_leaves_no_log(desk: &Desk, signal: &str) {
         fairpost_tests::kill_command().args([signal, &audit.id().to_string()]).status().unwrap().success()
     );
     let output = wait_for_output(audit).unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.code() == Some(75) && said.contains("interrupted"), "{signal}: {output:?}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.code() == Some(75) && stderr.contains("interrupted"), "{signal}: {output:?}");
     assert_eq!(fs::read_dir(&temporary).unwrap().count(), 0, "{signal}");
 }
 
-/// A node whose disk says something else than was decided.
+/// An audit finds a node that stores an invalid token.
 async fn a_wrong_token_on_a_disk_is_found(cluster: &mut Cluster, desk: &Desk) {
     let listed = desk.json(0, "exchange list --dir % --node n4 --limit 2").await;
-    let id = |place: usize| {
-        let text = listed["exchanges"][place]["exchange"].as_str().unwrap();
+    let id = |index: usize| {
+        let text = listed["exchanges"][index]["exchange"].as_str().unwrap();
         ExchangeId::from_slice(&hex::decode(text).unwrap()).unwrap()
     };
     cluster.stop(3).await.unwrap();
     let config = Config::load(&cluster.nodes[3].config).unwrap();
     let released = id(0);
-    // Any point will do that is the cluster's word on something else.
-    let wrong = genesis_token(cluster);
+    // The cluster's signature on any other message will do.
+    let wrong_token = genesis_token(cluster);
     let (ledger, folder) = open_ledger(&config, &cluster.trust).unwrap();
-    ledger.put_token(&released, Verdict::Released, &wrong).await.unwrap();
+    ledger.put_token(&released, Verdict::Released, &wrong_token).await.unwrap();
     ledger.close().await.unwrap();
     drop((ledger, folder));
     cluster.launch(3).unwrap();
@@ -418,7 +431,7 @@ async fn a_wrong_token_on_a_disk_is_found(cluster: &mut Cluster, desk: &Desk) {
     assert!(text.contains("threshold signature on the verdict Released does not verify"), "{text}");
 }
 
-/// The token over the genesis, out of the trust file.
+/// Extracts the cluster's signature on the genesis from the trust file.
 fn genesis_token(cluster: &Cluster) -> Token {
     let bytes = cluster.trust.to_bytes();
     let mut reader = fairpost_proto::cbor::Reader::new(&bytes);
@@ -431,9 +444,9 @@ fn genesis_token(cluster: &Cluster) -> Token {
     Token::parse(reader.bytes().unwrap()).unwrap()
 }
 
-async fn what_is_undecided_says_why(cluster: &mut Cluster, people: &Parties, desk: &Desk) {
+async fn an_undecided_exchange_is_explained(cluster: &mut Cluster, people: &Parties, desk: &Desk) {
     wait_for_certified_logs(cluster, &[0, 1, 2, 3], 16).await;
-    // One is down, and one does not sign: what is ordered then has two votes of three.
+    // With one node down and one not signing, a new entry gets only two of the three required votes.
     desk.expect(0, "share close --dir % --member n3").await;
     cluster.kill(3).unwrap();
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
@@ -441,19 +454,25 @@ async fn what_is_undecided_says_why(cluster: &mut Cluster, people: &Parties, des
         Options { attempt: Duration::from_secs(2), deadline: Duration::from_secs(6), ..Options::default() };
     let client = Client::new(cluster.trust.clone(), options).unwrap();
     let line = format!("exchange show --dir % {}", sealed.exchange());
-    let shown = eventually("an entry without a quorum", async || {
+    let exchange_report = eventually("an entry without a quorum", async || {
         let _ = client.redeem(&people.recipient, &sealed).await;
-        let ended = desk.run(&format!("{line} -o json")).await;
-        let shown: Value = serde_json::from_slice(&ended.out).ok()?;
-        let recorded = shown["nodes"].as_array()?.iter().filter(|node| node["stage"] == "recorded").count();
-        (recorded == 3).then_some((ended.code, shown))
+        let output = desk.run(&format!("{line} -o json")).await;
+        let exchange_report: Value = serde_json::from_slice(&output.out).ok()?;
+        let recorded =
+            exchange_report["nodes"].as_array()?.iter().filter(|node| node["stage"] == "recorded").count();
+        (recorded == 3).then_some((output.code, exchange_report))
     });
-    let (code, shown) = with_timeout("a look", shown).await.unwrap().unwrap();
-    assert_eq!(code, Some(2), "a node is silent: {shown:#}");
-    assert_eq!((&shown["decided"], &shown["verdict"]), (&false.into(), &"released".into()), "{shown:#}");
-    let why = shown["why_undecided"].as_str().unwrap();
-    assert!(why.contains("of 3 votes") && why.contains("n4"), "{why}");
-    assert_eq!(shown["unreached"][0]["node"], "n4");
+    let (code, exchange_report) =
+        with_timeout("three nodes to record the undecided exchange", exchange_report).await.unwrap().unwrap();
+    assert_eq!(code, Some(2), "a node is silent: {exchange_report:#}");
+    assert_eq!(
+        (&exchange_report["decided"], &exchange_report["verdict"]),
+        (&false.into(), &"released".into()),
+        "{exchange_report:#}"
+    );
+    let reason = exchange_report["why_undecided"].as_str().unwrap();
+    assert!(reason.contains("of 3 votes") && reason.contains("n4"), "{reason}");
+    assert_eq!(exchange_report["unreached"][0]["node"], "n4");
     let text = desk.expect(2, &line).await;
     assert!(text.contains("provisional") && text.contains("n4 does not answer"), "{text}");
 
@@ -463,7 +482,7 @@ async fn what_is_undecided_says_why(cluster: &mut Cluster, people: &Parties, des
     let report = desk.json(2, "audit --dir %").await;
     assert_eq!((&report["state"], &report["missing"][0]["node"]), (&"incomplete".into(), &"n4".into()));
     let logs = report["logs"].as_array().unwrap();
-    let open = |place: usize| &logs[place]["verification"]["log"]["open"];
+    let open = |index: usize| &logs[index]["verification"]["log"]["open"];
     assert_eq!((logs.len(), open(0), open(1)), (3, &1.into(), &1.into()), "{report:#}");
     endless::an_audit_terminates_despite_an_endless_log(cluster, desk).await;
 
@@ -478,7 +497,7 @@ async fn what_is_undecided_says_why(cluster: &mut Cluster, people: &Parties, des
     ] {
         assert_eq!(desk.run(line).await.code, Some(code), "{line}");
     }
-    // The logs of an earlier audit say nothing of now.
+    // Logs kept from an earlier audit don't show the current state.
     let text = desk.expect(2, "audit --dir % --keep @kept").await;
     assert!(
         text.contains("the log of n1 was not fetched again: it has been in the directory since 20"),

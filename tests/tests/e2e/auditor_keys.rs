@@ -18,15 +18,15 @@ use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
-const STATUS: &str = "Admin/GetBlames Admin/GetMetrics Admin/GetNodeStatus Audit/GetExchange Audit/ListExchanges \
-    Conditions/GetConditions Handover/ListRevoked History/GetHoldings Storage/GetStorageStatus";
-const PERSONAL_DATA: &str = "Admin/GetRefusals Admin/ListRevocations Audit/ExportEvidence Handover/GetRevocations \
-    History/ExportLog History/ListVerdictRecords";
+const STATUS_METHODS: &str = "Admin/GetBlames Admin/GetMetrics Admin/GetNodeStatus Audit/GetExchange \
+    Audit/ListExchanges Conditions/GetConditions Handover/ListRevoked History/GetHoldings Storage/GetStorageStatus";
+const PERSONAL_DATA_METHODS: &str = "Admin/GetRefusals Admin/ListRevocations Audit/ExportEvidence \
+    Handover/GetRevocations History/ExportLog History/ListVerdictRecords";
 
 /// The methods, other than the public ones, that do not refuse this caller.
-async fn permitted(cluster: &Cluster, channel: &Channel) -> BTreeSet<String> {
+async fn permitted_methods(cluster: &Cluster, channel: &Channel) -> BTreeSet<String> {
     let files = FileDescriptorSet::decode(fairpost_api::FILE_DESCRIPTOR_SET).unwrap().file;
-    let mut permitted = BTreeSet::new();
+    let mut methods = BTreeSet::new();
     let services = files.iter().flat_map(|file| &file.service);
     for service in services.filter(|it| !["Cluster", "Exchange", "Revocations"].contains(&it.name())) {
         for method in &service.method {
@@ -35,17 +35,17 @@ async fn permitted(cluster: &Cluster, channel: &Channel) -> BTreeSet<String> {
             client.ready().await.unwrap();
             let (request, path) =
                 (raft_group_request(cluster.trust.cluster(), ()), format!("/fairpost.v1.{name}"));
-            let answer = client
+            let response = client
                 .server_streaming(request, path.parse().unwrap(), ProstCodec::<(), ()>::default())
                 .await;
-            if !answer
+            if !response
                 .is_err_and(|status| matches!(status.code(), Code::PermissionDenied | Code::Unimplemented))
             {
-                permitted.insert(name);
+                methods.insert(name);
             }
         }
     }
-    permitted
+    methods
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,7 +59,11 @@ async fn an_auditor_key_only_reads() {
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     cluster.wait_healthy().await.unwrap();
     let [plain, opted_in] = [0, 1].map(|node| member_channel(&cluster, &key, node).unwrap());
-    assert_eq!(permitted(&cluster, &opted_in).await, BTreeSet::new(), "an owner alone appoints no auditor");
+    assert_eq!(
+        permitted_methods(&cluster, &opted_in).await,
+        BTreeSet::new(),
+        "a server's own setting grants no access without the operators"
+    );
 
     let public = cluster.path().join("auditor.pub").display().to_string();
     fs::write(&public, key.verifying_key().to_public_key_pem(Default::default()).unwrap()).unwrap();
@@ -70,8 +74,11 @@ async fn an_auditor_key_only_reads() {
         cluster.wait_for_retirement(node).await.unwrap();
     }
     let names = |list: &str| list.split(' ').map(str::to_owned).collect::<BTreeSet<_>>();
-    assert_eq!(permitted(&cluster, &plain).await, names(STATUS));
-    assert_eq!(permitted(&cluster, &opted_in).await, &names(STATUS) | &names(PERSONAL_DATA));
+    assert_eq!(permitted_methods(&cluster, &plain).await, names(STATUS_METHODS));
+    assert_eq!(
+        permitted_methods(&cluster, &opted_in).await,
+        &names(STATUS_METHODS) | &names(PERSONAL_DATA_METHODS)
+    );
     for (channel, refusal) in [(plain, Some(Code::PermissionDenied)), (opted_in.clone(), None)] {
         let request = GetExchangeRequest { exchange: vec![0; 32], addresses: true };
         let addresses = AuditClient::new(channel.clone()).get_exchange(request).await.err();
@@ -85,10 +92,10 @@ async fn an_auditor_key_only_reads() {
     fs::set_permissions(&private, fs::Permissions::from_mode(0o600)).unwrap();
     let scrubbed = cluster.ctl(&format!("storage scrub --operator {private}")).await.unwrap();
     assert_eq!(scrubbed.code, Some(1), "{scrubbed:?}");
-    // One member that lets it read is enough for a backup.
+    // A backup needs only one member that lists the auditor as an evidence reader.
     let saved = cluster.ctl(&format!("backup save --operator {private} {private}.backup")).await.unwrap();
     assert!(saved.code == Some(0) && format!("{saved:?}").contains("n1 refuses"), "{saved:?}");
 
     wait_for_epoch_start(&cluster.reconfigure(&["auditor", "remove", &reader]).await.unwrap()).await;
-    assert_eq!(permitted(&cluster, &opted_in).await, BTreeSet::new());
+    assert_eq!(permitted_methods(&cluster, &opted_in).await, BTreeSet::new());
 }

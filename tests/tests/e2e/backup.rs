@@ -15,21 +15,21 @@ use crate::helpers::{copy, ctl, path_string};
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// What `verify` says of this backup, which holds or not.
-async fn verify(cluster: &Cluster, folder: &Path, holds: bool) -> Value {
+/// Runs `backup verify`, asserts whether the backup is valid, and returns the report.
+async fn verify(cluster: &Cluster, folder: &Path, is_valid: bool) -> Value {
     let trust = path_string(&cluster.path().join("cluster.trust"));
-    let (code, folder) = (if holds { 0 } else { 4 }, path_string(folder));
-    let said = ctl(code, &["backup", "verify", "-o", "json", "--cluster", &trust, &folder]).await;
-    let report: Value = serde_json::from_str(&said).unwrap();
-    assert_eq!(report["valid"], holds, "{report}");
+    let (code, folder) = (if is_valid { 0 } else { 4 }, path_string(folder));
+    let output = ctl(code, &["backup", "verify", "-o", "json", "--cluster", &trust, &folder]).await;
+    let report: Value = serde_json::from_str(&output).unwrap();
+    assert_eq!(report["valid"], is_valid, "{report}");
     report
 }
 
-/// The parts in this folder, in order.
+/// Returns the backup's evidence files, in order.
 fn parts(folder: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
     let mut parts: Vec<_> =
-        files.filter(|path| path.extension().is_some_and(|is| is == "evidence")).collect();
+        files.filter(|path| path.extension().is_some_and(|extension| extension == "evidence")).collect();
     parts.sort();
     parts
 }
@@ -44,8 +44,8 @@ async fn backup_and_audit_reject_a_dash_as_a_path() {
         "audit --dir nowhere --keep -",
         "audit --dir nowhere --proofs -",
     ] {
-        let refused = ctl(64, &line.split(' ').collect::<Vec<_>>()).await;
-        assert!(refused.contains("give a file name"), "{line}: {refused}");
+        let output = ctl(64, &line.split(' ').collect::<Vec<_>>()).await;
+        assert!(output.contains("give a file name"), "{line}: {output}");
     }
 }
 
@@ -54,8 +54,8 @@ async fn a_repeated_backup_adds_only_new_records() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
-    let desk = tempfile::tempdir().unwrap();
-    let (dir, folder) = (path_string(&cluster.path()), desk.path().join("backup"));
+    let work_dir = tempfile::tempdir().unwrap();
+    let (dir, folder) = (path_string(&cluster.path()), work_dir.path().join("backup"));
     let save = async |code| ctl(code, &["backup", "save", "--dir", &dir, &path_string(&folder)]).await;
     let decide = async |mails: usize| {
         for _ in 0..mails {
@@ -66,69 +66,73 @@ async fn a_repeated_backup_adds_only_new_records() {
     decide(3).await;
     assert!(save(0).await.contains("3 new log records"));
     decide(2).await;
-    let said = save(0).await;
-    assert!(said.contains("2 new log records") && said.contains("5 in all"), "{said}");
+    let output = save(0).await;
+    assert!(output.contains("2 new log records") && output.contains("5 in all"), "{output}");
     let report = verify(&cluster, &folder, true).await;
     assert_eq!((&report["epochs"][0]["epoch"], &report["epochs"][0]["size"]), (&0.into(), &5.into()));
     assert!(ctl(0, &["backup", "inspect", &path_string(&folder)]).await.contains(".evidence"));
 
-    // Another server goes on where the first one was. Nothing is new by then but what came late.
+    // Another server continues the backup. It has no new log records, at most some late tokens.
     cluster.kill(0).unwrap();
-    let said = ctl(0, &["backup", "save", "--dir", &dir, "--node", "n2", &path_string(&folder)]).await;
-    assert!(said.contains("nothing is new") || said.contains("0 new log records"), "{said}");
+    let output = ctl(0, &["backup", "save", "--dir", &dir, "--node", "n2", &path_string(&folder)]).await;
+    assert!(output.contains("nothing is new") || output.contains("0 new log records"), "{output}");
     verify(&cluster, &folder, true).await;
 
     // Each kind of damage is named.
-    let damaged = async |name: &str, damage: &dyn Fn(&Path), problem: &str| {
-        let other = desk.path().join(name);
+    let assert_damage_reported = async |name: &str, damage: &dyn Fn(&Path), problem: &str| {
+        let other = work_dir.path().join(name);
         copy(&folder, &other);
         damage(&other);
         let report = verify(&cluster, &other, false).await;
         assert!(report.to_string().contains(problem), "{name}: {report}");
     };
-    let first = |folder: &Path| parts(folder).remove(0);
-    damaged(
+    let first_part = |folder: &Path| parts(folder).remove(0);
+    assert_damage_reported(
         "truncated",
         &|folder| {
-            let bytes = fs::read(first(folder)).unwrap();
-            fs::write(first(folder), &bytes[..bytes.len() / 2]).unwrap();
+            let bytes = fs::read(first_part(folder)).unwrap();
+            fs::write(first_part(folder), &bytes[..bytes.len() / 2]).unwrap();
         },
         "the file is truncated within a record",
     )
     .await;
-    damaged(
+    assert_damage_reported(
         "altered",
         &|folder| {
-            let mut bytes = fs::read(first(folder)).unwrap();
-            let place = bytes.len() / 2;
-            bytes[place] ^= 1;
-            fs::write(first(folder), bytes).unwrap();
+            let mut bytes = fs::read(first_part(folder)).unwrap();
+            let index = bytes.len() / 2;
+            bytes[index] ^= 1;
+            fs::write(first_part(folder), bytes).unwrap();
         },
         "\"problem\":\"",
     )
     .await;
-    damaged("missing", &|folder| fs::remove_file(first(folder)).unwrap(), "the earlier records are missing")
-        .await;
+    assert_damage_reported(
+        "missing",
+        &|folder| fs::remove_file(first_part(folder)).unwrap(),
+        "the earlier records are missing",
+    )
+    .await;
 
-    // Nor is one taken of another cluster, or mixed from two.
+    // Another cluster's backup is neither continued nor restored, and a mix of two clusters is detected.
     let mut other = Cluster::start(Settings::default()).await.unwrap();
-    let refused =
+    let output =
         ctl(1, &["backup", "save", "--dir", &path_string(&other.path()), &path_string(&folder)]).await;
-    assert!(refused.contains("use a separate directory for each cluster"), "{refused}");
-    let strange = desk.path().join("strange");
-    ctl(0, &["backup", "save", "--dir", &path_string(&other.path()), &path_string(&strange)]).await;
+    assert!(output.contains("use a separate directory for each cluster"), "{output}");
+    let foreign = work_dir.path().join("strange");
+    ctl(0, &["backup", "save", "--dir", &path_string(&other.path()), &path_string(&foreign)]).await;
     other.kill(0).unwrap();
-    let report = verify(&cluster, &strange, false).await;
+    let report = verify(&cluster, &foreign, false).await;
     assert!(report.to_string().contains("of cluster"), "{report}");
     let config = path_string(&cluster.nodes[3].config);
-    let refused = ctl(1, &["backup", "restore", "--config", &config, &path_string(&strange)]).await;
-    assert!(refused.contains("nothing was restored"), "{refused}");
-    fs::write(strange.join("cluster.trust"), "").unwrap();
-    let refused = ctl(1, &["backup", "save", "--dir", &dir, &path_string(&strange)]).await;
-    assert!(refused.contains("use a separate directory for each cluster"), "{refused}");
-    let mixed = |folder: &Path| {
-        let name = first(&strange);
+    let output = ctl(1, &["backup", "restore", "--config", &config, &path_string(&foreign)]).await;
+    assert!(output.contains("nothing was restored"), "{output}");
+    fs::write(foreign.join("cluster.trust"), "").unwrap();
+    let output = ctl(1, &["backup", "save", "--dir", &dir, &path_string(&foreign)]).await;
+    assert!(output.contains("use a separate directory for each cluster"), "{output}");
+    let add_foreign_part = |folder: &Path| {
+        let name = first_part(&foreign);
         fs::copy(&name, folder.join("0000-000000000001.evidence")).unwrap();
     };
-    damaged("mixed", &mixed, "of cluster").await;
+    assert_damage_reported("mixed", &add_foreign_part, "of cluster").await;
 }

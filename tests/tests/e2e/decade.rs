@@ -21,9 +21,9 @@ use crate::helpers::{approved_change, ctl};
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// Opens one mail after the other with the first day's trust, until told to stop; gives how many, and how many did not
-/// open.
-async fn load(
+/// Opens mails with the first epoch's trust file until `stop` is set. The task returns how many mails opened, and how
+/// many did not.
+async fn start_load(
     cluster: &Cluster,
     people: &Arc<Parties>,
     stop: &Arc<AtomicBool>,
@@ -54,7 +54,7 @@ fn members(cluster: &Cluster) -> Vec<usize> {
     (0..cluster.nodes.len()).filter(is_member).collect()
 }
 
-/// Kills a member at a random moment within this time, and starts it again.
+/// Kills a random member at a random moment within `within_millis`, and restarts it.
 async fn crash(cluster: &mut Cluster, within_millis: u64) {
     let node = *members(cluster).choose(&mut rand::thread_rng()).unwrap();
     let pause = rand::thread_rng().gen_range(0..within_millis);
@@ -64,9 +64,9 @@ async fn crash(cluster: &mut Cluster, within_millis: u64) {
     cluster.launch(node).unwrap();
 }
 
-/// Applies a change, with a crash during it and one after it. Machines that have left are destroyed at once when
-/// `health` says fine.
-async fn change(cluster: &mut Cluster, words: &[&str]) {
+/// Applies a change, with a crash during it and one after it. Wipes the machines that have left as soon as `health`
+/// succeeds.
+async fn apply_change_with_crashes(cluster: &mut Cluster, words: &[&str]) {
     eprintln!("epoch {}: {words:?}", cluster.trust.view().epoch() + 1);
     approved_change(cluster, words).await;
     let dir = cluster.path().display().to_string();
@@ -96,13 +96,13 @@ async fn change(cluster: &mut Cluster, words: &[&str]) {
     }
 }
 
-/// Each member, with all others off, proves every mail.
+/// Checks that each member proves every mail while all others are down.
 async fn each_member_proves(cluster: &mut Cluster, people: &Parties, mails: &mut [SealedMail]) {
     let members = members(cluster);
     members.iter().for_each(|node| cluster.kill(*node).unwrap());
-    for (place, node) in members.iter().enumerate() {
+    for (index, node) in members.iter().enumerate() {
         cluster.launch(*node).unwrap();
-        let client = cluster.client(place).unwrap();
+        let client = cluster.client(index).unwrap();
         for sealed in &mut *mails {
             assert_eq!(prove(&client, people, sealed).await.unwrap().verdict, Verdict::Released);
         }
@@ -115,19 +115,19 @@ async fn each_member_proves(cluster: &mut Cluster, people: &Parties, mails: &mut
 async fn a_lazy_operator_loses_no_mail() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Arc::new(Parties::new(&cluster).unwrap());
-    let first = cluster.trust.clone();
+    let first_trust = cluster.trust.clone();
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    let (mut opened, mut waiting) = (seal(&cluster), seal(&cluster));
+    let (mut opened, mut pending) = (seal(&cluster), seal(&cluster));
     assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut opened).await.unwrap(), mail());
     let stop = Arc::new(AtomicBool::default());
-    let loaded = load(&cluster, &people, &stop).await;
+    let load_task = start_load(&cluster, &people, &stop).await;
 
     let path = |name: &str| cluster.path().join(name).display().to_string();
     let (key, public, ca) = (path("cleo.key"), path("cleo.pub"), path("next-ca"));
     fs::write(&public, run("fairpostctl", ["operator", "new", "--out", &key], b"").await.unwrap().out)
         .unwrap();
     ctl(0, &["ca", "init", "--dir", &ca, "--name", "Next CA"]).await;
-    // A word with a plus is a new machine's card.
+    // `+name` stands for the card of a new server with that name.
     let changes = [
         "member replace n1 --with +n5",
         "member replace n2 --with +n6",
@@ -157,7 +157,11 @@ async fn a_lazy_operator_loses_no_mail() {
                 None => word.to_owned(),
             });
         }
-        Box::pin(change(&mut cluster, &words.iter().map(String::as_str).collect::<Vec<_>>())).await;
+        Box::pin(apply_change_with_crashes(
+            &mut cluster,
+            &words.iter().map(String::as_str).collect::<Vec<_>>(),
+        ))
+        .await;
         addresses
             .extend(cluster.trust.view().members().iter().map(|it| (it.name.clone(), it.address.clone())));
     }
@@ -166,7 +170,7 @@ async fn a_lazy_operator_loses_no_mail() {
         assert!(addresses.iter().all(|(name, address)| *name != member.name || *address == member.address));
     }
     stop.store(true, Ordering::Relaxed);
-    let (count, failed) = loaded.await.unwrap();
+    let (count, failed) = load_task.await.unwrap();
     eprintln!("{count} mails opened meanwhile, {failed} did not");
     assert!(count > 100 && failed == 0, "{count} opened, {failed} failed");
 
@@ -175,17 +179,17 @@ async fn a_lazy_operator_loses_no_mail() {
         cluster.wait_for_retirement(node).await.unwrap();
     }
     Box::pin(each_member_proves(&mut cluster, &people, &mut mails)).await;
-    for sealed in [&mut opened, &mut waiting] {
+    for sealed in [&mut opened, &mut pending] {
         assert_eq!(open(&cluster.client(0).unwrap(), &people, sealed).await.unwrap(), mail());
         prove(&cluster.client(0).unwrap(), &people, sealed).await.unwrap();
     }
     cluster.wait_healthy().await.unwrap();
 
-    // All disks are lost at once. What is elsewhere: copies of three shares, and the first backup ever made.
-    let elsewhere = tempfile::tempdir().unwrap();
-    let text = |name: &str| elsewhere.path().join(name).display().to_string();
+    // All disks are lost at once. Only copies of three key shares and one backup survive off site.
+    let off_site = tempfile::tempdir().unwrap();
+    let off_site_path = |name: &str| off_site.path().join(name).display().to_string();
     let (dir, backup, passphrase) =
-        (cluster.path().display().to_string(), text("backup"), text("passphrase"));
+        (cluster.path().display().to_string(), off_site_path("backup"), off_site_path("passphrase"));
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let newest = cluster.trust.view().epoch();
@@ -194,9 +198,9 @@ async fn a_lazy_operator_loses_no_mail() {
     for name in ["n10", "n11", "n12"] {
         let config =
             cluster.nodes.iter().find(|node| node.name == name).unwrap().config.display().to_string();
-        let copy = elsewhere.path().join(name);
-        let made = ["share", "copy", "--config", &config, "--passphrase-file", &passphrase];
-        fs::write(&copy, run("fairpostctl", made, b"").await.unwrap().out).unwrap();
+        let copy = off_site.path().join(name);
+        let copy_args = ["share", "copy", "--config", &config, "--passphrase-file", &passphrase];
+        fs::write(&copy, run("fairpostctl", copy_args, b"").await.unwrap().out).unwrap();
         copies.push(copy);
     }
     for server in members(&cluster) {
@@ -209,30 +213,31 @@ async fn a_lazy_operator_loses_no_mail() {
         ("n12", Some(copies[2].as_path())),
         ("n14", None),
     ];
-    let mut last = cluster.prepare_recovery(&names, passphrase.as_ref()).await.unwrap();
-    ctl(0, &["backup", "restore", "--config", &last.nodes[0].config.display().to_string(), &backup]).await;
-    (0..4).for_each(|server| last.launch(server).unwrap());
-    let applied = cluster.apply_change(&mut last).await.unwrap();
-    assert_eq!(applied.code, Some(0), "{applied:?}\n{}", last.log(0));
+    let mut recovered = cluster.prepare_recovery(&names, passphrase.as_ref()).await.unwrap();
+    ctl(0, &["backup", "restore", "--config", &recovered.nodes[0].config.display().to_string(), &backup])
+        .await;
+    (0..4).for_each(|server| recovered.launch(server).unwrap());
+    let applied = cluster.apply_change(&mut recovered).await.unwrap();
+    assert_eq!(applied.code, Some(0), "{applied:?}\n{}", recovered.log(0));
     for server in 0..4 {
-        last.wait_ready(server).await.unwrap();
+        recovered.wait_ready(server).await.unwrap();
     }
 
-    last.wait_for_history().await.unwrap();
+    recovered.wait_for_history().await.unwrap();
 
-    // The first day's mails open, and are proven, by the first trust file and the last.
-    let client = last.client(1).unwrap();
-    for (sealed, is_handed_over) in [(&mut opened, false), (&mut waiting, true)] {
+    // The mails of epoch 0 open, and their proofs verify with both the first trust file and the last.
+    let client = recovered.client(1).unwrap();
+    for (sealed, is_handed_over) in [(&mut opened, false), (&mut pending, true)] {
         assert_eq!(open(&client, &people, sealed).await.unwrap(), mail());
         let report = prove(&client, &people, sealed).await.unwrap();
         assert_eq!((report.verdict, report.epoch > 0), (Verdict::Released, is_handed_over));
         let (proof, _) = client.proof(&people.sender, sealed, Default::default()).await.unwrap();
-        for trust in [&first, &last.trust] {
+        for trust in [&first_trust, &recovered.trust] {
             assert_eq!(fairpost::verify::verify(&proof, trust).unwrap().verdict, Verdict::Released);
         }
     }
     wait_for_epoch_start(&applied).await;
-    let mut new = seal(&last);
+    let mut new = seal(&recovered);
     assert_eq!(open(&client, &people, &mut new).await.unwrap(), mail());
     assert_eq!(prove(&client, &people, &mut new).await.unwrap().epoch, newest + 1);
 }

@@ -10,7 +10,7 @@ use fairpost_tests::{binary, wait_for_output};
 
 /// Starts a demo and returns its output lines. `hangup` sets the disposition of SIGHUP, since the tests themselves may
 /// run under nohup.
-fn started(folder: &Path, hangup: &str, options: &[&str]) -> (Child, impl Iterator<Item = String>) {
+fn start_demo(folder: &Path, hangup: &str, options: &[&str]) -> (Child, impl Iterator<Item = String>) {
     let mut demo = Command::new("env")
         .arg(hangup)
         .arg(binary("fairpost"))
@@ -37,11 +37,11 @@ fn server_pid(line: &str) -> Option<u32> {
 #[test]
 fn the_main_story_fits_on_two_screens() {
     let folder = tempfile::tempdir().unwrap();
-    let (demo, lines) = started(folder.path(), "--default-signal=HUP", &[]);
+    let (demo, lines) = start_demo(folder.path(), "--default-signal=HUP", &[]);
     let lines: Vec<String> = lines.collect();
-    let (output, story) = (wait_for_output(demo).unwrap(), lines.join("\n"));
-    assert!(output.status.success() && output.stderr.is_empty(), "{story}\n{output:?}");
-    assert!(lines.len() <= 90, "{} lines:\n{story}", lines.len());
+    let (output, transcript) = (wait_for_output(demo).unwrap(), lines.join("\n"));
+    assert!(output.status.success() && output.stderr.is_empty(), "{transcript}\n{output:?}");
+    assert!(lines.len() <= 90, "{} lines:\n{transcript}", lines.len());
     assert_eq!(lines.iter().find(|line| line.chars().count() > 120 || line.contains('…')), None);
 
     let mut rest = lines.iter();
@@ -68,22 +68,23 @@ fn the_main_story_fits_on_two_screens() {
         "passed: voted for by",
         "`tools/test leader::`",
     ] {
-        assert!(rest.any(|line| line.contains(step)), "{step} is missing or out of order:\n{story}");
+        assert!(rest.any(|line| line.contains(step)), "{step} is missing or out of order:\n{transcript}");
     }
 }
 
 #[test]
 fn a_thief_needs_three_servers_keys() {
     let folder = tempfile::tempdir().unwrap();
-    let (demo, mut lines) = started(folder.path(), "--default-signal=HUP", &["--all"]);
-    let story: Vec<String> = lines.by_ref().take_while(|line| !line.contains("One server crashes")).collect();
+    let (demo, mut lines) = start_demo(folder.path(), "--default-signal=HUP", &["--all"]);
+    let transcript: Vec<String> =
+        lines.by_ref().take_while(|line| !line.contains("One server crashes")).collect();
     signal(&demo, "-TERM");
-    let (output, story) = (wait_for_output(demo).unwrap(), story.join("\n"));
+    let (output, transcript) = (wait_for_output(demo).unwrap(), transcript.join("\n"));
     for result in [
         "With 1 of the 3 required shares, offer.sealed stays locked",
         "With 3 of the 3 required shares, offer.sealed is unlocked",
     ] {
-        assert!(story.contains(result), "{story}\n{output:?}");
+        assert!(transcript.contains(result), "{transcript}\n{output:?}");
     }
     let read = |name: &str| fs::read(folder.path().join(name)).unwrap();
     assert_eq!(read("offer.stolen"), read("offer.eml"));
@@ -119,18 +120,18 @@ fn a_thief_needs_three_servers_keys() {
 #[test]
 fn closing_the_terminal_stops_the_servers() {
     let folder = tempfile::tempdir().unwrap();
-    let (demo, lines) = started(folder.path(), "--default-signal=HUP", &[]);
+    let (demo, lines) = start_demo(folder.path(), "--default-signal=HUP", &[]);
     let servers: Vec<u32> = lines.filter_map(|line| server_pid(&line)).take(4).collect();
     signal(&demo, "-HUP");
     let output = wait_for_output(demo).unwrap();
 
     let name = folder.path().file_name().unwrap().to_str().unwrap();
     let command = |id: &u32| fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
-    let left: Vec<&u32> = servers.iter().filter(|id| command(id).contains(name)).collect();
-    for id in &left {
+    let survivors: Vec<&u32> = servers.iter().filter(|id| command(id).contains(name)).collect();
+    for id in &survivors {
         let _ = fairpost_tests::kill_command().args(["-KILL", &id.to_string()]).status();
     }
-    assert!(servers.len() == 4 && left.is_empty(), "{left:?} of {servers:?} still run: {output:?}");
+    assert!(servers.len() == 4 && survivors.is_empty(), "{survivors:?} of {servers:?} still run: {output:?}");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("interrupted"), "{output:?}");
 }
@@ -138,7 +139,7 @@ fn closing_the_terminal_stops_the_servers() {
 #[test]
 fn under_nohup_the_demo_survives_a_closed_terminal() {
     let folder = tempfile::tempdir().unwrap();
-    let (demo, mut lines) = started(folder.path(), "--ignore-signal=HUP", &[]);
+    let (demo, mut lines) = start_demo(folder.path(), "--ignore-signal=HUP", &[]);
     assert!(lines.any(|line| server_pid(&line).is_some()));
     signal(&demo, "-HUP");
     let continues = lines.any(|line| line.contains("$ fairpost seal"));
@@ -153,7 +154,7 @@ fn dev(folder: &Path, arguments: &[&str]) -> Child {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// How many processes have this directory in their command line.
+/// Counts the processes that have this directory in their command line.
 fn processes_in(folder: &Path) -> usize {
     let lines = fs::read_dir("/proc")
         .unwrap()
@@ -170,9 +171,10 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
     let line = BufReader::new(first.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     let ready: serde_json::Value = serde_json::from_str(&line).unwrap();
     let files = || ["cluster", "sender"].map(|key| fs::read(ready[key].as_str().unwrap()).unwrap());
-    let before = files();
+    let initial_files = files();
     let running = processes_in(&folder);
-    let refused = [&folder, parent.path()].map(|taken| wait_for_output(dev(taken, &["--", "true"])).unwrap());
+    let refused =
+        [&folder, parent.path()].map(|directory| wait_for_output(dev(directory, &["--", "true"])).unwrap());
     let is_published = folder.join("env").exists();
     first.kill().unwrap();
     first.wait().unwrap();
@@ -183,17 +185,18 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
             "{output:?}"
         );
     }
-    let end = std::time::Instant::now() + std::time::Duration::from_secs(120);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(120);
     while processes_in(&folder) > 0 {
-        assert!(std::time::Instant::now() < end, "servers have outlived SIGKILL");
+        assert!(std::time::Instant::now() < deadline, "servers have outlived SIGKILL");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
 
-    // As 0.5.0 leaves a directory, shortly before its certificates expire.
+    // Simulate a directory from version 0.5.0, shortly before its certificates expire.
     let (ben, authority) = (folder.join("ben.id"), folder.join("cluster/ca"));
     let (mut identity, now) = (Identity::load(&ben).unwrap(), fairpost::now());
-    let short = ca::issue_for_key(&authority, identity.address(), &identity.verifying_key(), 1, now).unwrap();
-    identity.install(&short, now).unwrap();
+    let short_lived =
+        ca::issue_for_key(&authority, identity.address(), &identity.verifying_key(), 1, now).unwrap();
+    identity.install(&short_lived, now).unwrap();
     identity.save(&ben).unwrap();
     fs::write(folder.join("cluster/n1/data/reserve"), vec![0; 64 << 20]).unwrap();
 
@@ -203,17 +206,17 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
         wait_for_output(dev(&folder, &["--", "sh", "-c", script, binary("fairpost").to_str().unwrap()]))
             .unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).to_lowercase().contains("expired"), "{output:?}");
-    assert_eq!((output.status.code(), processes_in(&folder), files()), (Some(7), 0, before));
+    assert_eq!((output.status.code(), processes_in(&folder), files()), (Some(7), 0, initial_files));
     assert!(!folder.join("env").exists());
 
-    let end = ca::Ca { folder: &authority, hsm: None }.anchor().unwrap().not_after();
+    let ca_expiry = ca::Ca { folder: &authority, hsm: None }.anchor().unwrap().not_after();
     let [anna, ben] = [folder.join("anna.id"), ben].map(|path| Identity::load(&path).unwrap());
     assert_eq!(ben.key_id(), identity.key_id());
     for identity in [anna, ben] {
-        assert!(end.seconds() - identity.chain().unwrap().not_after().seconds() <= 86_400);
+        assert!(ca_expiry.seconds() - identity.chain().unwrap().not_after().seconds() <= 86_400);
     }
-    let used =
+    let disk_usage =
         String::from_utf8(Command::new("du").arg("-sm").arg(&folder).output().unwrap().stdout).unwrap();
-    assert!(used.split('\t').next().unwrap().parse::<u32>().unwrap() < 60, "MiB: {used}");
+    assert!(disk_usage.split('\t').next().unwrap().parse::<u32>().unwrap() < 60, "MiB: {disk_usage}");
     assert_eq!(fs::read_to_string(folder.join(".gitignore")).unwrap(), "*\n");
 }

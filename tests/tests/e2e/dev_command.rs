@@ -9,8 +9,8 @@ use rand::seq::SliceRandom as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-/// Prints each signal that it gets, and evaluates each line of its input.
-const COMMAND: &str = r#"
+/// A Python script that prints each signal that it gets, and evaluates each line of its input.
+const SIGNAL_REPORTER: &str = r#"
 import os, signal, subprocess, sys, threading
 NAMES = ["SIGINT", "SIGTERM", "SIGQUIT", "SIGUSR1", "SIGUSR2"] + sys.argv[1:]
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.Signals[name] for name in NAMES])
@@ -22,17 +22,20 @@ for line in sys.stdin:
     os.write(1, f"{eval(line)}\n".encode())
 "#;
 
-struct Dev {
+struct DevProcess {
     process: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
-impl Dev {
-    /// Starts it as a shell starts a job: in a process group of its own.
+impl DevProcess {
+    /// Starts `fairpost dev` as a shell starts a job: in its own process group.
     fn start(temporary: &Path, dispositions: &str, further_signals: &[&str]) -> Self {
         let mut command = Command::new("env");
         command.args(["--default-signal", dispositions]).arg(binary("fairpost"));
-        command.args(["dev", "--", "python3", "-c", COMMAND]).args(further_signals).env("TMPDIR", temporary);
+        command
+            .args(["dev", "--", "python3", "-c", SIGNAL_REPORTER])
+            .args(further_signals)
+            .env("TMPDIR", temporary);
         command.process_group(0).kill_on_drop(true).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
         Self { lines: BufReader::new(process.stdout.take().unwrap()).lines(), process }
@@ -53,8 +56,8 @@ impl Dev {
         assert!(fairpost_tests::kill_command().args(["-s", name, "--", &target]).status().unwrap().success());
     }
 
-    /// Sends a signal, and then one that shows that all of the first has been passed on.
-    async fn is_signalled_once(&mut self, name: &str, prefix: &str) {
+    /// Sends a signal, and then USR2. If the first were delivered twice, its duplicate would arrive before USR2.
+    async fn assert_signalled_once(&mut self, name: &str, prefix: &str) {
         for (name, prefix) in [(name, prefix), ("USR2", "")] {
             self.signal(name, prefix);
             assert_eq!(self.line().await.as_deref(), Some(name), "sent to {prefix}PID");
@@ -75,26 +78,26 @@ fn servers_in(folder: &Path) -> usize {
 #[tokio::test]
 async fn the_command_decides_what_a_signal_means() {
     let temporary = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(temporary.path(), "--default-signal=HUP", &["SIGHUP"]);
+    let mut dev = DevProcess::start(temporary.path(), "--default-signal=HUP", &["SIGHUP"]);
     assert_eq!(dev.evaluate("os.getpgrp()").await, dev.process.id().map(|id| id.to_string()));
     let mut signals =
         ["INT", "TERM", "HUP", "QUIT", "USR1"].map(|name| [(name, "-"), (name, "")]).concat().repeat(3);
     signals.shuffle(&mut rand::thread_rng());
     for (name, prefix) in signals {
-        dev.is_signalled_once(name, prefix).await;
+        dev.assert_signalled_once(name, prefix).await;
     }
     dev.evaluate("os.setpgrp()").await;
-    dev.is_signalled_once("INT", "-").await;
+    dev.assert_signalled_once("INT", "-").await;
     assert_eq!(servers_in(temporary.path()), 4);
 
-    // It fails after a signal, and leaves a child, as npm does, and a daemon.
+    // The command fails after a signal, and leaves behind a child, as npm does, and a daemon.
     dev.evaluate("signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])").await;
     let start = "subprocess.Popen(['sleep', '600'], stdout=-3, stderr=-3, start_new_session=DAEMON).pid";
     let child = dev.evaluate(&start.replace("DAEMON", "False")).await.unwrap();
     let daemon = dev.evaluate(&start.replace("DAEMON", "True")).await.unwrap();
-    dev.is_signalled_once("INT", "").await;
+    dev.assert_signalled_once("INT", "").await;
     assert_eq!(dev.evaluate("os._exit(2)").await, None);
-    let status = with_timeout("the end", dev.process.wait()).await.unwrap().unwrap();
+    let status = with_timeout("the exit of `fairpost dev`", dev.process.wait()).await.unwrap().unwrap();
     let running = [&child, &daemon].map(|id| command_line(id).contains("sleep"));
     fairpost_tests::kill_command().args([&daemon]).status().unwrap();
     assert_eq!((status.code(), running), (Some(2), [false, true]));
@@ -104,13 +107,13 @@ async fn the_command_decides_what_a_signal_means() {
 #[tokio::test]
 async fn ignored_signals_stay_ignored_and_sigkill_leaves_nothing() {
     let temporary = tempfile::tempdir().unwrap();
-    let mut dev = Dev::start(temporary.path(), "--ignore-signal=HUP,INT", &[]);
+    let mut dev = DevProcess::start(temporary.path(), "--ignore-signal=HUP,INT", &[]);
     for name in ["HUP", "INT"] {
         let disposition = dev.evaluate(&format!("signal.getsignal(signal.SIG{name}).name")).await;
         assert_eq!(disposition.as_deref(), Some("SIG_IGN"), "{name}");
     }
     dev.signal("HUP", "-");
-    dev.is_signalled_once("TERM", "-").await;
+    dev.assert_signalled_once("TERM", "-").await;
     assert_eq!(servers_in(temporary.path()), 4);
 
     dev.signal("KILL", "");

@@ -38,18 +38,18 @@ const HOUR: Span = Span::from_seconds(3600);
 /// Waits until all servers are ready and have no alarms, except about the test machine's disk usage.
 pub(crate) async fn wait_for_no_alarms(dir: &str) {
     let probe = async || {
-        let told = run("fairpostctl", ["status", "--dir", dir, "-o", "json"], b"").await.ok()?;
-        let report: serde_json::Value = serde_json::from_slice(&told.out).ok()?;
+        let output = run("fairpostctl", ["status", "--dir", dir, "-o", "json"], b"").await.ok()?;
+        let report: serde_json::Value = serde_json::from_slice(&output.out).ok()?;
         let is_ready = report["nodes"].as_array()?.iter().all(|node| node["ready"] == true);
         let is_disk = |alarm: &serde_json::Value| Some(alarm["alarm"].as_str()?.starts_with("disk"));
         let alarms = report["alarm_details"].as_array()?;
         (is_ready && alarms.iter().all(|alarm| is_disk(alarm) == Some(true))).then_some(())
     };
-    eventually("a cluster with nothing wrong", probe).await.unwrap();
+    eventually("ready servers without alarms", probe).await.unwrap();
 }
 
 /// Starts the next epoch's servers and applies the reconfiguration. Returns these servers and the epoch's start time.
-async fn launched(cluster: &Cluster, names: &[&str]) -> (Cluster, Timestamp) {
+async fn start_next_epoch(cluster: &Cluster, names: &[&str]) -> (Cluster, Timestamp) {
     let mut next = cluster.prepare_successor(names).await.unwrap();
     for server in 0..names.len() {
         next.launch(server).unwrap();
@@ -62,12 +62,12 @@ async fn launched(cluster: &Cluster, names: &[&str]) -> (Cluster, Timestamp) {
     (next, parse_epoch_start(&applied))
 }
 
-/// Like [`launched`], but also waits until the old servers have transferred their mails, and all except those in `dead`
-/// have erased their key shares.
-async fn follow(cluster: &Cluster, names: &[&str], dead: &[&str]) -> Cluster {
-    let (mut next, from) = launched(cluster, names).await;
+/// Like [`start_next_epoch`], but also waits until the old servers have transferred their mails, and all except those
+/// in `dead` have erased their key shares.
+async fn complete_next_epoch(cluster: &Cluster, names: &[&str], dead: &[&str]) -> Cluster {
+    let (mut next, from) = start_next_epoch(cluster, names).await;
     next.wait_for_hand_over(dead).await.unwrap();
-    // Whoever applies the change again gets the same.
+    // Applying the change again gives the same result.
     let (trust, again) = (next.trust.to_bytes(), cluster.apply_change(&mut next).await.unwrap());
     assert_eq!(
         (again.code, parse_epoch_start(&again), next.trust.to_bytes()),
@@ -83,45 +83,48 @@ async fn members_change_repeatedly_and_mails_still_open() {
     let mut first = Cluster::start(Settings { skew_millis: 5000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&first).unwrap();
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    let old = first.client(0).unwrap();
-    let (mut before, mut under_way) = (seal(&first), seal(&first));
-    assert_eq!(open(&old, &people, &mut before).await.unwrap(), mail());
+    let old_client = first.client(0).unwrap();
+    let (mut decided, mut pending) = (seal(&first), seal(&first));
+    assert_eq!(open(&old_client, &people, &mut decided).await.unwrap(), mail());
 
     // A lost server is replaced.
     first.kill(3).unwrap();
-    let mut second = follow(&first, &["n1", "n2", "n3", "n5"], &["n4"]).await;
-    let mut behind = seal(&first);
-    // The client of the first day goes on.
-    assert_eq!(open(&old, &people, &mut behind).await.unwrap(), mail());
-    assert_eq!(prove(&old, &people, &mut behind).await.unwrap().verdict, Verdict::Released);
+    let mut second = complete_next_epoch(&first, &["n1", "n2", "n3", "n5"], &["n4"]).await;
+    let mut with_old_trust = seal(&first);
+    // A client with the first epoch's trust file keeps working.
+    assert_eq!(open(&old_client, &people, &mut with_old_trust).await.unwrap(), mail());
+    assert_eq!(prove(&old_client, &people, &mut with_old_trust).await.unwrap().verdict, Verdict::Released);
 
-    assert!(old.post(&people.sender, &behind).await.is_ok(), "each server confirms what it is shown");
+    assert!(
+        old_client.post(&people.sender, &with_old_trust).await.is_ok(),
+        "a client with the old trust file gets a proof of posting"
+    );
 
     // All shares are renewed. Each epoch's servers answer for the others' exchanges.
-    let mut third = follow(&second, &["n1", "n2", "n3", "n5"], &[]).await;
-    let new = third.client(3).unwrap();
-    assert_eq!(open(&new, &people, &mut under_way).await.unwrap(), mail());
+    let mut third = complete_next_epoch(&second, &["n1", "n2", "n3", "n5"], &[]).await;
+    let new_client = third.client(3).unwrap();
+    assert_eq!(open(&new_client, &people, &mut pending).await.unwrap(), mail());
     let mut last = seal(&first);
-    assert_eq!(open(&old, &people, &mut last).await.unwrap(), mail());
-    for sealed in [&mut before, &mut under_way, &mut behind, &mut last] {
-        assert_eq!(prove(&old, &people, sealed).await.unwrap().verdict, Verdict::Released);
-        assert_eq!(prove(&new, &people, sealed).await.unwrap().verdict, Verdict::Released);
+    assert_eq!(open(&old_client, &people, &mut last).await.unwrap(), mail());
+    for sealed in [&mut decided, &mut pending, &mut with_old_trust, &mut last] {
+        assert_eq!(prove(&old_client, &people, sealed).await.unwrap().verdict, Verdict::Released);
+        assert_eq!(prove(&new_client, &people, sealed).await.unwrap().verdict, Verdict::Released);
     }
     assert_eq!(
         (third.trust.cluster(), third.trust.public_key()),
         (first.trust.cluster(), first.trust.public_key())
     );
 
-    // The newest epoch needs nobody of those before, and stands a loss of its own.
+    // The newest epoch needs no server of an earlier one, and tolerates the loss of one of its own.
     third.wait_healthy().await.unwrap();
     (0..3).for_each(|server| first.kill(server).unwrap());
     (0..4).for_each(|server| second.kill(server).unwrap());
     third.kill(0).unwrap();
-    let mut alone = seal(&third);
-    assert_eq!(open(&new, &people, &mut alone).await.unwrap(), mail());
-    assert_eq!(prove(&new, &people, &mut alone).await.unwrap().verdict, Verdict::Released);
-    for sealed in [&mut before, &mut behind] {
-        assert_eq!(prove(&new, &people, sealed).await.unwrap().verdict, Verdict::Released);
+    let mut after_loss = seal(&third);
+    assert_eq!(open(&new_client, &people, &mut after_loss).await.unwrap(), mail());
+    assert_eq!(prove(&new_client, &people, &mut after_loss).await.unwrap().verdict, Verdict::Released);
+    for sealed in [&mut decided, &mut with_old_trust] {
+        assert_eq!(prove(&new_client, &people, sealed).await.unwrap().verdict, Verdict::Released);
     }
 }
 
@@ -131,12 +134,12 @@ async fn a_change_requires_the_operators_approval() {
     let mut next = cluster.prepare_successor(&["n1", "n2", "n3", "n4"]).await.unwrap();
     let path = next.path().join("cluster.change");
     let approved = reconfiguration::read(&path).unwrap();
-    let alone = ApprovedChange::new(approved.change().clone());
-    std::fs::write(&path, fairpost_ops::reconfiguration::text(&alone)).unwrap();
+    let unapproved = ApprovedChange::new(approved.change().clone());
+    std::fs::write(&path, fairpost_ops::reconfiguration::text(&unapproved)).unwrap();
     let refused = cluster.apply_change(&mut next).await.unwrap();
     assert_eq!(refused.code, Some(1), "{refused:?}");
     assert!(refused.err.contains("has only 0 approvals, but 1"), "{refused:?}");
-    // A server that was given it does not start.
+    // A server refuses to start with the unapproved change.
     std::fs::copy(&path, next.path().join("n1/cluster.change")).unwrap();
     next.launch(0).unwrap();
     assert!(!next.wait_for_exit(0).await.unwrap().success());
@@ -147,18 +150,18 @@ async fn a_change_requires_the_operators_approval() {
 async fn operators_refresh_shares_and_replace_a_dead_member() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
-    let first = cluster.client(0).unwrap();
+    let client = cluster.client(0).unwrap();
     let dir = cluster.path().display().to_string();
-    let mut before = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+    let mut pending = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
 
     wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
     assert_eq!(cluster.trust.view().epoch(), 1);
     let mut renewed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    for mail_of in [&mut before, &mut renewed] {
-        assert_eq!(open(&first, &people, mail_of).await.unwrap(), mail());
+    for sealed in [&mut pending, &mut renewed] {
+        assert_eq!(open(&client, &people, sealed).await.unwrap(), mail());
     }
 
-    // A dead member is replaced by a server that waits for whatever change there is.
+    // A dead member is replaced by a server that was started without a change, and waits for one.
     cluster.kill(3).unwrap();
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     let applied = cluster.reconfigure(&["member", "replace", "n4", "--with", &card]).await.unwrap();
@@ -166,8 +169,8 @@ async fn operators_refresh_shares_and_replace_a_dead_member() {
     let names: Vec<_> = cluster.trust.view().members().iter().map(|member| member.name.as_str()).collect();
     assert_eq!((cluster.trust.view().epoch(), names), (2, vec!["n1", "n2", "n3", "n5"]));
     let mut replaced = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&first, &people, &mut replaced).await.unwrap(), mail());
-    assert_eq!(prove(&first, &people, &mut replaced).await.unwrap().epoch, 2);
+    assert_eq!(open(&client, &people, &mut replaced).await.unwrap(), mail());
+    assert_eq!(prove(&client, &people, &mut replaced).await.unwrap().epoch, 2);
     wait_for_no_alarms(&dir).await;
 
     // A restart finds the newest epoch.
@@ -182,18 +185,19 @@ async fn a_cancelled_change_is_never_applied() {
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
     let change = file.display().to_string();
     approved_refresh(&cluster).await;
-    let there = ctl(0, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
+    let dry_run = ctl(0, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
     assert!(
-        there.contains("the change can be applied") && there.contains("regardless of how many are stored"),
-        "{there}"
+        dry_run.contains("the change can be applied")
+            && dry_run.contains("regardless of how many are stored"),
+        "{dry_run}"
     );
     ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
     assert!(
         ctl(75, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await.contains("was cancelled")
     );
-    waits_for("cancelled", &dir, &change).await;
+    wait_for_blocked_change("cancelled", &dir, &change).await;
 
-    // Another one is, with a share that somebody has to open.
+    // A second change is applied, once n1's owner has opened its encrypted key share.
     let (config, passphrase) =
         (cluster.nodes[0].config.display().to_string(), cluster.path().join("passphrase"));
     std::fs::write(&passphrase, "twelve words").unwrap();
@@ -202,17 +206,17 @@ async fn a_cancelled_change_is_never_applied() {
     ctl(0, &["share", "close", "--keep-open", "--config", &config, "--passphrase-file", &passphrase]).await;
     approved_refresh(&cluster).await;
     assert!(ctl(75, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await.contains("share open"));
-    waits_for("n1: this server's previous key share is encrypted", &dir, &change).await;
+    wait_for_blocked_change("n1: this server's previous key share is encrypted", &dir, &change).await;
     let open = ["share", "open", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase];
     ctl(0, &open).await;
     ctl(0, &["change", "apply", "--dir", &dir, &change]).await;
     // A quorum completes the change, and n1 is the slowest: it encrypts its share.
     let share = Path::new(&config).with_file_name("data/epochs/1/share.toml");
     let share = eventually("n1's new share", async || std::fs::read_to_string(&share).ok()).await.unwrap();
-    assert!(share.contains("encrypted_share"), "it does not lie in clear");
+    assert!(share.contains("encrypted_share"), "the new key share is encrypted");
     wait_for_no_alarms(&dir).await;
 
-    // An operator closes and opens the newest share from afar. Its owner does so with those of both epochs.
+    // The owner closes the shares of both epochs, and an operator opens the newest remotely.
     ctl(0, &["share", "close", "--config", &config, "--timeout", "60"]).await;
     ctl(
         0,
@@ -230,22 +234,23 @@ async fn a_cancelled_change_is_never_applied() {
         ],
     )
     .await;
-    // A share that is closed is erased all the same, and then nothing is owed for it.
+    // A closed share is erased too, after which it raises no alarm.
     cluster.wait_for_hand_over(&[]).await.unwrap();
     wait_for_no_alarms(&dir).await;
     cluster.wait_for_retirement(0).await.unwrap();
     ctl(0, &open).await;
 
-    let late = ctl(1, &["change", "cancel", "--dir", &dir, &change]).await;
-    assert!(late.contains("too late"), "{late}");
+    let late_cancellation = ctl(1, &["change", "cancel", "--dir", &dir, &change]).await;
+    assert!(late_cancellation.contains("too late"), "{late_cancellation}");
 }
 
-/// A list of the authority in this folder with this certificate, as OpenSSL makes it.
+/// Uses OpenSSL to create a CRL of the CA in `authority` that revokes this certificate.
 fn revocation_list(authority: &Path, certificate: &Path) -> PathBuf {
     let openssl = |words: &[&str]| {
-        let made = std::process::Command::new("openssl").current_dir(authority).args(words).output().unwrap();
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-        String::from_utf8(made.stdout).unwrap()
+        let output =
+            std::process::Command::new("openssl").current_dir(authority).args(words).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
     };
     let file = certificate.display().to_string();
     let serial = openssl(&["x509", "-inform", "DER", "-in", &file, "-noout", "-serial"]);
@@ -254,8 +259,9 @@ fn revocation_list(authority: &Path, certificate: &Path) -> PathBuf {
     std::fs::write(authority.join("index.txt"), index).unwrap();
     let settings = "[ca]\ndefault_ca = own\n[own]\ndatabase = index.txt\ndefault_md = default\n";
     std::fs::write(authority.join("ca.cnf"), settings).unwrap();
-    let made = ["-gencrl", "-crldays", "30", "-keyfile", "ca.key", "-cert", "ca.crt", "-out", "ca.crl"];
-    openssl(&[&["ca", "-config", "ca.cnf"], &made[..]].concat());
+    let gencrl_args =
+        ["-gencrl", "-crldays", "30", "-keyfile", "ca.key", "-cert", "ca.crt", "-out", "ca.crl"];
+    openssl(&[&["ca", "-config", "ca.cnf"], &gencrl_args[..]].concat());
     authority.join("ca.crl")
 }
 
@@ -265,8 +271,8 @@ async fn a_revoked_certificate_opens_no_further_mail() {
     let people = Parties::new(&cluster).unwrap();
     let (client, dir) = (cluster.client(0).unwrap(), cluster.path().display().to_string());
     let seal = || people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    let (mut before, mut after, mut later) = (seal(), seal(), seal());
-    assert_eq!(open(&client, &people, &mut before).await.unwrap(), mail());
+    let (mut opened_earlier, mut after_revocation, mut in_next_epoch) = (seal(), seal(), seal());
+    assert_eq!(open(&client, &people, &mut opened_earlier).await.unwrap(), mail());
 
     let (certificate, approved) = (cluster.path().join("ben.crt"), cluster.path().join("ben.revocation"));
     std::fs::write(&certificate, &people.recipient.chain().unwrap().certificates()[0]).unwrap();
@@ -276,24 +282,28 @@ async fn a_revoked_certificate_opens_no_further_mail() {
     std::fs::write(&approved, run("fairpostctl", by_authority, b"").await.unwrap().out).unwrap();
     ctl(0, &["cert", "revoke", "--dir", &dir, &certificate, &file]).await;
 
-    let refused = open(&client, &people, &mut after).await.unwrap_err().to_string();
+    let refused = open(&client, &people, &mut after_revocation).await.unwrap_err().to_string();
     assert!(refused.contains("certificate"), "{refused}");
-    assert_eq!(open(&client, &people, &mut before).await.unwrap(), mail(), "what is on record stands");
-    assert_eq!(prove(&client, &people, &mut before).await.unwrap().verdict, Verdict::Released);
+    assert_eq!(
+        open(&client, &people, &mut opened_earlier).await.unwrap(),
+        mail(),
+        "a recorded verdict is unaffected"
+    );
+    assert_eq!(prove(&client, &people, &mut opened_earlier).await.unwrap().verdict, Verdict::Released);
 
-    // Its authority's own list is enough as well, and the operator only hands it in.
+    // The CA's own CRL also suffices, and the operator only submits it.
     let sender = cluster.path().join("anna.crt");
     std::fs::write(&sender, &people.sender.chain().unwrap().certificates()[0]).unwrap();
     let crl = revocation_list(&cluster.path().join("ca"), &sender).display().to_string();
     ctl(2, &["cert", "revoke", "--dir", &dir, &certificate, &crl]).await;
 
-    // The next epoch knows of it, too.
+    // The next epoch inherits the revocation.
     let first = format!("{dir}/first.trust");
     std::fs::copy(&trust, &first).unwrap();
     wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
     let mut new = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    for mail_of in [&mut later, &mut new] {
-        assert!(open(&client, &people, mail_of).await.is_err());
+    for sealed in [&mut in_next_epoch, &mut new] {
+        assert!(open(&client, &people, sealed).await.is_err());
     }
 
     // The first trust file leads to the newest epoch.
@@ -301,13 +311,13 @@ async fn a_revoked_certificate_opens_no_further_mail() {
         ctl(0, &["cert", "revoke", "--dir", &dir, "--cluster", &first, &sender.display().to_string(), &crl])
             .await;
     assert!(revoked.contains("is revoked in epoch 1"), "{revoked}");
-    let known = async || {
+    let has_both = async || {
         let listed = AdminClient::new(cluster.operator_channel(0).ok()?)
             .list_revocations(ListRevocationsRequest {})
             .await;
         (listed.ok()?.into_inner().revocations.len() == 2).then_some(())
     };
-    eventually("both revocations in the next epoch", known).await.unwrap();
+    eventually("both revocations in the next epoch", has_both).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -316,19 +326,21 @@ async fn a_change_ends_without_its_operator() {
     let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let approved = approved_refresh(&cluster).await;
-    let shares = new_shares(&cluster, &approved).await;
+    let shares = reshare(&cluster, &approved).await;
 
-    // One server signs that its epoch ends, and dies. Two others are away until that time is over, and then nobody
-    // leads the change any more.
+    // One server signs the end of its epoch, and crashes. Two others are down until that time has passed, and no
+    // operator drives the change any further.
     cluster.kill(2).unwrap();
     cluster.kill(3).unwrap();
-    let from = ends_by(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(9))).await;
+    let from =
+        sign_epoch_end(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(9))).await;
     cluster.kill(0).unwrap();
     cluster.launch(0).unwrap();
-    let is_late = async || cluster.status(0).await.ok().filter(|it| it.server_time_millis > from.millis());
-    eventually("n1's return, and the start", is_late).await.unwrap();
-    let hangs = ctl(3, &["status", "--dir", &cluster.path().display().to_string()]).await;
-    assert!(hangs.contains("n1 has signed a reconfiguration that ends its epoch"), "{hangs}");
+    let is_past_start =
+        async || cluster.status(0).await.ok().filter(|it| it.server_time_millis > from.millis());
+    eventually("n1 to restart and pass the signed start time", is_past_start).await.unwrap();
+    let status = ctl(3, &["status", "--dir", &cluster.path().display().to_string()]).await;
+    assert!(status.contains("n1 has signed a reconfiguration that ends its epoch"), "{status}");
     assert_eq!(
         cluster.status_report().await.unwrap()["change"]["change"],
         approved.change().digest().to_string()
@@ -357,11 +369,11 @@ async fn a_silent_newcomer_is_named_and_replaced() {
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     cluster.kill(4).unwrap();
     approved_change(&cluster, &["member", "replace", "n4", "--with", &card]).await;
-    let shown = ctl(0, &["change", "show", "-o", "json", "--dir", &dir, &change]).await;
-    let shown: serde_json::Value = serde_json::from_str(&shown).unwrap();
-    assert_eq!((&shown["members"][3]["name"], &shown["leaves"][0]["name"]), (&"n5".into(), &"n4".into()));
-    assert_eq!((&shown["approvals"][0]["approved"], &shown["approvals_needed"]), (&true.into(), &1.into()));
-    waits_for("n5 is not participating", &dir, &change).await;
+    let report = ctl(0, &["change", "show", "-o", "json", "--dir", &dir, &change]).await;
+    let report: serde_json::Value = serde_json::from_str(&report).unwrap();
+    assert_eq!((&report["members"][3]["name"], &report["leaves"][0]["name"]), (&"n5".into(), &"n4".into()));
+    assert_eq!((&report["approvals"][0]["approved"], &report["approvals_needed"]), (&true.into(), &1.into()));
+    wait_for_blocked_change("n5 is not participating", &dir, &change).await;
     ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
 
     let card = cluster.start_new_server("n6").await.unwrap().display().to_string();
@@ -372,12 +384,12 @@ async fn a_silent_newcomer_is_named_and_replaced() {
 }
 
 /// Runs a reconfiguration up to the point at which the new key shares exist.
-fn new_shares(cluster: &Cluster, change: &ApprovedChange) -> impl Future<Output = NewShares> + use<> {
-    new_shares_logged(cluster, change, cluster.path().join("cluster.resharing"))
+fn reshare(cluster: &Cluster, change: &ApprovedChange) -> impl Future<Output = NewShares> + use<> {
+    reshare_with_log(cluster, change, cluster.path().join("cluster.resharing"))
 }
 
-/// Like [`new_shares`], but writes the resharing log to `log`.
-fn new_shares_logged(
+/// Like [`reshare`], but writes the resharing log to `log`.
+fn reshare_with_log(
     cluster: &Cluster,
     change: &ApprovedChange,
     log: PathBuf,
@@ -411,7 +423,7 @@ fn end_request(
 
 /// Makes the first server sign that its epoch ends at `from`. No operator drives the reconfiguration any further.
 /// Returns the start that the server has signed, which is later than `from` if the request was slow.
-async fn ends_by(
+async fn sign_epoch_end(
     cluster: &Cluster,
     change: &ApprovedChange,
     shares: &NewShares,
@@ -422,14 +434,15 @@ async fn ends_by(
     Timestamp::from_millis(signed.into_inner().asked.unwrap().from_millis).unwrap()
 }
 
-/// Applies a change that can't end, until the command names this reason: on a slow machine it waits for others first.
-async fn waits_for(reason: &str, dir: &str, change: &str) {
-    let named = async || {
-        let said = ctl(75, &["change", "apply", "--dir", dir, "--timeout", "3", change]).await;
-        println!("{said}");
-        said.contains(reason).then_some(())
+/// Applies a change that cannot complete, until the command reports `reason`. On a slow machine it may report another
+/// reason first.
+async fn wait_for_blocked_change(reason: &str, dir: &str, change: &str) {
+    let reports_reason = async || {
+        let output = ctl(75, &["change", "apply", "--dir", dir, "--timeout", "3", change]).await;
+        println!("{output}");
+        output.contains(reason).then_some(())
     };
-    eventually(reason, named).await.unwrap();
+    eventually(reason, reports_reason).await.unwrap();
 }
 
 /// Proposes a refresh of all key shares, and approves it as the operator.
@@ -445,8 +458,7 @@ async fn a_change_survives_kills_at_any_step() {
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
     let change = file.display().to_string();
     approved_refresh(&cluster).await;
-    // Each server dies at another step, and its next one with it. Whoever applies the change does it again until it is
-    // done.
+    // The servers are killed in turn, at ever later steps. The operator repeats `change apply` until it completes.
     let apply = ["change", "apply", "--dir", &dir, "--timeout", "30", &change].map(str::to_owned);
     let applying = tokio::spawn(async move {
         loop {

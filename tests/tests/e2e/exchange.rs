@@ -15,21 +15,24 @@ async fn an_exchange_ends_in_one_verdict_that_both_can_prove() {
     let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
-        released(&cluster, &people, &client, protocol).await;
-        refused(&cluster, &people, &client, protocol).await;
-        withdrawn(&cluster, &people, &client, protocol).await;
-        expired(&cluster, &people, &client, protocol).await;
+        check_release(&cluster, &people, &client, protocol).await;
+        check_refusal(&cluster, &people, &client, protocol).await;
+        check_withdrawal(&cluster, &people, &client, protocol).await;
+        check_expiry(&cluster, &people, &client, protocol).await;
     }
     any_node_serves_any_client(&cluster, &people).await;
-    posted(&cluster, &people, &client).await;
+    check_posting(&cluster, &people, &client).await;
 }
 
-async fn posted(cluster: &Cluster, people: &Parties, client: &Client) {
+async fn check_posting(cluster: &Cluster, people: &Parties, client: &Client) {
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let before = fairpost::now();
-    let posted = client.post(&people.sender, &sealed).await.unwrap().verify(&cluster.trust).unwrap();
-    assert!((before..=fairpost::now()).contains(&posted.time), "{}", posted.time);
-    assert!(client.status(&people.sender, &sealed).await.unwrap().is_none(), "it is no verdict");
+    let posting = client.post(&people.sender, &sealed).await.unwrap().verify(&cluster.trust).unwrap();
+    assert!((before..=fairpost::now()).contains(&posting.time), "{}", posting.time);
+    assert!(
+        client.status(&people.sender, &sealed).await.unwrap().is_none(),
+        "a proof of posting is not a verdict"
+    );
 
     let payload = request(cluster.trust.cluster(), Method::Status, sealed.nro(), None);
     let message = sign_request(&people.sender, payload, sealed.nro().bytes(), None).unwrap();
@@ -38,7 +41,7 @@ async fn posted(cluster: &Cluster, people: &Parties, client: &Client) {
     assert_eq!(&newest_view[..], cluster.trust.view().digest().as_bytes().as_slice());
 }
 
-async fn released(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
+async fn check_release(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, HOUR).unwrap();
     assert!(client.status(&people.sender, &sealed).await.unwrap().is_none(), "undecided before the receipt");
     let before = client.proof(&people.sender, &sealed, fairpost::client::ContentDisclosure::Content).await;
@@ -50,27 +53,27 @@ async fn released(cluster: &Cluster, people: &Parties, client: &Client, protocol
     assert_eq!(report.opening, ContentCheck::Shown { bytes: mail().len() as u64 });
     assert!(report.voters.len() >= 3, "{:?}", report.voters);
 
-    // Whatever is asked later, the verdict stands.
+    // Later requests do not change the verdict.
     assert_eq!(client.withdraw(&people.sender, &sealed).await.unwrap().verdict, Verdict::Released);
     assert_eq!(client.refuse(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Released);
     assert_eq!(open(client, people, &mut sealed).await.unwrap(), mail(), "asking again is safe");
 }
 
-async fn refused(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
+async fn check_refusal(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, HOUR).unwrap();
     assert_eq!(client.refuse(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Refused);
     assert_eq!(client.redeem(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Refused);
     assert_eq!(prove(client, people, &mut sealed).await.unwrap().verdict, Verdict::Refused);
 }
 
-async fn withdrawn(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
+async fn check_withdrawal(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, HOUR).unwrap();
     assert_eq!(client.withdraw(&people.sender, &sealed).await.unwrap().verdict, Verdict::Withdrawn);
     assert_eq!(client.redeem(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Withdrawn);
     assert_eq!(prove(client, people, &mut sealed).await.unwrap().verdict, Verdict::Withdrawn);
 }
 
-async fn expired(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
+async fn check_expiry(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, Span::from_seconds(1)).unwrap();
     let due = sealed.terms().expires.plus(cluster.trust.view().parameters().grace);
     let outcome = with_timeout("an expiry", async {
@@ -78,9 +81,9 @@ async fn expired(cluster: &Cluster, people: &Parties, client: &Client, protocol:
             if let Some(outcome) = client.status(&people.sender, &sealed).await.unwrap() {
                 return outcome;
             }
-            // Nobody tells when a deadline has passed: ask when it has.
-            let left = due.millis().saturating_sub(fairpost::now().millis()) + 10;
-            tokio::time::sleep(std::time::Duration::from_millis(left)).await;
+            // No event signals a deadline, so sleep until it has passed.
+            let remaining = due.millis().saturating_sub(fairpost::now().millis()) + 10;
+            tokio::time::sleep(std::time::Duration::from_millis(remaining)).await;
         }
     });
     assert_eq!(outcome.await.unwrap().verdict, Verdict::Expired);

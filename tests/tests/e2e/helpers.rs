@@ -1,4 +1,4 @@
-//! What the tests of several subjects do as an operator, or with a member's key.
+//! Helpers that tests of several subjects share: they act as an operator, or with a member's key.
 
 mod stage;
 
@@ -29,18 +29,18 @@ pub(crate) use self::stage::{Stage, run_scenario};
 
 /// Runs `fairpostctl` and asserts its exit code. Returns standard output followed by standard error.
 pub(crate) async fn ctl(code: i32, arguments: &[&str]) -> String {
-    let ended = run("fairpostctl", arguments, b"").await.unwrap();
-    assert_eq!(ended.code, Some(code), "fairpostctl {}: {ended:?}", arguments.join(" "));
-    String::from_utf8(ended.out).unwrap() + &ended.err
+    let output = run("fairpostctl", arguments, b"").await.unwrap();
+    assert_eq!(output.code, Some(code), "fairpostctl {}: {output:?}", arguments.join(" "));
+    String::from_utf8(output.out).unwrap() + &output.err
 }
 
 /// Proposes a reconfiguration by running `fairpostctl` with these arguments, approves it as the operator, and leaves it
 /// in `cluster.change`.
-pub(crate) async fn approved_change(cluster: &Cluster, words: &[&str]) -> ApprovedChange {
+pub(crate) async fn approved_change(cluster: &Cluster, args: &[&str]) -> ApprovedChange {
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
-    let words = [words, &["--dir", &dir]].concat();
-    let made = run("fairpostctl", words, b"").await.unwrap();
-    std::fs::write(&file, made.out).unwrap();
+    let args = [args, &["--dir", &dir]].concat();
+    let output = run("fairpostctl", args, b"").await.unwrap();
+    std::fs::write(&file, output.out).unwrap();
     ctl(0, &["change", "approve", "--dir", &dir, &file.display().to_string()]).await;
     reconfiguration::read(&file).unwrap()
 }
@@ -68,16 +68,16 @@ impl Desk {
     /// directory. Commands that contact members get a longer timeout than the default, because on a busy machine a
     /// healthy member may be silent for several seconds.
     pub(crate) async fn run(&self, line: &str) -> CommandOutput {
-        let asks = line.contains("--dir %") || line.contains("--operator");
-        let patience = if asks && !line.contains("--timeout") { " --timeout 10" } else { "" };
-        run("fairpostctl", self.split_arguments(&format!("{line}{patience}")), b"").await.unwrap()
+        let contacts_members = line.contains("--dir %") || line.contains("--operator");
+        let timeout_flag = if contacts_members && !line.contains("--timeout") { " --timeout 10" } else { "" };
+        run("fairpostctl", self.split_arguments(&format!("{line}{timeout_flag}")), b"").await.unwrap()
     }
 
     /// Like [`Self::run`], but asserts the exit code and returns standard output.
     pub(crate) async fn expect(&self, code: i32, line: &str) -> String {
-        let ended = self.run(line).await;
-        let out = String::from_utf8(ended.out).unwrap();
-        assert_eq!(ended.code, Some(code), "fairpostctl {line}: {}{out}", ended.err);
+        let output = self.run(line).await;
+        let out = String::from_utf8(output.out).unwrap();
+        assert_eq!(output.code, Some(code), "fairpostctl {line}: {}{out}", output.err);
         out
     }
 
@@ -90,10 +90,10 @@ impl Desk {
 
     /// Runs a command that must fail with this exit code, and returns standard error.
     pub(crate) async fn expect_failure(&self, code: i32, line: &str) -> String {
-        let ended = self.run(line).await;
-        assert_eq!(ended.code, Some(code), "fairpostctl {line}: {}", ended.err);
-        assert!(ended.err.starts_with("fairpostctl: ") || code == 64, "{}", ended.err);
-        ended.err
+        let output = self.run(line).await;
+        assert_eq!(output.code, Some(code), "fairpostctl {line}: {}", output.err);
+        assert!(output.err.starts_with("fairpostctl: ") || code == 64, "{}", output.err);
+        output.err
     }
 }
 
@@ -110,7 +110,7 @@ pub(crate) async fn wait_for_certified_logs(cluster: &Cluster, nodes: &[usize], 
         }
         Some(())
     };
-    eventually("the nodes' catching up", probe).await.unwrap();
+    eventually("votes and quorum certificates for the whole log on these nodes", probe).await.unwrap();
 }
 
 /// Creates this many sender-recipient pairs. Load tests need many, because each party may have only a few requests in
@@ -130,21 +130,20 @@ pub(crate) fn identity(cluster: &Cluster, node: usize) -> SigningKey {
     SigningKey::from_pkcs8_pem(&std::fs::read_to_string(config.identity).unwrap()).unwrap()
 }
 
-/// Connects to node `to`, authenticated as member `liar`.
-pub(crate) fn connect(cluster: &Cluster, liar: usize, to: usize) -> Channel {
-    member_channel(cluster, &identity(cluster, liar), to).unwrap()
+/// Connects to node `to`, authenticated as member `member`.
+pub(crate) fn connect(cluster: &Cluster, member: usize, to: usize) -> Channel {
+    member_channel(cluster, &identity(cluster, member), to).unwrap()
 }
 
-/// Connects to the Raft service of node `to`, authenticated as member `liar`.
-pub(crate) fn consensus_client_as(cluster: &Cluster, liar: usize, to: usize) -> ConsensusClient<Channel> {
-    ConsensusClient::new(connect(cluster, liar, to))
+/// Connects to the Raft service of node `to`, authenticated as member `member`.
+pub(crate) fn consensus_client_as(cluster: &Cluster, member: usize, to: usize) -> ConsensusClient<Channel> {
+    ConsensusClient::new(connect(cluster, member, to))
 }
 
-/// Returns the length-prefixed encoding of the vote grants that the members in `granting` sign for `candidate` in
-/// `term`.
+/// Returns the length-prefixed encoding of the vote grants that `voters` sign for `candidate` in `term`.
 pub(crate) fn signed_vote_grants(
     cluster: &Cluster,
-    granting: &[usize],
+    voters: &[usize],
     candidate: usize,
     term: u64,
 ) -> Vec<u8> {
@@ -157,8 +156,8 @@ pub(crate) fn signed_vote_grants(
         let length = (signed.len() as u32).to_be_bytes();
         [&(*voter as u64).to_be_bytes()[..], &length, &signed].concat()
     };
-    let grants: Vec<Vec<u8>> = granting.iter().map(grant).collect();
-    let grants = [&[granting.len() as u8][..], &grants.concat()].concat();
+    let grants: Vec<Vec<u8>> = voters.iter().map(grant).collect();
+    let grants = [&[voters.len() as u8][..], &grants.concat()].concat();
     [&(grants.len() as u32).to_be_bytes()[..], &grants].concat()
 }
 

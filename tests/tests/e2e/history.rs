@@ -33,11 +33,11 @@ use tonic_types::StatusExt as _;
 use crate::helpers::{approved_change, ctl};
 
 const HOUR: Span = Span::from_seconds(3600);
-/// Pieces of 256 KiB: more than one batch that a member stores, and less than two.
-const STALL_AFTER_PIECES: usize = 10;
+/// In chunks of 256 KiB: more than one of the batches that a member stores, and less than two.
+const STALL_AFTER_CHUNKS: usize = 10;
 
-/// A cluster with a mail that has its proof.
-async fn with_a_mail() -> (Cluster, Parties, SealedMail) {
+/// Starts a cluster, decides a mail, and waits until every node has its proof.
+async fn start_with_mail() -> (Cluster, Parties, SealedMail) {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
@@ -48,9 +48,9 @@ async fn with_a_mail() -> (Cluster, Parties, SealedMail) {
     (cluster, people, sealed)
 }
 
-/// The same, once the mail's epoch has retired everywhere.
-async fn with_a_past_epoch() -> (Cluster, Parties, SealedMail) {
-    let (mut cluster, people, sealed) = with_a_mail().await;
+/// Like [`start_with_mail`], and then waits until the mail's epoch has retired on every node.
+async fn start_with_past_epoch() -> (Cluster, Parties, SealedMail) {
+    let (mut cluster, people, sealed) = start_with_mail().await;
     wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
     for node in 0..4 {
         cluster.wait_for_retirement(node).await.unwrap();
@@ -58,8 +58,8 @@ async fn with_a_past_epoch() -> (Cluster, Parties, SealedMail) {
     (cluster, people, sealed)
 }
 
-/// This node proves the mail while all others are off.
-async fn proves_alone(cluster: &mut Cluster, node: usize, people: &Parties, sealed: &mut SealedMail) {
+/// Kills all other nodes, and asserts that this one proves the mail.
+async fn assert_proves_alone(cluster: &mut Cluster, node: usize, people: &Parties, sealed: &mut SealedMail) {
     for other in (0..cluster.nodes.len()).filter(|other| *other != node) {
         if cluster.process_id(other).is_some() {
             cluster.kill(other).unwrap();
@@ -70,7 +70,7 @@ async fn proves_alone(cluster: &mut Cluster, node: usize, people: &Parties, seal
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_history_is_reported_and_restored() {
-    let (mut cluster, people, mut sealed) = with_a_past_epoch().await;
+    let (mut cluster, people, mut sealed) = start_with_past_epoch().await;
     let dir = cluster.path().display().to_string();
     let (backup, change) = (format!("{dir}/backup"), format!("{dir}/cluster.change"));
     ctl(0, &["backup", "save", "--dir", &dir, "--timeout", "20", &backup]).await;
@@ -81,12 +81,13 @@ async fn lost_history_is_reported_and_restored() {
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     let is_reported = async || {
         let status = cluster.ctl("status").await.ok()?;
-        let says_so = String::from_utf8_lossy(&status.out).contains("no member has a copy of epoch 0");
-        (says_so && status.code == Some(2)).then_some(())
+        let has_message = String::from_utf8_lossy(&status.out).contains("no member has a copy of epoch 0");
+        (has_message && status.code == Some(2)).then_some(())
     };
-    eventually("the alarm", is_reported).await.unwrap();
-    let hasty = Options { deadline: Duration::from_secs(3), ..Options::default() };
-    let refused = open(&Client::new(cluster.trust.clone(), hasty).unwrap(), &people, &mut sealed).await;
+    eventually("the alarm that no member has epoch 0", is_reported).await.unwrap();
+    let short_deadline = Options { deadline: Duration::from_secs(3), ..Options::default() };
+    let refused =
+        open(&Client::new(cluster.trust.clone(), short_deadline).unwrap(), &people, &mut sealed).await;
     let refused = refused.unwrap_err();
     assert!(!matches!(refused.downcast_ref(), Some(Error::Rejected(_))), "{refused}");
 
@@ -96,8 +97,8 @@ async fn lost_history_is_reported_and_restored() {
     approved_change(&cluster, &["member", "replace", "n4", "--with", &card]).await;
     let apply = ["change", "apply", "--dir", &dir, &change];
     for flags in [&["--dry-run"][..], &["--timeout", "1"]] {
-        let waits = ctl(75, &[&apply[..], flags].concat()).await;
-        assert!(waits.contains("0 of the remaining members store the history of epoch 0"), "{waits}");
+        let output = ctl(75, &[&apply[..], flags].concat()).await;
+        assert!(output.contains("0 of the remaining members store the history of epoch 0"), "{output}");
     }
     ctl(0, &[&apply[..], &["--force"]].concat()).await;
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
@@ -111,14 +112,14 @@ async fn lost_history_is_reported_and_restored() {
     ctl(0, &["backup", "restore", "--config", &cluster.nodes[0].config.display().to_string(), &backup]).await;
     cluster.launch(0).unwrap();
     cluster.wait_for_history().await.unwrap();
-    proves_alone(&mut cluster, 4, &people, &mut sealed).await;
+    assert_proves_alone(&mut cluster, 4, &people, &mut sealed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_old_epoch_stops_nothing() {
-    let (mut cluster, people, mut sealed) = with_a_mail().await;
+    let (mut cluster, people, mut sealed) = start_with_mail().await;
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
-    // While a member is down, the epoch before keeps its databases.
+    // While a member is down, the others keep the old epoch's databases.
     cluster.kill(3).unwrap();
     cluster.wait_for_hand_over(&["n4"]).await.unwrap();
     cluster.stop(0).await.unwrap();
@@ -132,7 +133,7 @@ async fn a_damaged_old_epoch_stops_nothing() {
     assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut new).await.unwrap(), mail());
     let has_fetched = async || cluster.log(0).contains("fetched the history of a past epoch").then_some(());
     eventually("the history from the others", has_fetched).await.unwrap();
-    proves_alone(&mut cluster, 0, &people, &mut sealed).await;
+    assert_proves_alone(&mut cluster, 0, &people, &mut sealed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -140,8 +141,8 @@ async fn a_reconfiguration_copies_no_stored_mail() {
     const EXCHANGES: usize = 3000;
     let mut cluster =
         Cluster::create(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
-    let filling = FillOptions { exchanges: EXCHANGES, block: 16, people: 10, threads: 2 };
-    fill_with_tokens(&cluster.path(), filling).await.unwrap();
+    let fill_options = FillOptions { exchanges: EXCHANGES, block: 16, people: 10, threads: 2 };
+    fill_with_tokens(&cluster.path(), fill_options).await.unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {
         cluster.wait_ready(node).await.unwrap();
@@ -173,7 +174,7 @@ async fn a_reconfiguration_copies_no_stored_mail() {
     assert!(verified.contains(&EXCHANGES.to_string()), "{verified}");
 }
 
-/// Offers more than an honest member has, so that it is asked first.
+/// A source of history that claims more records than an honest member has, so that it is asked first.
 struct ByzantineSource {
     honest: HistoryClient<Channel>,
     fault: Fault,
@@ -182,7 +183,7 @@ struct ByzantineSource {
 enum Fault {
     /// Sends its log with another recipient's address.
     Forges,
-    /// Falls silent after some megabytes of a whole log, and reports behind which entry each request begins.
+    /// Stalls after some megabytes of a download from the start, and reports after which entry each request begins.
     Stalls(UnboundedSender<u64>),
     /// Sends this record without end, each time with a later date, and reports each page.
     Repeats(Box<VerdictRecord>, UnboundedSender<()>),
@@ -222,17 +223,17 @@ impl History for ByzantineSource {
 
     async fn export_log(
         &self,
-        asked: Request<ExportLogRequest>,
+        request: Request<ExportLogRequest>,
     ) -> Result<Response<Self::ExportLogStream>, Status> {
-        let after = asked.get_ref().after_sequence;
+        let after = request.get_ref().after_sequence;
         // The honest member limits concurrent exports. Passing its rejection on would send the caller elsewhere.
         let log = loop {
-            match self.honest.clone().export_log(*asked.get_ref()).await {
+            match self.honest.clone().export_log(*request.get_ref()).await {
                 Err(status) if status.code() == Code::ResourceExhausted => {
-                    let advice = status.get_details_retry_info().and_then(|info| info.retry_delay);
-                    tokio::time::sleep(advice.ok_or(status)?).await;
+                    let retry_delay = status.get_details_retry_info().and_then(|info| info.retry_delay);
+                    tokio::time::sleep(retry_delay.ok_or(status)?).await;
                 }
-                answer => break answer?.into_inner(),
+                response => break response?.into_inner(),
             }
         };
         if let Fault::Repeats(..) = self.fault {
@@ -241,31 +242,31 @@ impl History for ByzantineSource {
         if let Fault::Stalls(requests) = &self.fault {
             let _ = requests.send(after);
             let stalled =
-                |log: tonic::Streaming<_>| log.take(STALL_AFTER_PIECES).chain(stream::pending()).boxed();
+                |log: tonic::Streaming<_>| log.take(STALL_AFTER_CHUNKS).chain(stream::pending()).boxed();
             return Ok(Response::new(if after == 0 { stalled(log) } else { log.boxed() }));
         }
-        let forged = log.map_ok(|mut piece| {
+        let forged = log.map_ok(|mut chunk| {
             let address = b"recipient@example.org";
-            if let Some(place) = piece.records.windows(address.len()).position(|bytes| bytes == address) {
-                piece.records[place] ^= 1;
+            if let Some(index) = chunk.records.windows(address.len()).position(|bytes| bytes == address) {
+                chunk.records[index] ^= 1;
             }
-            piece
+            chunk
         });
         Ok(Response::new(forged.boxed()))
     }
 
     async fn list_verdict_records(
         &self,
-        asked: Request<ListVerdictRecordsRequest>,
+        request: Request<ListVerdictRecordsRequest>,
     ) -> Result<Response<ListVerdictRecordsResponse>, Status> {
         let Fault::Repeats(record, pages) = &self.fault else {
             return Ok(Response::new(ListVerdictRecordsResponse::default()));
         };
         let _ = pages.send(());
-        // It is slow too, but well within the time for one page.
+        // The source is slow too, but stays well within the timeout for one page.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let (page, mut record) =
-            (asked.into_inner().cursor.try_into().map_or(0, u64::from_be_bytes), record.clone());
+            (request.into_inner().cursor.try_into().map_or(0, u64::from_be_bytes), record.clone());
         record.leaf.time = record.leaf.time.plus(Span::from_seconds(page));
         let cursor = (page + 1).to_be_bytes().to_vec();
         Ok(Response::new(ListVerdictRecordsResponse { records: vec![record.to_bytes()], cursor }))
@@ -274,8 +275,8 @@ impl History for ByzantineSource {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_byzantine_source_cannot_spoil_history() {
-    let (mut cluster, people, mut sealed) = with_a_past_epoch().await;
-    let serving = ByzantineSource::serve(&mut cluster, Fault::Forges).await;
+    let (mut cluster, people, mut sealed) = start_with_past_epoch().await;
+    let source_task = ByzantineSource::serve(&mut cluster, Fault::Forges).await;
 
     cluster.stop(0).await.unwrap();
     fs::remove_dir_all(cluster.data_directory(0).join("history")).unwrap();
@@ -285,9 +286,9 @@ async fn a_byzantine_source_cannot_spoil_history() {
         let has_failed = log.lines().any(|line| line.contains("failed to fetch") && line.contains("from n4"));
         (has_failed && log.contains("fetched the history of a past epoch")).then_some(())
     };
-    eventually("a fetch from each kind of member", has_tried_both).await.unwrap();
-    serving.abort();
-    proves_alone(&mut cluster, 0, &people, &mut sealed).await;
+    eventually("a failed fetch from n4, and a successful one", has_tried_both).await.unwrap();
+    source_task.abort();
+    assert_proves_alone(&mut cluster, 0, &people, &mut sealed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -296,8 +297,8 @@ async fn a_catch_up_resumes_after_a_crash() {
     const BLOCK: usize = 16;
     let mut cluster =
         Cluster::create(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
-    let filling = FillOptions { exchanges: EXCHANGES, block: BLOCK, people: 10, threads: 2 };
-    fill_with_tokens(&cluster.path(), filling).await.unwrap();
+    let fill_options = FillOptions { exchanges: EXCHANGES, block: BLOCK, people: 10, threads: 2 };
+    fill_with_tokens(&cluster.path(), fill_options).await.unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {
         cluster.wait_ready(node).await.unwrap();
@@ -307,7 +308,7 @@ async fn a_catch_up_resumes_after_a_crash() {
         cluster.wait_for_retirement(node).await.unwrap();
     }
     let (requests, mut requested) = unbounded_channel();
-    let serving = ByzantineSource::serve(&mut cluster, Fault::Stalls(requests)).await;
+    let source_task = ByzantineSource::serve(&mut cluster, Fault::Stalls(requests)).await;
     cluster.stop(0).await.unwrap();
     fs::remove_dir_all(cluster.data_directory(0).join("history")).unwrap();
     cluster.launch(0).unwrap();
@@ -321,27 +322,27 @@ async fn a_catch_up_resumes_after_a_crash() {
 
     cluster.kill(0).unwrap();
     cluster.launch(0).unwrap();
-    // The other members ask too, for what lies behind the whole log.
+    // The other members send requests too, but for entries after the end of the log.
     let is_within = |after: &u64| (1..(EXCHANGES / BLOCK) as u64).contains(after);
     eventually("a request for the rest", async || requested.try_recv().ok().filter(is_within)).await.unwrap();
     eventually("the whole epoch", async || proofs(&cluster).await.filter(|proofs| *proofs == EXCHANGES))
         .await
         .unwrap();
-    serving.abort();
+    source_task.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_endless_source_blocks_no_catch_up() {
-    let (mut cluster, people, mut sealed) = with_a_past_epoch().await;
+    let (mut cluster, people, mut sealed) = start_with_past_epoch().await;
     let proof =
         get_proof(&cluster.channel(0).unwrap(), cluster.trust.cluster(), &people.sender, sealed.nro()).await;
     let (record, (pages, mut paged)) = (false_erasure(&proof.unwrap()).unwrap(), unbounded_channel());
-    let serving = ByzantineSource::serve(&mut cluster, Fault::Repeats(Box::new(record), pages)).await;
+    let source_task = ByzantineSource::serve(&mut cluster, Fault::Repeats(Box::new(record), pages)).await;
     cluster.stop(0).await.unwrap();
     fs::remove_dir_all(cluster.data_directory(0).join("history")).unwrap();
     cluster.launch(0).unwrap();
     eventually("a page from the endless source", async || paged.try_recv().ok()).await.unwrap();
     wait_for_archived_epochs(&cluster, 0).await.unwrap();
-    serving.abort();
-    proves_alone(&mut cluster, 0, &people, &mut sealed).await;
+    source_task.abort();
+    assert_proves_alone(&mut cluster, 0, &people, &mut sealed).await;
 }

@@ -45,8 +45,8 @@ async fn garbage_under_a_valid_lock_is_proof_of_fraud(cluster: &Cluster, people:
         );
         let proof = Proof::parse(&caught.proof.unwrap().to_bytes()).unwrap();
         assert_eq!(proof.claim, Claim::Fraud);
-        let unseen = verify::verify(&proof, &cluster.trust).unwrap();
-        assert_eq!(unseen.opening, ContentCheck::NotShown, "a claim alone accuses nobody");
+        let without_mail = verify::verify(&proof, &cluster.trust).unwrap();
+        assert_eq!(without_mail.opening, ContentCheck::NotShown, "a claim alone accuses nobody");
         let part = std::io::Cursor::new(&fraud.part);
         let report = verify::verify_with_mail(&proof, &cluster.trust, part, std::io::sink()).unwrap();
         assert_eq!(
@@ -54,7 +54,7 @@ async fn garbage_under_a_valid_lock_is_proof_of_fraud(cluster: &Cluster, people:
             (Verdict::Released, ContentCheck::Fraud(caught.garbage))
         );
     }
-    // Who was sent what was promised can't claim otherwise.
+    // A recipient of the promised content cannot prove fraud.
     let mut honest = people.seal(cluster, Protocol::Cmp2, requests::HOUR).unwrap();
     assert_eq!(fairpost_tests::open(&client, people, &mut honest).await.unwrap(), mail());
     let (proof, _) = client.fraud_proof(&people.recipient, &honest).await.unwrap();

@@ -8,21 +8,23 @@ use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, mail, ope
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-/// Set this to run again what failed.
-const SEED: &str = "FAIRPOST_TEST_SEED";
+/// The environment variable that repeats a failed run.
+const SEED_VARIABLE: &str = "FAIRPOST_TEST_SEED";
 const ROUNDS: usize = 40;
 const HOUR: Span = Span::from_seconds(3600);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_killed_at_any_moment_loses_no_exchange() {
-    let seed =
-        std::env::var(SEED).ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random::<u64>);
-    println!("{SEED}={seed}");
+    let seed = std::env::var(SEED_VARIABLE)
+        .ok()
+        .and_then(|seed| seed.parse().ok())
+        .unwrap_or_else(rand::random::<u64>);
+    println!("{SEED_VARIABLE}={seed}");
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     for round in 0..ROUNDS {
-        // The contact, the leader or any other: whoever the numbers hit.
+        // The victim is random, so it may be the contact, the leader or another node.
         let (contact, victim) = (random.gen_range(0..4), random.gen_range(0..4));
         let (moment, protocol) =
             (random.gen_range(0..60), if random.r#gen() { Protocol::Cmp1 } else { Protocol::Cmp2 });
@@ -47,7 +49,7 @@ async fn a_node_killed_at_any_moment_loses_no_exchange() {
         let context =
             format!("round {round}: contact {contact}, {victim} killed after {moment} ms, {exchange}");
         println!("{context}");
-        // With three of four nodes alive the receipt was accepted at once, or by asking again.
+        // With three of four nodes alive, the receipt is accepted at once or on a retry.
         let opened = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -60,7 +62,7 @@ async fn a_node_killed_at_any_moment_loses_no_exchange() {
         assert_eq!(opened, mail(), "{context}");
         cluster.launch(victim).unwrap();
         cluster.wait_ready(victim).await.unwrap();
-        // Whoever opened can be proved against, also by the node that was dead.
+        // The sender can prove the delivery, even through the node that was killed.
         let options = Options { first: Some(victim), ..options };
         let client = Client::new(cluster.trust.clone(), options).unwrap();
         let report =
@@ -90,9 +92,9 @@ async fn killing_all_nodes_at_once_loses_no_verdict() {
     assert_eq!(client.withdraw(&people.sender, &sealed).await.unwrap().verdict, Verdict::Released);
 }
 
-/// How many lines about a member that is down, or by Raft's library, all others may log in one term until one of them
-/// names it: dozens of heartbeats later.
-const LINES: usize = 25;
+/// How many lines about the dead member, or from the Raft library, the others may log in one term until the leader
+/// reports it, dozens of heartbeats later.
+const MAX_LINES_PER_TERM: usize = 25;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_names_an_unreachable_member_only_once() {
@@ -101,33 +103,34 @@ async fn a_leader_names_an_unreachable_member_only_once() {
     let (down, term) = ((leader + 1) % 4, cluster.status(leader).await.unwrap().term);
     let name = cluster.nodes[down].name.clone();
     let others = [1, 2, 3].map(|next| (down + next) % 4);
-    let before = others.map(|node| cluster.log(node).len());
+    let log_offsets = others.map(|node| cluster.log(node).len());
     cluster.kill(down).unwrap();
-    // Whoever leads by then.
-    let says = async |cluster: &Cluster, what: &str| {
-        let said = async || {
-            let logs = others.iter().zip(before).map(|(node, end)| cluster.log(*node).split_off(end));
+    // Search all their logs, since any of them may be the leader by then.
+    let wait_for_log_line = async |cluster: &Cluster, message: &str| {
+        let new_logs = async || {
+            let logs = others.iter().zip(log_offsets).map(|(node, end)| cluster.log(*node).split_off(end));
             let logs: String = logs.collect();
-            logs.lines().any(|line| line.contains(what) && line.contains(&name)).then_some(logs)
+            logs.lines().any(|line| line.contains(message) && line.contains(&name)).then_some(logs)
         };
-        eventually(what, said).await.unwrap()
+        eventually(message, new_logs).await.unwrap()
     };
-    let logs = says(&cluster, "a member does not answer the leader").await;
-    // Where an election comes between, as on a busy machine, they say more, and each leader as much.
+    let logs = wait_for_log_line(&cluster, "a member does not answer the leader").await;
+    // On a busy machine there may be further elections, and each leader logs as much.
     let leader = cluster.leader().await.unwrap();
     let terms = cluster.status(leader).await.unwrap().term.saturating_sub(term) as usize + 1;
-    let about = logs.lines().filter(|line| line.contains(&name) || line.contains("openraft"));
-    assert!(about.count() <= LINES * terms && !logs.contains("ERROR"), "{logs}");
+    let related_lines = logs.lines().filter(|line| line.contains(&name) || line.contains("openraft"));
+    assert!(related_lines.count() <= MAX_LINES_PER_TERM * terms && !logs.contains("ERROR"), "{logs}");
     assert!(logs.lines().any(|line| line.contains(&name) && line.contains("Connection refused")), "{logs}");
     cluster.launch(down).unwrap();
-    says(&cluster, "is answering the leader again").await;
+    wait_for_log_line(&cluster, "is answering the leader again").await;
 
-    // Without a leader whoever is left says whom it can't reach, and why.
-    let left = (cluster.leader().await.unwrap() + 1) % 4;
-    for node in (0..4).filter(|node| *node != left) {
+    // Without a leader, the surviving node logs which members it cannot reach, and why.
+    let survivor = (cluster.leader().await.unwrap() + 1) % 4;
+    for node in (0..4).filter(|node| *node != survivor) {
         cluster.kill(node).unwrap();
     }
-    let told = |line: &str| line.contains("no leader has been known") && line.contains("Connection refused");
-    let told = async || cluster.log(left).lines().any(told).then_some(());
-    eventually("whom it can't reach", told).await.unwrap();
+    let is_report =
+        |line: &str| line.contains("no leader has been known") && line.contains("Connection refused");
+    let has_reported = async || cluster.log(survivor).lines().any(is_report).then_some(());
+    eventually("the survivor to log the unreachable members", has_reported).await.unwrap();
 }

@@ -7,10 +7,10 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, mail, open, wait_for_proofs};
 
-const MAILS: usize = 40;
+const MAIL_COUNT: usize = 40;
 
 /// The sender proves each delivery, and the recipient opens a mail again.
-async fn all_is_proved(cluster: &Cluster, people: &Parties, mails: &mut [SealedMail]) {
+async fn assert_all_proved(cluster: &Cluster, people: &Parties, mails: &mut [SealedMail]) {
     let options = Options { deadline: DEADLINE, attempt: Duration::from_secs(20), ..Options::default() };
     let client = Client::new(cluster.trust.clone(), options).unwrap();
     for sealed in &*mails {
@@ -25,27 +25,27 @@ async fn any_single_surviving_server_serves_every_proof() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     let mut mails = Vec::new();
-    for number in 0..MAILS {
+    for number in 0..MAIL_COUNT {
         let mut sealed = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
         open(&cluster.client(number % 4).unwrap(), &people, &mut sealed).await.unwrap();
         mails.push(sealed);
     }
     for node in 0..4 {
-        wait_for_proofs(&cluster, node, MAILS).await.unwrap();
+        wait_for_proofs(&cluster, node, MAIL_COUNT).await.unwrap();
     }
-    for left in 0..4 {
-        let lost: Vec<usize> = (0..4).filter(|node| *node != left).collect();
+    for survivor in 0..4 {
+        let lost: Vec<usize> = (0..4).filter(|node| *node != survivor).collect();
         for (count, node) in (1..).zip(&lost) {
             cluster.kill(*node).unwrap();
             if count == 2 {
-                all_is_proved(&cluster, &people, &mut mails).await;
+                assert_all_proved(&cluster, &people, &mut mails).await;
             }
         }
-        all_is_proved(&cluster, &people, &mut mails).await;
-        // Also after a start without any other.
-        cluster.kill(left).unwrap();
-        cluster.launch(left).unwrap();
-        all_is_proved(&cluster, &people, &mut mails).await;
+        assert_all_proved(&cluster, &people, &mut mails).await;
+        // The survivor also serves them after a restart without any peer.
+        cluster.kill(survivor).unwrap();
+        cluster.launch(survivor).unwrap();
+        assert_all_proved(&cluster, &people, &mut mails).await;
         for node in lost {
             cluster.launch(node).unwrap();
         }

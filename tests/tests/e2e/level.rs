@@ -15,7 +15,7 @@ async fn a_cluster_goes_to_the_next_level() {
     let mut early = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&client, &people, &mut early).await.unwrap(), mail());
 
-    // Who is away could not follow.
+    // The level is not raised while a member is down, since it may not support the new one.
     cluster.stop(3).await.unwrap();
     let refused = cluster.ctl("upgrade finish").await.unwrap();
     assert!(refused.code == Some(2) && refused.err.contains("n4 did not answer"), "{}", refused.err);
@@ -41,8 +41,8 @@ async fn a_cluster_goes_to_the_next_level() {
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
     cluster.wait_ready(0).await.unwrap();
-    assert_eq!(cluster.status(0).await.unwrap().level, 5, "after a start as well");
-    assert!(prove(&client, &people, &mut early).await.is_ok(), "what was before holds");
+    assert_eq!(cluster.status(0).await.unwrap().level, 5, "the level survives a restart");
+    assert!(prove(&client, &people, &mut early).await.is_ok(), "an earlier mail is still provable");
     let mut late = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&client, &people, &mut late).await.unwrap(), mail());
     assert_eq!(cluster.ctl("upgrade finish").await.unwrap().code, Some(2), "there is nothing to finish");

@@ -12,8 +12,8 @@ use crate::helpers::{ctl, path_string};
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// A copy of n3 under the operator's key, beside `other`, which is under this passphrase. Its key part lies beside it,
-/// as a mail has brought it.
+/// Backs up n3's key share for the operators, in the directory of `other`, a backup that has this passphrase. Writes
+/// the operator's key part beside it, quoted as in a mail.
 async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) -> PathBuf {
     let (copy, part, dir) =
         (other.with_file_name("n3"), other.with_file_name("n3.part"), path_string(&cluster.path()));
@@ -55,23 +55,24 @@ async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_outlives_all_its_disks() {
-    let mut lost = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let people = Parties::new(&lost).unwrap();
+    let mut old_cluster =
+        Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let people = Parties::new(&old_cluster).unwrap();
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    let old = lost.client(0).unwrap();
-    let (mut opened, mut shut) = (seal(&lost), seal(&lost));
-    assert_eq!(open(&old, &people, &mut opened).await.unwrap(), mail());
-    assert_eq!(prove(&old, &people, &mut opened).await.unwrap().verdict, Verdict::Released);
+    let old_client = old_cluster.client(0).unwrap();
+    let (mut opened, mut pending) = (seal(&old_cluster), seal(&old_cluster));
+    assert_eq!(open(&old_client, &people, &mut opened).await.unwrap(), mail());
+    assert_eq!(prove(&old_client, &people, &mut opened).await.unwrap().verdict, Verdict::Released);
 
-    // What their owners and operators have elsewhere.
-    let elsewhere = tempfile::tempdir().unwrap();
-    let (dir, passphrase) = (path_string(&lost.path()), elsewhere.path().join("passphrase"));
+    // The owners and operators keep backups off site.
+    let off_site = tempfile::tempdir().unwrap();
+    let (dir, passphrase) = (path_string(&old_cluster.path()), off_site.path().join("passphrase"));
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let mut copies = Vec::new();
-    for node in &lost.nodes[..2] {
-        let copy = elsewhere.path().join(&node.name);
-        let made = [
+    for node in &old_cluster.nodes[..2] {
+        let copy = off_site.path().join(&node.name);
+        let copy_args = [
             "share",
             "copy",
             "--config",
@@ -79,29 +80,29 @@ async fn a_cluster_outlives_all_its_disks() {
             "--passphrase-file",
             &path_string(&passphrase),
         ];
-        fs::write(&copy, ctl(0, &made).await).unwrap();
+        fs::write(&copy, ctl(0, &copy_args).await).unwrap();
         copies.push(copy);
     }
-    copies.push(Box::pin(copy_for_operators(&lost, &copies[0], &passphrase)).await);
-    let backup = path_string(&elsewhere.path().join("backup"));
+    copies.push(Box::pin(copy_for_operators(&old_cluster, &copies[0], &passphrase)).await);
+    let backup = path_string(&off_site.path().join("backup"));
     ctl(0, &["backup", "save", "--dir", &dir, &backup]).await;
-    // What happens after the last backup. A slow machine may miss a deadline.
-    let brief = || people.seal(&lost, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
-    let decided = eventually("two verdicts in time", async || {
-        let (mut released, withdrawn) = (brief(), brief());
-        let opened = open(&old, &people, &mut released).await;
-        let outcome = old.withdraw(&people.sender, &withdrawn).await;
+    // These verdicts come after the last backup. A slow machine may miss a deadline, so the step is retried.
+    let seal_short_lived = || people.seal(&old_cluster, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
+    let decided = eventually("two verdicts before their deadline", async || {
+        let (mut released, withdrawn) = (seal_short_lived(), seal_short_lived());
+        let opened = open(&old_client, &people, &mut released).await;
+        let outcome = old_client.withdraw(&people.sender, &withdrawn).await;
         (fairpost::now() < released.terms().expires).then(|| {
             opened.unwrap();
             assert_eq!(outcome.unwrap().verdict, Verdict::Withdrawn);
             (released, withdrawn)
         })
     });
-    let ((released, withdrawn), unseen) = (decided.await.unwrap(), brief());
+    let ((released, withdrawn), unseen) = (decided.await.unwrap(), seal_short_lived());
 
     for server in 0..4 {
-        lost.kill(server).unwrap();
-        fs::remove_dir_all(lost.nodes[server].config.parent().unwrap()).unwrap();
+        old_cluster.kill(server).unwrap();
+        fs::remove_dir_all(old_cluster.nodes[server].config.parent().unwrap()).unwrap();
     }
     let names = [
         ("n1", Some(copies[0].as_path())),
@@ -109,12 +110,12 @@ async fn a_cluster_outlives_all_its_disks() {
         ("n3", Some(copies[2].as_path())),
         ("n5", None),
     ];
-    let mut next = lost.prepare_recovery(&names, &passphrase).await.unwrap();
+    let mut next = old_cluster.prepare_recovery(&names, &passphrase).await.unwrap();
     for server in 0..4 {
         ctl(0, &["backup", "restore", "--config", &path_string(&next.nodes[server].config), &backup]).await;
         next.launch(server).unwrap();
     }
-    let applied = lost.apply_change(&mut next).await.unwrap();
+    let applied = old_cluster.apply_change(&mut next).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}\n{}", next.log(0));
     for server in 0..4 {
         next.wait_ready(server).await.unwrap();
@@ -122,30 +123,34 @@ async fn a_cluster_outlives_all_its_disks() {
     }
     assert_eq!(
         (next.trust.cluster(), next.trust.public_key()),
-        (lost.trust.cluster(), lost.trust.public_key())
+        (old_cluster.trust.cluster(), old_cluster.trust.public_key())
     );
 
-    // What was decided is there, with all that proves it, also by the first day's trust file.
-    let new = next.client(3).unwrap();
-    assert_eq!(open(&new, &people, &mut opened).await.unwrap(), mail());
-    let proof = prove(&new, &people, &mut opened).await.unwrap();
+    // A mail that was decided before the backup still opens, and its proof is of epoch 0.
+    let new_client = next.client(3).unwrap();
+    assert_eq!(open(&new_client, &people, &mut opened).await.unwrap(), mail());
+    let proof = prove(&new_client, &people, &mut opened).await.unwrap();
     assert_eq!((proof.verdict, proof.epoch), (Verdict::Released, 0));
-    // What was not is never decided: the lost servers may have done it.
-    let is_over = |refused: &Error| matches!(refused, Error::Rejected(why) if why.reason == Reason::Other("EPOCH_OVER".into()));
-    let refused = open(&new, &people, &mut shut).await.unwrap_err();
+    // A mail that was pending is never decided, because the lost servers may have decided it.
+    let epoch_over = Reason::Other("EPOCH_OVER".into());
+    let is_over =
+        |refused: &Error| matches!(refused, Error::Rejected(rejection) if rejection.reason == epoch_over);
+    let refused = open(&new_client, &people, &mut pending).await.unwrap_err();
     assert!(is_over(refused.downcast_ref().unwrap()), "{refused}");
-    // Nor does anything expire that the backup knows nothing of.
+    // Mails that the backup does not know do not expire either.
     for sealed in [&released, &withdrawn, &unseen] {
         let grace = next.trust.view().parameters().grace;
         let expired = sealed.terms().expires.plus(grace).plus(grace);
-        eventually("a deadline", async || (fairpost::now() > expired).then_some(())).await.unwrap();
-        let refused = new.status(&people.sender, sealed).await.unwrap_err();
+        eventually("the mail's grace period to end", async || (fairpost::now() > expired).then_some(()))
+            .await
+            .unwrap();
+        let refused = new_client.status(&people.sender, sealed).await.unwrap_err();
         assert!(is_over(&refused), "{refused}");
     }
-    // And what is sealed from now on is decided as ever, with one server down.
+    // New mails are decided as usual, even with one server down.
     next.kill(0).unwrap();
     wait_for_epoch_start(&applied).await;
-    let mut fresh = seal(&lost);
-    assert_eq!(open(&new, &people, &mut fresh).await.unwrap(), mail());
-    assert_eq!(prove(&new, &people, &mut fresh).await.unwrap().epoch, 1);
+    let mut fresh = seal(&old_cluster);
+    assert_eq!(open(&new_client, &people, &mut fresh).await.unwrap(), mail());
+    assert_eq!(prove(&new_client, &people, &mut fresh).await.unwrap().epoch, 1);
 }

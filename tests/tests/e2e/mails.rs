@@ -11,25 +11,25 @@ use fairpost_tests::{Cluster, MeasuredRun, Settings, binary, measure_memory};
 
 use crate::helpers::split_arguments;
 
-/// No command may hold more, however long the mail is.
-const MEMORY: u64 = 64 << 20;
+/// The memory limit for every command, however long the mail is.
+const MAX_MEMORY_BYTES: u64 = 64 << 20;
 
 const SENDER: &str = "--identity @sender.id --cluster %cluster.trust";
 const RECIPIENT: &str = "--identity @recipient.id --cluster %cluster.trust";
 
-/// A folder with people's files, and the files of a cluster.
-struct Desk {
+/// A temporary directory for the users' files, and the cluster's directory.
+struct UserFiles {
     folder: tempfile::TempDir,
     cluster: PathBuf,
 }
 
-impl Desk {
+impl UserFiles {
     fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
     fn run(&self, line: &str, input: &Path, output: &Path, pipes: bool) -> MeasuredRun {
-        let ended = measure_memory(
+        let measured = measure_memory(
             "fairpost",
             split_arguments(self.folder.path(), &self.cluster, line),
             input,
@@ -37,43 +37,45 @@ impl Desk {
             pipes,
         )
         .unwrap();
-        assert!(!ended.err.contains("panicked"), "fairpost {line}: {}", ended.err);
-        assert!(ended.peak < MEMORY, "fairpost {line} held {} MiB", ended.peak >> 20);
-        ended
+        assert!(!measured.err.contains("panicked"), "fairpost {line}: {}", measured.err);
+        assert!(measured.peak < MAX_MEMORY_BYTES, "fairpost {line} held {} MiB", measured.peak >> 20);
+        measured
     }
 
     fn ok(&self, line: &str, input: &Path, output: &Path, pipes: bool) -> MeasuredRun {
-        let ended = self.run(line, input, output, pipes);
-        assert_eq!(ended.code, Some(0), "fairpost {line}: {}", ended.err);
-        ended
+        let measured = self.run(line, input, output, pipes);
+        assert_eq!(measured.code, Some(0), "fairpost {line}: {}", measured.err);
+        measured
     }
 
-    /// The command without any input or output to speak of: its exit code, and what it says.
-    fn said(&self, line: &str) -> (Option<i32>, String) {
-        let ended = self.run(line, Path::new("/dev/null"), &self.path("out"), false);
-        if ended.code != Some(0) {
+    /// Runs a command without input. Returns its exit code and standard error.
+    fn run_without_input(&self, line: &str) -> (Option<i32>, String) {
+        let measured = self.run(line, Path::new("/dev/null"), &self.path("out"), false);
+        if measured.code != Some(0) {
             assert_eq!(
                 fs::metadata(self.path("out")).unwrap().len(),
                 0,
-                "fairpost {line}: something on standard output"
+                "fairpost {line} failed, but wrote to standard output"
             );
         }
-        (ended.code, ended.err)
+        (measured.code, measured.err)
     }
 
-    /// Seals the mail, shows it, opens it, and finds the same bytes.
-    fn there_and_back(&self, what: &str, mail: &Path, pipes: bool) -> u64 {
+    /// Seals, shows and opens the mail, and asserts that its bytes are unchanged. Returns the peak memory.
+    fn round_trip(&self, what: &str, mail: &Path, pipes: bool) -> u64 {
         let (sealed, shown, opened) = (self.path("sealed.eml"), self.path("shown"), self.path("opened.eml"));
         let seal = self.ok(&format!("seal {SENDER} --to @recipient.card"), mail, &sealed, pipes);
         let show = self.ok(&format!("show {RECIPIENT}"), &sealed, &shown, pipes);
         let open = self.ok(&format!("open {RECIPIENT}"), &sealed, &opened, pipes);
-        assert!(same(mail, &opened), "{what} comes back changed (pipes: {pipes})");
+        assert!(
+            have_same_bytes(mail, &opened),
+            "{what}: the opened mail differs from the original (pipes: {pipes})"
+        );
         seal.peak.max(show.peak).max(open.peak)
     }
 }
 
-/// Whether two files have the same bytes.
-fn same(one: &Path, other: &Path) -> bool {
+fn have_same_bytes(one: &Path, other: &Path) -> bool {
     let (mut one, mut other) = (File::open(one).unwrap(), File::open(other).unwrap());
     let (mut left, mut right) = (vec![0; 1 << 20], vec![0; 1 << 20]);
     loop {
@@ -118,72 +120,72 @@ fn strange_mails() -> Vec<(&'static str, Vec<u8>)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn strange_large_and_malformed_mails_are_handled_by_the_commands() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let desk = Desk { folder: tempfile::tempdir().unwrap(), cluster: cluster.path() };
+    let files = UserFiles { folder: tempfile::tempdir().unwrap(), cluster: cluster.path() };
     for party in ["sender", "recipient"] {
-        desk.said(&format!("identity new {party}@example.org --out @{party}.id --ca %ca"));
-        desk.ok(
+        files.run_without_input(&format!("identity new {party}@example.org --out @{party}.id --ca %ca"));
+        files.ok(
             &format!("identity card @{party}.id"),
             Path::new("/dev/null"),
-            &desk.path(&format!("{party}.card")),
+            &files.path(&format!("{party}.card")),
             false,
         );
     }
-    // All of it waits for processes, and nothing else is to do here.
+    // These steps block on child processes.
     tokio::task::block_in_place(|| {
-        come_back(&desk);
-        a_long_mail(&desk);
-        no_sealed_mails(&desk);
-        no_files(&desk);
-        closed_pipes(&desk);
-        strange_surroundings(&desk);
+        strange_mails_round_trip(&files);
+        a_long_mail_is_streamed(&files);
+        malformed_sealed_mails_are_rejected(&files);
+        malformed_files_are_rejected(&files);
+        closed_pipes_cause_no_panic(&files);
+        bad_names_and_variables_cause_no_panic(&files);
     });
 }
 
-fn come_back(desk: &Desk) {
-    let mail = desk.path("mail.eml");
+fn strange_mails_round_trip(files: &UserFiles) {
+    let mail = files.path("mail.eml");
     for (what, bytes) in strange_mails() {
         fs::write(&mail, &bytes).unwrap();
         for pipes in [false, true] {
-            desk.there_and_back(what, &mail, pipes);
+            files.round_trip(what, &mail, pipes);
         }
     }
     // A sealed mail, sealed again.
-    let again = desk.path("again.eml");
-    fs::copy(desk.path("sealed.eml"), &again).unwrap();
-    desk.there_and_back("a sealed mail", &again, true);
+    let again = files.path("again.eml");
+    fs::copy(files.path("sealed.eml"), &again).unwrap();
+    files.round_trip("a sealed mail", &again, true);
 }
 
-fn a_long_mail(desk: &Desk) {
-    let mail = desk.path("long.eml");
+fn a_long_mail_is_streamed(files: &UserFiles) {
+    let mail = files.path("long.eml");
     {
         let mut file = std::io::BufWriter::new(File::create(&mail).unwrap());
-        let block: Vec<u8> = (0..1_000_003_u32).map(|place| (place % 251) as u8).collect();
+        let block: Vec<u8> = (0..1_000_003_u32).map(|index| (index % 251) as u8).collect();
         for _ in 0..90 {
             file.write_all(&block).unwrap();
         }
     }
-    assert!(fs::metadata(&mail).unwrap().len() > MEMORY);
+    assert!(fs::metadata(&mail).unwrap().len() > MAX_MEMORY_BYTES);
     for pipes in [false, true] {
-        let peak = desk.there_and_back("a long mail", &mail, pipes);
-        assert!(peak > 1 << 20, "it was looked at");
+        let peak = files.round_trip("a long mail", &mail, pipes);
+        assert!(peak > 1 << 20, "the peak memory was sampled");
         eprintln!("85 MiB, pipes {pipes}: {} MiB held", peak >> 20);
     }
     for name in ["long.eml", "sealed.eml", "opened.eml"] {
-        fs::remove_file(desk.path(name)).unwrap();
+        fs::remove_file(files.path(name)).unwrap();
     }
 }
 
-/// Garbage and what is left of sealed mails: an exit code that means something, and an error that names the file and
-/// what is wrong with it.
-fn no_sealed_mails(desk: &Desk) {
-    fs::write(desk.path("mail.eml"), b"Subject: x\r\n\r\nbody\r\n").unwrap();
+/// Checks that garbage and damaged sealed mails give the right exit code, and an error that names the file and the
+/// defect.
+fn malformed_sealed_mails_are_rejected(files: &UserFiles) {
+    fs::write(files.path("mail.eml"), b"Subject: x\r\n\r\nbody\r\n").unwrap();
     let seal = format!("seal {SENDER} --to @recipient.card --bare @mail.eml");
-    desk.ok(&seal, Path::new("/dev/null"), &desk.path("good"), false);
-    let good = fs::read(desk.path("good")).unwrap();
+    files.ok(&seal, Path::new("/dev/null"), &files.path("good"), false);
+    let good = fs::read(files.path("good")).unwrap();
     let age = good.windows(21).position(|window| window == b"age-encryption.org/v1").unwrap();
-    let flipped = |place: usize| {
+    let flipped = |offset: usize| {
         let mut bytes = good.clone();
-        bytes[place] ^= 1;
+        bytes[offset] ^= 1;
         bytes
     };
     let cases: Vec<(i32, Vec<u8>, &str)> = vec![
@@ -202,45 +204,48 @@ fn no_sealed_mails(desk: &Desk) {
         (4, flipped(age), "was changed on the way"),
         (4, [&b"FPSEAL1\n\xff\xff\xff\xff"[..], &good].concat(), "the sealed mail's header"),
     ];
-    for (place, (code, bytes, words)) in cases.into_iter().enumerate() {
-        fs::write(desk.path("bad"), &bytes).unwrap();
-        let expect = |line: String, code: i32, words: &str| {
-            let (found, err) = desk.said(&line);
-            assert_eq!(found, Some(code), "case {place}, {line}: {err}");
-            assert!(err.contains(words) && (code == 0 || err.contains("bad")), "case {place}, {line}: {err}");
+    for (case, (code, bytes, expected)) in cases.into_iter().enumerate() {
+        fs::write(files.path("bad"), &bytes).unwrap();
+        let expect = |line: String, code: i32, expected: &str| {
+            let (found, err) = files.run_without_input(&line);
+            assert_eq!(found, Some(code), "case {case}, {line}: {err}");
+            assert!(
+                err.contains(expected) && (code == 0 || err.contains("bad")),
+                "case {case}, {line}: {err}"
+            );
         };
-        expect("show @bad".to_owned(), code, words);
-        expect(format!("open {RECIPIENT} @bad"), code, words);
-        expect(format!("refuse {RECIPIENT} @bad"), code, words);
-        // The others take the header alone: what is behind it may be missing, or changed.
-        let (code, words) = match place {
+        expect("show @bad".to_owned(), code, expected);
+        expect(format!("open {RECIPIENT} @bad"), code, expected);
+        expect(format!("refuse {RECIPIENT} @bad"), code, expected);
+        // These commands read only the header, so the rest may be missing or changed.
+        let (code, expected) = match case {
             7..=9 => (0, ""),
             12 => (4, "not in the age encryption format"),
-            _ => (code, words),
+            _ => (code, expected),
         };
         for verb in ["withdraw", "status", "proof"] {
-            expect(format!("{verb} {SENDER} @bad"), code, words);
+            expect(format!("{verb} {SENDER} @bad"), code, expected);
         }
-        // As a proof it is none either.
-        let (found, err) = desk.said("verify --cluster %cluster.trust @bad");
-        assert_eq!(found, Some(4), "case {place}: {err}");
-        assert!(err.contains("proof"), "case {place}: {err}");
+        // The file is not a valid proof either.
+        let (found, err) = files.run_without_input("verify --cluster %cluster.trust @bad");
+        assert_eq!(found, Some(4), "case {case}: {err}");
+        assert!(err.contains("proof"), "case {case}: {err}");
     }
-    // It never ends, and is given up.
-    let (code, err) = desk.said("show /dev/zero");
+    // An endless input is rejected.
+    let (code, err) = files.run_without_input("show /dev/zero");
     assert_eq!(code, Some(1), "{err}");
     assert!(err.contains("a header of the mail is longer than"), "{err}");
 }
 
-/// Keys, cards, trust and proofs that are none, or never end.
-fn no_files(desk: &Desk) {
+/// Checks identity, card, trust and proof files that are malformed or endless.
+fn malformed_files_are_rejected(files: &UserFiles) {
     fs::write(
-        desk.path("none"),
+        files.path("none"),
         b"\xff\xfe\0 -----BEGIN FAIRPOST CARD-----\n!\n-----END FAIRPOST CARD-----\n",
     )
     .unwrap();
-    fs::set_permissions(desk.path("none"), std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
-    for (code, line, words) in [
+    fs::set_permissions(files.path("none"), std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+    for (code, line, expected) in [
         (
             1,
             "seal --identity @none --cluster %cluster.trust --to @recipient.card @mail.eml".to_owned(),
@@ -267,15 +272,15 @@ fn no_files(desk: &Desk) {
         (4, "verify --cluster %cluster.trust @none".to_owned(), "proof"),
         (1, "verify --cluster @none @none".to_owned(), "none"),
     ] {
-        let (found, err) = desk.said(&line);
+        let (found, err) = files.run_without_input(&line);
         assert_eq!(found, Some(code), "{line}: {err}");
-        assert!(err.contains(words), "{line}: {err}");
+        assert!(err.contains(expected), "{line}: {err}");
         assert!(err.chars().all(|char| !char.is_control() || char == '\n'), "{line}: {err:?}");
     }
 }
 
-/// Nobody reads what is said: that is no reason to panic, and the mail is sealed all the same.
-fn closed_pipes(desk: &Desk) {
+/// Checks that a closed standard output or error causes no panic, and that the mail is still sealed.
+fn closed_pipes_cause_no_panic(files: &UserFiles) {
     let seal = format!("seal {SENDER} --to @recipient.card --output @piped.eml @mail.eml");
     for line in [seal.as_str(), "show @piped.eml", "show @nowhere", "--help", "seel", "completions bash"] {
         for (out, err) in [(true, false), (false, true), (true, true)] {
@@ -285,53 +290,53 @@ fn closed_pipes(desk: &Desk) {
                 |closed: bool| if closed { Stdio::from(writer.try_clone().unwrap()) } else { Stdio::piped() };
             let mut command = Command::new(binary("fairpost"));
             command
-                .args(split_arguments(desk.folder.path(), &desk.cluster, line))
+                .args(split_arguments(files.folder.path(), &files.cluster, line))
                 .stdin(Stdio::null())
                 .stdout(closed(out))
                 .stderr(closed(err));
-            let ended = fairpost_tests::wait_for_output(command.spawn().unwrap()).unwrap();
-            let said = String::from_utf8_lossy(&ended.stderr).into_owned();
+            let output = fairpost_tests::wait_for_output(command.spawn().unwrap()).unwrap();
+            let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
             let expected: &[i32] = match line {
                 "show @nowhere" => &[1],
                 "seel" => &[64],
-                // Its output is all that it is for.
+                // This command's only purpose is its output, so it may fail.
                 "completions bash" => &[0, 1],
                 _ => &[0],
             };
-            let code = ended.status.code().unwrap_or(-1);
-            assert!(expected.contains(&code), "{line}, closed {out} {err}: {code} {said}");
-            assert!(!said.contains("panicked"), "{line}: {said}");
+            let code = output.status.code().unwrap_or(-1);
+            assert!(expected.contains(&code), "{line}, closed {out} {err}: {code} {stderr}");
+            assert!(!stderr.contains("panicked"), "{line}: {stderr}");
         }
     }
-    assert!(desk.path("piped.eml").is_file());
+    assert!(files.path("piped.eml").is_file());
 }
 
-/// Names and variables that are no UTF-8, and numbers that are too great.
-fn strange_surroundings(desk: &Desk) {
-    let run = |name: &str, words: Vec<OsString>, variable: (&str, OsString)| {
+/// Checks file names and variables that are not UTF-8, and numbers that overflow.
+fn bad_names_and_variables_cause_no_panic(files: &UserFiles) {
+    let run = |name: &str, args: Vec<OsString>, variable: (&str, OsString)| {
         let mut command = Command::new(binary(name));
-        command.args(words).env(variable.0, variable.1).stdin(Stdio::null());
+        command.args(args).env(variable.0, variable.1).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let ended = fairpost_tests::wait_for_output(command.spawn().unwrap()).unwrap();
-        let err = String::from_utf8_lossy(&ended.stderr).into_owned();
+        let output = fairpost_tests::wait_for_output(command.spawn().unwrap()).unwrap();
+        let err = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(!err.contains("panicked"), "{name}, {}: {err}", variable.0);
-        (ended.status.code(), err)
+        (output.status.code(), err)
     };
-    let odd = || OsString::from_vec(b"\xff\xfe\x1b[2J".to_vec());
-    let (code, err) = run("fairpost", vec!["show".into(), odd()], ("NOTHING", "".into()));
+    let non_utf8 = || OsString::from_vec(b"\xff\xfe\x1b[2J".to_vec());
+    let (code, err) = run("fairpost", vec!["show".into(), non_utf8()], ("NOTHING", "".into()));
     assert_eq!(code, Some(1), "{err}");
     let (code, err) = run(
         "fairpost",
-        split_arguments(desk.folder.path(), &desk.cluster, "show @piped.eml"),
-        ("FAIRPOST_CLUSTER", odd()),
+        split_arguments(files.folder.path(), &files.cluster, "show @piped.eml"),
+        ("FAIRPOST_CLUSTER", non_utf8()),
     );
     assert_eq!(code, Some(1), "{err}");
-    let open = split_arguments(desk.folder.path(), &desk.cluster, &format!("open {RECIPIENT} @piped.eml"));
+    let open = split_arguments(files.folder.path(), &files.cluster, &format!("open {RECIPIENT} @piped.eml"));
     let (code, err) = run("fairpost", open, ("FAIRPOST_TIMEOUT", "99999999999999999999d".into()));
     assert_eq!(code, Some(64), "{err}");
 
     let config =
-        || split_arguments(desk.folder.path(), &desk.cluster, "config show --config %n1/fairpostd.toml");
+        || split_arguments(files.folder.path(), &files.cluster, "config show --config %n1/fairpostd.toml");
     for (variable, value) in [
         ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", "18446744073709551615"),
         ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", "-1"),
@@ -343,6 +348,6 @@ fn strange_surroundings(desk: &Desk) {
         let (code, err) = run("fairpostctl", config(), (variable, value.into()));
         assert_eq!(code, Some(1), "{variable}={value}: {err}");
     }
-    let (_, err) = run("fairpostctl", config(), ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", odd()));
+    let (_, err) = run("fairpostctl", config(), ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", non_utf8()));
     assert!(!err.contains("panicked"), "{err}");
 }

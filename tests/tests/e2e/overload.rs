@@ -23,15 +23,15 @@ use crate::helpers::create_parties;
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// The sum of the samples that begin so; none while the node does not answer.
+/// Sums the samples whose names begin with `name`. `None` if the node does not answer.
 async fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
     let metrics = cluster.metrics(node).await.ok()?;
     let samples = metrics.lines().filter(|line| line.starts_with(name));
     Some(samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
 }
 
-async fn until_metric(cluster: &Cluster, node: usize, name: &str, wanted: impl Fn(f64) -> bool) {
-    eventually(name, async || wanted(metric(cluster, node, name).await?).then_some(())).await.unwrap();
+async fn wait_for_metric(cluster: &Cluster, node: usize, name: &str, condition: impl Fn(f64) -> bool) {
+    eventually(name, async || condition(metric(cluster, node, name).await?).then_some(())).await.unwrap();
 }
 
 /// A connection to node 0 whose requests outlast the outage, however slow the machine is.
@@ -50,15 +50,18 @@ async fn redeem_once(
     mail: &SealedMail,
 ) -> Result<State, Status> {
     let receipt = recipient.sign(Nrr(MailReference::to(mail.nro()))).unwrap().bytes().to_vec();
-    let asked = request(cluster.trust.cluster(), Method::Redeem, mail.nro(), Some(&receipt));
-    let message = sign_request(recipient, asked, mail.nro().bytes(), Some(&receipt)).unwrap();
+    let payload = request(cluster.trust.cluster(), Method::Redeem, mail.nro(), Some(&receipt));
+    let message = sign_request(recipient, payload, mail.nro().bytes(), Some(&receipt)).unwrap();
     call(node, Method::Redeem, message).await.map(|outcome| outcome.state())
 }
 
-async fn nobody_is_accused(cluster: &Cluster) {
+async fn assert_no_recovery_or_blame(cluster: &Cluster) {
     assert_eq!(cluster.direct_verdict_count(), 0);
     for node in 0..4 {
-        let status = eventually("a status", async || cluster.status(node).await.ok()).await.unwrap();
+        let status =
+            eventually("the node's answer to the status call", async || cluster.status(node).await.ok())
+                .await
+                .unwrap();
         assert_eq!(status.era, 0, "{}", cluster.log(node));
         for name in ["fairpost_convicted", "fairpost_blamed", "fairpost_forks_total"] {
             assert_eq!(metric(cluster, node, name).await, Some(0.0), "{name}\n{}", cluster.log(node));
@@ -78,19 +81,19 @@ async fn an_outage_at_level_4_shrinks_the_window() {
 
 async fn survive_outage_under_load(level: Option<u16>) {
     let mut cluster = Cluster::create(Settings { level, ..Settings::default() }).unwrap();
-    // What is admitted keeps its place for the whole outage.
+    // Admitted requests keep their slots for the whole outage.
     cluster.edit_limits(|limits| limits.request_millis = 600_000).unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {
         cluster.wait_ready(node).await.unwrap();
     }
-    let (crowd, client) = (create_parties(&cluster, 100), cluster.client(0).unwrap());
-    let (people, channel) = (&crowd[0], channel_without_timeout(&cluster));
+    let (all_parties, client) = (create_parties(&cluster, 100), cluster.client(0).unwrap());
+    let (people, channel) = (&all_parties[0], channel_without_timeout(&cluster));
     let mut stored = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     open(&client, people, &mut stored).await.unwrap();
     wait_for_proofs(&cluster, 0, 1).await.unwrap();
     let mails: Vec<_> =
-        crowd.iter().map(|pair| (pair, pair.seal(&cluster, Protocol::Cmp2, HOUR).unwrap())).collect();
+        all_parties.iter().map(|pair| (pair, pair.seal(&cluster, Protocol::Cmp2, HOUR).unwrap())).collect();
 
     [2, 3].into_iter().for_each(|node| cluster.signal(node, "STOP").unwrap());
     {
@@ -101,19 +104,19 @@ async fn survive_outage_under_load(level: Option<u16>) {
         assert_eq!(shed.code(), Code::ResourceExhausted, "{shed}");
         assert!(shed.get_details_retry_info().and_then(|info| info.retry_delay).is_some(), "{shed:?}");
         let outage = async {
-            // Version 0.1.0-2 calls for an era after 10 s.
-            until_metric(&cluster, 0, "fairpost_standstill_seconds", |seconds| seconds >= 15.0).await;
+            // Version 0.1.0-2 would vote for a log reset after 10 s.
+            wait_for_metric(&cluster, 0, "fairpost_standstill_seconds", |seconds| seconds >= 15.0).await;
             // From level 5 on, requests skip the window by now, and wait for their drivers.
             if level.is_some() {
-                let again =
+                let retry =
                     redeem_once(&cluster, &channel, &people.recipient, &mails[0].1).await.unwrap_err();
-                assert!(again.message().starts_with("this server is overloaded"), "{again}");
-                until_metric(&cluster, 0, "fairpost_admission_window", |window| window < 64.0).await;
+                assert!(retry.message().starts_with("this server is overloaded"), "{retry}");
+                wait_for_metric(&cluster, 0, "fairpost_admission_window", |window| window < 64.0).await;
             }
             let id = cluster.trust.cluster();
             get_proof(&channel, id, &people.sender, stored.nro()).await.expect("stored proofs are not shed");
-            let again = redeem_once(&cluster, &channel, &people.recipient, &stored).await;
-            assert_eq!(again.expect("nor stored verdicts"), State::Released);
+            let retry = redeem_once(&cluster, &channel, &people.recipient, &stored).await;
+            assert_eq!(retry.expect("stored verdicts are not shed"), State::Released);
         };
         tokio::select! {
             () = outage => {}
@@ -125,7 +128,7 @@ async fn survive_outage_under_load(level: Option<u16>) {
     for outcome in join_all(mails.iter().map(|(pair, mail)| client.redeem(&pair.recipient, mail))).await {
         assert_eq!(outcome.unwrap().verdict, Verdict::Released);
     }
-    nobody_is_accused(&cluster).await;
+    assert_no_recovery_or_blame(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -137,12 +140,12 @@ async fn a_flood_is_shed_before_admission() {
     for node in 0..4 {
         cluster.wait_ready(node).await.unwrap();
     }
-    let (crowd, channel) = (create_parties(&cluster, 200), channel_without_timeout(&cluster));
-    let seal = |pair: &Parties, valid| pair.seal(&cluster, Protocol::Cmp2, valid).unwrap();
-    let (people, mut stored) = (&crowd[0], seal(&crowd[0], HOUR));
+    let (all_parties, channel) = (create_parties(&cluster, 200), channel_without_timeout(&cluster));
+    let seal = |pair: &Parties, lifetime| pair.seal(&cluster, Protocol::Cmp2, lifetime).unwrap();
+    let (people, mut stored) = (&all_parties[0], seal(&all_parties[0], HOUR));
     open(&cluster.client(0).unwrap(), people, &mut stored).await.unwrap();
     wait_for_proofs(&cluster, 0, 1).await.unwrap();
-    let mails: Vec<_> = crowd.iter().map(|pair| (pair, seal(pair, HOUR))).collect();
+    let mails: Vec<_> = all_parties.iter().map(|pair| (pair, seal(pair, HOUR))).collect();
 
     // Without a quorum the admitted requests keep the window full, however fast the machine is.
     [2, 3].into_iter().for_each(|node| cluster.signal(node, "STOP").unwrap());
@@ -154,13 +157,13 @@ async fn a_flood_is_shed_before_admission() {
         }
     });
     let checks = async {
-        until_metric(&cluster, 0, "fairpost_grpc_early_rejections_total", |count| count >= 1000.0).await;
-        let counted =
+        wait_for_metric(&cluster, 0, "fairpost_grpc_early_rejections_total", |count| count >= 1000.0).await;
+        let shed_counter =
             r#"fairpost_grpc_requests_total{service="Exchange",method="Redeem",code="resource_exhausted"}"#;
-        until_metric(&cluster, 0, counted, |count| count >= 1000.0).await;
+        wait_for_metric(&cluster, 0, shed_counter, |count| count >= 1000.0).await;
         get_proof(&channel, cluster.trust.cluster(), &people.sender, stored.nro()).await.unwrap();
-        let again = redeem_once(&cluster, &channel, &people.recipient, &stored).await;
-        assert_eq!(again.expect("a stored verdict on the flooded connection"), State::Released);
+        let retry = redeem_once(&cluster, &channel, &people.recipient, &stored).await;
+        assert_eq!(retry.expect("a stored verdict on the flooded connection"), State::Released);
     };
     tokio::select! {
         () = checks => {}
@@ -196,16 +199,16 @@ async fn frozen_servers_back_off_and_decide() {
         timeouts.into_iter().flatten().any(|seconds| seconds > 1.0).then_some(())
     };
     eventually("a longer election timeout", backed_off).await.unwrap();
-    nobody_is_accused(&cluster).await;
+    assert_no_recovery_or_blame(&cluster).await;
 }
 
 #[cfg(target_env = "gnu")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_limits_its_malloc_arenas() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let of_process =
+    let read_proc_file =
         |file| std::fs::read(format!("/proc/{}/{file}", cluster.process_id(0).unwrap())).unwrap();
-    let environment = of_process("environ");
+    let environment = read_proc_file("environ");
     assert!(environment.split(|byte| *byte == 0).any(|variable| variable.starts_with(b"MALLOC_ARENA_MAX=")));
-    assert_eq!(of_process("comm"), b"fairpostd\n");
+    assert_eq!(read_proc_file("comm"), b"fairpostd\n");
 }

@@ -13,7 +13,7 @@ use crate::helpers::SHORT;
 /// Names without repetitions: LZ4 leaves their first occurrence in a block as it is.
 pub(crate) const NAMES: [&str; 2] = ["q7zk2vxw9jh4", "m3yfb8tgu5rd"];
 
-/// The files below `path` that have one of the names. None if a server deleted one meanwhile.
+/// Returns the files below `path` that contain one of the names. `None` if a server deleted a file during the search.
 pub(crate) fn files_with_names(path: &Path) -> Option<Vec<PathBuf>> {
     if path.is_dir() {
         let below = fs::read_dir(path).ok()?.map(|entry| files_with_names(&entry.ok()?.path()));
@@ -27,7 +27,7 @@ pub(crate) fn files_with_names(path: &Path) -> Option<Vec<PathBuf>> {
 }
 
 /// Opens and proves a mail through this node, unless the machine is too busy for its short lifetime.
-async fn exchange(cluster: &Cluster, people: &Parties, node: usize) -> Option<()> {
+async fn try_deliver(cluster: &Cluster, people: &Parties, node: usize) -> Option<()> {
     let client = cluster.client(node).unwrap();
     let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(15)).unwrap();
     let opened = open(&client, people, &mut sealed).await;
@@ -46,33 +46,44 @@ async fn no_file_has_an_address_after_the_retention() {
     let (people, others) = (Parties { sender, recipient }, Parties::new(&cluster).unwrap());
     let data: Vec<_> = cluster.nodes.iter().map(|node| node.config.with_file_name("data")).collect();
     for node in 0..2 {
-        Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, node).await))
-            .await
-            .unwrap();
+        Box::pin(eventually("a mail to be proved before its deadline", async || {
+            try_deliver(&cluster, &people, node).await
+        }))
+        .await
+        .unwrap();
     }
     // A restart moves the write-ahead logs into compressed files, in which the search must find the names too.
     cluster.stop(1).await.unwrap();
     cluster.launch(1).unwrap();
     cluster.wait_ready(1).await.unwrap();
-    let found = eventually("a search", async || files_with_names(&data[1].join("ledger"))).await.unwrap();
-    assert!(!found.is_empty(), "the search finds nothing");
+    let found = eventually("a search that no deletion interrupts", async || {
+        files_with_names(&data[1].join("ledger"))
+    })
+    .await
+    .unwrap();
+    assert!(!found.is_empty(), "the search finds the names before they are erased");
 
-    // Other people's mails move the ledger's time on, and keep their proofs.
-    let mut left = Vec::new();
+    // Other parties' mails advance the ledger's time, and keep their proofs.
+    let mut remaining_files = Vec::new();
     let erased = async || {
-        exchange(&cluster, &others, 0).await?;
-        left = data.iter().map(|data| files_with_names(data)).collect::<Option<Vec<_>>>()?.concat();
-        left.is_empty().then_some(())
+        try_deliver(&cluster, &others, 0).await?;
+        remaining_files =
+            data.iter().map(|data| files_with_names(data)).collect::<Option<Vec<_>>>()?.concat();
+        remaining_files.is_empty().then_some(())
     };
-    let erased = Box::pin(eventually("the erasure", erased)).await;
-    assert!(erased.is_ok(), "{left:#?}");
-    // Their certificates are stored again when they come back.
-    Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, 2).await)).await.unwrap();
+    let erased = Box::pin(eventually("the erasure of the addresses", erased)).await;
+    assert!(erased.is_ok(), "{remaining_files:#?}");
+    // The parties' certificates are stored again with their next mail.
+    Box::pin(eventually("a mail to be proved before its deadline", async || {
+        try_deliver(&cluster, &people, 2).await
+    }))
+    .await
+    .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ended_epochs_drop_addresses_as_well() {
-    // Long enough for the epoch to end first.
+    // The retention is long enough for the epoch to end first.
     let mut cluster =
         Cluster::start(Settings { skew_millis: 2000, retention_seconds: 50, ..SHORT }).await.unwrap();
     let person = |name| {
@@ -81,19 +92,23 @@ async fn ended_epochs_drop_addresses_as_well() {
     };
     let [sender, recipient] = NAMES.map(person);
     let (people, others) = (Parties { sender, recipient }, Parties::new(&cluster).unwrap());
-    Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, 0).await)).await.unwrap();
+    Box::pin(eventually("a mail to be proved before its deadline", async || {
+        try_deliver(&cluster, &people, 0).await
+    }))
+    .await
+    .unwrap();
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     wait_for_epoch_start(&cluster.reconfigure(&["member", "replace", "n4", "--with", &card]).await.unwrap())
         .await;
     cluster.wait_for_history().await.unwrap();
 
-    let mut left = Vec::new();
+    let mut remaining_files = Vec::new();
     let erased = async || {
-        exchange(&cluster, &others, 0).await?;
+        try_deliver(&cluster, &others, 0).await?;
         let found = [0, 1, 2, 4].map(|node| files_with_names(&cluster.data_directory(node)));
-        left = found.into_iter().collect::<Option<Vec<_>>>()?.concat();
-        left.is_empty().then_some(())
+        remaining_files = found.into_iter().collect::<Option<Vec<_>>>()?.concat();
+        remaining_files.is_empty().then_some(())
     };
-    let erased = Box::pin(eventually("the erasure", erased)).await;
-    assert!(erased.is_ok(), "{left:#?}");
+    let erased = Box::pin(eventually("the erasure of the addresses", erased)).await;
+    assert!(erased.is_ok(), "{remaining_files:#?}");
 }

@@ -25,7 +25,7 @@ async fn open_and_identity_check_name_the_revocation() {
         let report: serde_json::Value = serde_json::from_slice(&checked.out).unwrap();
         (!report["revoked"].is_null()).then_some((checked.code, report))
     };
-    let (code, report) = eventually("an answer", check).await.unwrap();
+    let (code, report) = eventually("`identity check` to reach the cluster", check).await.unwrap();
     assert_eq!((code, &report["revoked"]), (Some(0), &false.into()));
 
     for (person, whose) in
@@ -39,13 +39,13 @@ async fn open_and_identity_check_name_the_revocation() {
         let since = client.revocation(person).await.unwrap().unwrap().recorded.unwrap();
         assert!((before..=fairpost::now()).contains(&since));
         let Err(Error::Rejected(rejection)) = client.redeem(&people.recipient, &mail).await else {
-            panic!("accepted")
+            panic!("expected the receipt to be rejected")
         };
         assert_eq!(rejection.reason, Reason::Certificate);
         let expected = format!("the certificate of {whose} was revoked (on record since {since})");
         assert!(rejection.message.starts_with(&expected), "{rejection}");
     }
-    let (code, report) = eventually("an answer", check).await.unwrap();
+    let (code, report) = eventually("`identity check` to reach the cluster", check).await.unwrap();
     assert_eq!((code, &report["believed"], &report["revoked"]), (Some(4), &false.into(), &true.into()));
     assert!(
         report["problem"].as_str().unwrap().contains(report["revoked_since"].as_str().unwrap()),
@@ -76,7 +76,7 @@ async fn only_operators_revoke_a_renewed_key() {
 
     let revoke = ["cert", "revoke", "--dir", &dir, &file];
     assert!(ctl(1, &revoke).await.contains("-badsig"));
-    // As that option of OpenSSL does.
+    // Corrupt the signature, as OpenSSL's `-badsig` does.
     *old.last_mut().unwrap() ^= 1;
     fs::write(&file, old).unwrap();
     for _repeated in 0..2 {
@@ -91,10 +91,10 @@ async fn only_operators_revoke_a_renewed_key() {
         }
         let client = cluster.client(0).unwrap();
         let forged = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
-        let answer = client.redeem(&people.recipient, &forged).await;
+        let result = client.redeem(&people.recipient, &forged).await;
         assert!(
-            matches!(&answer, Err(Error::Rejected(why)) if why.reason == Reason::Certificate),
-            "{answer:?}"
+            matches!(&result, Err(Error::Rejected(rejection)) if rejection.reason == Reason::Certificate),
+            "{result:?}"
         );
         assert!(client.revocation(&people.sender).await.unwrap().is_some());
         assert_eq!(prove(&client, &people, &mut delivered).await.unwrap().verdict, Verdict::Released);

@@ -10,12 +10,12 @@ async fn revoking_an_anchor_names_the_right_command() {
     let (anchor, key) = (cluster.ca_directory().join("ca.crt"), cluster.path().join("operator/operator.key"));
     let (dir, file) = (cluster.path().display().to_string(), anchor.display().to_string());
     for flags in [&[][..], &["--only-approve"]] {
-        let words = [&["cert", "revoke", "--dir", &dir, &file], flags].concat();
-        let ended = run("fairpostctl", words, b"").await.unwrap();
-        assert!(ended.code == Some(1) && ended.err.contains("fairpostctl authority remove"), "{ended:?}");
+        let args = [&["cert", "revoke", "--dir", &dir, &file], flags].concat();
+        let output = run("fairpostctl", args, b"").await.unwrap();
+        assert!(output.code == Some(1) && output.err.contains("fairpostctl authority remove"), "{output:?}");
     }
 
-    // As an older `fairpostctl` would.
+    // An older `fairpostctl` would send the request, so the server must refuse it too.
     let mut approved = revocation::read(&anchor, cluster.trust.cluster()).unwrap();
     approved.approve(&read_key(&key).unwrap());
     let operator = OperatorCredentials::open(&key).unwrap();

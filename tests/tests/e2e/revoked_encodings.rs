@@ -40,12 +40,15 @@ async fn a_revocation_outlasts_signatures_and_ledgers() {
         [(); 2].map(|()| people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap());
     assert_eq!(open(&client, &people, &mut before).await.unwrap(), mail());
 
-    // So each of the others has to confirm.
+    // With one node down, each of the others has to confirm the revocation.
     cluster.kill(3).unwrap();
     fs::write(&file, revoked).unwrap();
     ctl(0, &["cert", "revoke", "--dir", &dir, &file]).await;
-    let answer = client.redeem(&people.recipient, &after).await;
-    assert!(matches!(&answer, Err(Error::Rejected(why)) if why.reason == Reason::Certificate), "{answer:?}");
+    let result = client.redeem(&people.recipient, &after).await;
+    assert!(
+        matches!(&result, Err(Error::Rejected(rejection)) if rejection.reason == Reason::Certificate),
+        "{result:?}"
+    );
     assert!(client.revocation(&people.recipient).await.unwrap().is_some());
 
     (0..3).for_each(|node| cluster.kill(node).unwrap());
@@ -58,7 +61,10 @@ async fn a_revocation_outlasts_signatures_and_ledgers() {
             let request = ListRevokedRequest { epoch: 1, ..Default::default() };
             HandoverClient::new(cluster.operator_channel(node).ok()?).list_revoked(request).await.ok()
         };
-        assert_eq!(eventually("a list", listed).await.unwrap().into_inner().revoked.len(), 1);
+        assert_eq!(
+            eventually("the node's list of revocations", listed).await.unwrap().into_inner().revoked.len(),
+            1
+        );
         cluster.kill(node).unwrap();
     }
 }

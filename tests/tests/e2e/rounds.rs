@@ -6,12 +6,12 @@ use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, mail, open, prove};
 
-/// How long an entry may be under way and still be voted for.
+/// The maximum age of an entry that a member votes for.
 const SKEW: Duration = Duration::from_secs(2);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
-    let whole = tokio::time::timeout(Duration::from_secs(600), async {
+    let scenario = tokio::time::timeout(Duration::from_secs(600), async {
         let settings = Settings { skew_millis: SKEW.as_millis() as u64, ..Settings::default() };
         let mut cluster = Cluster::start(settings).await.unwrap();
         let people = Parties::new(&cluster).unwrap();
@@ -34,7 +34,8 @@ async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
             (opened, sealed)
         };
         let waking = async {
-            // Also in that of the other that runs: else those that are woken could elect a leader that lacks it.
+            // The entry must also reach the other running node, or the resumed nodes could elect a leader that lacks
+            // it.
             let ordered = async || {
                 for node in (0..4).filter(|node| !stopped.contains(node)) {
                     if cluster.status(node).await.ok()?.last_log_index <= before {
@@ -44,7 +45,7 @@ async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
                 Some(())
             };
             eventually("the receipt in both logs", ordered).await.unwrap();
-            // It gets older than the skew.
+            // Let the entry become older than the skew.
             tokio::time::sleep(SKEW * 2).await;
             for node in &stopped {
                 cluster.signal(*node, "CONT").unwrap();
@@ -53,9 +54,9 @@ async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
         let ((opened, mut sealed), ()) = tokio::join!(opening, waking);
         assert_eq!(opened.unwrap(), mail());
         let logs: Vec<String> = (0..4).map(|node| cluster.log(node)).collect();
-        let says = |what: &str| logs.iter().filter(|log| log.contains(what)).count();
-        assert!(says("refusing to vote") >= 2, "two nodes saw the entry too late");
-        assert!(says("opened a new voting round") >= 1, "a later round decided");
+        let count_logs_with = |message: &str| logs.iter().filter(|log| log.contains(message)).count();
+        assert!(count_logs_with("refusing to vote") >= 2, "two nodes saw the entry too late");
+        assert!(count_logs_with("opened a new voting round") >= 1, "a later round decided");
         for node in 0..4 {
             let client =
                 Client::new(cluster.trust.clone(), Options { first: Some(node), ..options }).unwrap();
@@ -67,5 +68,5 @@ async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
             assert_eq!(proved.await.unwrap(), Verdict::Released);
         }
     });
-    whole.await.expect("decided in time");
+    scenario.await.expect("the later round decides within the timeout");
 }

@@ -31,12 +31,12 @@ async fn a_party_combines_token_and_proof_from_each_nodes_share() {
     let sealed = people.seal(&cluster, Protocol::Cmp1, Span::from_seconds(3600)).unwrap();
     let (nro, exchange) = (sealed.nro(), sealed.exchange());
     let channels: Vec<_> = (0..4).map(|node| cluster.channel(node).unwrap()).collect();
-    let ask = async |node: usize, signer, method| {
-        let asked = request(trust.cluster(), method, nro, None);
-        get_share(&channels[node], sign_request(signer, asked, nro.bytes(), None).unwrap()).await
+    let fetch_share = async |node: usize, signer, method| {
+        let payload = request(trust.cluster(), method, nro, None);
+        get_share(&channels[node], sign_request(signer, payload, nro.bytes(), None).unwrap()).await
     };
 
-    let early = ask(1, &people.sender, Method::Proof).await.unwrap_err();
+    let early = fetch_share(1, &people.sender, Method::Proof).await.unwrap_err();
     let reason = early.get_details_error_info().map(|info| info.reason);
     assert_eq!((early.code(), reason.as_deref()), (Code::FailedPrecondition, Some("UNDECIDED")));
 
@@ -44,26 +44,28 @@ async fn a_party_combines_token_and_proof_from_each_nodes_share() {
     client.redeem(&people.recipient, &sealed).await.unwrap();
     let stranger =
         certified_identity(&cluster.ca_directory(), "eve@example.org", 30, fairpost::now()).unwrap();
-    assert_eq!(ask(1, &stranger, Method::Proof).await.unwrap_err().code(), Code::PermissionDenied);
-    let other = ask(1, &people.sender, Method::Status).await.unwrap_err();
+    assert_eq!(fetch_share(1, &stranger, Method::Proof).await.unwrap_err().code(), Code::PermissionDenied);
+    let other = fetch_share(1, &people.sender, Method::Status).await.unwrap_err();
     assert_eq!(other.code(), Code::InvalidArgument, "signed for another method: {other}");
 
-    // One may be down.
+    // One node may be down.
     cluster.kill(0).unwrap();
-    let (mut shares, mut given) = (Vec::new(), None);
+    let (mut shares, mut last_parts) = (Vec::new(), None);
     for node in 1..4 {
-        // It may still have to hear of the verdict.
-        let share = eventually("a share", async || ask(node, &people.sender, Method::Proof).await.ok());
+        // The node may not have the verdict yet.
+        let share = eventually("the node's signature share", async || {
+            fetch_share(node, &people.sender, Method::Proof).await.ok()
+        });
         let parts = share.await.unwrap();
         let share = SignatureShare::parse(&parts.share).unwrap();
         let message = threshold_signing::Message::released(trust.cluster(), exchange);
         view.share_keys()[node].verify(&message, &share).unwrap();
         shares.push((node as u16, share));
-        given = Some(parts);
+        last_parts = Some(parts);
     }
     let token = threshold_signing::combine(view.quorum().q(), &shares).unwrap();
     verify::check_token(&trust.public_key(), trust.cluster(), Verdict::Released, exchange, &token).unwrap();
-    let parts = given.unwrap();
+    let parts = last_parts.unwrap();
     let proof = Proof {
         claim: Claim::Verdict,
         trust: trust.clone(),
@@ -75,7 +77,7 @@ async fn a_party_combines_token_and_proof_from_each_nodes_share() {
     };
     let report = verify::verify(&proof, &trust).unwrap();
     assert_eq!((report.exchange, report.verdict), (exchange, Verdict::Released));
-    let recipient = ask(2, &people.recipient, Method::Proof).await.unwrap();
+    let recipient = fetch_share(2, &people.recipient, Method::Proof).await.unwrap();
     assert_eq!(recipient.share, shares[1].1.to_bytes(), "both parties get the same");
 }
 
@@ -85,36 +87,37 @@ async fn a_node_whose_share_is_damaged_serves_without_it_and_says_why() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     cluster.stop(NODE).await.unwrap();
     let path = Config::load(&cluster.nodes[NODE].config).unwrap().share;
-    let right = fs::read_to_string(&path).unwrap();
+    let intact = fs::read_to_string(&path).unwrap();
     let key = "share = \"";
-    let place = right.find(key).unwrap() + key.len() + 32;
-    let digit = if right[place..].starts_with('0') { "1" } else { "0" };
-    fs::write(&path, format!("{}{digit}{}", &right[..place], &right[place + 1..])).unwrap();
+    let offset = intact.find(key).unwrap() + key.len() + 32;
+    let digit = if intact[offset..].starts_with('0') { "1" } else { "0" };
+    fs::write(&path, format!("{}{digit}{}", &intact[..offset], &intact[offset + 1..])).unwrap();
     cluster.launch(NODE).unwrap();
-    let status = eventually("the node's answer", async || cluster.status(NODE).await.ok()).await;
+    let status =
+        eventually("the node's answer to the status call", async || cluster.status(NODE).await.ok()).await;
     let status = status.unwrap_or_else(|error| panic!("{error:#}\n{}", cluster.log(NODE)));
     assert_eq!((status.ready, status.share()), (false, ShareState::Closed));
-    let why = status.not_ready_because;
-    assert!(why.contains("damaged") && why.contains(&path.display().to_string()), "{why}");
+    let reason = status.not_ready_because;
+    assert!(reason.contains("damaged") && reason.contains(&path.display().to_string()), "{reason}");
 
     cluster.stop(NODE).await.unwrap();
-    fs::write(&path, right).unwrap();
+    fs::write(&path, intact).unwrap();
     cluster.launch(NODE).unwrap();
     cluster.wait_ready(NODE).await.unwrap();
-    after_a_false_alarm_the_manuals_commands_come_to_their_end(&mut cluster, NODE).await;
+    the_runbook_clears_a_false_blame(&mut cluster, NODE).await;
 }
 
-/// A node gives shares that do not hold, for a while, and is blamed for it.
-async fn after_a_false_alarm_the_manuals_commands_come_to_their_end(cluster: &mut Cluster, node: usize) {
+/// Has a node blamed for invalid shares, and then runs the runbook's commands for clearing the blame.
+async fn the_runbook_clears_a_false_blame(cluster: &mut Cluster, node: usize) {
     cluster.stop(node).await.unwrap();
     let rogue = Rogue::start(cluster, node).await.unwrap();
     let (people, client) = (Parties::new(cluster).unwrap(), cluster.client(0).unwrap());
-    let there: &Cluster = cluster;
-    let name = there.nodes[node].name.clone();
+    let running: &Cluster = cluster;
+    let name = running.nodes[node].name.clone();
     let blamed = async || {
-        let sealed = people.seal(there, Protocol::Cmp2, Span::from_seconds(3600)).ok()?;
+        let sealed = people.seal(running, Protocol::Cmp2, Span::from_seconds(3600)).ok()?;
         client.redeem(&people.recipient, &sealed).await.ok()?;
-        there.status(0).await.ok()?.blamed.contains(&name).then_some(())
+        running.status(0).await.ok()?.blamed.contains(&name).then_some(())
     };
     eventually("blame for a share", blamed).await.unwrap();
     drop(rogue);
@@ -126,10 +129,10 @@ async fn after_a_false_alarm_the_manuals_commands_come_to_their_end(cluster: &mu
     let (_, section) = page.split_once("## Clear the blame after a false alarm\n").unwrap();
     let section = section.split("\n## ").next().unwrap();
     let commands = section.lines().filter_map(|line| line.strip_prefix("    "));
-    // On a busy machine a member may take longer to answer than they wait by themselves.
-    let here = format!("--timeout 20 --dir {}", cluster.path().display());
+    // On a busy machine a member may need longer than the commands' default timeout.
+    let options = format!("--timeout 20 --dir {}", cluster.path().display());
     let commands = commands
-        .map(|command| format!("{command} {here}\n"))
+        .map(|command| format!("{command} {options}\n"))
         .collect::<String>()
         .replace(" n3 ", &format!(" {name} "))
         .replace("--cluster-name post", "--cluster-name test");

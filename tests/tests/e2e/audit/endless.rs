@@ -25,16 +25,15 @@ use tonic::{Request, Response, Status};
 
 use super::Desk;
 
-/// How long it rests between two entries: whoever only waits for a sign of life waits for ever.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The pause between two entries. It is short enough that an idle timeout never fires.
+const ENTRY_INTERVAL: Duration = Duration::from_secs(1);
 
-struct Liar {
+struct EndlessLog {
     header: Vec<u8>,
-    /// Whether it was asked before.
-    asked: AtomicBool,
+    was_asked: AtomicBool,
 }
 
-/// An entry that decided nothing, at the beginning of the log.
+/// Builds an entry without leaves, in an empty evidence log.
 fn entry(sequence: u64) -> Result<ExportEvidenceResponse, Status> {
     let (time, log_root) = (Timestamp::EPOCH, MerkleFrontier::new().root());
     let entry = Entry { sequence, time, log_size: 0, log_root, leaves: vec![], votes: vec![] };
@@ -42,32 +41,32 @@ fn entry(sequence: u64) -> Result<ExportEvidenceResponse, Status> {
 }
 
 #[tonic::async_trait]
-impl Audit for Liar {
+impl Audit for EndlessLog {
     async fn get_exchange(
         &self,
         _: Request<GetExchangeRequest>,
     ) -> Result<Response<ExchangeDetails>, Status> {
-        Err(Status::unavailable("it knows nothing"))
+        Err(Status::unavailable("the rogue serves no exchanges"))
     }
 
     async fn list_exchanges(
         &self,
         _: Request<ListExchangesRequest>,
     ) -> Result<Response<ListExchangesResponse>, Status> {
-        Err(Status::unavailable("it knows nothing"))
+        Err(Status::unavailable("the rogue serves no exchanges"))
     }
 
     type ExportEvidenceStream = BoxStream<'static, Result<ExportEvidenceResponse, Status>>;
 
-    /// The first time one entry again and again, as fast as it is taken; then one after the other, slowly.
+    /// The first call repeats one entry at full speed. Later calls send consecutive entries slowly.
     async fn export_evidence(
         &self,
         _: Request<ExportEvidenceRequest>,
     ) -> Result<Response<Self::ExportEvidenceStream>, Status> {
         let header = stream::iter([Ok(ExportEvidenceResponse { records: self.header.clone() })]);
-        let entries = if self.asked.swap(true, Ordering::Relaxed) {
+        let entries = if self.was_asked.swap(true, Ordering::Relaxed) {
             let slowly = |sequence| async move {
-                sleep(PAUSE).await;
+                sleep(ENTRY_INTERVAL).await;
                 entry(sequence)
             };
             stream::iter(1..).then(slowly).boxed()
@@ -93,23 +92,25 @@ pub(super) async fn an_audit_terminates_despite_an_endless_log(cluster: &Cluster
         until: u64::MAX,
         size: u64::MAX,
     };
-    let listener = eventually("the node's port", async || TcpListener::bind(config.listen).await.ok());
+    let listener = eventually("the stopped node's port to be free", async || {
+        TcpListener::bind(config.listen).await.ok()
+    });
     let tls = Arc::new(server_config(&credentials).unwrap().into());
-    // Nobody tells this server that requests have come, as the layers of a node do.
+    // This server lacks the node's layers that report a connection's first request, so that timeout must not fire.
     let options = IncomingOptions { first_request: Duration::from_secs(3600), ..IncomingOptions::default() };
     let incoming = Incoming::new(listener.await.unwrap(), tls, options);
-    let liar = Liar { header: frame(&header.to_bytes()), asked: AtomicBool::new(false) };
-    let server = Server::builder().add_service(AuditServer::new(liar));
-    let serving = tokio::spawn(async move { drop(server.serve_with_incoming(incoming).await) });
+    let service = EndlessLog { header: frame(&header.to_bytes()), was_asked: AtomicBool::new(false) };
+    let server = Server::builder().add_service(AuditServer::new(service));
+    let server_task = tokio::spawn(async move { drop(server.serve_with_incoming(incoming).await) });
     for problem in ["received entry 1, expected entry 2", "the download had not finished after"] {
-        // It waits for a log as long as a few such times.
+        // The download's deadline is a multiple of `--timeout`.
         let report = desk.json(2, "audit --dir % --timeout 5").await;
         assert_eq!((&report["state"], report["logs"].as_array().unwrap().len()), (&"incomplete".into(), 3));
         let missing = &report["missing"][0];
         assert_eq!(missing["node"], node.name, "{report:#}");
         assert!(missing["reason"].as_str().unwrap().contains(problem), "{report:#}");
     }
-    serving.abort();
-    // Then nobody listens there any more.
-    let _ = serving.await;
+    server_task.abort();
+    // Wait until the port is closed.
+    let _ = server_task.await;
 }

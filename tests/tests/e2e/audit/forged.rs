@@ -17,9 +17,9 @@ use serde_json::Value;
 
 use super::Desk;
 
-/// The log of n1 as it would be if the last receipt had come a second later, with the vote of one member alone; gives
-/// that member's name.
-fn forge(desk: &Desk) -> String {
+/// Writes `forged`: n1's log with the last receipt one second later, for which only one member votes. Returns that
+/// member's name.
+fn forge_conflicting_log(desk: &Desk) -> String {
     let mut reader = Reader::new(fs::File::open(desk.path("kept/n1.evidence")).unwrap());
     let mut records = Vec::new();
     while let Some(record) = reader.next().unwrap() {
@@ -49,8 +49,8 @@ fn forge(desk: &Desk) -> String {
         }
         entry.log_root = log.root();
         let hashes: Vec<_> = entry.leaves.iter().map(|leaf| leaf.hash()).collect();
-        let held = entry.votes.iter().find(|ballot| *ballot.vote.signer() == signer).cloned();
-        entry.votes = held.into_iter().collect();
+        let own_vote = entry.votes.iter().find(|ballot| *ballot.vote.signer() == signer).cloned();
+        entry.votes = own_vote.into_iter().collect();
         for ballot in &mut entry.votes {
             let chosen = merkle::root(&ballot.chosen(&hashes));
             let vote = Vote { log_root: entry.log_root, ballot: chosen, ..*ballot.vote.payload() };
@@ -63,8 +63,9 @@ fn forge(desk: &Desk) -> String {
     member.name.clone()
 }
 
-/// The log of that member, as it would hand it out to hide that: as n1's, but with votes of its own that nobody signed.
-fn deny(desk: &Desk, name: &str) {
+/// Writes `denied`, the log that this member would serve to hide its forgery: n1's log, with the member's votes
+/// replaced by ones with invalid signatures.
+fn forge_denying_log(desk: &Desk, name: &str) {
     let trust = read_trust(&desk.cluster.join("cluster.trust")).unwrap();
     let (_, member) = trust.view().member_by_name(name).unwrap();
     let mut reader = Reader::new(fs::File::open(desk.path("kept/n1.evidence")).unwrap());
@@ -88,9 +89,9 @@ fn deny(desk: &Desk, name: &str) {
 }
 
 pub(super) async fn an_audit_reports_and_proves_conflicting_logs(desk: &Desk) {
-    let member = forge(desk);
-    deny(desk, &member);
-    // By itself it holds: who votes twice has signed both.
+    let member = forge_conflicting_log(desk);
+    forge_denying_log(desk, &member);
+    // The forged log is valid by itself, because the member has really signed its vote.
     desk.expect(0, "evidence verify @forged --cluster %cluster.trust").await;
     let line = "audit --cluster %cluster.trust --proofs @found --evidence @denied @kept/n1.evidence @kept/n3.evidence @forged";
     let report = desk.json(4, line).await;
@@ -99,9 +100,17 @@ pub(super) async fn an_audit_reports_and_proves_conflicting_logs(desk: &Desk) {
     assert_eq!(parting["index"], 15, "{report:#}");
     let groups = parting["groups"].as_array().unwrap();
     assert_eq!(groups.len(), 2, "{report:#}");
-    let of = |place: usize, field: &str| groups[place][field].clone();
-    assert_eq!((of(0, "logs").as_array().unwrap().len(), of(0, "quorum")), (3, true.into()), "{report:#}");
-    assert_eq!((of(1, "signed_by"), of(1, "quorum")), (1.into(), false.into()), "{report:#}");
+    let group_field = |index: usize, field: &str| groups[index][field].clone();
+    assert_eq!(
+        (group_field(0, "logs").as_array().unwrap().len(), group_field(0, "quorum")),
+        (3, true.into()),
+        "{report:#}"
+    );
+    assert_eq!(
+        (group_field(1, "signed_by"), group_field(1, "quorum")),
+        (1.into(), false.into()),
+        "{report:#}"
+    );
     let convicted = report["convicted"].as_array().unwrap();
     let kinds: Vec<&str> = convicted.iter().map(|it| it["kind"].as_str().unwrap()).collect();
     assert!(kinds.contains(&"roots") && kinds.contains(&"leaves"), "{report:#}");
@@ -109,15 +118,19 @@ pub(super) async fn an_audit_reports_and_proves_conflicting_logs(desk: &Desk) {
     for conviction in convicted {
         assert!(conviction["culprit"].as_str().unwrap().starts_with(&format!("{member} ")), "{conviction:#}");
         let file = conviction["file"].as_str().unwrap();
-        let judged = run("fairpost", ["verify", "--cluster", &trust, file, "-o", "json"], b"").await.unwrap();
-        assert_eq!(judged.code, Some(0), "{}", judged.err);
-        let judged: Value = serde_json::from_slice(&judged.out).unwrap();
-        assert_eq!((&judged["claim"], &judged["valid"]), (&"misconduct".into(), &true.into()));
+        let verified =
+            run("fairpost", ["verify", "--cluster", &trust, file, "-o", "json"], b"").await.unwrap();
+        assert_eq!(verified.code, Some(0), "{}", verified.err);
+        let verified: Value = serde_json::from_slice(&verified.out).unwrap();
+        assert_eq!((&verified["claim"], &verified["valid"]), (&"misconduct".into(), &true.into()));
     }
     let text = desk.expect(4, line).await;
     assert!(
         text.contains(&format!("CONVICTED {member}")) && text.contains("the logs diverge at entry"),
         "{text}"
     );
-    assert!(desk.path(&format!("found/{member}-roots-2.proof")).exists(), "a proof that is there stays");
+    assert!(
+        desk.path(&format!("found/{member}-roots-2.proof")).exists(),
+        "a second audit overwrites no proof"
+    );
 }

@@ -16,11 +16,11 @@ use crate::helpers::{Desk, copy, path_string, seal_and_open};
 
 pub(super) const VERIFY: &str = "backup verify --cluster %cluster.trust";
 pub(super) const SAVE: &str = "backup save --dir %";
-const SECOND: &str = "0000-000000000002.evidence";
-const LAST: &str = "0000-000000000004.evidence";
+const SECOND_PART: &str = "0000-000000000002.evidence";
+const LAST_PART: &str = "0000-000000000004.evidence";
 
-/// Three nights with two mails each, saved in `whole`. `early` is the backup after the first night.
-async fn three_nights() -> (Cluster, Parties, Desk, Vec<SealedMail>) {
+/// Starts a cluster and saves it three times into `whole`, after two mails each. `early` is a copy of the first save.
+async fn start_with_three_backups() -> (Cluster, Parties, Desk, Vec<SealedMail>) {
     let cluster =
         Cluster::start(Settings { nodes: 1, skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
@@ -30,8 +30,8 @@ async fn three_nights() -> (Cluster, Parties, Desk, Vec<SealedMail>) {
             mails.push(seal_and_open(&cluster, &people, 0).await);
         }
         wait_for_proofs(&cluster, 0, mails.len()).await.unwrap();
-        let said = desk.expect(0, &format!("{SAVE} --metrics @metrics @whole")).await;
-        assert_eq!(said.contains("this is a NEW one"), night == 0, "{said}");
+        let output = desk.expect(0, &format!("{SAVE} --metrics @metrics @whole")).await;
+        assert_eq!(output.contains("this is a NEW one"), night == 0, "{output}");
         assert_contains(
             &fs::read_to_string(desk.path("metrics")).unwrap(),
             "evidence_backup_repaired_files 0\n",
@@ -51,14 +51,14 @@ fn fresh_copy(desk: &Desk) -> PathBuf {
 }
 
 /// In a log, this hits the first mail's evidence.
-fn flip(path: &Path) {
+fn flip_bit(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
-    let place = bytes.len() / 3;
-    bytes[place] ^= 1;
+    let index = bytes.len() / 3;
+    bytes[index] ^= 1;
     fs::write(path, bytes).unwrap();
 }
 
-fn empty(path: &Path) {
+fn truncate(path: &Path) {
     fs::write(path, "").unwrap();
 }
 
@@ -67,8 +67,8 @@ fn delete(path: &Path) {
 }
 
 #[track_caller]
-pub(super) fn assert_contains(said: &str, words: &str) {
-    assert!(said.contains(words), "no {words:?} in: {said}");
+pub(super) fn assert_contains(output: &str, words: &str) {
+    assert!(output.contains(words), "no {words:?} in: {output}");
 }
 
 /// Restores into a new server that never starts.
@@ -81,46 +81,46 @@ async fn restore(desk: &Desk, code: i32, arguments: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_save_refills_any_lost_file() {
-    let (mut cluster, _, desk, _) = three_nights().await;
-    fs::write(desk.path("whole").join(format!("._{SECOND}")), "a resource fork").unwrap();
+    let (mut cluster, _, desk, _) = start_with_three_backups().await;
+    fs::write(desk.path("whole").join(format!("._{SECOND_PART}")), "a resource fork").unwrap();
     let (save, verify) = (format!("{SAVE} @copy"), format!("{VERIFY} @copy"));
-    for is_past in [false, true] {
-        if is_past {
+    for is_past_epoch in [false, true] {
+        if is_past_epoch {
             wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
             cluster.wait_for_retirement(0).await.unwrap();
             desk.expect(0, &format!("{SAVE} @whole")).await;
         }
-        for (name, harm, code) in [
+        for (name, damage, code) in [
             ("0000-000000000000.evidence", delete as fn(&Path), 4),
-            (SECOND, flip, 4),
-            (SECOND, delete, 4),
-            (LAST, empty, 4),
-            (LAST, delete, 2),
-            ("revocations", flip, 4),
+            (SECOND_PART, flip_bit, 4),
+            (SECOND_PART, delete, 4),
+            (LAST_PART, truncate, 4),
+            (LAST_PART, delete, 2),
+            ("revocations", flip_bit, 4),
             ("revocations", delete, 2),
-            ("cluster.trust", empty, 4),
+            ("cluster.trust", truncate, 4),
             ("cluster.trust", delete, 2),
-            ("manifest.json", flip, 4),
+            ("manifest.json", flip_bit, 4),
         ] {
             let folder = fresh_copy(&desk);
-            harm(&folder.join(name));
-            let left = fs::read(folder.join(name)).ok();
+            damage(&folder.join(name));
+            let damaged_bytes = fs::read(folder.join(name)).ok();
             assert_contains(&desk.expect(code, &verify).await, name);
             desk.expect(0, &format!("{save} --metrics @metrics")).await;
             assert_contains(
                 &fs::read_to_string(desk.path("metrics")).unwrap(),
                 "evidence_backup_repaired_files 1\n",
             );
-            assert_eq!(fs::read(folder.join("damaged").join(name)).ok(), left, "{name}");
-            let sizes = super::epochs::each(&desk.json(0, &verify).await["epochs"][0]["parts"], "size");
+            assert_eq!(fs::read(folder.join("damaged").join(name)).ok(), damaged_bytes, "{name}");
+            let sizes = super::epochs::pluck(&desk.json(0, &verify).await["epochs"][0]["parts"], "size");
             assert_eq!(sizes, json!([2, 4, 6]), "{name}");
         }
-        // As version 0.4.0 has left it.
+        // A backup from version 0.4.0 has no manifest.
         let folder = fresh_copy(&desk);
         delete(&folder.join("manifest.json"));
         assert_contains(&desk.expect(0, &verify).await, "no list of its files");
-        delete(&folder.join(SECOND));
-        empty(&folder.join(LAST));
+        delete(&folder.join(SECOND_PART));
+        truncate(&folder.join(LAST_PART));
         desk.expect(0, &save).await;
         assert_eq!(desk.json(0, &verify).await["epochs"][0]["size"], 6);
     }
@@ -128,13 +128,13 @@ async fn a_save_refills_any_lost_file() {
     // Without a server, nothing is moved or forgotten.
     cluster.kill(0).unwrap();
     let folder = fresh_copy(&desk);
-    flip(&folder.join(SECOND));
-    delete(&folder.join(LAST));
+    flip_bit(&folder.join(SECOND_PART));
+    delete(&folder.join(LAST_PART));
     assert_contains(&desk.expect(75, &format!("{save} --metrics @failed")).await, "NOT replaced");
     assert!(!desk.path("failed").exists());
-    assert_eq!(desk.json(4, &verify).await["missing_files"], json!([LAST]));
-    assert!(folder.join(SECOND).exists());
-    empty(&folder.join("cluster.trust"));
+    assert_eq!(desk.json(4, &verify).await["missing_files"], json!([LAST_PART]));
+    assert!(folder.join(SECOND_PART).exists());
+    truncate(&folder.join("cluster.trust"));
     assert_contains(
         &desk.expect_failure(1, &format!("{save} --cluster @early/cluster.trust")).await,
         "reaches epoch 1",
@@ -143,11 +143,11 @@ async fn a_save_refills_any_lost_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_save_trusts_an_earlier_check() {
-    let (_cluster, _, desk, _) = three_nights().await;
-    // Its digest is right, but both mails have the first one's token.
-    let bytes = fs::read(desk.path("whole").join(SECOND)).unwrap();
+    let (_cluster, _, desk, _) = start_with_three_backups().await;
+    // Forge a part whose digest is right, but in which both mails have the first one's token.
+    let bytes = fs::read(desk.path("whole").join(SECOND_PART)).unwrap();
     let mut reader = Reader::new(bytes.as_slice());
-    let mut writer = Writer::new(File::create(desk.path("whole").join(SECOND)).unwrap());
+    let mut writer = Writer::new(File::create(desk.path("whole").join(SECOND_PART)).unwrap());
     let mut token = None;
     while let Some(mut record) = reader.next().unwrap().filter(|it| !matches!(it, Record::End(_))) {
         if let Record::Kept(kept) = &mut record {
@@ -162,7 +162,7 @@ async fn only_a_save_trusts_an_earlier_check() {
 
     let path = desk.path("whole/manifest.json");
     let mut manifest: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-    manifest["files"][SECOND]["verified"] = digest.into();
+    manifest["files"][SECOND_PART]["verified"] = digest.into();
     manifest.as_object_mut().unwrap().remove("checksum");
     fs::write(path, manifest.to_string()).unwrap();
     assert_contains(&desk.expect(0, &format!("{SAVE} @whole")).await, "nothing is new");
@@ -170,31 +170,31 @@ async fn only_a_save_trusts_an_earlier_check() {
     assert_contains(&restore(&desk, 2, "@whole").await, "serves 5 exchanges");
 }
 
-async fn restores_decide_by_themselves(desk: &Desk) {
-    for harm in [flip as fn(&Path), delete] {
-        harm(&fresh_copy(desk).join("revocations"));
+async fn restore_handles_each_kind_of_damage(desk: &Desk) {
+    for damage in [flip_bit as fn(&Path), delete] {
+        damage(&fresh_copy(desk).join("revocations"));
         assert_contains(&restore(desk, 1, "@copy").await, "--accept-lost-revocations");
         assert_contains(&restore(desk, 2, "--accept-lost-revocations @copy").await, "serves 6 exchanges");
     }
     for (part, leaves) in ["0 to 2", "2 to 4", "4 to 6"].into_iter().enumerate() {
         delete(&parts(&fresh_copy(desk))[part]);
-        let said = restore(desk, 2, "@copy").await;
-        assert_contains(&said, "serves 4 exchanges");
-        assert_contains(&said, &format!("INCOMPLETE: log records {leaves} are missing"));
+        let output = restore(desk, 2, "@copy").await;
+        assert_contains(&output, "serves 4 exchanges");
+        assert_contains(&output, &format!("INCOMPLETE: log records {leaves} are missing"));
     }
     copy(&desk.path("whole"), &desk.path("copy/diverged"));
     assert_contains(&restore(desk, 2, "@copy").await, "serves 4 exchanges");
     assert_contains(&restore(desk, 1, "@copy/diverged").await, "after a rollback");
     fs::rename(desk.path("copy/diverged"), desk.path("copy/continued")).unwrap();
-    let said = restore(desk, 2, "@copy").await;
-    assert!(said.contains("serves 6 exchanges") && !said.contains("INCOMPLETE"), "{said}");
+    let output = restore(desk, 2, "@copy").await;
+    assert!(output.contains("serves 6 exchanges") && !output.contains("INCOMPLETE"), "{output}");
     let folder = fresh_copy(desk);
     parts(&folder).iter().chain([&folder.join("manifest.json")]).for_each(|file| delete(file));
     assert_contains(&restore(desk, 2, "@copy").await, "the evidence files of");
     delete(&folder.join("revocations"));
     assert_contains(&restore(desk, 1, "@copy").await, "contains no backup");
 
-    // A second part has the first night's mails, as they were saved before their tokens.
+    // An additional part has the first two mails as they were saved before their tokens existed.
     let folder = fresh_copy(desk);
     let first = fs::read(&parts(&folder)[0]).unwrap();
     let (mut reader, mut writer) = (Reader::new(first.as_slice()), Writer::new(Vec::new()));
@@ -211,7 +211,7 @@ async fn restores_decide_by_themselves(desk: &Desk) {
 
     let folder = fresh_copy(desk);
     delete(&folder.join("manifest.json"));
-    empty(&folder.join(LAST));
+    truncate(&folder.join(LAST_PART));
     assert_contains(&restore(desk, 2, "@copy").await, "may have had more verdicts");
 }
 
@@ -222,35 +222,35 @@ async fn is_loss_acknowledged(cluster: &Cluster) -> bool {
         let alarm = report["alarm_details"].as_array()?.iter().find(|it| it["alarm"] == "history-lost")?;
         Some(alarm["acknowledged_until"].is_string())
     };
-    eventually("the alarm", alarm).await.unwrap()
+    eventually("the alarm history-lost", alarm).await.unwrap()
 }
 
-/// The mails have no record, one because it is in the gap.
-async fn the_loss_rests(cluster: &Cluster, people: &Parties, mails: [&SealedMail; 2]) {
+/// Checks that the cluster answers `RECORDS_LOST` for mails without a record, one of which is in the gap.
+async fn acknowledged_loss_is_reported(cluster: &Cluster, people: &Parties, mails: [&SealedMail; 2]) {
     for mail in mails {
         let refused = cluster.client(0).unwrap().status(&people.sender, mail).await.unwrap_err();
         assert!(matches!(&refused, Error::Rejected(it) if it.reason.as_str() == "RECORDS_LOST"), "{refused}");
     }
-    has_holders(cluster, 1).await;
+    wait_for_holders(cluster, 1).await;
 }
 
-async fn has_holders(cluster: &Cluster, count: usize) {
+async fn wait_for_holders(cluster: &Cluster, count: usize) {
     let line = format!("\nfairpost_history_fewest_holders {count}\n");
     eventually(&line, async || cluster.metrics(0).await.ok()?.contains(&line).then_some(())).await.unwrap();
 }
 
 /// `new` and `copy` have what the servers have. Only `whole` has the mail in the gap.
-async fn no_last_copy_is_deleted(desk: &Desk) {
+async fn verify_warns_of_last_copies(desk: &Desk) {
     desk.expect(0, &format!("{VERIFY} --replaces @copy @new")).await;
     assert_contains(
         &desk.expect(2, &format!("{VERIFY} --replaces @whole @new")).await,
         "1 of them exist only there: KEEP",
     );
-    // As version 0.5.0 has left it, after a recovery without that file.
+    // Version 0.5.0 left such a backup after a recovery without that file.
     copy(&desk.path("new"), &desk.path("released"));
     fs::create_dir(desk.path("released/damaged")).unwrap();
-    let bytes = fs::read(desk.path("whole").join(SECOND)).unwrap();
-    fs::write(desk.path("released/damaged").join(SECOND), &bytes[..bytes.len() - 1]).unwrap();
+    let bytes = fs::read(desk.path("whole").join(SECOND_PART)).unwrap();
+    fs::write(desk.path("released/damaged").join(SECOND_PART), &bytes[..bytes.len() - 1]).unwrap();
     assert_contains(
         &desk.expect(2, &format!("{VERIFY} @released")).await,
         "damaged may have what this backup lacks",
@@ -266,12 +266,12 @@ async fn no_last_copy_is_deleted(desk: &Desk) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_file_costs_only_its_proofs() {
-    let (mut lost, people, mut desk, mut mails) = three_nights().await;
-    let pending = people.seal(&lost, Protocol::Cmp2, HOUR).unwrap();
-    lost.stop(0).await.unwrap();
-    Box::pin(restores_decide_by_themselves(&desk)).await;
-    flip(&fresh_copy(&desk).join(SECOND));
-    let mut cluster = Box::pin(lost.prepare_recovery_from_disks(&["n1"])).await.unwrap();
+    let (mut old_cluster, people, mut desk, mut mails) = start_with_three_backups().await;
+    let pending = people.seal(&old_cluster, Protocol::Cmp2, HOUR).unwrap();
+    old_cluster.stop(0).await.unwrap();
+    Box::pin(restore_handles_each_kind_of_damage(&desk)).await;
+    flip_bit(&fresh_copy(&desk).join(SECOND_PART));
+    let mut cluster = Box::pin(old_cluster.prepare_recovery_from_disks(&["n1"])).await.unwrap();
     let into_n1 = format!("backup restore --config {}", path_string(&cluster.nodes[0].config));
     let restored = desk.expect(2, &format!("{into_n1} @copy")).await;
     assert_contains(&restored, "1 records of the damaged files still verify");
@@ -281,7 +281,7 @@ async fn a_damaged_file_costs_only_its_proofs() {
     );
     assert_contains(&desk.expect(2, &format!("{into_n1} @early")).await, "another backup has shown 6");
     cluster.launch(0).unwrap();
-    // The test's timeout ends a command that waits for the loss to pass.
+    // If the command waited for the loss alarm to clear, the test's timeout would end it.
     let new = path_string(&cluster.path());
     let applied = desk
         .run(&format!("change apply --wait 86400 --dir % --out {new}/cluster.trust {new}/cluster.change"))
@@ -293,52 +293,53 @@ async fn a_damaged_file_costs_only_its_proofs() {
     let status = desk.expect(2, "status --dir %").await;
     assert_contains(&status, "epoch 0: records are missing, at least 5 verdicts are left");
     assert_contains(&status, "[history-lost]");
-    for kept in [0, 1, 3, 4, 5] {
-        prove(&cluster.client(0).unwrap(), &people, &mut mails[kept]).await.unwrap();
+    for index in [0, 1, 3, 4, 5] {
+        prove(&cluster.client(0).unwrap(), &people, &mut mails[index]).await.unwrap();
     }
     let options = Options { deadline: Duration::from_secs(3), ..Options::default() };
-    let hasty = Client::new(cluster.trust.clone(), options).unwrap();
-    let is_told = async || {
-        let refused = prove(&hasty, &people, &mut mails[2]).await.unwrap_err();
+    let impatient_client = Client::new(cluster.trust.clone(), options).unwrap();
+    let reports_missing_records = async || {
+        let refused = prove(&impatient_client, &people, &mut mails[2]).await.unwrap_err();
         assert!(!matches!(refused.downcast_ref(), Some(Error::Rejected(_))), "{refused}");
         refused.to_string().contains("records from that time are missing").then_some(())
     };
-    eventually("an answer in time", is_told).await.unwrap();
+    eventually("the error that records are missing", reports_missing_records).await.unwrap();
     seal_and_open(&cluster, &people, 0).await;
 
-    let job =
+    let nightly_job =
         [format!("{SAVE} @copy"), format!("{SAVE} @new"), format!("{VERIFY} @new"), "audit --dir %".into()];
-    let job_ends_with = async |code, words| {
-        for line in &job {
+    let assert_job_result = async |code, words| {
+        for line in &nightly_job {
             assert_contains(&desk.expect(code, line).await, words);
         }
     };
     assert!(!is_loss_acknowledged(&cluster).await);
-    job_ends_with(2, "epoch 0 is INCOMPLETE").await;
+    assert_job_result(2, "epoch 0 is INCOMPLETE").await;
     desk.expect(0, "alarm acknowledge --dir % --alarm history-lost").await;
     assert!(is_loss_acknowledged(&cluster).await);
-    job_ends_with(0, "epoch 0 has a gap").await;
+    assert_job_result(0, "epoch 0 has a gap").await;
     desk.expect(0, &format!("{VERIFY} @copy")).await;
     assert_contains(&restore(&desk, 2, "@new").await, "epoch 0 is INCOMPLETE");
-    Box::pin(the_loss_rests(&cluster, &people, [&mails[2], &pending])).await;
-    Box::pin(no_last_copy_is_deleted(&desk)).await;
+    Box::pin(acknowledged_loss_is_reported(&cluster, &people, [&mails[2], &pending])).await;
+    Box::pin(verify_warns_of_last_copies(&desk)).await;
 
-    // It covers no gap of the backup alone, no loss of what only a backup had, and no further loss of the servers.
+    // The acknowledgement covers no gap that only the backup has, no loss of records that only a backup had, and no
+    // further loss on the servers.
     delete(&desk.path("new/0000.verdicts"));
     desk.expect(2, &format!("{VERIFY} @new")).await;
-    job_ends_with(0, "epoch 0 has a gap").await;
+    assert_job_result(0, "epoch 0 has a gap").await;
     copy(&desk.path("whole"), &desk.path("last"));
     desk.expect(0, &format!("{SAVE} @last")).await;
-    delete(&desk.path("last").join(SECOND));
+    delete(&desk.path("last").join(SECOND_PART));
     desk.expect(2, &format!("{SAVE} @last")).await;
     cluster.stop(0).await.unwrap();
     fs::remove_dir_all(cluster.data_directory(0).join("history")).unwrap();
     cluster.launch(0).unwrap();
     assert!(!is_loss_acknowledged(&cluster).await);
-    has_holders(&cluster, 0).await;
-    let refused = hasty.status(&people.sender, &pending).await.unwrap_err();
+    wait_for_holders(&cluster, 0).await;
+    let refused = impatient_client.status(&people.sender, &pending).await.unwrap_err();
     assert!(refused.is_retryable(), "{refused}");
-    job_ends_with(2, "epoch 0 is INCOMPLETE").await;
+    assert_job_result(2, "epoch 0 is INCOMPLETE").await;
 
     cluster.stop(0).await.unwrap();
     desk.expect(2, &format!("{into_n1} @copy")).await;
@@ -346,6 +347,6 @@ async fn a_damaged_file_costs_only_its_proofs() {
     cluster.launch(0).unwrap();
     cluster.wait_healthy().await.unwrap();
     prove(&cluster.client(0).unwrap(), &people, &mut mails[2]).await.unwrap();
-    job_ends_with(0, "epoch").await;
+    assert_job_result(0, "epoch").await;
     assert_eq!(desk.json(0, &format!("{VERIFY} @copy")).await["acknowledged_gaps"], json!([]));
 }

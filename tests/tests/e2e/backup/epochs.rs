@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use super::{HOUR, copy};
 use crate::helpers::Desk;
 
-/// The trust file of the first day.
-const FIRST: &str = "--cluster @first.trust";
+/// The option for the trust file of epoch 0.
+const FIRST_TRUST: &str = "--cluster @first.trust";
 const OPERATOR: &str = "--cluster @first.trust --operator %operator/operator.key";
 
-/// Decides so many mails in the newest epoch, waits until all members have their proofs, and returns the last.
+/// Decides `mails` mails in the newest epoch, waits until all members have their proofs, and returns the last.
 async fn decide(cluster: &Cluster, people: &Parties, mails: usize) -> ExchangeId {
     let (client, mut last) = (cluster.client(0).unwrap(), None);
     for _ in 0..mails {
@@ -35,30 +35,30 @@ async fn decide(cluster: &Cluster, people: &Parties, mails: usize) -> ExchangeId
 }
 
 /// Applies a change, and waits until all members have archived all past epochs.
-async fn change(cluster: &mut Cluster, words: &[&str]) {
+async fn reconfigure(cluster: &mut Cluster, words: &[&str]) {
     wait_for_epoch_start(&cluster.reconfigure(words).await.unwrap()).await;
     for member in 0..4 {
         wait_for_archived_epochs(cluster, member).await.unwrap();
     }
 }
 
-/// A cluster in epoch 1, with a mail of epoch 0, which had three.
-async fn refreshed() -> (Cluster, Parties, Desk, ExchangeId) {
+/// Starts a cluster, decides three mails in epoch 0, and refreshes the key. Returns the last mail's exchange.
+async fn start_refreshed_cluster() -> (Cluster, Parties, Desk, ExchangeId) {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
     fs::copy(cluster.path().join("cluster.trust"), desk.path("first.trust")).unwrap();
     desk.expect(0, &format!("backup save {OPERATOR} @early")).await;
     let exchange = decide(&cluster, &people, 3).await;
-    change(&mut cluster, &["key", "refresh"]).await;
+    reconfigure(&mut cluster, &["key", "refresh"]).await;
     (cluster, people, desk, exchange)
 }
 
-/// This key of each object in a list.
-pub(super) fn each(list: &Value, key: &str) -> Value {
+/// Returns the value of `key` in each object of a list.
+pub(super) fn pluck(list: &Value, key: &str) -> Value {
     list.as_array().unwrap().iter().map(|item| item[key].clone()).collect()
 }
 
-fn names(directory: &Path) -> Vec<String> {
+fn file_names(directory: &Path) -> Vec<String> {
     let mut names: Vec<_> = fs::read_dir(directory).unwrap().map(|file| file.unwrap().file_name()).collect();
     names.sort();
     names.into_iter().map(|name| name.into_string().unwrap()).collect()
@@ -66,30 +66,32 @@ fn names(directory: &Path) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_backup_has_all_epochs() {
-    let (mut cluster, people, desk, exchange) = refreshed().await;
+    let (mut cluster, people, desk, exchange) = start_refreshed_cluster().await;
     decide(&cluster, &people, 1).await;
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
-    change(&mut cluster, &["member", "replace", "n4", "--with", &card]).await;
+    reconfigure(&mut cluster, &["member", "replace", "n4", "--with", &card]).await;
     cluster.kill(3).unwrap();
 
     // The newcomer was a member of neither past epoch.
     desk.expect(0, &format!("backup save {OPERATOR} --node n5 @new")).await;
-    let report = desk.json(0, &format!("backup verify {FIRST} @new")).await;
-    assert_eq!((each(&report["epochs"], "size"), &report["complete"]), (json!([3, 1, 0]), &json!(true)));
+    let report = desk.json(0, &format!("backup verify {FIRST_TRUST} @new")).await;
+    assert_eq!((pluck(&report["epochs"], "size"), &report["complete"]), (json!([3, 1, 0]), &json!(true)));
     Box::pin(ended_epochs_are_saved_once(&desk)).await;
     Box::pin(late_tokens_are_added(&desk)).await;
     Box::pin(verify_names_what_is_missing(&desk)).await;
     Box::pin(audit_covers_all_epochs(&desk)).await;
 
-    let shown = desk.json(0, &format!("exchange show {OPERATOR} {exchange}")).await;
-    assert_eq!((&shown["epoch"], &shown["verdict"]), (&json!(0), &json!("released")));
+    let exchange_report = desk.json(0, &format!("exchange show {OPERATOR} {exchange}")).await;
+    assert_eq!((&exchange_report["epoch"], &exchange_report["verdict"]), (&json!(0), &json!("released")));
     assert_eq!(desk.json(0, &format!("exchange list {OPERATOR}")).await["epoch"], 2);
     desk.expect(0, &format!("evidence export {OPERATOR} --epoch 1 --out @one")).await;
     desk.expect_failure(64, &format!("evidence export {OPERATOR} --epoch 3 --out @three")).await;
     assert_eq!(desk.json(0, "evidence verify @one --cluster %cluster.trust").await["log"]["epoch"], 1);
-    for line in [format!("evidence verify @one {FIRST}"), format!("audit {FIRST} --evidence @one")] {
-        let said = desk.expect(2, &line).await;
-        assert!(said.contains("fairpostctl change fetch") && !said.contains("NOT"), "{said}");
+    for line in
+        [format!("evidence verify @one {FIRST_TRUST}"), format!("audit {FIRST_TRUST} --evidence @one")]
+    {
+        let output = desk.expect(2, &line).await;
+        assert!(output.contains("fairpostctl change fetch") && !output.contains("NOT"), "{output}");
     }
 }
 
@@ -101,7 +103,7 @@ async fn waiting_for_health_follows_a_change() {
     fs::copy(cluster.path().join("cluster.trust"), desk.path("first.trust")).unwrap();
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
     cluster.stop(0).await.unwrap();
-    // The command's first look for a newer epoch comes to nothing.
+    // The command's first request for a newer epoch fails.
     let listener = tokio::net::TcpListener::bind(&cluster.trust.view().members()[0].address).await.unwrap();
     let start = async {
         drop((listener.accept().await.unwrap(), listener));
@@ -114,16 +116,16 @@ async fn waiting_for_health_follows_a_change() {
 async fn ended_epochs_are_saved_once(desk: &Desk) {
     copy(&desk.path("new"), &desk.path("nightly"));
     let save = format!("backup save {OPERATOR} @nightly");
-    let said = desk.expect(0, &save).await;
-    assert_eq!(said.matches("nothing is new").count(), 3, "{said}");
-    assert_eq!(names(&desk.path("nightly")), names(&desk.path("new")));
+    let output = desk.expect(0, &save).await;
+    assert_eq!(output.matches("nothing is new").count(), 3, "{output}");
+    assert_eq!(file_names(&desk.path("nightly")), file_names(&desk.path("new")));
     let part = desk.path("nightly/0000-000000000000.evidence");
     let mut bytes = fs::read(&part).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&part, bytes).unwrap();
-    let said = desk.expect(0, &save).await;
-    assert!(said.contains("was damaged") && said.contains("0000-000000000000.evidence"), "{said}");
-    desk.expect(0, &format!("backup verify {FIRST} @nightly")).await;
+    let output = desk.expect(0, &save).await;
+    assert!(output.contains("was damaged") && output.contains("0000-000000000000.evidence"), "{output}");
+    desk.expect(0, &format!("backup verify {FIRST_TRUST} @nightly")).await;
 }
 
 async fn late_tokens_are_added(desk: &Desk) {
@@ -139,9 +141,10 @@ async fn late_tokens_are_added(desk: &Desk) {
     }
     writer.finish().unwrap();
     desk.expect(0, &format!("backup save {OPERATOR} @late")).await;
-    let report = desk.json(0, &format!("backup verify {FIRST} @late")).await;
-    assert_eq!(each(&report["epochs"][0]["parts"], "from"), json!([0, 1]), "{report:#}");
-    let added = desk.json(0, &format!("evidence verify {FIRST} @late/0000-000000000001.evidence")).await;
+    let report = desk.json(0, &format!("backup verify {FIRST_TRUST} @late")).await;
+    assert_eq!(pluck(&report["epochs"][0]["parts"], "from"), json!([0, 1]), "{report:#}");
+    let added =
+        desk.json(0, &format!("evidence verify {FIRST_TRUST} @late/0000-000000000001.evidence")).await;
     assert_eq!(
         added["checked"][5],
         json!({"check": "token", "count": 2, "findings": 0, "what": added["checked"][5]["what"]})
@@ -154,33 +157,36 @@ async fn verify_names_what_is_missing(desk: &Desk) {
         let (report, text) = (desk.json(2, &line).await, desk.expect(2, &line).await);
         assert!(text.contains("INCOMPLETE") && !text.contains("the backup is valid"), "{text}");
         assert_eq!((&report["valid"], &report["complete"]), (&json!(true), &json!(false)));
-        each(&report["incomplete_epochs"], "epoch")
+        pluck(&report["incomplete_epochs"], "epoch")
     };
-    // This one was saved before the first mail.
+    // `early` was saved before the first mail.
     assert_eq!(gaps("early").await, json!([0, 1, 2]));
     copy(&desk.path("new"), &desk.path("holed"));
     fs::remove_file(desk.path("holed/0001-000000000000.evidence")).unwrap();
     assert_eq!(gaps("holed").await, json!([1]));
     for directory in ["early", "holed"] {
         desk.expect(0, &format!("backup save {OPERATOR} @{directory}")).await;
-        let report = desk.json(0, &format!("backup verify {FIRST} @{directory}")).await;
-        assert_eq!(each(&report["epochs"], "size"), json!([3, 1, 0]));
+        let report = desk.json(0, &format!("backup verify {FIRST_TRUST} @{directory}")).await;
+        assert_eq!(pluck(&report["epochs"], "size"), json!([3, 1, 0]));
     }
 }
 
 async fn audit_covers_all_epochs(desk: &Desk) {
     let report = desk.json(0, &format!("audit {OPERATOR} --keep @logs")).await;
     let earlier = &report["earlier_epochs"];
-    assert_eq!((&report["epoch"], each(earlier, "epoch")), (&json!(2), json!([1, 0])));
-    assert_eq!(each(earlier, "compared_size"), json!([1, 3]));
-    assert_eq!(each(&earlier[1]["logs"], "name"), json!(["n1", "n2", "n3", "n5"]));
-    let said = desk.expect(0, &format!("audit {OPERATOR} --epoch 0")).await;
-    assert!(said.contains("up to size 3") && said.contains("(epoch 0; not audited: epochs 1, 2)"), "{said}");
+    assert_eq!((&report["epoch"], pluck(earlier, "epoch")), (&json!(2), json!([1, 0])));
+    assert_eq!(pluck(earlier, "compared_size"), json!([1, 3]));
+    assert_eq!(pluck(&earlier[1]["logs"], "name"), json!(["n1", "n2", "n3", "n5"]));
+    let output = desk.expect(0, &format!("audit {OPERATOR} --epoch 0")).await;
+    assert!(
+        output.contains("up to size 3") && output.contains("(epoch 0; not audited: epochs 1, 2)"),
+        "{output}"
+    );
 
     // Files of several epochs are not compared with each other, and a fault in an old one counts.
     let offline =
-        format!("audit {FIRST} --evidence @logs/n1.evidence @logs/n1@1.evidence @logs/n1@0.evidence");
-    assert_eq!(each(&desk.json(0, &offline).await["earlier_epochs"], "epoch"), json!([1, 0]));
+        format!("audit {FIRST_TRUST} --evidence @logs/n1.evidence @logs/n1@1.evidence @logs/n1@0.evidence");
+    assert_eq!(pluck(&desk.json(0, &offline).await["earlier_epochs"], "epoch"), json!([1, 0]));
     let bytes = fs::read(desk.path("logs/n1@0.evidence")).unwrap();
     fs::write(desk.path("logs/n1@0.evidence"), &bytes[..bytes.len() - 1]).unwrap();
     desk.expect(4, &offline).await;
@@ -188,7 +194,7 @@ async fn audit_covers_all_epochs(desk: &Desk) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_epochs_are_named() {
-    let (mut cluster, people, desk, exchange) = refreshed().await;
+    let (mut cluster, people, desk, exchange) = start_refreshed_cluster().await;
     decide(&cluster, &people, 1).await;
     desk.expect(0, &format!("backup save {OPERATOR} @before")).await;
     for member in 0..4 {
@@ -207,50 +213,50 @@ async fn lost_epochs_are_named() {
         cluster.wait_ready(member).await.unwrap();
     }
 
-    let said = desk.expect(2, &format!("backup save {OPERATOR} @after")).await;
+    let output = desk.expect(2, &format!("backup save {OPERATOR} @after")).await;
     assert!(
-        said.contains("epoch 0 is INCOMPLETE") && said.contains("1 new log records of epoch 1"),
-        "{said}"
+        output.contains("epoch 0 is INCOMPLETE") && output.contains("1 new log records of epoch 1"),
+        "{output}"
     );
-    for line in [format!("backup verify {FIRST} @after"), format!("audit {OPERATOR}")] {
-        assert_eq!(each(&desk.json(2, &line).await["incomplete_epochs"], "epoch"), json!([0]), "{line}");
+    for line in [format!("backup verify {FIRST_TRUST} @after"), format!("audit {OPERATOR}")] {
+        assert_eq!(pluck(&desk.json(2, &line).await["incomplete_epochs"], "epoch"), json!([0]), "{line}");
     }
     for (undo, code) in [("", 0), ("--undo", 2)] {
         desk.expect(0, &format!("alarm acknowledge {OPERATOR} --alarm history-lost {undo}")).await;
         let alerts_follow = async || {
             let metrics = cluster.metrics(0).await.ok()?;
-            let quiet = ["history_fewest_holders 4", "epoch_before_until_timestamp_seconds 0"];
-            quiet
+            let quiet_values = ["history_fewest_holders 4", "epoch_before_until_timestamp_seconds 0"];
+            quiet_values
                 .iter()
                 .all(|line| metrics.contains(&format!("\nfairpost_{line}\n")) == (code == 0))
                 .then_some(())
         };
-        eventually("the alerts' metrics", alerts_follow).await.unwrap();
+        eventually("the history's metrics to follow the acknowledgement", alerts_follow).await.unwrap();
         desk.expect(code, &format!("backup save {OPERATOR} @after")).await;
-        desk.expect(code, &format!("backup verify {FIRST} @after")).await;
+        desk.expect(code, &format!("backup verify {FIRST_TRUST} @after")).await;
         desk.expect(code, &format!("audit {OPERATOR}")).await;
     }
-    let said = desk.expect(2, &format!("exchange show {OPERATOR} {exchange}")).await;
-    assert!(said.contains("epoch 0 could not be searched"), "{said}");
+    let output = desk.expect(2, &format!("exchange show {OPERATOR} {exchange}")).await;
+    assert!(output.contains("epoch 0 could not be searched"), "{output}");
     let refused = desk.expect_failure(1, &format!("evidence export {OPERATOR} --epoch 0 --out @zero")).await;
     assert!(refused.contains("look for it in a backup"), "{refused}");
     // The directory that has the epoch stays complete.
     desk.expect(0, &format!("backup save {OPERATOR} @before")).await;
-    desk.expect(0, &format!("backup verify {FIRST} @before")).await;
+    desk.expect(0, &format!("backup verify {FIRST_TRUST} @before")).await;
     Box::pin(records_stand_in_for_a_log(&mut cluster, &desk)).await;
 }
 
 /// The verdicts of this log as a file of records, as if version 0.1.0-2 had archived the epoch.
-fn as_records(log: &Path) -> Vec<u8> {
+fn log_as_verdict_file(log: &Path) -> Vec<u8> {
     let mut reader = Reader::new(File::open(log).unwrap());
     let (cluster, mut entry, mut records) = (reader.header().unwrap().cluster, None, Vec::new());
     while let Some(record) = reader.next_encoded().unwrap() {
         match (record, &entry) {
             (Record::Entry(next), _) => entry = Some(next),
             (Record::Kept(kept), Some(entry)) => {
-                let place = (kept.index - entry.first()) as usize;
+                let index = (kept.index - entry.first()) as usize;
                 let (leaf, certificate) =
-                    (entry.leaves[place], entry.certificate(place, 3).map(|it| it.to_bytes()));
+                    (entry.leaves[index], entry.certificate(index, 3).map(|it| it.to_bytes()));
                 let (nro, evidence, token) = (kept.nro, kept.evidence, kept.token.unwrap());
                 records.push(VerdictRecord {
                     epoch: 0,
@@ -271,7 +277,7 @@ fn as_records(log: &Path) -> Vec<u8> {
 
 async fn records_stand_in_for_a_log(cluster: &mut Cluster, desk: &Desk) {
     fs::create_dir(desk.path("archive")).unwrap();
-    let records = as_records(&desk.path("before/0000-000000000000.evidence"));
+    let records = log_as_verdict_file(&desk.path("before/0000-000000000000.evidence"));
     fs::write(desk.path("archive/0000.verdicts"), &records).unwrap();
     cluster.stop(0).await.unwrap();
     desk.expect(0, "backup restore --config %n1/fairpostd.toml @archive").await;
@@ -279,19 +285,19 @@ async fn records_stand_in_for_a_log(cluster: &mut Cluster, desk: &Desk) {
     for member in 0..4 {
         wait_for_archived_epochs(cluster, member).await.unwrap();
     }
-    for says in
+    for expected in
         ["3 verdict records of epoch 0 from", "nothing is new: all 0 log records and 3 verdict records"]
     {
-        let said = desk.expect(0, &format!("backup save {OPERATOR} @after")).await;
-        assert!(said.contains(says), "{said}");
+        let output = desk.expect(0, &format!("backup save {OPERATOR} @after")).await;
+        assert!(output.contains(expected), "{output}");
     }
     assert_eq!(fs::read(desk.path("after/0000.verdicts")).unwrap(), records);
     assert_eq!(
-        each(&desk.json(0, &format!("backup verify {FIRST} @after")).await["epochs"], "records"),
+        pluck(&desk.json(0, &format!("backup verify {FIRST_TRUST} @after")).await["epochs"], "records"),
         json!([3, 0])
     );
     let report = desk.json(0, &format!("audit {OPERATOR}")).await;
-    assert_eq!(each(&report["earlier_epochs"][0]["records"], "records"), json!([3, 3, 3, 3]));
+    assert_eq!(pluck(&report["earlier_epochs"][0]["records"], "records"), json!([3, 3, 3, 3]));
     fs::write(desk.path("after/0000.verdicts"), &records[..records.len() - 1]).unwrap();
-    desk.expect(4, &format!("backup verify {FIRST} @after")).await;
+    desk.expect(4, &format!("backup verify {FIRST_TRUST} @after")).await;
 }

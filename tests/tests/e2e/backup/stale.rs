@@ -12,23 +12,24 @@ use crate::helpers::{Desk, copy, path_string, seal_and_open};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_share_copies_lose_no_epoch_silently() {
-    let mut lost =
+    let mut old_cluster =
         Cluster::start(Settings { nodes: 1, skew_millis: 2000, ..Settings::default() }).await.unwrap();
-    let (people, mut desk) = (Parties::new(&lost).unwrap(), Desk::new(&lost));
-    let mut early = seal_and_open(&lost, &people, 0).await;
-    lost.back_up_shares(&desk.path("copies")).await.unwrap();
+    let (people, mut desk) = (Parties::new(&old_cluster).unwrap(), Desk::new(&old_cluster));
+    let mut epoch_0_mail = seal_and_open(&old_cluster, &people, 0).await;
+    old_cluster.back_up_shares(&desk.path("copies")).await.unwrap();
     assert_eq!(desk.run("health --dir %").await.err, "");
     fs::write(desk.path("audit.pub"), desk.expect(0, "auditor new --out @audit.key").await).unwrap();
-    let applied = lost.reconfigure(&["auditor", "add", &path_string(&desk.path("audit.pub"))]).await.unwrap();
-    for said in [&applied.err, &desk.run("health --dir %").await.err] {
-        assert_contains(said, "could not be recovered from: 0 current key shares have a backup on record");
+    let applied =
+        old_cluster.reconfigure(&["auditor", "add", &path_string(&desk.path("audit.pub"))]).await.unwrap();
+    for output in [&applied.err, &desk.run("health --dir %").await.err] {
+        assert_contains(output, "could not be recovered from: 0 current key shares have a backup on record");
     }
     wait_for_epoch_start(&applied).await;
     desk.expect(0, &format!("{SAVE} @idle")).await;
-    let late = seal_and_open(&lost, &people, 0).await;
-    wait_for_proofs(&lost, 0, 1).await.unwrap();
+    let epoch_1_mail = seal_and_open(&old_cluster, &people, 0).await;
+    wait_for_proofs(&old_cluster, 0, 1).await.unwrap();
     desk.expect(0, &format!("{SAVE} @backup")).await;
-    lost.stop(0).await.unwrap();
+    old_cluster.stop(0).await.unwrap();
 
     // Every change has overwritten the trust file that fits the copies.
     fs::remove_file(desk.path("copies/cluster.trust")).unwrap();
@@ -37,7 +38,7 @@ async fn stale_share_copies_lose_no_epoch_silently() {
         "ends with epoch 1",
     );
     desk.expect(0, "backup trust --epoch 0 --out @copies/cluster.trust @backup").await;
-    let mut cluster = Box::pin(lost.prepare_recovery_from_copies(&desk.path("copies"))).await.unwrap();
+    let mut cluster = Box::pin(old_cluster.prepare_recovery_from_copies(&desk.path("copies"))).await.unwrap();
     let restore = format!("backup restore --config {}", path_string(&cluster.nodes[0].config));
     let refused = desk.expect_failure(1, &format!("{restore} @backup")).await;
     assert_contains(
@@ -54,52 +55,57 @@ async fn stale_share_copies_lose_no_epoch_silently() {
         &desk.expect_failure(1, &format!("{restore} @bare")).await,
         "cluster.trust is lost or older",
     );
-    // Without records to lose, it goes on, but not silently.
-    let said = desk.expect(2, &format!("{restore} @idle")).await;
-    assert!(said.contains("epoch 1: auditor ") && !said.contains("INCOMPLETE"), "{said}");
+    // If the abandoned epoch has no records, the restore proceeds with a warning.
+    let output = desk.expect(2, &format!("{restore} @idle")).await;
+    assert!(output.contains("epoch 1: auditor ") && !output.contains("INCOMPLETE"), "{output}");
     for folder in ["bare", "backup"] {
-        let said = desk.expect(2, &format!("{restore} --abandon-later-epochs @{folder}")).await;
-        assert!(said.contains("changes are undone") && said.contains("epoch 0 is INCOMPLETE"), "{said}");
+        let output = desk.expect(2, &format!("{restore} --abandon-later-epochs @{folder}")).await;
+        assert!(
+            output.contains("changes are undone") && output.contains("epoch 0 is INCOMPLETE"),
+            "{output}"
+        );
     }
     cluster.launch(0).unwrap();
 
     // The old server has erased the share that was copied, but decides with its later one.
-    lost.launch(0).unwrap();
-    eventually("the old server", async || lost.status(0).await.ok().filter(|it| it.epoch == 1))
-        .await
-        .unwrap();
-    let blocked = lost.apply_change(&mut cluster).await.unwrap();
+    old_cluster.launch(0).unwrap();
+    eventually("the old server to run epoch 1", async || {
+        old_cluster.status(0).await.ok().filter(|it| it.epoch == 1)
+    })
+    .await
+    .unwrap();
+    let blocked = old_cluster.apply_change(&mut cluster).await.unwrap();
     assert!(
         blocked.code == Some(75) && blocked.err.contains("old servers still run epoch 1: n1"),
         "{blocked:?}"
     );
     let dry_run = format!(
         "change apply --dry-run --dir {} {}/cluster.change",
-        path_string(&lost.path()),
+        path_string(&old_cluster.path()),
         path_string(&cluster.path())
     );
     assert_contains(&desk.expect(75, &dry_run).await, "old servers still run epoch 1: n1");
     desk.expect(0, &format!("{dry_run} --ignore-old-servers")).await;
-    // The new server asks the old one for news as it starts, and must not follow it.
+    // At its start, the new server asks the old one for newer epochs, and must not adopt its epoch.
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
     let out = cluster.path().join("cluster.trust");
     let apply = dry_run.replace("--dry-run", &format!("--ignore-old-servers --out {}", path_string(&out)));
     let applied = desk.run(&apply).await;
-    lost.kill(0).unwrap();
+    old_cluster.kill(0).unwrap();
     wait_for_epoch_start(&applied).await;
     cluster.trust = fairpost::trust::load(&out).unwrap();
     desk.cluster = cluster.path();
 
-    prove(&cluster.client(0).unwrap(), &people, &mut early).await.unwrap();
+    prove(&cluster.client(0).unwrap(), &people, &mut epoch_0_mail).await.unwrap();
     cluster.acknowledge_losses().await.unwrap();
-    let is_told = async |cluster: &Cluster| {
-        let refused = cluster.client(0).unwrap().status(&people.sender, &late).await.unwrap_err();
+    let assert_records_lost = async |cluster: &Cluster| {
+        let refused = cluster.client(0).unwrap().status(&people.sender, &epoch_1_mail).await.unwrap_err();
         assert!(matches!(&refused, Error::Rejected(it) if it.reason.as_str() == "RECORDS_LOST"), "{refused}");
     };
-    is_told(&cluster).await;
+    assert_records_lost(&cluster).await;
 
-    let proof = format!("backup proof --out @late.proof @backup {}", late.exchange());
+    let proof = format!("backup proof --out @late.proof @backup {}", epoch_1_mail.exchange());
     assert_contains(&desk.expect(0, &proof).await, "Released");
     assert_contains(&desk.expect_failure(1, &proof).await, "exists");
     assert_contains(&desk.expect_failure(1, &proof.replace("@backup", "@idle")).await, "no readable record");
@@ -114,7 +120,7 @@ async fn stale_share_copies_lose_no_epoch_silently() {
         &desk.expect_failure(1, &format!("{SAVE} @backup")).await,
         "if a recovery has abandoned that epoch",
     );
-    // Also if only its trust file tells of that epoch.
+    // The save also fails if only the backup's trust file has that epoch.
     fs::create_dir(desk.path("emptied")).unwrap();
     fs::copy(desk.path("backup/cluster.trust"), desk.path("emptied/cluster.trust")).unwrap();
     assert_contains(
@@ -139,13 +145,14 @@ async fn stale_share_copies_lose_no_epoch_silently() {
     fs::write(desk.path("add.change"), change).unwrap();
     desk.expect(0, &format!("change approve --dir {} @add.change", path_string(&cluster.path()))).await;
     let applied = desk.run("change apply --timeout 120 --wait 100 --dir % @add.change").await;
-    let has_room = !cluster.status_report().await.unwrap()["alarm_details"].to_string().contains("\"disk\"");
-    assert_eq!(applied.code, Some(if has_room { 0 } else { 2 }), "{applied:?}");
+    let has_disk_space =
+        !cluster.status_report().await.unwrap()["alarm_details"].to_string().contains("\"disk\"");
+    assert_eq!(applied.code, Some(if has_disk_space { 0 } else { 2 }), "{applied:?}");
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     // A cached trust file of the other branch does not displace the given one, even if it is longer.
     fairpost::trust::keep(desk.folder.path(), &cluster.trust).unwrap();
     let abandoned = fairpost::trust::load(&desk.path("backup/cluster.trust")).unwrap();
     assert_eq!(fairpost::trust::newest(desk.folder.path(), abandoned).view().epoch(), 1);
     assert_eq!(cluster.status(1).await.unwrap().acknowledged.len(), 1);
-    is_told(&cluster).await;
+    assert_records_lost(&cluster).await;
 }

@@ -19,10 +19,10 @@ use tokio::task::JoinHandle;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-struct Claims;
+struct FalseCompletionService;
 
 #[tonic::async_trait]
-impl Ceremony for Claims {
+impl Ceremony for FalseCompletionService {
     async fn submit(&self, _: Request<SubmitRequest>) -> Result<Response<SubmitResponse>, Status> {
         Ok(Response::new(SubmitResponse::default()))
     }
@@ -54,7 +54,7 @@ impl Ceremony for Claims {
 /// A running mock server that impersonates a node.
 pub(super) struct FalseCompleter {
     stop: oneshot::Sender<()>,
-    serving: JoinHandle<()>,
+    server_task: JoinHandle<()>,
 }
 
 impl FalseCompleter {
@@ -65,20 +65,20 @@ impl FalseCompleter {
         let tls = Arc::new(server_config(&credentials).unwrap().into());
         let listener = TcpListener::bind(config.listen).await.unwrap();
         let incoming = Incoming::new(listener, tls, IncomingOptions::default());
-        let server = Server::builder().add_service(CeremonyServer::new(Claims));
+        let server = Server::builder().add_service(CeremonyServer::new(FalseCompletionService));
         let (stop, stopped) = oneshot::channel();
-        let serving = tokio::spawn(async move {
-            let told = async {
+        let server_task = tokio::spawn(async move {
+            let shutdown = async {
                 let _ = stopped.await;
             };
-            server.serve_with_incoming_shutdown(incoming, told).await.unwrap();
+            server.serve_with_incoming_shutdown(incoming, shutdown).await.unwrap();
         });
-        Self { stop, serving }
+        Self { stop, server_task }
     }
 
     /// Stops the server, which frees the port for the real node.
     pub(super) async fn end(self) {
         self.stop.send(()).unwrap();
-        with_timeout("the liar's end", self.serving).await.unwrap().unwrap();
+        with_timeout("the mock server's shutdown", self.server_task).await.unwrap().unwrap();
     }
 }

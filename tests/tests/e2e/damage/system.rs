@@ -4,11 +4,11 @@ mod everywhere;
 
 use std::fs;
 
-use super::{ARCHIVED, Site};
+use super::{ARCHIVED_LEDGER, DamageCluster};
 
-impl Site {
+impl DamageCluster {
     /// From its next start on, these calls fail on the files of a database whose names contain one of the `parts`.
-    fn inject(&mut self, node: usize, database: &str, (error, calls, parts): (&str, &str, &[&str])) {
+    fn inject_error(&mut self, node: usize, database: &str, (error, calls, parts): (&str, &str, &[&str])) {
         let strace = format!("strace -Dfqq -o /dev/null -e trace={calls} -e inject={calls}:error={error}");
         let files = fs::read_dir(self.path(node, database)).unwrap().map(Result::unwrap);
         let files =
@@ -17,15 +17,15 @@ impl Site {
         self.cluster.nodes[node].set_wrapper(strace.split(' ').map(str::to_owned).chain(paths), Vec::new());
     }
 
-    async fn all_fail_twice(&mut self, cause: &str) {
+    async fn assert_all_fail_to_start(&mut self, cause: &str) {
         for _ in 0..2 {
-            let before = [0, 1, 2, 3].map(|node| self.cluster.log(node).len());
+            let log_offsets = [0, 1, 2, 3].map(|node| self.cluster.log(node).len());
             (0..4).for_each(|node| self.cluster.launch(node).unwrap());
-            for (node, before) in before.into_iter().enumerate() {
-                let (ended, log) =
-                    (self.cluster.wait_for_exit(node).await, self.cluster.log(node).split_off(before));
+            for (node, offset) in log_offsets.into_iter().enumerate() {
+                let (exit_status, log) =
+                    (self.cluster.wait_for_exit(node).await, self.cluster.log(node).split_off(offset));
                 assert!(
-                    ended.is_ok_and(|ended| ended.code() == Some(1)) && log.contains(cause),
+                    exit_status.is_ok_and(|exit_status| exit_status.code() == Some(1)) && log.contains(cause),
                     "{cause}: {log}"
                 );
             }
@@ -41,35 +41,39 @@ async fn errors_at_the_start_delete_nothing() {
         ("Cannot allocate memory", ("ENOMEM", "openat", &[".sst"])),
         ("Input/output error", ("EIO", "read,pread64", &[".sst", "MANIFEST"])),
     ];
-    let mut site = Site::new().await;
-    site.open_mails().await;
-    site.stop(0..4).await;
-    site.start(0..4).await;
-    site.stop(0..4).await;
-    site.cluster.nodes.iter_mut().for_each(|node| node.set_wrapper(["prlimit", "--nofile=16"], Vec::new()));
-    site.all_fail_twice(FAULTS[0].0).await;
+    let mut fixture = DamageCluster::new().await;
+    fixture.open_mails().await;
+    fixture.stop(0..4).await;
+    fixture.start(0..4).await;
+    fixture.stop(0..4).await;
+    fixture
+        .cluster
+        .nodes
+        .iter_mut()
+        .for_each(|node| node.set_wrapper(["prlimit", "--nofile=16"], Vec::new()));
+    fixture.assert_all_fail_to_start(FAULTS[0].0).await;
     for database in ["history", "epochs/1/data/ledger", "epochs/1/data/log", "epochs/1/data/witness"] {
         for (cause, fault) in FAULTS {
-            (0..4).for_each(|node| site.inject(node, database, fault));
-            site.all_fail_twice(cause).await;
+            (0..4).for_each(|node| fixture.inject_error(node, database, fault));
+            fixture.assert_all_fail_to_start(cause).await;
         }
     }
     // Archived ledgers are opened after the start.
     for (node, (_, fault)) in FAULTS.into_iter().enumerate() {
-        site.inject(node, ARCHIVED, fault);
+        fixture.inject_error(node, ARCHIVED_LEDGER, fault);
     }
-    site.inject(3, "history/epoch-0/witness", FAULTS[0].1);
-    site.start(0..4).await;
+    fixture.inject_error(3, "history/epoch-0/witness", FAULTS[0].1);
+    fixture.start(0..4).await;
     for node in 0..4 {
-        site.alarm(node, FAULTS[node % 3].0).await;
+        fixture.wait_for_alarm(node, FAULTS[node % 3].0).await;
     }
     for node in 0..4 {
-        site.cluster.kill(node).unwrap();
-        site.cluster.nodes[node].set_wrapper([""; 0], Vec::new());
+        fixture.cluster.kill(node).unwrap();
+        fixture.cluster.nodes[node].set_wrapper([""; 0], Vec::new());
     }
-    site.start(0..4).await;
-    site.repaired().await;
-    for log in (0..4).map(|node| site.cluster.log(node)) {
+    fixture.start(0..4).await;
+    fixture.wait_for_repair().await;
+    for log in (0..4).map(|node| fixture.cluster.log(node)) {
         assert!(!log.contains("found damage") && !log.contains("set a database aside"), "{log}");
     }
 }

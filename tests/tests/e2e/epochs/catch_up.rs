@@ -5,7 +5,7 @@ use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
 
 use super::hand_over::client;
 use super::revocations::{assert_rejected, revoke_sender};
-use super::{HOUR, approved_change, new_shares};
+use super::{HOUR, approved_change, reshare};
 use crate::helpers::{ctl, path_string};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -20,8 +20,7 @@ async fn a_late_member_needs_no_old_quorum() {
     // n5 replaces the dead n4, and is away from the resharing until the others have taken over.
     cluster.kill(3).unwrap();
     let card = path_string(&cluster.start_new_server("n5").await.unwrap());
-    new_shares(&cluster, &approved_change(&cluster, &["member", "replace", "n4", "--with", &card]).await)
-        .await;
+    reshare(&cluster, &approved_change(&cluster, &["member", "replace", "n4", "--with", &card]).await).await;
     cluster.kill(4).unwrap();
     ctl(
         0,
@@ -36,7 +35,7 @@ async fn a_late_member_needs_no_old_quorum() {
     .await;
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     for member in 0..3 {
-        has_taken_over(&cluster, member).await;
+        wait_for_take_over(&cluster, member).await;
     }
 
     // n3 first accepts connections without answering, and then refuses them.
@@ -46,13 +45,13 @@ async fn a_late_member_needs_no_old_quorum() {
     let newcomer = client(&cluster, 3);
     assert_eq!(open(&newcomer, &people, &mut first).await.unwrap(), mail());
     cluster.kill(2).unwrap();
-    has_taken_over(&cluster, 3).await;
+    wait_for_take_over(&cluster, 3).await;
     assert_eq!(open(&newcomer, &people, &mut second).await.unwrap(), mail());
     assert_eq!(prove(&newcomer, &people, &mut first).await.unwrap().epoch, 1);
     assert_eq!(newcomer.redeem(&people.recipient, &withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
 }
 
-async fn has_taken_over(cluster: &Cluster, member: usize) {
+async fn wait_for_take_over(cluster: &Cluster, member: usize) {
     let probe = async || cluster.status(member).await.ok().filter(|it| it.epoch == 1 && it.has_taken_over);
-    eventually("a complete import", probe).await.unwrap();
+    eventually("the member to take over from epoch 0", probe).await.unwrap();
 }

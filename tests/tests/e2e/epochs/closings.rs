@@ -27,45 +27,51 @@ use futures::future::join_all;
 
 use super::hand_over::{assert_no_second_verdict, client, share_file};
 use super::{
-    HOUR, approved_refresh, end_request, ends_by, launched, new_shares, new_shares_logged, wait_for_no_alarms,
+    HOUR, approved_refresh, end_request, reshare, reshare_with_log, sign_epoch_end, start_next_epoch,
+    wait_for_no_alarms,
 };
 use crate::helpers::{ctl, run_scenario};
 
 const NAMES: [&str; 4] = ["n1", "n2", "n3", "n4"];
-/// With [`BRIEF`] a receipt is always so near its deadline that a server notes when it saw it.
+/// With [`SHORT_LIFETIME`], every receipt is so close to its deadline that a server records when it saw it.
 const SKEW_MILLIS: u64 = 8000;
-const BRIEF: Span = Span::from_seconds(16);
+const SHORT_LIFETIME: Span = Span::from_seconds(16);
 
-async fn until(time: Timestamp) {
+async fn sleep_until(time: Timestamp) {
     tokio::time::sleep(Duration::from_millis(time.millis().saturating_sub(fairpost::now().millis()))).await;
 }
 
-/// Shows the recipient's receipt to this server, until that has noted it. Nobody orders it.
+/// Sends this server the recipient's receipt, and returns once it has recorded it. No leader orders it.
 async fn show_receipt(cluster: &Cluster, people: &Parties, sealed: &SealedMail, node: usize) {
     let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap();
     let redeem = async || {
-        let asked = request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
+        let redeem_request =
+            request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
         let message =
-            sign_request(&people.recipient, asked, sealed.nro().bytes(), Some(receipt.bytes())).ok()?;
+            sign_request(&people.recipient, redeem_request, sealed.nro().bytes(), Some(receipt.bytes()))
+                .ok()?;
         call(&cluster.channel(node).ok()?, Method::Redeem, message).await.ok()
     };
     let is_noted = async || {
-        let asked = GetExchangeRequest { exchange: sealed.exchange().as_bytes().to_vec(), addresses: false };
-        let details =
-            AuditClient::new(cluster.operator_channel(node).ok()?).get_exchange(asked).await.ok()?;
+        let details_request =
+            GetExchangeRequest { exchange: sealed.exchange().as_bytes().to_vec(), addresses: false };
+        let details = AuditClient::new(cluster.operator_channel(node).ok()?)
+            .get_exchange(details_request)
+            .await
+            .ok()?;
         (details.get_ref().stage() == ExchangeStage::Seen).then_some(())
     };
     tokio::select! {
-        noted = eventually("a receipt that is noted", is_noted) => noted.unwrap(),
+        noted = eventually("the server to record the receipt", is_noted) => noted.unwrap(),
         answer = eventually("the receipt's request", redeem) => panic!("the receipt was not noted: {answer:?}"),
     }
 }
 
 /// Asks this server for the mail's status until it has imported the mail from the old members.
-async fn is_not_reported_undecided(cluster: &Cluster, people: &Parties, sealed: &SealedMail, node: usize) {
+async fn assert_never_undecided(cluster: &Cluster, people: &Parties, sealed: &SealedMail, node: usize) {
     let is_imported = async || {
-        let asked = request(cluster.trust.cluster(), Method::Status, sealed.nro(), None);
-        let message = sign_request(&people.sender, asked, sealed.nro().bytes(), None).unwrap();
+        let status_request = request(cluster.trust.cluster(), Method::Status, sealed.nro(), None);
+        let message = sign_request(&people.sender, status_request, sealed.nro().bytes(), None).unwrap();
         match ExchangeClient::new(cluster.channel(node).ok()?).get_status(message).await {
             Ok(outcome) => {
                 assert_eq!(outcome.get_ref().state(), State::Released);
@@ -74,44 +80,46 @@ async fn is_not_reported_undecided(cluster: &Cluster, people: &Parties, sealed: 
             Err(status) => status.message().contains("still confirming").then_some(()),
         }
     };
-    eventually("an imported mail", is_imported).await.unwrap();
+    eventually("the server to import the mail", is_imported).await.unwrap();
 }
 
-/// The rogue leads the old epoch to its end, and is silent in the new one. One honest old server is away at the border.
+/// The rogue leads the old epoch to its end, and is silent in the new one. One honest old server is down at the
+/// boundary.
 async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) {
     let cluster = Cluster::create(Settings { skew_millis: SKEW_MILLIS, ..Settings::default() }).unwrap();
     let resharing = async |cluster: &mut Cluster| {
         let mut next = cluster.prepare_successor(&NAMES).await.unwrap();
         (0..4).for_each(|server| next.launch(server).unwrap());
         let change = reconfiguration::read(&next.path().join("cluster.change")).unwrap();
-        new_shares_logged(cluster, &change, next.path().join("cluster.resharing")).await;
+        reshare_with_log(cluster, &change, next.path().join("cluster.resharing")).await;
         next
     };
     let (mut stage, mut new) =
         Box::pin(RogueCluster::start_with_prelude(cluster, RogueRole::Leader, resharing)).await.unwrap();
-    let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+    let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
     let ([one, other, away], rogue) = (stage.honest[..].try_into().unwrap(), stage.rogue.id() as usize);
     new.kill(rogue).unwrap();
     let applied = stage.cluster.apply_change(&mut new).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
 
     // All honest servers see one receipt in time, which the rogue never orders.
-    let mut censored = stage.people.seal(&stage.cluster, Protocol::Cmp2, BRIEF).unwrap();
+    let mut censored = stage.people.seal(&stage.cluster, Protocol::Cmp2, SHORT_LIFETIME).unwrap();
     show_receipt(&stage.cluster, &stage.people, &censored, away).await;
     stage.cluster.kill(away).unwrap();
-    // It shows another to two of them, and keeps the token to itself; and a third to one of them.
-    let (mut secret, mut lonely, mut branch) =
+    // The rogue sends a second receipt to two of them, and keeps its token secret. It sends a third receipt to only
+    // one.
+    let (mut secret, mut uncertified, mut branch) =
         (stage.seal().unwrap(), stage.seal().unwrap(), stage.branch.clone());
-    let mut add = |sealed: &SealedMail| {
+    let mut append_receipt = |sealed: &SealedMail| {
         let receipt = stage.receipt(sealed).unwrap();
-        branch.append(&stage.rogue.identity, reign.leader(), fairpost::now(), &[receipt]).unwrap()
+        branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &[receipt]).unwrap()
     };
-    let pages = [add(&secret), add(&lonely)];
-    for (node, page) in [(one, &pages[0]), (other, &pages[0]), (one, &pages[1])] {
-        reign.send_committed(node, page).await.unwrap();
-        stage.wait_applied(&[node], page.block.sequence).await.unwrap();
+    let entries = [append_receipt(&secret), append_receipt(&uncertified)];
+    for (node, entry) in [(one, &entries[0]), (other, &entries[0]), (one, &entries[1])] {
+        leadership.send_committed(node, entry).await.unwrap();
+        stage.wait_applied(&[node], entry.block.sequence).await.unwrap();
     }
-    stage.send_rogue_vote(&pages[0], &[one, other]).await.unwrap();
+    stage.send_rogue_vote(&entries[0], &[one, other]).await.unwrap();
     let token = async || {
         let tokens =
             stage.rogue.obtainable_tokens(&stage.cluster, &[one, other], secret.exchange()).await.ok()?;
@@ -124,31 +132,31 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
 
     // Without this member the new epoch can't repeat the verdict whose token the rogue has.
     new.signal(one, "STOP").unwrap();
-    until(parse_epoch_start(&applied)).await;
+    sleep_until(parse_epoch_start(&applied)).await;
     let (people, sender) = (&stage.people, &stage.people.sender);
     match false_closing.clone() {
         Some(closing) => stage.rogue.set_closing_handler(move |_| closing.clone()),
         None => stage.cluster.launch(away).unwrap(),
     }
-    is_not_reported_undecided(&new, people, &secret, other).await;
+    assert_never_undecided(&new, people, &secret, other).await;
     new.signal(one, "CONT").unwrap();
     let client = client(&new, other);
     assert_eq!(client.withdraw(sender, &secret).await.unwrap().verdict, Verdict::Released);
     assert_eq!(client.status(sender, &censored).await.unwrap().unwrap().verdict, Verdict::Released);
-    let verdict = client.withdraw(sender, &lonely).await.unwrap().verdict;
-    assert_eq!(client.redeem(&people.recipient, &lonely).await.unwrap().verdict, verdict);
-    // It has a quorum certificate of the old epoch, so the proof may be of either epoch.
+    let verdict = client.withdraw(sender, &uncertified).await.unwrap().verdict;
+    assert_eq!(client.redeem(&people.recipient, &uncertified).await.unwrap().verdict, verdict);
+    // This mail has a quorum certificate of the old epoch, so its proof may be of either epoch.
     assert_eq!(prove(&client, people, &mut secret).await.unwrap().verdict, Verdict::Released);
-    for sealed in [&mut censored, &mut lonely] {
+    for sealed in [&mut censored, &mut uncertified] {
         assert_eq!(prove(&client, people, sealed).await.unwrap().epoch, 1);
     }
     assert_eq!(prove(&client, people, &mut stage.before).await.unwrap().epoch, 0);
 
-    // Judges would convict a member that voted in round 1 of both epochs.
+    // A member that voted in round 1 of both epochs would be convicted, so the members refuse that vote.
     let refusals = new.ctl("refusals -o json").await.unwrap();
     let refusals = String::from_utf8_lossy(&refusals.out);
     assert!(
-        refusals.contains(&lonely.exchange().to_string()) && refusals.contains("inherited"),
+        refusals.contains(&uncertified.exchange().to_string()) && refusals.contains("inherited"),
         "{refusals}"
     );
 
@@ -190,27 +198,29 @@ async fn partition_outlasts_a_deadline() {
     let people = Parties::new(&old).unwrap();
     let mut decided = people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
     client(&old, 0).withdraw(&people.sender, &decided).await.unwrap();
-    let (new, from) = launched(&old, &NAMES).await;
-    until(Timestamp::from_millis(from.millis() - 5000).unwrap()).await;
+    let (new, from) = start_next_epoch(&old, &NAMES).await;
+    sleep_until(Timestamp::from_millis(from.millis() - 5000).unwrap()).await;
     (0..4).for_each(|server| old.signal(server, "STOP").unwrap());
     if fairpost::now() >= from {
         restart_scenario("the hand-over may have begun before the partition").await;
     }
     // The mail belongs to the old epoch, however late it is sealed.
     let created = Timestamp::from_millis(from.millis() - 1000).unwrap();
-    let options = seal::Options { protocol: Protocol::Cmp2, lifetime: BRIEF, now: Some(created) };
+    let options = seal::Options { protocol: Protocol::Cmp2, lifetime: SHORT_LIFETIME, now: Some(created) };
     let mut urgent = people.seal_with(&old.trust, options).unwrap();
-    until(from.plus(Span::from_seconds(1))).await;
+    sleep_until(from.plus(Span::from_seconds(1))).await;
 
     // The new members reach no old one. They decide new mails, and note receipts of old ones.
     tokio::select! {
         biased;
-        () = until(created.plus(BRIEF)) => restart_scenario("the receipt did not arrive before the deadline").await,
+        () = sleep_until(created.plus(SHORT_LIFETIME)) => {
+            restart_scenario("the receipt did not arrive before the deadline").await
+        }
         _ = join_all((0..4).map(|node| show_receipt(&new, &people, &urgent, node))) => {}
     }
     let (client, mut fresh) = (client(&new, 0), people.seal(&new, Protocol::Cmp2, HOUR).unwrap());
     assert_eq!(open(&client, &people, &mut fresh).await.unwrap(), mail());
-    until(urgent.nro().payload().terms.expires.plus(Span::from_seconds(1))).await;
+    sleep_until(urgent.nro().payload().terms.expires.plus(Span::from_seconds(1))).await;
     let heal = async { (0..4).for_each(|server| old.signal(server, "CONT").unwrap()) };
     let (redeemed, ()) = tokio::join!(client.redeem(&people.recipient, &decided), heal);
     assert_eq!(redeemed.unwrap().verdict, Verdict::Withdrawn);
@@ -224,7 +234,7 @@ async fn an_abandoned_epoch_is_never_decided_again() {
     let people = Parties::new(&old).unwrap();
     let sealed = people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
     client(&old, 0).withdraw(&people.sender, &sealed).await.unwrap();
-    let (mut new, from) = launched(&old, &NAMES).await;
+    let (mut new, from) = start_next_epoch(&old, &NAMES).await;
     (0..4).for_each(|server| old.kill(server).unwrap());
     for server in 0..4 {
         new.stop(server).await.unwrap();
@@ -232,16 +242,17 @@ async fn an_abandoned_epoch_is_never_decided_again() {
         ctl(0, &["node", "retire", "--config", &config, "--epoch", "0", "--force"]).await;
         new.launch(server).unwrap();
     }
-    until(from.plus(Span::from_seconds(1))).await;
+    sleep_until(from.plus(Span::from_seconds(1))).await;
     let mut later = people.seal(&new, Protocol::Cmp2, HOUR).unwrap();
 
     // The next epoch inherits the mails of this one, and none of the abandoned one.
-    let (last, _) = launched(&new, &NAMES).await;
+    let (last, _) = start_next_epoch(&new, &NAMES).await;
     last.wait_for_hand_over(&[]).await.unwrap();
     assert_eq!(open(&client(&last, 0), &people, &mut later).await.unwrap(), mail());
     assert_eq!(prove(&client(&last, 0), &people, &mut later).await.unwrap().epoch, 2);
-    let hasty = Options { deadline: Duration::from_secs(3), ..Options::default() };
-    let redeemed = Client::new(last.trust.clone(), hasty).unwrap().redeem(&people.recipient, &sealed).await;
+    let short_deadline = Options { deadline: Duration::from_secs(3), ..Options::default() };
+    let redeemed =
+        Client::new(last.trust.clone(), short_deadline).unwrap().redeem(&people.recipient, &sealed).await;
     assert!(redeemed.is_err(), "{redeemed:?}");
 }
 
@@ -255,7 +266,7 @@ async fn a_hand_over_survives_kills_at_each_step() {
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
     let steps = ["epoch-next", "epoch-frozen", "epoch-settled", "epoch-copied", "epoch-archived"];
     for (step, sealed) in steps.into_iter().zip(&mut mails) {
-        // All die when the first has come so far, with a mail in flight.
+        // Kill all servers when the first has reached this step, with a mail in flight.
         let is_reached =
             async || (0..4).any(|node| cluster.data_directory(node).join(step).exists()).then_some(());
         eventually(step, is_reached).await.unwrap();
@@ -281,32 +292,33 @@ async fn a_lone_signature_hangs_no_change() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (people, client) = (Parties::new(&cluster).unwrap(), client(&cluster, 1));
     let approved = approved_refresh(&cluster).await;
-    let shares = new_shares(&cluster, &approved).await;
+    let shares = reshare(&cluster, &approved).await;
 
     // n1 signs alone. The others decide a mail that was sealed after its start, and then n4 is lost.
     (1..4).for_each(|node| cluster.kill(node).unwrap());
-    let from = ends_by(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(9))).await;
+    let from =
+        sign_epoch_end(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(9))).await;
     cluster.kill(0).unwrap();
     (1..4).for_each(|node| cluster.launch(node).unwrap());
-    until(from.plus(Span::from_seconds(1))).await;
+    sleep_until(from.plus(Span::from_seconds(1))).await;
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    let (mut between, mut waiting) = (seal(&cluster), seal(&cluster));
-    assert_eq!(open(&client, &people, &mut between).await.unwrap(), mail());
+    let (mut decided, mut pending) = (seal(&cluster), seal(&cluster));
+    assert_eq!(open(&client, &people, &mut decided).await.unwrap(), mail());
     cluster.kill(3).unwrap();
     cluster.launch(0).unwrap();
 
     let has_begun = async || (client.latest_trust().await.view().epoch() == 1).then_some(());
     eventually("the next epoch", has_begun).await.unwrap();
-    assert_eq!(open(&client, &people, &mut waiting).await.unwrap(), mail());
-    assert_eq!(prove(&client, &people, &mut waiting).await.unwrap().epoch, 1);
-    assert_eq!(prove(&client, &people, &mut between).await.unwrap().epoch, 0);
+    assert_eq!(open(&client, &people, &mut pending).await.unwrap(), mail());
+    assert_eq!(prove(&client, &people, &mut pending).await.unwrap().epoch, 1);
+    assert_eq!(prove(&client, &people, &mut decided).await.unwrap().epoch, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_alone_choose_no_next_view() {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let approved = approved_refresh(&cluster).await;
-    let shares = new_shares(&cluster, &approved).await;
+    let shares = reshare(&cluster, &approved).await;
     let genuine = end_request(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(600)));
     let byzantine = read_key(&Config::load(&cluster.nodes[3].config).unwrap().identity).unwrap();
     let mut server = EpochsClient::new(member_channel(&cluster, &byzantine, 0).unwrap());
@@ -324,7 +336,7 @@ async fn closings_keep_the_verdicts_of_a_level_3_hand_over() {
     let mut cluster = Cluster::start(settings).await.unwrap();
     let (people, first) = (Parties::new(&cluster).unwrap(), client(&cluster, 0));
     let dir = cluster.path().display().to_string();
-    let released = eventually("a mail that is accepted in time", async || {
+    let released = eventually("a mail to be accepted before its deadline", async || {
         let sealed = people.seal(&cluster, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
         let outcome = first.redeem(&people.recipient, &sealed).await.ok()?;
         (outcome.verdict == Verdict::Released).then_some(sealed)
@@ -335,7 +347,7 @@ async fn closings_keep_the_verdicts_of_a_level_3_hand_over() {
     cluster.wait_for_hand_over(&[]).await.unwrap();
     assert!(cluster.data_directory(0).join("epochs/1/data/claims-before-1").exists());
 
-    // The last change follows before the one before it has begun, and a newcomer joins by it.
+    // The last change is applied before the previous epoch has begun, and it adds a new member.
     ctl(0, &["upgrade", "finish", "--dir", &dir]).await;
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
@@ -349,6 +361,6 @@ async fn closings_keep_the_verdicts_of_a_level_3_hand_over() {
     assert_no_second_verdict(&cluster, &released).await;
     let proved = prove(&newcomer, &people, &mut released).await.unwrap();
     assert_eq!((proved.epoch, proved.verdict), (0, Verdict::Released));
-    // Nothing is awaited of the leaf that nobody votes for.
+    // The leaf that nobody votes for raises no alarm.
     wait_for_no_alarms(&dir).await;
 }

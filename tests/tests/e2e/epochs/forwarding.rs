@@ -9,18 +9,19 @@ use fairpost_tests::{Cluster, Parties, Settings, eventually, is_undecided, open,
 use tonic::{Code, Request};
 
 use super::hand_over::client;
-use super::{HOUR, launched};
+use super::{HOUR, start_next_epoch};
 
-/// Asks n4 for the status as a server of version 0.1.0-2 in epoch 1 does, which passes on whatever it is told.
+/// Asks n4 for the status like a version 0.1.0-2 server of epoch 1, which passes the response on unchecked.
 async fn forwarded_status(cluster: &Cluster, people: &Parties, sealed: &SealedMail) -> Result<State, Code> {
     let (nro, channel) = (sealed.nro(), cluster.channel(3).unwrap());
-    let asked = request(cluster.trust.cluster(), Method::Status, nro, None);
-    let mut forwarded = Request::new(sign_request(&people.sender, asked, nro.bytes(), None).unwrap());
+    let status_request = request(cluster.trust.cluster(), Method::Status, nro, None);
+    let mut forwarded =
+        Request::new(sign_request(&people.sender, status_request, nro.bytes(), None).unwrap());
     for (name, epoch) in [("fairpost-from-epoch", 1), ("fairpost-for-epoch", 0)] {
         forwarded.metadata_mut().insert(name, epoch.into());
     }
-    let answer = ExchangeClient::new(channel).get_status(forwarded).await;
-    answer.map(|outcome| outcome.get_ref().state()).map_err(|status| status.code())
+    let response = ExchangeClient::new(channel).get_status(forwarded).await;
+    response.map(|outcome| outcome.get_ref().state()).map_err(|status| status.code())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,7 +31,7 @@ async fn lagging_members_deny_nothing_to_legacy_forwarders() {
     let people = Parties::new(&old).unwrap();
     let seal = || people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
     let (mut opened, unopened) = (seal(), seal());
-    let _new = launched(&old, &["n1", "n2", "n3", "n4"]).await;
+    let _new = start_next_epoch(&old, &["n1", "n2", "n3", "n4"]).await;
 
     old.stop(3).await.unwrap();
     open(&client(&old, 0), &people, &mut opened).await.unwrap();
@@ -44,7 +45,10 @@ async fn lagging_members_deny_nothing_to_legacy_forwarders() {
 
     (0..2).for_each(|server| old.launch(server).unwrap());
     for (sealed, expected) in [(&opened, State::Released), (&unopened, State::Undecided)] {
-        let answered = async || forwarded_status(&old, &people, sealed).await.ok();
-        assert_eq!(eventually("an answer", answered).await.unwrap(), expected);
+        let forwarded_state = async || forwarded_status(&old, &people, sealed).await.ok();
+        assert_eq!(
+            eventually("the response to the forwarded status call", forwarded_state).await.unwrap(),
+            expected
+        );
     }
 }

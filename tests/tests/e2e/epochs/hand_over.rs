@@ -16,7 +16,7 @@ use fairpost_tests::rogue_cluster::{client_options, party_command};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, member_channel, open, prove, run};
 use tonic::Code;
 
-use super::{HOUR, launched};
+use super::{HOUR, start_next_epoch};
 
 fn settings() -> Settings {
     Settings { skew_millis: 2000, ..Settings::default() }
@@ -36,18 +36,18 @@ async fn open_mails_outlive_the_old_servers() {
     let mut old = Cluster::start(settings()).await.unwrap();
     let people = Parties::new(&old).unwrap();
     let seal = || people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
-    let (mut decided, mut watched, mut waiting, withdrawn) = (seal(), seal(), seal(), seal());
-    let brief = people.seal(&old, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
-    let first = client(&old, 0);
-    open(&first, &people, &mut decided).await.unwrap();
+    let (mut decided, mut watched, mut pending, withdrawn) = (seal(), seal(), seal(), seal());
+    let short_lived = people.seal(&old, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
+    let old_client = client(&old, 0);
+    open(&old_client, &people, &mut decided).await.unwrap();
     assert!(share_file(&old, 0).contains("share = "));
 
     // A dead server is replaced, so the old epoch has no margin left.
     old.kill(3).unwrap();
-    let (mut new, _) = launched(&old, &["n1", "n2", "n3", "n5"]).await;
-    let second = client(&new, 3);
+    let (mut new, _) = start_next_epoch(&old, &["n1", "n2", "n3", "n5"]).await;
+    let new_client = client(&new, 3);
     let watching = async {
-        let mut watch = first.watch(&people.sender, &watched).unwrap();
+        let mut watch = old_client.watch(&people.sender, &watched).unwrap();
         loop {
             if let Event::Decided(outcome) = watch.next().await.unwrap().unwrap() {
                 return outcome.verdict;
@@ -56,30 +56,33 @@ async fn open_mails_outlive_the_old_servers() {
     };
     let accepting = async {
         new.wait_for_hand_over(&["n4"]).await.unwrap();
-        second.redeem(&people.recipient, &watched).await.unwrap();
+        new_client.redeem(&people.recipient, &watched).await.unwrap();
     };
     assert_eq!(tokio::join!(Box::pin(watching), Box::pin(accepting)).0, Verdict::Released);
-    assert_eq!(prove(&first, &people, &mut watched).await.unwrap().epoch, 1);
+    assert_eq!(prove(&old_client, &people, &mut watched).await.unwrap().epoch, 1);
     for server in 0..3 {
         assert!(!share_file(&old, server).contains("share = "), "n{}", server + 1);
     }
 
-    // One old server without a share is enough for what they have decided, also after a restart.
+    // One old server, even restarted and without its key share, can prove what the old epoch decided.
     (0..3).for_each(|server| old.kill(server).unwrap());
     old.launch(1).unwrap();
-    assert_eq!(prove(&second, &people, &mut decided).await.unwrap().epoch, 0);
+    assert_eq!(prove(&new_client, &people, &mut decided).await.unwrap().epoch, 0);
     old.kill(1).unwrap();
 
-    // None is needed for the rest, and the new ones stand a restart and a loss.
+    // The pending mails need no old server, and the new servers tolerate a restart and the loss of one.
     (0..4).for_each(|server| new.kill(server).unwrap());
     (1..4).for_each(|server| new.launch(server).unwrap());
-    assert_eq!(open(&second, &people, &mut waiting).await.unwrap(), mail());
-    assert_eq!(prove(&second, &people, &mut waiting).await.unwrap().epoch, 1);
-    assert_eq!(second.withdraw(&people.sender, &withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
-    assert_eq!(second.status(&people.sender, &brief).await.unwrap().unwrap().verdict, Verdict::Expired);
+    assert_eq!(open(&new_client, &people, &mut pending).await.unwrap(), mail());
+    assert_eq!(prove(&new_client, &people, &mut pending).await.unwrap().epoch, 1);
+    assert_eq!(new_client.withdraw(&people.sender, &withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
+    assert_eq!(
+        new_client.status(&people.sender, &short_lived).await.unwrap().unwrap().verdict,
+        Verdict::Expired
+    );
 }
 
-/// The recipient accepts at the old servers while the sender withdraws at the new ones: both hear the same.
+/// The recipient accepts at the old servers while the sender withdraws at the new ones. Both must get the same verdict.
 async fn race(people: &Parties, [old, new]: &[Client; 2], sealed: &SealedMail) -> Verdict {
     let (accepted, withdrawn) =
         tokio::join!(old.redeem(&people.recipient, sealed), new.withdraw(&people.sender, sealed));
@@ -91,61 +94,61 @@ async fn race(people: &Parties, [old, new]: &[Client; 2], sealed: &SealedMail) -
 /// Asserts that the new epoch cannot expire a mail that the old epoch has released. A Byzantine member requests the
 /// expiry and the leader orders it, but the members refuse to vote for it.
 pub(super) async fn assert_no_second_verdict(new: &Cluster, released: &SealedMail) {
-    let liar = read_key(&Config::load(&new.nodes[0].config).unwrap().identity).unwrap();
+    let byzantine_key = read_key(&Config::load(&new.nodes[0].config).unwrap().identity).unwrap();
     let commands = vec![party_command(Verdict::Expired, released, None).to_bytes()];
     let (dir, exchange) = (new.path().display().to_string(), released.exchange().to_string());
     let key = format!("{dir}/operator/operator.key");
-    let refused = async || {
-        let mut leader = PeerClient::new(member_channel(new, &liar, new.leader().await.ok()?).ok()?);
+    let have_refused = async || {
+        let mut leader = PeerClient::new(member_channel(new, &byzantine_key, new.leader().await.ok()?).ok()?);
         leader.forward(ForwardRequest { commands: commands.clone() }).await.ok()?;
-        let asked = ["refusals", "-o", "json", "--dir", &dir, "--operator", &key];
-        let said = String::from_utf8(run("fairpostctl", asked, b"").await.ok()?.out).ok()?;
-        (said.matches(&exchange).count() >= 3 && said.contains("other_epoch")).then_some(())
+        let args = ["refusals", "-o", "json", "--dir", &dir, "--operator", &key];
+        let stdout = String::from_utf8(run("fairpostctl", args, b"").await.ok()?.out).ok()?;
+        (stdout.matches(&exchange).count() >= 3 && stdout.contains("other_epoch")).then_some(())
     };
-    eventually("three refusals", refused).await.unwrap();
+    eventually("three members to refuse their vote for the expiry", have_refused).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_mail_is_decided_on_both_sides() {
-    Box::pin(races_at_the_border(None)).await;
+    Box::pin(race_at_the_boundary(None)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_level_3_hand_over_decides_no_mail_on_both_sides() {
-    Box::pin(races_at_the_border(Some(3))).await;
+    Box::pin(race_at_the_boundary(Some(3))).await;
 }
 
-async fn races_at_the_border(level: Option<u16>) {
+async fn race_at_the_boundary(level: Option<u16>) {
     let mut old = Cluster::start(Settings { level, ..settings() }).await.unwrap();
-    let (people, first) = (Parties::new(&old).unwrap(), old.trust.clone());
-    let released = eventually("a mail that is accepted in time", async || {
+    let (people, first_trust) = (Parties::new(&old).unwrap(), old.trust.clone());
+    let released = eventually("a mail to be accepted before its deadline", async || {
         let sealed = people.seal(&old, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
         let outcome = client(&old, 0).redeem(&people.recipient, &sealed).await.ok()?;
         (outcome.verdict == Verdict::Released).then_some(sealed)
     });
     let released = released.await.unwrap();
-    let seal = || people.seal_for(&first, Protocol::Cmp1, HOUR).unwrap();
+    let seal = || people.seal_for(&first_trust, Protocol::Cmp1, HOUR).unwrap();
     let mut open: Vec<SealedMail> = (0..120).map(|_| seal()).collect();
     let (mut early, mut late) = (seal(), seal());
     client(&old, 0).withdraw(&people.sender, &early).await.unwrap();
-    let (new, from) = launched(&old, &["n1", "n2", "n3", "n4"]).await;
+    let (new, from) = start_next_epoch(&old, &["n1", "n2", "n3", "n4"]).await;
     let clients = [client(&old, 0), client(&new, 1)];
 
-    // Mails are contested all through the hand-over, and an old server dies in the middle of it.
-    let after = |millis: u64| {
+    // The parties race throughout the hand-over, and an old server crashes in the middle of it.
+    let sleep_until_offset = |millis: u64| {
         tokio::time::sleep(Duration::from_millis(
             (from.millis() + millis).saturating_sub(fairpost::now().millis() + 1500),
         ))
     };
-    let races = open.iter().zip(0..).map(|(sealed, place)| {
+    let races = open.iter().zip(0..).map(|(sealed, index)| {
         let (people, clients) = (&people, &clients);
         Box::pin(async move {
-            after(25 * place).await;
+            sleep_until_offset(25 * index).await;
             race(people, clients, sealed).await
         })
     });
     let crash = async {
-        after(1530).await;
+        sleep_until_offset(1530).await;
         old.kill(2).unwrap();
         old.launch(2).unwrap();
     };
@@ -166,10 +169,10 @@ async fn races_at_the_border(level: Option<u16>) {
         clients[1].status(&people.sender, &released).await.unwrap().unwrap().verdict,
         Verdict::Released
     );
-    // How many mails there were is for the next members to know.
-    let asked = GetClaimsRequest { epoch: 0, offset: 0 };
+    // Only the next epoch's members may list the mails; an operator may not.
+    let request = GetClaimsRequest { epoch: 0, offset: 0 };
     let mut operator = EpochsClient::new(old.operator_channel(0).unwrap());
-    assert_eq!(operator.get_claims(asked).await.unwrap_err().code(), Code::PermissionDenied);
+    assert_eq!(operator.get_claims(request).await.unwrap_err().code(), Code::PermissionDenied);
     let listed = operator.list_exchange_ids(ListExchangeIdsRequest::default()).await;
     assert_eq!(listed.unwrap_err().code(), Code::PermissionDenied);
 }

@@ -13,7 +13,7 @@ use fairpost_tests::{
 };
 
 use super::hand_over::{client, share_file};
-use super::{HOUR, approved_refresh, wait_for_no_alarms, waits_for};
+use super::{HOUR, approved_refresh, wait_for_blocked_change, wait_for_no_alarms};
 use crate::helpers::{copy, ctl, path_string};
 
 pub(super) fn passphrase_file(cluster: &Cluster) -> PathBuf {
@@ -23,18 +23,20 @@ pub(super) fn passphrase_file(cluster: &Cluster) -> PathBuf {
     path
 }
 
-/// Restarts a member, after `harm` was done to its directory.
-async fn restart(cluster: &mut Cluster, node: usize, harm: impl FnOnce(&Path)) {
+/// Kills a member, applies `damage` to its directory, and restarts it.
+async fn restart(cluster: &mut Cluster, node: usize, damage: impl FnOnce(&Path)) {
     cluster.kill(node).unwrap();
-    harm(cluster.nodes[node].config.parent().unwrap());
+    damage(cluster.nodes[node].config.parent().unwrap());
     cluster.launch(node).unwrap();
-    eventually("an answer", async || cluster.status(node).await.ok()).await.unwrap();
+    eventually("the restarted member's answer to the status call", async || cluster.status(node).await.ok())
+        .await
+        .unwrap();
 }
 
 async fn dry_run(cluster: &Cluster, code: i32, expected: &str) {
     let (dir, change) = (path_string(&cluster.path()), path_string(&cluster.path().join("cluster.change")));
-    let said = ctl(code, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
-    assert!(said.contains(expected), "{said}");
+    let output = ctl(code, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
+    assert!(output.contains(expected), "{output}");
 }
 
 /// Refreshes the shares, and waits until nothing is left of earlier epochs. Returns the progress messages.
@@ -50,18 +52,18 @@ async fn heal(cluster: &mut Cluster, predicted: &str) -> String {
     applied.err
 }
 
-async fn denies_nothing(cluster: &Cluster, node: usize, people: &Parties, sealed: &SealedMail) {
+async fn wait_for_abstention(cluster: &Cluster, node: usize, people: &Parties, sealed: &SealedMail) {
     let abstains = async || {
-        let said = is_undecided(
+        let result = is_undecided(
             &cluster.channel(node).unwrap(),
             cluster.trust.cluster(),
             &people.sender,
             sealed.nro(),
         )
         .await;
-        format!("{:#}", said.unwrap_err()).contains("cannot tell whether").then_some(())
+        format!("{:#}", result.unwrap_err()).contains("cannot tell whether").then_some(())
     };
-    eventually("an abstention", abstains).await.unwrap();
+    eventually("the member to answer that it cannot tell the verdict", abstains).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,29 +77,32 @@ async fn a_refresh_heals_lost_and_locked_shares() {
         .await;
     restart(&mut cluster, 0, |_| ()).await;
 
-    // No share is given up without its owner.
+    // A locked key share is not abandoned without its owner's consent.
     let change = approved_refresh(&cluster).await.change().digest().as_bytes().to_vec();
     dry_run(&cluster, 75, "will wait for `fairpostctl share open`").await;
     let (dir, file) = (path_string(&cluster.path()), path_string(&cluster.path().join("cluster.change")));
-    waits_for("n1: this server's previous key share is encrypted", &dir, &file).await;
+    wait_for_blocked_change("n1: this server's previous key share is encrypted", &dir, &file).await;
     let mut handover = HandoverClient::new(cluster.operator_channel(0).unwrap());
     let refused = handover.forgo_old_share(ForgoOldShareRequest { change }).await.unwrap_err();
     assert!(refused.message().contains("a new passphrase"), "{refused}");
 
-    // Nor while the resharing cannot complete.
+    // Even with consent, it is not abandoned while the resharing cannot complete.
     fs::write(&passphrase, "twelve new words").unwrap();
     fs::write(&config, format!("passphrase = {passphrase:?}\n{}", fs::read_to_string(&config).unwrap()))
         .unwrap();
     restart(&mut cluster, 0, |_| ()).await;
     cluster.kill(3).unwrap();
     dry_run(&cluster, 75, "only 3 servers of the new configuration can take part").await;
-    waits_for("has configured a new passphrase", &dir, &file).await;
+    wait_for_blocked_change("has configured a new passphrase", &dir, &file).await;
     assert!(!cluster.data_directory(0).join("epochs/1/data/old-share-forgone").exists());
     cluster.launch(3).unwrap();
     cluster.wait_ready(3).await.unwrap();
 
-    let told = heal(&mut cluster, "n1, stays: its key share is locked").await;
-    assert!(told.contains("n1 goes on without its locked key share; the new one is encrypted"), "{told}");
+    let progress = heal(&mut cluster, "n1, stays: its key share is locked").await;
+    assert!(
+        progress.contains("n1 goes on without its locked key share; the new one is encrypted"),
+        "{progress}"
+    );
     assert!(
         !fs::read_to_string(cluster.data_directory(0).join("epochs/1/share.toml"))
             .unwrap()
@@ -105,7 +110,10 @@ async fn a_refresh_heals_lost_and_locked_shares() {
     );
     assert!(!share_file(&cluster, 0).contains("share = "));
 
-    restart(&mut cluster, 1, |own| fs::remove_file(own.join("data/epochs/1/share.toml")).unwrap()).await;
+    restart(&mut cluster, 1, |directory| {
+        fs::remove_file(directory.join("data/epochs/1/share.toml")).unwrap()
+    })
+    .await;
     heal(&mut cluster, "n2, stays: it has no key share").await;
     cluster.kill(3).unwrap();
     assert_eq!(open(&client(&cluster, 1), &people, &mut pending).await.unwrap(), mail());
@@ -117,30 +125,35 @@ async fn a_refresh_heals_an_old_disk_image() {
     let (people, image) = (Parties::new(&cluster).unwrap(), tempfile::tempdir().unwrap());
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let (mut pending, mut withdrawn) = (seal(&cluster), seal(&cluster));
-    restart(&mut cluster, 0, |own| copy(own, image.path())).await;
+    restart(&mut cluster, 0, |directory| copy(directory, image.path())).await;
     cluster.wait_ready(0).await.unwrap();
     client(&cluster, 0).withdraw(&people.sender, &withdrawn).await.unwrap();
 
     // The two changes that the image misses heal a lost witness database and a damaged share.
-    restart(&mut cluster, 1, |own| fs::remove_dir_all(own.join("data/witness")).unwrap()).await;
-    denies_nothing(&cluster, 1, &people, &pending).await;
+    restart(&mut cluster, 1, |directory| fs::remove_dir_all(directory.join("data/witness")).unwrap()).await;
+    wait_for_abstention(&cluster, 1, &people, &pending).await;
     heal(&mut cluster, "the change can be applied").await;
-    restart(&mut cluster, 2, |own| fs::write(own.join("data/epochs/1/share.toml"), "damaged").unwrap()).await;
+    restart(&mut cluster, 2, |directory| {
+        fs::write(directory.join("data/epochs/1/share.toml"), "damaged").unwrap()
+    })
+    .await;
     heal(&mut cluster, "n3, stays: it has no key share").await;
 
-    let restore = |own: &Path| {
-        fs::remove_dir_all(own).unwrap();
-        copy(image.path(), own);
+    let restore = |directory: &Path| {
+        fs::remove_dir_all(directory).unwrap();
+        copy(image.path(), directory);
     };
     restart(&mut cluster, 0, restore).await;
-    let is_named = async || {
+    let has_alarm = async || {
         cluster.status_report().await?.to_string().contains("n1: its data was from before").then_some(())
     };
-    eventually("an alarm", is_named).await.unwrap();
-    denies_nothing(&cluster, 0, &people, &seal(&cluster)).await;
-    eventually("the erasure", async || (!share_file(&cluster, 0).contains("share = ")).then_some(()))
-        .await
-        .unwrap();
+    eventually("the alarm about n1's old data", has_alarm).await.unwrap();
+    wait_for_abstention(&cluster, 0, &people, &seal(&cluster)).await;
+    eventually("n1 to erase its old key share", async || {
+        (!share_file(&cluster, 0).contains("share = ")).then_some(())
+    })
+    .await
+    .unwrap();
     heal(&mut cluster, "n1, stays: it has no key share").await;
 
     cluster.kill(3).unwrap();
@@ -172,6 +185,7 @@ async fn a_replaced_member_reports_its_replacement() {
         cluster.wait_for_retirement(node).await.unwrap();
     }
     cluster.launch(3).unwrap();
-    let says = async || cluster.log(3).contains("this server was removed from the cluster").then_some(());
-    eventually("the reason why it is not ready", says).await.unwrap();
+    let has_logged_removal =
+        async || cluster.log(3).contains("this server was removed from the cluster").then_some(());
+    eventually("n4 to log its removal", has_logged_removal).await.unwrap();
 }

@@ -5,20 +5,20 @@ use std::fs;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_tests::{Cluster, Parties, Settings, eventually};
 
-use super::{approved_refresh, end_request, new_shares};
+use super::{approved_refresh, end_request, reshare};
 use crate::helpers::{ctl, path_string, seal_and_open};
 
-/// Waits until this command ends with `code`, and says `words`.
-async fn says(cluster: &Cluster, command: &str, code: i32, words: &str) {
-    let mut last = String::new();
-    let said = eventually(words, async || {
-        let ended = cluster.ctl(command).await.ok()?;
-        last = String::from_utf8(ended.out).unwrap();
-        (ended.code == Some(code) && last.contains(words)).then_some(())
+/// Waits until `command` exits with `code` and prints `expected`.
+async fn wait_for_output_with(cluster: &Cluster, command: &str, code: i32, expected: &str) {
+    let mut stdout = String::new();
+    let result = eventually(expected, async || {
+        let output = cluster.ctl(command).await.ok()?;
+        stdout = String::from_utf8(output.out).unwrap();
+        (output.code == Some(code) && stdout.contains(expected)).then_some(())
     });
-    let said = Box::pin(said).await;
-    println!("{last}");
-    said.unwrap();
+    let result = Box::pin(result).await;
+    println!("{stdout}");
+    result.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,7 +30,7 @@ async fn unreadable_epochs_are_logged_and_searched_again() {
     cluster.launch(0).unwrap();
     cluster.wait_ready(0).await.unwrap();
     let has_retried = async || cluster.log(0).matches("keeping the known ones").nth(1).map(drop);
-    eventually("a second search", has_retried).await.unwrap();
+    eventually("a second search for epochs", has_retried).await.unwrap();
     seal_and_open(&cluster, &Parties::new(&cluster).unwrap(), 0).await;
 }
 
@@ -38,7 +38,7 @@ async fn unreadable_epochs_are_logged_and_searched_again() {
 async fn a_half_signed_change_is_no_quorum() {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let change = approved_refresh(&cluster).await;
-    let shares = new_shares(&cluster, &change).await;
+    let shares = reshare(&cluster, &change).await;
     let server = |node| EpochsClient::new(cluster.operator_channel(node).unwrap());
     for node in 0..2 {
         let change = change.change().digest().as_bytes().to_vec();
@@ -48,8 +48,8 @@ async fn a_half_signed_change_is_no_quorum() {
         server(node).end_epoch(end_request(&cluster, &change, &shares, fairpost::now())).await.unwrap();
     }
     let cause = "n3 votes on no new mails, because it has signed the end of its epoch";
-    says(&cluster, "health", 3, cause).await;
-    says(&cluster, "status", 3, "2 usable; 1 missing").await;
+    wait_for_output_with(&cluster, "health", 3, cause).await;
+    wait_for_output_with(&cluster, "status", 3, "2 usable; 1 missing").await;
     let doctor = cluster.ctl("doctor").await.unwrap();
     assert!(doctor.code != Some(0) && String::from_utf8_lossy(&doctor.out).contains(cause), "{doctor:?}");
     let is_exported = async || {
@@ -57,43 +57,43 @@ async fn a_half_signed_change_is_no_quorum() {
         let lines = ["fairpost_ready 1", "fairpost_signing 0", "fairpost_conditions{kind=\"not-voting\"} 1"];
         lines.iter().all(|line| metrics.lines().any(|found| found == *line)).then_some(())
     };
-    eventually("a ready member that does not count", is_exported).await.unwrap();
+    eventually("n3's metrics to show that it is ready but does not vote", is_exported).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_returning_old_server_raises_an_alarm() {
-    let mut lost = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    seal_and_open(&lost, &Parties::new(&lost).unwrap(), 0).await;
-    (0..4).for_each(|node| lost.kill(node).unwrap());
-    let mut next = lost.prepare_recovery_from_disks(&["n1", "n2", "n3", "n5"]).await.unwrap();
+    let mut old = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    seal_and_open(&old, &Parties::new(&old).unwrap(), 0).await;
+    (0..4).for_each(|node| old.kill(node).unwrap());
+    let mut next = old.prepare_recovery_from_disks(&["n1", "n2", "n3", "n5"]).await.unwrap();
     (0..4).for_each(|node| next.launch(node).unwrap());
-    let applied = lost.apply_change(&mut next).await.unwrap();
+    let applied = old.apply_change(&mut next).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
     let is_quiet = async || (!next.status_report().await?.to_string().contains("old-servers")).then_some(());
     assert_eq!(is_quiet().await, Some(()));
 
     let certificate = next.path().join("sender.crt");
-    fs::write(&certificate, &Parties::new(&lost).unwrap().sender.chain().unwrap().certificates()[0]).unwrap();
+    fs::write(&certificate, &Parties::new(&old).unwrap().sender.chain().unwrap().certificates()[0]).unwrap();
     let revoked =
         ctl(0, &["cert", "revoke", "--dir", &path_string(&next.path()), &path_string(&certificate)]).await;
     assert!(!revoked.contains("epoch 0"), "{revoked}");
 
-    let share = lost.nodes[3].config.with_file_name("share.toml");
-    let before = fs::read(&share).unwrap();
-    for has_heard in [false, true] {
-        if has_heard {
-            let trust = fairpost_node::config::Config::load(&lost.nodes[3].config).unwrap().trust;
+    let share = old.nodes[3].config.with_file_name("share.toml");
+    let share_before = fs::read(&share).unwrap();
+    for knows_new_trust in [false, true] {
+        if knows_new_trust {
+            let trust = fairpost_node::config::Config::load(&old.nodes[3].config).unwrap().trust;
             fs::copy(next.path().join("cluster.trust"), trust).unwrap();
         }
-        lost.launch(3).unwrap();
-        says(&next, "health", 2, "the old server n4 at 127.0.0.1:").await;
-        lost.kill(3).unwrap();
+        old.launch(3).unwrap();
+        wait_for_output_with(&next, "health", 2, "the old server n4 at 127.0.0.1:").await;
+        old.kill(3).unwrap();
         Box::pin(eventually("the alarm's end", is_quiet)).await.unwrap();
     }
-    assert_eq!(fs::read(&share).unwrap(), before);
+    assert_eq!(fs::read(&share).unwrap(), share_before);
 }
 
-/// It needs libfaketime.
+/// These tests need libfaketime.
 mod system {
     use fairpost_proto::ids::{Protocol, Span, Verdict};
     use fairpost_proto::request::Method;
@@ -127,9 +127,9 @@ mod system {
         let leap = Span::from_seconds(200 * DAY);
         clock.set_offset(leap.millis().try_into().unwrap()).unwrap();
         let expired = async || {
-            let mut asked = request(cluster.trust.cluster(), Method::Status, pending.nro(), None);
-            asked.time = asked.time.plus(leap);
-            let message = sign_request(&people.sender, asked, pending.nro().bytes(), None).unwrap();
+            let mut status_request = request(cluster.trust.cluster(), Method::Status, pending.nro(), None);
+            status_request.time = status_request.time.plus(leap);
+            let message = sign_request(&people.sender, status_request, pending.nro().bytes(), None).unwrap();
             let outcome = call(&cluster.channel(0).unwrap(), Method::Status, message).await.ok()?;
             (!outcome.token.is_empty()).then_some(())
         };
@@ -138,10 +138,10 @@ mod system {
         cluster.launch(0).unwrap();
         let has_run = async || (cluster.status(0).await.ok()?.uptime_seconds > 4).then_some(());
         eventually("several passes of retention", has_run).await.unwrap();
-        says(&cluster, "status", 2, "ahead of this machine's").await;
+        wait_for_output_with(&cluster, "status", 2, "ahead of this machine's").await;
 
         clock.set_offset(0).unwrap();
-        says(&cluster, "health", 3, "because its log is dated").await;
+        wait_for_output_with(&cluster, "health", 3, "because its log is dated").await;
         wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
         cluster.wait_healthy().await.unwrap();
         seal_and_open(&cluster, &people, 0).await;

@@ -8,17 +8,17 @@ use std::path::PathBuf;
 use fairpost_proto::ids::Span;
 use fairpost_tests::{Cluster, Settings, eventually, wait_for_epoch_start};
 
-use super::{approved_change, approved_refresh, ends_by, new_shares, wait_for_no_alarms};
+use super::{approved_change, approved_refresh, reshare, sign_epoch_end, wait_for_no_alarms};
 use crate::helpers::ctl;
 
 const MINUTE: Span = Span::from_seconds(60);
 
-async fn cluster() -> Cluster {
+async fn start_cluster() -> Cluster {
     Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap()
 }
 
-/// Waits until all servers of the next epoch sign, though no operator tells them anything.
-async fn next_epoch_signs(cluster: &Cluster) {
+/// Waits until all servers sign in the next epoch, without an operator driving the change.
+async fn wait_for_next_epoch(cluster: &Cluster) {
     let dir = cluster.path().display().to_string();
     let fetched =
         async || ctl(0, &["change", "fetch", "--dir", &dir]).await.contains("to epoch 1, from").then_some(());
@@ -26,8 +26,8 @@ async fn next_epoch_signs(cluster: &Cluster) {
     wait_for_no_alarms(&dir).await;
 }
 
-/// What n1's next server keeps of resharings.
-fn kept(cluster: &Cluster) -> Vec<PathBuf> {
+/// Returns the files in which n1 stores its state of each resharing.
+fn resharing_files(cluster: &Cluster) -> Vec<PathBuf> {
     let files = fs::read_dir(cluster.nodes[0].config.with_file_name("data/epochs/1/data")).unwrap();
     let files = files.map(|file| file.unwrap().path());
     files.filter(|path| path.file_name().unwrap().to_string_lossy().starts_with("resharing")).collect()
@@ -38,17 +38,17 @@ async fn only_one_of_two_concurrent_changes_takes_effect() {
     let folder = tempfile::tempdir().unwrap();
     fairpost::ca::init(folder.path(), "Next CA", fairpost::now()).unwrap();
     let authority = folder.path().join("ca.crt").display().to_string();
-    // The second leads to the same view but for its shares, or to another one.
-    // Without another lifetime, two refreshes within one second would be the same change.
+    // The second change leads either to the same view with other shares, or to another view. Without another lifetime,
+    // two refreshes within one second would be the same change.
     for second in [&["key", "refresh", "--days", "3"][..], &["authority", "add", &authority]] {
-        let cluster = cluster().await;
+        let cluster = start_cluster().await;
         let first = approved_refresh(&cluster).await;
-        let shares = new_shares(&cluster, &first).await;
-        new_shares(&cluster, &approved_change(&cluster, second).await).await;
-        assert_eq!(kept(&cluster).len(), 2);
-        ends_by(&cluster, &first, &shares, fairpost::now().plus(MINUTE)).await;
-        next_epoch_signs(&cluster).await;
-        assert_eq!(kept(&cluster), Vec::<PathBuf>::new(), "no share of the other is left");
+        let shares = reshare(&cluster, &first).await;
+        reshare(&cluster, &approved_change(&cluster, second).await).await;
+        assert_eq!(resharing_files(&cluster).len(), 2);
+        sign_epoch_end(&cluster, &first, &shares, fairpost::now().plus(MINUTE)).await;
+        wait_for_next_epoch(&cluster).await;
+        assert_eq!(resharing_files(&cluster), Vec::<PathBuf>::new(), "the other change's share is deleted");
 
         let (dir, change) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
         ctl(1, &["change", "apply", "--dir", &dir, &change.display().to_string()]).await;
@@ -57,13 +57,13 @@ async fn only_one_of_two_concurrent_changes_takes_effect() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_newcomer_joins_by_a_later_change() {
-    let mut cluster = cluster().await;
+    let mut cluster = start_cluster().await;
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     let first = approved_change(&cluster, &["member", "add", &card]).await;
-    // It is started only once the change waits for it.
+    // The new server is started only once the change is waiting for it.
     cluster.kill(4).unwrap();
     let log = cluster.path().join("cluster.resharing");
-    let shares = new_shares(&cluster, &first);
+    let shares = reshare(&cluster, &first);
     let late = async {
         eventually("the resharing", async || log.exists().then_some(())).await.unwrap();
         cluster.launch(4).unwrap();
@@ -78,31 +78,32 @@ async fn a_late_newcomer_joins_by_a_later_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_new_share_is_stored_unencrypted() {
-    let mut cluster = cluster().await;
+    let mut cluster = start_cluster().await;
     let (config, passphrase) = (cluster.nodes[0].config.clone(), cluster.path().join("passphrase"));
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
-    let (shown, passphrase) = (config.display().to_string(), passphrase.display().to_string());
-    let own = ["--config", &shown, "--timeout", "60", "--passphrase-file", &passphrase];
-    ctl(0, &[&["share", "close", "--keep-open"], &own[..]].concat()).await;
-    let open = [&["share", "open"], &own[..]].concat();
+    let (config_arg, passphrase) = (config.display().to_string(), passphrase.display().to_string());
+    let owner_args = ["--config", &config_arg, "--timeout", "60", "--passphrase-file", &passphrase];
+    ctl(0, &[&["share", "close", "--keep-open"], &owner_args[..]].concat()).await;
+    let open = [&["share", "open"], &owner_args[..]].concat();
     let opened = async || {
-        let said = fairpost_tests::run("fairpostctl", &open, b"").await.ok()?;
-        (said.code == Some(0) && String::from_utf8_lossy(&said.out).contains("can participate")).then_some(())
+        let output = fairpost_tests::run("fairpostctl", &open, b"").await.ok()?;
+        (output.code == Some(0) && String::from_utf8_lossy(&output.out).contains("can participate"))
+            .then_some(())
     };
 
     let change = approved_refresh(&cluster).await;
-    let (_, open) = tokio::join!(new_shares(&cluster, &change), eventually("an open share", opened));
+    let (_, open) = tokio::join!(reshare(&cluster, &change), eventually("an open share", opened));
     open.unwrap();
-    let [file] = &kept(&cluster)[..] else { panic!("one resharing") };
+    let [file] = &resharing_files(&cluster)[..] else { panic!("expected exactly one resharing file") };
     assert!(fs::read(file).unwrap().starts_with(b"age-encryption.org/"));
 
-    // Its next server forgets the passphrase, and waits for it rather than begin in clear.
+    // After a restart, n1 lacks the passphrase, and waits for it instead of storing its new share unencrypted.
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
     let dir = cluster.path().display().to_string();
-    let applied = ["change", "apply", "--dir", &dir, &format!("{dir}/cluster.change")];
-    ctl(0, &applied).await;
+    let apply_args = ["change", "apply", "--dir", &dir, &format!("{dir}/cluster.change")];
+    ctl(0, &apply_args).await;
     let share = config.with_file_name("data/epochs/1/share.toml");
     assert!(!share.exists());
     eventually("an open share", opened).await.unwrap();

@@ -16,20 +16,20 @@ use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove, 
 use super::HOUR;
 use crate::helpers::{ctl, path_string};
 
-/// A copy that the owner makes by the configuration of the first day is one of the newest share.
+/// Checks that `share copy` with the original configuration file backs up the newest key share.
 async fn copies_the_newest_share(cluster: &Cluster) {
     let (passphrase, copy) = (cluster.path().join("passphrase"), cluster.path().join("n1.copy"));
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let config = path_string(&cluster.nodes[0].config);
-    let made =
+    let backup =
         ctl(0, &["share", "copy", "--config", &config, "--passphrase-file", &path_string(&passphrase)]).await;
-    fs::write(&copy, made).unwrap();
+    fs::write(&copy, backup).unwrap();
     read_copy(&copy, cluster.trust.view(), BackupKey::Passphrase(&Passphrase::new(b"twelve words").unwrap()))
         .unwrap();
 }
 
-/// How many files the process of this node has open, and the ids of its children.
+/// Returns how many databases this node's process has open, and the IDs of its child processes.
 fn resources(cluster: &Cluster, node: usize) -> (usize, String) {
     let process = format!("/proc/{}", cluster.process_id(node).unwrap());
     let files = fs::read_dir(format!("{process}/fd")).unwrap().flatten();
@@ -49,34 +49,35 @@ async fn refresh(cluster: &mut Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_process_and_port_serve_every_epoch() {
-    // The first level that does so, and the last that hands over by claims.
+    // Level 3 is the first with one process for all epochs, and the last that hands over by claims.
     let mut cluster =
         Cluster::start(Settings { skew_millis: 1000, level: Some(3), ..Settings::default() }).await.unwrap();
-    let (people, first) = (Parties::new(&cluster).unwrap(), cluster.trust.clone());
+    let (people, first_trust) = (Parties::new(&cluster).unwrap(), cluster.trust.clone());
     let (dir, first_file) = (path_string(&cluster.path()), cluster.path().join("first.trust"));
     fs::copy(cluster.path().join("cluster.trust"), &first_file).unwrap();
     let (key, first_file) = (format!("{dir}/operator/operator.key"), path_string(&first_file));
-    let first_day = ["--cluster", &first_file, "--operator", &key, "--timeout", "20"];
-    // Each time one that has not heard of any change.
-    let client = || Client::new(first.clone(), client_options(0)).unwrap();
-    let seal = || people.seal_for(&first, Protocol::Cmp2, HOUR).unwrap();
-    let (mut early, mut late, mut never) = (seal(), seal(), seal());
+    let first_trust_args = ["--cluster", &first_file, "--operator", &key, "--timeout", "20"];
+    // Each client is new, so it knows of no change.
+    let client = || Client::new(first_trust.clone(), client_options(0)).unwrap();
+    let seal = || people.seal_for(&first_trust, Protocol::Cmp2, HOUR).unwrap();
+    let (mut early, mut late, mut abandoned) = (seal(), seal(), seal());
     open(&client(), &people, &mut early).await.unwrap();
     let config = path_string(&cluster.nodes[0].config);
     let retire = ["node", "retire", "--config", &config, "--epoch", "0"];
     assert!(ctl(1, &retire).await.contains("that a reconfiguration has replaced"));
 
     refresh(&mut cluster).await;
-    let (mut second, after_one) = (seal(), resources(&cluster, 0));
+    let (mut second, resources_in_epoch_1) = (seal(), resources(&cluster, 0));
     open(&client(), &people, &mut second).await.unwrap();
     refresh(&mut cluster).await;
-    let is_merged = async || (resources(&cluster, 0) == (after_one.0, String::new())).then_some(());
+    let is_merged =
+        async || (resources(&cluster, 0) == (resources_in_epoch_1.0, String::new())).then_some(());
     eventually("no more databases than after one change", is_merged).await.unwrap();
-    assert_eq!(cluster.trust.view().members(), first.view().members());
+    assert_eq!(cluster.trust.view().members(), first_trust.view().members());
     // The gauge is sampled periodically.
-    let is_whole =
+    let is_complete =
         async || cluster.metrics(0).await.ok()?.contains("\nfairpost_history_epochs_missing 0").then_some(());
-    eventually("the metric of a whole history", is_whole).await.unwrap();
+    eventually("the metric to show no missing epoch", is_complete).await.unwrap();
     assert_eq!(cluster.status(0).await.unwrap().epoch, 2);
     assert!(!cluster.log(0).contains("still in use"), "{}", cluster.log(0));
     assert!(
@@ -85,7 +86,7 @@ async fn one_process_and_port_serve_every_epoch() {
             .contains("share = ")
     );
 
-    // What owners and scripts know from the first day goes on working.
+    // Commands with the original configuration and trust file keep working.
     assert!(ctl(0, &retire).await.contains("no action is needed"));
     copies_the_newest_share(&cluster).await;
     assert!(ctl(0, &["config", "validate", "--config", &config]).await.starts_with(&config));
@@ -96,7 +97,8 @@ async fn one_process_and_port_serve_every_epoch() {
     assert_eq!(derived, Config { joins: None, ..stored_copy });
     ctl(0, &["cert", "renew", "--config", &config]).await;
     cluster.wait_healthy().await.unwrap();
-    let status = run("fairpostctl", [&["status", "-o", "json"], &first_day[..]].concat(), b"").await.unwrap();
+    let status =
+        run("fairpostctl", [&["status", "-o", "json"], &first_trust_args[..]].concat(), b"").await.unwrap();
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&status.out).unwrap()["epoch"], 2);
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
@@ -105,7 +107,7 @@ async fn one_process_and_port_serve_every_epoch() {
         assert_eq!(prove(&client(), &people, sealed).await.unwrap().epoch, epoch);
     }
 
-    // Without a quorum's claims, what a retired epoch has left open is given up.
+    // Without a quorum's claims, a retired epoch's pending mails are given up.
     for server in 0..4 {
         cluster.stop(server).await.unwrap();
         let config = &cluster.nodes[server].config;
@@ -114,26 +116,29 @@ async fn one_process_and_port_serve_every_epoch() {
         ctl(0, &["node", "retire", "--config", &path_string(config), "--epoch", "1", "--force"]).await;
     }
     (0..4).for_each(|server| cluster.launch(server).unwrap());
-    let refused = open(&client(), &people, &mut never).await.unwrap_err();
-    let is_over = |why: &Rejection| why.reason == Reason::Other("EPOCH_OVER".into());
-    assert!(matches!(refused.downcast_ref(), Some(Error::Rejected(why)) if is_over(why)), "{refused}");
+    let refused = open(&client(), &people, &mut abandoned).await.unwrap_err();
+    let is_over = |rejection: &Rejection| rejection.reason == Reason::Other("EPOCH_OVER".into());
+    assert!(
+        matches!(refused.downcast_ref(), Some(Error::Rejected(rejection)) if is_over(rejection)),
+        "{refused}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_operator_loses_access_to_every_epoch() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let path = |name: &str| path_string(&cluster.path().join(name));
-    let (own, cleo, public) = (path("operator/operator.key"), path("cleo.key"), path("cleo.pub"));
-    let (trust, first, out) = (path("cluster.trust"), path("first.trust"), path("export"));
+    let (own_key, cleo, public) = (path("operator/operator.key"), path("cleo.key"), path("cleo.pub"));
+    let (trust, first_trust, out) = (path("cluster.trust"), path("first.trust"), path("export"));
     fs::write(&public, run("fairpostctl", ["operator", "new", "--out", &cleo], b"").await.unwrap().out)
         .unwrap();
     wait_for_epoch_start(&cluster.reconfigure(&["operator", "add", &public]).await.unwrap()).await;
-    fs::copy(&trust, &first).unwrap();
+    fs::copy(&trust, &first_trust).unwrap();
     let removed = fairpost_ops::operator::read_key(Path::new(&cleo)).unwrap().verifying_key();
     let removed = fairpost_proto::cert_chain::key_id(&removed).to_string();
     cluster.wait_healthy().await.unwrap();
     cluster.reconfigure(&["operator", "remove", &removed]).await.unwrap();
-    // With a member down epoch 1, which has this operator, keeps running.
+    // With a member down, epoch 1, which still has this operator, keeps running.
     cluster.kill(3).unwrap();
 
     let operator = fairpost_ops::operator::OperatorCredentials::open(Path::new(&cleo)).unwrap();
@@ -145,13 +150,13 @@ async fn a_removed_operator_loses_access_to_every_epoch() {
             let refused = admin.get_node_status(fairpost_api::v1::GetNodeStatusRequest {}).await.err()?;
             (refused.code() == tonic::Code::PermissionDenied).then_some(())
         };
-        eventually("the refusal", denied).await.unwrap();
+        eventually("the removed operator to be denied", denied).await.unwrap();
     }
-    for (key, is_allowed) in [(&cleo, false), (&own, true)] {
-        let save = ["backup", "save", "--cluster", &first, "--operator", key, "--timeout", "20", &out];
+    for (key, is_allowed) in [(&cleo, false), (&own_key, true)] {
+        let save = ["backup", "save", "--cluster", &first_trust, "--operator", key, "--timeout", "20", &out];
         let saved = run("fairpostctl", save, b"").await.unwrap();
         assert_eq!(matches!(saved.code, Some(0 | 2)), is_allowed, "{saved:?}");
     }
-    let drain = ["member", "drain", "n1", "--cluster", &first, "--operator", &cleo];
+    let drain = ["member", "drain", "n1", "--cluster", &first_trust, "--operator", &cleo];
     assert_ne!(run("fairpostctl", drain, b"").await.unwrap().code, Some(0));
 }

@@ -38,36 +38,38 @@ pub(crate) async fn revoke_sender_in(cluster: &Cluster, epoch: u32, people: &Par
     revocation::revoke(cluster.trust.view_of(epoch).unwrap(), &operator, &approved).await.unwrap();
 }
 
-/// Since when this member has the sender's certificate as revoked.
-async fn date(cluster: &Cluster, node: usize, people: &Parties) -> Option<u64> {
+/// Returns when, according to this member, the sender's certificate was revoked.
+async fn revocation_time(cluster: &Cluster, node: usize, people: &Parties) -> Option<u64> {
     let certificates = vec![Digest::of(&certificate(&people.sender)).as_bytes().to_vec()];
-    let said = RevocationsClient::new(cluster.channel(node).ok()?)
+    let response = RevocationsClient::new(cluster.channel(node).ok()?)
         .get_revoked(GetRevokedRequest { certificates })
         .await;
-    Some(said.ok()?.get_ref().revoked.first()?.recorded_millis)
+    Some(response.ok()?.get_ref().revoked.first()?.recorded_millis)
 }
 
 /// Asserts that this member's first definite answer to a receipt for a new mail names the revocation.
 pub(crate) async fn assert_rejected(cluster: &Cluster, node: usize, people: &Parties) {
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap();
-    let answer = async || {
-        let asked = request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
+    let rejection = async || {
+        let redeem_request =
+            request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
         let message =
-            sign_request(&people.recipient, asked, sealed.nro().bytes(), Some(receipt.bytes())).unwrap();
+            sign_request(&people.recipient, redeem_request, sealed.nro().bytes(), Some(receipt.bytes()))
+                .unwrap();
         let refused = call(&cluster.channel(node).unwrap(), Method::Redeem, message).await.unwrap_err();
         (refused.code() == Code::InvalidArgument).then_some(refused)
     };
-    let refused = eventually("a rejection", answer).await.unwrap();
+    let refused = eventually("a rejection", rejection).await.unwrap();
     assert!(refused.message().contains("was revoked"), "{refused}");
 }
 
-async fn listed(cluster: &Cluster) -> Vec<[serde_json::Value; 3]> {
-    let said = cluster.ctl("cert revocations -o json").await.unwrap();
-    assert_eq!(said.code, Some(0), "{said:?}");
-    let report: serde_json::Value = serde_json::from_slice(&said.out).unwrap();
-    let all = report["revocations"].as_array().unwrap().iter();
-    all.map(|it| ["addresses", "certificate", "revoked_since"].map(|key| it[key].clone())).collect()
+async fn list_revocations(cluster: &Cluster) -> Vec<[serde_json::Value; 3]> {
+    let output = cluster.ctl("cert revocations -o json").await.unwrap();
+    assert_eq!(output.code, Some(0), "{output:?}");
+    let report: serde_json::Value = serde_json::from_slice(&output.out).unwrap();
+    let revocations = report["revocations"].as_array().unwrap().iter();
+    revocations.map(|it| ["addresses", "certificate", "revoked_since"].map(|key| it[key].clone())).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +77,10 @@ async fn revocations_outlive_their_epoch_and_their_signers() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let [early, late, honest] = [(); 3].map(|()| Parties::new(&cluster).unwrap());
     revoke_sender(&cluster, &early).await;
-    let since = eventually("a date", async || date(&cluster, 0, &early).await).await.unwrap();
+    let revoked_at =
+        eventually("n1 to record the revocation", async || revocation_time(&cluster, 0, &early).await)
+            .await
+            .unwrap();
 
     // In the next epoch one operator's approval is too few, so its log takes neither revocation.
     let (key, public) = (cluster.path().join("cleo.key"), cluster.path().join("cleo.pub"));
@@ -89,14 +94,14 @@ async fn revocations_outlive_their_epoch_and_their_signers() {
     revoke_sender(&cluster, &late).await;
     let mut informed = 0;
     for node in 0..4 {
-        informed += usize::from(date(&cluster, node, &late).await.is_some());
+        informed += usize::from(revocation_time(&cluster, node, &late).await.is_some());
     }
     assert!(informed >= 3, "the old epoch has acknowledged what only {informed} new members know");
     wait_for_epoch_start(&applied).await;
     for node in 0..4 {
         assert_rejected(&cluster, node, &early).await;
         assert_rejected(&cluster, node, &late).await;
-        assert_eq!(date(&cluster, node, &early).await, Some(since));
+        assert_eq!(revocation_time(&cluster, node, &early).await, Some(revoked_at));
     }
 
     // A restart needs no other member, and a damaged list is never taken for an empty one.
@@ -107,28 +112,28 @@ async fn revocations_outlive_their_epoch_and_their_signers() {
     fs::write(cluster.data_directory(1).join("epochs/1/data/revocations"), "damaged").unwrap();
     (0..2).for_each(|node| cluster.launch(node).unwrap());
     assert_rejected(&cluster, 0, &early).await;
-    let is_named = async || {
+    let has_alarm = async || {
         cluster.status_report().await?.to_string().contains("n2: it does not vote until").then_some(())
     };
-    eventually("an alarm", is_named).await.unwrap();
+    eventually("the alarm that n2 does not vote", has_alarm).await.unwrap();
     cluster.launch(2).unwrap();
     assert_rejected(&cluster, 1, &early).await;
-    assert_eq!(date(&cluster, 1, &early).await, Some(since));
+    assert_eq!(revocation_time(&cluster, 1, &early).await, Some(revoked_at));
     let mut sealed = honest.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&cluster.client(1).unwrap(), &honest, &mut sealed).await.unwrap(), mail());
-    assert_eq!(listed(&cluster).await.len(), 2);
+    assert_eq!(list_revocations(&cluster).await.len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_keeps_the_revocations() {
-    let mut lost = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
-    let people = Parties::new(&lost).unwrap();
-    revoke_sender(&lost, &people).await;
-    let (before, passphrase) = (listed(&lost).await, passphrase_file(&lost));
+    let mut old = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let people = Parties::new(&old).unwrap();
+    revoke_sender(&old, &people).await;
+    let (before, passphrase) = (list_revocations(&old).await, passphrase_file(&old));
     assert_eq!(before[0][0][0], "sender@example.org");
-    let copies = ["n1", "n2", "n3"].map(|name| (name, lost.path().join(name).with_extension("copy")));
-    for (node, (_, copy)) in lost.nodes.iter().zip(&copies) {
-        let words = [
+    let copies = ["n1", "n2", "n3"].map(|name| (name, old.path().join(name).with_extension("copy")));
+    for (node, (_, copy)) in old.nodes.iter().zip(&copies) {
+        let args = [
             "share",
             "copy",
             "--config",
@@ -136,24 +141,24 @@ async fn a_recovery_keeps_the_revocations() {
             "--passphrase-file",
             &path_string(&passphrase),
         ];
-        fs::write(copy, run("fairpostctl", words, b"").await.unwrap().out).unwrap();
+        fs::write(copy, run("fairpostctl", args, b"").await.unwrap().out).unwrap();
     }
 
     // One survivor is enough for a backup, although it cannot show that the others have no more.
-    (1..4).for_each(|node| lost.kill(node).unwrap());
-    let (dir, backup) = (path_string(&lost.path()), path_string(&lost.path().join("backup")));
+    (1..4).for_each(|node| old.kill(node).unwrap());
+    let (dir, backup) = (path_string(&old.path()), path_string(&old.path().join("backup")));
     let save = ["backup", "save", "--timeout", "20", "--dir", &dir, &backup];
     assert!(ctl(2, &save).await.contains("1 certificate revocations"));
-    fs::write(lost.path().join("backup/revocations"), "damaged").unwrap();
+    fs::write(old.path().join("backup/revocations"), "damaged").unwrap();
     let verified =
         run("fairpostctl", ["backup", "verify", "--cluster", &format!("{dir}/cluster.trust"), &backup], b"")
             .await;
     assert!(String::from_utf8_lossy(&verified.unwrap().out).contains("NOT valid"));
     ctl(2, &save).await;
-    lost.kill(0).unwrap();
+    old.kill(0).unwrap();
 
     let names = copies.iter().map(|(name, copy)| (*name, Some(copy.as_path()))).chain([("n5", None)]);
-    let mut next = lost.prepare_recovery(&names.collect::<Vec<_>>(), &passphrase).await.unwrap();
+    let mut next = old.prepare_recovery(&names.collect::<Vec<_>>(), &passphrase).await.unwrap();
     ctl(0, &["backup", "restore", "--config", &path_string(&next.nodes[3].config), &backup]).await;
     fs::remove_file(next.path().join("n1/cluster.change")).unwrap();
     (0..4).for_each(|node| next.launch(node).unwrap());
@@ -161,9 +166,9 @@ async fn a_recovery_keeps_the_revocations() {
         ["change", "apply", "--dry-run", "--dir", &dir, &path_string(&next.path().join("cluster.change"))];
     let is_ready = async || (run("fairpostctl", dry_run, b"").await.ok()?.code == Some(0)).then_some(());
     eventually("servers that are ready for the change", is_ready).await.unwrap();
-    wait_for_epoch_start(&lost.apply_change(&mut next).await.unwrap()).await;
+    wait_for_epoch_start(&old.apply_change(&mut next).await.unwrap()).await;
     for node in 0..4 {
         assert_rejected(&next, node, &people).await;
     }
-    assert_eq!(listed(&next).await, before);
+    assert_eq!(list_revocations(&next).await, before);
 }

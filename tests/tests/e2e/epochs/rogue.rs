@@ -31,36 +31,36 @@ use tokio::task::JoinHandle;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-/// Of four servers.
+/// The quorum of four servers.
 const QUORUM: usize = 3;
 
-/// Stands in the place of a server of the next epoch.
+/// A Byzantine server of the next epoch.
 struct Rogue {
     trust: Trust,
     key: SigningKey,
-    /// Whether it deals another secret than its share. Else it shows another share than its new one.
-    deals: bool,
-    kept: Mutex<Option<MemberSecrets>>,
+    /// If set, it deals a secret other than its key share. Otherwise it gives a false proof of its new share.
+    deals_wrong_secret: bool,
+    secrets: Mutex<Option<MemberSecrets>>,
 }
 
 impl Rogue {
     fn messages(&self, transcript: &[u8]) -> Vec<Vec<u8>> {
         let resharing = ResharingTranscript::parse(transcript).unwrap().replay(&self.trust).unwrap();
-        let mut kept = self.kept.lock().unwrap();
-        let mut said = Vec::new();
-        for action in resharing.next(&self.key, None, kept.as_ref(), &mut OsRng).unwrap_or_default() {
+        let mut secrets = self.secrets.lock().unwrap();
+        let mut messages = Vec::new();
+        for action in resharing.next(&self.key, None, secrets.as_ref(), &mut OsRng).unwrap_or_default() {
             match action {
-                Action::Keep(new) => *kept = Some(new),
-                Action::Erase => *kept = None,
-                Action::Send(message) => said.push(match Message::parse(&message).unwrap() {
-                    Message::Dealing(dealing) if self.deals => {
+                Action::Keep(new) => *secrets = Some(new),
+                Action::Erase => *secrets = None,
+                Action::Send(message) => messages.push(match Message::parse(&message).unwrap() {
+                    Message::Dealing(dealing) if self.deals_wrong_secret => {
                         let commitment = Polynomial::random(QUORUM, &mut OsRng).unwrap().commitment();
                         self.sign(KeyShareDealing {
                             commitment: commitment.unwrap(),
                             ..dealing.payload().clone()
                         })
                     }
-                    Message::Proof(proof) if !self.deals => {
+                    Message::Proof(proof) if !self.deals_wrong_secret => {
                         let (_, shares) = threshold_signing::deal(QUORUM, 4, &mut OsRng).unwrap();
                         let share = shares[0].sign(&self.trust.view().message());
                         self.sign(KeyShareProof { share, ..proof.payload().clone() })
@@ -69,7 +69,7 @@ impl Rogue {
                 }),
             }
         }
-        said
+        messages
     }
 
     fn sign<P: Payload<Signer = KeyId>>(&self, payload: P) -> Vec<u8> {
@@ -77,13 +77,13 @@ impl Rogue {
     }
 
     /// Serves in the place of this server, which must not run.
-    async fn serve(before: &Cluster, next: &Cluster, server: usize, deals: bool) -> JoinHandle<()> {
+    async fn serve(old: &Cluster, next: &Cluster, server: usize, deals_wrong_secret: bool) -> JoinHandle<()> {
         let config = Config::load(&next.nodes[server].config).unwrap();
         let rogue = Self {
-            trust: before.trust.clone(),
+            trust: old.trust.clone(),
             key: operator::read_key(&config.identity).unwrap(),
-            deals,
-            kept: Mutex::default(),
+            deals_wrong_secret,
+            secrets: Mutex::default(),
         };
         let credentials = Credentials::from_pem(&read_private(&config.tls).unwrap()).unwrap();
         let tls = Arc::new(server_config(&credentials).unwrap().into());
@@ -98,8 +98,8 @@ impl Rogue {
 
 type Answer<T> = Result<Response<T>, Status>;
 
-fn nothing<T>() -> Answer<T> {
-    Err(Status::unimplemented("it only lies about shares"))
+fn unimplemented_error<T>() -> Answer<T> {
+    Err(Status::unimplemented("the rogue only takes part in the resharing"))
 }
 
 #[tonic::async_trait]
@@ -110,39 +110,39 @@ impl Epochs for Rogue {
     }
 
     async fn get_next_card(&self, _: Request<GetNextCardRequest>) -> Answer<GetNextCardResponse> {
-        nothing()
+        unimplemented_error()
     }
 
     async fn prepare_epoch(&self, _: Request<PrepareEpochRequest>) -> Answer<PrepareEpochResponse> {
-        nothing()
+        unimplemented_error()
     }
 
     async fn cancel_change(&self, _: Request<CancelChangeRequest>) -> Answer<CancelChangeResponse> {
-        nothing()
+        unimplemented_error()
     }
 
     async fn open_old_share(&self, _: Request<OpenOldShareRequest>) -> Answer<OpenOldShareResponse> {
-        nothing()
+        unimplemented_error()
     }
 
     async fn end_epoch(&self, _: Request<EndEpochRequest>) -> Answer<EndEpochResponse> {
-        nothing()
+        unimplemented_error()
     }
 
     async fn get_claims(&self, _: Request<GetClaimsRequest>) -> Answer<GetClaimsResponse> {
-        nothing()
+        unimplemented_error()
     }
 
     async fn get_closing(&self, _: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
-        nothing()
+        unimplemented_error()
     }
 
     async fn list_exchange_ids(&self, _: Request<ListExchangeIdsRequest>) -> Answer<ListExchangeIdsResponse> {
-        nothing()
+        unimplemented_error()
     }
 
     async fn begin_epoch(&self, _: Request<BeginEpochRequest>) -> Answer<BeginEpochResponse> {
-        nothing()
+        unimplemented_error()
     }
 }
 
@@ -152,18 +152,18 @@ async fn lying_dealers_and_newcomers_are_named() {
         (&["n1", "n2", "n3", "n4"], true, "n4 dealt something else than its share of the key"),
         (&["n1", "n2", "n3", "n4", "n5", "n6"], false, "n6 gave a proof of its new share that is none"),
     ];
-    for (names, deals, named) in cases {
+    for (names, deals_wrong_secret, expected) in cases {
         let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
         let mut next = cluster.prepare_successor(names).await.unwrap();
         let last = names.len() - 1;
         for server in 0..last {
             next.launch(server).unwrap();
         }
-        let rogue = Rogue::serve(&cluster, &next, last, deals).await;
+        let rogue = Rogue::serve(&cluster, &next, last, deals_wrong_secret).await;
         let applied = cluster.apply_change(&mut next).await.unwrap();
         assert_eq!(applied.code, Some(0), "{applied:?}\n{}", next.log(0));
-        let named = format!("{named}: replace it in the next reconfiguration");
-        assert!(applied.err.contains(&named), "{}", applied.err);
+        let expected = format!("{expected}: replace it in the next reconfiguration");
+        assert!(applied.err.contains(&expected), "{}", applied.err);
         rogue.abort();
     }
 }

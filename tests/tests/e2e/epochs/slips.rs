@@ -15,20 +15,20 @@ use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
 use prost::Message as _;
 use tonic::Code;
 
-use super::{HOUR, approved_change, approved_refresh, ends_by, new_shares, wait_for_no_alarms};
+use super::{HOUR, approved_change, approved_refresh, reshare, sign_epoch_end, wait_for_no_alarms};
 use crate::helpers::{ctl, path_string};
 
-async fn cluster() -> Cluster {
+async fn start_cluster() -> Cluster {
     Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap()
 }
 
 /// Runs `fairpostctl change` on the cluster's change file.
-async fn change(cluster: &Cluster, code: i32, words: &[&str]) -> String {
+async fn run_change(cluster: &Cluster, code: i32, words: &[&str]) -> String {
     let (dir, file) = (path_string(&cluster.path()), path_string(&cluster.path().join("cluster.change")));
     ctl(code, &[&["change"], words, &["--dir", &dir, &file]].concat()).await
 }
 
-/// Returns whether it is too late.
+/// Cancels the change at one server. Returns whether that server has already signed it.
 async fn cancel_at(cluster: &Cluster, node: usize, change: &ApprovedChange) -> bool {
     let request = CancelChangeRequest { change: change.change().digest().as_bytes().to_vec() };
     EpochsClient::new(cluster.operator_channel(node).unwrap())
@@ -39,7 +39,7 @@ async fn cancel_at(cluster: &Cluster, node: usize, change: &ApprovedChange) -> b
         .signed
 }
 
-async fn signers(cluster: &Cluster) -> usize {
+async fn signer_count(cluster: &Cluster) -> usize {
     let mut count = 0;
     for node in 0..4 {
         count += usize::from(cluster.status(node).await.unwrap().next_epoch.is_some());
@@ -49,20 +49,20 @@ async fn signers(cluster: &Cluster) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reinstatement_completes_a_half_cancelled_change() {
-    let mut cluster = cluster().await;
+    let mut cluster = start_cluster().await;
     let dir = path_string(&cluster.path());
     let refresh = approved_refresh(&cluster).await;
-    let shares = new_shares(&cluster, &refresh).await;
+    let shares = reshare(&cluster, &refresh).await;
     assert!(!cancel_at(&cluster, 2, &refresh).await && !cancel_at(&cluster, 3, &refresh).await);
-    assert!(change(&cluster, 75, &["apply"]).await.contains("propose a new change"));
-    assert_eq!(signers(&cluster).await, 0);
+    assert!(run_change(&cluster, 75, &["apply"]).await.contains("propose a new change"));
+    assert_eq!(signer_count(&cluster).await, 0);
 
-    // As if the cancellation had come after the check.
-    ends_by(&cluster, &refresh, &shares, fairpost::now()).await;
-    eventually("two signers", async || (signers(&cluster).await == 2).then_some(())).await.unwrap();
-    assert!(change(&cluster, 1, &["cancel"]).await.contains("Nothing was cancelled"));
+    // Simulate a cancellation that arrives after `change apply` has checked for one.
+    sign_epoch_end(&cluster, &refresh, &shares, fairpost::now()).await;
+    eventually("two signers", async || (signer_count(&cluster).await == 2).then_some(())).await.unwrap();
+    assert!(run_change(&cluster, 1, &["cancel"]).await.contains("Nothing was cancelled"));
     approved_change(&cluster, &["key", "refresh", "--days", "3"]).await;
-    let other = change(&cluster, 1, &["apply"]).await;
+    let other = run_change(&cluster, 1, &["apply"]).await;
     let saved = other.split_once("saved as ").unwrap().1.trim();
     ctl(0, &["change", "approve", "--dir", &dir, saved]).await;
     assert!(ctl(75, &["change", "apply", "--dir", &dir, saved]).await.contains("change reinstate"));
@@ -78,7 +78,7 @@ async fn a_reinstatement_completes_a_half_cancelled_change() {
             HandoverClient::new(cluster.operator_channel(2).unwrap()).reinstate_change(request).await;
         assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
     }
-    assert_eq!(signers(&cluster).await, 2);
+    assert_eq!(signer_count(&cluster).await, 2);
 
     // The last server misses the reinstatement, and must get its new share all the same.
     cluster.kill(3).unwrap();
@@ -97,13 +97,13 @@ async fn a_reinstatement_completes_a_half_cancelled_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rerun_asks_for_the_stored_view() {
-    let mut cluster = cluster().await;
+    let mut cluster = start_cluster().await;
     let refresh = approved_refresh(&cluster).await;
-    let shares = new_shares(&cluster, &refresh).await;
-    change(&cluster, 0, &["reinstate"]).await;
-    assert!(change(&cluster, 1, &["cancel"]).await.contains("reinstated"));
+    let shares = reshare(&cluster, &refresh).await;
+    run_change(&cluster, 0, &["reinstate"]).await;
+    assert!(run_change(&cluster, 1, &["cancel"]).await.contains("reinstated"));
 
-    // The first run has seen another log.
+    // Simulate a first run that stored its request when the log was different.
     let key = operator::read_key(&cluster.path().join("operator/operator.key")).unwrap();
     let log = (7, Digest::of(b"earlier"));
     let first = fairpost_ops::reconfiguration::end_request(
@@ -116,23 +116,23 @@ async fn a_rerun_asks_for_the_stored_view() {
     let first = first.unwrap().encode_to_vec();
     let file = cluster.path().join("cluster.request");
     fs::write(&file, &first[..first.len() - 1]).unwrap();
-    assert!(change(&cluster, 1, &["apply"]).await.contains("is damaged"));
+    assert!(run_change(&cluster, 1, &["apply"]).await.contains("is damaged"));
     fs::write(&file, &first).unwrap();
     cluster.kill(3).unwrap();
-    assert!(change(&cluster, 0, &["apply"]).await.contains("cannot tell whether n4 signed"));
+    assert!(run_change(&cluster, 0, &["apply"]).await.contains("cannot tell whether n4 signed"));
     let trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     assert_eq!(trust.view().previous().unwrap().log_root, log.1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_cancellation_blocks_no_change() {
-    let cluster = cluster().await;
+    let cluster = start_cluster().await;
     let refresh = approved_refresh(&cluster).await;
     assert!(!cancel_at(&cluster, 0, &refresh).await);
-    change(&cluster, 0, &["apply", "--dry-run"]).await;
-    let said = change(&cluster, 0, &["apply"]).await;
+    run_change(&cluster, 0, &["apply", "--dry-run"]).await;
+    let output = run_change(&cluster, 0, &["apply"]).await;
     // This cluster has no backups of its key shares.
-    assert!(said.lines().all(|line| !line.contains("warning") || line.contains("backup")), "{said}");
+    assert!(output.lines().all(|line| !line.contains("warning") || line.contains("backup")), "{output}");
     let stored =
         EndEpochRequest::decode(&fs::read(cluster.path().join("cluster.request")).unwrap()[..]).unwrap();
     assert_eq!(stored.change, refresh.to_bytes());
@@ -140,37 +140,41 @@ async fn one_cancellation_blocks_no_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_refuses_beside_a_running_quorum() {
-    let mut old = cluster().await;
+    let mut old = start_cluster().await;
     let mut new = old.prepare_recovery_from_disks(&["n1", "n2", "n3", "n4"]).await.unwrap();
     fs::copy(new.path().join("cluster.change"), old.path().join("cluster.change")).unwrap();
     for node in 0..4 {
         new.launch(node).unwrap();
         let serves = async || new.log(node).contains("serving").then_some(());
-        eventually("a new server", serves).await.unwrap();
+        eventually("the new server to start", serves).await.unwrap();
     }
     old.kill(3).unwrap();
     for words in [&["apply"][..], &["apply", "--dry-run"], &["apply", "--force"]] {
-        assert!(change(&old, 75, words).await.contains("still run epoch 0: n1, n2, n3. They are a quorum"));
+        assert!(
+            run_change(&old, 75, words).await.contains("still run epoch 0: n1, n2, n3. They are a quorum")
+        );
     }
     assert!(!old.path().join("cluster.resharing").exists(), "no share is made");
     assert!(
-        change(&old, 0, &["apply", "--dry-run", "--ignore-old-servers"])
+        run_change(&old, 0, &["apply", "--dry-run", "--ignore-old-servers"])
             .await
             .contains("warning: old servers")
     );
     old.kill(2).unwrap();
     let trust = old.path().join("cluster.trust");
     let before = fs::read(&trust).unwrap();
-    let applied = change(&old, 0, &["apply"]).await;
+    let applied = run_change(&old, 0, &["apply"]).await;
     assert!(
         applied.contains("warning: old servers still run epoch 0: n1, n2.") && !applied.contains("clock"),
         "{applied}"
     );
 
-    // As if the command had been interrupted before a quorum was ready.
+    // Simulate an interruption of the command before a quorum was ready.
     fs::write(&trust, before).unwrap();
     (0..2).for_each(|node| new.kill(node).unwrap());
-    assert!(change(&old, 75, &["apply", "--timeout", "1"]).await.contains("are ready, but 3 are required"));
+    assert!(
+        run_change(&old, 75, &["apply", "--timeout", "1"]).await.contains("are ready, but 3 are required")
+    );
     (0..2).for_each(|node| new.launch(node).unwrap());
-    change(&old, 0, &["apply"]).await;
+    run_change(&old, 0, &["apply"]).await;
 }

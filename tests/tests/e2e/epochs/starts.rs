@@ -19,11 +19,11 @@ use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, parse_epoch_start, prove};
 use tonic::Code;
 
-use super::{HOUR, approved_refresh, end_request, new_shares_logged};
+use super::{HOUR, approved_refresh, end_request, reshare_with_log};
 use crate::helpers::{ctl, path_string};
 
 /// Asks for the opposite verdicts, and then has a new mail decided. Returns whether `doctor` objects to the starts.
-async fn verdicts_stand(
+async fn check_verdicts_unchanged(
     cluster: &Cluster,
     people: &Parties,
     [read, withdrawn]: &mut [SealedMail; 2],
@@ -40,11 +40,16 @@ async fn verdicts_stand(
 /// Refreshes the shares as an operator with a slow clock would. Returns the start that the first server has signed.
 async fn refresh_from(cluster: &mut Cluster, past: Timestamp) -> u64 {
     let change = approved_refresh(cluster).await;
-    let shares = new_shares_logged(cluster, &change, cluster.path().join("second.resharing")).await;
+    let shares = reshare_with_log(cluster, &change, cluster.path().join("second.resharing")).await;
     let request = end_request(cluster, &change, &shares, past);
-    let adopted = |asked| Some(reconfiguration::adopt(&cluster.trust, &change, asked, 7)?.from_millis);
+    let adopted =
+        |candidate| Some(reconfiguration::adopt(&cluster.trust, &change, candidate, 7)?.from_millis);
     assert_eq!(adopted(request.clone()), Some(7), "no server chooses the start for `change apply`");
-    assert_eq!(adopted(EndEpochRequest { log_size: 9, ..request.clone() }), None, "nor the view");
+    assert_eq!(
+        adopted(EndEpochRequest { log_size: 9, ..request.clone() }),
+        None,
+        "no server chooses the view either"
+    );
 
     let signed = EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
     cluster.wait_for_epoch(2).await.unwrap();
@@ -53,7 +58,8 @@ async fn refresh_from(cluster: &mut Cluster, past: Timestamp) -> u64 {
     signed.into_inner().asked.unwrap().from_millis
 }
 
-/// Restarts all servers with a start that versions before 0.4.0 would have signed, once no earlier start is left.
+/// Once the earlier epochs have retired, restarts all servers with a backdated start, as versions before 0.4.0 would
+/// have signed it.
 async fn backdate(cluster: &mut Cluster, past: Timestamp) {
     let mut starts = Vec::new();
     for (index, node) in cluster.nodes.iter().enumerate() {
@@ -65,10 +71,12 @@ async fn backdate(cluster: &mut Cluster, past: Timestamp) {
             &key,
         ));
     }
-    let begun = ClusterSignedConfig::new(cluster.trust.clone(), write_starts(&starts)).unwrap();
+    let signed_config = ClusterSignedConfig::new(cluster.trust.clone(), write_starts(&starts)).unwrap();
     for node in 0..4 {
         cluster.kill(node).unwrap();
-        EpochFilePaths::new(&cluster.data_directory(node).join("epochs/2/data")).put_own(&begun).unwrap();
+        EpochFilePaths::new(&cluster.data_directory(node).join("epochs/2/data"))
+            .put_own(&signed_config)
+            .unwrap();
         cluster.launch(node).unwrap();
     }
     for node in 0..4 {
@@ -77,29 +85,29 @@ async fn backdate(cluster: &mut Cluster, past: Timestamp) {
 }
 
 /// Recovers from backups, with a time of loss that is before all mails. One more mail is read after the backup.
-async fn recover_too_early(lost: &mut Cluster, people: &Parties) -> Cluster {
-    let (dir, backup) = (path_string(&lost.path()), path_string(&lost.path().join("backup")));
+async fn recover_too_early(old: &mut Cluster, people: &Parties) -> Cluster {
+    let (dir, backup) = (path_string(&old.path()), path_string(&old.path().join("backup")));
     ctl(0, &["backup", "save", "--dir", &dir, &backup]).await;
-    // Terms have whole seconds.
+    // A mail's creation time is rounded down to whole seconds.
     let saved = fairpost::now().seconds();
     eventually("the next second", async || (fairpost::now().seconds() > saved).then_some(())).await.unwrap();
-    let mut unsaved = people.seal(lost, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&lost.client(0).unwrap(), people, &mut unsaved).await.unwrap(), mail());
-    let copies = ["n1", "n2", "n3", "n4"].map(|name| (name, lost.path().join(name).with_extension("copy")));
+    let mut unsaved = people.seal(old, Protocol::Cmp2, HOUR).unwrap();
+    assert_eq!(open(&old.client(0).unwrap(), people, &mut unsaved).await.unwrap(), mail());
+    let copies = ["n1", "n2", "n3", "n4"].map(|name| (name, old.path().join(name).with_extension("copy")));
     for (node, (_, copy)) in copies.iter().enumerate() {
         let (config, part) =
-            (path_string(&lost.nodes[node].config), path_string(&copy.with_extension("part")));
+            (path_string(&old.nodes[node].config), path_string(&copy.with_extension("part")));
         fs::write(copy, ctl(0, &["share", "copy", "--for-operators", "--config", &config]).await).unwrap();
         ctl(0, &["share", "key-part", "--dir", &dir, "--out", &part, &path_string(copy)]).await;
-        lost.kill(node).unwrap();
+        old.kill(node).unwrap();
     }
     let names = copies.each_ref().map(|(name, copy)| (*name, Some(copy.as_path())));
-    let mut next = lost.prepare_recovery(&names, Path::new("no passphrase")).await.unwrap();
+    let mut next = old.prepare_recovery(&names, Path::new("no passphrase")).await.unwrap();
     let cards: Vec<_> =
         next.nodes.iter().map(|node| path_string(&node.config.with_file_name("node.card"))).collect();
-    let mut words = vec!["change", "new", "--loss", "900s"];
-    words.extend(cards.iter().flat_map(|card| ["--card", card]));
-    let approved = super::approved_change(lost, &words).await;
+    let mut args = vec!["change", "new", "--loss", "900s"];
+    args.extend(cards.iter().flat_map(|card| ["--card", card]));
+    let approved = super::approved_change(old, &args).await;
     let change = reconfiguration::text(&approved);
     fs::write(next.path().join("cluster.change"), &change).unwrap();
     for node in 0..4 {
@@ -112,14 +120,16 @@ async fn recover_too_early(lost: &mut Cluster, people: &Parties) -> Cluster {
     }
     let member = OperatorCredentials::open(&Config::load(&next.nodes[1].config).unwrap().identity).unwrap();
     let channel = member.channel(&approved.change().next().members()[0], ChannelOptions::default()).unwrap();
-    let answer = async || {
+    let refusal_code = async || {
         let code =
             EpochsClient::new(channel.clone()).end_epoch(EndEpochRequest::default()).await.err()?.code();
         matches!(code, Code::PermissionDenied | Code::InvalidArgument).then_some(code)
     };
-    let code = Box::pin(eventually("an answer to a member", answer)).await.unwrap();
+    let code = Box::pin(eventually("the response to a member's request to end the epoch", refusal_code))
+        .await
+        .unwrap();
     assert_eq!(code, Code::PermissionDenied, "a member could begin the epoch before the starts are aligned");
-    let applied = lost.apply_change(&mut next).await.unwrap();
+    let applied = old.apply_change(&mut next).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
     for node in 0..4 {
         next.wait_ready(node).await.unwrap();
@@ -130,7 +140,7 @@ async fn recover_too_early(lost: &mut Cluster, people: &Parties) -> Cluster {
     }
     let second = next.client(1).unwrap().withdraw(&people.sender, &unsaved).await;
     let over = Reason::Other("EPOCH_OVER".into());
-    assert!(matches!(&second, Err(Error::Rejected(why)) if why.reason == over), "{second:?}");
+    assert!(matches!(&second, Err(Error::Rejected(rejection)) if rejection.reason == over), "{second:?}");
     next
 }
 
@@ -145,22 +155,24 @@ async fn an_early_epoch_start_causes_no_second_verdict() {
 
     let first = parse_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap());
     for node in 0..4 {
-        let runs =
+        let is_ready =
             async || cluster.status(node).await.ok().filter(|status| status.epoch == 1 && status.ready);
-        eventually("epoch 1", runs).await.unwrap();
+        eventually("epoch 1", is_ready).await.unwrap();
     }
     let second = Box::pin(refresh_from(&mut cluster, past)).await;
-    assert!(!Box::pin(verdicts_stand(&cluster, &people, &mut mails)).await && second > first.millis());
+    assert!(
+        !Box::pin(check_verdicts_unchanged(&cluster, &people, &mut mails)).await && second > first.millis()
+    );
 
     Box::pin(backdate(&mut cluster, past)).await;
-    assert!(Box::pin(verdicts_stand(&cluster, &people, &mut mails)).await);
+    assert!(Box::pin(check_verdicts_unchanged(&cluster, &people, &mut mails)).await);
     let alerts = async || {
         cluster.metrics(0).await.ok()?.contains("fairpost_conditions{kind=\"epoch\"} 1").then_some(())
     };
-    eventually("the metric of the alert", alerts).await.unwrap();
+    eventually("the metric for the epoch condition", alerts).await.unwrap();
 
     let mut recovered = Box::pin(recover_too_early(&mut cluster, &people)).await;
-    assert!(!Box::pin(verdicts_stand(&recovered, &people, &mut mails)).await);
+    assert!(!Box::pin(check_verdicts_unchanged(&recovered, &people, &mut mails)).await);
 
     recovered.kill(3).unwrap();
     let files = EpochFilePaths::new(&recovered.data_directory(3));
@@ -169,7 +181,7 @@ async fn an_early_epoch_start_causes_no_second_verdict() {
     assert_eq!(files.signed_config(&recovered.trust).unwrap().unwrap().from, start);
     files.put_start_after_loss(fairpost::now().plus(HOUR)).unwrap();
     recovered.launch(3).unwrap();
-    let waits =
+    let waits_for_start =
         async || recovered.status(3).await.ok()?.not_ready_because.contains("sealed after").then_some(());
-    Box::pin(eventually("a server that is not ready before its start", waits)).await.unwrap();
+    Box::pin(eventually("a server that is not ready before its start", waits_for_start)).await.unwrap();
 }

@@ -12,8 +12,7 @@ use fairpost_tests::Settings;
 use fairpost_tests::rogue::{BranchEntry, Leadership, run_attack_scenario};
 use fairpost_tests::rogue_cluster::{self, RogueRole};
 
-/// How long a test may take as a whole.
-const WHOLE: Duration = Duration::from_secs(900);
+const SCENARIO_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// A wrapper around the shared [`rogue_cluster::RogueCluster`] whose methods panic on errors.
 pub(crate) struct Stage(pub(crate) rogue_cluster::RogueCluster);
@@ -34,16 +33,18 @@ impl DerefMut for Stage {
 
 /// Runs a test scenario with an overall timeout. [`run_attack_scenario`] restarts it if the Byzantine member loses its
 /// leadership by accident.
-pub(crate) async fn run_scenario(story: impl AsyncFnMut()) {
-    tokio::time::timeout(WHOLE, run_attack_scenario(story)).await.expect("told in time");
+pub(crate) async fn run_scenario(scenario: impl AsyncFnMut()) {
+    tokio::time::timeout(SCENARIO_TIMEOUT, run_attack_scenario(scenario))
+        .await
+        .expect("the scenario ends within its timeout");
 }
 
 impl Stage {
     /// Starts a cluster and, once all nodes have the same log, replaces the leader (if `leader` is true) or a follower
     /// with the Byzantine member.
     pub(crate) async fn start(settings: Settings, leader: bool) -> Self {
-        let place = if leader { RogueRole::Leader } else { RogueRole::Follower(1) };
-        Self(rogue_cluster::RogueCluster::start(settings, place).await.unwrap())
+        let role = if leader { RogueRole::Leader } else { RogueRole::Follower(1) };
+        Self(rogue_cluster::RogueCluster::start(settings, role).await.unwrap())
     }
 
     /// Starts a cluster in which the Byzantine member replaces the leader.
@@ -77,13 +78,13 @@ impl Stage {
     }
 
     /// Builds the entry that this leader would append to the common log for `command`.
-    pub(crate) fn next_entry(&self, reign: &Leadership, command: Command) -> BranchEntry {
-        self.0.next_entry(reign, command).unwrap()
+    pub(crate) fn next_entry(&self, leadership: &Leadership, command: Command) -> BranchEntry {
+        self.0.next_entry(leadership, command).unwrap()
     }
 
     /// Sends these nodes the Byzantine member's vote for all leaves of this entry.
-    pub(crate) async fn send_rogue_vote(&self, page: &BranchEntry, nodes: &[usize]) {
-        self.0.send_rogue_vote(page, nodes).await.unwrap();
+    pub(crate) async fn send_rogue_vote(&self, entry: &BranchEntry, nodes: &[usize]) {
+        self.0.send_rogue_vote(entry, nodes).await.unwrap();
     }
 
     /// Waits until these nodes have applied the entry with this sequence number.
@@ -108,8 +109,8 @@ impl Stage {
 
     /// Asserts that the cluster decides a new exchange through each honest node while the Byzantine member is silent.
     pub(crate) async fn assert_available(&self) {
-        let wrong = self.0.availability_errors().await;
+        let errors = self.0.availability_errors().await;
         let logs: String = self.honest.iter().map(|node| self.cluster.log(*node)).collect();
-        assert!(wrong.is_empty(), "{wrong:#?}\n{logs}");
+        assert!(errors.is_empty(), "{errors:#?}\n{logs}");
     }
 }

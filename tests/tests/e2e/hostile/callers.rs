@@ -27,14 +27,14 @@ use tonic::{Code, Status};
 use super::requests::HOUR;
 use crate::helpers::{self, identity};
 
-/// How every method that is not for everybody answers.
-struct Answers {
+/// The errors with which the non-public methods refuse a caller.
+struct Refusals {
     peer: Vec<Status>,
     consensus: Vec<Status>,
     admin: Vec<Status>,
 }
 
-async fn ask(channel: &Channel, group: ClusterId) -> Answers {
+async fn call_restricted_methods(channel: &Channel, group: ClusterId) -> Refusals {
     let (mut peer, mut consensus) = (PeerClient::new(channel.clone()), ConsensusClient::new(channel.clone()));
     let peer = vec![
         peer.forward(ForwardRequest::default()).await.err(),
@@ -45,7 +45,7 @@ async fn ask(channel: &Channel, group: ClusterId) -> Answers {
     let message = RaftMessage::default;
     let consensus = vec![
         match consensus.append(raft_group_request(group, tokio_stream::once(message()))).await {
-            Ok(answers) => answers.into_inner().message().await.err(),
+            Ok(responses) => responses.into_inner().message().await.err(),
             Err(status) => Some(status),
         },
         consensus.vote(raft_group_request(group, message())).await.err(),
@@ -56,15 +56,15 @@ async fn ask(channel: &Channel, group: ClusterId) -> Answers {
         admin.get_node_status(GetNodeStatusRequest {}).await.err(),
         admin.get_metrics(GetMetricsRequest {}).await.err(),
     ];
-    let all = |answers: Vec<Option<Status>>| answers.into_iter().flatten().collect();
-    Answers { peer: all(peer), consensus: all(consensus), admin: all(admin) }
+    let errors = |responses: Vec<Option<Status>>| responses.into_iter().flatten().collect();
+    Refusals { peer: errors(peer), consensus: errors(consensus), admin: errors(admin) }
 }
 
-fn assert_all(what: &str, answers: &[Status], count: usize, code: Code, words: &str) {
-    assert_eq!(answers.len(), count, "{what}: some calls were answered");
-    for status in answers {
+fn assert_all_refused(what: &str, refusals: &[Status], count: usize, code: Code, expected: &str) {
+    assert_eq!(refusals.len(), count, "{what}: every call is refused");
+    for status in refusals {
         assert_eq!(status.code(), code, "{what}: {status:?}");
-        assert!(status.message().contains(words), "{what}: {words:?} is not in {status:?}");
+        assert!(status.message().contains(expected), "{what}: {expected:?} is not in {status:?}");
     }
 }
 
@@ -78,57 +78,81 @@ pub(super) async fn services_admit_only_authorized_callers(cluster: &Cluster) {
     let node = || ExpectedPeer::Identity(members[0].identity);
     let group = cluster.trust.cluster();
 
-    let nobody = ask(&connect(cluster, node(), None), group).await;
-    let all: Vec<Status> = nobody.peer.into_iter().chain(nobody.consensus).chain(nobody.admin).collect();
-    assert_all("no certificate", &all, 9, Code::Unauthenticated, "requires a TLS client certificate");
+    let anonymous = call_restricted_methods(&connect(cluster, node(), None), group).await;
+    let all: Vec<Status> =
+        anonymous.peer.into_iter().chain(anonymous.consensus).chain(anonymous.admin).collect();
+    assert_all_refused("no certificate", &all, 9, Code::Unauthenticated, "requires a TLS client certificate");
 
     let stranger = SigningKey::generate(&mut OsRng);
     let credentials = Credentials::generate(&stranger, &[], fairpost::now()).unwrap();
-    let answers = ask(&connect(cluster, node(), Some(&credentials)), group).await;
-    let all: Vec<Status> = answers.peer.into_iter().chain(answers.consensus).chain(answers.admin).collect();
+    let refusals = call_restricted_methods(&connect(cluster, node(), Some(&credentials)), group).await;
+    let all: Vec<Status> =
+        refusals.peer.into_iter().chain(refusals.consensus).chain(refusals.admin).collect();
     let id = key_id(&stranger.verifying_key()).to_string();
-    assert_all("a stranger", &all, 9, Code::PermissionDenied, &id);
+    assert_all_refused("a stranger", &all, 9, Code::PermissionDenied, &id);
 
-    // A binding in a member's name that the member did not sign.
-    let member = forged(&credentials, &id, &key_id(&members[1].identity).to_string());
-    let answers = ask(&connect(cluster, node(), Some(&member)), group).await;
-    let all: Vec<Status> = answers.peer.into_iter().chain(answers.consensus).chain(answers.admin).collect();
-    assert_all("a forged binding", &all, 9, Code::PermissionDenied, "is not by key");
+    // The certificate's binding names a member that did not sign it.
+    let member = forge_binding(&credentials, &id, &key_id(&members[1].identity).to_string());
+    let refusals = call_restricted_methods(&connect(cluster, node(), Some(&member)), group).await;
+    let all: Vec<Status> =
+        refusals.peer.into_iter().chain(refusals.consensus).chain(refusals.admin).collect();
+    assert_all_refused("a forged binding", &all, 9, Code::PermissionDenied, "is not by key");
     let operator = cluster.trust.view().constitution().operators[0];
-    let operator = forged(&credentials, &id, &key_id(&operator).to_string());
-    let answers = ask(&connect(cluster, node(), Some(&operator)), group).await;
-    assert_all("an operator's forged binding", &answers.admin, 2, Code::PermissionDenied, "is not by key");
+    let operator = forge_binding(&credentials, &id, &key_id(&operator).to_string());
+    let refusals = call_restricted_methods(&connect(cluster, node(), Some(&operator)), group).await;
+    assert_all_refused(
+        "an operator's forged binding",
+        &refusals.admin,
+        2,
+        Code::PermissionDenied,
+        "is not by key",
+    );
 
-    let operator = ask(&cluster.operator_channel(0).unwrap(), group).await;
-    assert_all("the operator", &operator.peer, 4, Code::PermissionDenied, "only members may call this");
-    assert_all("the operator", &operator.consensus, 3, Code::PermissionDenied, "only members may call this");
+    let operator = call_restricted_methods(&cluster.operator_channel(0).unwrap(), group).await;
+    assert_all_refused(
+        "the operator",
+        &operator.peer,
+        4,
+        Code::PermissionDenied,
+        "only members may call this",
+    );
+    assert_all_refused(
+        "the operator",
+        &operator.consensus,
+        3,
+        Code::PermissionDenied,
+        "only members may call this",
+    );
     assert!(operator.admin.is_empty(), "{:?}", operator.admin);
 
-    // A member is let in, and its nonsense refused for what it is.
+    // A member is admitted, and its empty messages are rejected as malformed.
     let member = identity(cluster, 1);
     let credentials = Credentials::generate(&member, &[], fairpost::now()).unwrap();
-    let answers = ask(&connect(cluster, node(), Some(&credentials)), group).await;
-    assert_all("a member's nonsense", &answers.consensus, 3, Code::InvalidArgument, "");
-    // What is meant for another Raft, as that of the key ceremony, does not come as far.
-    let other = ask(&connect(cluster, node(), Some(&credentials)), ClusterId::new([7; 32])).await;
-    assert_all("another group", &other.consensus, 3, Code::FailedPrecondition, &"07".repeat(32));
+    let refusals = call_restricted_methods(&connect(cluster, node(), Some(&credentials)), group).await;
+    assert_all_refused("a member's nonsense", &refusals.consensus, 3, Code::InvalidArgument, "");
+    // A message for another Raft group, such as the key ceremony's, is rejected before it is parsed.
+    let other =
+        call_restricted_methods(&connect(cluster, node(), Some(&credentials)), ClusterId::new([7; 32])).await;
+    assert_all_refused("another group", &other.consensus, 3, Code::FailedPrecondition, &"07".repeat(32));
     let refused = [Code::PermissionDenied, Code::Unauthenticated];
-    assert!(answers.peer.iter().all(|status| !refused.contains(&status.code())), "{:?}", answers.peer);
+    assert!(refusals.peer.iter().all(|status| !refused.contains(&status.code())), "{:?}", refusals.peer);
 
-    pins_are_kept(cluster, &stranger).await;
+    pinned_identities_are_enforced(cluster, &stranger).await;
 }
 
-/// How many messages of each kind a member sends, and how many lines of a log may speak of such things.
-const NONSENSE: (u64, usize) = (1000, 50);
+/// How many invalid messages of each kind the member sends.
+const INVALID_MESSAGES: u64 = 1000;
+/// The limit on the log lines about those messages.
+const MAX_LOG_LINES: usize = 50;
 
 /// Checks that a member cannot flood a node's log output with malformed Raft messages, or with suspicions against
 /// another member for ever higher terms.
 pub(super) async fn a_members_invalid_messages_fill_no_log(cluster: &Cluster) {
-    let (member, node, (messages, most)) = (2, 0, NONSENSE);
+    let (member, node) = (2, 0);
     let (channel, group) = (helpers::connect(cluster, member, node), cluster.trust.cluster());
-    let before = cluster.log(node).len();
+    let log_offset = cluster.log(node).len();
     let mut consensus = ConsensusClient::new(channel.clone());
-    for _ in 0..messages {
+    for _ in 0..INVALID_MESSAGES {
         let refused =
             consensus.vote(raft_group_request(group, RaftMessage { body: b"x".to_vec() })).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{refused}");
@@ -140,30 +164,33 @@ pub(super) async fn a_members_invalid_messages_fill_no_log(cluster: &Cluster) {
         Signed::sign(suspicion, key_id(&key.verifying_key()), &key).bytes().to_vec()
     };
     let (first, mut peer) = (1_000_000, PeerClient::new(channel));
-    let terms: Vec<u64> = (first..first + messages).collect();
+    let terms: Vec<u64> = (first..first + INVALID_MESSAGES).collect();
     for terms in terms.chunks(MAX_SUSPICIONS) {
         let suspicions = terms.iter().map(suspicion).collect();
         peer.suspect(SuspectRequest { suspicions, command: vec![] }).await.unwrap();
     }
-    let log = cluster.log(node).split_off(before);
+    let log = cluster.log(node).split_off(log_offset);
     assert!(log.contains("rejected a Raft message"), "{log}");
-    let about = log.lines().filter(|line| {
+    let related_lines = log.lines().filter(|line| {
         ["refused", "rejected a Raft", "suspects", "suspecting", "complaint"]
             .iter()
             .any(|word| line.contains(word))
     });
-    // A busy cluster has other things to say, and not as much.
-    assert!(about.count() < most && log.lines().count() < messages as usize, "{log}");
+    // A busy cluster logs other lines too, but fewer than there were messages.
+    assert!(
+        related_lines.count() < MAX_LOG_LINES && log.lines().count() < INVALID_MESSAGES as usize,
+        "{log}"
+    );
 }
 
 /// How many leaders are tried: on a busy machine one may be replaced before the batch reaches it.
-const LEADERS: usize = 4;
+const MAX_LEADER_ATTEMPTS: usize = 4;
 
 /// Checks that the leader stays in office and orders the next receipt after a member has forwarded an empty and an
 /// oversized batch of commands.
 pub(super) async fn empty_and_oversized_batches_block_no_exchange(cluster: &Cluster, people: &Parties) {
-    for _ in 0..LEADERS {
-        if leads_on(cluster, people).await {
+    for _ in 0..MAX_LEADER_ATTEMPTS {
+        if forward_bad_batches(cluster, people).await {
             return;
         }
     }
@@ -171,7 +198,7 @@ pub(super) async fn empty_and_oversized_batches_block_no_exchange(cluster: &Clus
 }
 
 /// Returns whether a leader has examined the batch. If so, it must order the next receipt.
-async fn leads_on(cluster: &Cluster, people: &Parties) -> bool {
+async fn forward_bad_batches(cluster: &Cluster, people: &Parties) -> bool {
     let leader = cluster.leader().await.unwrap();
     let term = cluster.status(leader).await.unwrap().term;
     let member = &cluster.trust.view().members()[leader];
@@ -180,34 +207,34 @@ async fn leads_on(cluster: &Cluster, people: &Parties) -> bool {
     let target: Target = member.address.parse().unwrap();
     let mut peer = PeerClient::new(channel(&target, config, ChannelOptions::default()));
 
-    let nothing = peer.forward(ForwardRequest::default()).await.unwrap().into_inner();
-    assert_eq!(nothing.results, []);
-    // As much as a call may have, and more than fits in an entry.
-    let demand = |evidence: usize| ClientCommand {
+    let empty_batch = peer.forward(ForwardRequest::default()).await.unwrap().into_inner();
+    assert_eq!(empty_batch.results, []);
+    // This batch is as large as a call may be, and too large for an entry.
+    let command = |evidence: usize| ClientCommand {
         verdict: Verdict::Withdrawn,
         nro: vec![1; 24_000],
         evidence: (evidence > 0).then(|| vec![1; evidence]),
     };
-    let demands = std::iter::repeat_n(demand(24_000), 87).chain([demand(0)]);
-    let commands = demands.map(|demand| Command::Party(demand).to_bytes()).collect();
+    let party_commands = std::iter::repeat_n(command(24_000), 87).chain([command(0)]);
+    let commands = party_commands.map(|command| Command::Party(command).to_bytes()).collect();
     let refused = peer.forward(ForwardRequest { commands }).await.unwrap_err();
-    let leads = async || {
+    let still_leads = async || {
         let status = cluster.status(leader).await.unwrap();
         status.role == "leader" && status.term == term
     };
     if !refused.message().contains("the limit for one entry") {
-        // Or it was elected just now, and what came before is still to be applied.
-        assert!(refused.message().contains("still in flight") || !leads().await, "{refused:?}");
+        // A leader that was just elected may still be applying earlier entries.
+        assert!(refused.message().contains("still in flight") || !still_leads().await, "{refused:?}");
         return false;
     }
 
     let sealed = people.seal(cluster, Protocol::Cmp1, HOUR).unwrap();
     cluster.client(0).unwrap().redeem(&people.recipient, &sealed).await.unwrap();
-    assert!(leads().await, "the batch cost the leader its office");
+    assert!(still_leads().await, "the batch cost the leader its office");
     true
 }
 
-async fn pins_are_kept(cluster: &Cluster, stranger: &SigningKey) {
+async fn pinned_identities_are_enforced(cluster: &Cluster, stranger: &SigningKey) {
     let members = cluster.trust.view().members();
     let hello = async |channel: Channel| ClusterClient::new(channel).get_node(GetNodeRequest {}).await;
     for other in [members[1].identity, stranger.verifying_key()] {
@@ -222,14 +249,14 @@ async fn pins_are_kept(cluster: &Cluster, stranger: &SigningKey) {
             other => panic!("{other:?}: {status:?}"),
         }
     }
-    // Who has no pin yet may fetch what everybody may know, and nothing else.
+    // A client without a pin can fetch the node's public information.
     let node = hello(connect(cluster, ExpectedPeer::FirstContact, None)).await.unwrap().into_inner();
     assert_eq!(node.name, cluster.nodes[0].name);
     assert_eq!(node.cluster, cluster.trust.cluster().as_bytes());
 }
 
 /// The same TLS key under a certificate whose binding names another identity than the one that signed it.
-fn forged(honest: &Credentials, own: &str, claimed: &str) -> Credentials {
+fn forge_binding(honest: &Credentials, own: &str, claimed: &str) -> Credentials {
     let (own, claimed) = (hex::decode(own).unwrap(), hex::decode(claimed).unwrap());
     let mut der = honest.certificate_der().to_vec();
     let at = der.windows(own.len()).position(|window| window == own).unwrap();

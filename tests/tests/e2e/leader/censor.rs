@@ -17,84 +17,83 @@ use super::{Stage, run_scenario};
 use crate::helpers::create_parties;
 
 fn is_about(command: &Command, exchange: ExchangeId) -> bool {
-    let Command::Party(demand) = command else { return false };
-    Signed::<Nro>::parse(&demand.nro).is_ok_and(|nro| nro.payload().terms.exchange() == exchange)
+    let Command::Party(party_command) = command else { return false };
+    Signed::<Nro>::parse(&party_command.nro).is_ok_and(|nro| nro.payload().terms.exchange() == exchange)
 }
 
-/// Orders all commands but those about this exchange, of which it says to be asked again.
+/// Orders every batch, except that it answers one about the censored exchange with a request to retry.
 async fn lead(
     stage: &Stage,
-    reign: &Leadership,
+    leadership: &Leadership,
     mut branch: LogBranch,
-    mut orders: mpsc::Receiver<ForwardedBatch>,
+    mut batches: mpsc::Receiver<ForwardedBatch>,
     censored: ExchangeId,
     dropped: &AtomicUsize,
 ) {
-    while let Some(ForwardedBatch { commands, answer, .. }) = orders.recv().await {
+    while let Some(ForwardedBatch { commands, answer, .. }) = batches.recv().await {
         if commands.iter().any(|command| is_about(command, censored)) {
             dropped.fetch_add(1, Ordering::Relaxed);
-            let again = CommandResult { kind: Kind::Void.into(), ..CommandResult::default() };
-            let _ = answer.send(vec![again; commands.len()]);
+            let retry = CommandResult { kind: Kind::Void.into(), ..CommandResult::default() };
+            let _ = answer.send(vec![retry; commands.len()]);
             continue;
         }
-        let (identity, leader) = (&stage.rogue.identity, reign.leader());
-        let page = branch.append(identity, leader, fairpost::now(), &commands).unwrap();
-        // All at once: one after the other, a slow disk takes longer than their patience.
-        let shown = stage.honest.iter().map(|node| reign.send_committed(*node, &page));
-        // Some do not follow any more, at the end.
-        if try_join_all(shown).await.is_err() {
+        let (identity, leader) = (&stage.rogue.identity, leadership.leader());
+        let entry = branch.append(identity, leader, fairpost::now(), &commands).unwrap();
+        // Send concurrently: with a slow disk, sending in turn would exceed the followers' timeout for the leader.
+        let appends = stage.honest.iter().map(|node| leadership.send_committed(*node, &entry));
+        // Once the followers have deposed the rogue, they refuse its entries.
+        if try_join_all(appends).await.is_err() {
             return std::future::pending().await;
         }
-        let _ = answer.send(decided_results(&commands, page.block.sequence));
+        let _ = answer.send(decided_results(&commands, entry.block.sequence));
     }
 }
 
-/// The mail that the leader censors opens all the same, and nobody follows that leader any more. Were it not replaced,
-/// the client would ask until its deadline, and get nothing. So many other pairs of people keep the contact busy
-/// meanwhile.
-async fn censored_until_replaced(busy: usize) {
+/// Checks that the censored mail opens, and that nobody follows the rogue afterwards. If it stayed leader, the client
+/// would retry until its deadline. Meanwhile, `busy_pairs` other pairs of parties load the contact.
+async fn censored_until_replaced(busy_pairs: usize) {
     let stage = Stage::with_rogue_leader(Settings::log_only()).await;
-    let orders = stage.rogue.accept_forwarded_batches().await;
-    let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-    let (name, term) = (&stage.cluster.nodes[stage.rogue.id() as usize].name, reign.vote.leader_id.term);
-    // One that goes back to where the others are is away for a moment.
+    let batches = stage.rogue.accept_forwarded_batches().await;
+    let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+    let (name, term) = (&stage.cluster.nodes[stage.rogue.id() as usize].name, leadership.vote.leader_id.term);
+    // A node that is recovering from a fork is briefly unavailable.
     let follows =
         async |node: usize| stage.cluster.status(node).await.is_ok_and(|status| status.leader == *name);
     let (mut censored, contact) = (stage.seal(), stage.honest[0]);
     let dropped = AtomicUsize::new(0);
-    let leading = lead(&stage, &reign, stage.branch.clone(), orders, censored.exchange(), &dropped);
-    let story = async {
+    let leading = lead(&stage, &leadership, stage.branch.clone(), batches, censored.exchange(), &dropped);
+    let scenario = async {
         for node in &stage.honest {
-            let heard = eventually("the rogue's being followed", async || {
+            let followed = eventually("the node to follow the rogue", async || {
                 let status = stage.cluster.status(*node).await.ok()?;
                 (status.leader == *name || status.term > term).then_some(())
             });
-            heard.await.unwrap();
+            followed.await.unwrap();
         }
-        // Others are served.
+        // Other mails are still decided.
         for node in &stage.honest {
             let mut other = stage.seal();
             let opened = open(&stage.client(*node), &stage.people, &mut other).await;
             assert_eq!(opened.unwrap(), mail());
         }
-        let (crowd, client) = (create_parties(&stage.cluster, busy), stage.client(contact));
-        let load = join_all(crowd.iter().map(async |people| {
+        let (other_parties, client) = (create_parties(&stage.cluster, busy_pairs), stage.client(contact));
+        let load = join_all(other_parties.iter().map(async |people| {
             loop {
                 let mail = people.seal(&stage.cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
                 client.redeem(&people.recipient, &mail).await.unwrap();
             }
         }));
-        let own = stage.client(contact);
+        let victim_client = stage.client(contact);
         let opened = tokio::select! {
-            opened = open(&own, &stage.people, &mut censored) => opened,
-            _ = load, if busy > 0 => unreachable!("the load does not end"),
+            opened = open(&victim_client, &stage.people, &mut censored) => opened,
+            _ = load, if busy_pairs > 0 => unreachable!("the load does not end"),
         };
         assert_eq!(
             opened.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(contact))),
             mail()
         );
         for node in &stage.honest {
-            assert!(!follows(*node).await, "replaced");
+            assert!(!follows(*node).await, "the node no longer follows the rogue");
         }
         let report = prove(&stage.client(contact), &stage.people, &mut censored).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released);
@@ -105,8 +104,8 @@ async fn censored_until_replaced(busy: usize) {
         }
     };
     tokio::select! {
-        () = story => {}
-        () = leading => panic!("it takes no more orders"),
+        () = scenario => {}
+        () = leading => panic!("the channel of forwarded batches has closed"),
     }
 }
 

@@ -16,36 +16,36 @@ async fn a_conflicting_entry_in_a_later_term_yields_no_second_token() {
         let stage = Stage::with_rogue_leader(Settings::default()).await;
         let mut sealed = stage.seal();
         let (one, two) = (stage.honest[0], &stage.honest[1..]);
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let released = stage.next_entry(&reign, stage.receipt(&sealed));
-        reign.send_committed(one, &released).await.unwrap();
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let released = stage.next_entry(&leadership, stage.receipt(&sealed));
+        leadership.send_committed(one, &released).await.unwrap();
         stage.wait_applied(&[one], released.block.sequence).await;
         stage.send_rogue_vote(&released, &[one]).await;
-        drop(reign);
+        drop(leadership);
 
-        let reign = stage.rogue.become_leader(released.id()).await.unwrap();
-        let withdrawn = stage.next_entry(&reign, stage.withdrawal(&sealed));
+        let leadership = stage.rogue.become_leader(released.id()).await.unwrap();
+        let withdrawn = stage.next_entry(&leadership, stage.withdrawal(&sealed));
         assert!(withdrawn.id() > released.id());
         let rewritten =
-            reign.append_entries(one, Some(withdrawn.before), vec![withdrawn.entry.clone()], None).await;
+            leadership.append_entries(one, Some(withdrawn.before), vec![withdrawn.entry.clone()], None).await;
         assert_refused(rewritten.unwrap(), "conflicts with the log");
         for node in two {
-            reign.send_committed(*node, &withdrawn).await.unwrap();
+            leadership.send_committed(*node, &withdrawn).await.unwrap();
         }
         stage.wait_applied(two, withdrawn.block.sequence).await;
         stage.send_rogue_vote(&withdrawn, two).await;
-        let secret = stage.rogue.key_share().clone();
+        let key_share = stage.rogue.key_share().clone();
         stage.rogue.set_share_handler(move |_, exchange| {
             let verdict = Verdict::Withdrawn;
-            Some((verdict, secret.share(verdict, exchange).to_bytes().to_vec()))
+            Some((verdict, key_share.share(verdict, exchange).to_bytes().to_vec()))
         });
-        let made = eventually("the withdrawal's token", async || {
+        let obtainable = eventually("the withdrawal's token", async || {
             let tokens = stage.obtainable_tokens(&sealed).await;
             (!tokens.is_empty()).then_some(tokens)
         });
-        assert_eq!(made.await.unwrap(), BTreeSet::from([Verdict::Withdrawn]));
-        drop(reign);
-        // One node has another log than the rest, and goes back.
+        assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Withdrawn]));
+        drop(leadership);
+        // One node's log differs from the others', so it truncates it.
         stage.assert_available().await;
         stage.assert_invariants(&mut sealed).await;
     })
@@ -57,29 +57,30 @@ async fn an_entry_replaced_before_its_commit_decides_nothing() {
     run_scenario(async || {
         let stage = Stage::with_rogue_leader(Settings::default()).await;
         let mut sealed = stage.seal();
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let released = stage.next_entry(&reign, stage.receipt(&sealed));
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let released = stage.next_entry(&leadership, stage.receipt(&sealed));
         for node in &stage.honest[..2] {
-            let sent =
-                reign.append_entries(*node, Some(released.before), vec![released.entry.clone()], None).await;
-            assert_eq!(sent.unwrap(), Ok(AppendResponse::Success));
+            let response = leadership
+                .append_entries(*node, Some(released.before), vec![released.entry.clone()], None)
+                .await;
+            assert_eq!(response.unwrap(), Ok(AppendResponse::Success));
         }
-        // Nobody votes for what is not committed; the rogue does.
+        // Honest nodes do not vote for an uncommitted entry, although the rogue does.
         stage.send_rogue_vote(&released, &stage.honest).await;
         assert_eq!(stage.obtainable_tokens(&sealed).await, BTreeSet::new());
-        drop(reign);
+        drop(leadership);
 
-        let reign = stage.rogue.become_leader(released.id()).await.unwrap();
-        let withdrawn = stage.next_entry(&reign, stage.withdrawal(&sealed));
+        let leadership = stage.rogue.become_leader(released.id()).await.unwrap();
+        let withdrawn = stage.next_entry(&leadership, stage.withdrawal(&sealed));
         for node in &stage.honest {
-            reign.send_committed(*node, &withdrawn).await.unwrap();
+            leadership.send_committed(*node, &withdrawn).await.unwrap();
         }
-        let made = eventually("the withdrawal's token", async || {
+        let obtainable = eventually("the withdrawal's token", async || {
             let tokens = stage.obtainable_tokens(&sealed).await;
             (!tokens.is_empty()).then_some(tokens)
         });
-        assert_eq!(made.await.unwrap(), BTreeSet::from([Verdict::Withdrawn]));
-        drop(reign);
+        assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Withdrawn]));
+        drop(leadership);
         stage.assert_invariants(&mut sealed).await;
         stage.assert_available().await;
     })
@@ -91,22 +92,26 @@ async fn an_entry_declared_committed_at_one_node_is_decided_by_all() {
     run_scenario(async || {
         let stage = Stage::with_rogue_leader(Settings::default()).await;
         let mut sealed = stage.seal();
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let page = stage.next_entry(&reign, stage.receipt(&sealed));
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let entry = stage.next_entry(&leadership, stage.receipt(&sealed));
         let (one, other) = (stage.honest[1], stage.honest[2]);
-        reign.send_committed(one, &page).await.unwrap();
-        stage.wait_applied(&[one], page.block.sequence).await;
-        stage.send_rogue_vote(&page, &[one]).await;
-        assert_eq!(stage.obtainable_tokens(&sealed).await, BTreeSet::new(), "it is one of four");
-        drop(reign);
-        // Nobody but that one can be elected now: the others' logs are shorter.
+        leadership.send_committed(one, &entry).await.unwrap();
+        stage.wait_applied(&[one], entry.block.sequence).await;
+        stage.send_rogue_vote(&entry, &[one]).await;
+        assert_eq!(
+            stage.obtainable_tokens(&sealed).await,
+            BTreeSet::new(),
+            "one honest vote and the rogue's are no quorum"
+        );
+        drop(leadership);
+        // Only that node can be elected now, because the others' logs are shorter.
         let opened = open(&stage.client(other), &stage.people, &mut sealed).await;
         assert_eq!(opened.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(other))), mail());
         let report = prove(&stage.client(other), &stage.people, &mut sealed).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released);
         stage.assert_invariants(&mut sealed).await;
         stage.assert_available().await;
-        eventually("one log", async || {
+        eventually("equal evidence logs on the honest nodes", async || {
             let mut roots = BTreeSet::new();
             for node in &stage.honest {
                 let status = stage.cluster.status(*node).await.ok()?;

@@ -19,40 +19,61 @@ const SKEW: Span = Span::from_seconds(3);
 
 impl Stage {
     /// Sends all honest nodes these entries, which they must refuse.
-    async fn refuse(&self, reign: &Leadership, before: Option<LogId>, entries: Vec<Entry>, says: &str) {
-        self.refuse_at(&self.honest, reign, before, entries, says).await;
-    }
-
-    /// What only a liar sends is tried on one node, which suspects the leader for it: two would have it replaced.
-    async fn refuse_lie(&self, reign: &Leadership, before: Option<LogId>, entries: Vec<Entry>, says: &str) {
-        self.refuse_at(&self.honest[..1], reign, before, entries, says).await;
-    }
-
-    async fn refuse_at(
+    async fn assert_all_refuse(
         &self,
-        nodes: &[usize],
-        reign: &Leadership,
+        leadership: &Leadership,
         before: Option<LogId>,
         entries: Vec<Entry>,
-        says: &str,
+        expected: &str,
+    ) {
+        self.assert_nodes_refuse(&self.honest, leadership, before, entries, expected).await;
+    }
+
+    /// Sends entries that prove misbehaviour to only one node. It then suspects the leader, and two suspicions would
+    /// depose it.
+    async fn assert_one_refuses(
+        &self,
+        leadership: &Leadership,
+        before: Option<LogId>,
+        entries: Vec<Entry>,
+        expected: &str,
+    ) {
+        self.assert_nodes_refuse(&self.honest[..1], leadership, before, entries, expected).await;
+    }
+
+    async fn assert_nodes_refuse(
+        &self,
+        nodes: &[usize],
+        leadership: &Leadership,
+        before: Option<LogId>,
+        entries: Vec<Entry>,
+        expected: &str,
     ) {
         for node in nodes {
-            assert_refused(reign.append_entries(*node, before, entries.clone(), None).await.unwrap(), says);
+            assert_refused(
+                leadership.append_entries(*node, before, entries.clone(), None).await.unwrap(),
+                expected,
+            );
         }
     }
 
-    /// Shows all honest nodes what their ledgers do not decide on, as committed.
-    async fn waste(&self, reign: &Leadership, branch: &mut LogBranch, payload: EntryPayload<TypeConfig>) {
-        let (before, entry) = branch.append_unapplied(reign.leader(), payload);
+    /// Commits on all honest nodes an entry that their ledgers do not apply.
+    async fn commit_void_entry(
+        &self,
+        leadership: &Leadership,
+        branch: &mut LogBranch,
+        payload: EntryPayload<TypeConfig>,
+    ) {
+        let (before, entry) = branch.append_unapplied(leadership.leader(), payload);
         for node in &self.honest {
-            let sent =
-                reign.append_entries(*node, Some(before), vec![entry.clone()], Some(entry.log_id)).await;
-            assert_eq!(sent.unwrap(), Ok(AppendResponse::Success), "node {node}");
+            let response =
+                leadership.append_entries(*node, Some(before), vec![entry.clone()], Some(entry.log_id)).await;
+            assert_eq!(response.unwrap(), Ok(AppendResponse::Success), "node {node}");
         }
     }
 
-    /// How far each honest node's log goes.
-    async fn ends(&self) -> BTreeSet<u64> {
+    /// Returns the last log indexes of the honest nodes.
+    async fn last_indexes(&self) -> BTreeSet<u64> {
         let mut ends = BTreeSet::new();
         for node in &self.honest {
             ends.insert(self.cluster.status(*node).await.unwrap().last_log_index);
@@ -71,26 +92,37 @@ async fn a_leaders_invalid_entries_are_not_stored() {
         let stage = Stage::with_rogue_leader(Settings::default()).await;
         let mut branch = stage.branch.clone();
         let last = branch.last;
-        let reign = stage.rogue.become_leader(last).await.unwrap();
-        let (term, own) = (reign.vote.leader_id.term, stage.rogue.id());
+        let leadership = stage.rogue.become_leader(last).await.unwrap();
+        let (term, own) = (leadership.vote.leader_id.term, stage.rogue.id());
         let at = |index| raft_log_id(term, own, index);
 
-        // In the place of what is committed.
+        // Entries that replace committed ones.
         let before = LogId { index: last.index - 1, ..last };
-        stage.refuse(&reign, Some(before), vec![blank(at(last.index))], "conflicts with the log").await;
-        stage.refuse(&reign, None, vec![blank(at(0))], "conflicts with the log").await;
-        // With a hole between them, and behind one.
+        stage
+            .assert_all_refuse(
+                &leadership,
+                Some(before),
+                vec![blank(at(last.index))],
+                "conflicts with the log",
+            )
+            .await;
+        stage.assert_all_refuse(&leadership, None, vec![blank(at(0))], "conflicts with the log").await;
+        // Entries with a gap between them, and entries after a gap.
         let gap = vec![blank(at(last.index + 1)), blank(at(last.index + 3))];
-        stage.refuse_lie(&reign, Some(last), gap, "expected").await;
+        stage.assert_one_refuses(&leadership, Some(last), gap, "expected").await;
         for node in &stage.honest {
-            let sent =
-                reign.append_entries(*node, Some(at(last.index + 7)), vec![blank(at(last.index + 8))], None);
-            assert_eq!(sent.await.unwrap(), Ok(AppendResponse::Conflict));
+            let response = leadership.append_entries(
+                *node,
+                Some(at(last.index + 7)),
+                vec![blank(at(last.index + 8))],
+                None,
+            );
+            assert_eq!(response.await.unwrap(), Ok(AppendResponse::Conflict));
         }
-        // Of a later leader than itself.
+        // An entry from a later term than the leader's.
         let later = vec![blank(raft_log_id(term + 1, own, last.index + 1))];
-        stage.refuse_lie(&reign, Some(last), later, "is out of term order").await;
-        // Members of its own.
+        stage.assert_one_refuses(&leadership, Some(last), later, "is out of term order").await;
+        // Entries that change the membership.
         let members = |change: fn(&mut BTreeMap<u64, Member>)| {
             let all = (0..).zip(stage.cluster.trust.view().members());
             let mut nodes: BTreeMap<u64, Member> = all
@@ -109,23 +141,36 @@ async fn a_leaders_invalid_entries_are_not_stored() {
         for change in foreign {
             let payload = EntryPayload::Membership(members(change));
             let entry = Entry { log_id: at(last.index + 1), payload };
-            stage.refuse_lie(&reign, Some(last), vec![entry], "differs from the cluster's signed").await;
+            stage
+                .assert_one_refuses(&leadership, Some(last), vec![entry], "differs from the cluster's signed")
+                .await;
         }
-        // Stamped in the future.
+        // An entry with a timestamp in the future.
         let sealed = stage.seal();
         let skew = stage.cluster.trust.view().parameters().skew;
         let future = fairpost::now().plus(skew).plus(Span::from_seconds(30));
-        let ahead =
-            branch.clone().append(&stage.rogue.identity, reign.leader(), future, &[stage.receipt(&sealed)]);
-        stage.refuse(&reign, Some(last), vec![ahead.unwrap().entry], "has the timestamp").await;
-        assert_eq!(stage.ends().await, BTreeSet::from([last.index]), "nothing of all that is stored");
-        // Committed further than there is anything.
+        let ahead = branch.clone().append(
+            &stage.rogue.identity,
+            leadership.leader(),
+            future,
+            &[stage.receipt(&sealed)],
+        );
+        stage
+            .assert_all_refuse(&leadership, Some(last), vec![ahead.unwrap().entry], "has the timestamp")
+            .await;
+        assert_eq!(
+            stage.last_indexes().await,
+            BTreeSet::from([last.index]),
+            "none of these entries is stored"
+        );
+        // A commit index beyond the end of the log.
         for node in &stage.honest {
-            let sent = reign.append_entries(*node, Some(last), vec![], Some(at(last.index + 1000))).await;
-            assert_eq!(sent.unwrap(), Ok(AppendResponse::Success));
+            let response =
+                leadership.append_entries(*node, Some(last), vec![], Some(at(last.index + 1000))).await;
+            assert_eq!(response.unwrap(), Ok(AppendResponse::Success));
         }
 
-        // What is no entry, or follows another ledger: stored, and changes nothing.
+        // Malformed entries, and those that do not continue this ledger, are stored but change nothing.
         let batch = log_entry::write_batch(&[stage.receipt(&sealed)]);
         let head = EntryHeader {
             cluster: stage.cluster.trust.cluster(),
@@ -136,7 +181,7 @@ async fn a_leaders_invalid_entries_are_not_stored() {
             time: fairpost::now(),
             batch: Digest::of(&batch),
         };
-        let (identity, leader) = (&stage.rogue.identity, reign.leader());
+        let (identity, leader) = (&stage.rogue.identity, leadership.leader());
         let heads = [
             EntryHeader { cluster: ClusterId::new([7; 32]), ..head },
             EntryHeader { epoch: 7, ..head },
@@ -144,23 +189,31 @@ async fn a_leaders_invalid_entries_are_not_stored() {
             EntryHeader { sequence: 0, ..head },
             EntryHeader { previous: Digest::of(b"another"), ..head },
         ];
-        stage.waste(&reign, &mut branch, EntryPayload::Normal(Proposal(Bytes::from_static(b"none")))).await;
+        stage
+            .commit_void_entry(
+                &leadership,
+                &mut branch,
+                EntryPayload::Normal(Proposal(Bytes::from_static(b"none"))),
+            )
+            .await;
         for head in heads {
             let bytes = log_entry::write(&stage.rogue.sign_header(head), &batch);
-            stage.waste(&reign, &mut branch, EntryPayload::Normal(Proposal(bytes.into()))).await;
+            stage
+                .commit_void_entry(&leadership, &mut branch, EntryPayload::Normal(Proposal(bytes.into())))
+                .await;
         }
         assert_eq!(stage.obtainable_tokens(&sealed).await, BTreeSet::new());
-        // And after all that one that is right.
-        let page = branch.append(identity, leader, fairpost::now(), &[stage.receipt(&sealed)]).unwrap();
+        // A valid entry still takes effect afterwards.
+        let entry = branch.append(identity, leader, fairpost::now(), &[stage.receipt(&sealed)]).unwrap();
         for node in &stage.honest {
-            reign.send_committed(*node, &page).await.unwrap();
+            leadership.send_committed(*node, &entry).await.unwrap();
         }
-        let made = eventually("a token", async || {
+        let obtainable = eventually("a token", async || {
             let tokens = stage.obtainable_tokens(&sealed).await;
             (!tokens.is_empty()).then_some(tokens)
         });
-        assert_eq!(made.await.unwrap(), BTreeSet::from([Verdict::Released]));
-        drop(reign);
+        assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Released]));
+        drop(leadership);
         let mut sealed = sealed;
         stage.assert_invariants(&mut sealed).await;
         stage.assert_available().await;
@@ -174,40 +227,46 @@ async fn a_backdated_entry_gets_no_vote_and_its_exchange_is_still_decided() {
         let stage =
             Stage::with_rogue_leader(Settings { skew_millis: SKEW.millis(), ..Settings::default() }).await;
         let mut branch = stage.branch.clone();
-        let reign = stage.rogue.become_leader(branch.last).await.unwrap();
-        // No entry may be older than the one before it: so that one has to be old.
+        let leadership = stage.rogue.become_leader(branch.last).await.unwrap();
+        // An entry cannot be older than its predecessor, so wait until that one is older than the skew.
         let old = branch.state.time.plus(SKEW).plus(Span::from_seconds(1));
-        eventually("the last entry's being old", async || (fairpost::now() > old).then_some(()))
-            .await
-            .unwrap();
-        // The mail is as old. The ledger rejects one that is newer than its entry, which leaves no vote to refuse.
+        eventually("the last entry to be older than the skew", async || {
+            (fairpost::now() > old).then_some(())
+        })
+        .await
+        .unwrap();
+        // The mail is backdated too. The ledger rejects a mail that is newer than its entry, which leaves no vote to
+        // refuse.
         let time = branch.state.time;
         let options =
             seal::Options { protocol: Protocol::Cmp2, lifetime: Span::from_seconds(3600), now: Some(time) };
         let mut sealed = stage.people.seal_with(&stage.cluster.trust, options).unwrap();
         let commands = [stage.receipt(&sealed)];
-        let page = branch.clone().append(&stage.rogue.identity, reign.leader(), time, &commands).unwrap();
-        assert_eq!(page.block.leaves.len(), 1, "the ledger records the receipt");
+        let entry =
+            branch.clone().append(&stage.rogue.identity, leadership.leader(), time, &commands).unwrap();
+        assert_eq!(entry.block.leaves.len(), 1, "the ledger records the receipt");
         for node in &stage.honest {
-            reign.send_committed(*node, &page).await.unwrap();
+            leadership.send_committed(*node, &entry).await.unwrap();
         }
-        stage.wait_applied(&stage.honest, page.block.sequence).await;
-        let vote = stage.rogue.vote_for_entry(&page);
+        stage.wait_applied(&stage.honest, entry.block.sequence).await;
+        let vote = stage.rogue.vote_for_entry(&entry);
         for node in &stage.honest {
             stage.rogue.cast_votes(&stage.cluster, *node, std::slice::from_ref(&vote)).await.unwrap();
-            let says = "refusing to vote";
-            eventually(says, async || stage.cluster.log(*node).contains(says).then_some(())).await.unwrap();
+            let expected = "refusing to vote";
+            eventually(expected, async || stage.cluster.log(*node).contains(expected).then_some(()))
+                .await
+                .unwrap();
         }
         assert_eq!(stage.obtainable_tokens(&sealed).await, BTreeSet::new());
 
-        // Another entry for the same place: Raft keeps the first, and the two convict the leader.
-        let told = stage.honest[0];
+        // The rogue sends another entry for the same index. Raft keeps the first, and the two convict the leader.
+        let witness_node = stage.honest[0];
         let time = fairpost::now();
-        let other = branch.append(&stage.rogue.identity, reign.leader(), time, &commands).unwrap();
-        assert_eq!(other.id(), page.id());
+        let other = branch.append(&stage.rogue.identity, leadership.leader(), time, &commands).unwrap();
+        assert_eq!(other.id(), entry.id());
         eventually("the leader's conviction", async || {
-            match reign
-                .append_entries(told, Some(other.before), vec![other.entry.clone()], None)
+            match leadership
+                .append_entries(witness_node, Some(other.before), vec![other.entry.clone()], None)
                 .await
                 .unwrap()
             {
@@ -220,10 +279,13 @@ async fn a_backdated_entry_gets_no_vote_and_its_exchange_is_still_decided() {
         })
         .await
         .unwrap();
-        drop(reign);
-        // A later round decides, by when they first saw the receipt.
-        let opened = open(&stage.client(told), &stage.people, &mut sealed).await;
-        assert_eq!(opened.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(told))), mail());
+        drop(leadership);
+        // A later round decides, based on when the members first saw the receipt.
+        let opened = open(&stage.client(witness_node), &stage.people, &mut sealed).await;
+        assert_eq!(
+            opened.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(witness_node))),
+            mail()
+        );
         stage.assert_invariants(&mut sealed).await;
         stage.assert_available().await;
     })

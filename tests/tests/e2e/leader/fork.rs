@@ -11,84 +11,85 @@ use serde_json::Value;
 
 use super::{Stage, run_scenario};
 
-/// A cluster with a fork, the mail that its logs differ about, and those that one server alone was shown.
+/// A cluster with a fork, the mail on which its logs differ, and the mails that only the third node has.
 type Forked = (Stage, SealedMail, Vec<SealedMail>);
 
-/// Forks the log: at one index, the three honest nodes get entries with the verdicts `kinds` for the same mail.
+/// Forks the log: at one index, the three honest nodes get entries with these `verdicts` for the same mail.
 ///
-/// The third node alone then gets an entry for each of `more`: a new mail's withdrawal, or its receipt just before
-/// the deadline. If `lends`, the rogue also sends the first two nodes its vote for their entries.
-async fn forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> Forked {
+/// The third node alone then gets an entry for each of `extra_verdicts`: a new mail's withdrawal, or its receipt just
+/// before the deadline. If `rogue_votes`, the rogue also sends the first two nodes its vote for their entries.
+async fn fork_log(verdicts: [Verdict; 3], extra_verdicts: &[Verdict], rogue_votes: bool) -> Forked {
     let stage = Stage::with_rogue_leader(Settings::default()).await;
-    let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-    let (sealed, mut alone) = (stage.seal(), Vec::new());
-    let (identity, leader, now) = (&stage.rogue.identity, reign.leader(), fairpost::now());
-    for (node, kind) in stage.honest.iter().zip(kinds) {
-        let command = match kind {
+    let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+    let (sealed, mut third_only) = (stage.seal(), Vec::new());
+    let (identity, leader, now) = (&stage.rogue.identity, leadership.leader(), fairpost::now());
+    for (node, verdict) in stage.honest.iter().zip(verdicts) {
+        let command = match verdict {
             Verdict::Released => stage.receipt(&sealed),
             Verdict::Refused => stage.refusal(&sealed),
             _ => stage.withdrawal(&sealed),
         };
         let mut branch = stage.branch.clone();
-        let page = branch.append(identity, leader, now, &[command]).unwrap();
-        reign.send_committed(*node, &page).await.unwrap();
-        if lends && *node != stage.honest[2] {
-            stage.wait_applied(&[*node], page.block.sequence).await;
-            let vote = stage.rogue.vote_for_entry(&page);
+        let entry = branch.append(identity, leader, now, &[command]).unwrap();
+        leadership.send_committed(*node, &entry).await.unwrap();
+        if rogue_votes && *node != stage.honest[2] {
+            stage.wait_applied(&[*node], entry.block.sequence).await;
+            let vote = stage.rogue.vote_for_entry(&entry);
             stage.rogue.cast_votes(&stage.cluster, *node, &[vote]).await.unwrap();
         }
         if *node == stage.honest[2] {
-            for kind in more {
-                let released = *kind == Verdict::Released;
+            for verdict in extra_verdicts {
+                let released = *verdict == Verdict::Released;
                 let lifetime = Span::from_seconds(if released { 1 } else { 3600 });
                 let sealed = stage.people.seal(&stage.cluster, Protocol::Cmp2, lifetime).unwrap();
                 let command = if released { stage.receipt(&sealed) } else { stage.withdrawal(&sealed) };
-                // However long it took to show what comes before: an entry much older than the mail would decide
+                // Sending the earlier entries may have been slow, and an entry much older than its mail would decide
                 // nothing.
                 let time = now.max(sealed.terms().created);
-                alone.push(sealed);
-                let page = branch.append(identity, leader, time, &[command]).unwrap();
-                reign.send_committed(*node, &page).await.unwrap();
+                third_only.push(sealed);
+                let entry = branch.append(identity, leader, time, &[command]).unwrap();
+                leadership.send_committed(*node, &entry).await.unwrap();
             }
         }
     }
-    (stage, sealed, alone)
+    (stage, sealed, third_only)
 }
 
 impl Stage {
     /// Returns how many times a node has abandoned a branch of a forked log, or `None` if the node does not answer.
-    pub(super) async fn times_left(&self, node: usize) -> Option<u64> {
+    pub(super) async fn abandoned_branch_count(&self, node: usize) -> Option<u64> {
         let metrics = self.cluster.metrics(node).await.ok()?;
         let count = metrics.lines().find_map(|line| line.strip_prefix("fairpost_branches_left_total "));
         count?.parse().ok()
     }
 
-    /// Some node has the proof that the rogue stamped two entries in one place, and a judge is convinced by it.
-    async fn convicts(&self) {
+    /// Asserts that some node can prove that the rogue signed two entries for one position, and that `fairpost verify`
+    /// accepts the proof.
+    async fn assert_rogue_convicted(&self) {
         let name = &self.cluster.trust.view().members()[self.rogue.id() as usize].name;
         let proof = eventually("a proof of two entries", async || {
             let exported = self.cluster.ctl(&format!("blame export {name}")).await.ok()?;
             (exported.code == Some(0)).then_some(exported.out)
         });
         let trust = self.cluster.path().join("cluster.trust").display().to_string();
-        let judged =
+        let verified =
             run("fairpost", ["verify", "--cluster", &trust, "-"], &proof.await.unwrap()).await.unwrap();
-        let said = String::from_utf8_lossy(&judged.out).into_owned();
-        assert!(judged.code == Some(0) && said.contains(name.as_str()), "{said}");
+        let stdout = String::from_utf8_lossy(&verified.out).into_owned();
+        assert!(verified.code == Some(0) && stdout.contains(name.as_str()), "{stdout}");
         let listed = self.cluster.ctl("blame list -o json").await.unwrap();
         let report: Value = serde_json::from_slice(&listed.out).unwrap();
         let blamed = report["blames"].as_array().unwrap().iter().map(|blame| blame["member"].as_str());
-        assert!(blamed.clone().all(|member| member == Some(name)), "nobody else: {report}");
+        assert!(blamed.clone().all(|member| member == Some(name)), "only the rogue is blamed: {report}");
     }
 
-    /// What holds once a fork has healed: one log, one verdict, and a cluster that goes on although the rogue is
-    /// silent.
-    async fn healed(&self, mut sealed: SealedMail) -> Verdict {
+    /// Asserts that the fork heals: the honest nodes have one log and one verdict, and stay available while the rogue
+    /// is silent. Returns the verdict.
+    async fn assert_healed(&self, mut sealed: SealedMail) -> Verdict {
         self.assert_available().await;
         self.wait_for_equal_logs().await;
         self.assert_invariants(&mut sealed).await;
-        // Every node has the verdict, or makes its token when it is asked: by a later round, if shares were refused in
-        // this one.
+        // Every node has the verdict, or creates its token on request. That takes a later round if shares were refused
+        // in this one.
         let mut states = BTreeSet::new();
         for node in &self.honest {
             let state = eventually("a verdict", async || {
@@ -106,14 +107,17 @@ impl Stage {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forked_follower_truncates_its_log() {
     run_scenario(async || {
-        let kinds = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
-        let (stage, sealed, _) = Box::pin(forked(kinds, &[], false)).await;
-        let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
+        let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
+        let (stage, sealed, _) = Box::pin(fork_log(verdicts, &[], false)).await;
+        let [first, second, third] = stage.honest[..] else { panic!("expected three honest nodes") };
         // Two saw the receipt in time.
-        assert_eq!(stage.healed(sealed).await, Verdict::Released);
-        stage.convicts().await;
-        assert_eq!(stage.times_left(third).await, Some(1));
-        assert_eq!((stage.times_left(first).await, stage.times_left(second).await), (Some(0), Some(0)));
+        assert_eq!(stage.assert_healed(sealed).await, Verdict::Released);
+        stage.assert_rogue_convicted().await;
+        assert_eq!(stage.abandoned_branch_count(third).await, Some(1));
+        assert_eq!(
+            (stage.abandoned_branch_count(first).await, stage.abandoned_branch_count(second).await),
+            (Some(0), Some(0))
+        );
     })
     .await;
 }
@@ -121,14 +125,14 @@ async fn a_forked_follower_truncates_its_log() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forked_follower_with_the_longest_log_truncates_it() {
     run_scenario(async || {
-        let kinds = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
-        let (stage, sealed, alone) = Box::pin(forked(kinds, &[Verdict::Withdrawn; 6], false)).await;
-        stage.healed(sealed).await;
-        assert!(stage.times_left(stage.honest[2]).await >= Some(1));
-        // What it alone had the evidence for, it has handed in: nobody else did.
-        for sealed in &alone {
+        let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
+        let (stage, sealed, third_only) = Box::pin(fork_log(verdicts, &[Verdict::Withdrawn; 6], false)).await;
+        stage.assert_healed(sealed).await;
+        assert!(stage.abandoned_branch_count(stage.honest[2]).await >= Some(1));
+        // The third node has resubmitted the commands that only its abandoned branch had.
+        for sealed in &third_only {
             for node in &stage.honest {
-                let decided = eventually("what was handed in again", async || {
+                let decided = eventually("the verdict on a resubmitted withdrawal", async || {
                     (stage.exchange_state(*node, sealed).await == Some(State::Withdrawn)).then_some(())
                 });
                 decided.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(*node)));
@@ -141,16 +145,16 @@ async fn a_forked_follower_with_the_longest_log_truncates_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn receipts_on_a_discarded_branch_delay_a_nodes_votes_until_they_expire() {
     run_scenario(async || {
-        let kinds = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
-        let (stage, sealed, alone) = Box::pin(forked(kinds, &[Verdict::Released; 12], false)).await;
-        // As long as the log that the third has signed, and nobody else asks for anything.
-        let signed = stage.branch.state.log.size() + 1 + alone.len() as u64;
-        let long = eventually("a log as long as before", async || {
+        let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
+        let (stage, sealed, third_only) = Box::pin(fork_log(verdicts, &[Verdict::Released; 12], false)).await;
+        // Without further requests, the log must grow as long as the one that the third node has signed.
+        let signed_size = stage.branch.state.log.size() + 1 + third_only.len() as u64;
+        let caught_up = eventually("the log to reach the size of the abandoned branch", async || {
             let status = stage.cluster.status(stage.honest[0]).await.ok()?;
-            (status.evidence_log_size >= signed).then_some(())
+            (status.evidence_log_size >= signed_size).then_some(())
         });
-        long.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(stage.honest[2])));
-        stage.healed(sealed).await;
+        caught_up.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(stage.honest[2])));
+        stage.assert_healed(sealed).await;
     })
     .await;
 }
@@ -158,14 +162,14 @@ async fn receipts_on_a_discarded_branch_delay_a_nodes_votes_until_they_expire() 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_forked_followers_converge() {
     run_scenario(async || {
-        let kinds = [Verdict::Released, Verdict::Withdrawn, Verdict::Refused];
-        let (stage, sealed, _) = Box::pin(forked(kinds, &[], false)).await;
-        stage.healed(sealed).await;
+        let verdicts = [Verdict::Released, Verdict::Withdrawn, Verdict::Refused];
+        let (stage, sealed, _) = Box::pin(fork_log(verdicts, &[], false)).await;
+        stage.assert_healed(sealed).await;
         for node in &stage.honest {
-            assert!(stage.times_left(*node).await >= Some(1), "node {node}");
+            assert!(stage.abandoned_branch_count(*node).await >= Some(1), "node {node}");
         }
-        // Each has seen one of the three, and they have compared them.
-        stage.convicts().await;
+        // Each node has seen only one of the three entries, so the conviction shows that they compared them.
+        stage.assert_rogue_convicted().await;
     })
     .await;
 }
@@ -173,19 +177,23 @@ async fn three_forked_followers_converge() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_opened_mail_is_proved_after_the_fork_heals() {
     run_scenario(async || {
-        let kinds = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
-        // Two have a certificate by its vote, and of its share only the recipient knows.
-        let (stage, mut sealed, _) = Box::pin(forked(kinds, &[], true)).await;
+        let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
+        // With the rogue's vote, two nodes have a quorum certificate. The rogue gives its share only to the recipient.
+        let (stage, mut sealed, _) = Box::pin(fork_log(verdicts, &[], true)).await;
         stage.rogue.set_share_handler(|_, _| None);
-        let made = eventually("a token of two shares and the rogue's", async || {
+        let obtainable = eventually("a token of two shares and the rogue's", async || {
             let tokens = stage.obtainable_tokens(&sealed).await;
             (!tokens.is_empty()).then_some(tokens)
         });
-        assert_eq!(made.await.unwrap(), BTreeSet::from([Verdict::Released]));
+        assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Released]));
         let report = prove(&stage.client(stage.honest[0]), &stage.people, &mut sealed).await.unwrap();
-        assert_eq!(report.verdict, Verdict::Released, "whoever could open can be proved against");
-        assert_eq!(stage.healed(sealed).await, Verdict::Released);
-        stage.convicts().await;
+        assert_eq!(
+            report.verdict,
+            Verdict::Released,
+            "the sender can prove a mail that the recipient could open"
+        );
+        assert_eq!(stage.assert_healed(sealed).await, Verdict::Released);
+        stage.assert_rogue_convicted().await;
     })
     .await;
 }
@@ -194,38 +202,42 @@ async fn an_opened_mail_is_proved_after_the_fork_heals() {
 async fn an_opened_mail_is_proved_although_one_log_can_never_hold_it() {
     run_scenario(async || {
         let stage = Stage::with_rogue_leader(Settings::default()).await;
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
         let (other, mut sealed) = (stage.seal(), stage.seal());
-        let (identity, leader, now) = (&stage.rogue.identity, reign.leader(), fairpost::now());
+        let (identity, leader, now) = (&stage.rogue.identity, leadership.leader(), fairpost::now());
         let third = stage.honest[2];
-        // The third gets the first entry with its command in it twice: the same leaves, and another head. So what comes
-        // next does not follow there, and it goes back to that very entry again and again.
+        // The third node gets the first entry with its command duplicated: the same leaves, but another head. So the
+        // next entry does not follow there, and every truncation returns it to that same entry.
         let command = stage.withdrawal(&other);
         let mut branch = stage.branch.clone();
         let once = branch.append(identity, leader, now, std::slice::from_ref(&command)).unwrap();
         let twice = stage.branch.clone().append(identity, leader, now, &[command.clone(), command]).unwrap();
         assert_eq!(once.block.leaves, twice.block.leaves);
-        let page = branch.append(identity, leader, now, &[stage.receipt(&sealed)]).unwrap();
-        // Whoever lacks votes for some seconds promises another round, and gives no share for this one. So the two have
-        // the rogue's first, and see the entry together.
+        let entry = branch.append(identity, leader, now, &[stage.receipt(&sealed)]).unwrap();
+        // A node that lacks votes for some seconds promises another round, and gives no share for this one. So the
+        // other two get the rogue's vote first, and then the entry at the same time.
         let others = &stage.honest[..2];
-        stage.send_rogue_vote(&page, others).await;
+        stage.send_rogue_vote(&entry, others).await;
         let first = stage
             .honest
             .iter()
-            .map(|node| reign.send_committed(*node, if *node == third { &twice } else { &once }));
+            .map(|node| leadership.send_committed(*node, if *node == third { &twice } else { &once }));
         try_join_all(first).await.unwrap();
-        try_join_all(stage.honest.iter().map(|node| reign.send_committed(*node, &page))).await.unwrap();
-        stage.wait_applied(others, page.block.sequence).await;
+        try_join_all(stage.honest.iter().map(|node| leadership.send_committed(*node, &entry))).await.unwrap();
+        stage.wait_applied(others, entry.block.sequence).await;
         stage.rogue.set_share_handler(|_, _| None);
-        let made = eventually("a token of two shares and the rogue's", async || {
+        let obtainable = eventually("a token of two shares and the rogue's", async || {
             let tokens =
                 stage.rogue.obtainable_tokens(&stage.cluster, others, sealed.exchange()).await.unwrap();
             (!tokens.is_empty()).then_some(tokens)
         });
-        assert_eq!(made.await.unwrap(), BTreeSet::from([Verdict::Released]));
+        assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Released]));
         let report = prove(&stage.client(others[0]), &stage.people, &mut sealed).await.unwrap();
-        assert_eq!(report.verdict, Verdict::Released, "whoever could open can be proved against");
+        assert_eq!(
+            report.verdict,
+            Verdict::Released,
+            "the sender can prove a mail that the recipient could open"
+        );
     })
     .await;
 }

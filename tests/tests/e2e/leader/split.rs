@@ -13,76 +13,76 @@ use fairpost_tests::{Settings, eventually, rogue_cluster};
 
 use super::{Stage, run_scenario};
 
-/// How old an entry may be that a member votes for, where one is to come too late; in milliseconds.
-const SKEW: u64 = 5000;
+/// The maximum age of an entry that a member votes for, in the test in which one arrives too late.
+const SKEW_MILLIS: u64 = 5000;
 
-/// An exchange of which two nodes have the receipt, and the third, at the same place, the withdrawal.
+/// An exchange for which two nodes have the receipt, and the third has the withdrawal at the same index.
 struct Split {
     stage: Stage,
     reign: Leadership,
     sealed: SealedMail,
-    /// Who has the receipt, the log that they have, and the entry.
-    two: [usize; 2],
+    /// The nodes that have the receipt.
+    majority: [usize; 2],
     released: (LogBranch, BranchEntry),
-    /// Who has the withdrawal.
-    third: usize,
+    /// The node that has the withdrawal.
+    minority: usize,
     withdrawn: (LogBranch, BranchEntry),
 }
 
 impl Split {
-    async fn shown() -> Self {
+    async fn start() -> Self {
         let stage = Stage::with_rogue_leader(Settings::default()).await;
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
         let sealed = stage.seal();
-        let (two, third) = ([stage.honest[0], stage.honest[1]], stage.honest[2]);
-        let page = |command| {
+        let (majority, minority) = ([stage.honest[0], stage.honest[1]], stage.honest[2]);
+        let entry = |command| {
             let mut branch = stage.branch.clone();
-            let page = branch.append(&stage.rogue.identity, reign.leader(), fairpost::now(), &[command]);
-            (branch, page.unwrap())
+            let entry =
+                branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &[command]);
+            (branch, entry.unwrap())
         };
-        let (released, withdrawn) = (page(stage.receipt(&sealed)), page(stage.withdrawal(&sealed)));
+        let (released, withdrawn) = (entry(stage.receipt(&sealed)), entry(stage.withdrawal(&sealed)));
         assert_eq!(released.1.id(), withdrawn.1.id(), "Raft can't tell them apart");
-        for node in two {
-            reign.send_committed(node, &released.1).await.unwrap();
+        for node in majority {
+            leadership.send_committed(node, &released.1).await.unwrap();
         }
-        reign.send_committed(third, &withdrawn.1).await.unwrap();
-        Self { stage, reign, sealed, two, released, third, withdrawn }
+        leadership.send_committed(minority, &withdrawn.1).await.unwrap();
+        Self { stage, reign: leadership, sealed, majority, released, minority, withdrawn }
     }
 
-    /// From now on gives its share of both tokens to whoever asks.
-    fn give_both(&self) {
-        let (secret, third) = (self.stage.rogue.key_share().clone(), self.third);
-        self.stage.rogue.set_share_handler(move |asker, exchange| {
-            let verdict = if usize::from(asker) == third { Verdict::Withdrawn } else { Verdict::Released };
-            Some((verdict, secret.share(verdict, exchange).to_bytes().to_vec()))
+    /// Makes the rogue give each node its signature share for the verdict on that node's branch.
+    fn give_conflicting_shares(&self) {
+        let (key_share, minority) = (self.stage.rogue.key_share().clone(), self.minority);
+        self.stage.rogue.set_share_handler(move |caller, exchange| {
+            let verdict =
+                if usize::from(caller) == minority { Verdict::Withdrawn } else { Verdict::Released };
+            Some((verdict, key_share.share(verdict, exchange).to_bytes().to_vec()))
         });
     }
 
-    /// Lends its vote and its share to the two that have the receipt.
-    async fn lend_to_two(&self) {
+    async fn send_vote_to_majority(&self) {
         let rogue_cluster::RogueCluster { cluster, rogue, .. } = &*self.stage;
         let vote = rogue.vote_for_entry(&self.released.1);
-        for node in self.two {
+        for node in self.majority {
             rogue.cast_votes(cluster, node, std::slice::from_ref(&vote)).await.unwrap();
         }
     }
 
-    /// And to the one that has the withdrawal.
-    async fn lend_to_third(&self) {
+    async fn send_vote_to_minority(&self) {
         let rogue_cluster::RogueCluster { cluster, rogue, .. } = &*self.stage;
         let vote = rogue.vote_for_entry(&self.withdrawn.1);
-        // It may be about to go back.
-        let lent = eventually("the third's hearing of a vote", async || {
-            rogue.cast_votes(cluster, self.third, std::slice::from_ref(&vote)).await.ok()
+        // The node may be unavailable while it truncates its log.
+        let delivered = eventually("the third node to accept the rogue's vote", async || {
+            rogue.cast_votes(cluster, self.minority, std::slice::from_ref(&vote)).await.ok()
         });
-        lent.await.unwrap();
+        delivered.await.unwrap();
     }
 
-    /// Falls silent as a leader; what must hold then, and that the cluster goes on: who has another log than the rest
-    /// goes back.
-    async fn ends(self, expected: &[Verdict]) {
-        let Self { stage, reign, mut sealed, .. } = self;
-        drop(reign);
+    /// Makes the rogue fall silent. Checks the invariants, that the cluster recovers from the fork, and that only the
+    /// `expected` verdicts have a token.
+    async fn resign_and_check(self, expected: &[Verdict]) {
+        let Self { stage, reign: leadership, mut sealed, .. } = self;
+        drop(leadership);
         stage.assert_available().await;
         stage.assert_invariants(&mut sealed).await;
         let tokens = stage.obtainable_tokens(&sealed).await;
@@ -93,16 +93,16 @@ impl Split {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_votes_on_both_branches_gets_one_token() {
     run_scenario(async || {
-        let split = Box::pin(Split::shown()).await;
-        split.give_both();
-        split.lend_to_two().await;
-        let made = eventually("the receipt's token", async || {
+        let split = Box::pin(Split::start()).await;
+        split.give_conflicting_shares();
+        split.send_vote_to_majority().await;
+        let obtainable = eventually("the receipt's token", async || {
             let tokens = split.stage.obtainable_tokens(&split.sealed).await;
             (!tokens.is_empty()).then_some(tokens)
         });
-        assert_eq!(made.await.unwrap(), BTreeSet::from([Verdict::Released]));
-        split.lend_to_third().await;
-        Box::pin(split.ends(&[Verdict::Released])).await;
+        assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Released]));
+        split.send_vote_to_minority().await;
+        Box::pin(split.resign_and_check(&[Verdict::Released])).await;
     })
     .await;
 }
@@ -110,17 +110,20 @@ async fn a_leader_that_votes_on_both_branches_gets_one_token() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_votes_on_the_minority_branch_first_gets_no_token_there() {
     run_scenario(async || {
-        let split = Box::pin(Split::shown()).await;
-        split.give_both();
-        split.stage.wait_applied(&split.two, split.released.1.block.sequence).await;
-        // Its share alone, and no vote: two have the receipt and it, and yet no token.
+        let split = Box::pin(Split::start()).await;
+        split.give_conflicting_shares();
+        split.stage.wait_applied(&split.majority, split.released.1.block.sequence).await;
+        // Without the rogue's vote there is no token, although two nodes have the receipt and it gives its share.
         assert_eq!(split.stage.obtainable_tokens(&split.sealed).await, BTreeSet::new());
-        split.lend_to_third().await;
-        let own =
-            split.stage.rogue.fetch_share(&split.stage.cluster, split.third, split.sealed.exchange()).await;
-        assert_eq!(own.unwrap().map(|(verdict, _)| verdict), None, "two votes are no certificate");
-        split.lend_to_two().await;
-        Box::pin(split.ends(&[Verdict::Released])).await;
+        split.send_vote_to_minority().await;
+        let minority_share = split
+            .stage
+            .rogue
+            .fetch_share(&split.stage.cluster, split.minority, split.sealed.exchange())
+            .await;
+        assert_eq!(minority_share.unwrap().map(|(verdict, _)| verdict), None, "two votes are no certificate");
+        split.send_vote_to_majority().await;
+        Box::pin(split.resign_and_check(&[Verdict::Released])).await;
     })
     .await;
 }
@@ -128,54 +131,57 @@ async fn a_leader_that_votes_on_the_minority_branch_first_gets_no_token_there() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leaders_withheld_vote_yields_no_second_token() {
     run_scenario(async || {
-        let stage = Stage::with_rogue_leader(Settings { skew_millis: SKEW, ..Settings::default() }).await;
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let stage =
+            Stage::with_rogue_leader(Settings { skew_millis: SKEW_MILLIS, ..Settings::default() }).await;
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
         let (mut sealed, mut branch) = (stage.seal(), stage.branch.clone());
-        let mut add = |command| {
-            branch.append(&stage.rogue.identity, reign.leader(), fairpost::now(), &[command]).unwrap()
+        let mut append = |command| {
+            branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &[command]).unwrap()
         };
-        let [one, other, third] = stage.honest[..] else { panic!("not four nodes") };
+        let [one, other, third] = stage.honest[..] else { panic!("expected three honest nodes") };
 
         // Two see the withdrawal in time, and the third too late to vote for it.
-        let began = Instant::now();
-        let withdrawn = add(stage.withdrawal(&sealed));
-        let (first, next) =
-            tokio::join!(reign.send_committed(one, &withdrawn), reign.send_committed(other, &withdrawn));
+        let started_at = Instant::now();
+        let withdrawn = append(stage.withdrawal(&sealed));
+        let (first, next) = tokio::join!(
+            leadership.send_committed(one, &withdrawn),
+            leadership.send_committed(other, &withdrawn)
+        );
         first.and(next).unwrap();
         stage.wait_applied(&[one, other], withdrawn.block.sequence).await;
-        if began.elapsed() >= Duration::from_millis(SKEW) {
+        if started_at.elapsed() >= Duration::from_millis(SKEW_MILLIS) {
             restart_scenario("the first two may have seen the withdrawal too late as well").await;
         }
-        tokio::time::sleep(Duration::from_millis(SKEW)).await;
-        reign.send_committed(third, &withdrawn).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(SKEW_MILLIS)).await;
+        leadership.send_committed(third, &withdrawn).await.unwrap();
 
-        let (exchange, second) = (sealed.exchange(), VotingRound::FIRST.next().unwrap());
+        let (exchange, second_round) = (sealed.exchange(), VotingRound::FIRST.next().unwrap());
         let mut statements = Vec::new();
         for node in stage.honest.iter().copied() {
-            let stated = eventually("a statement", async || {
-                stage.rogue.fetch_statement(&stage.cluster, node, exchange, second).await.ok()
+            let statement = eventually("a statement", async || {
+                stage.rogue.fetch_statement(&stage.cluster, node, exchange, second_round).await.ok()
             });
-            statements.push(stated.await.unwrap());
+            statements.push(statement.await.unwrap());
         }
-        // What one of them says is left out, though it has promised as well.
+        // The rogue leaves out one member's statement, although that member has promised the second round too.
         statements.remove(1);
-        statements.push(stage.rogue.sign_statement(exchange, second, None));
+        statements.push(stage.rogue.sign_statement(exchange, second_round, None));
         statements.sort_by_key(|statement| *statement.signer());
 
-        // The first round is certified by the vote that was kept back: too late, they have promised the second.
-        let secret = stage.rogue.key_share().clone();
+        // The withheld vote now certifies the first round, but the members have already promised the second.
+        let key_share = stage.rogue.key_share().clone();
         stage.rogue.set_share_handler(move |_, exchange| {
-            Some((Verdict::Withdrawn, secret.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
+            Some((Verdict::Withdrawn, key_share.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
         });
         stage.send_rogue_vote(&withdrawn, &[one, other]).await;
         for node in [one, other] {
             let certified = async || (stage.cluster.status(node).await.ok()?.uncertified == 0).then_some(());
             eventually("the first round's certificate", certified).await.unwrap();
         }
-        let mut seen = stage.obtainable_tokens(&sealed).await;
+        let mut tokens = stage.obtainable_tokens(&sealed).await;
 
-        // The second decides otherwise, by statements without a certificate.
-        let refused = add(Command::Round(NewRoundJustification {
+        // The second round decides differently, based on statements that report no certificate.
+        let refused = append(Command::Round(NewRoundJustification {
             nro: sealed.nro().bytes().to_vec(),
             statements: statements.iter().map(|signed| signed.bytes().to_vec()).collect(),
             receipt: None,
@@ -183,9 +189,11 @@ async fn a_leaders_withheld_vote_yields_no_second_token() {
             refusal: evidence(stage.refusal(&sealed)),
         }));
         let [leaf] = refused.block.leaves[..] else { panic!("no second round: {:?}", refused.block) };
-        assert_eq!((leaf.round, leaf.verdict), (second, Verdict::Refused));
-        let (first, next) =
-            tokio::join!(reign.send_committed(other, &refused), reign.send_committed(third, &refused));
+        assert_eq!((leaf.round, leaf.verdict), (second_round, Verdict::Refused));
+        let (first, next) = tokio::join!(
+            leadership.send_committed(other, &refused),
+            leadership.send_committed(third, &refused)
+        );
         first.and(next).unwrap();
         stage.wait_applied(&[other, third], refused.block.sequence).await;
         stage.send_rogue_vote(&refused, &[other, third]).await;
@@ -193,14 +201,14 @@ async fn a_leaders_withheld_vote_yields_no_second_token() {
             for node in [other, third] {
                 stage.rogue.acknowledge(&stage.cluster, node, &leaf).await.ok()?;
             }
-            seen.extend(stage.obtainable_tokens(&sealed).await);
-            seen.contains(&Verdict::Refused).then_some(())
+            tokens.extend(stage.obtainable_tokens(&sealed).await);
+            tokens.contains(&Verdict::Refused).then_some(())
         })
         .await
         .unwrap();
-        assert_eq!(seen, BTreeSet::from([Verdict::Refused]), "never two");
+        assert_eq!(tokens, BTreeSet::from([Verdict::Refused]), "only one verdict has a token");
 
-        drop(reign);
+        drop(leadership);
         stage.assert_available().await;
         stage.assert_invariants(&mut sealed).await;
         assert_eq!(stage.obtainable_tokens(&sealed).await, BTreeSet::from([Verdict::Refused]));
@@ -210,7 +218,7 @@ async fn a_leaders_withheld_vote_yields_no_second_token() {
 
 fn evidence(command: Command) -> Option<Vec<u8>> {
     match command {
-        Command::Party(demand) => demand.evidence,
+        Command::Party(party_command) => party_command.evidence,
         _ => None,
     }
 }

@@ -22,22 +22,22 @@ use futures::future::try_join_all;
 use super::{Stage, run_scenario};
 
 impl Stage {
-    /// What this branch says next, by the leader of a reign: a withdrawal of a new mail.
-    fn write(&self, branch: &mut LogBranch, reign: &Leadership) -> BranchEntry {
+    /// Appends the withdrawal of a new mail to this branch.
+    fn append_withdrawal(&self, branch: &mut LogBranch, leadership: &Leadership) -> BranchEntry {
         let command = self.withdrawal(&self.seal());
-        branch.append(&self.rogue.identity, reign.leader(), fairpost::now(), &[command]).unwrap()
+        branch.append(&self.rogue.identity, leadership.leader(), fairpost::now(), &[command]).unwrap()
     }
 
-    /// The honest reset their log, and go on with the rogue silent.
-    async fn begins_anew(&self) {
-        let began = Instant::now();
+    /// Asserts that the honest nodes reset their log, and make progress while the rogue is silent.
+    async fn assert_log_is_reset(&self) {
+        let started_at = Instant::now();
         self.rogue.set_share_handler(|_, _| None);
         self.assert_available().await;
-        println!("the others decide again after {:?}", began.elapsed());
+        println!("the others decide again after {:?}", started_at.elapsed());
         self.wait_for_equal_logs().await;
         for node in &self.honest {
             let era = self.cluster.status(*node).await.unwrap().era;
-            assert!(era > 0, "node {node} goes on in the first era\n{}", self.cluster.log(*node));
+            assert!(era > 0, "node {node} is still in the first era\n{}", self.cluster.log(*node));
         }
     }
 }
@@ -46,23 +46,25 @@ impl Stage {
 async fn entries_of_two_terms_at_one_index_are_reconciled() {
     run_scenario(async || {
         let stage = Stage::with_rogue_leader(Settings::log_only()).await;
-        let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
-        let shows = async |reign: &Leadership, node| {
-            // An entry that decides nothing: nobody signs it, and so nobody hears that others have something else.
-            let (before, entry) = stage.branch.clone().append_unapplied(reign.leader(), EntryPayload::Blank);
-            let place = entry.log_id;
-            let taken = reign.append_entries(node, Some(before), vec![entry], Some(place)).await.unwrap();
-            assert_eq!(taken.unwrap(), AppendResponse::Success);
-            place
+        let [first, second, third] = stage.honest[..] else { panic!("expected three honest nodes") };
+        let commit_blank_entry = async |leadership: &Leadership, node| {
+            // Nobody votes for an entry that decides nothing, so nobody learns that the others have a different one.
+            let (before, entry) =
+                stage.branch.clone().append_unapplied(leadership.leader(), EntryPayload::Blank);
+            let log_id = entry.log_id;
+            let response =
+                leadership.append_entries(node, Some(before), vec![entry], Some(log_id)).await.unwrap();
+            assert_eq!(response.unwrap(), AppendResponse::Success);
+            log_id
         };
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        shows(&reign, first).await;
-        let place = shows(&reign, second).await;
-        drop(reign);
-        let again = stage.rogue.become_leader(place).await.unwrap();
-        shows(&again, third).await;
-        drop(again);
-        stage.begins_anew().await;
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        commit_blank_entry(&leadership, first).await;
+        let log_id = commit_blank_entry(&leadership, second).await;
+        drop(leadership);
+        let second_reign = stage.rogue.become_leader(log_id).await.unwrap();
+        commit_blank_entry(&second_reign, third).await;
+        drop(second_reign);
+        stage.assert_log_is_reset().await;
     })
     .await;
 }
@@ -72,22 +74,22 @@ async fn entries_with_the_same_leaves_are_reconciled() {
     run_scenario(async || {
         let stage = Stage::with_rogue_leader(Settings::log_only()).await;
         let third = stage.honest[2];
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let (identity, leader, now) = (&stage.rogue.identity, reign.leader(), fairpost::now());
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let (identity, leader, now) = (&stage.rogue.identity, leadership.leader(), fairpost::now());
         let command = stage.withdrawal(&stage.seal());
         let mut branch = stage.branch.clone();
         let once = branch.append(identity, leader, now, std::slice::from_ref(&command)).unwrap();
         let twice = stage.branch.clone().append(identity, leader, now, &[command.clone(), command]).unwrap();
         assert_eq!(once.block.leaves, twice.block.leaves);
-        let next = stage.write(&mut branch, &reign);
+        let next = stage.append_withdrawal(&mut branch, &leadership);
         let first = stage
             .honest
             .iter()
-            .map(|node| reign.send_committed(*node, if *node == third { &twice } else { &once }));
+            .map(|node| leadership.send_committed(*node, if *node == third { &twice } else { &once }));
         try_join_all(first).await.unwrap();
-        try_join_all(stage.honest.iter().map(|node| reign.send_committed(*node, &next))).await.unwrap();
-        drop(reign);
-        stage.begins_anew().await;
+        try_join_all(stage.honest.iter().map(|node| leadership.send_committed(*node, &next))).await.unwrap();
+        drop(leadership);
+        stage.assert_log_is_reset().await;
     })
     .await;
 }
@@ -96,27 +98,28 @@ async fn entries_with_the_same_leaves_are_reconciled() {
 async fn two_logs_that_quorums_signed_are_reconciled() {
     run_scenario(async || {
         let mut stage = Stage::with_rogue_leader(Settings::log_only()).await;
-        let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let [one, other] = [(); 2].map(|()| stage.write(&mut stage.branch.clone(), &reign));
-        for (node, page) in [(first, &one), (second, &one), (third, &other)] {
-            reign.send_committed(node, page).await.unwrap();
+        let [first, second, third] = stage.honest[..] else { panic!("expected three honest nodes") };
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let [one, other] = [(); 2].map(|()| stage.append_withdrawal(&mut stage.branch.clone(), &leadership));
+        for (node, entry) in [(first, &one), (second, &one), (third, &other)] {
+            leadership.send_committed(node, entry).await.unwrap();
         }
         stage.wait_applied(&stage.honest, one.block.sequence).await;
         stage.cluster.signal(second, "STOP").unwrap();
-        // The first hears of two others that have signed another log, as the third does: both go back.
+        // The first node sees that two members have signed another log, and so does the third. Both truncate.
         stage.send_rogue_vote(&other, &[first]).await;
         for node in [first, third] {
-            let left =
-                eventually("a node's going back", async || (stage.times_left(node).await? > 0).then_some(()));
-            left.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(node)));
+            let truncated = eventually("the node to abandon its branch", async || {
+                (stage.abandoned_branch_count(node).await? > 0).then_some(())
+            });
+            truncated.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(node)));
         }
-        drop(reign);
+        drop(leadership);
         stage.rogue.set_following(true);
-        let longer = one.block.log_size + 1;
+        let min_size = one.block.log_size + 1;
         let signed = eventually("a longer log that another quorum has signed", async || {
             let size = stage.rogue.endorse_log(&stage.cluster, first, &[first, third]).await.ok();
-            let size = size.filter(|size| *size >= longer);
+            let size = size.filter(|size| *size >= min_size);
             if size.is_none() {
                 // The resubmitted requests need not make the log longer, or end it with an entry that has votes.
                 let command = [stage.withdrawal(&stage.seal())];
@@ -129,9 +132,9 @@ async fn two_logs_that_quorums_signed_are_reconciled() {
         signed.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(first)));
         stage.rogue.set_following(false);
         stage.cluster.signal(second, "CONT").unwrap();
-        // Now a quorum has signed what the second has, too.
+        // Now a quorum has signed the second node's log too.
         stage.send_rogue_vote(&one, &[second]).await;
-        stage.begins_anew().await;
+        stage.assert_log_is_reset().await;
     })
     .await;
 }

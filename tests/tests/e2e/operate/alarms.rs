@@ -5,20 +5,22 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_loss_that_operators_acknowledge_raises_no_alarm() {
-    tokio::time::timeout(Duration::from_secs(900), loss()).await.expect("told in time");
+    tokio::time::timeout(Duration::from_secs(900), acknowledge_lost_server())
+        .await
+        .expect("the acknowledgement's steps end within the timeout");
 }
 
-async fn loss() {
+async fn acknowledge_lost_server() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let ends = async |words: &str, code: i32| {
-        let ended = of(&cluster, words).await;
-        assert_eq!(ended.code, Some(code), "{words}: {ended:?}");
-        String::from_utf8(ended.out).unwrap() + &ended.err
+    let expect_code = async |args: &str, code: i32| {
+        let output = cluster.ctl(args).await.unwrap();
+        assert_eq!(output.code, Some(code), "{args}: {output:?}");
+        String::from_utf8(output.out).unwrap() + &output.err
     };
-    ends("health --wait 60", 0).await;
-    let nothing = ends("alarm acknowledge n4", 1).await;
-    assert!(nothing.contains("n4 has no active alarm"), "{nothing}");
-    ends("alarm acknowledge n9", 64).await;
+    expect_code("health --wait 60", 0).await;
+    let no_alarm = expect_code("alarm acknowledge n4", 1).await;
+    assert!(no_alarm.contains("n4 has no active alarm"), "{no_alarm}");
+    expect_code("alarm acknowledge n9", 64).await;
 
     cluster.kill(3).unwrap();
     // If it was the leader, the others look ready until they notice, and have no quorum during the election.
@@ -28,70 +30,72 @@ async fn loss() {
         eventually("another leader than n4", knows_leader).await.unwrap();
         cluster.wait_ready(node).await.unwrap();
     }
-    let ends = async |cluster: &Cluster, words: &str, code: i32| {
-        let ended = of(cluster, words).await;
-        assert_eq!(ended.code, Some(code), "{words}: {ended:?}");
-        String::from_utf8(ended.out).unwrap()
+    let expect_code = async |cluster: &Cluster, args: &str, code: i32| {
+        let output = cluster.ctl(args).await.unwrap();
+        assert_eq!(output.code, Some(code), "{args}: {output:?}");
+        String::from_utf8(output.out).unwrap()
     };
-    ends(&cluster, "health --acknowledged", 2).await;
-    let list = ends(&cluster, "alarm list", 2).await;
+    expect_code(&cluster, "health --acknowledged", 2).await;
+    let list = expect_code(&cluster, "alarm list", 2).await;
     assert!(list.contains("no-answer") && list.contains("n4"), "{list}");
-    ends(&cluster, "alarm acknowledge n4 --days 2 --comment gone", 0).await;
+    expect_code(&cluster, "alarm acknowledge n4 --days 2 --comment gone", 0).await;
 
-    // As good as it can be; and whoever does not ask for that is told as ever.
-    ends(&cluster, "health --acknowledged --wait 120", 0).await;
-    let line = ends(&cluster, "health", 2).await;
+    // With `--acknowledged` the cluster counts as healthy. Without it, the alarm is still reported.
+    expect_code(&cluster, "health --acknowledged --wait 120", 0).await;
+    let line = expect_code(&cluster, "health", 2).await;
     assert!(line.contains("all alarms are acknowledged"), "{line}");
-    let status: Value = serde_json::from_str(&ends(&cluster, "status -o json", 2).await).unwrap();
+    let status: Value = serde_json::from_str(&expect_code(&cluster, "status -o json", 2).await).unwrap();
     assert_eq!(status["alarm_details"][0]["alarm"], "no-answer", "{status:#}");
     assert_eq!(status["acknowledged"][0]["comment"], "gone", "{status:#}");
-    assert!(ends(&cluster, "status", 2).await.contains("(acknowledged until 20"));
+    assert!(expect_code(&cluster, "status", 2).await.contains("(acknowledged until 20"));
     let metrics = cluster.metrics(0).await.unwrap();
-    let known = metrics.lines().filter(|line| line.starts_with("fairpost_alarm_acknowledged_until_"));
-    let known: Vec<&str> = known.filter(|line| !line.ends_with(" 0")).collect();
+    let acknowledged = metrics.lines().filter(|line| line.starts_with("fairpost_alarm_acknowledged_until_"));
+    let acknowledged: Vec<&str> = acknowledged.filter(|line| !line.ends_with(" 0")).collect();
     assert!(
-        matches!(known.as_slice(), [one] if one.contains("n4") && one.contains("no-answer")),
-        "{known:?}"
+        matches!(acknowledged.as_slice(), [one] if one.contains("n4") && one.contains("no-answer")),
+        "{acknowledged:?}"
     );
 
-    // Servers that start again know it still.
+    // The acknowledgement survives restarts.
     for node in [0, 1] {
         cluster.stop(node).await.unwrap();
         cluster.launch(node).unwrap();
         cluster.wait_ready(node).await.unwrap();
     }
-    ends(&cluster, "health --acknowledged --wait 120", 0).await;
-    // What is new is loud.
-    ends(&cluster, "member drain n2 --even-so", 0).await;
-    let line = ends(&cluster, "health --acknowledged", 2).await;
+    expect_code(&cluster, "health --acknowledged --wait 120", 0).await;
+    // A new alarm is not covered by the acknowledgement.
+    expect_code(&cluster, "member drain n2 --even-so", 0).await;
+    let line = expect_code(&cluster, "health --acknowledged", 2).await;
     assert!(line.contains("; n2 is not ready"), "{line}");
-    ends(&cluster, "member drain n2 --undo", 0).await;
-    ends(&cluster, "health --acknowledged --wait 120", 0).await;
-    ends(&cluster, "alarm acknowledge n4 --undo", 0).await;
-    ends(&cluster, "health --acknowledged", 2).await;
+    expect_code(&cluster, "member drain n2 --undo", 0).await;
+    expect_code(&cluster, "health --acknowledged --wait 120", 0).await;
+    expect_code(&cluster, "alarm acknowledge n4 --undo", 0).await;
+    expect_code(&cluster, "health --acknowledged", 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raised_log_level_lasts_until_the_restart() {
     let mut cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
-    let log = async |cluster: &Cluster, words: &str| {
-        let ended = of(cluster, &format!("debug log --member n1{words}")).await;
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-        String::from_utf8(ended.out).unwrap()
+    let debug_log = async |cluster: &Cluster, filter: &str| {
+        let output = cluster.ctl(&format!("debug log --member n1{filter}")).await.unwrap();
+        assert_eq!(output.code, Some(0), "{output:?}");
+        String::from_utf8(output.out).unwrap()
     };
-    let configured = log(&cluster, "").await;
+    let configured = debug_log(&cluster, "").await;
     assert!(configured.starts_with("info,") && configured.lines().count() == 1, "{configured}");
     assert!(!cluster.log(0).contains("DEBUG"));
-    assert_eq!(log(&cluster, " debug").await, format!("debug\nafter a restart: {configured}"));
-    eventually("more in the log", async || cluster.log(0).contains("DEBUG").then_some(())).await.unwrap();
-    let wrong = of(&cluster, "debug log --member n1 a=b=c").await;
-    assert_eq!(wrong.code, Some(1), "{wrong:?}");
-    assert!(wrong.err.contains("not a valid log filter"), "{}", wrong.err);
+    assert_eq!(debug_log(&cluster, " debug").await, format!("debug\nafter a restart: {configured}"));
+    eventually("a DEBUG line in the log", async || cluster.log(0).contains("DEBUG").then_some(()))
+        .await
+        .unwrap();
+    let invalid = cluster.ctl("debug log --member n1 a=b=c").await.unwrap();
+    assert_eq!(invalid.code, Some(1), "{invalid:?}");
+    assert!(invalid.err.contains("not a valid log filter"), "{}", invalid.err);
 
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
     cluster.wait_ready(0).await.unwrap();
-    let own = format!("debug log --config {}", cluster.nodes[0].config.display());
-    let by_itself = ctl(&own, b"").await;
-    assert_eq!(String::from_utf8(by_itself.out).unwrap(), configured);
+    let local_args = format!("debug log --config {}", cluster.nodes[0].config.display());
+    let local = run_fairpostctl(&local_args, b"").await;
+    assert_eq!(String::from_utf8(local.out).unwrap(), configured);
 }

@@ -11,28 +11,28 @@ pub(super) struct Case {
 }
 
 /// How many bits are flipped in each proof.
-const FLIPS: usize = 32;
+const FLIPS_PER_PROOF: usize = 32;
 
-/// Returns the intact cases in `whole`, followed by damaged variants of each.
-pub(super) fn damaged_cases(whole: &[Case]) -> Vec<Case> {
-    let mut cases = whole.to_vec();
-    for (case, other) in whole.iter().zip(whole.iter().cycle().skip(1)) {
+/// Returns the `intact` cases, followed by damaged variants of each.
+pub(super) fn damaged_cases(intact: &[Case]) -> Vec<Case> {
+    let mut cases = intact.to_vec();
+    for (case, other) in intact.iter().zip(intact.iter().cycle().skip(1)) {
         let mut add = |what: String, proof: Vec<u8>| {
             cases.push(Case { name: format!("{}-{what}", case.name), proof, mail: case.mail.clone() });
         };
-        let step = (case.proof.len() / FLIPS).max(1);
-        for (turn, place) in (0..case.proof.len()).step_by(step).enumerate() {
+        let step = (case.proof.len() / FLIPS_PER_PROOF).max(1);
+        for (flip, offset) in (0..case.proof.len()).step_by(step).enumerate() {
             let mut proof = case.proof.clone();
-            proof[place] ^= 1 << (turn % 8);
-            add(format!("flipped-{place}"), proof);
+            proof[offset] ^= 1 << (flip % 8);
+            add(format!("flipped-{offset}"), proof);
         }
         add("empty".into(), vec![]);
         add("cut".into(), case.proof[..case.proof.len() - 1].to_vec());
         add("trailing".into(), [&case.proof[..], &[0]].concat());
-        for (what, proof) in boundless() {
+        for (what, proof) in cbor_bombs() {
             add(what.into(), proof);
         }
-        for (what, parts) in parts(&Parts::read(&case.proof), &Parts::read(&other.proof)) {
+        for (what, parts) in damaged_parts(&Parts::read(&case.proof), &Parts::read(&other.proof)) {
             add(what, parts.write());
         }
         let mails = [
@@ -49,15 +49,15 @@ pub(super) fn damaged_cases(whole: &[Case]) -> Vec<Case> {
     cases
 }
 
-/// What some libraries read without bounds, in the place of the tag: a number of 20,000 bits, and lists each of which
-/// holds the one before it twice.
-fn boundless() -> [(&'static str, Vec<u8>); 2] {
+/// Builds proofs whose tag makes some libraries use unbounded resources: a number of 20,000 bits, and lists that each
+/// contain the previous one twice.
+fn cbor_bombs() -> [(&'static str, Vec<u8>); 2] {
     const LISTS: usize = 27;
     let (mut number, mut lists) = (Writer::new(), Writer::new());
     number.map(7).uint(0).tag(2).bytes(&[1; 2500]);
     lists.map(7).uint(0).array(LISTS).tag(28).array(0);
-    for before in 0..LISTS as u64 - 1 {
-        lists.tag(28).array(2).tag(29).uint(before).tag(29).uint(before);
+    for previous in 0..LISTS as u64 - 1 {
+        lists.tag(28).array(2).tag(29).uint(previous).tag(29).uint(previous);
     }
     [("number", number), ("lists", lists)].map(|(what, mut proof)| {
         for key in 1..7 {
@@ -67,7 +67,7 @@ fn boundless() -> [(&'static str, Vec<u8>); 2] {
     })
 }
 
-/// A proof, taken apart.
+/// The fields of a proof.
 #[derive(Clone)]
 struct Parts {
     tag: String,
@@ -75,8 +75,8 @@ struct Parts {
     values: Vec<Option<Vec<u8>>>,
 }
 
-const NAMES: [&str; 6] = ["trust", "nro", "evidence", "certificate", "token", "lock"];
-const CERTIFICATE: usize = 3;
+const PART_NAMES: [&str; 6] = ["trust", "nro", "evidence", "certificate", "token", "lock"];
+const CERTIFICATE_INDEX: usize = 3;
 
 impl Parts {
     fn read(proof: &[u8]) -> Self {
@@ -100,14 +100,14 @@ impl Parts {
         writer.finish()
     }
 
-    fn with(&self, place: usize, value: Option<Vec<u8>>) -> Self {
+    fn with(&self, index: usize, value: Option<Vec<u8>>) -> Self {
         let mut changed = self.clone();
-        changed.values[place] = value;
+        changed.values[index] = value;
         changed
     }
 
     fn certificate(&self) -> (Vec<u8>, Vec<Vec<u8>>) {
-        let bytes = self.values[CERTIFICATE].as_ref().unwrap();
+        let bytes = self.values[CERTIFICATE_INDEX].as_ref().unwrap();
         let mut reader = Reader::new(bytes);
         let mut map = reader.map().unwrap();
         map.key(&mut reader, 0).unwrap();
@@ -123,19 +123,19 @@ impl Parts {
         for vote in votes {
             writer.bytes(vote);
         }
-        self.with(CERTIFICATE, Some(writer.finish()))
+        self.with(CERTIFICATE_INDEX, Some(writer.finish()))
     }
 }
 
-/// Each part of a proof spoiled or taken from another one.
-fn parts(good: &Parts, other: &Parts) -> Vec<(String, Parts)> {
-    let mut found = Vec::new();
-    for (place, name) in NAMES.into_iter().enumerate() {
-        let mut add = |what: &str, value| found.push((format!("{name}-{what}"), good.with(place, value)));
+/// Returns variants of a proof in which one part is damaged, or taken from another proof.
+fn damaged_parts(good: &Parts, other: &Parts) -> Vec<(String, Parts)> {
+    let mut variants = Vec::new();
+    for (index, name) in PART_NAMES.into_iter().enumerate() {
+        let mut add = |what: &str, value| variants.push((format!("{name}-{what}"), good.with(index, value)));
         add("null", None);
         add("empty", Some(vec![]));
-        add("other", other.values[place].clone());
-        if let Some(value) = &good.values[place] {
+        add("other", other.values[index].clone());
+        if let Some(value) = &good.values[index] {
             add("cut", Some(value[..value.len() - 1].to_vec()));
             add("trailing", Some([&value[..], &[0]].concat()));
             // The last bit is a signature's, a token's or a lock's.
@@ -145,14 +145,14 @@ fn parts(good: &Parts, other: &Parts) -> Vec<(String, Parts)> {
     for (name, tag) in
         [("verdict", "fairpost/proof/v1"), ("fraud", "fairpost/fraud/v1"), ("v2", "fairpost/proof/v2")]
     {
-        found.push((format!("claim-{name}"), Parts { tag: tag.into(), ..good.clone() }));
+        variants.push((format!("claim-{name}"), Parts { tag: tag.into(), ..good.clone() }));
     }
     let ((leaf, votes), (other_leaf, other_votes)) = (good.certificate(), other.certificate());
     let mut add = |what: &str, leaf: &[u8], votes: &[Vec<u8>]| {
-        found.push((format!("votes-{what}"), good.with_votes(leaf, votes)));
+        variants.push((format!("votes-{what}"), good.with_votes(leaf, votes)));
     };
     for dropped in 0..votes.len() {
-        let rest = votes.iter().enumerate().filter(|(place, _)| *place != dropped);
+        let rest = votes.iter().enumerate().filter(|(index, _)| *index != dropped);
         let rest: Vec<_> = rest.map(|(_, vote)| vote.clone()).collect();
         add(&format!("without-{dropped}"), &leaf, &rest);
         let twice = [&rest[..1], &rest[..]].concat();
@@ -165,5 +165,5 @@ fn parts(good: &Parts, other: &Parts) -> Vec<(String, Parts)> {
     add("other", &leaf, &other_votes);
     add("leaf-other", &other_leaf, &votes);
     add("both-other", &other_leaf, &other_votes);
-    found
+    variants
 }

@@ -11,7 +11,7 @@ use tonic_reflection::pb::v1alpha::server_reflection_response::MessageResponse;
 
 use super::runner::Python;
 
-/// Connects as any program does that has the certificate as its only root: once over Python's TLS, once over gRPC's.
+/// Connects with the certificate as the only root, first with Python's TLS and then with gRPC's.
 const CONNECT: &str = r#"
 import socket, ssl, sys
 import grpc
@@ -35,34 +35,38 @@ with grpc.secure_channel(address, grpc.ssl_channel_credentials(root_certificates
 "#;
 
 /// Checks that other TLS libraries accept the output of `fairpostctl cert show` as a root certificate.
-pub(super) async fn the_shown_certificate_is_a_root(python: &Python, cluster: &Cluster, desk: &Path) {
-    let [first, second, ..] = cluster.trust.view().members() else { panic!("a cluster of one") };
-    let trust = desk.join("cluster.trust");
-    let shown = |words: Vec<String>| async move {
-        let words = ["cert", "show"].map(str::to_owned).into_iter().chain(words);
-        fairpost_tests::run("fairpostctl", words, b"").await.unwrap()
+pub(super) async fn the_shown_certificate_is_a_root(python: &Python, cluster: &Cluster, work_dir: &Path) {
+    let [first, second, ..] = cluster.trust.view().members() else { panic!("expected at least two members") };
+    let trust = work_dir.join("cluster.trust");
+    let cert_show = |args: Vec<String>| async move {
+        let args = ["cert", "show"].map(str::to_owned).into_iter().chain(args);
+        fairpost_tests::run("fairpostctl", args, b"").await.unwrap()
     };
-    let of = |name: &str| vec!["--cluster".to_owned(), trust.display().to_string(), name.to_owned()];
-    let asked = shown(of(&first.name)).await;
-    assert_eq!(asked.code, Some(0), "{}", asked.err);
+    let remote_args = |name: &str| vec!["--cluster".to_owned(), trust.display().to_string(), name.to_owned()];
+    let remote = cert_show(remote_args(&first.name)).await;
+    assert_eq!(remote.code, Some(0), "{}", remote.err);
     let config = cluster.path().join(&first.name).join("fairpostd.toml");
-    let read = shown(vec!["--config".to_owned(), config.display().to_string()]).await;
-    assert_eq!((read.code, &read.out), (Some(0), &asked.out), "{}", read.err);
-    std::fs::write(desk.join("pinned.pem"), &asked.out).unwrap();
-    let words = ["-c", CONNECT, &first.address, &second.address, "pinned.pem"].map(OsStr::new);
-    let ended = python.run(&words, desk).await;
-    assert_eq!(ended.code, Some(0), "{}", ended.err);
-    let nobody = shown(of("nobody")).await;
-    assert!(nobody.code == Some(64) && nobody.err.contains(&first.name), "{}", nobody.err);
+    let local = cert_show(vec!["--config".to_owned(), config.display().to_string()]).await;
+    assert_eq!((local.code, &local.out), (Some(0), &remote.out), "{}", local.err);
+    std::fs::write(work_dir.join("pinned.pem"), &remote.out).unwrap();
+    let args = ["-c", CONNECT, &first.address, &second.address, "pinned.pem"].map(OsStr::new);
+    let output = python.run(&args, work_dir).await;
+    assert_eq!(output.code, Some(0), "{}", output.err);
+    let unknown_member = cert_show(remote_args("nobody")).await;
+    assert!(
+        unknown_member.code == Some(64) && unknown_member.err.contains(&first.name),
+        "{}",
+        unknown_member.err
+    );
 }
 
 /// Checks gRPC reflection `v1alpha`, the only version that some clients support, including Python's.
 pub(super) async fn services_are_listed_by_reflection_v1alpha(cluster: &Cluster) {
     let mut reflection = ServerReflectionClient::new(cluster.channel(0).unwrap());
     let message_request = Some(MessageRequest::ListServices(String::new()));
-    let asked = tokio_stream::once(ServerReflectionRequest { host: String::new(), message_request });
-    let mut answers = reflection.server_reflection_info(asked).await.unwrap().into_inner();
-    let answer = answers.message().await.unwrap().and_then(|answer| answer.message_response);
-    let Some(MessageResponse::ListServicesResponse(list)) = answer else { panic!("{answer:?}") };
+    let request = tokio_stream::once(ServerReflectionRequest { host: String::new(), message_request });
+    let mut responses = reflection.server_reflection_info(request).await.unwrap().into_inner();
+    let response = responses.message().await.unwrap().and_then(|response| response.message_response);
+    let Some(MessageResponse::ListServicesResponse(list)) = response else { panic!("{response:?}") };
     assert!(list.service.iter().any(|service| service.name == "fairpost.v1.Exchange"), "{list:?}");
 }

@@ -14,10 +14,9 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::sync::OnceCell;
 
-/// Fetching and unpacking the libraries, once for each list of them.
-const INSTALL: Duration = Duration::from_secs(300);
-/// Anything else.
-const RUN: Duration = Duration::from_secs(600);
+/// The timeout for fetching and unpacking the libraries.
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(300);
+const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn example() -> PathBuf {
     root().join("client/python")
@@ -40,48 +39,49 @@ impl Python {
         for kind in ["python_out", "grpc_python_out"] {
             protoc.arg(format!("--{kind}={}", stubs.path().display()));
         }
-        done("making the stubs", protoc.arg("fairpost/v1/exchange.proto"), RUN).await;
+        run_successfully("making the stubs", protoc.arg("fairpost/v1/exchange.proto"), RUN_TIMEOUT).await;
         Self { interpreter, stubs }
     }
 
     /// Runs Python with these arguments in `folder`. Names of `.py` files are relative to the example's directory.
-    pub(super) async fn run(&self, words: &[&OsStr], folder: &Path) -> CommandOutput {
+    pub(super) async fn run(&self, args: &[&OsStr], folder: &Path) -> CommandOutput {
         let path = std::env::join_paths([self.stubs.path().to_owned(), example()]).unwrap();
         let mut python = command(&self.interpreter);
         python.env("PYTHONPATH", path).current_dir(folder);
-        for word in words {
-            let script = Path::new(word).extension() == Some("py".as_ref());
+        for arg in args {
+            let script = Path::new(arg).extension() == Some("py".as_ref());
             if script {
-                python.arg(example().join(word))
+                python.arg(example().join(arg))
             } else {
-                python.arg(word)
+                python.arg(arg)
             };
         }
-        limited("the Python example", &mut python, RUN).await
+        run_with_timeout("the Python example", &mut python, RUN_TIMEOUT).await
     }
 
     /// Runs a command of the example and asserts its exit code. Returns standard output.
     pub(super) async fn example(&self, code: i32, line: &str, folder: &Path) -> Vec<u8> {
-        let words = ["-m", "fairpost_example"].into_iter().chain(line.split_whitespace());
-        let words: Vec<&OsStr> = words.map(OsStr::new).collect();
-        let ended = self.run(&words, folder).await;
-        assert_eq!(ended.code, Some(code), "{line}: {}", ended.err);
-        // An error is a line for people, and no trace.
-        assert!(!ended.err.contains("Traceback"), "{line}: {}", ended.err);
-        ended.out
+        let args = ["-m", "fairpost_example"].into_iter().chain(line.split_whitespace());
+        let args: Vec<&OsStr> = args.map(OsStr::new).collect();
+        let output = self.run(&args, folder).await;
+        assert_eq!(output.code, Some(code), "{line}: {}", output.err);
+        // An error is reported as a message, not as a traceback.
+        assert!(!output.err.contains("Traceback"), "{line}: {}", output.err);
+        output.out
     }
 }
 
-/// The interpreter of an environment with the libraries in requirements.txt. It is made beside its place and moved
-/// there: so it is whole, or not there.
+/// Returns the interpreter of a virtual environment with the libraries in requirements.txt. The environment is built
+/// elsewhere and then renamed, so it is either complete or absent.
 async fn environment() -> PathBuf {
     let requirements = example().join("requirements.txt");
-    let asked = done("asking Python its version", command("python3").args(["-VV"]), RUN).await;
+    let version =
+        run_successfully("asking Python its version", command("python3").args(["-VV"]), RUN_TIMEOUT).await;
     let list = fs::read(&requirements).unwrap();
-    let digest = Digest::of_parts(&[&list, &asked]).to_string();
+    let digest = Digest::of_parts(&[&list, &version]).to_string();
     let target = fairpost_fixtures::files::in_target("python");
-    let place = target.join(digest.get(..16).unwrap());
-    let interpreter = place.join("bin/python");
+    let destination = target.join(digest.get(..16).unwrap());
+    let interpreter = destination.join("bin/python");
     if interpreter.exists() {
         return interpreter;
     }
@@ -89,20 +89,20 @@ async fn environment() -> PathBuf {
     let new = tempfile::tempdir_in(&target).unwrap();
     let folder = new.path().join("environment");
     let what = "python3 -m venv (on Debian it takes the package python3-venv; tools/setup test installs it)";
-    done(what, command("python3").args(["-m", "venv"]).arg(&folder), RUN).await;
+    run_successfully(what, command("python3").args(["-m", "venv"]).arg(&folder), RUN_TIMEOUT).await;
     let mut pip = command(folder.join("bin/python"));
     // Wheels only: nothing is compiled here.
     pip.args(["-m", "pip", "install", "--quiet", "--only-binary", ":all:", "--no-input"]);
     pip.args(["--disable-pip-version-check", "--retries", "2", "--timeout", "20", "-r"]).arg(&requirements);
-    done("installing the Python example's libraries with pip", &mut pip, INSTALL).await;
+    run_successfully("installing the Python example's libraries with pip", &mut pip, INSTALL_TIMEOUT).await;
     // Another process may have been faster; its environment is as good.
-    if let Err(error) = fs::rename(&folder, &place) {
-        assert!(interpreter.exists(), "{}: {error}", place.display());
+    if let Err(error) = fs::rename(&folder, &destination) {
+        assert!(interpreter.exists(), "{}: {error}", destination.display());
     }
     interpreter
 }
 
-/// A command in a process group of its own, which reads nothing.
+/// Builds a command that runs in its own process group, without standard input.
 fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -111,15 +111,15 @@ fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// Runs it to its end, which must be a good one. Gives standard output.
-async fn done(what: &str, command: &mut Command, limit: Duration) -> Vec<u8> {
-    let ended = limited(what, command, limit).await;
-    assert_eq!(ended.code, Some(0), "{what} failed: {}{}", String::from_utf8_lossy(&ended.out), ended.err);
-    ended.out
+/// Runs a command, asserts that it succeeds, and returns its standard output.
+async fn run_successfully(what: &str, command: &mut Command, limit: Duration) -> Vec<u8> {
+    let output = run_with_timeout(what, command, limit).await;
+    assert_eq!(output.code, Some(0), "{what} failed: {}{}", String::from_utf8_lossy(&output.out), output.err);
+    output.out
 }
 
-/// Runs it to its end. When the time is over it is killed with all that it started, and the test fails.
-async fn limited(what: &str, command: &mut Command, limit: Duration) -> CommandOutput {
+/// Runs a command to completion. On timeout, kills its process group and fails the test.
+async fn run_with_timeout(what: &str, command: &mut Command, limit: Duration) -> CommandOutput {
     let process = command.spawn().unwrap_or_else(|error| panic!("{what}: {error}"));
     let group = process.id().unwrap();
     match tokio::time::timeout(limit, process.wait_with_output()).await {

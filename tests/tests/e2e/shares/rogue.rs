@@ -11,10 +11,10 @@ use fairpost_tests::{Settings, call, mail, open, request, sign_request};
 
 use crate::helpers::{Stage, run_scenario};
 
-/// What it gives for an exchange.
-type Gift = fn(&RogueKeyShare, ExchangeId) -> Option<(Verdict, Vec<u8>)>;
+/// Produces the rogue's response to a request for its share of an exchange.
+type ShareHandler = fn(&RogueKeyShare, ExchangeId) -> Option<(Verdict, Vec<u8>)>;
 
-fn foreign(_: &RogueKeyShare, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
+fn foreign_share(_: &RogueKeyShare, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
     let (_, shares) = threshold_signing::deal(3, 4, &mut rand::rngs::OsRng).ok()?;
     let other = ClusterId::new([7; 32]);
     let message =
@@ -22,54 +22,54 @@ fn foreign(_: &RogueKeyShare, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)
     Some((Verdict::Released, shares.first()?.sign(&message).to_bytes().to_vec()))
 }
 
-fn released(secret: &RogueKeyShare, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
-    Some((Verdict::Released, secret.share(Verdict::Released, exchange).to_bytes().to_vec()))
+fn release_share(key_share: &RogueKeyShare, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
+    Some((Verdict::Released, key_share.share(Verdict::Released, exchange).to_bytes().to_vec()))
 }
 
-/// What it gives, and whether that is a share that does not hold, for which it is blamed.
-const GIFTS: [(&str, bool, Gift); 6] = [
+/// Each case's name, whether the share is invalid so that the rogue is blamed, and its handler.
+const BAD_SHARES: [(&str, bool, ShareHandler); 6] = [
     ("none", false, |_, _| None),
-    ("of another verdict", false, |secret, exchange| {
-        Some((Verdict::Withdrawn, secret.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
+    ("of another verdict", false, |key_share, exchange| {
+        Some((Verdict::Withdrawn, key_share.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
     }),
-    ("of another exchange", true, |secret, _| released(secret, ExchangeId::new([7; 32]))),
-    ("of another cluster's key", true, foreign),
-    ("cut off", true, |secret, exchange| {
-        let (verdict, mut share) = released(secret, exchange)?;
+    ("of another exchange", true, |key_share, _| release_share(key_share, ExchangeId::new([7; 32]))),
+    ("of another cluster's key", true, foreign_share),
+    ("cut off", true, |key_share, exchange| {
+        let (verdict, mut share) = release_share(key_share, exchange)?;
         share.pop();
         Some((verdict, share))
     }),
-    ("of another verdict under the right name", true, |secret, exchange| {
-        Some((Verdict::Released, secret.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
+    ("of another verdict under the right name", true, |key_share, exchange| {
+        Some((Verdict::Released, key_share.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
     }),
 ];
 
-/// How many exchanges there may be until the rogue is asked for a share that matters: it is among the first two
-/// that are asked for half of them.
-const EXCHANGES: usize = 40;
+/// How many exchanges it may take until the rogue's share is used. For half of them it is among the first two members
+/// that are asked.
+const MAX_EXCHANGES: usize = 40;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_missing_and_foreign_shares_of_a_member_spoil_no_token() {
     run_scenario(async || {
         let stage = Stage::start(Settings::default(), false).await;
-        let (contact, liar) = (stage.honest[0], stage.rogue.id() as usize);
-        let name = stage.cluster.nodes[liar].name.clone();
-        for (what, blamed, gift) in GIFTS {
-            let secret = stage.rogue.key_share().clone();
-            stage.rogue.set_share_handler(move |_, exchange| gift(&secret, exchange));
+        let (contact, rogue_index) = (stage.honest[0], stage.rogue.id() as usize);
+        let name = stage.cluster.nodes[rogue_index].name.clone();
+        for (what, expects_blame, handler) in BAD_SHARES {
+            let key_share = stage.rogue.key_share().clone();
+            stage.rogue.set_share_handler(move |_, exchange| handler(&key_share, exchange));
             let before = stage.rogue.share_request_count();
-            let mut found = false;
-            for _ in 0..EXCHANGES {
-                decides(&stage, contact).await;
-                found = stage.cluster.status(contact).await.unwrap().blamed.contains(&name);
-                if found || !blamed && stage.rogue.share_request_count() >= before + 3 {
+            let mut is_blamed = false;
+            for _ in 0..MAX_EXCHANGES {
+                assert_contact_decides(&stage, contact).await;
+                is_blamed = stage.cluster.status(contact).await.unwrap().blamed.contains(&name);
+                if is_blamed || !expects_blame && stage.rogue.share_request_count() >= before + 3 {
                     break;
                 }
             }
-            assert!(stage.rogue.share_request_count() > before, "{what}: it was asked");
-            assert_eq!(found, blamed, "{what}");
-            if found {
-                clear(&stage, &name).await;
+            assert!(stage.rogue.share_request_count() > before, "{what}: the rogue was asked for a share");
+            assert_eq!(is_blamed, expects_blame, "{what}");
+            if is_blamed {
+                clear_blame(&stage, &name).await;
             }
         }
         stage.assert_available().await;
@@ -77,8 +77,8 @@ async fn stale_missing_and_foreign_shares_of_a_member_spoil_no_token() {
     .await;
 }
 
-/// The contact itself answers a receipt with a token that holds; and the recipient opens, and the sender proves.
-async fn decides(stage: &Stage, contact: usize) {
+/// Asserts that the contact itself answers a receipt with a valid token, and that the recipient can open the mail.
+async fn assert_contact_decides(stage: &Stage, contact: usize) {
     let mut sealed = stage.seal();
     let cluster = stage.cluster.trust.cluster();
     let (recipient, nro) = (&stage.people.recipient, sealed.nro().clone());
@@ -88,14 +88,14 @@ async fn decides(stage: &Stage, contact: usize) {
         sign_request(recipient, request(cluster, Method::Redeem, &nro, evidence), nro.bytes(), evidence)
             .unwrap();
     let channel = stage.cluster.channel(contact).unwrap();
-    let answer: Outcome = call(&channel, Method::Redeem, message).await.unwrap();
-    assert_eq!(answer.state(), State::Released);
-    let (token, key) = (Token::parse(&answer.token).unwrap(), stage.cluster.trust.public_key());
+    let outcome: Outcome = call(&channel, Method::Redeem, message).await.unwrap();
+    assert_eq!(outcome.state(), State::Released);
+    let (token, key) = (Token::parse(&outcome.token).unwrap(), stage.cluster.trust.public_key());
     verify::check_token(&key, cluster, Verdict::Released, sealed.exchange(), &token).unwrap();
     assert_eq!(open(&stage.client(contact), &stage.people, &mut sealed).await.unwrap(), mail());
 }
 
-async fn clear(stage: &Stage, name: &str) {
+async fn clear_blame(stage: &Stage, name: &str) {
     let words = format!("blame clear {name} --yes --cluster-name test");
     let cleared = stage.cluster.ctl(&words).await.unwrap();
     // The rogue itself does not answer.

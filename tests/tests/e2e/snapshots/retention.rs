@@ -10,14 +10,13 @@ use fairpost_tests::{
 };
 use tonic::{Code, Status};
 
-use super::{forgetful, level, lose_ledger, purged};
+use super::{delete_ledger, start_with_eager_purge, wait_for_catch_up, wait_for_purge};
 use crate::helpers::SHORT;
 
 const LIFETIME: Span = Span::from_seconds(15);
 
-/// A mail that was opened and proved through this node. On a busy machine its time may be over before: then there is
-/// another.
-async fn decided(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
+/// Opens and proves a mail through this node. If it expires first, as it may on a busy machine, tries another.
+async fn deliver_and_prove(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
     let client = cluster.client(node).unwrap();
     let in_time = async || {
         let mut sealed = people.seal(cluster, Protocol::Cmp2, LIFETIME).unwrap();
@@ -30,26 +29,32 @@ async fn decided(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail
         assert_eq!(proved.unwrap().verdict, Verdict::Released);
         Some(sealed)
     };
-    Box::pin(eventually("a mail that is proved in time", in_time)).await.unwrap()
+    Box::pin(eventually("a mail to be proved before its deadline", in_time)).await.unwrap()
 }
 
-/// Waits until a node has dropped the signed bytes, while the ledger's time goes on.
-async fn dropped(cluster: &Cluster, people: &Parties, node: usize, sealed: &SealedMail) -> Status {
+/// Advances the ledger's time with new mails until the node has erased this mail's evidence. Returns its refusal of the
+/// proof.
+async fn wait_for_erasure(cluster: &Cluster, people: &Parties, node: usize, sealed: &SealedMail) -> Status {
     let probe = async || {
-        decided(cluster, people, node).await;
+        deliver_and_prove(cluster, people, node).await;
         let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
         let refused = get_proof(&channel, id, &people.sender, sealed.nro()).await.err()?;
-        // A busy node may have nothing to say just now.
+        // A busy node may be briefly unavailable.
         refused.downcast::<Status>().ok().filter(|refused| refused.code() != Code::Unavailable)
     };
-    eventually("the signed bytes' end", probe).await.unwrap()
+    eventually("the erasure of the mail's evidence", probe).await.unwrap()
 }
 
-/// What a node says of an exchange whose signed bytes it does not have.
-async fn stands(cluster: &Cluster, people: &Parties, node: usize, sealed: &SealedMail) {
+/// Asserts that the node returns the verdict and its token, and reports the evidence as erased.
+async fn assert_verdict_without_evidence(
+    cluster: &Cluster,
+    people: &Parties,
+    node: usize,
+    sealed: &SealedMail,
+) {
     let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
-    let asked = request(id, Method::Status, sealed.nro(), None);
-    let message = sign_request(&people.sender, asked, sealed.nro().bytes(), None).unwrap();
+    let payload = request(id, Method::Status, sealed.nro(), None);
+    let message = sign_request(&people.sender, payload, sealed.nro().bytes(), None).unwrap();
     let outcome = call(&channel, Method::Status, message).await.unwrap();
     assert_eq!((outcome.state(), outcome.token.len(), outcome.evidence.len()), (State::Released, 96, 0));
     assert!(outcome.evidence_dropped_millis > 0);
@@ -57,29 +62,32 @@ async fn stands(cluster: &Cluster, people: &Parties, node: usize, sealed: &Seale
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signed_bytes_are_dropped_in_time_and_the_verdict_stays() {
-    let (mut cluster, people) = forgetful(SHORT).await;
-    let mut old = decided(&cluster, &people, 0).await;
+    let (mut cluster, people) = start_with_eager_purge(SHORT).await;
+    let mut old = deliver_and_prove(&cluster, &people, 0).await;
     for node in [0, 1, 2, 3] {
-        let refused = dropped(&cluster, &people, node, &old).await;
+        let refused = wait_for_erasure(&cluster, &people, node, &old).await;
         assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
         assert!(refused.message().contains("deleted at"), "{refused:?}");
-        stands(&cluster, &people, node, &old).await;
+        assert_verdict_without_evidence(&cluster, &people, node, &old).await;
     }
-    // A client hears the same of both: the verdict is proven, the proof is gone for good, and nobody is called a liar.
+    // A client gets the verdict, and a definite error for the proof, without suspecting any node.
     let outcome = cluster.client(1).unwrap().status(&people.sender, &old).await.unwrap().unwrap();
     assert_eq!((outcome.verdict, outcome.evidence), (Verdict::Released, None));
     let refused =
         prove(&cluster.client(1).unwrap(), &people, &mut old).await.unwrap_err().downcast::<Error>().unwrap();
-    assert!(matches!(&refused, Error::Rejected(why) if why.reason == Reason::EvidenceDropped), "{refused}");
+    assert!(
+        matches!(&refused, Error::Rejected(rejection) if rejection.reason == Reason::EvidenceDropped),
+        "{refused}"
+    );
 
-    // A node that rebuilds its ledger now gets the leaf without the bytes, and makes the token once more.
-    purged(&cluster, &[0, 1, 2, 3]).await;
+    // A node that rebuilds its ledger gets the leaf without the evidence, and creates the token again.
+    wait_for_purge(&cluster, &[0, 1, 2, 3]).await;
     cluster.stop(2).await.unwrap();
-    lose_ledger(&cluster, 2);
+    delete_ledger(&cluster, 2);
     cluster.launch(2).unwrap();
     cluster.wait_ready(2).await.unwrap();
-    level(&cluster, 2, 0).await;
-    stands(&cluster, &people, 2, &old).await;
-    // And what is young is whole.
-    decided(&cluster, &people, 2).await;
+    wait_for_catch_up(&cluster, 2, 0).await;
+    assert_verdict_without_evidence(&cluster, &people, 2, &old).await;
+    // A recent mail still has its evidence.
+    deliver_and_prove(&cluster, &people, 2).await;
 }

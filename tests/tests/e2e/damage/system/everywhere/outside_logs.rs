@@ -16,11 +16,11 @@ use fairpost_node::store::{
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
 
-use super::{ALL, Site};
+use super::{ALL_NAMES, DamageCluster};
 use crate::helpers::{copy, ctl};
 
-impl Site {
-    /// Works on the databases of a stopped server.
+impl DamageCluster {
+    /// Runs `work` on the witness database and the ledger of a stopped server.
     async fn with_databases<T>(&self, node: usize, work: impl AsyncFnOnce(&Store, &Ledger) -> T) -> T {
         let (config, view) =
             (Config::load(&self.cluster.nodes[node].config).unwrap(), self.cluster.trust.view());
@@ -40,7 +40,7 @@ impl Site {
         result
     }
 
-    /// The proofs of all mails, from the stopped n1.
+    /// Reads the proofs of all mails from n1, which must be stopped.
     async fn bundles(&self) -> Vec<(QuorumCertificateBundle, Token)> {
         let (trust, mut records) = (&self.cluster.trust, BTreeMap::new());
         read_stored_proofs(&self.cluster.data_directory(0), trust, &mut |found| {
@@ -50,7 +50,7 @@ impl Site {
             }
         });
         let read = async |store: &Store, _: &Ledger| {
-            let mut all = Vec::new();
+            let mut bundles = Vec::new();
             for mail in &self.mails {
                 let record = records[&mail.exchange()].clone();
                 let certificate = QuorumCertificate::parse(&record.certificate.unwrap()).unwrap();
@@ -62,9 +62,9 @@ impl Site {
                     record.evidence,
                     acks,
                 );
-                all.push((bundle.unwrap(), Token::parse(&record.token).unwrap()));
+                bundles.push((bundle.unwrap(), Token::parse(&record.token).unwrap()));
             }
-            all
+            bundles
         };
         Box::pin(self.with_databases(0, read)).await
     }
@@ -73,8 +73,8 @@ impl Site {
     /// bundle. The last one's token is only in `halves/tokens`, and its bundle in `halves/votes`.
     async fn scatter_proofs(&mut self, halves: &Path) {
         self.stop(0..4).await;
-        let all = [0, 1, 2, 3].map(|node| self.cluster.data_directory(node));
-        all.iter().for_each(|data| copy(data, &data.with_file_name("image")));
+        let data_directories = [0, 1, 2, 3].map(|node| self.cluster.data_directory(node));
+        data_directories.iter().for_each(|data| copy(data, &data.with_file_name("image")));
         self.start(0..4).await;
         for _ in 0..3 {
             self.deliver(self.seal()).await;
@@ -82,7 +82,7 @@ impl Site {
         self.stop(0..4).await;
         let bundles = Box::pin(self.bundles()).await;
         copy(&self.path(0, "ledger"), &halves.join("tokens/ledger"));
-        for data in &all {
+        for data in &data_directories {
             fs::remove_dir_all(data).unwrap();
             fs::rename(data.with_file_name("image"), data).unwrap();
         }
@@ -96,54 +96,54 @@ impl Site {
             Box::pin(self.with_databases(node, plant)).await;
         }
         copy(&self.path(0, "witness"), &halves.join("tokens/witness"));
-        copy(&all[3], &halves.join("votes"));
+        copy(&data_directories[3], &halves.join("votes"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn proofs_outside_all_logs_survive_a_recovery() {
-    let mut site = Site::small().await;
+    let mut fixture = DamageCluster::with_one_mail().await;
     let [backup, halves, tokens, votes, saved, unsaved] =
         ["backup", "halves", "halves/tokens", "halves/votes", "n2/data", "n3/data"]
-            .map(|name| site.file(name));
-    let older = site.file("older");
-    site.expect(0, &format!("backup save {older}")).await;
-    Box::pin(site.scatter_proofs(Path::new(&halves))).await;
+            .map(|name| fixture.file(name));
+    let older = fixture.file("older");
+    fixture.expect(0, &format!("backup save {older}")).await;
+    Box::pin(fixture.scatter_proofs(Path::new(&halves))).await;
 
-    site.start(0..2).await;
+    fixture.start(0..2).await;
     let save = format!("backup save {backup}");
-    let said = site.expect(0, &save).await;
-    assert!(said.contains("1 verdict records of epoch 0 from n2"), "{said}");
-    assert!(site.expect(0, &save).await.contains("and 1 verdict records of epoch 0 are already saved"));
-    site.stop(0..2).await;
-    site.verify(0, &["--data", &saved, &backup]).await;
-    assert!(site.verify(2, &["--data", &unsaved, &backup]).await.contains("1 of them exist only there"));
-    let put_back = site.quarantine(vec![Path::new(&backup).join("0000.verdicts")]);
-    assert!(site.verify(2, &[&backup]).await.contains("only 0 of 1 verdict records"));
+    let output = fixture.expect(0, &save).await;
+    assert!(output.contains("1 verdict records of epoch 0 from n2"), "{output}");
+    assert!(fixture.expect(0, &save).await.contains("and 1 verdict records of epoch 0 are already saved"));
+    fixture.stop(0..2).await;
+    fixture.verify(0, &["--data", &saved, &backup]).await;
+    assert!(fixture.verify(2, &["--data", &unsaved, &backup]).await.contains("1 of them exist only there"));
+    let put_back = fixture.quarantine(vec![Path::new(&backup).join("0000.verdicts")]);
+    assert!(fixture.verify(2, &[&backup]).await.contains("only 0 of 1 verdict records"));
     put_back();
     let [records, renamed] = ["0000.verdicts", "0000-2.verdicts"].map(|name| Path::new(&backup).join(name));
     fs::rename(&records, &renamed).unwrap();
-    assert!(site.verify(2, &[&backup]).await.contains("0000.verdicts is missing"));
+    assert!(fixture.verify(2, &[&backup]).await.contains("0000.verdicts is missing"));
     fs::rename(renamed, records).unwrap();
     for name in ["continued", "diverged"] {
         copy(Path::new(&backup), &Path::new(&older).join(name));
-        assert!(site.verify(2, &[&older]).await.contains(&format!("{name} may have")));
+        assert!(fixture.verify(2, &[&older]).await.contains(&format!("{name} may have")));
     }
 
-    let _old = site.recover(&ALL, &backup).await;
-    site.stop(0..1).await;
+    let _old = fixture.recover(&ALL_NAMES, &backup).await;
+    fixture.stop(0..1).await;
     for (code, data) in [(0, &unsaved), (2, &tokens), (2, &votes), (0, &halves)] {
-        let said =
-            ctl(code, &["backup", "restore", "--config", &site.config(0), "--data", data, &backup]).await;
-        assert_eq!(said.contains("1 of them exist only there: KEEP"), code == 2, "{said}");
+        let output =
+            ctl(code, &["backup", "restore", "--config", &fixture.config(0), "--data", data, &backup]).await;
+        assert_eq!(output.contains("1 of them exist only there: KEEP"), code == 2, "{output}");
     }
     assert!(
-        ctl(2, &["backup", "restore", "--config", &site.config(0), &older])
+        ctl(2, &["backup", "restore", "--config", &fixture.config(0), &older])
             .await
             .contains("diverged may have")
     );
     copy(Path::new(&backup), Path::new(&older));
-    ctl(0, &["backup", "restore", "--config", &site.config(0), &older]).await;
-    site.start(0..1).await;
-    site.has_released_all().await;
+    ctl(0, &["backup", "restore", "--config", &fixture.config(0), &older]).await;
+    fixture.start(0..1).await;
+    fixture.assert_all_released().await;
 }
