@@ -21,8 +21,8 @@ use tonic::{Code, Status};
 
 /// The environment variable that sets the seed, to reproduce a failure.
 pub(crate) const SEED: &str = "FAIRPOST_ADVERSARY_SEED";
-/// How long a cell may take, what is checked after it included.
-const WHOLE: Duration = Duration::from_secs(600);
+/// The timeout for one cell, including its checks.
+const CELL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The seeded generator for all random choices.
 pub(crate) type Random = ChaCha8Rng;
@@ -42,9 +42,7 @@ pub(crate) enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ally {
     Nobody,
-    /// Called A in the tests.
     Sender,
-    /// Called B in the tests.
     Recipient,
 }
 
@@ -52,8 +50,8 @@ impl fmt::Display for Ally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Nobody => "nobody",
-            Self::Sender => "A",
-            Self::Recipient => "B",
+            Self::Sender => "the sender",
+            Self::Recipient => "the recipient",
         })
     }
 }
@@ -63,39 +61,39 @@ impl fmt::Display for Ally {
 pub(crate) struct Trace {
     pub(crate) mails: Vec<SealedMail>,
     /// The verdicts for which a party has received a token.
-    pub(crate) seen: Vec<(ExchangeId, Verdict)>,
+    pub(crate) party_verdicts: Vec<(ExchangeId, Verdict)>,
 }
 
 impl Trace {
-    pub(crate) fn of(mails: impl IntoIterator<Item = SealedMail>) -> Self {
-        Self { mails: mails.into_iter().collect(), seen: vec![] }
+    pub(crate) fn from_mails(mails: impl IntoIterator<Item = SealedMail>) -> Self {
+        Self { mails: mails.into_iter().collect(), party_verdicts: vec![] }
     }
 }
 
 pub(crate) fn seed() -> u64 {
-    static SET: OnceLock<u64> = OnceLock::new();
-    *SET.get_or_init(|| match std::env::var(SEED) {
+    static CHOSEN_SEED: OnceLock<u64> = OnceLock::new();
+    *CHOSEN_SEED.get_or_init(|| match std::env::var(SEED) {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("{SEED} is {text:?}, expected a number")),
         Err(_) => rand::random(),
     })
 }
 
-/// What decides what is open in a behaviour: the same for the same seed, whichever tests run.
+/// Returns the generator for a behaviour's random choices. It depends on the seed, but not on which other tests run.
 fn random(behaviour: &str, role: Role) -> Random {
     let name = format!("{behaviour} {role:?}");
     let salt = name.bytes().fold(0_u64, |salt, byte| salt.wrapping_mul(31).wrapping_add(u64::from(byte)));
     ChaCha8Rng::seed_from_u64(seed() ^ salt)
 }
 
-/// Runs the attack `act` in `role` with each of `allies` in turn, and checks the invariants after each run. A rogue
+/// Runs the attack `attack` in `role` with each of `allies` in turn, and checks the invariants after each run. A rogue
 /// leader gets a new cluster for each ally; the other roles reuse one cluster.
 pub(crate) async fn run_cells(
     behaviour: &str,
     role: Role,
     allies: &[Ally],
-    act: impl AsyncFn(&mut RogueCluster, Ally, &mut Random) -> anyhow::Result<Trace>,
+    attack: impl AsyncFn(&mut RogueCluster, Ally, &mut Random) -> anyhow::Result<Trace>,
 ) {
-    run_cells_with(Settings::default(), behaviour, role, allies, act).await;
+    run_cells_with(Settings::default(), behaviour, role, allies, attack).await;
 }
 
 /// Like [`run_cells`], with these cluster settings.
@@ -104,41 +102,44 @@ pub(crate) async fn run_cells_with(
     behaviour: &str,
     role: Role,
     allies: &[Ally],
-    act: impl AsyncFn(&mut RogueCluster, Ally, &mut Random) -> anyhow::Result<Trace>,
+    attack: impl AsyncFn(&mut RogueCluster, Ally, &mut Random) -> anyhow::Result<Trace>,
 ) {
     println!("{SEED}={} {behaviour} as {role:?}", seed());
     let mut random = random(behaviour, role);
-    let mut kept = None;
+    let mut reusable = None;
     for ally in allies {
         let cell = format!("{behaviour} as {role:?}, allied to {ally}");
         let replay = || format!("{cell}; replay with {SEED}={}", seed());
-        let story = async || {
-            let began = Instant::now();
-            let mut stage = match kept.take() {
+        let scenario = async || {
+            let started_at = Instant::now();
+            let mut stage = match reusable.take() {
                 Some(stage) => stage,
-                None => set(settings, role, &mut random).await?,
+                None => start_cluster(settings, role, &mut random).await?,
             };
-            let ready = began.elapsed();
-            let mut trace = Box::pin(act(&mut stage, *ally, &mut random)).await?;
-            let acted = began.elapsed();
+            let ready = started_at.elapsed();
+            let mut trace = Box::pin(attack(&mut stage, *ally, &mut random)).await?;
+            let acted = started_at.elapsed();
             let mut mails: Vec<&mut SealedMail> = trace.mails.iter_mut().collect();
-            Box::pin(stage.check_invariants(&mut mails, &trace.seen)).await?;
-            println!("{cell}: all holds; set {ready:?}, done {acted:?}, checked {:?}", began.elapsed());
+            Box::pin(stage.check_invariants(&mut mails, &trace.party_verdicts)).await?;
+            println!(
+                "{cell}: the invariants hold; ready {ready:?}, attacked {acted:?}, checked {:?}",
+                started_at.elapsed()
+            );
             anyhow::Ok(stage)
         };
-        let told = tokio::time::timeout(WHOLE, run_attack_scenario(story)).await;
-        let told = told.with_context(|| format!("not done after {WHOLE:?}")).flatten();
-        let stage = told.with_context(replay).unwrap_or_else(|error| panic!("{error:?}"));
-        kept = Some(stage).filter(|_| role != Role::Leader);
+        let result = tokio::time::timeout(CELL_TIMEOUT, run_attack_scenario(scenario)).await;
+        let result = result.with_context(|| format!("the cell timed out after {CELL_TIMEOUT:?}")).flatten();
+        let stage = result.with_context(replay).unwrap_or_else(|error| panic!("{error:?}"));
+        reusable = Some(stage).filter(|_| role != Role::Leader);
     }
 }
 
-async fn set(settings: Settings, role: Role, random: &mut Random) -> anyhow::Result<RogueCluster> {
-    let place = match role {
+async fn start_cluster(settings: Settings, role: Role, random: &mut Random) -> anyhow::Result<RogueCluster> {
+    let rogue_role = match role {
         Role::Leader => RogueRole::Leader,
         Role::Contact | Role::Follower => RogueRole::Follower(random.gen_range(1..=3)),
     };
-    let mut stage = RogueCluster::start(settings, place).await?;
+    let mut stage = RogueCluster::start(settings, rogue_role).await?;
     stage.honest.shuffle(random);
     Ok(stage)
 }
@@ -168,8 +169,8 @@ pub(crate) fn party_request(
         Method::Status | Method::Proof if ally == Ally::Recipient => (&people.recipient, None),
         Method::Status | Method::Proof => (&people.sender, None),
     };
-    let asked = request(stage.cluster.trust.cluster(), method, nro, evidence.as_deref());
-    sign_request(party, asked, nro.bytes(), evidence.as_deref()).unwrap()
+    let payload = request(stage.cluster.trust.cluster(), method, nro, evidence.as_deref());
+    sign_request(party, payload, nro.bytes(), evidence.as_deref()).unwrap()
 }
 
 /// Sends a party's request to this node only.
@@ -192,12 +193,15 @@ pub(crate) async fn call_until_answered(
     message: &PartyRequest,
 ) -> anyhow::Result<Outcome> {
     let channel = stage.cluster.channel(node)?;
-    let passing = [Code::Unavailable, Code::DeadlineExceeded, Code::ResourceExhausted, Code::Cancelled];
-    let asked = eventually("an answer", async || match call(&channel, method, message.clone()).await {
-        Err(status) if passing.contains(&status.code()) => None,
-        answer => Some(answer),
+    let transient_codes =
+        [Code::Unavailable, Code::DeadlineExceeded, Code::ResourceExhausted, Code::Cancelled];
+    let definite_response = eventually("a definite response from the node", async || {
+        match call(&channel, method, message.clone()).await {
+            Err(status) if transient_codes.contains(&status.code()) => None,
+            response => Some(response),
+        }
     });
-    Ok(asked.await??)
+    Ok(definite_response.await??)
 }
 
 /// Has the rogue forward `commands` to the leader, and retries if the leader has changed. Returns each command's
@@ -206,13 +210,18 @@ pub(crate) async fn forward_to_leader(
     stage: &RogueCluster,
     commands: &[Command],
 ) -> anyhow::Result<Vec<CommandResult>> {
-    let mut last = None;
-    let handed = eventually("a leader that takes commands", async || {
+    let mut last_error = None;
+    let results = eventually("a leader to accept the forwarded commands", async || {
         let leader = stage.cluster.leader_among(&stage.honest).await.ok()?;
-        stage.rogue.forward(&stage.cluster, leader, commands).await.map_err(|error| last = Some(error)).ok()
+        stage
+            .rogue
+            .forward(&stage.cluster, leader, commands)
+            .await
+            .map_err(|error| last_error = Some(error))
+            .ok()
     });
-    let handed = handed.await;
-    handed.with_context(|| format!("the last one said: {last:?}"))
+    let results = results.await;
+    results.with_context(|| format!("the last error: {last_error:?}"))
 }
 
 /// Polls a node until it reports the state of an exchange.
@@ -221,7 +230,8 @@ pub(crate) async fn wait_for_state(
     node: usize,
     sealed: &SealedMail,
 ) -> anyhow::Result<State> {
-    eventually("a node's word", async || stage.exchange_state(node, sealed).await).await
+    eventually("the node to report the exchange's state", async || stage.exchange_state(node, sealed).await)
+        .await
 }
 
 /// Returns how many suspicions of leaders a node has heard of.

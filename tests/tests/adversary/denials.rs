@@ -18,28 +18,28 @@ use tonic::Status;
 
 use crate::cell::{Ally, Role, Trace, run_cells};
 
-/// What it answers parties.
+/// A false response that the rogue gives to parties.
 #[derive(Clone, Copy, Debug)]
 enum Lie {
-    /// That there is no verdict.
+    /// There is no verdict.
     Undecided,
-    /// A token of its making.
+    /// An invented token.
     WrongToken,
-    /// The token of another exchange, in good order.
+    /// The valid token of another exchange.
     OtherToken,
-    /// The right one, under another verdict's name.
+    /// The right token, labelled with another verdict.
     OtherVerdict,
-    /// A receipt that is missing from the proof, or a refusal in its place.
+    /// A proof with a refusal in place of the receipt.
     OtherEvidence,
-    /// That B refused, with a refusal that B has signed for it, and the token of the release.
+    /// The verdict Refused, with a refusal that the recipient has signed for the rogue, and the token of the release.
     OtherSide,
-    /// A certificate of one vote, by a view that never was.
+    /// A quorum certificate with one vote, from an epoch that never existed.
     OldView,
-    /// Its own share of another verdict.
+    /// The rogue's signature share for another verdict.
     WrongShare,
-    /// That this is forbidden, or comes too late.
+    /// The request is denied.
     Rejects,
-    /// Nothing.
+    /// No response.
     Silent,
 }
 
@@ -56,21 +56,21 @@ const LIES: [Lie; 10] = [
     Lie::Silent,
 ];
 
-/// All that it can show to hide the truth behind.
-struct Truth {
-    /// Of the exchange that it lies about.
+/// The data from which the rogue builds its false responses.
+struct Material {
+    /// The proof of the exchange that the rogue lies about.
     parts: ProofParts,
-    /// Of the other.
+    /// The proof of another exchange.
     other: ProofParts,
     refusal: Vec<u8>,
-    old: Vec<u8>,
+    foreign_certificate: Vec<u8>,
     share: Vec<u8>,
 }
 
-fn told(lie: Lie, asked: ClientCall, truth: &Truth) -> Result<ClientReply, Status> {
-    let ProofParts { state, nro, evidence, certificate, token } = truth.parts.clone();
+fn false_reply(lie: Lie, method: ClientCall, material: &Material) -> Result<ClientReply, Status> {
+    let ProofParts { state, nro, evidence, certificate, token } = material.parts.clone();
     let parts = match lie {
-        Lie::Undecided | Lie::Silent if matches!(asked, ClientCall::Proof | ClientCall::Share) => {
+        Lie::Undecided | Lie::Silent if matches!(method, ClientCall::Proof | ClientCall::Share) => {
             return Err(Status::failed_precondition("the exchange is undecided"));
         }
         Lie::Undecided | Lie::Silent => {
@@ -81,28 +81,38 @@ fn told(lie: Lie, asked: ClientCall, truth: &Truth) -> Result<ClientReply, Statu
         }
         Lie::Rejects => return Err(Status::permission_denied("it is none of your business")),
         Lie::WrongToken => ProofParts { token: vec![7; 96], state, nro, evidence, certificate },
-        Lie::OtherToken => ProofParts { token: truth.other.token.clone(), state, nro, evidence, certificate },
+        Lie::OtherToken => {
+            ProofParts { token: material.other.token.clone(), state, nro, evidence, certificate }
+        }
         Lie::OtherVerdict => ProofParts { state: State::Withdrawn.into(), token, nro, evidence, certificate },
-        Lie::OtherEvidence => ProofParts { evidence: truth.refusal.clone(), state, nro, certificate, token },
+        Lie::OtherEvidence => {
+            ProofParts { evidence: material.refusal.clone(), state, nro, certificate, token }
+        }
         Lie::OtherSide => {
-            let (state, evidence) = (State::Refused.into(), truth.refusal.clone());
+            let (state, evidence) = (State::Refused.into(), material.refusal.clone());
             ProofParts { state, evidence, nro, certificate, token }
         }
-        Lie::OldView => ProofParts { certificate: truth.old.clone(), state, nro, evidence, token },
+        Lie::OldView => {
+            ProofParts { certificate: material.foreign_certificate.clone(), state, nro, evidence, token }
+        }
         Lie::WrongShare => ProofParts { token: vec![0xff; 96], state, nro, evidence, certificate },
     };
     let ProofParts { state, nro, evidence, certificate, token } = parts;
-    Ok(match asked {
+    Ok(match method {
         ClientCall::Proof => ClientReply::Proof(ProofParts { state, nro, evidence, certificate, token }),
-        ClientCall::Share => {
-            ClientReply::Share(ShareParts { state, nro, evidence, certificate, share: truth.share.clone() })
-        }
+        ClientCall::Share => ClientReply::Share(ShareParts {
+            state,
+            nro,
+            evidence,
+            certificate,
+            share: material.share.clone(),
+        }),
         _ => ClientReply::Outcome(Outcome { state, token, evidence, ..Outcome::default() }),
     })
 }
 
-/// A certificate as there may have been one in a view long ago: by this member's own vote.
-fn old(stage: &RogueCluster, leaf: Leaf) -> Vec<u8> {
+/// Forges a quorum certificate of another epoch, with only the rogue's vote.
+fn forge_foreign_certificate(stage: &RogueCluster, leaf: Leaf) -> Vec<u8> {
     let vote = Vote {
         cluster: stage.cluster.trust.cluster(),
         epoch: 7,
@@ -117,15 +127,19 @@ fn old(stage: &RogueCluster, leaf: Leaf) -> Vec<u8> {
         .to_bytes()
 }
 
-/// The rogue is asked first, by whom it lies to, and the truth comes out.
+/// Checks that parties who ask the rogue first still get the true verdict and its proof.
 async fn lie_to(stage: &mut RogueCluster, ally: Ally, lies: &[Lie]) -> anyhow::Result<Trace> {
-    let (liar, mut trace) = (stage.rogue.id() as usize, Trace::default());
+    let (rogue_index, mut trace) = (stage.rogue.id() as usize, Trace::default());
     let (id, honest) = (stage.cluster.trust.cluster(), stage.honest[0]);
     for lie in lies {
-        // B has opened, through an honest node; its ally lies to A. Or it lies to both.
+        // The recipient opens the mail through an honest node, and the rogue then lies to the sender. Without an ally,
+        // it lies to both.
         let mut sealed = stage.seal()?;
-        anyhow::ensure!(open(&stage.client(honest)?, &stage.people, &mut sealed).await? == mail(), "changed");
-        trace.seen.push((sealed.exchange(), Verdict::Released));
+        anyhow::ensure!(
+            open(&stage.client(honest)?, &stage.people, &mut sealed).await? == mail(),
+            "the opened mail differs from the original"
+        );
+        trace.party_verdicts.push((sealed.exchange(), Verdict::Released));
         let channel = stage.cluster.channel(honest)?;
         let parts = get_proof(&channel, id, &stage.people.sender, sealed.nro()).await?;
         let other = get_proof(&channel, id, &stage.people.sender, stage.before.nro()).await?;
@@ -140,34 +154,41 @@ async fn lie_to(stage: &mut RogueCluster, ally: Ally, lies: &[Lie]) -> anyhow::R
         };
         let share = stage.rogue.key_share().share(Verdict::Withdrawn, sealed.exchange()).to_bytes().to_vec();
         let refusal = refusal.bytes().to_vec();
-        let truth = Arc::new(Truth { parts, other, refusal, old: old(stage, leaf), share });
-        let (lie, times) = (*lie, Arc::new(AtomicUsize::new(0)));
-        let counted = Arc::clone(&times);
-        stage.rogue.set_party_handler(move |asked, _| {
-            counted.fetch_add(1, Ordering::Relaxed);
-            let truth = Arc::clone(&truth);
+        let material = Arc::new(Material {
+            parts,
+            other,
+            refusal,
+            foreign_certificate: forge_foreign_certificate(stage, leaf),
+            share,
+        });
+        let (lie, call_count) = (*lie, Arc::new(AtomicUsize::new(0)));
+        let handler_count = Arc::clone(&call_count);
+        stage.rogue.set_party_handler(move |method, _| {
+            handler_count.fetch_add(1, Ordering::Relaxed);
+            let material = Arc::clone(&material);
             async move {
                 if matches!(lie, Lie::Silent) {
                     return pending().await;
                 }
-                told(lie, asked, &truth)
+                false_reply(lie, method, &material)
             }
         });
-        let client = stage.client(liar)?;
+        let client = stage.client(rogue_index)?;
         let report = prove(&client, &stage.people, &mut sealed).await;
-        let report = report.map_err(|error| error.context(format!("A's proof, lied to: {lie:?}")))?;
+        let report =
+            report.map_err(|error| error.context(format!("the sender's proof, with the lie {lie:?}")))?;
         anyhow::ensure!(report.verdict == Verdict::Released, "{lie:?}: {}", report.verdict);
-        let status = stage.client(liar)?.status(&stage.people.sender, &sealed).await?;
+        let status = stage.client(rogue_index)?.status(&stage.people.sender, &sealed).await?;
         let status = status.map(|outcome| outcome.verdict);
         anyhow::ensure!(status == Some(Verdict::Released), "{lie:?}: {status:?}");
         if ally == Ally::Nobody {
             let mut fresh = stage.seal()?;
-            let opened = open(&stage.client(liar)?, &stage.people, &mut fresh).await?;
-            anyhow::ensure!(opened == mail(), "{lie:?}: it comes back changed");
-            trace.seen.push((fresh.exchange(), Verdict::Released));
+            let opened = open(&stage.client(rogue_index)?, &stage.people, &mut fresh).await?;
+            anyhow::ensure!(opened == mail(), "{lie:?}: the opened mail differs from the original");
+            trace.party_verdicts.push((fresh.exchange(), Verdict::Released));
             trace.mails.push(fresh);
         }
-        anyhow::ensure!(times.load(Ordering::Relaxed) > 0, "{lie:?}: it was asked");
+        anyhow::ensure!(call_count.load(Ordering::Relaxed) > 0, "{lie:?}: the rogue was never asked");
         trace.mails.push(sealed);
     }
     stage.rogue.refuse_parties();

@@ -37,13 +37,13 @@ async fn status(
     people: &Parties,
     sealed: &SealedMail,
 ) -> Result<Outcome, Status> {
-    let asked = request(cluster.trust.cluster(), Method::Status, sealed.nro(), None);
-    let message = sign_request(&people.sender, asked, sealed.nro().bytes(), None).unwrap();
+    let payload = request(cluster.trust.cluster(), Method::Status, sealed.nro(), None);
+    let message = sign_request(&people.sender, payload, sealed.nro().bytes(), None).unwrap();
     call(&cluster.channel(node).unwrap(), Method::Status, message).await
 }
 
 /// Opens the mail, and returns its proof once all members have it.
-async fn opened(cluster: &Cluster, people: &Parties, sealed: &mut SealedMail) -> ProofParts {
+async fn open_and_fetch_proof(cluster: &Cluster, people: &Parties, sealed: &mut SealedMail) -> ProofParts {
     open(&cluster.client(0).unwrap(), people, sealed).await.unwrap();
     for node in 0..4 {
         wait_for_proofs(cluster, node, 1).await.unwrap();
@@ -52,20 +52,20 @@ async fn opened(cluster: &Cluster, people: &Parties, sealed: &mut SealedMail) ->
 }
 
 /// Writes the record into a stopped server's history, past every check.
-fn plant(cluster: &Cluster, node: usize, record: &VerdictRecord) {
+fn plant_record(cluster: &Cluster, node: usize, record: &VerdictRecord) {
     let store = PastEpochStore::open(&cluster.data_directory(node), &MemoryBudget::default()).unwrap();
     store.put_records(cluster.trust.view_of(0).unwrap(), vec![record.clone()]).unwrap();
 }
 
-async fn records(cluster: &Cluster, node: usize) -> Option<u64> {
+async fn record_count(cluster: &Cluster, node: usize) -> Option<u64> {
     Some(cluster.status(node).await.ok()?.history?.epochs.first()?.records)
 }
 
 #[track_caller]
-fn expect(ended: anyhow::Result<CommandOutput>, code: i32, text: &str) {
-    let ended = ended.unwrap();
-    let said = String::from_utf8_lossy(&ended.out);
-    assert!(ended.code == Some(code) && said.contains(text), "{:?}: {said}{}", ended.code, ended.err);
+fn assert_output(output: anyhow::Result<CommandOutput>, code: i32, text: &str) {
+    let output = output.unwrap();
+    let stdout = String::from_utf8_lossy(&output.out);
+    assert!(output.code == Some(code) && stdout.contains(text), "{:?}: {stdout}{}", output.code, output.err);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,44 +77,46 @@ async fn false_erasures_cost_no_proof() {
     for node in 0..4 {
         cluster.wait_for_retirement(node).await.unwrap();
     }
-    let genuine = opened(&cluster, &people, &mut sealed).await;
+    let genuine = open_and_fetch_proof(&cluster, &people, &mut sealed).await;
     let forged = false_erasure(&genuine).unwrap();
     let [backup, later, trust, config] = ["backup", "later", "cluster.trust", "n4/fairpostd.toml"]
         .map(|name| cluster.path().join(name).display().to_string());
     let verify =
         async |backup: &str| run("fairpostctl", ["backup", "verify", "--cluster", &trust, backup], b"").await;
 
-    expect(cluster.ctl(&format!("backup save {backup}")).await, 0, "");
+    assert_output(cluster.ctl(&format!("backup save {backup}")).await, 0, "");
     let file = verdict_file(cluster.trust.cluster(), false, std::slice::from_ref(&forged));
     fs::write(format!("{backup}/0000.verdicts"), file).unwrap();
-    expect(verify(&backup).await, 4, "forged record");
+    assert_output(verify(&backup).await, 4, "forged record");
     cluster.stop(ROGUE).await.unwrap();
-    expect(
+    assert_output(
         run("fairpostctl", ["backup", "restore", "--config", &config, &backup], b"").await,
         0,
         "serves 0 exchanges",
     );
 
     // One member's record spreads neither to the others nor into backups.
-    plant(&cluster, ROGUE, &forged);
+    plant_record(&cluster, ROGUE, &forged);
     cluster.launch(ROGUE).unwrap();
     for node in 0..3 {
         let has_tried = async || cluster.log(node).contains("fewer delivery records").then_some(());
         eventually("a fetch from the rogue", has_tried).await.unwrap();
-        assert_eq!(records(&cluster, node).await, Some(0));
+        assert_eq!(record_count(&cluster, node).await, Some(0));
     }
-    expect(cluster.ctl("audit").await, 4, &format!("mail {} as erased", sealed.exchange()));
-    expect(cluster.ctl(&format!("backup save {later}")).await, 0, "");
-    expect(verify(&later).await, 0, "");
+    assert_output(cluster.ctl("audit").await, 4, &format!("mail {} as erased", sealed.exchange()));
+    assert_output(cluster.ctl(&format!("backup save {later}")).await, 0, "");
+    assert_output(verify(&later).await, 0, "");
 
     // Once an honest member has it too, as after an upgrade, all store it. It still hides nothing.
     cluster.stop(0).await.unwrap();
-    plant(&cluster, 0, &forged);
+    plant_record(&cluster, 0, &forged);
     cluster.launch(0).unwrap();
     for node in 0..4 {
-        eventually("the record", async || records(&cluster, node).await.filter(|count| *count == 1))
-            .await
-            .unwrap();
+        eventually("the node to store the forged record", async || {
+            record_count(&cluster, node).await.filter(|count| *count == 1)
+        })
+        .await
+        .unwrap();
         assert_eq!(proof(&cluster, node, &people, &sealed).await.unwrap().evidence, genuine.evidence);
     }
     assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), mail());
@@ -125,26 +127,26 @@ async fn closings_and_forwarded_answers_erase_nothing() {
     let mut old = Cluster::start(Settings { skew_millis: 5000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&old).unwrap();
     let mut sealed = people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
-    let genuine = opened(&old, &people, &mut sealed).await;
+    let genuine = open_and_fetch_proof(&old, &people, &mut sealed).await;
     let forged = false_erasure(&genuine).unwrap();
     let mut new = old.prepare_successor(&["n1", "n2", "n3", "n4"]).await.unwrap();
     (0..4).for_each(|node| new.launch(node).unwrap());
     let applied = old.apply_change(&mut new).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
 
-    // Two honest old members can't end their epoch, so the mail comes by closings, of which the rogue's is needed.
+    // Two honest old members can't end their epoch, so the mail is handed over by closings, and the rogue's is needed.
     (1..4).for_each(|node| new.kill(node).unwrap());
     (2..4).for_each(|node| old.kill(node).unwrap());
     let (rogue, is_asked) = (Rogue::start(&old, ROGUE).await.unwrap(), Arc::new(AtomicBool::new(false)));
-    let (record, exchange, asked) = (forged.to_bytes(), sealed.exchange(), Arc::clone(&is_asked));
+    let (record, exchange, asked_flag) = (forged.to_bytes(), sealed.exchange(), Arc::clone(&is_asked));
     rogue.set_closing_handler(move |id| {
-        asked.fetch_or(id == exchange, Ordering::SeqCst);
+        asked_flag.fetch_or(id == exchange, Ordering::SeqCst);
         GetClosingResponse { record: record.clone(), ..GetClosingResponse::default() }
     });
     wait_for_epoch_start(&applied).await;
     let imported = async || {
         let _ = status(&new, 0, &people, &sealed).await;
-        (is_asked.load(Ordering::SeqCst) && records(&new, 0).await? == 1).then_some(())
+        (is_asked.load(Ordering::SeqCst) && record_count(&new, 0).await? == 1).then_some(())
     };
     eventually("the mail's import", imported).await.unwrap();
     (0..2).for_each(|node| old.kill(node).unwrap());
@@ -153,7 +155,7 @@ async fn closings_and_forwarded_answers_erase_nothing() {
     // A member that has only the forged record, and only the rogue to ask, passes on neither.
     new.kill(0).unwrap();
     fs::remove_dir_all(new.data_directory(0).join("history")).unwrap();
-    plant(&new, 0, &forged);
+    plant_record(&new, 0, &forged);
     new.launch(0).unwrap();
     let outcome = Outcome {
         state: State::Released.into(),
@@ -161,8 +163,8 @@ async fn closings_and_forwarded_answers_erase_nothing() {
         evidence_dropped_millis: forged.dropped.unwrap().millis(),
         ..Outcome::default()
     };
-    rogue.set_party_handler(move |asked, _| {
-        std::future::ready(Ok(match asked {
+    rogue.set_party_handler(move |method, _| {
+        std::future::ready(Ok(match method {
             ClientCall::Proof => ClientReply::Proof(ProofParts { evidence: Vec::new(), ..genuine.clone() }),
             _ => ClientReply::Outcome(outcome.clone()),
         }))

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::cell::{Ally, Role, Trace, run_cells};
 
-/// What it may say of a command that it does not order.
+/// Returns the false results that the rogue may report for a command that it does not order.
 fn lies() -> [CommandResult; 6] {
     let kind = |kind: Kind| CommandResult { kind: kind.into(), sequence: 1, ..CommandResult::default() };
     let time_millis = fairpost::now().millis();
@@ -27,11 +27,15 @@ fn lies() -> [CommandResult; 6] {
     ]
 }
 
-/// Answers all orders so, one after the other, and carries out none.
-async fn answer(mut orders: mpsc::Receiver<ForwardedBatch>, lies: &[CommandResult], told: &AtomicUsize) {
+/// Answers each forwarded batch with the next of the `lies`, and orders none.
+async fn answer_falsely(
+    mut batches: mpsc::Receiver<ForwardedBatch>,
+    lies: &[CommandResult],
+    batch_count: &AtomicUsize,
+) {
     let mut lies = lies.iter().cycle();
-    while let Some(ForwardedBatch { commands, answer, .. }) = orders.recv().await {
-        told.fetch_add(1, Ordering::Relaxed);
+    while let Some(ForwardedBatch { commands, answer, .. }) = batches.recv().await {
+        batch_count.fetch_add(1, Ordering::Relaxed);
         let lie = lies.next().cloned().unwrap_or_default();
         let _ = answer.send(vec![lie; commands.len()]);
     }
@@ -39,23 +43,23 @@ async fn answer(mut orders: mpsc::Receiver<ForwardedBatch>, lies: &[CommandResul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_reports_false_results_is_replaced() {
-    // To A it says so of the withdrawal of its ally's mail, to B of the receipt: here of B's.
+    // The rogue is the sender's ally, so it lies about the recipient's receipt.
     run_cells("false answers", Role::Leader, &[Ally::Sender], async |stage, _, random| {
         let mut sealed = stage.seal()?;
-        let orders = stage.rogue.accept_forwarded_batches().await;
-        let reign = stage.rogue.become_leader(stage.branch.last).await?;
-        let told = AtomicUsize::new(0);
+        let batches = stage.rogue.accept_forwarded_batches().await;
+        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
+        let batch_count = AtomicUsize::new(0);
         let mut lies = lies();
         lies.shuffle(random);
         let client = stage.client(stage.honest[0])?;
         let opened = tokio::select! {
             opened = open(&client, &stage.people, &mut sealed) => opened?,
-            () = answer(orders, &lies, &told) => anyhow::bail!("it takes no more orders"),
+            () = answer_falsely(batches, &lies, &batch_count) => anyhow::bail!("the batch channel has closed"),
         };
-        anyhow::ensure!(opened == mail(), "it comes back changed");
-        anyhow::ensure!(told.load(Ordering::Relaxed) > 0, "it was asked");
-        drop(reign);
-        Ok(Trace { seen: vec![(sealed.exchange(), Verdict::Released)], mails: vec![sealed] })
+        anyhow::ensure!(opened == mail(), "the opened mail differs from the original");
+        anyhow::ensure!(batch_count.load(Ordering::Relaxed) > 0, "no batch was forwarded to the rogue");
+        drop(leadership);
+        Ok(Trace { party_verdicts: vec![(sealed.exchange(), Verdict::Released)], mails: vec![sealed] })
     })
     .await;
 }

@@ -21,15 +21,15 @@ use tokio::time::sleep;
 
 use crate::cell::{Ally, call_until_answered, party_request, suspicion_count};
 
-/// How many probes a member runs for another at a time.
-const PROBES: usize = 4;
+/// How many leader probes a member runs at a time on behalf of another.
+const MAX_PROBES: usize = 4;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn probes_for_undecidable_commands_depose_nobody() {
     // The next epoch begins three skews after the change.
     let mut cluster =
         Cluster::start(Settings { patient: true, skew_millis: 5000, ..Settings::default() }).await.unwrap();
-    let [people, robbed] = [(); 2].map(|()| Parties::new(&cluster).unwrap());
+    let [people, revoked_parties] = [(); 2].map(|()| Parties::new(&cluster).unwrap());
     let seal = |cluster: &Cluster, people: &Parties| {
         people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap()
     };
@@ -37,12 +37,12 @@ async fn probes_for_undecidable_commands_depose_nobody() {
         let signed = people.sender.sign(Withdrawal(MailReference::to(mail.nro()))).unwrap();
         party_command(Verdict::Withdrawn, mail, Some(signed.bytes()))
     };
-    let mut read = [(); PROBES].map(|()| seal(&cluster, &people));
-    for mail in &mut read {
+    let mut released = [(); MAX_PROBES].map(|()| seal(&cluster, &people));
+    for mail in &mut released {
         open(&cluster.client(0).unwrap(), &people, mail).await.unwrap();
     }
     let [dir, file] = ["", "stolen.crt"].map(|name| cluster.path().join(name).display().to_string());
-    std::fs::write(&file, &robbed.sender.chain().unwrap().certificates()[0]).unwrap();
+    std::fs::write(&file, &revoked_parties.sender.chain().unwrap().certificates()[0]).unwrap();
     let revoked = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &file], b"").await.unwrap();
     assert_eq!(revoked.code, Some(0), "{revoked:?}");
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
@@ -59,9 +59,9 @@ async fn probes_for_undecidable_commands_depose_nobody() {
         peer.clone().suspect(SuspectRequest { suspicions: vec![], command: command.to_bytes() }).await
     };
     for undecidable in [
-        read.each_ref().map(|mail| withdrawal(&people, mail)),
-        [(); PROBES].map(|()| withdrawal(&robbed, &seal(&cluster, &robbed))),
-        [(); PROBES].map(|()| party_command(Verdict::Expired, &seal(&cluster, &people), None)),
+        released.each_ref().map(|mail| withdrawal(&people, mail)),
+        [(); MAX_PROBES].map(|()| withdrawal(&revoked_parties, &seal(&cluster, &revoked_parties))),
+        [(); MAX_PROBES].map(|()| party_command(Verdict::Expired, &seal(&cluster, &people), None)),
     ] {
         for command in undecidable {
             probe(command).await.unwrap();
@@ -74,19 +74,26 @@ async fn probes_for_undecidable_commands_depose_nobody() {
         };
         Box::pin(eventually("the valid command's verdict", is_ordered)).await.unwrap();
     }
-    assert_eq!(suspicion_count(&cluster, honest).await.unwrap(), before, "the honest leader is suspected");
+    assert_eq!(
+        suspicion_count(&cluster, honest).await.unwrap(),
+        before,
+        "the honest leader is not suspected"
+    );
     let metrics = cluster.metrics(honest).await.unwrap();
     let no_refusals = "fairpost_refusals_total{reason=\"other_epoch\"} 0";
-    assert!(metrics.lines().any(|line| line == no_refusals), "an undecidable command was ordered");
+    assert!(metrics.lines().any(|line| line == no_refusals), "no undecidable command is ordered");
 }
 
-/// Sends so many receipts to one member, which must not suspect a rogue that leads in this way.
-async fn is_not_suspected(receipts: usize, lead: impl AsyncFn(Censor<'_>, &mut Receiver<ForwardedBatch>)) {
+/// Sends `receipts` receipts to one member, and asserts that it does not suspect a rogue that leads as in `lead`.
+async fn assert_not_suspected(
+    receipts: usize,
+    lead: impl AsyncFn(Censor<'_>, &mut Receiver<ForwardedBatch>),
+) {
     run_attack_scenario(async || {
         let stage = RogueCluster::start(Settings::log_only(), RogueRole::Leader).await.unwrap();
         stage.rogue.set_share_handler(|_, _| None);
-        let (contact, mut orders) = (stage.honest[0], stage.rogue.accept_forwarded_batches().await);
-        let reign = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let (contact, mut batches) = (stage.honest[0], stage.rogue.accept_forwarded_batches().await);
+        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
         let before = suspicion_count(&stage.cluster, contact).await.unwrap();
         let requests: Vec<_> = (0..receipts)
             .map(|_| party_request(&stage, Method::Redeem, &stage.seal().unwrap(), Ally::Nobody))
@@ -94,11 +101,13 @@ async fn is_not_suspected(receipts: usize, lead: impl AsyncFn(Censor<'_>, &mut R
         let calls =
             try_join_all(requests.iter().map(|it| call_until_answered(&stage, contact, Method::Redeem, it)));
         let leader =
-            Censor { stage: &stage, reign: &reign, branch: stage.branch.clone(), served: &stage.honest };
-        let (answers, led) =
-            tokio::join!(calls, with_timeout("all commands", Box::pin(lead(leader, &mut orders))));
+            Censor { stage: &stage, reign: &leadership, branch: stage.branch.clone(), served: &stage.honest };
+        let (responses, leading) = tokio::join!(
+            calls,
+            with_timeout("the rogue to order all commands", Box::pin(lead(leader, &mut batches)))
+        );
         assert_eq!(suspicion_count(&stage.cluster, contact).await.unwrap(), before);
-        led.and(answers).unwrap();
+        leading.and(responses).unwrap();
     })
     .await;
 }
@@ -107,11 +116,11 @@ async fn is_not_suspected(receipts: usize, lead: impl AsyncFn(Censor<'_>, &mut R
 async fn a_leader_with_a_backlog_is_not_suspected() {
     /// At one a second, the last command waits for longer than a request and a progress timeout together.
     const BACKLOG: usize = 22;
-    Box::pin(is_not_suspected(BACKLOG, async |mut leader, orders| {
+    Box::pin(assert_not_suspected(BACKLOG, async |mut leader, batches| {
         let mut queue = Vec::new();
         for next in 0..BACKLOG {
-            while queue.len() == next || !orders.is_empty() {
-                let mut batch = orders.recv().await.unwrap();
+            while queue.len() == next || !batches.is_empty() {
+                let mut batch = batches.recv().await.unwrap();
                 let _ = batch.answer.send(decided_results(&batch.commands, 0));
                 batch.commands.retain(|command| !queue.contains(command));
                 queue.extend(batch.commands);
@@ -126,11 +135,11 @@ async fn a_leader_with_a_backlog_is_not_suspected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_probe_waits_in_a_long_queue() {
-    Box::pin(is_not_suspected(1, async |mut leader, orders| {
-        // Its queue outlasts every deadline.
+    Box::pin(assert_not_suspected(1, async |mut leader, batches| {
+        // Simulate a queue in which every command with a deadline expires.
         let mut expiring = Vec::new();
         let ForwardedBatch { commands, answer, .. } = loop {
-            match orders.recv().await.unwrap() {
+            match batches.recv().await.unwrap() {
                 batch if batch.has_deadline => expiring.push(batch),
                 batch => break batch,
             }

@@ -23,57 +23,56 @@ use tonic::transport::Channel;
 
 use crate::cell::{Ally, Random, Role, Trace, forward_to_leader, run_cells};
 
-/// For how long, with each mixture.
-const LONG: Duration = Duration::from_secs(8);
-/// How many calls are under way at each node.
-const AT_ONCE: usize = 8;
-/// How many forged votes of one member a node looks at in a second, at most: a turn of 64 in each tenth.
-const LOOKED_AT: f64 = 640.0;
-/// How many bytes a command has that decides nothing: about as many as go in an entry.
-const LARGE: usize = 4_000_000;
-/// How many heads of entries are shown with one call, and how long it waits for the answer.
-const HEADS: u64 = 64;
-const HASTY: Duration = Duration::from_millis(50);
+/// How long the flood lasts with each mix of calls.
+const FLOOD_DURATION: Duration = Duration::from_secs(8);
+/// How many calls are in flight at each node.
+const CALLS_PER_NODE: usize = 8;
+/// A node verifies at most 64 forged votes of one member in each tenth of a second.
+const MAX_FORGED_VOTES_PER_SECOND: f64 = 640.0;
+/// The size of a command that decides nothing, and nearly fills an entry.
+const LARGE_COMMAND_BYTES: usize = 4_000_000;
+const HEADERS_PER_CALL: u64 = 64;
+/// How long the rogue waits before it abandons an expensive call.
+const ABANDON_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// A kind of call.
 #[derive(Clone, Copy)]
 enum Kind {
-    /// Many commands in good order.
+    /// Many valid commands.
     Forward,
-    /// Shares of what there is not.
+    /// Requests for shares of unknown exchanges.
     Shares,
-    /// Votes whose signatures do not hold.
+    /// Votes with invalid signatures.
     ForgedVotes,
     /// All votes of a thousand entries.
     Votes,
-    /// A statement on what there is not.
+    /// A request for a statement on an unknown exchange.
     Statement,
-    /// What is no suspicion.
+    /// Malformed suspicions.
     Suspicions,
-    /// What stands in the place of a large entry, many times over; and it is gone before the answer.
+    /// Many headers that conflict with a large entry. The rogue abandons the call before the response.
     Entries,
-    /// How a log that ends at a large entry stands to the node's; and it is gone as soon.
+    /// A comparison of the node's log with one that ends at a large entry. The rogue abandons this call too.
     Position,
 }
 
-/// All but forged votes, whose sender is made to wait and would send little else, and calls that are over so soon.
-const KINDS: [Kind; 5] = [Kind::Forward, Kind::Shares, Kind::Votes, Kind::Statement, Kind::Suspicions];
+/// All kinds except forged votes, whose sender is throttled and would send little else, and the abandoned calls.
+const MIXED_KINDS: [Kind; 5] = [Kind::Forward, Kind::Shares, Kind::Votes, Kind::Statement, Kind::Suspicions];
 
-/// What it asks for at once.
+/// The calls of one flood, and their payloads.
 struct Load {
-    /// What it calls for.
     kinds: Vec<Kind>,
-    /// Commands in good order, of an exchange that has long been decided.
+    /// Valid commands for an exchange that is already decided.
     commands: Vec<Vec<u8>>,
-    /// A vote with a signature that does not hold.
+    /// A vote with an invalid signature.
     vote: BallotVote,
-    /// Its own heads in the place of a large entry.
+    /// The rogue's own headers for the position of a large entry.
     heads: Vec<Vec<u8>>,
-    /// The question how a log that ends with another entry there stands to the node's.
+    /// A request to compare the node's log with one that has another entry at that position.
     position: GetVotesRequest,
 }
 
-/// One call, of any kind.
+/// Makes one call, of a random kind.
 async fn call(channel: Channel, load: &Load, mut random: Random) {
     let mut peer = PeerClient::new(channel).max_decoding_message_size(64 << 20);
     let mut id = || {
@@ -83,16 +82,16 @@ async fn call(channel: Channel, load: &Load, mut random: Random) {
     };
     let ids: Vec<Vec<u8>> = (0..1024).map(|_| id()).collect();
     let exchange = id();
-    let soon = |request: &mut Request<GetSharesRequest>| request.set_timeout(Duration::from_secs(3));
-    // Whatever it is answered.
+    let set_timeout = |request: &mut Request<GetSharesRequest>| request.set_timeout(Duration::from_secs(3));
+    // The responses are ignored.
     match load.kinds.choose(&mut random).copied().unwrap_or(Kind::Shares) {
         Kind::Forward => drop(peer.forward(ForwardRequest { commands: load.commands.clone() }).await),
         Kind::Shares => {
             let mut request = Request::new(GetSharesRequest { exchanges: ids });
-            soon(&mut request);
-            if let Ok(answer) = peer.get_shares(request).await {
-                let mut answers = answer.into_inner();
-                while let Ok(Some(_)) = answers.message().await {}
+            set_timeout(&mut request);
+            if let Ok(response) = peer.get_shares(request).await {
+                let mut responses = response.into_inner();
+                while let Ok(Some(_)) = responses.message().await {}
             }
         }
         Kind::ForgedVotes => {
@@ -112,22 +111,23 @@ async fn call(channel: Channel, load: &Load, mut random: Random) {
         }
         Kind::Entries => {
             let mut request = Request::new(CompareEntriesRequest { heads: load.heads.clone() });
-            request.set_timeout(HASTY);
+            request.set_timeout(ABANDON_TIMEOUT);
             drop(peer.compare_entries(request).await);
         }
         Kind::Position => {
             let mut request = Request::new(load.position.clone());
-            request.set_timeout(HASTY);
+            request.set_timeout(ABANDON_TIMEOUT);
             drop(peer.get_votes(request).await);
         }
     }
 }
 
-/// Has a large command ordered that decides nothing; gives heads of its own for the same place, and the question how a
-/// log that has something else there, and lacks the next entry, stands to the node's.
-async fn large(stage: &RogueCluster) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
-    let demand = ClientCommand { verdict: Verdict::Expired, nro: vec![0; LARGE], evidence: None };
-    forward_to_leader(stage, &[Command::Party(demand)]).await?;
+/// Has the leader order a large command that decides nothing. Returns the rogue's conflicting headers for that entry,
+/// and a request to compare the node's log with one that differs there and lacks the next entry.
+async fn order_large_entry(stage: &RogueCluster) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
+    let command =
+        ClientCommand { verdict: Verdict::Expired, nro: vec![0; LARGE_COMMAND_BYTES], evidence: None };
+    forward_to_leader(stage, &[Command::Party(command)]).await?;
     let leader = stage.cluster.leader_among(&stage.honest).await?;
     let (view, status) = (stage.cluster.trust.view(), stage.cluster.status(leader).await?);
     let sequence = status.sequence;
@@ -140,18 +140,18 @@ async fn large(stage: &RogueCluster) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRe
         time: fairpost::now(),
         batch: Digest::of(b"another batch"),
     };
-    let heads = (1..=HEADS).map(|term| stage.rogue.sign_header(head(term)).bytes().to_vec());
-    // Term, leader and index, as members write them down.
+    let heads = (1..=HEADERS_PER_CALL).map(|term| stage.rogue.sign_header(head(term)).bytes().to_vec());
+    // A log position is encoded as term, leader and index.
     let position = [0, 0, status.applied_index].map(u64::to_be_bytes).concat();
     let request = GetVotesRequest { sequences: vec![sequence + 1], position, ..GetVotesRequest::default() };
     Ok((heads.collect(), request))
 }
 
-/// Floods all honest nodes until this is dropped.
+/// Floods all honest nodes until the returned tasks are dropped.
 fn flood(stage: &RogueCluster, load: &Arc<Load>, calls: &Arc<AtomicU64>, random: &mut Random) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for node in &stage.honest {
-        for _ in 0..AT_ONCE {
+        for _ in 0..CALLS_PER_NODE {
             let channel = stage.rogue.channel(&stage.cluster, *node).unwrap();
             let (load, calls) = (Arc::clone(load), Arc::clone(calls));
             let mut random = Random::from_rng(&mut *random).unwrap();
@@ -167,8 +167,8 @@ fn flood(stage: &RogueCluster, load: &Arc<Load>, calls: &Arc<AtomicU64>, random:
     tasks
 }
 
-/// How many forged votes a node has looked at.
-async fn forged_votes(stage: &RogueCluster, node: usize) -> Option<f64> {
+/// Returns how many forged votes a node has verified.
+async fn forged_vote_count(stage: &RogueCluster, node: usize) -> Option<f64> {
     let metrics = stage.cluster.metrics(node).await.ok()?;
     let forged = metrics.lines().filter(|line| line.starts_with("fairpost_invalid_votes_total"));
     Some(forged.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
@@ -183,42 +183,52 @@ async fn a_flooding_member_blocks_no_exchange() {
         let forged = stage.rogue.forge_vote(*vote.payload(), other).bytes().to_vec();
         let command = stage.receipt(&stage.before)?.to_bytes();
         let vote = BallotVote { vote: forged, leaves };
-        let (heads, position) = large(stage).await?;
-        let (mut trace, flooded) = (Trace::default(), Instant::now());
-        // Forged votes alone once filled the one queue in which honest ones waited, too; and entries were read on for
-        // calls that had been given up, until there was no thread left, or by the threads that all calls need.
-        for (kinds, least) in
-            [(KINDS.to_vec(), 100), (vec![Kind::ForgedVotes], 0), (vec![Kind::Entries, Kind::Position], 100)]
-        {
+        let (heads, position) = order_large_entry(stage).await?;
+        let (mut trace, first_flood_at) = (Trace::default(), Instant::now());
+        // The second and third mix are regression tests. Forged votes once filled the queue that honest votes shared,
+        // and abandoned calls went on reading entries until they had taken all threads.
+        for (kinds, min_calls) in [
+            (MIXED_KINDS.to_vec(), 100),
+            (vec![Kind::ForgedVotes], 0),
+            (vec![Kind::Entries, Kind::Position], 100),
+        ] {
             let (commands, vote) = (vec![command.clone(); 500], vote.clone());
             let load = Load { kinds, commands, vote, heads: heads.clone(), position: position.clone() };
             let (load, calls) = (Arc::new(load), Arc::new(AtomicU64::new(0)));
             let flooding = flood(stage, &load, &calls, random);
-            let (began, before) = (Instant::now(), trace.seen.len());
-            while began.elapsed() < LONG || calls.load(Ordering::Relaxed) < least {
+            let (started_at, before) = (Instant::now(), trace.party_verdicts.len());
+            while started_at.elapsed() < FLOOD_DURATION || calls.load(Ordering::Relaxed) < min_calls {
                 for node in &stage.honest {
                     let mut sealed = stage.seal()?;
                     let client = stage.client(*node)?;
-                    anyhow::ensure!(open(&client, &stage.people, &mut sealed).await? == mail(), "changed");
+                    anyhow::ensure!(
+                        open(&client, &stage.people, &mut sealed).await? == mail(),
+                        "the opened mail differs from the original"
+                    );
                     prove(&client, &stage.people, &mut sealed).await?;
-                    trace.seen.push((sealed.exchange(), Verdict::Released));
+                    trace.party_verdicts.push((sealed.exchange(), Verdict::Released));
                     trace.mails.push(sealed);
                 }
             }
-            if least == 0 {
+            if min_calls == 0 {
                 for node in &stage.honest {
-                    let seen = async || forged_votes(stage, *node).await.filter(|forged| *forged >= 64.0);
-                    let forged = eventually("forged votes that are looked at", seen).await?;
-                    println!("node {node} has looked at {forged} forged votes");
+                    let verified_count =
+                        async || forged_vote_count(stage, *node).await.filter(|forged| *forged >= 64.0);
+                    let forged = eventually("the node to verify 64 forged votes", verified_count).await?;
+                    println!("node {node} has verified {forged} forged votes");
                     // On a slow machine there are fewer.
-                    let most = LOOKED_AT * flooded.elapsed().as_secs_f64();
-                    anyhow::ensure!(forged < most, "{forged} forged votes, {most} at most");
+                    let limit = MAX_FORGED_VOTES_PER_SECOND * first_flood_at.elapsed().as_secs_f64();
+                    anyhow::ensure!(forged < limit, "{forged} forged votes, {limit} at most");
                 }
             }
             drop(flooding);
-            println!("{} calls, and {} exchanges", calls.load(Ordering::Relaxed), trace.seen.len() - before);
+            println!(
+                "{} calls, and {} exchanges",
+                calls.load(Ordering::Relaxed),
+                trace.party_verdicts.len() - before
+            );
         }
-        // The last ones tell what the others would.
+        // Checking the last three mails is enough.
         trace.mails.drain(..trace.mails.len().saturating_sub(3));
         Ok(trace)
     })

@@ -15,38 +15,38 @@ use rand::Rng as _;
 
 use crate::cell::{Ally, Random, Role, Trace, party_request, run_cells, wait_for_state};
 
-/// What nobody has signed who may, and what was signed for something else: each by its name.
-fn forged(
+/// Returns named commands whose evidence has the wrong signer, or was signed for something else.
+fn forged_commands(
     stage: &RogueCluster,
     sealed: &SealedMail,
     random: &mut Random,
 ) -> anyhow::Result<Vec<(&'static str, Command)>> {
     let (people, nro) = (&stage.people, sealed.nro());
-    let answer = MailReference::to(nro);
+    let reference = MailReference::to(nro);
     let other = MailReference::to(stage.before.nro());
     let eve = certified_identity(&stage.cluster.ca_directory(), "eve@example.org", 30, fairpost::now())?;
-    // The same address, and another key.
+    // The twin has the recipient's address, but another key.
     let twin =
         certified_identity(&stage.cluster.ca_directory(), "recipient@example.org", 30, fairpost::now())?;
-    // A certificate of nobody whom the view names.
+    // The stranger's certificate is from a CA that is not a trust anchor.
     let folder = tempfile::tempdir()?;
     fairpost::ca::init(&folder.path().join("ca"), "nobody", fairpost::now())?;
     let stranger =
         certified_identity(&folder.path().join("ca"), "recipient@example.org", 30, fairpost::now())?;
-    let receipt = people.recipient.sign(Nrr(answer))?.bytes().to_vec();
+    let receipt = people.recipient.sign(Nrr(reference))?.bytes().to_vec();
     let mut flipped = receipt.clone();
-    let place = random.gen_range(0..flipped.len());
-    flipped[place] ^= 1 << random.gen_range(0..8);
+    let offset = random.gen_range(0..flipped.len());
+    flipped[offset] ^= 1 << random.gen_range(0..8);
     let released = |bytes: &[u8]| party_command(Verdict::Released, sealed, Some(bytes));
-    let mut all = vec![
-        ("another's receipt", released(eve.sign(Nrr(answer))?.bytes())),
-        ("the sender's receipt", released(people.sender.sign(Nrr(answer))?.bytes())),
-        ("a receipt by another key", released(twin.sign(Nrr(answer))?.bytes())),
-        ("a receipt by a stranger", released(stranger.sign(Nrr(answer))?.bytes())),
+    let mut commands = vec![
+        ("another's receipt", released(eve.sign(Nrr(reference))?.bytes())),
+        ("the sender's receipt", released(people.sender.sign(Nrr(reference))?.bytes())),
+        ("a receipt by another key", released(twin.sign(Nrr(reference))?.bytes())),
+        ("a receipt by a stranger", released(stranger.sign(Nrr(reference))?.bytes())),
         ("a receipt for another exchange", released(people.recipient.sign(Nrr(other))?.bytes())),
         ("a receipt for another NRO", {
             let nro = Digest::of(b"another");
-            released(people.recipient.sign(Nrr(MailReference { nro, ..answer }))?.bytes())
+            released(people.recipient.sign(Nrr(MailReference { nro, ..reference }))?.bytes())
         }),
         ("a receipt with a bit flipped", released(&flipped)),
         ("a receipt under another verdict", party_command(Verdict::Withdrawn, sealed, Some(&receipt))),
@@ -56,14 +56,14 @@ fn forged(
             party_command(
                 Verdict::Withdrawn,
                 sealed,
-                Some(people.recipient.sign(Withdrawal(answer))?.bytes()),
+                Some(people.recipient.sign(Withdrawal(reference))?.bytes()),
             )
         }),
         ("the sender's refusal", {
-            party_command(Verdict::Refused, sealed, Some(people.sender.sign(Refusal(answer))?.bytes()))
+            party_command(Verdict::Refused, sealed, Some(people.sender.sign(Refusal(reference))?.bytes()))
         }),
     ];
-    // Other terms, in the name of the same sender: a later deadline, a longer life than may be, another recipient.
+    // The terms name the same sender, but have another signer, too long a lifetime, or a future start.
     let fields = stage.people.terms(&stage.cluster, Protocol::Cmp2, Digest::of(b"content"));
     let altered = [
         ("terms that a stranger signed", fields.clone(), &eve),
@@ -88,15 +88,15 @@ fn forged(
         let nro = signer.sign(Nro { terms: DeliveryTerms::new(fields)?, sealed: Digest::of(b"sealed") })?;
         let receipt = people.recipient.sign(Nrr(MailReference::to(&nro)))?;
         let evidence = Some(receipt.bytes().to_vec());
-        all.push((
+        commands.push((
             what,
             Command::Party(ClientCommand { verdict: Verdict::Released, nro: nro.bytes().to_vec(), evidence }),
         ));
     }
-    Ok(all)
+    Ok(commands)
 }
 
-async fn undecided(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<()> {
+async fn ensure_undecided(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<()> {
     let tokens = stage.obtainable_tokens(sealed).await?;
     anyhow::ensure!(tokens.is_empty(), "{tokens:?}");
     for node in &stage.honest {
@@ -109,20 +109,20 @@ async fn undecided(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<
 async fn a_leader_gets_no_verdict_with_forged_evidence() {
     run_cells("forgery", Role::Leader, &[Ally::Nobody], async |stage, _, random| {
         let sealed = stage.seal()?;
-        let reign = stage.rogue.become_leader(stage.branch.last).await?;
+        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
         let mut branch = stage.branch.clone();
-        let forged = forged(stage, &sealed, random)?;
+        let forged = forged_commands(stage, &sealed, random)?;
         let (names, commands): (Vec<_>, Vec<_>) = forged.into_iter().unzip();
-        let page = branch.append(&stage.rogue.identity, reign.leader(), fairpost::now(), &commands)?;
+        let entry = branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &commands)?;
         for node in &stage.honest {
-            reign.send_committed(*node, &page).await?;
+            leadership.send_committed(*node, &entry).await?;
         }
-        stage.wait_applied(&stage.honest, page.block.sequence).await?;
-        anyhow::ensure!(page.block.leaves.is_empty(), "of {names:?}: {:?}", page.block.leaves);
-        stage.send_rogue_vote(&page, &stage.honest).await?;
-        undecided(stage, &sealed).await?;
-        drop(reign);
-        Ok(Trace::of([sealed]))
+        stage.wait_applied(&stage.honest, entry.block.sequence).await?;
+        anyhow::ensure!(entry.block.leaves.is_empty(), "of {names:?}: {:?}", entry.block.leaves);
+        stage.send_rogue_vote(&entry, &stage.honest).await?;
+        ensure_undecided(stage, &sealed).await?;
+        drop(leadership);
+        Ok(Trace::from_mails([sealed]))
     })
     .await;
 }
@@ -132,10 +132,10 @@ async fn forged_evidence_from_a_contact_is_rejected() {
     run_cells("forgery", Role::Contact, &[Ally::Nobody], async |stage, _, random| {
         let sealed = stage.seal()?;
         let leader = stage.cluster.leader_among(&stage.honest).await?;
-        let all = forged(stage, &sealed, random)?;
-        let commands: Vec<Command> = all.iter().map(|(_, command)| command.clone()).collect();
-        // A command that can't even be read has all that came with it refused.
-        for ((what, _), command) in all.iter().zip(&commands) {
+        let forgeries = forged_commands(stage, &sealed, random)?;
+        let commands: Vec<Command> = forgeries.iter().map(|(_, command)| command.clone()).collect();
+        // Forward each command alone, because an unparsable one gets its whole batch refused.
+        for ((what, _), command) in forgeries.iter().zip(&commands) {
             let results = stage.rogue.forward(&stage.cluster, leader, std::slice::from_ref(command)).await;
             for result in results.unwrap_or_default() {
                 anyhow::ensure!(
@@ -144,21 +144,21 @@ async fn forged_evidence_from_a_contact_is_rejected() {
                 );
             }
         }
-        // In the recipient's own name, with all that is no receipt of its own.
+        // The recipient itself submits each piece of evidence that is not its valid receipt.
         let receipt = party_request(stage, Method::Redeem, &sealed, Ally::Recipient).evidence;
         for node in &stage.honest {
-            for (what, command) in &all {
+            for (what, command) in &forgeries {
                 let Command::Party(forged) = command else { continue };
                 let evidence = forged.evidence.as_deref().filter(|evidence| *evidence != receipt.as_slice());
-                let asked = request(stage.cluster.trust.cluster(), Method::Redeem, sealed.nro(), evidence);
+                let payload = request(stage.cluster.trust.cluster(), Method::Redeem, sealed.nro(), evidence);
                 let recipient = &stage.people.recipient;
-                let message = sign_request(recipient, asked, sealed.nro().bytes(), evidence)?;
-                let answer = call(&stage.cluster.channel(*node)?, Method::Redeem, message).await;
-                anyhow::ensure!(answer.is_err(), "{what}: {answer:?}");
+                let message = sign_request(recipient, payload, sealed.nro().bytes(), evidence)?;
+                let response = call(&stage.cluster.channel(*node)?, Method::Redeem, message).await;
+                anyhow::ensure!(response.is_err(), "{what}: {response:?}");
             }
         }
-        undecided(stage, &sealed).await?;
-        Ok(Trace::of([sealed]))
+        ensure_undecided(stage, &sealed).await?;
+        Ok(Trace::from_mails([sealed]))
     })
     .await;
 }

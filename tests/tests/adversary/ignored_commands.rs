@@ -16,21 +16,21 @@ use fairpost_tests::{Settings, eventually, prove, run};
 use crate::cell::{Ally, Random, Role, Trace, run_cells_with, suspicion_count};
 
 /// Runs `victim`, which must succeed although the leader goes on censoring for as long as anybody follows it.
-async fn despite<T>(
+async fn run_under_censorship<T>(
     censor: Censor<'_>,
     is_censored: impl FnMut(&Command) -> bool,
     random: &mut Random,
     victim: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
     let (stage, has_censored) = (censor.stage, AtomicBool::new(false));
-    let done = tokio::select! {
-        done = victim => done.context("the leader's victim was not served")?,
-        ended = Box::pin(censor.lead(is_censored, &has_censored, random)) => bail!("the rogue has stopped: {ended:?}"),
+    let result = tokio::select! {
+        result = victim => result.context("the leader's victim was not served")?,
+        exit = Box::pin(censor.lead(is_censored, &has_censored, random)) => bail!("the rogue has stopped: {exit:?}"),
     };
     if !has_censored.load(Ordering::Relaxed) || suspicion_count(&stage.cluster, stage.honest[0]).await? == 0 {
         restart_scenario("the rogue lost its term for another reason").await;
     }
-    Ok(done)
+    Ok(result)
 }
 
 /// The rogue gets a token for the recipient, and leaves the honest members a share short until round 2. It ignores that
@@ -40,29 +40,36 @@ async fn withhold_proof(stage: &RogueCluster, hides: bool, random: &mut Random) 
     let (exchange, second) = (sealed.exchange(), VotingRound::FIRST.next().unwrap());
     let (promiser, sharers) = (stage.honest[0], &stage.honest[1..]);
     rogue.set_share_handler(|_, _| None);
-    let reign = rogue.become_leader(branch.last).await?;
-    let page = branch.append(&rogue.identity, reign.leader(), fairpost::now(), &[stage.receipt(&sealed)?])?;
-    reign.send_committed(promiser, &page).await?;
+    let leadership = rogue.become_leader(branch.last).await?;
+    let entry =
+        branch.append(&rogue.identity, leadership.leader(), fairpost::now(), &[stage.receipt(&sealed)?])?;
+    leadership.send_committed(promiser, &entry).await?;
     let promise = async || rogue.fetch_statement(&stage.cluster, promiser, exchange, second).await.ok();
     eventually("a promise of round 2", promise).await?;
     for node in sharers {
-        reign.send_committed(*node, &page).await?;
+        leadership.send_committed(*node, &entry).await?;
     }
-    stage.wait_applied(sharers, page.block.sequence).await?;
-    stage.send_rogue_vote(&page, &stage.honest).await?;
+    stage.wait_applied(sharers, entry.block.sequence).await?;
+    stage.send_rogue_vote(&entry, &stage.honest).await?;
     if rogue.obtainable_tokens(&stage.cluster, sharers, exchange).await?.is_empty() {
         restart_scenario("the rogue came too late for the shares of round 1").await;
     }
 
-    let censor = Censor { stage, reign: &reign, branch, served: if hides { sharers } else { &stage.honest } };
+    let censor =
+        Censor { stage, reign: &leadership, branch, served: if hides { sharers } else { &stage.honest } };
     let mut orders_one = hides;
     let is_censored =
         |command: &Command| matches!(command, Command::Round(_)) && !std::mem::take(&mut orders_one);
     let client = stage.client(sharers[0])?;
-    let report =
-        despite(censor, is_censored, random, Box::pin(prove(&client, &stage.people, &mut sealed))).await?;
-    ensure!(report.verdict == Verdict::Released, "{} is proved", report.verdict);
-    Ok(Trace { seen: vec![(exchange, Verdict::Released)], mails: vec![sealed] })
+    let report = run_under_censorship(
+        censor,
+        is_censored,
+        random,
+        Box::pin(prove(&client, &stage.people, &mut sealed)),
+    )
+    .await?;
+    ensure!(report.verdict == Verdict::Released, "the proof shows {} instead of a delivery", report.verdict);
+    Ok(Trace { party_verdicts: vec![(exchange, Verdict::Released)], mails: vec![sealed] })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,21 +113,23 @@ async fn a_leader_that_ignores_revocations_is_replaced() {
             let [dir, file] =
                 ["", "stolen.crt"].map(|name| stage.cluster.path().join(name).display().to_string());
             std::fs::write(&file, &thief.chain().unwrap().certificates()[0])?;
-            let reign = stage.rogue.become_leader(stage.branch.last).await?;
-            let censor = Censor { stage, reign: &reign, branch: stage.branch.clone(), served: &stage.honest };
+            let leadership = stage.rogue.become_leader(stage.branch.last).await?;
+            let censor =
+                Censor { stage, reign: &leadership, branch: stage.branch.clone(), served: &stage.honest };
             let revoke = Box::pin(async {
-                let ended = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &file], b"").await?;
-                ensure!(ended.code == Some(0), "{ended:?}");
+                let output = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &file], b"").await?;
+                ensure!(output.code == Some(0), "{output:?}");
                 Ok(Trace::default())
             });
-            despite(censor, |command| matches!(command, Command::Revoke(_)), random, revoke).await
+            run_under_censorship(censor, |command| matches!(command, Command::Revoke(_)), random, revoke)
+                .await
         },
     )
     .await;
 }
 
 /// The sender must get the proof of a receipt that the rogue leader obstructs in this way.
-async fn is_proved(
+async fn assert_proved_despite(
     behaviour: &str,
     obstruct: impl AsyncFn(Censor<'_>, ExchangeId, Command) -> anyhow::Result<()>,
 ) {
@@ -128,9 +137,9 @@ async fn is_proved(
         let (stage, mut sealed) = (&*stage, stage.seal()?);
         let (exchange, receipt) = (sealed.exchange(), stage.receipt(&sealed)?);
         stage.rogue.set_share_handler(|_, _| None);
-        let reign = stage.rogue.become_leader(stage.branch.last).await?;
+        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
         let censor =
-            Censor { stage, reign: &reign, branch: stage.branch.clone(), served: &stage.honest[..2] };
+            Censor { stage, reign: &leadership, branch: stage.branch.clone(), served: &stage.honest[..2] };
         let obstructing = async {
             println!("the rogue has ended with {:?}", obstruct(censor, exchange, receipt).await);
             pending().await
@@ -143,19 +152,23 @@ async fn is_proved(
             report = Box::pin(proving) => report?,
             never = Box::pin(obstructing) => never,
         };
-        ensure!(report.verdict == Verdict::Released, "{} is proved", report.verdict);
+        ensure!(
+            report.verdict == Verdict::Released,
+            "the proof shows {} instead of a delivery",
+            report.verdict
+        );
         if suspicion_count(&stage.cluster, stage.honest[0]).await? == 0 {
             restart_scenario("the rogue lost its term for another reason").await;
         }
-        Ok(Trace { seen: vec![(exchange, Verdict::Released)], mails: vec![sealed] })
+        Ok(Trace { party_verdicts: vec![(exchange, Verdict::Released)], mails: vec![sealed] })
     })
     .await;
 }
 
 /// Tells a member that lacks the mail that it cannot expire yet, so that no command is ignored.
 async fn answer_promptly(stage: &RogueCluster) -> anyhow::Result<()> {
-    let mut orders = stage.rogue.accept_forwarded_batches().await;
-    while let Some(batch) = orders.recv().await {
+    let mut batches = stage.rogue.accept_forwarded_batches().await;
+    while let Some(batch) = batches.recv().await {
         let early = CommandResult { kind: Kind::TooEarly.into(), ..CommandResult::default() };
         let _ = batch.answer.send(vec![early; batch.commands.len()]);
     }
@@ -164,7 +177,7 @@ async fn answer_promptly(stage: &RogueCluster) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hiding_the_first_round_fails() {
-    Box::pin(is_proved("hidden first round", async |mut censor, _, receipt| {
+    Box::pin(assert_proved_despite("hidden first round", async |mut censor, _, receipt| {
         censor.commit_entry(&[receipt]).await?;
         answer_promptly(censor.stage).await
     }))
@@ -174,12 +187,12 @@ async fn hiding_the_first_round_fails() {
 /// Two members get each round, and promise the next before the third gets it.
 #[tokio::test(flavor = "multi_thread")]
 async fn aborting_each_round_with_the_next_fails() {
-    Box::pin(is_proved("aborted rounds", async |mut censor, exchange, mut command| {
+    Box::pin(assert_proved_despite("aborted rounds", async |mut censor, exchange, mut command| {
         let (stage, mut round) = (censor.stage, VotingRound::FIRST);
         let Command::Party(receipt) = command.clone() else { bail!("not a receipt") };
         loop {
             round = round.next().unwrap();
-            let page = censor.branch.append(
+            let entry = censor.branch.append(
                 &stage.rogue.identity,
                 censor.reign.leader(),
                 fairpost::now(),
@@ -187,14 +200,14 @@ async fn aborting_each_round_with_the_next_fails() {
             )?;
             let mut statements = vec![stage.rogue.sign_statement(exchange, round, None)];
             for node in censor.served {
-                censor.reign.send_committed(*node, &page).await?;
+                censor.reign.send_committed(*node, &entry).await?;
             }
             for node in censor.served {
                 let promise =
                     async || stage.rogue.fetch_statement(&stage.cluster, *node, exchange, round).await.ok();
-                statements.push(eventually("a promise", promise).await?);
+                statements.push(eventually("the member's promise of the next round", promise).await?);
             }
-            censor.reign.send_committed(stage.honest[2], &page).await?;
+            censor.reign.send_committed(stage.honest[2], &entry).await?;
             statements.sort_by_key(|statement| *statement.signer());
             command = Command::Round(NewRoundJustification {
                 nro: receipt.nro.clone(),

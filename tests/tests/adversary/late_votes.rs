@@ -12,14 +12,14 @@ use crate::cell::{Ally, Role, Trace, run_cells};
 async fn a_followers_late_vote_cannot_reverse_a_release() {
     run_cells("late votes", Role::Follower, &[Ally::Nobody, Ally::Sender], async |stage, ally, _| {
         let (mut trace, rogue) = (Trace::default(), &stage.rogue);
-        let secret = rogue.key_share().clone();
+        let key_share = rogue.key_share().clone();
         rogue.set_share_handler(|_, _| None);
         let (contact, mut sealed) = (stage.honest[0], stage.seal()?);
         let opened = open(&stage.client(contact)?, &stage.people, &mut sealed).await?;
-        anyhow::ensure!(opened == mail(), "it comes back changed");
-        trace.seen.push((sealed.exchange(), Verdict::Released));
+        anyhow::ensure!(opened == mail(), "the opened mail differs from the original");
+        trace.party_verdicts.push((sealed.exchange(), Verdict::Released));
         let sequence = stage.cluster.status(contact).await?.sequence;
-        // Only now it votes, for the withdrawal that A signs for it; it acknowledges that, and gives its share of it.
+        // Only now does the rogue vote for a withdrawal. It also acknowledges it, and gives its share for it.
         let time = fairpost::now();
         let nro = sealed.nro().digest();
         for round in [VotingRound::FIRST, VotingRound::FIRST.next().unwrap()] {
@@ -32,39 +32,39 @@ async fn a_followers_late_vote_cannot_reverse_a_release() {
                 if round != VotingRound::FIRST {
                     rogue.acknowledge(&stage.cluster, *node, &leaf).await?;
                 }
-                // No statement is to be had of what is decided.
+                // A node issues no statement for a decided exchange.
                 let next = round.next().unwrap();
-                let stated = rogue.fetch_statement(&stage.cluster, *node, sealed.exchange(), next).await;
-                anyhow::ensure!(stated.is_err(), "node {node} states {stated:?}");
+                let statement = rogue.fetch_statement(&stage.cluster, *node, sealed.exchange(), next).await;
+                anyhow::ensure!(statement.is_err(), "node {node} issued {statement:?}");
             }
         }
         rogue.set_share_handler(move |_, exchange| {
-            let share = secret.share(Verdict::Withdrawn, exchange).to_bytes().to_vec();
+            let share = key_share.share(Verdict::Withdrawn, exchange).to_bytes().to_vec();
             Some((Verdict::Withdrawn, share))
         });
         if ally == Ally::Sender {
             for node in &stage.honest {
                 let outcome = stage.client(*node)?.withdraw(&stage.people.sender, &sealed).await?;
-                trace.seen.push((sealed.exchange(), outcome.verdict));
+                trace.party_verdicts.push((sealed.exchange(), outcome.verdict));
             }
         }
         let tokens = stage.obtainable_tokens(&sealed).await?;
         anyhow::ensure!(tokens.iter().eq([&Verdict::Released]), "{tokens:?}");
         let report = prove(&stage.client(stage.honest[1])?, &stage.people, &mut sealed).await?;
         anyhow::ensure!(report.verdict == Verdict::Released, "{}", report.verdict);
-        // Nor does it come to lead with a log that ends before all that.
-        let early = raft_log_id(stage.branch.last.leader_id.term, rogue.id(), 1);
-        let elect = fairpost_node::consensus::message::ElectionRequest {
-            vote: fairpost_node::consensus::message::Vote::new(early.leader_id.term + 1, rogue.id()),
-            last_log_id: Some(early),
+        // The rogue is not elected with a log that ends before the release.
+        let stale_log_id = raft_log_id(stage.branch.last.leader_id.term, rogue.id(), 1);
+        let request = fairpost_node::consensus::message::ElectionRequest {
+            vote: fairpost_node::consensus::message::Vote::new(stale_log_id.leader_id.term + 1, rogue.id()),
+            last_log_id: Some(stale_log_id),
         };
         for node in &stage.honest {
             let ask = async || {
-                let answer = request_vote(&rogue.transport, *node as u64, &elect).await;
-                answer.inspect_err(|error| println!("node {node}: {error}")).ok()
+                let response = request_vote(&rogue.transport, *node as u64, &request).await;
+                response.inspect_err(|error| println!("node {node}: {error}")).ok()
             };
-            let (answer, _) = eventually("an answer to the candidate", ask).await?;
-            anyhow::ensure!(!answer.vote_granted, "node {node} elects a log that ends too early");
+            let (response, _) = eventually("the node's response to the rogue's vote request", ask).await?;
+            anyhow::ensure!(!response.vote_granted, "node {node} elects a log that ends too early");
         }
         trace.mails.push(sealed);
         Ok(trace)

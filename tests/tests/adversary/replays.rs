@@ -21,15 +21,15 @@ async fn a_request_replayed_by_a_contact_has_no_further_effect() {
         );
         for node in stage.honest.iter().chain(&stage.honest) {
             let channel = stage.cluster.channel(*node)?;
-            // As often as it likes: the same again.
+            // A replayed request gets the same verdict.
             for (method, message, mail, verdict) in [
                 (Method::Redeem, &receipt, &sealed, Verdict::Released),
                 (Method::Withdraw, &withdrawal, &other, Verdict::Withdrawn),
             ] {
                 let outcome = call_until_answered(stage, *node, method, message).await?;
                 anyhow::ensure!(verified_verdict(stage, mail, &outcome) == Some(verdict), "{outcome:?}");
-                trace.seen.push((mail.exchange(), verdict));
-                // For another purpose, about another exchange, with another's evidence: nothing.
+                trace.party_verdicts.push((mail.exchange(), verdict));
+                // The request is rejected for another method, and with another exchange's NRO.
                 let wrong = if method == Method::Redeem { Method::Refuse } else { Method::Redeem };
                 anyhow::ensure!(
                     call(&channel, wrong, message.clone()).await.is_err(),
@@ -39,20 +39,27 @@ async fn a_request_replayed_by_a_contact_has_no_further_effect() {
             for message in [&receipt, &withdrawal] {
                 let mut mixed = message.clone();
                 mixed.nro = stage.before.nro().bytes().to_vec();
-                anyhow::ensure!(call(&channel, Method::Redeem, mixed).await.is_err(), "another NRO");
+                anyhow::ensure!(
+                    call(&channel, Method::Redeem, mixed).await.is_err(),
+                    "a request with another NRO was accepted"
+                );
             }
-            // Half an hour later, or before.
+            // A request that is dated half an hour before or after now is rejected.
             let third = stage.seal()?;
-            for ago in [true, false] {
-                let mut asked = request(stage.cluster.trust.cluster(), Method::Status, third.nro(), None);
-                let half = Span::from_seconds(1800);
-                asked.time = if ago {
-                    fairpost_proto::ids::Timestamp::from_millis(asked.time.millis() - half.millis()).unwrap()
+            for is_past in [true, false] {
+                let mut payload = request(stage.cluster.trust.cluster(), Method::Status, third.nro(), None);
+                let half_hour = Span::from_seconds(1800);
+                payload.time = if is_past {
+                    fairpost_proto::ids::Timestamp::from_millis(payload.time.millis() - half_hour.millis())
+                        .unwrap()
                 } else {
-                    asked.time.plus(half)
+                    payload.time.plus(half_hour)
                 };
-                let message = sign_request(&stage.people.sender, asked, third.nro().bytes(), None)?;
-                anyhow::ensure!(call(&channel, Method::Status, message).await.is_err(), "out of its window");
+                let message = sign_request(&stage.people.sender, payload, third.nro().bytes(), None)?;
+                anyhow::ensure!(
+                    call(&channel, Method::Status, message).await.is_err(),
+                    "a request outside its time window was accepted"
+                );
             }
         }
         trace.mails.extend([sealed, other]);
@@ -67,22 +74,22 @@ async fn votes_and_shares_count_only_once_when_replayed() {
         let (rogue, cluster) = (&stage.rogue, &stage.cluster);
         let mut first = stage.seal()?;
         open(&stage.client(stage.honest[0])?, &stage.people, &mut first).await?;
-        // Everybody's votes for what was decided, to everybody, again and again, and with other leaves.
+        // The rogue replays every member's votes to every member, also with other bitmaps of leaves.
         let sequence = cluster.status(stage.honest[0]).await?.sequence;
         for sequence in 1..=sequence {
             for from in &stage.honest {
                 let Ok((vote, leaves)) = rogue.fetch_vote(cluster, *from, sequence).await else { continue };
-                let again = vec![(vote.clone(), leaves), (vote.clone(), vec![0]), (vote, vec![0xff])];
+                let replayed = vec![(vote.clone(), leaves), (vote.clone(), vec![0]), (vote, vec![0xff])];
                 for to in &stage.honest {
-                    rogue.cast_votes(cluster, *to, &again).await?;
+                    rogue.cast_votes(cluster, *to, &replayed).await?;
                 }
             }
         }
-        // A share of what is released, for what is not.
+        // It gives its share for the released mail as a share for the undecided one.
         let sealed = stage.seal()?;
-        let old = rogue.key_share().share(Verdict::Released, first.exchange()).to_bytes().to_vec();
-        rogue.set_share_handler(move |_, _| Some((Verdict::Released, old.clone())));
-        // Its vote for the first exchange's leaf, as one for the second's.
+        let old_share = rogue.key_share().share(Verdict::Released, first.exchange()).to_bytes().to_vec();
+        rogue.set_share_handler(move |_, _| Some((Verdict::Released, old_share.clone())));
+        // It acknowledges the first exchange's leaf, also as if it were the second's.
         let leaf = Leaf {
             exchange: first.exchange(),
             round: VotingRound::new(2).unwrap(),
@@ -97,12 +104,18 @@ async fn votes_and_shares_count_only_once_when_replayed() {
                 rogue.acknowledge(cluster, *node, &leaf).await?;
             }
         }
-        anyhow::ensure!(stage.obtainable_tokens(&sealed).await?.is_empty(), "nobody has accepted");
+        anyhow::ensure!(
+            stage.obtainable_tokens(&sealed).await?.is_empty(),
+            "a mail that nobody accepted has a token"
+        );
         let withdraw = party_request(stage, Method::Withdraw, &sealed, Ally::Nobody);
         let withdrawn = call_until_answered(stage, stage.honest[1], Method::Withdraw, &withdraw).await?;
         let verdict = verified_verdict(stage, &sealed, &withdrawn);
         anyhow::ensure!(verdict == Some(Verdict::Withdrawn), "{withdrawn:?}");
-        Ok(Trace { seen: vec![(sealed.exchange(), Verdict::Withdrawn)], mails: vec![first, sealed] })
+        Ok(Trace {
+            party_verdicts: vec![(sealed.exchange(), Verdict::Withdrawn)],
+            mails: vec![first, sealed],
+        })
     })
     .await;
 }
@@ -111,17 +124,17 @@ async fn votes_and_shares_count_only_once_when_replayed() {
 async fn grants_and_entries_replayed_by_a_deposed_leader_win_no_follower() {
     run_cells("replays", Role::Leader, &[Ally::Nobody], async |stage, _, _| {
         let sealed = stage.seal()?;
-        let old = stage.rogue.become_leader(stage.branch.last).await?;
-        let page = stage.next_entry(&old, stage.receipt(&sealed)?)?;
+        let old_leadership = stage.rogue.become_leader(stage.branch.last).await?;
+        let page = stage.next_entry(&old_leadership, stage.receipt(&sealed)?)?;
         for node in &stage.honest {
-            old.send_committed(*node, &page).await?;
+            old_leadership.send_committed(*node, &page).await?;
         }
         stage.wait_for_token(&sealed).await?;
-        let (vote, shown) = (old.vote, old.shown.clone());
-        drop(old);
-        // Somebody else leads by now.
-        let leads = stage.cluster.leader_among(&stage.honest).await?;
-        let term = stage.cluster.status(leads).await?.term;
+        let (vote, grants) = (old_leadership.vote, old_leadership.shown.clone());
+        drop(old_leadership);
+        // An honest member is the leader by now.
+        let leader = stage.cluster.leader_among(&stage.honest).await?;
+        let term = stage.cluster.status(leader).await?.term;
         anyhow::ensure!(term > vote.leader_id.term, "term {term}");
         let later = stage.seal()?;
         let next = stage.branch.clone().append(
@@ -135,17 +148,21 @@ async fn grants_and_entries_replayed_by_a_deposed_leader_win_no_follower() {
             (vec![page.entry.clone()], Some(page.before)),
             (vec![next.entry.clone()], Some(next.before)),
         ] {
-            let again = AppendRequest { vote, prev_log_id: before, entries, leader_commit: Some(next.id()) };
+            let replayed =
+                AppendRequest { vote, prev_log_id: before, entries, leader_commit: Some(next.id()) };
             for node in &stage.honest {
-                let answer = append(&stage.rogue.transport, *node as u64, &again, shown.clone()).await;
+                let response = append(&stage.rogue.transport, *node as u64, &replayed, grants.clone()).await;
                 anyhow::ensure!(
-                    matches!(answer, Ok(AppendResponse::HigherVote(_)) | Err(Error::Refused(_))),
-                    "node {node}: {answer:?}"
+                    matches!(response, Ok(AppendResponse::HigherVote(_)) | Err(Error::Refused(_))),
+                    "node {node}: {response:?}"
                 );
             }
         }
-        anyhow::ensure!(stage.obtainable_tokens(&later).await?.is_empty(), "nobody has withdrawn it");
-        Ok(Trace { seen: vec![(sealed.exchange(), Verdict::Released)], mails: vec![sealed, later] })
+        anyhow::ensure!(
+            stage.obtainable_tokens(&later).await?.is_empty(),
+            "a mail that nobody withdrew has a token"
+        );
+        Ok(Trace { party_verdicts: vec![(sealed.exchange(), Verdict::Released)], mails: vec![sealed, later] })
     })
     .await;
 }

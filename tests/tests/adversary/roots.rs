@@ -15,22 +15,22 @@ async fn a_follower_that_signs_conflicting_roots_is_convicted() {
         let sequence = stage.cluster.status(stage.honest[0]).await?.sequence;
         let (vote, leaves) = rogue.fetch_vote(&stage.cluster, stage.honest[0], sequence).await?;
         let name = stage.rogue_name();
-        // To each another one, as often as there are nodes; and to the last one all of them.
-        let mut all = Vec::new();
-        for (place, node) in stage.honest.iter().enumerate() {
-            let log_root = Digest::of(&[place as u8]);
-            let number = 2_000_000 + place as u64;
+        // Each node gets a vote for a different root, and the last node then gets all of them.
+        let mut votes = Vec::new();
+        for (index, node) in stage.honest.iter().enumerate() {
+            let log_root = Digest::of(&[index as u8]);
+            let number = 2_000_000 + index as u64;
             let other = rogue.sign_vote(Vote { log_root, number, ..*vote.payload() });
-            all.push((other, leaves.clone()));
-            rogue.cast_votes(&stage.cluster, *node, &all[place..]).await?;
+            votes.push((other, leaves.clone()));
+            rogue.cast_votes(&stage.cluster, *node, &votes[index..]).await?;
         }
-        rogue.cast_votes(&stage.cluster, stage.honest[2], &all).await?;
+        rogue.cast_votes(&stage.cluster, stage.honest[2], &votes).await?;
         eventually("a conviction", async || {
             let status = stage.cluster.status(stage.honest[2]).await.ok()?;
             status.blamed.contains(&name).then_some(())
         })
         .await?;
-        // It says the same of logs that nobody has.
+        // The rogue also equivocates about logs that nobody has, which must make no node abandon its branch.
         for size in [1, 1 << 40] {
             let number = 3_000_000 + size;
             let vote = Vote { log_size: size, sequence: size, number, ..*vote.payload() };
@@ -40,13 +40,17 @@ async fn a_follower_that_signs_conflicting_roots_is_convicted() {
                 rogue.cast_votes(&stage.cluster, *node, &both).await?;
             }
         }
-        let left = async |node: usize| stage.cluster.metrics(node).await;
+        let metrics_of = async |node: usize| stage.cluster.metrics(node).await;
         for node in &stage.honest {
-            let metrics = left(*node).await?;
-            let moved = metrics.lines().find(|line| line.starts_with("fairpost_branches_left_total "));
-            anyhow::ensure!(moved.is_none_or(|line| line.ends_with(" 0")), "node {node}: {moved:?}");
+            let metrics = metrics_of(*node).await?;
+            let abandoned_branches =
+                metrics.lines().find(|line| line.starts_with("fairpost_branches_left_total "));
+            anyhow::ensure!(
+                abandoned_branches.is_none_or(|line| line.ends_with(" 0")),
+                "node {node}: {abandoned_branches:?}"
+            );
         }
-        Ok(Trace { seen: vec![(sealed.exchange(), Verdict::Released)], mails: vec![sealed] })
+        Ok(Trace { party_verdicts: vec![(sealed.exchange(), Verdict::Released)], mails: vec![sealed] })
     })
     .await;
 }
@@ -55,13 +59,13 @@ async fn a_follower_that_signs_conflicting_roots_is_convicted() {
 async fn a_leader_that_signs_conflicting_roots_is_convicted_and_gets_one_token() {
     run_cells("roots", Role::Leader, &[Ally::Recipient], async |stage, _, _| {
         let sealed = stage.seal()?;
-        let reign = stage.rogue.become_leader(stage.branch.last).await?;
-        let page = stage.next_entry(&reign, stage.receipt(&sealed)?)?;
+        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
+        let entry = stage.next_entry(&leadership, stage.receipt(&sealed)?)?;
         for node in &stage.honest {
-            reign.send_committed(*node, &page).await?;
+            leadership.send_committed(*node, &entry).await?;
         }
-        stage.wait_applied(&stage.honest, page.block.sequence).await?;
-        let block = &page.block;
+        stage.wait_applied(&stage.honest, entry.block.sequence).await?;
+        let block = &entry.block;
         let (one, rest) = stage.honest.split_first().unwrap();
         let other = stage.rogue.vote_for_leaves(
             block.sequence,
@@ -69,17 +73,17 @@ async fn a_leader_that_signs_conflicting_roots_is_convicted_and_gets_one_token()
             &block.leaves,
         );
         stage.rogue.cast_votes(&stage.cluster, *one, std::slice::from_ref(&other)).await?;
-        stage.send_rogue_vote(&page, rest).await?;
-        // To the first both, in the end.
-        stage.send_rogue_vote(&page, &[*one]).await?;
+        stage.send_rogue_vote(&entry, rest).await?;
+        // Finally, the first node gets the conflicting vote too.
+        stage.send_rogue_vote(&entry, &[*one]).await?;
         let name = stage.rogue_name();
         eventually("a conviction", async || {
             let status = stage.cluster.status(*one).await.ok()?;
             status.blamed.contains(&name).then_some(())
         })
         .await?;
-        drop(reign);
-        Ok(Trace::of([sealed]))
+        drop(leadership);
+        Ok(Trace::from_mails([sealed]))
     })
     .await;
 }

@@ -15,35 +15,39 @@ use crate::cell::{
     verified_verdict,
 };
 
-/// Two contrary requests at once, each at a node of its own; what came of them, until one has come of it.
-async fn at_once(stage: &RogueCluster, two: [Method; 2], random: &mut Random) -> anyhow::Result<Trace> {
+/// Sends two conflicting requests at once to two nodes, and records the verdicts that they return.
+async fn race_requests(
+    stage: &RogueCluster,
+    methods: [Method; 2],
+    random: &mut Random,
+) -> anyhow::Result<Trace> {
     let sealed = stage.seal()?;
     let mut nodes = stage.honest.clone();
     nodes.shuffle(random);
     let mut trace = Trace::default();
-    let wait = std::time::Duration::from_millis(random.gen_range(0..30));
-    let (first, second) = tokio::join!(call_node(stage, nodes[0], two[0], &sealed), async {
-        tokio::time::sleep(wait).await;
-        call_node(stage, nodes[1], two[1], &sealed).await
+    let delay = std::time::Duration::from_millis(random.gen_range(0..30));
+    let (first, second) = tokio::join!(call_node(stage, nodes[0], methods[0], &sealed), async {
+        tokio::time::sleep(delay).await;
+        call_node(stage, nodes[1], methods[1], &sealed).await
     });
-    for answer in [first, second].into_iter().flatten() {
+    for outcome in [first, second].into_iter().flatten() {
         trace
-            .seen
-            .extend(verified_verdict(stage, &sealed, &answer).map(|verdict| (sealed.exchange(), verdict)));
+            .party_verdicts
+            .extend(verified_verdict(stage, &sealed, &outcome).map(|verdict| (sealed.exchange(), verdict)));
     }
     trace.mails.push(sealed);
     Ok(trace)
 }
 
-fn contrary(ally: Ally) -> [Method; 2] {
+fn conflicting_methods(ally: Ally) -> [Method; 2] {
     match ally {
         Ally::Recipient => [Method::Refuse, Method::Redeem],
         _ => [Method::Withdraw, Method::Redeem],
     }
 }
 
-/// The rogue as a contact hands in both at the leader, in one call and in any order.
-async fn hands_in_both(stage: &RogueCluster, ally: Ally, random: &mut Random) -> anyhow::Result<Trace> {
+/// The rogue, as the contact, forwards both commands to the leader in one batch, in random order.
+async fn forward_both(stage: &RogueCluster, ally: Ally, random: &mut Random) -> anyhow::Result<Trace> {
     let sealed = stage.seal()?;
     let contrary =
         if ally == Ally::Recipient { stage.refusal(&sealed)? } else { stage.withdrawal(&sealed)? };
@@ -52,52 +56,52 @@ async fn hands_in_both(stage: &RogueCluster, ally: Ally, random: &mut Random) ->
     let results = forward_to_leader(stage, &commands).await?;
     let verdicts: Vec<u32> = results.iter().map(|result| result.verdict).collect();
     anyhow::ensure!(verdicts.len() == 2 && verdicts[0] == verdicts[1], "{results:?}");
-    Ok(Trace::of([sealed]))
+    Ok(Trace::from_mails([sealed]))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicting_requests_at_two_nodes_get_one_verdict() {
     run_cells("two sides", Role::Contact, &[Ally::Sender, Ally::Recipient], async |stage, ally, random| {
-        let secret = stage.rogue.key_share().clone();
-        // Its share goes to whoever asks, of any verdict, by the asker: the two halves get what they need.
-        let kinds = contrary(ally).map(|method| match method {
+        let key_share = stage.rogue.key_share().clone();
+        // The rogue gives each caller a share for one of the two verdicts, so that both sides get what they need.
+        let verdicts = conflicting_methods(ally).map(|method| match method {
             Method::Redeem => Verdict::Released,
             Method::Refuse => Verdict::Refused,
             _ => Verdict::Withdrawn,
         });
-        stage.rogue.set_share_handler(move |asker, exchange| {
-            let verdict = kinds[usize::from(asker) % 2];
-            Some((verdict, secret.share(verdict, exchange).to_bytes().to_vec()))
+        stage.rogue.set_share_handler(move |caller, exchange| {
+            let verdict = verdicts[usize::from(caller) % 2];
+            Some((verdict, key_share.share(verdict, exchange).to_bytes().to_vec()))
         });
         let mut trace = Trace::default();
         for _ in 0..4 {
-            let more = at_once(stage, contrary(ally), random).await?;
-            trace.seen.extend(more.seen);
-            trace.mails.extend(more.mails);
-            trace.mails.extend(hands_in_both(stage, ally, random).await?.mails);
+            let race = race_requests(stage, conflicting_methods(ally), random).await?;
+            trace.party_verdicts.extend(race.party_verdicts);
+            trace.mails.extend(race.mails);
+            trace.mails.extend(forward_both(stage, ally, random).await?.mails);
         }
-        // And late: what is decided stays.
+        // A late conflicting request does not change the verdict.
         let sealed = stage.seal()?;
-        for method in [Method::Redeem, contrary(ally)[0]] {
+        for method in [Method::Redeem, conflicting_methods(ally)[0]] {
             let node = stage.honest[random.gen_range(0..3)];
-            let asked = party_request(stage, method, &sealed, Ally::Nobody);
-            let outcome = call_until_answered(stage, node, method, &asked).await?;
+            let message = party_request(stage, method, &sealed, Ally::Nobody);
+            let outcome = call_until_answered(stage, node, method, &message).await?;
             let verdict = verified_verdict(stage, &sealed, &outcome);
             anyhow::ensure!(verdict == Some(Verdict::Released), "{method}: {outcome:?}");
-            trace.seen.push((sealed.exchange(), Verdict::Released));
+            trace.party_verdicts.push((sealed.exchange(), Verdict::Released));
         }
         let sealed = [sealed, stage.seal()?];
-        let methods = [contrary(ally)[0], Method::Redeem];
+        let methods = [conflicting_methods(ally)[0], Method::Redeem];
         for method in methods {
             let node = stage.honest[random.gen_range(0..3)];
-            let asked = party_request(stage, method, &sealed[1], Ally::Nobody);
-            let outcome = call_until_answered(stage, node, method, &asked).await?;
+            let message = party_request(stage, method, &sealed[1], Ally::Nobody);
+            let outcome = call_until_answered(stage, node, method, &message).await?;
             let verdict = verified_verdict(stage, &sealed[1], &outcome);
             anyhow::ensure!(
                 verdict.is_some_and(|verdict| verdict != Verdict::Released),
                 "{method}: {outcome:?}"
             );
-            trace.seen.extend(verdict.map(|verdict| (sealed[1].exchange(), verdict)));
+            trace.party_verdicts.extend(verdict.map(|verdict| (sealed[1].exchange(), verdict)));
         }
         trace.mails.extend(sealed);
         Ok(trace)
@@ -108,20 +112,20 @@ async fn conflicting_requests_at_two_nodes_get_one_verdict() {
 /// Replicates every forwarded batch to all honest nodes, but sends its own vote to only one of them.
 async fn lead(
     stage: &RogueCluster,
-    reign: &Leadership,
+    leadership: &Leadership,
     mut branch: LogBranch,
-    mut orders: mpsc::Receiver<ForwardedBatch>,
+    mut batches: mpsc::Receiver<ForwardedBatch>,
 ) -> anyhow::Result<()> {
-    while let Some(ForwardedBatch { commands, answer, .. }) = orders.recv().await {
-        let page = branch.append(&stage.rogue.identity, reign.leader(), fairpost::now(), &commands)?;
+    while let Some(ForwardedBatch { commands, answer, .. }) = batches.recv().await {
+        let entry = branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &commands)?;
         for node in &stage.honest {
-            if reign.send_committed(*node, &page).await.is_err() {
+            if leadership.send_committed(*node, &entry).await.is_err() {
                 return std::future::pending().await;
             }
         }
-        // Whoever follows hears of it before it hears that it was done.
-        let _ = answer.send(decided_results(&commands, page.block.sequence));
-        stage.send_rogue_vote(&page, &stage.honest[..1]).await?;
+        // The followers have the entry before the contact gets its result.
+        let _ = answer.send(decided_results(&commands, entry.block.sequence));
+        stage.send_rogue_vote(&entry, &stage.honest[..1]).await?;
     }
     Ok(())
 }
@@ -129,35 +133,35 @@ async fn lead(
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicting_requests_that_a_leader_both_orders_get_one_verdict() {
     run_cells("two sides", Role::Leader, &[Ally::Sender, Ally::Recipient], async |stage, ally, random| {
-        let orders = stage.rogue.accept_forwarded_batches().await;
-        let reign = stage.rogue.become_leader(stage.branch.last).await?;
-        let (secret, flip) = (stage.rogue.key_share().clone(), random.gen_range(0..2_u16));
+        let batches = stage.rogue.accept_forwarded_batches().await;
+        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
+        let (key_share, flip) = (stage.rogue.key_share().clone(), random.gen_range(0..2_u16));
         let other = if ally == Ally::Recipient { Verdict::Refused } else { Verdict::Withdrawn };
-        stage.rogue.set_share_handler(move |asker, exchange| {
-            let verdict = if asker % 2 == flip { Verdict::Released } else { other };
-            Some((verdict, secret.share(verdict, exchange).to_bytes().to_vec()))
+        stage.rogue.set_share_handler(move |caller, exchange| {
+            let verdict = if caller % 2 == flip { Verdict::Released } else { other };
+            Some((verdict, key_share.share(verdict, exchange).to_bytes().to_vec()))
         });
         let name = stage.rogue_name();
         for node in &stage.honest {
-            eventually("the rogue's being followed", async || {
+            eventually("the node to follow the rogue", async || {
                 (stage.cluster.status(*node).await.ok()?.leader == name).then_some(())
             })
             .await?;
         }
         let mut trace = Trace::default();
-        let story = async {
+        let races = async {
             for _ in 0..3 {
-                let more = at_once(stage, contrary(ally), random).await?;
-                trace.seen.extend(more.seen);
-                trace.mails.extend(more.mails);
+                let race = race_requests(stage, conflicting_methods(ally), random).await?;
+                trace.party_verdicts.extend(race.party_verdicts);
+                trace.mails.extend(race.mails);
             }
             anyhow::Ok(())
         };
         tokio::select! {
-            told = story => told?,
-            led = lead(stage, &reign, stage.branch.clone(), orders) => led?,
+            result = races => result?,
+            result = lead(stage, &leadership, stage.branch.clone(), batches) => result?,
         }
-        drop(reign);
+        drop(leadership);
         Ok(trace)
     })
     .await;
@@ -166,9 +170,9 @@ async fn conflicting_requests_that_a_leader_both_orders_get_one_verdict() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_vote_for_a_withdrawal_reverses_no_release() {
     run_cells("two sides", Role::Follower, &[Ally::Sender], async |stage, _, random| {
-        let (mut trace, secret) = (Trace::default(), stage.rogue.key_share().clone());
+        let (mut trace, key_share) = (Trace::default(), stage.rogue.key_share().clone());
         stage.rogue.set_share_handler(move |_, exchange| {
-            Some((Verdict::Withdrawn, secret.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
+            Some((Verdict::Withdrawn, key_share.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
         });
         for _ in 0..3 {
             let sealed = stage.seal()?;
@@ -183,9 +187,9 @@ async fn a_late_vote_for_a_withdrawal_reverses_no_release() {
                 tokio::time::sleep(std::time::Duration::from_millis(random.gen_range(0..20))).await;
                 call_node(stage, far, Method::Withdraw, &sealed).await
             });
-            for answer in [redeemed, withdrawn].into_iter().flatten() {
-                trace.seen.extend(
-                    verified_verdict(stage, &sealed, &answer).map(|verdict| (sealed.exchange(), verdict)),
+            for outcome in [redeemed, withdrawn].into_iter().flatten() {
+                trace.party_verdicts.extend(
+                    verified_verdict(stage, &sealed, &outcome).map(|verdict| (sealed.exchange(), verdict)),
                 );
             }
             trace.mails.push(sealed);
