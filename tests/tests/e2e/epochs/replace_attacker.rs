@@ -1,7 +1,6 @@
 //! Tests the runbook for a compromised server at level 4, where it can stop the cluster until it is replaced.
 
 use std::collections::BTreeSet;
-use std::future::pending;
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
@@ -17,15 +16,17 @@ use crate::helpers::{Desk, path_string, run_scenario, seal_and_open};
 
 const LEVEL: u16 = 4;
 
-/// Runs `work` while the recipient keeps trying to open the mail. Without a pending request, no member votes for a
-/// reset.
+/// Runs `work` while the recipient keeps trying to open the mail. If it opens between two attacks, a new one takes its
+/// place, because no member votes for a reset without a pending request.
 async fn while_redeeming<T>(
-    (trust, people, mail): (fairpost::trust::Trust, &Parties, &SealedMail),
+    (trust, people, mail): (fairpost::trust::Trust, &Parties, &mut SealedMail),
     work: impl Future<Output = T>,
 ) -> T {
     let redeeming = async {
-        redeem_until_released(trust, people, mail).await;
-        pending().await
+        loop {
+            redeem_until_released(trust.clone(), people, mail).await;
+            *mail = people.seal_for(&trust, Protocol::Cmp2, HOUR).unwrap();
+        }
     };
     tokio::select! {
         output = work => output,
@@ -127,7 +128,7 @@ async fn follow_runbook(attack: LogAttack, count: usize) {
         let mut pending_mail = work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
         let attacks = async {
             attacker.wait_for_attacks(1).await;
-            let request = (cluster.trust.clone(), &work.people, &pending_mail);
+            let request = (cluster.trust.clone(), &work.people, &mut pending_mail);
             let era = while_redeeming(request, attacker.wait_for_attacks(count)).await;
             work.assert_proofs_are_served(&cluster, &HONEST).await;
             era
@@ -195,11 +196,11 @@ mod system {
         run_scenario(async || {
             let (cluster, work, attacker) =
                 Box::pin(attacked_cluster::start(LEVEL, LogAttack::StaleResetVote)).await;
-            let pending_mail = work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+            let mut pending_mail = work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
             let reset = async {
                 attacker.wait_for_attacks(1).await;
                 let era = async || Some(cluster.status(0).await.ok()?.era).filter(|era| *era > 0);
-                let request = (cluster.trust.clone(), &work.people, &pending_mail);
+                let request = (cluster.trust.clone(), &work.people, &mut pending_mail);
                 while_redeeming(request, eventually("a reset", era)).await
             };
             attacker.attack_during(reset).await.unwrap();
