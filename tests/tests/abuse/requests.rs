@@ -27,87 +27,85 @@ use tonic_types::StatusExt as _;
 use super::wire::{self, FLOODER, Node};
 
 const HOUR: Span = Span::from_seconds(3600);
-/// The node that is flooded.
-const NODE: usize = 1;
+const FLOODED_NODE: usize = 1;
 const CONNECTIONS: usize = 4;
-/// Requests that are under way on each: all of them together are more than the node takes of one source.
-const STREAMS: usize = 50;
-const PER_SOURCE: usize = 32;
-/// Mails that the flooder redeems. Each is decided by the first of its requests, and asked for again by all later ones.
-const MAILS: usize = 8;
-/// Mails that another redeems meanwhile.
-const CALLS: usize = 5;
+/// Concurrent requests on each connection. Together they exceed the node's limit for one source.
+const STREAMS_PER_CONNECTION: usize = 50;
+const REQUESTS_PER_SOURCE: usize = 32;
+/// How many mails the flooder redeems. The first request decides each, and later ones fetch its verdict again.
+const FLOODER_MAILS: usize = 8;
+/// How many mails the honest client redeems meanwhile.
+const HONEST_MAILS: usize = 5;
 
-/// What a flooder sends, over and over: where to, and what.
+/// The gRPC paths and frames that the flooder sends in a loop.
 type Requests = Vec<(&'static str, Bytes)>;
 
-/// How it went for the flooder.
+/// Counts the responses to the flooder.
 #[derive(Default)]
-struct Answers {
+struct ResponseCounts {
     served: AtomicU64,
-    /// Requests with a broken signature, for which it was told so.
-    caught: AtomicU64,
-    refused: AtomicU64,
-    wrong: Mutex<Vec<Status>>,
+    /// Requests that were rejected for their broken signature.
+    rejected: AtomicU64,
+    throttled: AtomicU64,
+    unexpected: Mutex<Vec<Status>>,
 }
 
-impl Answers {
+impl ResponseCounts {
     fn count(&self, status: Status) {
-        let counter = match (status.code(), retry(&status)) {
+        let counter = match (status.code(), retry_delay(&status)) {
             (Code::Ok, _) => &self.served,
-            (Code::InvalidArgument, _) => &self.caught,
-            // No verdict in time, or no leader just then: on a busy machine.
+            (Code::InvalidArgument, _) => &self.rejected,
+            // On a busy machine a verdict may time out, or the cluster may briefly lack a leader.
             (Code::DeadlineExceeded | Code::Unavailable, _) => return,
-            (Code::ResourceExhausted, Some(_)) => &self.refused,
-            _ => return self.wrong.lock().unwrap().push(status),
+            (Code::ResourceExhausted, Some(_)) => &self.throttled,
+            _ => return self.unexpected.lock().unwrap().push(status),
         };
         counter.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether there was each kind of answer.
-    fn are_all_there(&self) -> bool {
-        [&self.served, &self.caught, &self.refused].iter().all(|count| count.load(Ordering::Relaxed) > 0)
+    fn has_every_kind(&self) -> bool {
+        [&self.served, &self.rejected, &self.throttled].iter().all(|count| count.load(Ordering::Relaxed) > 0)
     }
 }
 
-/// When to come again, if the answer says all that a program needs for that.
-fn retry(status: &Status) -> Option<Duration> {
+/// Returns the retry delay, if the status has the reason `OVERLOADED` and a delay above zero.
+fn retry_delay(status: &Status) -> Option<Duration> {
     let details = status.get_error_details();
-    let named = details.error_info().is_some_and(|info| info.reason == "OVERLOADED");
+    let is_overloaded = details.error_info().is_some_and(|info| info.reason == "OVERLOADED");
     let delay = details.retry_info().and_then(|info| info.retry_delay);
-    delay.filter(|delay| named && !delay.is_zero())
+    delay.filter(|delay| is_overloaded && !delay.is_zero())
 }
 
-/// Redeems of valid receipts, and status, all under one key; status also by recipients whom the sender has made up,
-/// each under its own. And the same with broken signatures.
-fn requests(cluster: &Cluster) -> Requests {
-    let people = Parties::new(cluster).unwrap();
+/// Builds redeem and status requests under one recipient's key, and status requests of recipients whom the sender has
+/// invented, each with its own key. Each request also has a copy with a broken signature.
+fn flood_requests(cluster: &Cluster) -> Requests {
+    let parties = Parties::new(cluster).unwrap();
     let mut requests = Requests::new();
     let mut add = |party: &Identity, method: Method, nro: &Signed<Nro>, evidence: Option<&[u8]>| {
         let path = match method {
             Method::Redeem => "/fairpost.v1.Exchange/Redeem",
             _ => "/fairpost.v1.Exchange/GetStatus",
         };
-        let asked = request(cluster.trust.cluster(), method, nro, evidence);
-        let sound = sign_request(party, asked, nro.bytes(), evidence).unwrap();
-        let mut broken = sound.clone();
+        let unsigned = request(cluster.trust.cluster(), method, nro, evidence);
+        let valid = sign_request(party, unsigned, nro.bytes(), evidence).unwrap();
+        let mut broken = valid.clone();
         *broken.request.last_mut().unwrap() ^= 1;
-        requests.extend([sound, broken].map(|message| (path, wire::grpc_frame(&message))));
+        requests.extend([valid, broken].map(|message| (path, wire::grpc_frame(&message))));
     };
-    for _ in 0..MAILS {
-        let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
+    for _ in 0..FLOODER_MAILS {
+        let sealed = parties.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
         let nro = sealed.nro();
-        let receipt = people.recipient.sign(Nrr(MailReference::to(nro))).unwrap().bytes().to_vec();
-        add(&people.recipient, Method::Redeem, nro, Some(&receipt));
-        add(&people.recipient, Method::Status, nro, None);
-        let (invented, nro) = people.invent_recipient(cluster, overdue).unwrap();
+        let receipt = parties.recipient.sign(Nrr(MailReference::to(nro))).unwrap().bytes().to_vec();
+        add(&parties.recipient, Method::Redeem, nro, Some(&receipt));
+        add(&parties.recipient, Method::Status, nro, None);
+        let (invented, nro) = parties.invent_recipient(cluster, make_overdue).unwrap();
         add(&invented, Method::Status, &nro, None);
     }
     requests
 }
 
-/// Lets deadline and grace have passed: who asks for the status has the exchange decided.
-fn overdue(terms: &mut UncheckedTerms) {
+/// Backdates the terms beyond deadline and grace period, so that a status request makes the node decide the exchange.
+fn make_overdue(terms: &mut UncheckedTerms) {
     let now = terms.created.seconds();
     let ago = |seconds| Timestamp::from_seconds(now - seconds).unwrap();
     (terms.created, terms.expires) = (ago(700), ago(60));
@@ -117,18 +115,18 @@ fn overdue(terms: &mut UncheckedTerms) {
 async fn invented_recipients_do_not_raise_a_senders_request_limit() {
     let mut cluster = Cluster::create(Settings::default()).unwrap();
     cluster.edit_limits(|limits| (limits.requests_per_party, limits.working_per_party) = (1, 1)).unwrap();
-    // Alone it can decide nothing, and works on what it is asked for as long as that may take.
+    // Without a quorum the node decides nothing, so a request occupies its slot until it times out.
     cluster.launch(0).unwrap();
-    eventually("a node that answers", async || cluster.health(0, "").await.ok()).await.unwrap();
-    let people = Parties::new(&cluster).unwrap();
-    let asked = [(); 2].map(|()| {
-        let (invented, nro) = people.invent_recipient(&cluster, overdue).unwrap();
-        let asked = request(cluster.trust.cluster(), Method::Status, &nro, None);
-        let asked = sign_request(&invented, asked, nro.bytes(), None).unwrap();
+    eventually("n1's response to a health check", async || cluster.health(0, "").await.ok()).await.unwrap();
+    let parties = Parties::new(&cluster).unwrap();
+    let calls = [(); 2].map(|()| {
+        let (invented, nro) = parties.invent_recipient(&cluster, make_overdue).unwrap();
+        let unsigned = request(cluster.trust.cluster(), Method::Status, &nro, None);
+        let signed = sign_request(&invented, unsigned, nro.bytes(), None).unwrap();
         let mut client = ExchangeClient::new(cluster.channel(0).unwrap());
-        async move { client.get_status(asked).await }.boxed()
+        async move { client.get_status(signed).await }.boxed()
     });
-    let (first, ..) = select_all(asked).await;
+    let (first, ..) = select_all(calls).await;
     let status = first.unwrap_err();
     assert_eq!(status.code(), Code::ResourceExhausted, "{status}");
 }
@@ -136,22 +134,23 @@ async fn invented_recipients_do_not_raise_a_senders_request_limit() {
 struct Flood {
     node: Node,
     requests: Requests,
-    answers: Answers,
+    responses: ResponseCounts,
 }
 
 impl Flood {
-    /// Goes on for ever.
+    /// Never returns.
     async fn run(&self) {
-        join_all((0..CONNECTIONS).map(|first| self.connection(first))).await;
+        join_all((0..CONNECTIONS).map(|index| self.flood_connection(index))).await;
     }
 
-    /// Sends over one connection, and another when that ends.
-    async fn connection(&self, first: usize) {
+    /// Floods over one connection, and reconnects whenever it is closed.
+    async fn flood_connection(&self, index: usize) {
         loop {
             if let Ok(stream) = self.node.tls(FLOODER).await
                 && let Ok((sender, connection)) = h2::client::handshake(stream).await
             {
-                let streams = (0..STREAMS).map(|stream| self.send(sender.clone(), first * STREAMS + stream));
+                let streams = (0..STREAMS_PER_CONNECTION)
+                    .map(|stream| self.send(sender.clone(), index * STREAMS_PER_CONNECTION + stream));
                 tokio::select! {
                     _ = connection => {}
                     _ = join_all(streams) => {}
@@ -161,23 +160,27 @@ impl Flood {
         }
     }
 
-    /// Sends, and never waits as it is told to.
-    async fn send(&self, sender: SendRequest<Bytes>, first: usize) {
-        for count in first.. {
-            let (path, message) = &self.requests[count % self.requests.len()];
-            match ask(sender.clone(), path, message.clone()).await {
-                Ok(status) => self.answers.count(status),
-                Err(_lost) => return,
+    /// Sends requests in a loop, ignoring the node's retry delays.
+    async fn send(&self, sender: SendRequest<Bytes>, first_index: usize) {
+        for index in first_index.. {
+            let (path, message) = &self.requests[index % self.requests.len()];
+            match call_for_status(sender.clone(), path, message.clone()).await {
+                Ok(status) => self.responses.count(status),
+                Err(_disconnected) => return,
             }
         }
     }
 }
 
-async fn ask(sender: SendRequest<Bytes>, path: &str, message: Bytes) -> Result<Status, h2::Error> {
+async fn call_for_status(
+    sender: SendRequest<Bytes>,
+    path: &str,
+    message: Bytes,
+) -> Result<Status, h2::Error> {
     let mut sender = sender.ready().await?;
-    let (answer, mut body) = sender.send_request(wire::grpc_headers(path), false)?;
+    let (response, mut body) = sender.send_request(wire::grpc_headers(path), false)?;
     body.send_data(message, true)?;
-    let (head, mut body) = answer.await?.into_parts();
+    let (head, mut body) = response.await?.into_parts();
     if let Some(status) = Status::from_header_map(&head.headers) {
         return Ok(status);
     }
@@ -185,24 +188,26 @@ async fn ask(sender: SendRequest<Bytes>, path: &str, message: Bytes) -> Result<S
         body.flow_control().release_capacity(data?.len())?;
     }
     let trailers = body.trailers().await?.unwrap_or_default();
-    Ok(Status::from_header_map(&trailers).unwrap_or_else(|| Status::unknown("no status came")))
+    Ok(Status::from_header_map(&trailers)
+        .unwrap_or_else(|| Status::unknown("the response has no gRPC status")))
 }
 
-/// Redeems so many mails, one after the other.
-async fn work(cluster: &Cluster, people: &Parties, channel: &Channel) {
-    for _ in 0..CALLS {
-        let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
+/// Redeems the honest client's mails, one after the other.
+async fn redeem_honest_mails(cluster: &Cluster, parties: &Parties, channel: &Channel) {
+    for _ in 0..HONEST_MAILS {
+        let sealed = parties.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
         let nro = sealed.nro();
-        let receipt = people.recipient.sign(Nrr(MailReference::to(nro))).unwrap().bytes().to_vec();
-        let asked = request(cluster.trust.cluster(), Method::Redeem, nro, Some(&receipt));
-        let message = sign_request(&people.recipient, asked, nro.bytes(), Some(&receipt)).unwrap();
-        // Where the machine stood still for seconds there may be no leader for a moment.
-        let answered =
-            eventually("an answer", async || match call(channel, Method::Redeem, message.clone()).await {
+        let receipt = parties.recipient.sign(Nrr(MailReference::to(nro))).unwrap().bytes().to_vec();
+        let unsigned = request(cluster.trust.cluster(), Method::Redeem, nro, Some(&receipt));
+        let message = sign_request(&parties.recipient, unsigned, nro.bytes(), Some(&receipt)).unwrap();
+        // If the machine has stalled for seconds, the cluster may briefly lack a leader.
+        let final_response = eventually("a response other than Unavailable", async || {
+            match call(channel, Method::Redeem, message.clone()).await {
                 Err(status) if status.code() == Code::Unavailable => None,
-                answer => Some(answer),
-            });
-        let outcome = answered.await.unwrap().expect("the other is served");
+                response => Some(response),
+            }
+        });
+        let outcome = final_response.await.unwrap().expect("the honest client is served");
         assert_eq!(outcome.state(), State::Released);
     }
 }
@@ -210,23 +215,30 @@ async fn work(cluster: &Cluster, people: &Parties, channel: &Channel) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flooder_is_refused_and_others_are_served() {
     let cluster = wire::start(|config| {
-        config.limits.requests_per_source = PER_SOURCE;
-        config.limits.requests_per_party = PER_SOURCE;
+        config.limits.requests_per_source = REQUESTS_PER_SOURCE;
+        config.limits.requests_per_party = REQUESTS_PER_SOURCE;
     })
     .await;
-    let people = Parties::new(&cluster).unwrap();
-    let (node, requests) = (wire::node(&cluster, NODE), requests(&cluster));
-    let flood = Flood { node, requests, answers: Answers::default() };
-    let channel = cluster.channel(NODE).unwrap();
-    let story = async {
-        let there = async || flood.answers.are_all_there().then_some(());
-        eventually("the flooder's answers", there).await.unwrap();
-        work(&cluster, &people, &channel).await;
+    let parties = Parties::new(&cluster).unwrap();
+    let (node, requests) = (wire::node(&cluster, FLOODED_NODE), flood_requests(&cluster));
+    let flood = Flood { node, requests, responses: ResponseCounts::default() };
+    let channel = cluster.channel(FLOODED_NODE).unwrap();
+    let honest_client = async {
+        let has_all_kinds = async || flood.responses.has_every_kind().then_some(());
+        eventually("a served, a rejected and a throttled request of the flooder", has_all_kinds)
+            .await
+            .unwrap();
+        redeem_honest_mails(&cluster, &parties, &channel).await;
     };
     tokio::select! {
-        () = story => {}
-        () = flood.run() => unreachable!("it goes on for ever"),
+        () = honest_client => {}
+        () = flood.run() => unreachable!("the flood never ends"),
     }
-    let wrong = flood.answers.wrong.lock().unwrap();
-    assert!(wrong.is_empty(), "{} answers were something else, such as {:?}", wrong.len(), wrong[0]);
+    let unexpected = flood.responses.unexpected.lock().unwrap();
+    assert!(
+        unexpected.is_empty(),
+        "{} responses were unexpected, such as {:?}",
+        unexpected.len(),
+        unexpected[0]
+    );
 }

@@ -44,7 +44,7 @@ pub(super) async fn tcp(cluster: &Cluster, node: usize, from: IpAddr) -> std::io
 async fn connect(address: SocketAddr, from: IpAddr) -> std::io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::new(from, 0))?;
-    with_timeout("a connection", socket.connect(address)).await.map_err(std::io::Error::other)?
+    with_timeout("the TCP connection", socket.connect(address)).await.map_err(std::io::Error::other)?
 }
 
 /// A node's address and pinned identity.
@@ -64,19 +64,21 @@ impl Node {
         let connector = TlsConnector::from(client_config(self.pin.clone(), None).unwrap());
         let name = ServerName::try_from("node.example").unwrap();
         let stream = connect(self.address, from).await?;
-        with_timeout("a handshake", connector.connect(name, stream)).await.map_err(std::io::Error::other)?
+        with_timeout("the TLS handshake", connector.connect(name, stream))
+            .await
+            .map_err(std::io::Error::other)?
     }
 }
 
 /// Opens a TLS connection, and returns it with the time at which the successful attempt began. Retries, because on a
 /// slow machine the node may time out the handshake.
-pub(super) async fn tls(cluster: &Cluster, at: usize, from: IpAddr) -> (Instant, TlsStream<TcpStream>) {
-    let node = node(cluster, at);
-    let shaken = async || {
-        let began = Instant::now();
-        Some((began, node.tls(from).await.ok()?))
+pub(super) async fn tls(cluster: &Cluster, index: usize, from: IpAddr) -> (Instant, TlsStream<TcpStream>) {
+    let node = node(cluster, index);
+    let try_handshake = async || {
+        let started_at = Instant::now();
+        Some((started_at, node.tls(from).await.ok()?))
     };
-    eventually("a handshake", shaken).await.unwrap()
+    eventually("a successful TLS handshake", try_handshake).await.unwrap()
 }
 
 /// Opens an HTTP/2 connection. The returned task drives it until the task is aborted.
