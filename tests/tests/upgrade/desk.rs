@@ -23,86 +23,89 @@ impl Party {
 }
 
 /// A directory with both parties' files, and a cluster's trust file.
-pub(crate) struct Desk {
-    folder: tempfile::TempDir,
+pub(crate) struct CliParties {
+    directory: tempfile::TempDir,
     trust: PathBuf,
-    mails: AtomicUsize,
+    mail_count: AtomicUsize,
 }
 
-impl Desk {
+impl CliParties {
     /// Uses the programs of `release` to create both identities, certified by the cluster's CA.
     pub(crate) async fn new(cluster: &Cluster, release: &Release) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        // It stays that of today, whatever operators do with theirs.
-        let trust = folder.path().join("cluster.trust");
+        let directory = tempfile::tempdir().unwrap();
+        // A copy, so that the parties keep the old trust file when the operators update theirs.
+        let trust = directory.path().join("cluster.trust");
         std::fs::copy(cluster.path().join("cluster.trust"), &trust).unwrap();
-        let desk = Self { folder, trust, mails: AtomicUsize::default() };
+        let parties = Self { directory, trust, mail_count: AtomicUsize::default() };
         let ca = cluster.ca_directory().display().to_string();
         for party in ["sender", "recipient"] {
             let line = format!("identity new --ca {ca} --out @{party}.id {party}@example.org");
-            desk.ok(release, &line).await;
+            parties.run_fairpost(release, &line).await;
         }
-        let card = desk.ok(release, "identity card @recipient.id").await;
-        std::fs::write(desk.path("recipient.card"), card).unwrap();
-        std::fs::write(desk.path("mail"), mail()).unwrap();
-        desk
+        let card = parties.run_fairpost(release, "identity card @recipient.id").await;
+        std::fs::write(parties.path("recipient.card"), card).unwrap();
+        std::fs::write(parties.path("mail"), mail()).unwrap();
+        parties
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
-    /// Runs `fairpost`, which must end well: a word with a leading @ is a file in this folder. Gives what it wrote.
-    async fn ok(&self, release: &Release, line: &str) -> Vec<u8> {
+    /// Runs `fairpost`, asserts success, and returns its standard output. `@name` stands for a file in the directory.
+    async fn run_fairpost(&self, release: &Release, line: &str) -> Vec<u8> {
         let words = line.split(' ').map(|word| match word.strip_prefix('@') {
             Some(file) => self.path(file).into_os_string(),
             None => word.into(),
         });
-        let ended = release.run("fairpost", words).await.unwrap();
-        assert_eq!(ended.code, Some(0), "{release:?} fairpost {line}: {}", ended.err);
-        ended.out
+        let output = release.run("fairpost", words).await.unwrap();
+        assert_eq!(output.code, Some(0), "{release:?} fairpost {line}: {}", output.err);
+        output.out
     }
 
-    /// The same, about a mail of the cluster.
-    async fn ask(&self, release: &Release, party: Party, verb: &str, mail: &str) -> Vec<u8> {
+    /// Runs the subcommand `verb` on a mail as `party`.
+    async fn run_as(&self, release: &Release, party: Party, verb: &str, mail: &str) -> Vec<u8> {
         let trust = self.trust.display();
-        self.ok(release, &format!("{verb} --cluster {trust} --identity {} @{mail}.eml", party.identity()))
-            .await
+        self.run_fairpost(
+            release,
+            &format!("{verb} --cluster {trust} --identity {} @{mail}.eml", party.identity()),
+        )
+        .await
     }
 
     /// Seals a mail as the sender, and returns its name.
     pub(crate) async fn seal(&self, release: &Release) -> String {
-        let number = self.mails.fetch_add(1, Ordering::Relaxed);
+        let number = self.mail_count.fetch_add(1, Ordering::Relaxed);
         let (name, protocol) = (format!("mail-{number}"), ["cmp1", "cmp2"][number % 2]);
         let trust = self.trust.display();
         let line = format!(
             "seal --cluster {trust} --identity @sender.id --to @recipient.card --protocol {protocol} --expires 1h @mail"
         );
-        std::fs::write(self.path(&format!("{name}.eml")), self.ok(release, &line).await).unwrap();
+        std::fs::write(self.path(&format!("{name}.eml")), self.run_fairpost(release, &line).await).unwrap();
         name
     }
 
     /// Opens a mail as the recipient, and asserts that the content is unchanged.
     pub(crate) async fn open(&self, release: &Release, name: &str) {
-        let opened = self.ask(release, Party::Recipient, "open", name).await;
-        assert!(opened == mail(), "{name} opens to something else by {release:?}");
+        let opened = self.run_as(release, Party::Recipient, "open", name).await;
+        assert!(opened == mail(), "{release:?} opens {name} to different content");
     }
 
     /// Ends an exchange as `party`. `verb` is "withdraw" or "refuse".
-    pub(crate) async fn end(&self, release: &Release, party: Party, verb: &str, name: &str) {
-        self.ask(release, party, verb, name).await;
+    pub(crate) async fn end_exchange(&self, release: &Release, party: Party, verb: &str, name: &str) {
+        self.run_as(release, party, verb, name).await;
     }
 
     /// Returns the verdict that the sender's status query reports.
     pub(crate) async fn verdict(&self, release: &Release, name: &str) -> String {
-        let said = self.ask(release, Party::Sender, "status -o json", name).await;
-        let said: serde_json::Value = serde_json::from_slice(&said).unwrap();
-        said["verdict"].as_str().unwrap().to_owned()
+        let output = self.run_as(release, Party::Sender, "status -o json", name).await;
+        let status: serde_json::Value = serde_json::from_slice(&output).unwrap();
+        status["verdict"].as_str().unwrap().to_owned()
     }
 
     /// Fetches the proof as the sender, saves it, and verifies it.
     pub(crate) async fn prove(&self, release: &Release, name: &str) {
-        let proof = self.ask(release, Party::Sender, "proof", name).await;
+        let proof = self.run_as(release, Party::Sender, "proof", name).await;
         std::fs::write(self.path(&format!("{name}.proof")), proof).unwrap();
         self.verify_proof(release, name).await;
     }
@@ -110,7 +113,8 @@ impl Desk {
     /// Verifies the saved proof, as a judge would.
     pub(crate) async fn verify_proof(&self, release: &Release, name: &str) {
         let trust = self.trust.display();
-        self.ok(release, &format!("verify --cluster {trust} --mail @{name}.eml @{name}.proof")).await;
+        self.run_fairpost(release, &format!("verify --cluster {trust} --mail @{name}.eml @{name}.proof"))
+            .await;
     }
 
     /// Fetches the proof again, and returns the epoch that it names.
@@ -118,8 +122,9 @@ impl Desk {
         self.prove(release, name).await;
         let line =
             format!("verify -o json --cluster {} --mail @{name}.eml @{name}.proof", self.trust.display());
-        let said: serde_json::Value = serde_json::from_slice(&self.ok(release, &line).await).unwrap();
-        said["finding"]["epoch"].as_u64().unwrap()
+        let report: serde_json::Value =
+            serde_json::from_slice(&self.run_fairpost(release, &line).await).unwrap();
+        report["finding"]["epoch"].as_u64().unwrap()
     }
 
     /// Seals, opens and proves a mail, and returns its name.
@@ -132,10 +137,10 @@ impl Desk {
 
     /// Returns the names of all mails with a saved proof.
     pub(crate) fn proved_mails(&self) -> Vec<String> {
-        let files = std::fs::read_dir(self.folder.path()).unwrap();
+        let files = std::fs::read_dir(self.directory.path()).unwrap();
         let proofs = files.filter_map(|file| {
             let path = file.unwrap().path();
-            let is_proof = path.extension().is_some_and(|end| end == "proof");
+            let is_proof = path.extension().is_some_and(|extension| extension == "proof");
             is_proof.then(|| stem(&path))
         });
         proofs.collect()

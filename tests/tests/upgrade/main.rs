@@ -24,7 +24,7 @@ use fairpost_tests::release::{
     BEFORE_REINSTATEMENTS, LATEST, Release,
 };
 
-use site::ctl;
+use site::release_ctl;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_change_their_version_under_load() {
@@ -99,10 +99,10 @@ async fn clients_of_0_2_outlive_their_servers() {
 
 async fn clients_outlive_their_servers(commit: &str) {
     let finish = async |cluster: &Cluster| {
-        let raised = ctl(cluster, &Release::current_build(), "upgrade finish").await;
+        let output = release_ctl(cluster, &Release::current_build(), "upgrade finish").await;
         // It exits with 2 if this version has no higher level than the release.
         let is_newest = cluster.trust.view().parameters().feature_level == FeatureLevel::NEWEST.get();
-        assert_eq!(raised.code, Some(if is_newest { 2 } else { 0 }), "{raised:?}");
+        assert_eq!(output.code, Some(if is_newest { 2 } else { 0 }), "{output:?}");
     };
     Box::pin(scenarios::clients_outlive_their_servers(Release::from_commit(commit).unwrap(), finish)).await;
 }

@@ -5,46 +5,50 @@ use fairpost_tests::eventually;
 use fairpost_tests::release::{OLDEST, Release};
 
 use crate::scenarios;
-use crate::site::{Site, ctl, validate};
+use crate::site::{UpgradeCluster, release_ctl, validate_config};
 
-impl Site {
-    /// Today's `fairpostctl` has a leader of the released version make room, and says what that one can't do.
+impl UpgradeCluster {
+    /// The current `fairpostctl` makes a leader of the old version step down, and reports that it can't name a
+    /// successor.
     async fn step_down(&self) {
-        // On a busy machine another may lead by the time that it is asked, or nobody be elected in time.
-        let chosen = async || {
+        // On a busy machine the leader may change before the request arrives, or the election may time out.
+        let is_transfer_refused = async || {
             let leader = self.cluster.leader().await.ok()?;
             let line = format!("member step-down --to {}", self.cluster.nodes[(leader + 1) % 4].name);
-            let chosen = ctl(&self.cluster, &self.new, &line).await;
-            assert_ne!(chosen.code, Some(0), "{chosen:?}");
-            chosen
+            let output = release_ctl(&self.cluster, &self.new, &line).await;
+            assert_ne!(output.code, Some(0), "{output:?}");
+            output
                 .err
                 .contains("runs a version that can't transfer leadership to a specific member")
                 .then_some(())
         };
-        eventually("the word that nobody can be chosen", chosen).await.unwrap();
-        let stepped =
-            async || (ctl(&self.cluster, &self.new, "member step-down").await.code == Some(0)).then_some(());
-        eventually("another leader", stepped).await.unwrap();
+        eventually("the refusal to transfer leadership to a named member", is_transfer_refused)
+            .await
+            .unwrap();
+        let has_stepped_down = async || {
+            (release_ctl(&self.cluster, &self.new, "member step-down").await.code == Some(0)).then_some(())
+        };
+        eventually("a successful `member step-down`", has_stepped_down).await.unwrap();
     }
 
-    /// The released version refuses keys of a configuration that it does not know, and names them.
-    async fn is_refused(&mut self, node: usize, section: &str) {
+    /// Asserts that only the old version refuses a configuration with `section`, and that its error names `disk`.
+    async fn assert_old_version_refuses(&mut self, node: usize, section: &str) {
         let config = self.cluster.nodes[node].config.clone();
-        let before = std::fs::read(&config).unwrap();
+        let original = std::fs::read(&config).unwrap();
         self.cluster.append_config(node, &format!("\n{section}\n")).unwrap();
-        assert_eq!(validate(&self.new, &config).await.code, Some(0));
-        let refused = validate(&self.old, &config).await;
-        assert!(refused.code == Some(1) && refused.err.contains("disk"), "{refused:?}");
-        std::fs::write(&config, before).unwrap();
+        assert_eq!(validate_config(&self.new, &config).await.code, Some(0));
+        let refusal = validate_config(&self.old, &config).await;
+        assert!(refusal.code == Some(1) && refusal.err.contains("disk"), "{refusal:?}");
+        std::fs::write(&config, original).unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_change_their_version_under_load() {
     let old = Release::from_commit(OLDEST).unwrap();
-    let mut site =
-        Box::pin(scenarios::versions_change_under_load(old, async |site| site.step_down().await)).await;
-    site.is_refused(0, "[disk]\nreserve_bytes = 0").await;
+    let mut upgrade =
+        Box::pin(scenarios::versions_change_under_load(old, async |upgrade| upgrade.step_down().await)).await;
+    upgrade.assert_old_version_refuses(0, "[disk]\nreserve_bytes = 0").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

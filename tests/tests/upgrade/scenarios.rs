@@ -6,83 +6,96 @@ use fairpost_tests::release::Release;
 use fairpost_tests::{Cluster, Settings, wait_for_epoch_start};
 
 use crate::desk::Party;
-use crate::site::{End, Site, ctl};
+use crate::site::{Shutdown, UpgradeCluster, release_ctl};
 
-/// Upgrades, downgrades and upgrades again. `before` runs under load while all servers still have the old version.
-pub(crate) async fn versions_change_under_load(old: Release, before: impl AsyncFnOnce(&Site)) -> Site {
-    let mut site = Box::pin(Site::start_released(old.clone(), Settings::default())).await;
-    let new = site.new.clone();
+/// Upgrades, downgrades and upgrades again. `before_upgrade` runs under load while all servers have the old version.
+pub(crate) async fn versions_change_under_load(
+    old: Release,
+    before_upgrade: impl AsyncFnOnce(&UpgradeCluster),
+) -> UpgradeCluster {
+    let mut upgrade = Box::pin(UpgradeCluster::start_released(old.clone(), Settings::default())).await;
+    let new = upgrade.new.clone();
 
-    let (desk, load) = (Arc::clone(&site.desk), site.start_load());
-    let [refused, withdrawn, open] = [desk.seal(&old).await, desk.seal(&old).await, desk.seal(&old).await];
-    desk.end(&old, Party::Recipient, "refuse", &refused).await;
+    let (parties, load) = (Arc::clone(&upgrade.parties), upgrade.start_load());
+    let [refused, withdrawn, pending] =
+        [parties.seal(&old).await, parties.seal(&old).await, parties.seal(&old).await];
+    parties.end_exchange(&old, Party::Recipient, "refuse", &refused).await;
 
-    before(&site).await;
-    for (node, end) in [End::Drained, End::Killed, End::Drained, End::WithoutLedger].into_iter().enumerate() {
-        Box::pin(site.change_version(node, &old, &new, end)).await;
+    before_upgrade(&upgrade).await;
+    for (node, shutdown) in [Shutdown::Drained, Shutdown::Killed, Shutdown::Drained, Shutdown::WithoutLedger]
+        .into_iter()
+        .enumerate()
+    {
+        Box::pin(upgrade.change_version(node, &old, &new, shutdown)).await;
     }
-    desk.end(&old, Party::Sender, "withdraw", &withdrawn).await;
-    for (node, end) in [End::WithoutLedger, End::Drained, End::Killed, End::Drained].into_iter().enumerate() {
-        Box::pin(site.change_version(node, &new, &old, end)).await;
+    parties.end_exchange(&old, Party::Sender, "withdraw", &withdrawn).await;
+    for (node, shutdown) in [Shutdown::WithoutLedger, Shutdown::Drained, Shutdown::Killed, Shutdown::Drained]
+        .into_iter()
+        .enumerate()
+    {
+        Box::pin(upgrade.change_version(node, &new, &old, shutdown)).await;
     }
     for node in 0..4 {
-        Box::pin(site.change_version(node, &old, &new, End::Drained)).await;
+        Box::pin(upgrade.change_version(node, &old, &new, Shutdown::Drained)).await;
     }
 
     load.await;
-    Box::pin(site.assert_invariants(&new)).await;
-    desk.open(&old, &open).await;
-    for (name, verdict) in [(&refused, "refused"), (&withdrawn, "withdrawn"), (&open, "released")] {
-        assert_eq!(desk.verdict(&new, name).await, verdict);
-        desk.prove(&new, name).await;
+    Box::pin(upgrade.assert_invariants(&new)).await;
+    parties.open(&old, &pending).await;
+    for (name, verdict) in [(&refused, "refused"), (&withdrawn, "withdrawn"), (&pending, "released")] {
+        assert_eq!(parties.verdict(&new, name).await, verdict);
+        parties.prove(&new, name).await;
     }
-    site
+    upgrade
 }
 
 /// Upgrades each server, and raises the feature level, while clients of both versions keep sending mails.
 pub(crate) async fn level_rises_under_load(old: Release) {
-    let mut site = Box::pin(Site::start_released(old.clone(), Settings::default())).await;
-    let (new, load, pending_mail) = (site.new.clone(), site.start_load(), site.desk.seal(&old).await);
+    let mut upgrade = Box::pin(UpgradeCluster::start_released(old.clone(), Settings::default())).await;
+    let (new, load, pending_mail) =
+        (upgrade.new.clone(), upgrade.start_load(), upgrade.parties.seal(&old).await);
     for node in 0..4 {
         if node == 3 {
-            let refusal = ctl(&site.cluster, &new, "upgrade finish").await;
+            let refusal = release_ctl(&upgrade.cluster, &new, "upgrade finish").await;
             assert_eq!(refusal.code, Some(2), "one server lacks the level: {refusal:?}");
         }
-        Box::pin(site.change_version(node, &old, &new, End::Drained)).await;
+        Box::pin(upgrade.change_version(node, &old, &new, Shutdown::Drained)).await;
     }
-    let finish = ctl(&site.cluster, &new, "upgrade finish").await;
+    let finish = release_ctl(&upgrade.cluster, &new, "upgrade finish").await;
     assert!(String::from_utf8_lossy(&finish.out).contains("level 5"), "{finish:?}");
-    tokio::join!(site.desk.exchange(&old), site.desk.open(&old, &pending_mail));
+    tokio::join!(upgrade.parties.exchange(&old), upgrade.parties.open(&old, &pending_mail));
     load.await;
-    Box::pin(site.assert_invariants(&new)).await;
-    assert_eq!(site.cluster.direct_verdict_count(), 0);
+    Box::pin(upgrade.assert_invariants(&new)).await;
+    assert_eq!(upgrade.cluster.direct_verdict_count(), 0);
 }
 
-/// Upgrades the cluster, runs `between`, and reconfigures it. Its users keep the old programs and the old trust file.
-pub(crate) async fn clients_outlive_their_servers(old: Release, between: impl AsyncFnOnce(&Cluster)) {
-    let Site { mut cluster, desk, new, .. } =
-        Box::pin(Site::start_released(old.clone(), Settings { skew_millis: 2000, ..Settings::default() }))
-            .await;
-    let (proved, waiting) = (desk.exchange(&old).await, desk.seal(&old).await);
+/// Upgrades the cluster, runs `after_upgrade`, and reconfigures it. Its users keep the old programs and trust file.
+pub(crate) async fn clients_outlive_their_servers(old: Release, after_upgrade: impl AsyncFnOnce(&Cluster)) {
+    let UpgradeCluster { mut cluster, parties, new, .. } = Box::pin(UpgradeCluster::start_released(
+        old.clone(),
+        Settings { skew_millis: 2000, ..Settings::default() },
+    ))
+    .await;
+    let (proved, pending) = (parties.exchange(&old).await, parties.seal(&old).await);
     for node in 0..4 {
         cluster.stop(node).await.unwrap();
         cluster.nodes[node].set_program(new.program("fairpostd"));
         cluster.launch(node).unwrap();
         cluster.wait_ready(node).await.unwrap();
     }
-    between(&cluster).await;
+    after_upgrade(&cluster).await;
     wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
     cluster.wait_for_hand_over(&[]).await.unwrap();
-    desk.open(&old, &waiting).await;
-    desk.open(&old, &desk.seal(&old).await).await;
+    parties.open(&old, &pending).await;
+    parties.open(&old, &parties.seal(&old).await).await;
 
     cluster.wait_for_history().await.unwrap();
-    desk.open(&old, &proved).await;
-    desk.prove(&old, &proved).await;
-    // What the next epoch has decided, they open and judge; to fetch its proof they need the new trust file.
-    for name in [waiting, desk.seal(&old).await] {
-        desk.open(&old, &name).await;
-        desk.prove(&new, &name).await;
-        desk.verify_proof(&old, &name).await;
+    parties.open(&old, &proved).await;
+    parties.prove(&old, &proved).await;
+    // Old clients can open and verify what the next epoch has decided, but fetching its proof needs the new trust file.
+    for name in [pending, parties.seal(&old).await] {
+        parties.open(&old, &name).await;
+        parties.prove(&new, &name).await;
+        parties.verify_proof(&old, &name).await;
     }
 }

@@ -9,11 +9,11 @@ use fairpost_tests::release::Release;
 use fairpost_tests::{Cluster, CommandOutput, Settings, eventually};
 use futures::future::join_all;
 
-use crate::desk::Desk;
+use crate::desk::CliParties;
 
 /// How a server is stopped before it restarts with another version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum Shutdown {
     /// Drained and then stopped, as the manual describes.
     Drained,
     /// Killed with SIGKILL.
@@ -23,63 +23,71 @@ pub(crate) enum End {
 }
 
 /// A cluster whose servers change versions, and the parties that use it.
-pub(crate) struct Site {
+pub(crate) struct UpgradeCluster {
     pub(crate) cluster: Cluster,
-    pub(crate) desk: Arc<Desk>,
+    pub(crate) parties: Arc<CliParties>,
     pub(crate) old: Release,
     pub(crate) new: Release,
 }
 
-pub(crate) async fn ctl(cluster: &Cluster, release: &Release, line: &str) -> CommandOutput {
-    let folder = cluster.path().display().to_string();
-    release.run("fairpostctl", line.split(' ').chain(["--timeout", "20", "--dir", &folder])).await.unwrap()
+/// Like `Cluster::ctl`, with the `fairpostctl` of `release`.
+pub(crate) async fn release_ctl(cluster: &Cluster, release: &Release, line: &str) -> CommandOutput {
+    let directory = cluster.path().display().to_string();
+    release.run("fairpostctl", line.split(' ').chain(["--timeout", "20", "--dir", &directory])).await.unwrap()
 }
 
-pub(crate) async fn validate(release: &Release, config: &Path) -> CommandOutput {
+pub(crate) async fn validate_config(release: &Release, config: &Path) -> CommandOutput {
     release.run("fairpostctl", ["config", "validate", "--config", config.to_str().unwrap()]).await.unwrap()
 }
 
-impl Site {
+impl UpgradeCluster {
     /// Starts four servers of the released version.
     pub(crate) async fn start_released(old: Release, settings: Settings) -> Self {
         let cluster = old.start_cluster(settings).await.unwrap();
-        let desk = Arc::new(Desk::new(&cluster, &old).await);
-        Self { cluster, desk, old, new: Release::current_build() }
+        let parties = Arc::new(CliParties::new(&cluster, &old).await);
+        Self { cluster, parties, old, new: Release::current_build() }
     }
 
     /// Runs exchanges with the clients of both versions until the returned future is awaited.
     pub(crate) fn start_load(&self) -> impl Future<Output = ()> + use<> {
-        let busy = Arc::new(AtomicBool::new(true));
+        let is_running = Arc::new(AtomicBool::new(true));
         let clients = [&self.old, &self.new].map(|release| {
-            let (busy, desk, release) = (Arc::clone(&busy), Arc::clone(&self.desk), release.clone());
+            let (is_running, parties, release) =
+                (Arc::clone(&is_running), Arc::clone(&self.parties), release.clone());
             tokio::spawn(async move {
-                while busy.load(Ordering::Relaxed) {
-                    desk.exchange(&release).await;
+                while is_running.load(Ordering::Relaxed) {
+                    parties.exchange(&release).await;
                 }
             })
         });
         async move {
-            busy.store(false, Ordering::Relaxed);
+            is_running.store(false, Ordering::Relaxed);
             for client in clients {
                 client.await.expect("no client got an error");
             }
         }
     }
 
-    /// Waits until the cluster is fine, as the manual says; but for this machine's disk, which may be almost full.
-    async fn is_fine(&self, release: &Release) {
-        let fine = async || {
-            let health = ctl(&self.cluster, release, "health").await;
+    /// Waits until `health` reports all servers ready. Ignores its exit code: the test's disk may be almost full.
+    async fn wait_until_healthy(&self, release: &Release) {
+        let are_all_ready = async || {
+            let health = release_ctl(&self.cluster, release, "health").await;
             String::from_utf8_lossy(&health.out).contains(": 4 of 4 ready").then_some(())
         };
-        eventually("a cluster that is fine", fine).await.unwrap();
+        eventually("`health` with 4 of 4 servers ready", are_all_ready).await.unwrap();
     }
 
     /// Restarts a server with another version, and asserts that the clients of both versions can complete an exchange.
-    pub(crate) async fn change_version(&mut self, node: usize, from: &Release, to: &Release, end: End) {
+    pub(crate) async fn change_version(
+        &mut self,
+        node: usize,
+        from: &Release,
+        to: &Release,
+        shutdown: Shutdown,
+    ) {
         let name = self.cluster.nodes[node].name.clone();
-        if end == End::Drained {
-            let drained = ctl(&self.cluster, to, &format!("member drain {name}")).await;
+        if shutdown == Shutdown::Drained {
+            let drained = release_ctl(&self.cluster, to, &format!("member drain {name}")).await;
             assert_eq!(drained.code, Some(0), "{name}: {drained:?}");
             let status = self.cluster.stop(node).await.unwrap();
             // Version 0.2.0 can crash after it has stopped, if a background thread is still in RocksDB.
@@ -88,38 +96,42 @@ impl Site {
         } else {
             self.cluster.kill(node).unwrap();
         }
-        if end == End::WithoutLedger {
+        if shutdown == Shutdown::WithoutLedger {
             let data = Config::load(&self.cluster.nodes[node].config).unwrap().data;
             std::fs::remove_dir_all(data.join("ledger")).unwrap();
         }
-        let validated = validate(to, &self.cluster.nodes[node].config).await;
+        let validated = validate_config(to, &self.cluster.nodes[node].config).await;
         assert_eq!(validated.code, Some(0), "{validated:?}");
         self.cluster.nodes[node].set_program(to.program("fairpostd"));
         self.cluster.launch(node).unwrap();
         self.cluster.wait_ready(node).await.unwrap();
-        tokio::join!(self.is_fine(from), self.desk.exchange(&self.old), self.desk.exchange(&self.new));
+        tokio::join!(
+            self.wait_until_healthy(from),
+            self.parties.exchange(&self.old),
+            self.parties.exchange(&self.new)
+        );
     }
 
     /// Asserts that both versions verify every saved proof, that every mail opens again, that all servers have the same
     /// evidence log, and that no member is blamed.
     pub(crate) async fn assert_invariants(&self, release: &Release) {
-        for mails in self.desk.proved_mails().chunks(8) {
-            let checked = mails.iter().map(async |name| {
-                self.desk.verify_proof(&self.old, name).await;
-                self.desk.verify_proof(&self.new, name).await;
-                self.desk.open(release, name).await;
+        for mails in self.parties.proved_mails().chunks(8) {
+            let checks = mails.iter().map(async |name| {
+                self.parties.verify_proof(&self.old, name).await;
+                self.parties.verify_proof(&self.new, name).await;
+                self.parties.open(release, name).await;
             });
-            join_all(checked).await;
+            join_all(checks).await;
         }
-        let audit = ctl(&self.cluster, release, "audit").await;
+        let audit = release_ctl(&self.cluster, release, "audit").await;
         assert_eq!(audit.code, Some(0), "{audit:?}");
-        let blames = ctl(&self.cluster, release, "blame list -o json").await;
+        let blames = release_ctl(&self.cluster, release, "blame list -o json").await;
         let blames: serde_json::Value = serde_json::from_slice(&blames.out).unwrap();
         assert_eq!(blames["blames"], serde_json::json!([]));
         for node in 0..4 {
             let log = self.cluster.log(node);
-            let wrong: Vec<&str> = log.lines().filter(|line| line.contains("panicked")).collect();
-            assert!(wrong.is_empty(), "{wrong:#?}");
+            let panics: Vec<&str> = log.lines().filter(|line| line.contains("panicked")).collect();
+            assert!(panics.is_empty(), "{panics:#?}");
         }
     }
 }
