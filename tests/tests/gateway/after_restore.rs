@@ -1,12 +1,12 @@
 //! Tests the guard of `after-restore`. `killed::fairness::bad_days` runs the command as the manual says.
 
-use crate::site::Site;
+use crate::site::TestProvider;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_restore_is_recorded_beside_a_running_gateway() {
-    let site = Site::start().await;
-    site.gateway.wait_ready().await;
-    let refused = site.command(&["after-restore"]).await;
+    let provider = TestProvider::start().await;
+    provider.gateway.wait_ready().await;
+    let refused = provider.command(&["after-restore"]).await;
     assert!(refused.code == Some(1) && refused.err.contains("Stop all gateways"), "{refused:?}");
-    assert!(!site.gateway.succeed("outage list").await.contains("lost"));
+    assert!(!provider.gateway.succeed("outage list").await.contains("lost"));
 }

@@ -9,8 +9,8 @@ use std::process::{Child, Command, Stdio};
 use fairpost_tests::binary;
 use serde_json::Value;
 
-/// Answers over TLS with the certificate and key in this file, and says at which port.
-const SERVER: &str = "
+/// Serves HTTPS with the certificate and key in `web.pem`, and prints its port.
+const SERVER_SCRIPT: &str = "
 import http.server, ssl
 server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), http.server.SimpleHTTPRequestHandler)
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -26,10 +26,10 @@ struct WebServer {
 }
 
 impl WebServer {
-    /// Starts one with a certificate for this name, which was made so many days ago and lasts for so many.
-    fn start(folder: &Path, name: &str, age: u32, lasts: u32) -> Self {
+    /// Starts a server with a certificate for `name`, issued `age` days ago and valid for `lasts` days.
+    fn start(directory: &Path, name: &str, age: u32, lasts: u32) -> Self {
         shell(
-            folder,
+            directory,
             &format!(
                 "openssl req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=web -keyout key.pem -out web.csr
                  echo 'subjectAltName = DNS:{name}' > web.ext
@@ -38,7 +38,11 @@ impl WebServer {
             ),
         );
         let mut python = Command::new("python3");
-        python.args(["-c", SERVER]).current_dir(folder).stdout(Stdio::piped()).stderr(Stdio::null());
+        python
+            .args(["-c", SERVER_SCRIPT])
+            .current_dir(directory)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null());
         let mut process = python.spawn().unwrap();
         let mut port = String::new();
         BufReader::new(process.stdout.take().unwrap()).read_line(&mut port).unwrap();
@@ -53,49 +57,50 @@ impl Drop for WebServer {
     }
 }
 
-fn shell(folder: &Path, script: &str) {
-    let ran = Command::new("sh").args(["-ec", script]).current_dir(folder).output().unwrap();
-    assert!(ran.status.success(), "{ran:?}");
+fn shell(directory: &Path, script: &str) {
+    let output = Command::new("sh").args(["-ec", script]).current_dir(directory).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
-/// What `check` finds of the recipients' pages behind the web server at this port.
-fn check(folder: &Path, port: u16) -> Value {
-    // Postfix is not there, which shows at once.
+/// Returns the finding of `check` about a `pickup.url` that points to this port.
+fn check_pickup_url(directory: &Path, port: u16) -> Value {
+    // A closed port in place of Postfix, so that the relay's check fails at once.
     let relay = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).unwrap();
     let config = format!(
         "domain = 'certified.example.org'\ncustomers = ['example.org']\nclusters = [{{ name = 'one', trust = 'cluster.trust' }}]\n\
          [relay]\naddress = '{relay}'\n\
          [pickup]\nlisten = '127.0.0.1:0'\nurl = 'https://localhost:{port}'\nauthority = 'ca'\n"
     );
-    std::fs::write(folder.join("gateway.toml"), config).unwrap();
+    std::fs::write(directory.join("gateway.toml"), config).unwrap();
     let mut command = Command::new(binary("fairpost-gateway"));
     command.args(["check", "--config", "gateway.toml", "--timeout", "60", "--all", "-o", "json"]);
-    let checked =
-        command.env("SSL_CERT_FILE", "ca.crt").env_remove("SSL_CERT_DIR").current_dir(folder).output();
-    let checked = checked.unwrap();
-    let report: Value = serde_json::from_slice(&checked.stdout).unwrap_or_else(|_| panic!("{checked:?}"));
+    let output =
+        command.env("SSL_CERT_FILE", "ca.crt").env_remove("SSL_CERT_DIR").current_dir(directory).output();
+    let output = output.unwrap();
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     let mut findings = report["checks"].as_array().unwrap().iter();
     findings.find(|finding| finding["subject"] == "pickup.url").unwrap().clone()
 }
 
 #[test]
 fn check_reports_an_expiring_or_invalid_tls_certificate() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
     shell(
-        folder,
+        directory,
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj '/CN=Test CA' -days 90 -keyout ca.key -out ca.crt",
     );
-    // None is made just now: faketime's offset can be a second too large, and the certificate then not yet valid.
-    for (name, age, lasts, level, found) in [
+    // Each is at least a day old: faketime's offset can be a second too large, which would make a new one not yet
+    // valid.
+    for (name, age, lasts, level, expected_text) in [
         ("localhost", 1, 90, "ok", "its certificate is valid"),
         ("localhost", 1, 10, "warning", "expires in "),
         ("localhost", 20, 10, "failure", "expired"),
         ("pickup.example.org", 1, 90, "failure", "not valid for name"),
     ] {
-        let server = WebServer::start(folder, name, age, lasts);
-        let finding = check(folder, server.port);
+        let server = WebServer::start(directory, name, age, lasts);
+        let finding = check_pickup_url(directory, server.port);
         assert_eq!(finding["level"], level, "{finding}");
-        assert!(finding["found"].as_str().unwrap().contains(found), "{finding}");
+        assert!(finding["found"].as_str().unwrap().contains(expected_text), "{finding}");
     }
 }

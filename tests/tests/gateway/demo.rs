@@ -1,4 +1,4 @@
-//! Tests `fairpost-gateway demo` on a developer's machine on which something is in its way.
+//! Tests `fairpost-gateway demo` on a developer's machine with awkward settings.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -46,7 +46,7 @@ os._exit(0)
 "#;
 
 /// Runs the demo under nohup, with a strict umask and a proxy that is down. Returns its standard error.
-fn run(parent: &Path, mode: u32, status: &str) -> String {
+fn run_demo(parent: &Path, mode: u32, webhook_status: &str) -> String {
     fs::set_permissions(parent, fs::Permissions::from_mode(mode)).unwrap();
     let mut command = Command::new("unshare");
     command.args([
@@ -63,28 +63,29 @@ fn run(parent: &Path, mode: u32, status: &str) -> String {
         "--webhook",
         "http://127.0.0.1:3000/",
     ]);
-    command.args(["--", "python3", "-c", APPLICATION, status]).current_dir(parent);
+    command.args(["--", "python3", "-c", APPLICATION, webhook_status]).current_dir(parent);
     command.envs(["http_proxy", "https_proxy"].map(|name| (name, "http://127.0.0.1:3128")));
     command.env_remove("no_proxy").env_remove("NO_PROXY");
     let demo = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let output = wait_for_output(demo).unwrap();
-    let [request, errors] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-    assert!(output.status.success() && request.starts_with("req_"), "{errors}");
-    assert!(fs::read_to_string(parent.join("demo/gateway.log")).unwrap().contains(request.trim()));
+    let [request_id, errors] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    assert!(output.status.success() && request_id.starts_with("req_"), "{errors}");
+    assert!(fs::read_to_string(parent.join("demo/gateway.log")).unwrap().contains(request_id.trim()));
     errors
 }
 
 #[test]
 fn only_a_failing_webhook_causes_warnings() {
     let parent = tempfile::tempdir().unwrap();
-    let errors = run(parent.path(), 0o711, "200");
+    let errors = run_demo(parent.path(), 0o711, "200");
     let log = || fs::read_to_string(parent.path().join("demo/gateway.log")).unwrap();
     let first_log = log();
     assert!(!["WARN", "ERROR", "directly"].iter().any(|word| errors.contains(word)), "{errors}");
 
-    let errors = run(parent.path(), 0o700, "308");
-    let is_told =
-        |line: &str| ["WARN", "evt_", "308", "redirects are not followed"].iter().all(|it| line.contains(it));
-    assert!(errors.lines().any(is_told) && errors.contains("may not enter"), "{errors}");
+    let errors = run_demo(parent.path(), 0o700, "308");
+    let is_webhook_warning = |line: &str| {
+        ["WARN", "evt_", "308", "redirects are not followed"].iter().all(|part| line.contains(part))
+    };
+    assert!(errors.lines().any(is_webhook_warning) && errors.contains("may not enter"), "{errors}");
     assert!(log().starts_with(&first_log));
 }

@@ -23,27 +23,27 @@ async fn dry_runs_neither_migrate_nor_write() {
     command("tar", ["--no-same-owner", "-xf", &archive, "-C", &root, "gateway"]).unwrap();
     let gateway =
         Gateway::new(&directory.path().join("gateway/gateway.toml"), ([127, 0, 0, 1], 0).into(), vec![]);
-    // SQLite's index of its log is no data.
-    let list = format!(
+    // Skips the `-shm` file, which is only SQLite's index of its write-ahead log.
+    let checksum_script = format!(
         "cd {root} && find . -type d && find . -type f -size +0 ! -name '*-shm' -exec sha256sum {{}} +"
     );
-    let expect = async |code, words: &str| {
+    let assert_dry_runs = async |code, expected_error: &str| {
         for line in DRY_RUNS {
-            let before = command("sh", ["-c", &list]).unwrap();
+            let before = command("sh", ["-c", &checksum_script]).unwrap();
             let output = gateway.command(&line.split(' ').chain(["--dry-run"]).collect::<Vec<_>>()).await;
-            assert!(output.code == Some(code) && output.err.contains(words), "{line}: {output:?}");
-            assert_eq!(command("sh", ["-c", &list]).unwrap(), before, "{line}");
+            assert!(output.code == Some(code) && output.err.contains(expected_error), "{line}: {output:?}");
+            assert_eq!(command("sh", ["-c", &checksum_script]).unwrap(), before, "{line}");
         }
     };
-    expect(1, "run `fairpost-gateway migrate`").await;
+    assert_dry_runs(1, "run `fairpost-gateway migrate`").await;
     assert!(gateway.succeed("migrate").await.contains("from schema 17 to "));
     assert!(gateway.succeed("migrate").await.contains("nothing to migrate"));
-    // It moves the migration out of the log.
-    let database = format!(
+    // A checkpoint moves the migration from the write-ahead log into the database's file.
+    let checkpoint_script = format!(
         "import sqlite3; sqlite3.connect('{root}/gateway/data/gateway.db').execute('PRAGMA wal_checkpoint(TRUNCATE)')"
     );
-    command("python3", ["-c", &database]).unwrap();
-    expect(0, "").await;
+    command("python3", ["-c", &checkpoint_script]).unwrap();
+    assert_dry_runs(0, "").await;
     fs::remove_dir_all(directory.path().join("gateway/data")).unwrap();
-    expect(1, "no database").await;
+    assert_dry_runs(1, "no database").await;
 }

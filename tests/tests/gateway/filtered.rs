@@ -5,7 +5,7 @@ use fairpost_tests::postfix::{COPY, FORWARDS, MailServer, reserve_ports};
 use fairpost_tests::{Cluster, Settings};
 use serde_json::Value;
 
-use super::site::Site;
+use super::site::TestProvider;
 
 const NOTE: &str = "From: eve@example.net\r\nSubject: Note\r\n\r\nHello\r\n";
 
@@ -37,21 +37,24 @@ fn add_gateway_to_filter(server: &MailServer, port: u16) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filter_action_cannot_bypass_the_gateway() {
-    let own = "-o smtpd_sender_restrictions=reject_sender_login_mismatch";
-    let rule = "-o { smtpd_sender_restrictions = check_sender_access static:{FILTER discard:} }";
-    let add = |server: &MailServer| server.edit("postfix/master.cf", |text| text.replace(own, rule));
-    let mails = MailServer::start_with("fairpost", add).await.unwrap();
-    let site = Site::start_on(Cluster::start(Settings::default()).await.unwrap(), mails, "", vec![]).await;
-    let letter = "From: anna@example.org\r\nSubject: Rent\r\n\r\nIt rises.\r\n";
-    site.mails.submit("anna@example.org", &["ben@example.net"], letter).await.unwrap();
-    assert!(!site.mails.wait_for_mails("ben@example.net", 1).await.unwrap()[0].contains("It rises."));
-    assert!(site.mails.log().contains("triggers FILTER discard:"));
+    let shipped_rule = "-o smtpd_sender_restrictions=reject_sender_login_mismatch";
+    let filter_rule = "-o { smtpd_sender_restrictions = check_sender_access static:{FILTER discard:} }";
+    let add_filter_rule = |server: &MailServer| {
+        server.edit("postfix/master.cf", |text| text.replace(shipped_rule, filter_rule))
+    };
+    let postfix = MailServer::start_with("fairpost", add_filter_rule).await.unwrap();
+    let provider =
+        TestProvider::start_on(Cluster::start(Settings::default()).await.unwrap(), postfix, "", vec![]).await;
+    let mail = "From: anna@example.org\r\nSubject: Rent\r\n\r\nIt rises.\r\n";
+    provider.postfix.submit("anna@example.org", &["ben@example.net"], mail).await.unwrap();
+    assert!(!provider.postfix.wait_for_mails("ben@example.net", 1).await.unwrap()[0].contains("It rises."));
+    assert!(provider.postfix.log().contains("triggers FILTER discard:"));
 }
 
-async fn warnings(site: &Site) -> Vec<Value> {
-    let postfix = site.mails.path("postfix").display().to_string();
-    let checked = site.command(&["check", "--postfix", &postfix, "--timeout", "2", "-o", "json"]).await;
-    let report: Value = serde_json::from_slice(&checked.out).unwrap();
+async fn filter_warnings(provider: &TestProvider) -> Vec<Value> {
+    let postfix = provider.postfix.path("postfix").display().to_string();
+    let output = provider.command(&["check", "--postfix", &postfix, "--timeout", "2", "-o", "json"]).await;
+    let report: Value = serde_json::from_slice(&output.out).unwrap();
     let is_about_filters = |finding: &&Value| {
         finding["level"] != "ok"
             && ["content_filter", "receive_override_options"].iter().any(|name| finding["subject"] == *name)
@@ -62,24 +65,26 @@ async fn warnings(site: &Site) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn incoming_mail_passes_the_providers_filter() {
     let (base, _reserved) = reserve_ports(1).unwrap();
-    let mails =
+    let postfix =
         MailServer::start_with("fairpost", |server| add_gateway_to_filter(server, base + 1)).await.unwrap();
-    let site = Site::start_on(Cluster::start(Settings::default()).await.unwrap(), mails, "", vec![]).await;
-    site.mails.deliver_inbound("eve@example.net", &[FORWARDS], NOTE).await.unwrap();
-    let mail = site.mails.wait_for_mails(FORWARDS, 1).await.unwrap().remove(0);
+    let provider =
+        TestProvider::start_on(Cluster::start(Settings::default()).await.unwrap(), postfix, "", vec![]).await;
+    provider.postfix.deliver_inbound("eve@example.net", &[FORWARDS], NOTE).await.unwrap();
+    let mail = provider.postfix.wait_for_mails(FORWARDS, 1).await.unwrap().remove(0);
     assert_eq!(mail.matches("X-Scanned: yes").count(), 1, "{mail}");
-    assert!(site.mails.log().contains("postfix/incoming"), "it has passed the gateway");
-    site.mails.wait_for_empty_queues().await.unwrap();
-    assert_eq!([FORWARDS, COPY].map(|address| site.mails.mailbox(address).len()), [1, 1]);
-    assert_eq!(warnings(&site).await, [] as [Value; 0]);
+    assert!(provider.postfix.log().contains("postfix/incoming"), "the mail passes through the gateway");
+    provider.postfix.wait_for_empty_queues().await.unwrap();
+    assert_eq!([FORWARDS, COPY].map(|address| provider.postfix.mailbox(address).len()), [1, 1]);
+    assert_eq!(filter_warnings(&provider).await, [] as [Value; 0]);
 
-    // As the manual of 0.5.0 has left it.
+    // The configuration that the manual of 0.5.0 produced.
     let postconf = |setting: &str| {
-        command("postconf", ["-c", site.mails.path("postfix").to_str().unwrap(), "-P", setting]).unwrap()
+        command("postconf", ["-c", provider.postfix.path("postfix").to_str().unwrap(), "-P", setting])
+            .unwrap()
     };
-    postconf(&format!("{}/inet/content_filter=", site.mails.ports.incoming));
-    let found = warnings(&site).await;
-    let lost = found.iter().find(|finding| finding["subject"] == "content_filter").unwrap();
-    postconf(lost["advice"].as_str().unwrap().split('\'').nth(1).unwrap());
-    assert_eq!(warnings(&site).await, [] as [Value; 0]);
+    postconf(&format!("{}/inet/content_filter=", provider.postfix.ports.incoming));
+    let findings = filter_warnings(&provider).await;
+    let lost_filter = findings.iter().find(|finding| finding["subject"] == "content_filter").unwrap();
+    postconf(lost_filter["advice"].as_str().unwrap().split('\'').nth(1).unwrap());
+    assert_eq!(filter_warnings(&provider).await, [] as [Value; 0]);
 }

@@ -12,11 +12,12 @@ use fairpost_tests::{CommandOutput, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// So many lines of its log are shown when a test has failed.
-const SHOWN: usize = 80;
+/// How many lines of its log are printed when a test fails.
+const LOG_TAIL_LINES: usize = 80;
 
-/// A released commit whose gateway is tested in place of this one, to see that a test finds its faults.
-const RELEASE: &str = "FAIRPOST_TEST_GATEWAY";
+/// The environment variable that names a released commit, whose gateway is then tested in place of the current one.
+/// This shows whether a test finds that release's bugs.
+const RELEASE_VARIABLE: &str = "FAIRPOST_TEST_GATEWAY";
 
 pub(crate) type Environment = Vec<(OsString, OsString)>;
 
@@ -35,7 +36,7 @@ impl Gateway {
     /// metrics.
     pub(crate) fn new(config: &Path, metrics: SocketAddr, environment: Environment) -> Self {
         let log = config.with_extension("log");
-        let release = std::env::var(RELEASE)
+        let release = std::env::var(RELEASE_VARIABLE)
             .map_or_else(|_| Release::current_build(), |commit| Release::from_commit(&commit).unwrap());
         Self { release, config: config.to_owned(), log, metrics, environment, process: Mutex::default() }
     }
@@ -67,7 +68,7 @@ impl Gateway {
         CommandOutput { code: output.status.code(), out: output.stdout, err }
     }
 
-    /// Like `command`, for words that spaces separate. Returns the standard output.
+    /// Like `command`, but splits `line` at spaces and asserts success. Returns the standard output.
     pub(crate) async fn succeed(&self, line: &str) -> String {
         let output = self.command(&line.split(' ').collect::<Vec<_>>()).await;
         assert_eq!(output.code, Some(0), "{line}: {output:?}");
@@ -83,7 +84,9 @@ impl Gateway {
 
     /// Waits until it serves its metrics.
     pub(crate) async fn wait_ready(&self) {
-        eventually("the gateway", async || self.metrics().await.map(|_| ())).await.unwrap();
+        eventually("the gateway's metrics endpoint", async || self.metrics().await.map(|_| ()))
+            .await
+            .unwrap();
     }
 
     /// Waits until exactly `count` mails are at `stage`.
@@ -99,10 +102,10 @@ impl Gateway {
     /// Waits until its metrics have this line.
     pub(crate) async fn wait_for_metric(&self, line: &str) {
         let probe = async || self.metrics().await?.lines().any(|found| found == line).then_some(());
-        eventually(line, probe).await.unwrap();
+        eventually(&format!("the metric `{line}`"), probe).await.unwrap();
     }
 
-    /// What it has logged so far, in all its runs.
+    /// Returns the log of all its runs so far.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -124,7 +127,7 @@ impl Gateway {
         &self.environment
     }
 
-    /// What it counts; none while it does not serve.
+    /// Scrapes its metrics. Returns `None` while it does not serve them.
     async fn metrics(&self) -> Option<String> {
         let mut stream = TcpStream::connect(self.metrics).await.ok()?;
         let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
@@ -143,7 +146,7 @@ impl Drop for Gateway {
         }
         if std::thread::panicking() {
             let log = std::fs::read_to_string(&self.log).unwrap_or_default();
-            let skipped = log.lines().count().saturating_sub(SHOWN);
+            let skipped = log.lines().count().saturating_sub(LOG_TAIL_LINES);
             eprintln!("the end of {}:", self.log.display());
             log.lines().skip(skipped).for_each(|line| eprintln!("{line}"));
         }

@@ -1,4 +1,4 @@
-//! Tests that each command that must leave a trace does so before it acts, on the data that release 61fdaeb has stored.
+//! Tests that each journaled command writes its entry before it acts, on the data that release 61fdaeb has stored.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,11 +9,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::gateway::Gateway;
-use crate::site::Site;
+use crate::site::TestProvider;
 
-const MAIL: &str = "942463ec7e872e1d756915cfcf252878";
+const MAIL_ID: &str = "942463ec7e872e1d756915cfcf252878";
 
-/// Each command with its arguments, and a target that finds its entry. They work in this order.
+/// Each command with its arguments, and a `--target` that finds its entry. They must run in this order.
 const RECORDED: [(&str, &str, &str); 19] = [
     ("export", "law.example --out ROOT/export", "law.example"),
     ("customer export", "Clerk@law.example --out ROOT/clerk.id", "clerk@law.example"),
@@ -25,9 +25,9 @@ const RECORDED: [(&str, &str, &str); 19] = [
     ("api-key remove", "key_9c9d40819b38", "law.example"),
     ("webhook remove", "whk_b48f0e6f1ab7aa7e", "whk_b48f0e6f1ab7aa7e"),
     ("mail find", "uwe@example.net", "uwe@example.net"),
-    ("mail show", MAIL, "clerk@law.example"),
-    ("mail resend", MAIL, MAIL),
-    ("mail withdraw", MAIL, MAIL),
+    ("mail show", MAIL_ID, "clerk@law.example"),
+    ("mail resend", MAIL_ID, MAIL_ID),
+    ("mail withdraw", MAIL_ID, MAIL_ID),
     ("mail withdraw", "--sender law.example --since 2026-01-01", "law.example"),
     ("outage add", "--from 2026-09-20 --until 2026-09-21 --reason Payroll", ""),
     ("outage correct", "c43742d34530 --reason Payroll", "c43742d34530"),
@@ -35,20 +35,21 @@ const RECORDED: [(&str, &str, &str); 19] = [
     ("customer close", "--at 2026-12-01 shop.example", "shop.example"),
     ("after-restore", "", ""),
 ];
-/// These are recorded too, but go on without their entry.
-const UNSTOPPABLE: [&str; 2] = ["backup", "restore"];
+/// These are recorded too, but proceed if the entry can't be written.
+const RECORDED_IF_POSSIBLE: [&str; 2] = ["backup", "restore"];
 /// These show no customer's mail or key, and change none of the customers' data.
 const UNRECORDED: &str = "api-key list, ca, check, completions, customer list, demo, domain, files, init, journal, \
                           key new, man, migrate, outage list, reload, run, status, texts, usage, webhook list";
 const REFUSE_ENTRIES: &str =
     "CREATE TRIGGER full BEFORE INSERT ON journal BEGIN SELECT RAISE(FAIL, 'full'); END";
 
-struct Released {
+/// A gateway, not running, with a copy of the released data.
+struct ReleasedData {
     gateway: Gateway,
     directory: TempDir,
 }
 
-impl Released {
+impl ReleasedData {
     fn unpack() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("released/61fdaeb/data.tar.xz");
@@ -77,12 +78,12 @@ impl Released {
     }
 }
 
-async fn entries(gateway: &Gateway, filter: &str) -> Vec<Value> {
-    let listed = gateway.succeed(format!("journal -o json {filter}").trim_end()).await;
-    serde_json::from_str::<Value>(&listed).unwrap()["entries"].as_array().unwrap().clone()
+async fn journal_entries(gateway: &Gateway, filter: &str) -> Vec<Value> {
+    let output = gateway.succeed(format!("journal -o json {filter}").trim_end()).await;
+    serde_json::from_str::<Value>(&output).unwrap()["entries"].as_array().unwrap().clone()
 }
 
-fn logged(log: &str) -> Vec<Value> {
+fn entries_in_log(log: &str) -> Vec<Value> {
     let lines = log.lines().filter(|line| line.starts_with("{\"journal\":"));
     lines.map(|line| serde_json::from_str::<Value>(line).unwrap()["journal"].take()).collect()
 }
@@ -98,86 +99,91 @@ fn subcommands(path: &str) -> Vec<String> {
 
 #[test]
 fn every_subcommand_is_classified() {
-    let recorded = RECORDED.iter().map(|(name, ..)| *name).chain(UNSTOPPABLE);
-    let known: BTreeSet<_> = recorded.chain(UNRECORDED.split(", ")).map(str::to_owned).collect();
-    assert_eq!(BTreeSet::from_iter(subcommands("")), known);
+    let recorded = RECORDED.iter().map(|(name, ..)| *name).chain(RECORDED_IF_POSSIBLE);
+    let classified: BTreeSet<_> = recorded.chain(UNRECORDED.split(", ")).map(str::to_owned).collect();
+    assert_eq!(BTreeSet::from_iter(subcommands("")), classified);
 }
 
 #[tokio::test]
 async fn commands_act_only_after_their_journal_entry() {
-    let data = Released::unpack();
+    let data = ReleasedData::unpack();
     data.gateway.succeed("migrate").await;
     // The released mails' deadlines have passed.
-    let open =
-        format!("UPDATE mails SET expires = {} WHERE id = '{MAIL}'", fairpost::now().millis() + 86_400_000);
-    data.sql(&open);
-    for (count, (name, arguments, target)) in RECORDED.into_iter().enumerate() {
-        let (line, before) = (format!("{name} {arguments}"), data.sql(REFUSE_ENTRIES));
+    let extend_deadline = format!(
+        "UPDATE mails SET expires = {} WHERE id = '{MAIL_ID}'",
+        fairpost::now().millis() + 86_400_000
+    );
+    data.sql(&extend_deadline);
+    for (index, (name, arguments, target)) in RECORDED.into_iter().enumerate() {
+        let (line, digest) = (format!("{name} {arguments}"), data.sql(REFUSE_ENTRIES));
         let refused = data.run(&line).await;
         assert!(refused.code == Some(1) && refused.err.contains("nothing was done"), "{line}: {refused:?}");
-        assert!(refused.out.is_empty() && data.sql("") == before, "{line}");
+        assert!(refused.out.is_empty() && data.sql("") == digest, "{line}");
         let out = arguments.split_once("ROOT/").map(|(_, name)| data.path(name));
         assert!(out.is_none_or(|out| !Path::new(&out).exists()), "{line}");
 
         data.sql("DROP TRIGGER full");
-        let done = data.run(&line).await;
-        assert!(matches!(done.code, Some(0 | 2)), "{line}: {done:?}");
-        let all = entries(&data.gateway, "").await;
-        assert!(all.len() == count + 1 && all[count]["command"] == name, "{line}: {all:?}");
+        let output = data.run(&line).await;
+        assert!(matches!(output.code, Some(0 | 2)), "{line}: {output:?}");
+        let entries = journal_entries(&data.gateway, "").await;
+        assert!(entries.len() == index + 1 && entries[index]["command"] == name, "{line}: {entries:?}");
         if !target.is_empty() {
-            assert_eq!(entries(&data.gateway, &format!("--target {target}")).await.last(), all.last());
+            assert_eq!(
+                journal_entries(&data.gateway, &format!("--target {target}")).await.last(),
+                entries.last()
+            );
         }
     }
-    let (all, text) = (entries(&data.gateway, "").await, data.gateway.succeed("journal").await);
+    let (entries, text) = (journal_entries(&data.gateway, "").await, data.gateway.succeed("journal").await);
     assert!(
-        text.lines().count() == all.len() && !text.contains("Payroll") && !text.contains("fp_"),
+        text.lines().count() == entries.len() && !text.contains("Payroll") && !text.contains("fp_"),
         "{text}"
     );
     assert!(text.contains("customer remove --force partner@law.example\n"), "{text}");
-    let time = all[5]["time"].as_str().unwrap();
-    assert_eq!(entries(&data.gateway, &format!("--before {time}")).await, all[..5]);
-    assert_eq!(entries(&data.gateway, &format!("--from {time}")).await, all[5..]);
-    assert!(entries(&data.gateway, "--target aw.example").await.is_empty());
+    let time = entries[5]["time"].as_str().unwrap();
+    assert_eq!(journal_entries(&data.gateway, &format!("--before {time}")).await, entries[..5]);
+    assert_eq!(journal_entries(&data.gateway, &format!("--from {time}")).await, entries[5..]);
+    assert!(journal_entries(&data.gateway, "--target aw.example").await.is_empty());
 
-    // Neither an erasure that is refused nor a dry run may look like one that has to be repeated.
+    // A refused erasure and a dry run leave no entry, which would look like an erasure to repeat after a restore.
     assert_eq!(data.run("customer remove clerk@law.example").await.code, Some(1));
     data.gateway.succeed("customer remove --dry-run clerk@law.example").await;
-    assert_eq!(entries(&data.gateway, "").await, all);
+    assert_eq!(journal_entries(&data.gateway, "").await, entries);
 }
 
 #[tokio::test]
 async fn backup_and_restore_need_no_entry() {
-    let data = Released::unpack();
+    let data = ReleasedData::unpack();
     let succeed = async |line: &str, is_recorded: bool| {
-        let done = data.run(line).await;
-        let has_warned = done.err.contains("is not recorded") && !logged(&done.err).is_empty();
-        assert!(done.code == Some(0) && has_warned != is_recorded, "{line}: {done:?}");
+        let output = data.run(line).await;
+        let has_warned = output.err.contains("is not recorded") && !entries_in_log(&output.err).is_empty();
+        assert!(output.code == Some(0) && has_warned != is_recorded, "{line}: {output:?}");
     };
-    let empty = async || {
+    let reset_database = async || {
         std::fs::remove_dir_all(data.path("gateway/data")).unwrap();
         data.gateway.succeed("migrate").await;
     };
-    let commands = async || -> Vec<Value> {
-        entries(&data.gateway, "").await.iter().map(|entry| entry["command"].clone()).collect()
+    let recorded_commands = async || -> Vec<Value> {
+        journal_entries(&data.gateway, "").await.iter().map(|entry| entry["command"].clone()).collect()
     };
     succeed("backup --out ROOT/old", false).await;
     assert!(data.run("journal").await.err.contains("kept no journal"));
-    empty().await;
+    reset_database().await;
     data.sql(REFUSE_ENTRIES);
     succeed("restore ROOT/old", false).await;
     succeed("backup --out ROOT/unrecorded", false).await;
     data.sql("DROP TRIGGER full");
     succeed("backup --out ROOT/new", true).await;
 
-    // An entry does not make a database too full for a restore, and stays.
-    empty().await;
+    // A database with only journal entries counts as empty for a restore, which keeps them.
+    reset_database().await;
     data.gateway.succeed("mail find uwe@example.net").await;
     succeed("restore ROOT/new", true).await;
-    assert_eq!(commands().await, ["backup", "mail find", "restore"]);
+    assert_eq!(recorded_commands().await, ["backup", "mail find", "restore"]);
 }
 
-/// In namespaces of its own, where it is the system's log, or starts the gateway as a container's first process.
-const LOGS: &str = r#"
+/// Runs in private namespaces. Starts the gateway as a container's first process, and then acts as syslog.
+const LOGGING_SCRIPT: &str = r#"
 import os, socket, subprocess, sys
 program, config = sys.argv[1:]
 command = [program, "mail", "find", "--config", config]
@@ -205,48 +211,50 @@ print(log.recv(9999).decode().split("]: ", 1)[1])
 
 #[tokio::test]
 async fn entries_reach_syslog_and_a_containers_log() {
-    let data = Released::unpack();
+    let data = ReleasedData::unpack();
     command("cp", ["-a", &data.path("gateway"), &data.path("copy")]).unwrap();
     let (program, config) = (binary("fairpost-gateway"), data.path("gateway/gateway.toml"));
     let log =
-        command("unshare", ["--mount", "python3", "-c", LOGS, program.to_str().unwrap(), &config]).unwrap();
-    let targets: Vec<_> = logged(&log).iter().map(|entry| entry["target"].clone()).collect();
+        command("unshare", ["--mount", "python3", "-c", LOGGING_SCRIPT, program.to_str().unwrap(), &config])
+            .unwrap();
+    let targets: Vec<_> = entries_in_log(&log).iter().map(|entry| entry["target"].clone()).collect();
     assert_eq!(targets, ["container@example.net", "syslog@example.net"], "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_logs_the_support_desks_requests() {
-    let (site, token) = (Site::start().await, tempfile::NamedTempFile::new().unwrap());
+    let (provider, token) = (TestProvider::start().await, tempfile::NamedTempFile::new().unwrap());
     let secret = "s".repeat(32);
     std::fs::write(&token, &secret).unwrap();
-    site.gateway.wait_ready().await;
-    site.gateway.kill();
-    site.edit("[api]", &format!("[api]\nsupport_token_file = '{}'", token.path().display()));
+    provider.gateway.wait_ready().await;
+    provider.gateway.kill();
+    provider.edit("[api]", &format!("[api]\nsupport_token_file = '{}'", token.path().display()));
     // Without syslog, this entry waits for the next gateway.
-    site.gateway.succeed("mail find ben@example.net").await;
-    site.gateway.launch();
-    site.gateway.wait_ready().await;
-    let ask = |secret: &str, method, path: &str| {
-        let url = format!("http://{}/v1/support/mails{path}", site.mails.ports.others[3]);
+    provider.gateway.succeed("mail find ben@example.net").await;
+    provider.gateway.launch();
+    provider.gateway.wait_ready().await;
+    let request_status = |secret: &str, method, path: &str| {
+        let url = format!("http://{}/v1/support/mails{path}", provider.postfix.ports.others[3]);
         let header = format!("Authorization: Bearer {secret}");
         command("curl", ["-so", "/dev/null", "-w", "%{http_code}", "-X", method, "-H", &header, &url])
             .unwrap()
     };
-    assert_eq!(ask("wrong", "GET", "?to=eve@example.net"), "401");
-    assert_eq!(ask(&secret, "GET", "?to=carl@example.net"), "200");
-    assert_eq!(ask(&secret, "POST", "/x%0A%7B%22journal%22:/resend"), "404");
+    assert_eq!(request_status("wrong", "GET", "?to=eve@example.net"), "401");
+    assert_eq!(request_status(&secret, "GET", "?to=carl@example.net"), "200");
+    assert_eq!(request_status(&secret, "POST", "/x%0A%7B%22journal%22:/resend"), "404");
 
-    let all = entries(&site.gateway, "").await;
-    let shown: Vec<_> = all.iter().map(|entry| format!("{} {}", entry["command"], entry["target"])).collect();
+    let entries = journal_entries(&provider.gateway, "").await;
+    let summaries: Vec<_> =
+        entries.iter().map(|entry| format!("{} {}", entry["command"], entry["target"])).collect();
     assert_eq!(
-        shown,
+        summaries,
         [r#""mail find" "ben@example.net""#, r#""mail find" "carl@example.net""#, r#""mail resend" """#]
     );
-    assert!(all[1..].iter().all(|entry| entry["user"] == "support token"));
-    let expected = if Path::new("/dev/log").exists() { &all[1..] } else { &all[..] };
+    assert!(entries[1..].iter().all(|entry| entry["user"] == "support token"));
+    let expected = if Path::new("/dev/log").exists() { &entries[1..] } else { &entries[..] };
     let are_logged = async || {
-        let log = logged(&site.gateway.log());
+        let log = entries_in_log(&provider.gateway.log());
         expected.iter().all(|entry| log.contains(entry)).then_some(())
     };
-    eventually("the entries in the log", are_logged).await.unwrap();
+    eventually("the journal entries in the gateway's log", are_logged).await.unwrap();
 }

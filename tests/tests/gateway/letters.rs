@@ -28,7 +28,7 @@ pub(crate) fn header<'m>(mail: &'m str, name: &str) -> Option<&'m str> {
         .map(|(_, value)| value.trim())
 }
 
-/// The text of a PDF, in one line.
+/// Returns the text of a PDF, on one line.
 pub(crate) fn pdf_text(pdf: &std::path::Path) -> String {
     let raw =
         fairpost_tests::fault_injection::command("pdftotext", ["-raw", pdf.to_str().unwrap(), "-"]).unwrap();

@@ -10,26 +10,32 @@ use fairpost_tests::{Cluster, Settings, eventually};
 
 use crate::browser::Browser;
 use crate::letters::pdf_text;
-use crate::site::Site;
+use crate::site::TestProvider;
 
 const ANNA: &str = "anna@example.org";
 
-async fn send(site: &Site, to: &str) {
-    site.mails
+async fn send(provider: &TestProvider, to: &str) {
+    provider
+        .postfix
         .submit(ANNA, &[to], &format!("From: {ANNA}\r\nSubject: Lease\r\n\r\nIt ends.\r\n"))
         .await
         .unwrap();
-    site.mails.wait_for_mails(to, 1).await.unwrap();
+    provider.postfix.wait_for_mails(to, 1).await.unwrap();
 }
 
-async fn told(site: &Site, to: &str, words: &str) {
-    let unfolded = |mail: &String| {
+async fn wait_for_notification(provider: &TestProvider, to: &str, text: &str) {
+    let unfold = |mail: &String| {
         mail.replace("=\r\n", "").replace("=\n", "").split_whitespace().collect::<Vec<_>>().join(" ")
     };
-    let found = async || {
-        site.mails.mailbox(ANNA).iter().map(unfolded).find(|mail| mail.contains(to) && mail.contains(words))
+    let find_notification = async || {
+        provider
+            .postfix
+            .mailbox(ANNA)
+            .iter()
+            .map(unfold)
+            .find(|mail| mail.contains(to) && mail.contains(text))
     };
-    eventually(words, found).await.unwrap();
+    eventually(&format!("Anna's notification about {to} with {text:?}"), find_notification).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,46 +58,50 @@ async fn a_gateway_of_0_5_keeps_working() {
 
 async fn run_beside(commit: &str, disabled_link_notice: &str, disabled_link_statement: &str) {
     let database = postgres::Server::start();
-    let keys = format!("database = '{}'", database.address("postgres"));
+    let settings = format!("database = '{}'", database.address("postgres"));
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let mut site = Site::stopped(cluster, MailServer::start().await.unwrap(), &keys, vec![]).await;
-    site.gateway.release = Release::from_commit(commit).unwrap();
-    site.gateway.launch();
+    let mut provider =
+        TestProvider::stopped(cluster, MailServer::start().await.unwrap(), &settings, vec![]).await;
+    provider.gateway.release = Release::from_commit(commit).unwrap();
+    provider.gateway.launch();
     for to in ["early@example.net", "erased@example.net"] {
-        send(&site, to).await;
+        send(&provider, to).await;
     }
 
     // Postfix and the recipients reach only the old gateway, and both work on the queue.
-    let new = site.second_gateway(Ipv4Addr::new(127, 0, 0, 2).into());
-    tokio::join!(new.wait_ready(), send(&site, "during@example.net"));
-    assert_ne!(new.release, site.gateway.release);
-    assert!(new.succeed("migrate").await.contains("nothing to migrate"));
-    send(&site, "beside@example.net").await;
+    let new_gateway = provider.second_gateway(Ipv4Addr::new(127, 0, 0, 2).into());
+    tokio::join!(new_gateway.wait_ready(), send(&provider, "during@example.net"));
+    assert_ne!(new_gateway.release, provider.gateway.release);
+    assert!(new_gateway.succeed("migrate").await.contains("nothing to migrate"));
+    send(&provider, "beside@example.net").await;
     for to in ["early@example.net", "during@example.net"] {
-        assert!(Browser::visit(&site, to).await.accept(&site, to).await.contains("It ends."));
+        assert!(Browser::visit(&provider, to).await.accept(&provider, to).await.contains("It ends."));
     }
-    new.wait_for_stage("accepted", 2).await;
+    new_gateway.wait_for_stage("accepted", 2).await;
 
-    // Alone, the old one has to state what the new program does.
-    new.kill();
-    new.succeed("customer remove --force erased@example.net").await;
-    told(&site, "erased@example.net", disabled_link_notice).await;
-    send(&site, "alone@example.net").await;
-    site.gateway.succeed("mail withdraw --sender example.org --since 2020-01-01").await;
-    site.gateway.wait_for_stage("withdrawn", 3).await;
-    site.gateway.wait_idle().await;
+    // With the new gateway stopped, the old one must report what the new program's commands have done.
+    new_gateway.kill();
+    new_gateway.succeed("customer remove --force erased@example.net").await;
+    wait_for_notification(&provider, "erased@example.net", disabled_link_notice).await;
+    send(&provider, "alone@example.net").await;
+    provider.gateway.succeed("mail withdraw --sender example.org --since 2020-01-01").await;
+    provider.gateway.wait_for_stage("withdrawn", 3).await;
+    provider.gateway.wait_idle().await;
     let directory = tempfile::tempdir().unwrap();
-    site.gateway.succeed(&format!("export example.org --out {}", directory.path().display())).await;
+    provider.gateway.succeed(&format!("export example.org --out {}", directory.path().display())).await;
     let files =
         std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path().join("certificate.pdf"));
     let certificates: Vec<_> = files.filter(|file| file.exists()).map(|file| pdf_text(&file)).collect();
     assert_eq!(certificates.len(), 5);
-    for words in certificates {
-        let has_obstacle = words.contains(disabled_link_statement);
-        assert_eq!(has_obstacle, words.contains("erased@example.net"), "{words}");
+    for text in certificates {
+        let has_obstacle = text.contains(disabled_link_statement);
+        assert_eq!(has_obstacle, text.contains("erased@example.net"), "{text}");
     }
-    let history = new.succeed("mail find erased@example.net").await;
+    let history = new_gateway.succeed("mail find erased@example.net").await;
     assert!(history.contains("link_disabled") && !history.contains("outage"), "{history}");
-    let count = "SELECT COUNT(*) FROM mails WHERE decided IS NULL";
-    assert_eq!(command("psql", [database.address("postgres").as_str(), "-Atc", count]).unwrap().trim(), "0");
+    let undecided_query = "SELECT COUNT(*) FROM mails WHERE decided IS NULL";
+    assert_eq!(
+        command("psql", [database.address("postgres").as_str(), "-Atc", undecided_query]).unwrap().trim(),
+        "0"
+    );
 }

@@ -1,15 +1,15 @@
 //! Tests the relay's probe with a real Postfix whose milter is gone. `killed::fairness` stops the other services.
 
-use crate::site::Site;
+use crate::site::TestProvider;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_milter_takes_the_relay_down() {
-    let mut site = Site::start().await;
-    let is_up = |value| format!("fairpost_gateway_service_up{{service=\"relay\"}} {value}");
-    site.gateway.wait_for_metric(&is_up(1)).await;
-    site.mails.stop_signer();
-    site.gateway.wait_for_metric(&is_up(0)).await;
-    site.mails.reconfigure_signer("", "").await.unwrap();
-    site.gateway.wait_for_metric(&is_up(1)).await;
-    assert!(!site.mails.log().contains("message-id="), "a probe has sent a mail");
+    let mut provider = TestProvider::start().await;
+    let relay_up_metric = |value| format!("fairpost_gateway_service_up{{service=\"relay\"}} {value}");
+    provider.gateway.wait_for_metric(&relay_up_metric(1)).await;
+    provider.postfix.stop_signer();
+    provider.gateway.wait_for_metric(&relay_up_metric(0)).await;
+    provider.postfix.reconfigure_signer("", "").await.unwrap();
+    provider.gateway.wait_for_metric(&relay_up_metric(1)).await;
+    assert!(!provider.postfix.log().contains("message-id="), "a probe has sent a mail");
 }

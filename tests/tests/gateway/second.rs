@@ -11,16 +11,15 @@ use fairpost_tests::{Cluster, Settings};
 
 use super::browser::Browser;
 use super::letters::header;
-use super::site::Site;
+use super::site::TestProvider;
 
 const RECIPIENTS: [&str; 4] = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
 const SENDER: &str = "anna@example.org";
-/// So many are sent each time, each to all recipients.
-const MAILS: usize = 5;
+/// How many mails each round sends, each to all recipients.
+const MAILS_PER_ROUND: usize = 5;
 
-/// What the manual has whoever wants a second gateway write into both configurations, with this database and this
-/// endpoint in place of its own.
-fn lines_of_the_manual(database: &str, endpoint: &str) -> String {
+/// Returns the manual's settings for a second gateway, with this database and endpoint in place of its examples.
+fn settings_from_manual(database: &str, endpoint: &str) -> String {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/gateway/high-availability.md");
     let page = std::fs::read_to_string(page).unwrap();
     let (_, section) = page.split_once("\n## A second gateway\n").unwrap();
@@ -31,74 +30,74 @@ fn lines_of_the_manual(database: &str, endpoint: &str) -> String {
         .filter(|line| line.starts_with("database = ") || line.starts_with("files = "))
         .collect();
     assert_eq!(lines.len(), 2, "{section}");
-    let theirs =
+    let example_database =
         "postgres://fairpost@db.example.org/gateway?sslmode=verify-full&sslrootcert=/etc/ssl/db-ca.crt";
-    let away = "https://s3.example.org";
+    let example_endpoint = "https://s3.example.org";
     let lines = lines.join("\n");
-    assert!(lines.contains(theirs) && lines.contains(away), "{lines}");
-    lines.replace(theirs, database).replace(away, endpoint)
+    assert!(lines.contains(example_database) && lines.contains(example_endpoint), "{lines}");
+    lines.replace(example_database, database).replace(example_endpoint, endpoint)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_gateways_lose_and_double_nothing() {
     let database = postgres::Server::start();
-    let files = seaweed::Server::start("certified", "key", "secret");
-    let keys = lines_of_the_manual(&database.address("postgres"), &files.endpoint);
-    let login = [("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")];
-    let login = login.map(|(name, value)| (name.into(), value.into())).to_vec();
+    let s3_server = seaweed::Server::start("certified", "key", "secret");
+    let settings = settings_from_manual(&database.address("postgres"), &s3_server.endpoint);
+    let credentials = [("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")];
+    let credentials = credentials.map(|(name, value)| (name.into(), value.into())).to_vec();
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let site = Site::start_with(cluster, &keys, login).await;
-    let (here, there) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
-    let second = site.second_gateway(there.into());
-    site.gateway.wait_ready().await;
+    let provider = TestProvider::start_with(cluster, &settings, credentials).await;
+    let (first_ip, second_ip) = (Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2));
+    let second = provider.second_gateway(second_ip.into());
+    provider.gateway.wait_ready().await;
     second.wait_ready().await;
-    site.mails.route_to_gateways(&[here, there].map(IpAddr::from)).unwrap();
+    provider.postfix.route_to_gateways(&[first_ip, second_ip].map(IpAddr::from)).unwrap();
 
-    // Beside each other.
-    let all = MAILS * RECIPIENTS.len();
-    send(&site, "both").await;
-    second.wait_for_stage("sent", all).await;
-    // Nobody was killed: so nothing may come twice.
-    let arrived = arrived(&site, all).await;
-    assert_eq!((arrived.len(), exchanges(&arrived).len()), (all, all));
-    let told = site.mails.wait_for_mails(SENDER, all).await.unwrap();
-    let ids: HashSet<_> = told.iter().map(|mail| header(mail, "Message-ID").unwrap()).collect();
-    assert_eq!((told.len(), ids.len()), (all, all));
+    // Both gateways run.
+    let total = MAILS_PER_ROUND * RECIPIENTS.len();
+    send(&provider, "both").await;
+    second.wait_for_stage("sent", total).await;
+    // No gateway was killed, so no mail may arrive twice.
+    let invitations = wait_for_invitations(&provider, total).await;
+    assert_eq!((invitations.len(), exchanges(&invitations).len()), (total, total));
+    let notifications = provider.postfix.wait_for_mails(SENDER, total).await.unwrap();
+    let ids: HashSet<_> = notifications.iter().map(|mail| header(mail, "Message-ID").unwrap()).collect();
+    assert_eq!((notifications.len(), ids.len()), (total, total));
 
-    // The first dies with mails in its hands, and with a reader who has just had a code sent.
-    let mut reader = Browser::visit(&site, RECIPIENTS[0]).await;
-    let code = reader.request_code(&site, RECIPIENTS[0]).await;
-    tokio::join!(send(&site, "one"), async {
-        site.mails.wait_for_mails(RECIPIENTS[1], MAILS + 1).await.unwrap();
-        site.gateway.kill();
+    // The first gateway dies while it processes mails, and just after a recipient has requested a code.
+    let mut browser = Browser::visit(&provider, RECIPIENTS[0]).await;
+    let code = browser.request_code(&provider, RECIPIENTS[0]).await;
+    tokio::join!(send(&provider, "one"), async {
+        provider.postfix.wait_for_mails(RECIPIENTS[1], MAILS_PER_ROUND + 1).await.unwrap();
+        provider.gateway.kill();
     });
-    reader.route_to_gateway(there.into());
-    let page = reader.submit_form("/accept", &format!("code={code}")).await;
+    browser.route_to_gateway(second_ip.into());
+    let page = browser.submit_form("/accept", &format!("code={code}")).await;
     assert!(page.contains("Notice."), "{page}");
     second.wait_for_stage("sealed", 0).await;
-    second.wait_for_stage("sent", 2 * all - 1).await;
+    second.wait_for_stage("sent", 2 * total - 1).await;
     second.wait_for_stage("accepted", 1).await;
-    let arrived = self::arrived(&site, 2 * all).await;
-    assert_eq!(exchanges(&arrived).len(), 2 * all);
+    let invitations = wait_for_invitations(&provider, 2 * total).await;
+    assert_eq!(exchanges(&invitations).len(), 2 * total);
 }
 
-async fn send(site: &Site, subject: &str) {
-    for number in 0..MAILS {
+async fn send(provider: &TestProvider, subject: &str) {
+    for number in 0..MAILS_PER_ROUND {
         let mail = format!(
             "From: {SENDER}\r\nTo: undisclosed-recipients:;\r\nSubject: {subject} {number}\r\n\r\n{}",
             "Notice.\r\n".repeat(500)
         );
-        site.mails.submit(SENDER, &RECIPIENTS, &mail).await.unwrap();
+        provider.postfix.submit(SENDER, &RECIPIENTS, &mail).await.unwrap();
     }
 }
 
-/// All sealed mails of the recipients, once there are at least so many and Postfix has no more.
-async fn arrived(site: &Site, count: usize) -> Vec<String> {
+/// Waits until the recipients have `count` mails and Postfix's queues are empty. Returns their invitations.
+async fn wait_for_invitations(provider: &TestProvider, count: usize) -> Vec<String> {
     for recipient in RECIPIENTS {
-        site.mails.wait_for_mails(recipient, count / RECIPIENTS.len()).await.unwrap();
+        provider.postfix.wait_for_mails(recipient, count / RECIPIENTS.len()).await.unwrap();
     }
-    site.mails.wait_for_empty_queues().await.unwrap();
-    let mails = RECIPIENTS.iter().flat_map(|recipient| site.mails.mailbox(recipient));
+    provider.postfix.wait_for_empty_queues().await.unwrap();
+    let mails = RECIPIENTS.iter().flat_map(|recipient| provider.postfix.mailbox(recipient));
     mails.filter(|mail| !mail.contains("no-reply@") && !mail.contains("receipts@")).collect()
 }
 
@@ -109,21 +108,22 @@ fn exchanges(mails: &[String]) -> HashSet<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gateway_waits_for_its_bucket() {
     use tokio::net::{TcpSocket, TcpStream};
-    let files = seaweed::Server::start("certified", "key", "secret");
-    // It refuses connections until it listens.
-    let port = TcpSocket::new_v4().unwrap();
-    port.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
-    let keys = format!("files = 's3://certified?endpoint=http://{}'", port.local_addr().unwrap());
-    let login =
+    let s3_server = seaweed::Server::start("certified", "key", "secret");
+    // The socket refuses connections until it listens.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let settings = format!("files = 's3://certified?endpoint=http://{}'", socket.local_addr().unwrap());
+    let credentials =
         vec![("AWS_ACCESS_KEY_ID".into(), "key".into()), ("AWS_SECRET_ACCESS_KEY".into(), "secret".into())];
-    let site = Site::start_with(Cluster::create(Settings::default()).unwrap(), &keys, login).await;
-    site.gateway.wait_for_metric("fairpost_gateway_healthy 0").await;
-    let (listener, address) = (port.listen(16).unwrap(), files.endpoint.replace("http://", ""));
+    let provider =
+        TestProvider::start_with(Cluster::create(Settings::default()).unwrap(), &settings, credentials).await;
+    provider.gateway.wait_for_metric("fairpost_gateway_healthy 0").await;
+    let (listener, address) = (socket.listen(16).unwrap(), s3_server.endpoint.replace("http://", ""));
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             let mut server = TcpStream::connect(&address).await.unwrap();
             tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
         }
     });
-    site.gateway.wait_for_metric("fairpost_gateway_healthy 1").await;
+    provider.gateway.wait_for_metric("fairpost_gateway_healthy 1").await;
 }

@@ -6,9 +6,9 @@ use fairpost_proto::ids::Protocol;
 use fairpost_tests::postfix::FULL;
 use fairpost_tests::{certified_identity, eventually};
 
-use super::site::Site;
+use super::site::TestProvider;
 
-/// With an attachment, and a blind copy that nobody is to know of.
+/// A mail with an attachment, and a Bcc recipient whom the others must not see.
 fn mail() -> String {
     let attachment = "TWlldHZlcnRyYWcK\r\n".repeat(20_000);
     format!(
@@ -21,28 +21,34 @@ fn mail() -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_recipient_gets_a_separately_sealed_copy() {
-    let site = Site::start().await;
-    site.mails
+    let provider = TestProvider::start().await;
+    provider
+        .postfix
         .submit("anna@example.org", &["ben@example.net", "bea@example.com", FULL], &mail())
         .await
         .unwrap();
 
-    // Ben has no card: whoever is certified for his address opens it.
-    let arrived = site.mails.wait_for_mails("ben@example.net", 1).await.unwrap().remove(0);
-    let page = format!("http://{}/m/", site.mails.ports.others[1]);
-    assert!(arrived.contains("Return-Path: <bounce+") && arrived.contains(&page), "{arrived}");
+    // Ben has no card, so any certificate for his address opens his copy.
+    let invitation = provider.postfix.wait_for_mails("ben@example.net", 1).await.unwrap().remove(0);
+    let link_prefix = format!("http://{}/m/", provider.postfix.ports.others[1]);
     assert!(
-        !arrived.contains("lease.pdf") && !arrived.contains("The lease") && !arrived.contains("Lease"),
-        "{arrived}"
+        invitation.contains("Return-Path: <bounce+") && invitation.contains(&link_prefix),
+        "{invitation}"
     );
-    let mut sealed = SealedMail::read(arrived.as_bytes()).unwrap();
+    assert!(
+        !invitation.contains("lease.pdf")
+            && !invitation.contains("The lease")
+            && !invitation.contains("Lease"),
+        "{invitation}"
+    );
+    let mut sealed = SealedMail::read(invitation.as_bytes()).unwrap();
     assert_eq!(sealed.terms().protocol, Protocol::Cmp1);
     let ben =
-        certified_identity(&site.cluster.ca_directory(), "ben@example.net", 30, fairpost::now()).unwrap();
-    let client = site.cluster.client(0).unwrap();
+        certified_identity(&provider.cluster.ca_directory(), "ben@example.net", 30, fairpost::now()).unwrap();
+    let client = provider.cluster.client(0).unwrap();
     let opened = client.open(&ben, &mut sealed).await.unwrap();
     let fairpost::client::OpenOutcome::Opened { mail: mut content, .. } = opened else {
-        panic!("the mail stays shut")
+        panic!("Ben's copy did not open")
     };
     let mut text = String::new();
     std::io::Read::read_to_string(&mut content, &mut text).unwrap();
@@ -55,37 +61,38 @@ async fn each_recipient_gets_a_separately_sealed_copy() {
     assert!(!text.contains("bea@example.com") && !text.contains("Received:"), "{text}");
 
     // Bea is a customer, and only she can read hers.
-    let arrived = site.mails.wait_for_mails("bea@example.com", 1).await.unwrap().remove(0);
-    assert_eq!(SealedMail::read(arrived.as_bytes()).unwrap().terms().protocol, Protocol::Cmp2);
+    let invitation = provider.postfix.wait_for_mails("bea@example.com", 1).await.unwrap().remove(0);
+    assert_eq!(SealedMail::read(invitation.as_bytes()).unwrap().terms().protocol, Protocol::Cmp2);
 
-    // The third comes back to the gateway, which calls it off.
-    site.gateway.wait_for_stage("undeliverable", 1).await;
-    site.gateway.wait_for_stage("accepted", 1).await;
-    assert!(site.mails.mailbox(FULL).is_empty());
-    let told = async || {
-        site.mails
+    // The third copy bounces, so the gateway withdraws it.
+    provider.gateway.wait_for_stage("undeliverable", 1).await;
+    provider.gateway.wait_for_stage("accepted", 1).await;
+    assert!(provider.postfix.mailbox(FULL).is_empty());
+    let find_notification = async || {
+        provider
+            .postfix
             .mailbox("anna@example.org")
             .into_iter()
             .find(|mail| mail.contains("Mailbox is full") || mail.contains("uota"))
     };
-    eventually("Anna's notice", told).await.unwrap();
+    eventually("Anna's notification of the full mailbox", find_notification).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_mail_needs_little_memory() {
-    let site = Site::start().await;
+    let provider = TestProvider::start().await;
     let mail = |lines: usize| {
         let text = "A line of the longest mail that may be certified.\r\n".repeat(lines);
         format!("From: anna@example.org\r\nTo: ben@example.net\r\nSubject: Long\r\n\r\n{text}")
     };
-    site.mails.submit("anna@example.org", &["ben@example.net"], &mail(200)).await.unwrap();
-    site.mails.wait_for_mails("ben@example.net", 1).await.unwrap();
+    provider.postfix.submit("anna@example.org", &["ben@example.net"], &mail(200)).await.unwrap();
+    provider.postfix.wait_for_mails("ben@example.net", 1).await.unwrap();
     // The first certificate loads fonts and code, once.
-    site.mails.wait_for_mails("anna@example.org", 1).await.unwrap();
-    let before = site.gateway.peak_memory_kilobytes();
-    site.mails.submit("anna@example.org", &["ben@example.net"], &mail(340_000)).await.unwrap();
-    let long = site
-        .mails
+    provider.postfix.wait_for_mails("anna@example.org", 1).await.unwrap();
+    let initial_peak = provider.gateway.peak_memory_kilobytes();
+    provider.postfix.submit("anna@example.org", &["ben@example.net"], &mail(340_000)).await.unwrap();
+    let largest_size = provider
+        .postfix
         .wait_for_mails("ben@example.net", 2)
         .await
         .unwrap()
@@ -93,8 +100,8 @@ async fn the_largest_mail_needs_little_memory() {
         .map(|mail| mail.len())
         .max()
         .unwrap();
-    assert!(long > 23_000_000, "{long} bytes");
-    site.mails.wait_for_mails("anna@example.org", 2).await.unwrap();
-    let more = site.gateway.peak_memory_kilobytes() - before;
-    assert!(more < 8_000, "{more} kB more for a mail of 17 MB");
+    assert!(largest_size > 23_000_000, "{largest_size} bytes");
+    provider.postfix.wait_for_mails("anna@example.org", 2).await.unwrap();
+    let growth = provider.gateway.peak_memory_kilobytes() - initial_peak;
+    assert!(growth < 8_000, "{growth} kB more for a mail of 17 MB");
 }

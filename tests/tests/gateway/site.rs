@@ -9,68 +9,69 @@ use tempfile::TempDir;
 use super::gateway::{Environment, Gateway};
 
 /// The provider of example.org and example.com. Addresses at example.net belong to another provider.
-pub(crate) struct Site {
+pub(crate) struct TestProvider {
     pub(crate) cluster: Cluster,
-    pub(crate) mails: MailServer,
+    pub(crate) postfix: MailServer,
     pub(crate) gateway: Gateway,
-    folder: TempDir,
-    /// The configuration's first lines.
-    keys: String,
+    directory: TempDir,
+    /// Additional lines at the top of the gateway's configuration.
+    settings: String,
 }
 
-impl Site {
+impl TestProvider {
     /// Starts the cluster, the mail server and the gateway.
     pub(crate) async fn start() -> Self {
         let cluster = Cluster::start(Settings::default()).await.unwrap();
         Self::start_with(cluster, "", vec![]).await
     }
 
-    /// Like [`Self::start`], with an existing cluster, additional `keys` in the gateway's configuration, and
+    /// Like [`Self::start`], with an existing cluster, additional `settings` in the gateway's configuration, and
     /// environment variables for its process.
-    pub(crate) async fn start_with(cluster: Cluster, keys: &str, environment: Environment) -> Self {
-        Self::start_on(cluster, MailServer::start().await.unwrap(), keys, environment).await
+    pub(crate) async fn start_with(cluster: Cluster, settings: &str, environment: Environment) -> Self {
+        Self::start_on(cluster, MailServer::start().await.unwrap(), settings, environment).await
     }
 
     /// Like [`Self::start_with`], with an existing mail server.
     pub(crate) async fn start_on(
         cluster: Cluster,
-        mails: MailServer,
-        keys: &str,
+        postfix: MailServer,
+        settings: &str,
         environment: Environment,
     ) -> Self {
-        let site = Self::stopped(cluster, mails, keys, environment).await;
-        site.gateway.launch();
-        site
+        let provider = Self::stopped(cluster, postfix, settings, environment).await;
+        provider.gateway.launch();
+        provider
     }
 
-    /// Like [`Self::start_on`], before the gateway's first start.
+    /// Like [`Self::start_on`], but does not start the gateway.
     pub(crate) async fn stopped(
         cluster: Cluster,
-        mails: MailServer,
-        keys: &str,
+        postfix: MailServer,
+        settings: &str,
         environment: Environment,
     ) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let key = folder.path().join("gateway.key");
-        let made =
+        let directory = tempfile::tempdir().unwrap();
+        let key = directory.path().join("gateway.key");
+        let output =
             run("fairpost-gateway", ["key".as_ref(), "new".as_ref(), "--out".as_ref(), key.as_os_str()], b"")
                 .await;
-        assert_eq!(made.unwrap().code, Some(0));
-        let config = folder.path().join("gateway.toml");
-        std::fs::write(&config, configuration(&cluster, &mails, keys, Ipv4Addr::LOCALHOST.into())).unwrap();
-        let gateway = Gateway::new(&config, mails.ports.others[0], environment);
-        Self { cluster, mails, gateway, folder, keys: keys.to_owned() }
+        assert_eq!(output.unwrap().code, Some(0));
+        let config = directory.path().join("gateway.toml");
+        std::fs::write(&config, configuration(&cluster, &postfix, settings, Ipv4Addr::LOCALHOST.into()))
+            .unwrap();
+        let gateway = Gateway::new(&config, postfix.ports.others[0], environment);
+        Self { cluster, postfix, gateway, directory, settings: settings.to_owned() }
     }
 
     /// Changes the gateway's configuration file. The running gateway is not affected.
     pub(crate) fn edit(&self, from: &str, to: &str) {
-        let config = self.folder.path().join("gateway.toml");
+        let config = self.directory.path().join("gateway.toml");
         let text = std::fs::read_to_string(&config).unwrap();
         assert!(text.contains(from), "{from}");
         std::fs::write(config, text.replace(from, to)).unwrap();
     }
 
-    /// Runs `fairpost-gateway` with this site's configuration.
+    /// Runs `fairpost-gateway` with this provider's configuration.
     pub(crate) async fn command(&self, arguments: &[&str]) -> CommandOutput {
         self.gateway.command(arguments).await
     }
@@ -82,22 +83,23 @@ impl Site {
     }
 
     pub(crate) fn second_gateway_with(&self, address: IpAddr, environment: Environment) -> Gateway {
-        let config = self.folder.path().join("second.toml");
-        std::fs::write(&config, configuration(&self.cluster, &self.mails, &self.keys, address)).unwrap();
-        let metrics = SocketAddr::new(address, self.mails.ports.others[0].port());
+        let config = self.directory.path().join("second.toml");
+        std::fs::write(&config, configuration(&self.cluster, &self.postfix, &self.settings, address))
+            .unwrap();
+        let metrics = SocketAddr::new(address, self.postfix.ports.others[0].port());
         let gateway = Gateway::new(&config, metrics, environment);
         gateway.launch();
         gateway
     }
 }
 
-/// What a provider writes into `gateway.toml`, with all that listens at this address.
-fn configuration(cluster: &Cluster, mails: &MailServer, keys: &str, address: IpAddr) -> String {
-    let ports = mails.ports;
+/// Returns the text of `gateway.toml`, with all listeners on `address`.
+fn configuration(cluster: &Cluster, postfix: &MailServer, settings: &str, address: IpAddr) -> String {
+    let ports = postfix.ports;
     let [metrics, pickup, directory, api] = ports.others;
-    let at = |port: SocketAddr| SocketAddr::new(address, port.port());
+    let on_address = |port: SocketAddr| SocketAddr::new(address, port.port());
     format!(
-        "{keys}
+        "{settings}
 domain = 'certified.example.org'
 customers = ['example.org', 'example.com']
 authority = '{ca}'
@@ -128,13 +130,13 @@ authority = '{ca}'
 ",
         ca = cluster.ca_directory().display(),
         trust = cluster.path().join("cluster.trust").display(),
-        metrics = at(metrics),
-        submission = at(ports.submission),
-        inbound = at(ports.inbound),
-        directory = at(directory),
-        api = at(api),
+        metrics = on_address(metrics),
+        submission = on_address(ports.submission),
+        inbound = on_address(ports.inbound),
+        directory = on_address(directory),
+        api = on_address(api),
         sealed = ports.sealed,
         incoming = ports.incoming,
-        pickup_listen = at(pickup),
+        pickup_listen = on_address(pickup),
     )
 }

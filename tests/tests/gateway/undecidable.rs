@@ -6,63 +6,72 @@ use std::os::unix::fs::PermissionsExt as _;
 use fairpost_tests::{Cluster, Settings, eventually, run, wait_for_epoch_start};
 
 use super::browser::Browser;
-use super::site::Site;
+use super::site::TestProvider;
 
 const ANNA: &str = "anna@example.org";
 const RECIPIENTS: [&str; 2] = ["ben@example.net", "carl@example.net"];
 
-async fn with_open_mails() -> Site {
+async fn start_with_open_mails() -> TestProvider {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let site = Site::start_with(cluster, "", vec![]).await;
-    site.mails.submit(ANNA, &RECIPIENTS, &format!("From: {ANNA}\r\nSubject: Lease\r\n\r\n")).await.unwrap();
-    site.mails.wait_for_mails(ANNA, 2).await.unwrap();
-    site
+    let provider = TestProvider::start_with(cluster, "", vec![]).await;
+    provider
+        .postfix
+        .submit(ANNA, &RECIPIENTS, &format!("From: {ANNA}\r\nSubject: Lease\r\n\r\n"))
+        .await
+        .unwrap();
+    provider.postfix.wait_for_mails(ANNA, 2).await.unwrap();
+    provider
 }
 
-async fn expect_reports(site: &Site) {
-    site.gateway.wait_for_metric("fairpost_gateway_mails_undecidable 2").await;
-    let status = String::from_utf8(site.command(&["status", "--mails", "0"]).await.out).unwrap();
+async fn assert_reported_as_undecidable(provider: &TestProvider) {
+    provider.gateway.wait_for_metric("fairpost_gateway_mails_undecidable 2").await;
+    let status = String::from_utf8(provider.command(&["status", "--mails", "0"]).await.out).unwrap();
     for address in RECIPIENTS {
         let is_notice = |mail: &String| mail.contains("Must be sent again") && mail.contains(address);
-        eventually("a notice", async || site.mails.mailbox(ANNA).into_iter().find(is_notice)).await.unwrap();
-        assert!(Browser::visit(site, address).await.read("").await.contains("not your doing"));
+        eventually("the notification that the mail must be sent again", async || {
+            provider.postfix.mailbox(ANNA).into_iter().find(is_notice)
+        })
+        .await
+        .unwrap();
+        assert!(Browser::visit(provider, address).await.read("").await.contains("not your doing"));
         assert!(status.contains(address), "{status}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_ca_is_reported() {
-    let mut site = with_open_mails().await;
-    let next = site.cluster.path().join("next-ca");
-    fairpost::ca::init(&next, "Next CA", fairpost::now()).unwrap();
-    let [old, new] = [site.cluster.ca_directory(), next].map(|ca| ca.join("ca.crt").display().to_string());
+    let mut provider = start_with_open_mails().await;
+    let new_ca = provider.cluster.path().join("next-ca");
+    fairpost::ca::init(&new_ca, "Next CA", fairpost::now()).unwrap();
+    let [old, new] =
+        [provider.cluster.ca_directory(), new_ca].map(|ca| ca.join("ca.crt").display().to_string());
     wait_for_epoch_start(
-        &site.cluster.reconfigure(&["authority", "remove", &old, "--with", &new]).await.unwrap(),
+        &provider.cluster.reconfigure(&["authority", "remove", &old, "--with", &new]).await.unwrap(),
     )
     .await;
-    expect_reports(&site).await;
+    assert_reported_as_undecidable(&provider).await;
 
-    let refusal = site.command(&["customer", "remove", ANNA]).await.err;
+    let refusal = provider.command(&["customer", "remove", ANNA]).await.err;
     assert!(refusal.contains("can no longer be decided") && !refusal.contains("withdraw"), "{refusal}");
     let directory = tempfile::tempdir().unwrap();
-    site.gateway.succeed(&format!("export {ANNA} --out {}", directory.path().display())).await;
+    provider.gateway.succeed(&format!("export {ANNA} --out {}", directory.path().display())).await;
     let index = fs::read_to_string(directory.path().join("index.csv")).unwrap();
     assert_eq!(index.matches("message.fairpost").count(), 2, "{index}");
-    site.gateway.succeed(&format!("customer remove --force {ANNA}")).await;
+    provider.gateway.succeed(&format!("customer remove --force {ANNA}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_with_an_acknowledged_gap_is_reported() {
-    let mut site = with_open_mails().await;
-    let _recovered = Box::pin(site.cluster.recover_with_acknowledged_gap()).await.unwrap();
-    site.gateway.kill();
-    site.gateway.launch();
-    expect_reports(&site).await;
+    let mut provider = start_with_open_mails().await;
+    let _recovered = Box::pin(provider.cluster.recover_with_acknowledged_gap()).await.unwrap();
+    provider.gateway.kill();
+    provider.gateway.launch();
+    assert_reported_as_undecidable(&provider).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disaster_recovery_is_reported() {
-    let mut site = with_open_mails().await;
+    let mut provider = start_with_open_mails().await;
     let directory = tempfile::tempdir().unwrap();
     let [passphrase, backup, n1, n2, n3] =
         ["passphrase", "backup", "n1", "n2", "n3"].map(|name| directory.path().join(name));
@@ -73,8 +82,8 @@ async fn a_disaster_recovery_is_reported() {
         assert_eq!(output.code, Some(0), "{output:?}");
         output.out
     };
-    let lost = &mut site.cluster;
-    for (node, copy) in lost.nodes.iter().zip([&n1, &n2, &n3]) {
+    let lost_cluster = &mut provider.cluster;
+    for (node, copy) in lost_cluster.nodes.iter().zip([&n1, &n2, &n3]) {
         let line = format!(
             "share copy --config {} --passphrase-file {}",
             node.config.display(),
@@ -82,19 +91,26 @@ async fn a_disaster_recovery_is_reported() {
         );
         fs::write(copy, ctl(line).await).unwrap();
     }
-    ctl(format!("backup save --dir {} {}", lost.path().display(), backup.display())).await;
-    (0..4).for_each(|server| lost.kill(server).unwrap());
+    ctl(format!("backup save --dir {} {}", lost_cluster.path().display(), backup.display())).await;
+    (0..4).for_each(|server| lost_cluster.kill(server).unwrap());
     let names = [("n1", Some(&*n1)), ("n2", Some(&*n2)), ("n3", Some(&*n3)), ("n5", None)];
-    let mut next = lost.prepare_recovery(&names, &passphrase).await.unwrap();
+    let mut new_cluster = lost_cluster.prepare_recovery(&names, &passphrase).await.unwrap();
     for server in 0..4 {
-        ctl(format!("backup restore --config {} {}", next.nodes[server].config.display(), backup.display()))
-            .await;
-        next.launch(server).unwrap();
+        ctl(format!(
+            "backup restore --config {} {}",
+            new_cluster.nodes[server].config.display(),
+            backup.display()
+        ))
+        .await;
+        new_cluster.launch(server).unwrap();
     }
-    wait_for_epoch_start(&lost.apply_change(&mut next).await.unwrap()).await;
-    fs::write(lost.path().join("cluster.trust"), fs::read(next.path().join("cluster.trust")).unwrap())
-        .unwrap();
-    site.gateway.kill();
-    site.gateway.launch();
-    expect_reports(&site).await;
+    wait_for_epoch_start(&lost_cluster.apply_change(&mut new_cluster).await.unwrap()).await;
+    fs::write(
+        lost_cluster.path().join("cluster.trust"),
+        fs::read(new_cluster.path().join("cluster.trust")).unwrap(),
+    )
+    .unwrap();
+    provider.gateway.kill();
+    provider.gateway.launch();
+    assert_reported_as_undecidable(&provider).await;
 }

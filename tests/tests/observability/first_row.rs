@@ -10,15 +10,16 @@ use tempfile::NamedTempFile;
 use crate::dashboards::dashboard;
 use crate::live::addresses;
 use crate::prometheus::{Prometheus, root};
-use crate::site::Site;
+use crate::site::TestProvider;
 
-struct Screen {
+/// Evaluates a dashboard's panels for one job, against a real Prometheus.
+struct DashboardView {
     job: &'static str,
     prometheus: Prometheus,
     _rules: NamedTempFile,
 }
 
-impl Screen {
+impl DashboardView {
     /// Loads the shipped rules, of which `alert` fires without its delay.
     async fn new(job: &'static str, rules: &str, alert: &str, targets: &[(String, SocketAddr)]) -> Self {
         let text = fs::read_to_string(root().join("ops/alerts").join(rules)).unwrap();
@@ -41,10 +42,10 @@ impl Screen {
     }
 
     /// Waits until exactly these panels are red. If none is, all must have data.
-    async fn shows_red(&self, name: &str, expected: &[&str]) {
+    async fn wait_for_red_panels(&self, name: &str, expected: &[&str]) {
         let (dashboard, mut row) = (dashboard(name), Vec::new());
         let panels = dashboard["panels"].as_array().unwrap();
-        let shown = eventually("the first row", async || {
+        let is_as_expected = eventually("the expected colours in the first row", async || {
             row.clear();
             for panel in panels.iter().filter(|panel| panel["gridPos"]["y"] == 0) {
                 row.push((panel["title"].as_str().unwrap(), self.is_red(panel).await));
@@ -53,7 +54,7 @@ impl Screen {
             let has_data = row.iter().all(|(_, is_red)| is_red.is_some());
             (red.eq(expected) && (has_data || !expected.is_empty())).then_some(())
         });
-        assert!(Box::pin(shown).await.is_ok(), "{name}: {row:?}, but {expected:?} should be red");
+        assert!(Box::pin(is_as_expected).await.is_ok(), "{name}: {row:?}, but {expected:?} should be red");
     }
 }
 
@@ -61,29 +62,31 @@ impl Screen {
 async fn each_outage_turns_the_first_row_red() {
     const ALERTS: &str = "Firing alerts";
     const SERVICES: &str = "Relay and clusters up";
-    let one = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
-    let mut site = Box::pin(Site::start_with(one, "", vec![])).await;
-    let servers = addresses(&site.cluster);
-    let mut cluster = Screen::new("fairpost", "fairpost.rules.yml", "FairpostMemberDown", &servers).await;
-    let gateways = [("g1".to_owned(), site.mails.ports.others[0])];
+    let single_node = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
+    let mut provider = Box::pin(TestProvider::start_with(single_node, "", vec![])).await;
+    let servers = addresses(&provider.cluster);
+    let mut cluster =
+        DashboardView::new("fairpost", "fairpost.rules.yml", "FairpostMemberDown", &servers).await;
+    let gateways = [("g1".to_owned(), provider.postfix.ports.others[0])];
     let gateway =
-        Screen::new("mail-gateway", "gateway.rules.yml", "FairpostGatewayServiceDown", &gateways).await;
-    cluster.shows_red("cluster", &[]).await;
-    cluster.shows_red("keys", &[]).await;
-    gateway.shows_red("gateway", &[]).await;
+        DashboardView::new("mail-gateway", "gateway.rules.yml", "FairpostGatewayServiceDown", &gateways)
+            .await;
+    cluster.wait_for_red_panels("cluster", &[]).await;
+    cluster.wait_for_red_panels("keys", &[]).await;
+    gateway.wait_for_red_panels("gateway", &[]).await;
 
-    site.cluster.kill(0).unwrap();
-    cluster.shows_red("cluster", &[ALERTS, "Members scraped", "Ready", "Quorum margin"]).await;
-    cluster.shows_red("keys", &["Usable key shares"]).await;
-    gateway.shows_red("gateway", &[ALERTS, SERVICES]).await;
-    site.cluster.launch(0).unwrap();
-    gateway.shows_red("gateway", &[]).await;
+    provider.cluster.kill(0).unwrap();
+    cluster.wait_for_red_panels("cluster", &[ALERTS, "Members scraped", "Ready", "Quorum margin"]).await;
+    cluster.wait_for_red_panels("keys", &["Usable key shares"]).await;
+    gateway.wait_for_red_panels("gateway", &[ALERTS, SERVICES]).await;
+    provider.cluster.launch(0).unwrap();
+    gateway.wait_for_red_panels("gateway", &[]).await;
 
-    drop(site.mails);
-    gateway.shows_red("gateway", &[ALERTS, SERVICES]).await;
-    site.gateway.kill();
-    gateway.shows_red("gateway", &["Healthy", SERVICES]).await;
+    drop(provider.postfix);
+    gateway.wait_for_red_panels("gateway", &[ALERTS, SERVICES]).await;
+    provider.gateway.kill();
+    gateway.wait_for_red_panels("gateway", &["Healthy", SERVICES]).await;
 
     cluster.job = "without-a-target";
-    cluster.shows_red("cluster", &["Members scraped", "Ready"]).await;
+    cluster.wait_for_red_panels("cluster", &["Members scraped", "Ready"]).await;
 }

@@ -1,4 +1,4 @@
-//! Whoever has all files of one gateway can make a valid proof, but not a confirmed one.
+//! Tests that an attacker with all files of one gateway can forge a valid proof, but not a confirmed one.
 
 use std::io::Cursor;
 
@@ -12,7 +12,7 @@ use fairpost::{Address, Identity, Protocol, SealedMail, Verdict};
 
 use super::providers::{Providers, SENDER, TOKEN};
 
-fn generate(address: &str) -> Identity {
+fn generate_identity(address: &str) -> Identity {
     Identity::generate(Address::parse(address).unwrap())
 }
 
@@ -32,14 +32,15 @@ fn seal(providers: &Providers, sender: &Identity, to: Addressee<'_>) -> SealedMa
     SealedMail::read(sealed.as_slice()).unwrap()
 }
 
-/// Has the cluster accept an invented mail, and says whether the proof counts as confirmed. Each role is an address and
+/// Has the cluster accept a forged mail, and returns whether the proof counts as confirmed. Each role is an address and
 /// a CA's directory.
-async fn invent(
+async fn forgery_is_confirmed(
     providers: &Providers,
     [sender, recipient, confirmer]: [&(String, String); 3],
     names_key: bool,
 ) -> bool {
-    let (sender, key) = (certify(generate(&sender.0), &sender.1, Role::User), generate(&recipient.0));
+    let (sender, key) =
+        (certify(generate_identity(&sender.0), &sender.1, Role::User), generate_identity(&recipient.0));
     let to = if names_key {
         Addressee::Key(key.address(), key.key_id())
     } else {
@@ -48,7 +49,7 @@ async fn invent(
     let mail = seal(providers, &sender, to);
     let statement = Confirmation::new(mail.nro(), Verdict::Released, fairpost::now());
     let confirmation =
-        certify(generate(&confirmer.0), &confirmer.1, Role::Confirmer).sign(statement).unwrap();
+        certify(generate_identity(&confirmer.0), &confirmer.1, Role::Confirmer).sign(statement).unwrap();
     let login = Authentication::new(Method::EmailCode);
     let recipient = certify(key, &recipient.1, Role::Recipient(&login, Some(confirmation.bytes())));
     let client = providers.cluster.client(0).unwrap();
@@ -58,7 +59,7 @@ async fn invent(
 }
 
 pub(super) async fn neither_gateway_suffices(providers: &Providers) {
-    let cas = |name: &str, domain: &str| {
+    let roles_of = |name: &str, domain: &str| {
         [
             (domain, "ca"),
             ("example.net", "recipient-ca"),
@@ -67,22 +68,31 @@ pub(super) async fn neither_gateway_suffices(providers: &Providers) {
         ]
         .map(|(domain, ca)| (format!("victim@{domain}"), providers.path(&format!("{name}/{ca}"))))
     };
-    let (first, second) = (cas("first", "example.org"), cas("second", "example.com"));
-    for own in [&first, &second] {
-        for roles in (0..64_usize).map(|choice| [0, 1, 2].map(|role| &own[(choice >> (2 * role)) & 3])) {
-            assert!(!invent(providers, roles, true).await, "{roles:?}");
+    let (first, second) = (roles_of("first", "example.org"), roles_of("second", "example.com"));
+    for own_roles in [&first, &second] {
+        for roles in (0..64_usize).map(|choice| [0, 1, 2].map(|role| &own_roles[(choice >> (2 * role)) & 3]))
+        {
+            assert!(!forgery_is_confirmed(providers, roles, true).await, "{roles:?}");
         }
     }
     // The second provider gets hold of a real mail that any certificate for its recipient can accept.
-    assert!(!invent(providers, [&first[0], &second[1], &second[0]], false).await);
-    assert!(invent(providers, [&first[0], &first[1], &second[0]], true).await, "both together can");
-    assert!(invent(providers, [&first[2], &first[3], &second[2]], true).await, "with their new CAs too");
+    assert!(!forgery_is_confirmed(providers, [&first[0], &second[1], &second[0]], false).await);
+    assert!(
+        forgery_is_confirmed(providers, [&first[0], &first[1], &second[0]], true).await,
+        "both providers together can forge a confirmation"
+    );
+    assert!(
+        forgery_is_confirmed(providers, [&first[2], &first[3], &second[2]], true).await,
+        "they can with their new CAs too"
+    );
 }
 
-/// The token lets the first provider have a limited number of mails sent, and gets it nothing else.
+/// The bearer token lets the first provider request a limited number of confirmation mails, and nothing else.
 pub(super) async fn requests_are_guarded(providers: &Providers) {
-    let (sender, victim) =
-        (certify(generate(SENDER), &providers.path("first/ca"), Role::User), generate("victim@example.net"));
+    let (sender, victim) = (
+        certify(generate_identity(SENDER), &providers.path("first/ca"), Role::User),
+        generate_identity("victim@example.net"),
+    );
     let nro =
         || seal(providers, &sender, Addressee::Key(victim.address(), victim.key_id())).nro().bytes().to_vec();
     let mut forged = nro();
@@ -90,14 +100,18 @@ pub(super) async fn requests_are_guarded(providers: &Providers) {
     for (token, body, status) in
         [("wrong", nro(), 401), (TOKEN, forged, 422), (TOKEN, vec![0; 30_000], 413), (TOKEN, vec![], 204)]
     {
-        assert_eq!(providers.request(token, &body).0, status);
+        assert_eq!(providers.request_confirmation(token, &body).0, status);
     }
-    let customer = certify(generate("office@example.com"), &providers.path("first/next-ca"), Role::User);
+    let customer =
+        certify(generate_identity("office@example.com"), &providers.path("first/next-ca"), Role::User);
     for (from, to) in [(&customer, &victim), (&sender, &customer)] {
         let mail = seal(providers, from, Addressee::Key(to.address(), to.key_id()));
-        assert_eq!(providers.request(TOKEN, mail.nro().bytes()).0, 409);
+        assert_eq!(providers.request_confirmation(TOKEN, mail.nro().bytes()).0, 409);
     }
     for count in 1..=21 {
-        assert_eq!(providers.request(TOKEN, &nro()), (if count <= 20 { 202 } else { 429 }, vec![]));
+        assert_eq!(
+            providers.request_confirmation(TOKEN, &nro()),
+            (if count <= 20 { 202 } else { 429 }, vec![])
+        );
     }
 }

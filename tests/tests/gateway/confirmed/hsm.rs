@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use super::migration::sealed;
+use super::migration::sealed_mail;
 use super::obstacles::restart;
 use super::providers::{CONTENT, Providers, TOKEN};
 
@@ -32,12 +32,14 @@ pub(super) async fn keys_stay_in_the_token(providers: &Providers) {
     let (link, login) = providers.log_in(recipient, "").await;
     let accept = |status, expected| providers.post(&format!("{link}/accept"), &login, status, expected);
     accept(200, "not confirmed yet");
-    let (page, code) = providers.second_mail(recipient).await;
+    let (page, code) = providers.confirmation_link_and_code(recipient).await;
     providers.post(&page, &format!("code={code}&choice=accept"), 200, "that you accept");
-    let (_, stored) = providers.request(TOKEN, sealed(providers, recipient).await.nro().bytes());
+    let (_, stored) =
+        providers.request_confirmation(TOKEN, sealed_mail(providers, recipient).await.nro().bytes());
     assert!(String::from_utf8_lossy(&stored).contains("postmaster@second.example"));
 
-    // All of the gateway's files, even the PIN, certify nobody without the token. Its return needs no restart.
+    // Without the HSM's token, the gateway can certify nobody, even with the PIN. It needs no restart when the token
+    // returns.
     fs::rename(path("tokens"), path("away")).unwrap();
     restart(&providers.with_hsm).await;
     accept(500, "technical error");

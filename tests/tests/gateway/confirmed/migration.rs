@@ -9,20 +9,25 @@ use serde_json::Value;
 use super::obstacles::restart;
 use super::providers::{CONTENT, Providers, SENDER};
 
-fn edit(providers: &Providers, gateway: &str, old: &str, new: &str) {
+fn edit_config(providers: &Providers, gateway: &str, old: &str, new: &str) {
     let path = providers.path(&format!("{gateway}/gateway.toml"));
     let text = fs::read_to_string(&path).unwrap();
     assert!(text.contains(old), "{old}: {text}");
     fs::write(path, text.replace(old, new)).unwrap();
 }
 
-fn switch(providers: &Providers, gateway: &str) {
-    edit(providers, gateway, "\ndata =", "\nauthority = 'next-ca'\nconfirming_authorities = ['ca']\ndata =");
-    edit(providers, gateway, "\"recipient-ca\"", "'next-recipient-ca'");
+fn switch_to_new_cas(providers: &Providers, gateway: &str) {
+    edit_config(
+        providers,
+        gateway,
+        "\ndata =",
+        "\nauthority = 'next-ca'\nconfirming_authorities = ['ca']\ndata =",
+    );
+    edit_config(providers, gateway, "\"recipient-ca\"", "'next-recipient-ca'");
 }
 
 #[track_caller]
-fn check_says(providers: &Providers, gateway: &str, expected: &str) {
+fn assert_check_reports(providers: &Providers, gateway: &str, expected: &str) {
     let config = format!("{gateway}/gateway.toml");
     let arguments = ["check", "--all", "--timeout", "60", "--postfix", "none", "--config", &config];
     let report =
@@ -30,26 +35,26 @@ fn check_says(providers: &Providers, gateway: &str, expected: &str) {
     assert!(report.contains(expected), "{report}");
 }
 
-pub(super) async fn sealed(providers: &Providers, recipient: &str) -> SealedMail {
-    SealedMail::read(providers.mail(recipient, &["message.fairpost"]).await.as_bytes()).unwrap()
+pub(super) async fn sealed_mail(providers: &Providers, recipient: &str) -> SealedMail {
+    SealedMail::read(providers.wait_for_mail(recipient, &["message.fairpost"]).await.as_bytes()).unwrap()
 }
 
-/// Accepts at both providers, and returns what `fairpost verify` says about the sender's certificate.
+/// Accepts at both providers, and returns the report of `fairpost verify` on the sender's certificate.
 async fn accept(providers: &Providers, recipient: &str, (link, login): (String, String), ca: &str) -> Value {
     providers.post(&format!("{link}/accept"), &login, 200, "not confirmed yet");
-    let (page, code) = providers.second_mail(recipient).await;
+    let (page, code) = providers.confirmation_link_and_code(recipient).await;
     providers.post(&page, &format!("code={code}&choice=accept"), 200, "that you accept");
     providers.post(&format!("{link}/accept"), &login, 200, CONTENT);
-    let sender = sealed(providers, recipient).await.terms().sender.address.to_string();
+    let sender = sealed_mail(providers, recipient).await.terms().sender.address.to_string();
     fs::write(providers.path("last.pdf"), providers.certificate_for(&sender, recipient).await).unwrap();
-    let required = providers.fingerprint(ca);
+    let confirmer = providers.fingerprint(ca);
     let line =
-        format!("verify -o json --cluster first/cluster.trust --require-confirmer {required} last.pdf");
+        format!("verify -o json --cluster first/cluster.trust --require-confirmer {confirmer} last.pdf");
     serde_json::from_str(&providers.succeed(binary("fairpost"), &line)).unwrap()
 }
 
 async fn add_new_cas(providers: &mut Providers) {
-    let mut all = Vec::new();
+    let mut certificates_pem = Vec::new();
     for gateway in ["first", "second"] {
         for ca in ["next-ca", "next-recipient-ca"] {
             let flags = format!("--config {gateway}/gateway.toml --operator {gateway}.example");
@@ -57,11 +62,11 @@ async fn add_new_cas(providers: &mut Providers) {
                 binary("fairpost-gateway"),
                 &format!("ca --dir {gateway}/{ca} --name {gateway} {flags}"),
             );
-            all.extend(fs::read(providers.path(&format!("{gateway}/{ca}/ca.crt"))).unwrap());
+            certificates_pem.extend(fs::read(providers.path(&format!("{gateway}/{ca}/ca.crt"))).unwrap());
         }
     }
     let file = providers.path("next.pem");
-    fs::write(&file, all).unwrap();
+    fs::write(&file, certificates_pem).unwrap();
     Box::pin(providers.cluster.reconfigure(&["authority", "add", &file])).await.unwrap();
     providers.cluster.wait_for_epoch(2).await.unwrap();
     providers.save_trust();
@@ -73,20 +78,25 @@ pub(super) async fn pending_mails_survive(providers: &mut Providers) {
     Box::pin(add_new_cas(providers)).await;
     let providers = &*providers;
 
-    switch(providers, "first");
-    check_says(providers, "first", "with its CA \"Certified mail of example.com\" (no operator ID)");
-    let listed = format!("fingerprints = ['{}', ", providers.fingerprint("second/next-ca"));
-    edit(providers, "first", "fingerprints = [", &listed);
-    check_says(providers, "first", "does not use a CA that suits");
-    switch(providers, "second");
+    switch_to_new_cas(providers, "first");
+    assert_check_reports(
+        providers,
+        "first",
+        "with its CA \"Certified mail of example.com\" (no operator ID)",
+    );
+    let new_fingerprints = format!("fingerprints = ['{}', ", providers.fingerprint("second/next-ca"));
+    edit_config(providers, "first", "fingerprints = [", &new_fingerprints);
+    assert_check_reports(providers, "first", "does not use a CA that suits");
+    switch_to_new_cas(providers, "second");
     tokio::join!(restart(&providers.first), restart(&providers.second));
-    check_says(providers, "first", "has a trusted CA that suits");
-    check_says(providers, "second", "the CAs can confirm");
+    assert_check_reports(providers, "first", "has a trusted CA that suits");
+    assert_check_reports(providers, "second", "the CAs can confirm");
 
     let login = providers.log_in("kim@example.net", "").await;
     let report = Box::pin(accept(providers, "kim@example.net", login, "second/next-ca")).await;
     assert_eq!(report["identification"]["sender"]["ca"]["operator_id"], "first.example");
-    let (old, new) = (sealed(providers, "jan@example.net").await, sealed(providers, "kim@example.net").await);
+    let (old, new) =
+        (sealed_mail(providers, "jan@example.net").await, sealed_mail(providers, "kim@example.net").await);
     assert_eq!(old.terms().sender.key, new.terms().sender.key);
 
     Box::pin(accept(providers, "ida@example.net", pending, "second/ca")).await;
@@ -98,22 +108,22 @@ pub(super) async fn pending_mails_survive(providers: &mut Providers) {
 pub(super) fn successors_keep_the_operator_id(providers: &Providers) {
     let (program, line) =
         (binary("fairpost-gateway"), "ca --config first/gateway.toml --dir third --name Third");
-    let renamed: Vec<_> = line.split(' ').chain(["--operator", "other.example"]).collect();
-    let refused = String::from_utf8(providers.command(&program, &renamed).stderr).unwrap();
-    assert!(refused.contains("two providers"), "{refused}");
+    let other_operator_arguments: Vec<_> = line.split(' ').chain(["--operator", "other.example"]).collect();
+    let refusal = String::from_utf8(providers.command(&program, &other_operator_arguments).stderr).unwrap();
+    assert!(refusal.contains("two providers"), "{refusal}");
     assert!(providers.succeed(&program, line).contains("operator ID first.example"));
 }
 
 pub(super) async fn new_customers_stay_unnamed(providers: &Providers) {
-    edit(providers, "first", "customers = [", "customers = ['clinic.example', 'example.net', ");
-    edit(providers, "first", &format!(", '{}'", providers.confirmer()), "");
-    edit(providers, "second", "customers = [", "customers = ['clinic.example', ");
+    edit_config(providers, "first", "customers = [", "customers = ['clinic.example', 'example.net', ");
+    edit_config(providers, "first", &format!(", '{}'", providers.confirmer_fingerprint()), "");
+    edit_config(providers, "second", "customers = [", "customers = ['clinic.example', ");
     tokio::join!(restart(&providers.first), restart(&providers.second));
 
     let (sender, recipient) = ("office@example.net", "lea@example.net");
     let mail =
         format!("From: {sender}\r\nTo: {recipient}\r\nFairpost-Confirmer: second\r\n\r\n{CONTENT}\r\n");
-    providers.mails.submit(sender, &[recipient], &mail).await.unwrap();
+    providers.postfix.submit(sender, &[recipient], &mail).await.unwrap();
     let login = providers.log_in_at(providers.link(recipient).await, recipient).await;
     Box::pin(accept(providers, recipient, login, "second/next-ca")).await;
     fs::create_dir(providers.path("embedded")).unwrap();
@@ -124,8 +134,8 @@ pub(super) async fn new_customers_stay_unnamed(providers: &Providers) {
     }
     assert!(evidence.contains("postmaster@second.example") && !evidence.contains("clinic"));
 
-    // Nothing tells the first provider any more that the second serves this recipient.
+    // The first provider can no longer tell that the second one serves this recipient.
     let (link, login) = providers.log_in("max@example.com", "").await;
     providers.post(&format!("{link}/accept"), &login, 503, "has not been recorded");
-    providers.mail(SENDER, &["max@example.com", "its own customers"]).await;
+    providers.wait_for_mail(SENDER, &["max@example.com", "its own customers"]).await;
 }

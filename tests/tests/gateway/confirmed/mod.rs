@@ -29,11 +29,11 @@ async fn second_provider_confirms_only_real_answers() {
 }
 
 /// Fills in the code, if there is one, and presses the page's first button.
-async fn press(browser: &Browser, code: &str, expected: &str, picture: &str) {
+async fn submit_page(browser: &Browser, code: &str, expected: &str, screenshot: &str) {
     let fill = format!("document.querySelector('#code')?.setAttribute('value', '{code}');");
     browser.run_script(&(fill + "document.querySelector('button').click()")).await;
     browser.wait_for_text(&[expected]).await;
-    browser.save_screenshot(picture).await;
+    browser.save_screenshot(screenshot).await;
 }
 
 async fn accepted_in_chromium(providers: &Providers) {
@@ -42,28 +42,28 @@ async fn accepted_in_chromium(providers: &Providers) {
     let (first, second) = tokio::join!(Browser::start(Scripts::On), Browser::start(Scripts::On));
     first.navigate(&link).await;
     first.wait_for_text(&["Second Post"]).await;
-    press(&first, "", recipient, "landing").await;
-    let code = providers.first_code(recipient).await;
+    submit_page(&first, "", recipient, "landing").await;
+    let code = providers.pickup_code(recipient).await;
     first.navigate(&link).await;
-    press(&first, &code, "not confirmed yet", "waiting").await;
+    submit_page(&first, &code, "not confirmed yet", "waiting").await;
 
-    let (link, code) = providers.second_mail(recipient).await;
+    let (link, code) = providers.confirmation_link_and_code(recipient).await;
     second.set_screen(375, 800, "light").await;
     second.navigate(&link).await;
     second.wait_for_text(&["anna@example.org", recipient]).await;
     second.save_screenshot("confirm").await;
-    press(&second, &code, "that you accept", "confirmed").await;
-    press(&first, "", CONTENT, "read").await;
+    submit_page(&second, &code, "that you accept", "confirmed").await;
+    submit_page(&first, "", CONTENT, "read").await;
 
     let certificate = providers.certificate(recipient).await;
     providers.assert_confirmed(&certificate, "released").await;
-    let words = providers.pdf_text(&certificate);
+    let pdf_text = providers.pdf_text(&certificate);
     for part in [
         "Confirmed by “Certified mail of example.com”",
         "Recipient's key held by the provider",
         "Four Notaries",
     ] {
-        assert!(words.contains(part), "{part}: {words}");
+        assert!(pdf_text.contains(part), "{part}: {pdf_text}");
     }
     let released =
         Release::from_commit(fairpost_tests::release::BEFORE_CONFIRMATIONS).unwrap().program("fairpost");

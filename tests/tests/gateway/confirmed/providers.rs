@@ -27,23 +27,23 @@ pub(super) struct Providers {
     /// Can replace the first, and has its CAs in an HSM.
     pub(super) with_hsm: Gateway,
     pub(super) cluster: Cluster,
-    pub(super) mails: MailServer,
-    folder: TempDir,
+    pub(super) postfix: MailServer,
+    directory: TempDir,
 }
 
 impl Providers {
     pub(super) async fn start() -> Self {
         let cluster = Cluster::start(Settings { skew_millis: 5000, ..Settings::default() }).await.unwrap();
-        let (mails, folder) = (MailServer::start().await.unwrap(), tempfile::tempdir().unwrap());
+        let (postfix, directory) = (MailServer::start().await.unwrap(), tempfile::tempdir().unwrap());
         let [first, second, with_hsm] = [("first", 0), ("second", 2), ("hsm", 0)].map(|(name, port)| {
-            let environment = vec![("SOFTHSM2_CONF".into(), folder.path().join("softhsm2.conf").into())];
+            let environment = vec![("SOFTHSM2_CONF".into(), directory.path().join("softhsm2.conf").into())];
             Gateway::new(
-                &folder.path().join(name).join("gateway.toml"),
-                mails.ports.others[port],
+                &directory.path().join(name).join("gateway.toml"),
+                postfix.ports.others[port],
                 environment,
             )
         });
-        let mut providers = Self { first, second, with_hsm, cluster, mails, folder };
+        let mut providers = Self { first, second, with_hsm, cluster, postfix, directory };
         providers.init();
         providers.add_cas().await;
         providers.configure();
@@ -65,68 +65,69 @@ impl Providers {
         self.succeed("softhsm2-util", "--init-token --free --label post --pin 1234 --so-pin 5678");
         let hsm = format!("example.org --pkcs11-module {SOFTHSM} --pkcs11-token post --pkcs11-pin-file pin");
         let trust = self.cluster.path().join("cluster.trust");
-        for (name, rest) in [("first", "example.org"), ("second", "example.com"), ("hsm", &hsm)] {
-            let places = format!("--dir {name} --data {name}/data --recovery-out {name}.key");
+        for (name, arguments) in [("first", "example.org"), ("second", "example.com"), ("hsm", &hsm)] {
+            let path_flags = format!("--dir {name} --data {name}/data --recovery-out {name}.key");
             self.succeed(
                 binary("fairpost-gateway"),
-                &format!("init --trust {} {places} {rest}", trust.display()),
+                &format!("init --trust {} {path_flags} {arguments}", trust.display()),
             );
         }
-        // These two begin as version 0.3.0 set them up, without operator IDs.
+        // The first two providers get CAs as version 0.3.0 created them, without operator IDs.
         for name in ["first/ca", "first/recipient-ca", "second/ca", "second/recipient-ca"] {
-            let folder = self.folder.path().join(name);
-            let new = TrustedCa::new(&Ca { folder: &folder, hsm: None }.anchor().unwrap(), &[]);
-            fs::remove_dir_all(&folder).unwrap();
-            ca::init_for_domains(&folder, &new.name, &new.domains.unwrap_or_default(), fairpost::now())
+            let directory = self.directory.path().join(name);
+            let new = TrustedCa::new(&Ca { folder: &directory, hsm: None }.anchor().unwrap(), &[]);
+            fs::remove_dir_all(&directory).unwrap();
+            ca::init_for_domains(&directory, &new.name, &new.domains.unwrap_or_default(), fairpost::now())
                 .unwrap();
         }
     }
 
     async fn add_cas(&mut self) {
-        let read = |name| {
+        let read_cas = |name| {
             ["ca", "recipient-ca"].map(|ca| fs::read(self.path(&format!("{name}/{ca}/ca.crt"))).unwrap())
         };
         let cas = self.path("cas.pem");
-        fs::write(&cas, ["first", "second", "hsm"].map(read).concat().concat()).unwrap();
+        fs::write(&cas, ["first", "second", "hsm"].map(read_cas).concat().concat()).unwrap();
         let (ctl, directory) = (binary("fairpostctl"), format!("--dir {}", self.cluster.path().display()));
         fs::write(self.path("change"), self.succeed(&ctl, &format!("authority add {directory} {cas}")))
             .unwrap();
-        let shown = self.succeed(&ctl, &format!("change show {directory} change"));
+        let description = self.succeed(&ctl, &format!("change show {directory} change"));
         for scope in [
             "mail of example.org, which may certify only example.org",
             "of example.org, which may certify any",
             "same operator ID as CN=Pickup service of example.org",
         ] {
-            assert!(shown.contains(scope), "{shown}");
+            assert!(description.contains(scope), "{description}");
         }
         Box::pin(self.cluster.reconfigure(&["authority", "add", &cas])).await.unwrap();
         self.cluster.wait_for_epoch(1).await.unwrap();
     }
 
     fn configure(&self) {
-        let ports = self.mails.ports;
-        let sending = format!(
+        let ports = self.postfix.ports;
+        let sender_settings = format!(
             "[domains.'example.org']\nconfirmer = 'second'\n[confirmers.second]\nurl = 'http://{}'\n\
              label = 'Second Post'\nfingerprints = ['{}']\ntoken_file = '../token'\n",
             ports.others[3],
-            self.confirmer()
+            self.confirmer_fingerprint()
         );
-        for (name, port, submission, more) in [
-            ("first", 0, ports.submission, sending.as_str()),
-            ("hsm", 0, ports.submission, &sending),
+        for (name, port_index, submission, role_settings) in [
+            ("first", 0, ports.submission, sender_settings.as_str()),
+            ("hsm", 0, ports.submission, &sender_settings),
             ("second", 2, ports.inbound, "[confirm_for.first]\ntoken_file = '../token'\n"),
         ] {
-            let (path, pickup) = (self.path(&format!("{name}/gateway.toml")), ports.others[port + 1]);
-            let written = fs::read_to_string(&path)
+            let (path, pickup) = (self.path(&format!("{name}/gateway.toml")), ports.others[port_index + 1]);
+            let config = fs::read_to_string(&path)
                 .unwrap()
-                .replace("127.0.0.1:7600\"", &format!("{}\"", ports.others[port]))
+                .replace("127.0.0.1:7600\"", &format!("{}\"", ports.others[port_index]))
                 .replace("127.0.0.1:10025", &submission.to_string())
                 .replace("127.0.0.1:10080", &pickup.to_string())
                 .replace("https://pickup.example.org", &format!("http://{pickup}"))
                 .replace("https://pickup.example.com", &format!("http://{pickup}"))
                 .replace("name = \"post\"", "name = 'post', operators = 'Four Notaries'");
-            let local = format!("[relay]\naddress = '{}'\n[cards]\nask_providers = false\n", ports.sealed);
-            fs::write(path, written + &local + more).unwrap();
+            let test_settings =
+                format!("[relay]\naddress = '{}'\n[cards]\nask_providers = false\n", ports.sealed);
+            fs::write(path, config + &test_settings + role_settings).unwrap();
         }
         self.save_trust();
     }
@@ -139,11 +140,11 @@ impl Providers {
     }
 
     pub(super) fn path(&self, name: &str) -> String {
-        self.folder.path().join(name).display().to_string()
+        self.directory.path().join(name).display().to_string()
     }
 
     /// The fingerprint of the second provider's first CA.
-    pub(super) fn confirmer(&self) -> String {
+    pub(super) fn confirmer_fingerprint(&self) -> String {
         self.fingerprint("second/ca")
     }
 
@@ -153,7 +154,7 @@ impl Providers {
 
     pub(super) fn command(&self, program: &Path, arguments: &[&str]) -> Output {
         let mut command = Command::new(program);
-        command.args(arguments).current_dir(&self.folder).env("SOFTHSM2_CONF", self.path("softhsm2.conf"));
+        command.args(arguments).current_dir(&self.directory).env("SOFTHSM2_CONF", self.path("softhsm2.conf"));
         tokio::task::block_in_place(|| command.output()).unwrap()
     }
 
@@ -165,29 +166,34 @@ impl Providers {
 
     /// The status and the body of the response, after redirects.
     pub(super) fn curl(&self, arguments: &[&str]) -> (u16, Vec<u8>) {
-        let usual = ["-sL", "--max-time", "120", "-b", "", "-w", "%{stderr}%{http_code}"];
-        let output = self.command("curl".as_ref(), &[&usual, arguments].concat());
+        let common_flags = ["-sL", "--max-time", "120", "-b", "", "-w", "%{stderr}%{http_code}"];
+        let output = self.command("curl".as_ref(), &[&common_flags, arguments].concat());
         (String::from_utf8(output.stderr).unwrap().parse().unwrap(), output.stdout)
     }
 
+    /// Posts a form, and asserts the status and a part of the resulting page.
     #[track_caller]
     pub(super) fn post(&self, url: &str, form: &str, status: u16, expected: &str) {
-        let (found, page) = self.curl(&["--data", form, url]);
+        let (actual_status, page) = self.curl(&["--data", form, url]);
         let page = String::from_utf8(page).unwrap();
-        assert!(found == status && page.contains(expected), "{found}: {:?}", page.split("<main>").last());
+        assert!(
+            actual_status == status && page.contains(expected),
+            "{actual_status}: {:?}",
+            page.split("<main>").last()
+        );
     }
 
     /// Asks the second provider for a confirmation, as the first one does.
-    pub(super) fn request(&self, token: &str, nro: &[u8]) -> (u16, Vec<u8>) {
+    pub(super) fn request_confirmation(&self, token: &str, nro: &[u8]) -> (u16, Vec<u8>) {
         fs::write(self.path("nro"), nro).unwrap();
-        let url = format!("http://{}/confirmations", self.mails.ports.others[3]);
+        let url = format!("http://{}/confirmations", self.postfix.ports.others[3]);
         self.curl(&["-H", &format!("Authorization: Bearer {token}"), "--data-binary", "@nro", &url])
     }
 
     pub(super) async fn submit(&self, recipient: &str, fields: &str) {
         let mail =
             format!("From: {SENDER}\r\nTo: {recipient}\r\n{fields}Subject: Lease\r\n\r\n{CONTENT}\r\n");
-        self.mails.submit(SENDER, &[recipient], &mail).await.unwrap();
+        self.postfix.submit(SENDER, &[recipient], &mail).await.unwrap();
     }
 
     /// Sends a mail, and returns the link in its invitation.
@@ -197,7 +203,7 @@ impl Providers {
     }
 
     pub(super) async fn link(&self, recipient: &str) -> String {
-        word(&self.mail(recipient, &["/m/"]).await, |word| word.contains("/m/"))
+        find_word(&self.wait_for_mail(recipient, &["/m/"]).await, |word| word.contains("/m/"))
     }
 
     /// Sends a mail, and returns its link and the form with the first provider's code.
@@ -207,23 +213,27 @@ impl Providers {
 
     pub(super) async fn log_in_at(&self, link: String, recipient: &str) -> (String, String) {
         self.post(&format!("{link}/code"), "", 200, "");
-        (link, format!("code={}", self.first_code(recipient).await))
+        (link, format!("code={}", self.pickup_code(recipient).await))
     }
 
     /// Waits for a mail whose text has all these parts.
-    pub(super) async fn mail(&self, mailbox: &str, parts: &[&str]) -> String {
-        let fits = |mail: &String| parts.iter().all(|part| text(mail).contains(part));
-        eventually(parts[0], async || self.mails.mailbox(mailbox).into_iter().find(fits)).await.unwrap()
+    pub(super) async fn wait_for_mail(&self, mailbox: &str, parts: &[&str]) -> String {
+        let has_all_parts = |mail: &String| parts.iter().all(|part| plain_text(mail).contains(part));
+        eventually(&format!("a mail to {mailbox} with {parts:?}"), async || {
+            self.postfix.mailbox(mailbox).into_iter().find(has_all_parts)
+        })
+        .await
+        .unwrap()
     }
 
-    pub(super) async fn first_code(&self, recipient: &str) -> String {
-        word(&self.mail(recipient, &["Your code", "/m/"]).await, is_code)
+    pub(super) async fn pickup_code(&self, recipient: &str) -> String {
+        find_word(&self.wait_for_mail(recipient, &["Your code", "/m/"]).await, is_code)
     }
 
-    /// The second provider's link and code.
-    pub(super) async fn second_mail(&self, recipient: &str) -> (String, String) {
-        let mail = self.mail(recipient, &["/c/"]).await;
-        (word(&mail, |word| word.contains("/c/")), word(&mail, is_code))
+    /// Returns the link and the code in the second provider's mail.
+    pub(super) async fn confirmation_link_and_code(&self, recipient: &str) -> (String, String) {
+        let mail = self.wait_for_mail(recipient, &["/c/"]).await;
+        (find_word(&mail, |word| word.contains("/c/")), find_word(&mail, is_code))
     }
 
     /// The sender's delivery certificate.
@@ -232,7 +242,7 @@ impl Providers {
     }
 
     pub(super) async fn certificate_for(&self, sender: &str, recipient: &str) -> Vec<u8> {
-        let mail = self.mail(sender, &["certificate.pdf", recipient]).await;
+        let mail = self.wait_for_mail(sender, &["certificate.pdf", recipient]).await;
         let (_, pdf) = delivery_certificate::read_with_pdf(mail.as_bytes()).unwrap().unwrap();
         if let Some(directory) = std::env::var_os("FAIRPOST_KEEP_PDFS") {
             fs::write(Path::new(&directory).join(format!("{recipient}.pdf")), &pdf).unwrap();
@@ -246,7 +256,7 @@ impl Providers {
     }
 
     pub(super) async fn assert_confirmed(&self, certificate: &[u8], verdict: &str) {
-        let (trust, confirmer) = (self.path("first/cluster.trust"), self.confirmer());
+        let (trust, confirmer) = (self.path("first/cluster.trust"), self.confirmer_fingerprint());
         let arguments = ["verify", "-o", "json", "--cluster", &trust, "--require-confirmer", &confirmer];
         let verified = run("fairpost", arguments, certificate).await.unwrap();
         assert_eq!(verified.code, Some(0), "{verified:?}");
@@ -255,17 +265,17 @@ impl Providers {
 }
 
 /// A mail's plain text, on one line.
-fn text(mail: &str) -> String {
+fn plain_text(mail: &str) -> String {
     let mut text = String::new();
-    let add = |piece: &file_import::DecodedPart| {
-        text.extend((piece.media_type.as_deref() == Some("text/plain")).then(|| piece.text()))
+    let add = |part: &file_import::DecodedPart| {
+        text.extend((part.media_type.as_deref() == Some("text/plain")).then(|| part.text()))
     };
     file_import::pieces(mail.as_bytes(), add).unwrap();
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn word(mail: &str, is_wanted: fn(&str) -> bool) -> String {
-    text(mail).split(' ').find(|word| is_wanted(word)).unwrap().to_owned()
+fn find_word(mail: &str, is_wanted: fn(&str) -> bool) -> String {
+    plain_text(mail).split(' ').find(|word| is_wanted(word)).unwrap().to_owned()
 }
 
 fn is_code(word: &str) -> bool {

@@ -18,20 +18,21 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use super::faults::{Fault, Harmless, Provider, curl};
-use super::{SEED, SENDER};
+use super::faults::{Fault, FaultyProvider, Harmless, curl};
+use super::{SEED_VARIABLE, SENDER};
 use crate::letters::pdf_text;
 
-/// For how long further seeds are started, each with every kind of fault.
-const SECONDS: &str = "FAIRPOST_FAIRNESS_SECONDS";
-/// The distance between seeds. With 2, all use the same database.
-const STEP: &str = "FAIRPOST_FAIRNESS_STEP";
-/// Without a duration, one seed has these. A fault of relay or cluster takes a minute of probes.
-const QUICK: [Round; 3] =
+/// The environment variable for how long new seeds are started, each with every kind of fault.
+const DURATION_VARIABLE: &str = "FAIRPOST_FAIRNESS_SECONDS";
+/// The environment variable for the distance between seeds. With 2, all use the same kind of database.
+const STEP_VARIABLE: &str = "FAIRPOST_FAIRNESS_STEP";
+/// The rounds of the single seed that runs if no duration is set. A fault of the relay or the cluster would take a
+/// minute of probes.
+const QUICK_ROUNDS: [Round; 3] =
     [Round::Fault(Fault::Unmounted), Round::Fault(Fault::Killed), Round::Harmless(Harmless::SecondGone)];
 const RECIPIENTS_PER_FAULT: usize = 5;
 /// How long a recipient waits for a page or a code.
-const PATIENCE: Duration = Duration::from_secs(8);
+const RECIPIENT_TIMEOUT: Duration = Duration::from_secs(8);
 const CONTENT: &str = "The lease ends.";
 
 #[derive(Clone, Copy)]
@@ -43,37 +44,41 @@ enum Round {
 #[tokio::test(flavor = "multi_thread")]
 async fn failures_are_charged_to_neither_party() {
     for seed in seeds() {
-        let mut run = Box::pin(Run::start(seed, false)).await;
+        let mut run = Box::pin(FairnessRun::start(seed, false)).await;
         let all = Fault::ALL.map(Round::Fault).into_iter().chain(Harmless::ALL.map(Round::Harmless));
-        let mut rounds = if number(SECONDS).is_some() { all.collect() } else { QUICK.to_vec() };
+        let mut rounds =
+            if env_number(DURATION_VARIABLE).is_some() { all.collect() } else { QUICK_ROUNDS.to_vec() };
         rounds.shuffle(&mut run.random);
         for round in rounds {
             match round {
-                Round::Fault(fault) => Box::pin(run.round(fault)).await,
+                Round::Fault(fault) => Box::pin(run.fault_round(fault)).await,
                 Round::Harmless(condition) => Box::pin(run.harmless_round(condition)).await,
             }
             assert!(run.provider.has_archive(), "the archive was erased");
         }
-        Box::pin(run.judge()).await;
+        Box::pin(run.check_all_mails()).await;
     }
 }
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// One seed, and further ones for as long as the environment says.
+/// Yields one seed, and further ones until the duration in the environment has passed.
 fn seeds() -> impl Iterator<Item = u64> {
-    let (began, duration) = (Instant::now(), Duration::from_secs(number(SECONDS).unwrap_or(0)));
-    let first = number(SEED).unwrap_or_else(|| rand::random::<u32>().into());
+    let (began, duration) = (Instant::now(), Duration::from_secs(env_number(DURATION_VARIABLE).unwrap_or(0)));
+    let first = env_number(SEED_VARIABLE).unwrap_or_else(|| rand::random::<u32>().into());
     (first..)
-        .step_by(number(STEP).unwrap_or(1) as usize)
+        .step_by(env_number(STEP_VARIABLE).unwrap_or(1) as usize)
         .take_while(move |seed| *seed == first || began.elapsed() < duration)
-        .inspect(|seed| println!("{SEED}={seed}, on {}", if seed % 2 == 1 { "PostgreSQL" } else { "SQLite" }))
+        .inspect(|seed| {
+            println!("{SEED_VARIABLE}={seed}, on {}", if seed % 2 == 1 { "PostgreSQL" } else { "SQLite" })
+        })
 }
 
-struct Run {
-    provider: Provider,
+/// One seed's provider, and what the test has done to it.
+struct FairnessRun {
+    provider: FaultyProvider,
     random: ChaCha8Rng,
     authorization: String,
     submitted: usize,
@@ -85,9 +90,9 @@ struct Run {
     harmless: Vec<(Harmless, Timestamp, Timestamp)>,
 }
 
-impl Run {
+impl FairnessRun {
     async fn start(seed: u64, has_hsm: bool) -> Self {
-        let provider = Provider::start(seed % 2 == 1, has_hsm).await;
+        let provider = FaultyProvider::start(seed % 2 == 1, has_hsm).await;
         let (random, authorization) =
             (ChaCha8Rng::seed_from_u64(seed), authorize(&provider, "example.org").await);
         Self {
@@ -101,36 +106,40 @@ impl Run {
         }
     }
 
-    async fn round(&mut self, fault: Fault) {
+    async fn fault_round(&mut self, fault: Fault) {
         let is_long = self.outages.is_empty() || self.random.gen_bool(0.6);
         let mut plans = Vec::new();
         for address in self.submit(RECIPIENTS_PER_FAULT + 1).await {
             let link = self.link(&address).await;
-            let code = if self.random.gen_bool(0.7) { self.code(&address, &link).await.ok() } else { None };
+            let code =
+                if self.random.gen_bool(0.7) { self.request_code(&address, &link).await.ok() } else { None };
             let action = if self.random.gen_bool(0.8) { "accept" } else { "refuse" };
             plans.push((address, link, code, action, Duration::from_millis(self.random.gen_range(0..2000))));
         }
-        self.withdraw_behind_a_queue(&plans[0].0);
-        self.lose_a_file();
-        // The fault finds this one on its way, and nobody answers it.
+        self.queue_delayed_withdrawal(&plans[0].0);
+        self.damage_random_file();
+        // This mail is in flight when the fault begins, and nobody answers it.
         self.submit(1).await;
         let pause = Duration::from_millis(self.random.gen_range(0..1500));
         let visits = plans.iter().map(async |(address, link, code, action, pause)| {
             sleep(*pause).await;
-            timeout(PATIENCE, self.answer(address, link, code.clone(), action)).await.unwrap_or_default().0
+            timeout(RECIPIENT_TIMEOUT, self.answer(address, link, code.clone(), action))
+                .await
+                .unwrap_or_default()
+                .0
         });
-        let failing = async {
+        let inject_fault = async {
             sleep(pause).await;
             self.provider.inject(fault)
         };
-        let (statuses, cause) = tokio::join!(join_all(visits), failing);
+        let (statuses, fault_guard) = tokio::join!(join_all(visits), inject_fault);
         println!(
-            "{} {fault:?}, long: {is_long}; from {} on they saw {statuses:?}",
+            "{} {fault:?}, long: {is_long}; the recipients from {} on got {statuses:?}",
             self.provider.now(),
             plans[0].0
         );
         if fault == Fault::ClusterAndKilled {
-            self.provider.site.gateway.kill();
+            self.provider.inner.gateway.kill();
         }
         if is_long {
             self.provider.wait_until_noticed(fault).await;
@@ -140,52 +149,57 @@ impl Run {
             sleep(Duration::from_secs(4)).await;
             self.provider.advance(100).await;
         }
-        self.provider.heal(fault, cause).await;
+        self.provider.heal(fault, fault_guard).await;
         for ((address, ..), _) in plans.iter().zip(statuses).filter(|(_, status)| *status >= 500) {
-            let is_known = async || {
+            let is_recorded = async || {
                 let mail = self.mails(&format!("&to={address}")).await.remove(0);
                 let is_obstacle = |entry: &Value| entry["problem"] == true && entry["type"] != "outage";
                 (mail["stage"] != "sent" || self.timeline(&mail).await.iter().any(is_obstacle)).then_some(())
             };
-            eventually(&format!("an obstacle for {address}"), is_known).await.unwrap();
+            eventually(&format!("an obstacle for {address}"), is_recorded).await.unwrap();
         }
     }
 
     async fn harmless_round(&mut self, condition: Harmless) {
-        self.provider.next_heartbeat().await;
+        self.provider.wait_for_heartbeat().await;
         let began = self.provider.now();
         println!("{began} {condition:?}");
-        // A known sender needs no CA.
-        let silent = self.submit(1).await.remove(0);
-        self.link(&silent).await;
+        // After this mail the sender has an identity, so that later mails need no CA.
+        let silent_recipient = self.submit(1).await.remove(0);
+        self.link(&silent_recipient).await;
         let second = self.provider.begin_harmless(condition).await;
         let addresses = self.submit(RECIPIENTS_PER_FAULT).await;
         self.provider.outlast_a_restart(condition).await;
         for address in &addresses {
             let (status, page) = self.answer(address, &self.link(address).await, None, "accept").await;
-            assert!(String::from_utf8_lossy(&page).contains(CONTENT), "{address} saw {status}");
+            assert!(
+                String::from_utf8_lossy(&page).contains(CONTENT),
+                "{address} can't read the mail: status {status}"
+            );
         }
         self.harmless.push((condition, began, self.provider.now()));
         drop(second);
         self.provider.end_harmless(condition).await;
         // The next outage begins with the last heartbeat.
-        self.provider.next_heartbeat().await;
-        self.judge_harmless(&self.timeline(&self.mails(&format!("&to={silent}")).await[0]).await);
+        self.provider.wait_for_heartbeat().await;
+        self.assert_no_outage_while_harmless(
+            &self.timeline(&self.mails(&format!("&to={silent_recipient}")).await[0]).await,
+        );
     }
 
-    fn judge_harmless(&self, timeline: &[Value]) {
+    fn assert_no_outage_while_harmless(&self, timeline: &[Value]) {
         for entry in timeline.iter().filter(|entry| entry["type"] == "outage") {
             let mut times = text(&entry["detail"]).split(['/', ' ']);
             let (from, until) = times.next().zip(times.next()).unwrap();
             for (condition, began, ended) in &self.harmless {
-                let is_apart =
+                let is_disjoint =
                     until[..19] <= began.to_string()[..19] || from[..19] >= ended.to_string()[..19];
-                assert!(is_apart, "{entry} is stated for {condition:?}, from {began} until {ended}");
+                assert!(is_disjoint, "{entry} is stated for {condition:?}, from {began} until {ended}");
             }
         }
     }
 
-    fn withdraw_behind_a_queue(&mut self, address: &str) {
+    fn queue_delayed_withdrawal(&mut self, address: &str) {
         self.provider.sql(&format!(
             "INSERT INTO tasks (name, due, tries, awaited) SELECT 'withdraw:' || id, expires, 0, 1 FROM mails \
              WHERE recipient = '{address}'"
@@ -193,7 +207,7 @@ impl Run {
         self.withdrawn.push(address.to_owned());
     }
 
-    fn lose_a_file(&mut self) {
+    fn damage_random_file(&mut self) {
         let kind =
             *["sealed", "sealed", "openings", "proofs", "certificates"].choose(&mut self.random).unwrap();
         let files = fs::read_dir(self.provider.data("files").join(kind)).into_iter().flatten().flatten();
@@ -205,23 +219,24 @@ impl Run {
         if is_removed { fs::remove_file(path) } else { fs::write(path, &bytes[..bytes.len() / 2]) }.unwrap();
     }
 
-    async fn judge(&mut self) {
-        let are_all = async || (self.mails("").await.len() == self.submitted).then_some(());
-        eventually("all submissions", are_all).await.unwrap();
+    async fn check_all_mails(&mut self) {
+        let are_all_listed = async || (self.mails("").await.len() == self.submitted).then_some(());
+        eventually("all submitted mails in the API's list", are_all_listed).await.unwrap();
         self.provider.advance(4 * 86_400).await;
-        // Only standing still counts as a failure, however slow the machine is.
-        let mut open = usize::MAX;
-        while open > 0 {
-            let fewer = async || {
+        // Each decided mail restarts the timeout, so that a slow machine does not fail the test.
+        let mut open_count = usize::MAX;
+        while open_count > 0 {
+            let fewer_open = async || {
                 let mails = self.mails("").await;
-                Some(mails.iter().filter(|mail| mail["decided"].is_null()).count()).filter(|now| *now < open)
+                Some(mails.iter().filter(|mail| mail["decided"].is_null()).count())
+                    .filter(|count| *count < open_count)
             };
-            open = eventually("the end of every mail", fewer).await.unwrap();
+            open_count = eventually("the next mail's verdict", fewer_open).await.unwrap();
         }
         let mut stages = std::collections::BTreeMap::<_, usize>::new();
         for mail in self.mails("").await {
             *stages.entry(text(&mail["stage"]).to_owned()).or_default() += 1;
-            self.judge_outages(&mail).await;
+            self.check_outages(&mail).await;
             self.wait_for_mail(SENDER, &[text(&mail["to"]), "certificate.pdf"]).await;
             match text(&mail["stage"]) {
                 stage if self.withdrawn.iter().any(|address| mail["to"] == **address) => {
@@ -230,19 +245,19 @@ impl Run {
                         "an answer overtook the withdrawal: {mail}"
                     );
                 }
-                "accepted" => self.judge_delivery(&mail).await,
+                "accepted" => self.check_delivery(&mail).await,
                 "expired" | "refused" => {}
                 _ => panic!("no fault may withdraw a mail: {mail}"),
             }
         }
-        self.provider.site.gateway.wait_idle().await;
+        self.provider.inner.gateway.wait_idle().await;
         println!("{stages:?}");
     }
 
-    /// The jump to the deadline is an outage too, so each fault is looked for by its time.
-    async fn judge_outages(&self, mail: &Value) {
+    /// The jump to the deadline is an outage too, so each fault's outage is identified by its time.
+    async fn check_outages(&self, mail: &Value) {
         let (timeline, mut expected) = (self.timeline(mail).await, Vec::new());
-        self.judge_harmless(&timeline);
+        self.assert_no_outage_while_harmless(&timeline);
         for (fault, at) in &self.outages {
             let at = at.to_string();
             let cause = match fault {
@@ -266,61 +281,66 @@ impl Run {
             let has_chosen = timeline.iter().any(|entry| text(&entry["type"]).starts_with("chose_to"));
             expected.extend(has_chosen.then(|| "this answer was not completed".to_owned()));
         }
-        self.certificate_says(mail, &expected).await;
+        self.assert_certificate_contains(mail, &expected).await;
     }
 
-    async fn judge_delivery(&self, mail: &Value) {
+    async fn check_delivery(&self, mail: &Value) {
         let address = text(&mail["to"]);
         let link = self.link(address).await;
         self.wait_for_mail(address, &["You have accepted", &link]).await;
         let (status, page) = self.answer(address, &link, None, "accept").await;
         if !String::from_utf8_lossy(&page).contains(CONTENT) {
             println!("{address} can't read his mail: {status}");
-            self.certificate_says(mail, &["The accepted mail could not be shown".to_owned()]).await;
+            self.assert_certificate_contains(mail, &["The accepted mail could not be shown".to_owned()])
+                .await;
             let has_read = self.timeline(mail).await.iter().any(|entry| entry["type"] == "displayed");
-            let words = if has_read {
+            let statement = if has_read {
                 "The accepted mail was shown"
             } else {
                 "kept it from showing the accepted mail"
             };
-            self.certificate_says(mail, &[words.to_owned()]).await;
+            self.assert_certificate_contains(mail, &[statement.to_owned()]).await;
         }
     }
 
-    async fn certificate_says(&self, mail: &Value, parts: &[String]) {
-        let (file, mut words) = (tempfile::NamedTempFile::new().unwrap(), String::new());
-        let says = async || {
+    async fn assert_certificate_contains(&self, mail: &Value, parts: &[String]) {
+        let (file, mut certificate_text) = (tempfile::NamedTempFile::new().unwrap(), String::new());
+        let has_all_parts = async || {
             fs::write(&file, self.get(&format!("/{}/certificate", text(&mail["id"]))).await).unwrap();
-            words = pdf_text(file.path());
-            parts.iter().all(|part| words.contains(part)).then_some(())
+            certificate_text = pdf_text(file.path());
+            parts.iter().all(|part| certificate_text.contains(part)).then_some(())
         };
-        assert!(eventually("the certificate", says).await.is_ok(), "{parts:?} of {mail}: {words}");
+        assert!(
+            eventually("the expected statements on the certificate", has_all_parts).await.is_ok(),
+            "{parts:?} of {mail}: {certificate_text}"
+        );
         if let Ok(directory) = std::env::var("FAIRPOST_KEEP_PDFS") {
             fs::copy(&file, format!("{directory}/{}-{}.pdf", text(&mail["stage"]), text(&mail["to"])))
                 .unwrap();
         }
     }
 
-    /// Sends one mail to so many new recipients.
+    /// Sends one mail to `count` new recipients, and returns their addresses.
     async fn submit(&mut self, count: usize) -> Vec<String> {
         let first = self.submitted;
         self.submitted += count;
-        let all: Vec<_> = (first..self.submitted).map(|number| format!("r{number}@example.net")).collect();
+        let recipients: Vec<_> =
+            (first..self.submitted).map(|number| format!("r{number}@example.net")).collect();
         let mail = format!(
             "From: {SENDER}\r\nSubject: Lease\r\nMessage-ID: <{first}@example.org>\r\n\r\n{CONTENT}\r\n"
         );
-        let to: Vec<_> = all.iter().map(String::as_str).collect();
-        self.provider.site.mails.submit(SENDER, &to, &mail).await.unwrap();
-        all
+        let to: Vec<_> = recipients.iter().map(String::as_str).collect();
+        self.provider.inner.postfix.submit(SENDER, &to, &mail).await.unwrap();
+        recipients
     }
 
     async fn wait_for_mail(&self, address: &str, parts: &[&str]) -> String {
-        let arrived = async || {
-            let mails = self.provider.site.mails.mailbox(address).into_iter();
+        let find_mail = async || {
+            let mails = self.provider.inner.postfix.mailbox(address).into_iter();
             let mut unfolded = mails.map(|mail| mail.replace("=\r\n", "").replace("=\n", ""));
             unfolded.find(|mail| parts.iter().all(|part| mail.contains(part)))
         };
-        eventually(&format!("{parts:?} for {address}"), arrived).await.unwrap()
+        eventually(&format!("a mail to {address} with {parts:?}"), find_mail).await.unwrap()
     }
 
     async fn link(&self, address: &str) -> String {
@@ -331,23 +351,23 @@ impl Run {
             .to_owned()
     }
 
-    /// A new code, or the status of the error page.
-    async fn code(&self, address: &str, link: &str) -> Result<String, u16> {
-        let mailbox = || self.provider.site.mails.mailbox(address);
+    /// Requests a one-time code. Returns it, or the status of the error page.
+    async fn request_code(&self, address: &str, link: &str) -> Result<String, u16> {
+        let mailbox = || self.provider.inner.postfix.mailbox(address);
         let earlier = mailbox();
         match curl(&["--data", "", &format!("{link}/code")]).await.0 {
             200 => {}
             status => return Err(status),
         }
-        let new =
+        let find_new_mail =
             async || mailbox().into_iter().find(|mail| mail.contains("Your code") && !earlier.contains(mail));
-        let mail = eventually("a code", new).await.unwrap();
+        let mail = eventually("the mail with a new one-time code", find_new_mail).await.unwrap();
         let mut words = mail.split_once("Your code:").unwrap().1.split_whitespace();
         Ok(words.next().unwrap().to_owned())
     }
 
     async fn answer(&self, address: &str, link: &str, code: Option<String>, action: &str) -> (u16, Vec<u8>) {
-        let code = if let Some(code) = code { Ok(code) } else { self.code(address, link).await };
+        let code = if let Some(code) = code { Ok(code) } else { self.request_code(address, link).await };
         match code {
             Ok(code) => {
                 curl(&["--data", &format!("code={code}&sure=yes"), &format!("{link}/{action}")]).await
@@ -361,11 +381,14 @@ impl Run {
     }
 
     async fn call(&self, options: &[&str], path: &str) -> Vec<u8> {
-        let url = format!("http://{}/v1/mails{path}", self.provider.site.mails.ports.others[3]);
+        let url = format!("http://{}/v1/mails{path}", self.provider.inner.postfix.ports.others[3]);
         // The API limits the rate of requests.
-        let served =
+        let unthrottled_response =
             async || Some(curl(&[options, &[&url]].concat()).await).filter(|(status, _)| *status != 429);
-        let (status, body) = eventually(&url, served).await.unwrap();
+        let (status, body) =
+            eventually(&format!("a response from {url} that is not 429"), unthrottled_response)
+                .await
+                .unwrap();
         assert_eq!(status / 100, 2, "{url}: {}", String::from_utf8_lossy(&body));
         body
     }
@@ -386,9 +409,9 @@ impl Run {
     }
 }
 
-/// The header field with a new API key.
-async fn authorize(provider: &Provider, domain: &str) -> String {
-    let key = provider.site.gateway.succeed(&format!("api-key new --name test {domain}")).await;
+/// Creates an API key, and returns the `Authorization` header with it.
+async fn authorize(provider: &FaultyProvider, domain: &str) -> String {
+    let key = provider.inner.gateway.succeed(&format!("api-key new --name test {domain}")).await;
     format!("Authorization: Bearer {}", key.trim())
 }
 

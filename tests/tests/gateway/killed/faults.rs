@@ -19,12 +19,12 @@ use fairpost_tests::{Cluster, Settings, eventually};
 use tempfile::TempDir;
 
 use crate::mount::Mount;
-use crate::site::Site;
+use crate::site::TestProvider;
 pub(super) use harmless::Harmless;
 use relay::Relay;
 
 pub(super) const RELAY_CONNECTIONS: usize = 2;
-const SLOW_MILLIS: i64 = 180_000;
+const SLOW_CLOCK_LAG_MILLIS: i64 = 180_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -52,30 +52,32 @@ impl Fault {
     ];
 }
 
-/// What keeps a fault up.
-pub(super) type Cause = (Option<Mount>, Option<Child>);
+/// The mount or the lock-holding process that sustains a fault.
+pub(super) type FaultGuard = (Option<Mount>, Option<Child>);
 
-pub(super) struct Provider {
-    pub(super) site: Site,
+pub(super) struct FaultyProvider {
+    pub(super) inner: TestProvider,
     postgres: Option<postgres::Server>,
     pub(super) relay: Relay,
     clock: Clock,
     gateway_clock: Clock,
     slow_clock: Clock,
-    ahead: Span,
+    clock_offset: Span,
     _disk: Mount,
-    folder: TempDir,
+    directory: TempDir,
 }
 
-impl Provider {
-    /// With an HSM, it has the key of both CAs, and heartbeats are rare.
+impl FaultyProvider {
+    /// With `has_hsm`, an HSM holds the key of both CAs, and heartbeats are rare.
     pub(super) async fn start(has_postgres: bool, has_hsm: bool) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let (clock, disk) =
-            (Clock::create(&folder.path().join("clock")).unwrap(), Mount::new(folder.path().join("data")));
-        let slow_clock = Clock::create(&folder.path().join("slow")).unwrap();
-        slow_clock.set_offset(-SLOW_MILLIS).unwrap();
-        // Reading the offset at every look at the clock would starve the servers on a busy machine.
+        let directory = tempfile::tempdir().unwrap();
+        let (clock, disk) = (
+            Clock::create(&directory.path().join("clock")).unwrap(),
+            Mount::new(directory.path().join("data")),
+        );
+        let slow_clock = Clock::create(&directory.path().join("slow")).unwrap();
+        slow_clock.set_offset(-SLOW_CLOCK_LAG_MILLIS).unwrap();
+        // Without a cache, libfaketime reads its file at every clock call, which starves the servers on a busy machine.
         let mut environment = clock.environment();
         environment.retain(|(name, _)| name != "FAKETIME_NO_CACHE");
         environment.push(("FAKETIME_CACHE_DURATION".into(), "1".into()));
@@ -88,49 +90,50 @@ impl Provider {
             cluster.wait_ready(node).await.unwrap();
         }
         // PostgreSQL runs as another user, and reads the clock's file.
-        fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
         let postgres = has_postgres.then(postgres::Server::start);
         if let Some(server) = &postgres {
             // Under libfaketime, PostgreSQL's timeouts never fire.
-            let shift = format!(
+            let shift_clock_sql = format!(
                 "ALTER ROLE gateway SET search_path = public, pg_catalog; \
                  CREATE FUNCTION statement_timestamp() RETURNS timestamptz \
                  RETURN clock_timestamp() + pg_read_file('{}/clock')::float * interval '1 s'",
-                folder.path().display()
+                directory.path().display()
             );
-            command("psql", [server.address("postgres").as_str(), "-c", &shift]).unwrap();
+            command("psql", [server.address("postgres").as_str(), "-c", &shift_clock_sql]).unwrap();
         }
         let database = postgres.iter().map(|server| format!("database = '{}'", server.address("postgres")));
-        let keys = format!("data = '{}'\n{}", disk.0, database.collect::<String>());
-        let gateway_clock = Clock::create(&folder.path().join("gateway-clock")).unwrap();
-        environment.push(("FAKETIME_TIMESTAMP_FILE".into(), folder.path().join("gateway-clock").into()));
-        environment.push(("SOFTHSM2_CONF".into(), folder.path().join(hsm::SETTINGS).into()));
-        let site = Site::stopped(cluster, MailServer::start().await.unwrap(), &keys, environment).await;
-        let relay = Relay::start(site.mails.ports.sealed).await;
-        site.edit(&format!("'{}'", site.mails.ports.sealed), &format!("'{}'", relay.address));
-        site.edit(
+        let settings = format!("data = '{}'\n{}", disk.0, database.collect::<String>());
+        let gateway_clock = Clock::create(&directory.path().join("gateway-clock")).unwrap();
+        environment.push(("FAKETIME_TIMESTAMP_FILE".into(), directory.path().join("gateway-clock").into()));
+        environment.push(("SOFTHSM2_CONF".into(), directory.path().join(hsm::SETTINGS).into()));
+        let inner =
+            TestProvider::stopped(cluster, MailServer::start().await.unwrap(), &settings, environment).await;
+        let relay = Relay::start(inner.postfix.ports.sealed).await;
+        inner.edit(&format!("'{}'", inner.postfix.ports.sealed), &format!("'{}'", relay.address));
+        inner.edit(
             "[relay]",
             &format!("[evidence]\nkeep_days = 3653\n[relay]\nconnections = {RELAY_CONNECTIONS}"),
         );
-        let [shared, own] =
-            [site.cluster.ca_directory(), folder.path().join("ca")].map(|path| path.display().to_string());
-        command("cp", ["-a", &shared, &own]).unwrap();
-        site.edit(&format!("'{shared}'\nmetrics_listen"), &format!("'{own}'\nmetrics_listen"));
+        let [cluster_ca, own_ca] = [inner.cluster.ca_directory(), directory.path().join("ca")]
+            .map(|path| path.display().to_string());
+        command("cp", ["-a", &cluster_ca, &own_ca]).unwrap();
+        inner.edit(&format!("'{cluster_ca}'\nmetrics_listen"), &format!("'{own_ca}'\nmetrics_listen"));
         if has_hsm {
-            hsm::import(folder.path());
-            site.edit(&format!("'{shared}'"), &format!("'{own}'"));
+            hsm::import(directory.path());
+            inner.edit(&format!("'{cluster_ca}'"), &format!("'{own_ca}'"));
         }
-        site.gateway.launch();
+        inner.gateway.launch();
         let provider = Self {
-            site,
+            inner,
             postgres,
             relay,
             clock,
             gateway_clock,
             slow_clock,
-            ahead: Span::from_seconds(0),
+            clock_offset: Span::from_seconds(0),
             _disk: disk,
-            folder,
+            directory,
         };
         provider.wait_for_recovery().await;
         provider.archive_a_mail().await;
@@ -142,33 +145,35 @@ impl Provider {
     }
 
     pub(super) fn data(&self, name: &str) -> PathBuf {
-        self.folder.path().join("data").join(name)
+        self.directory.path().join("data").join(name)
     }
 
     /// The time of the gateway and the cluster.
     pub(super) fn now(&self) -> Timestamp {
-        fairpost::now().plus(self.ahead)
+        fairpost::now().plus(self.clock_offset)
     }
 
     pub(super) async fn advance(&mut self, seconds: u64) {
-        self.ahead = Span::from_millis(self.ahead.millis() + seconds * 1000);
-        let ahead = i64::try_from(self.ahead.millis()).unwrap();
-        self.relay.state().ahead = self.ahead;
-        self.clock.set_offset(ahead).unwrap();
-        self.gateway_clock.set_offset(ahead).unwrap();
-        self.slow_clock.set_offset(ahead - SLOW_MILLIS).unwrap();
-        // Until every process's cached offset has expired.
+        self.clock_offset = Span::from_millis(self.clock_offset.millis() + seconds * 1000);
+        let clock_offset = i64::try_from(self.clock_offset.millis()).unwrap();
+        self.relay.state().clock_offset = self.clock_offset;
+        self.clock.set_offset(clock_offset).unwrap();
+        self.gateway_clock.set_offset(clock_offset).unwrap();
+        self.slow_clock.set_offset(clock_offset - SLOW_CLOCK_LAG_MILLIS).unwrap();
+        // Wait until every process's cached offset has expired.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     }
 
     /// Advances only the gateway and its commands, until the next `advance`.
     pub(super) fn advance_gateway(&self, seconds: u64) {
-        self.gateway_clock.set_offset((self.ahead.millis() + seconds * 1000).try_into().unwrap()).unwrap();
+        self.gateway_clock
+            .set_offset((self.clock_offset.millis() + seconds * 1000).try_into().unwrap())
+            .unwrap();
     }
 
-    pub(super) fn inject(&self, fault: Fault) -> Cause {
+    pub(super) fn inject(&self, fault: Fault) -> FaultGuard {
         match fault {
-            Fault::Killed => self.site.gateway.kill(),
+            Fault::Killed => self.inner.gateway.kill(),
             Fault::Database if self.postgres.is_some() => self.set_read_only("on"),
             Fault::Database => {
                 let script = "import sqlite3, sys; database = sqlite3.connect(sys.argv[1], 120); \
@@ -193,24 +198,24 @@ impl Provider {
 
     /// Waits until the gateway reports the fault, as unhealthy only if the fault is its own.
     pub(super) async fn wait_until_noticed(&self, fault: Fault) {
-        let gateway = &self.site.gateway;
+        let gateway = &self.inner.gateway;
         match fault {
             Fault::Killed | Fault::ClusterAndKilled => return,
             Fault::Relay => gateway.wait_for_metric("fairpost_gateway_service_up{service=\"relay\"} 0").await,
             Fault::Cluster => {
                 gateway.wait_for_metric("fairpost_gateway_service_up{service=\"cluster one\"} 0").await
             }
-            // A write that was under way may have given space back.
+            // A write that was in flight may have freed some space.
             Fault::DiskFull => self.fill_disk(),
             Fault::Database | Fault::Unmounted => {}
         }
         self.wait_for_health(if matches!(fault, Fault::Relay | Fault::Cluster) { 200 } else { 503 }).await;
     }
 
-    pub(super) async fn heal(&self, fault: Fault, (mount, lock): Cause) {
+    pub(super) async fn heal(&self, fault: Fault, (mount, lock): FaultGuard) {
         drop(mount);
         if let Some(mut lock) = lock {
-            // This closes its input.
+            // `wait` closes the process's input, so that it exits and releases the lock.
             lock.wait().unwrap();
         }
         match fault {
@@ -221,7 +226,7 @@ impl Provider {
             _ => {}
         }
         if matches!(fault, Fault::Killed | Fault::ClusterAndKilled) {
-            self.site.gateway.launch();
+            self.inner.gateway.launch();
         }
         self.wait_for_recovery().await;
     }
@@ -229,7 +234,7 @@ impl Provider {
     pub(super) async fn wait_for_recovery(&self) {
         self.wait_for_health(200).await;
         for service in ["relay", "cluster one"] {
-            self.site
+            self.inner
                 .gateway
                 .wait_for_metric(&format!("fairpost_gateway_service_up{{service=\"{service}\"}} 1"))
                 .await;
@@ -237,10 +242,12 @@ impl Provider {
     }
 
     pub(super) async fn wait_for_health(&self, status: u16) {
-        let url = format!("http://{}/healthz", self.site.mails.ports.others[0]);
-        eventually(&format!("/healthz {status}"), async || (curl(&[&url]).await.0 == status).then_some(()))
-            .await
-            .unwrap();
+        let url = format!("http://{}/healthz", self.inner.postfix.ports.others[0]);
+        eventually(&format!("status {status} from /healthz"), async || {
+            (curl(&[&url]).await.0 == status).then_some(())
+        })
+        .await
+        .unwrap();
     }
 
     fn fill_disk(&self) {
@@ -255,12 +262,12 @@ impl Provider {
     }
 
     fn signal_two_servers(&self, signal: &str) {
-        let ids = [1, 2].map(|node| self.site.cluster.process_id(node).unwrap().to_string());
+        let ids = [1, 2].map(|node| self.inner.cluster.process_id(node).unwrap().to_string());
         assert!(fairpost_tests::kill_command().arg(signal).args(ids).status().unwrap().success());
     }
 }
 
-/// The last status and body; 0 without a response. It follows redirects, with their cookies.
+/// Returns the last status and body, or status 0 without a response. Follows redirects, with their cookies.
 pub(super) async fn curl(arguments: &[&str]) -> (u16, Vec<u8>) {
     let mut curl = tokio::process::Command::new("curl");
     curl.args(["-sL", "-b", "", "--max-time", "120", "-w", "%{stderr}%{http_code}"]).args(arguments);

@@ -6,16 +6,16 @@ use fairpost_tests::postfix::{MailServer, PASSWORD, reserve_ports};
 use fairpost_tests::{Cluster, Settings};
 use serde_json::Value;
 
-use super::{ANNA, BEN, mail_with, resolver, without_gateway};
-use crate::site::Site;
+use super::{ANNA, BEN, start_resolver, wait_for_mail, without_gateway};
+use crate::site::TestProvider;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hosted_mail_service_sends_and_relays() {
     let (base, _reserved) = reserve_ports(3).unwrap();
-    let [connector, listen, implicit] = [1, 2, 3].map(|number| base + number);
+    let [connector, listen, smtps_port] = [1, 2, 3].map(|number| base + number);
     let host = MailServer::start_with("host", |server| {
         let submissions = format!(
-            "127.0.0.1:{implicit} inet n - n - - smtpd -o smtpd_tls_wrappermode=yes -o smtpd_sasl_auth_enable=yes \
+            "127.0.0.1:{smtps_port} inet n - n - - smtpd -o smtpd_tls_wrappermode=yes -o smtpd_sasl_auth_enable=yes \
              -o smtpd_sasl_type=dovecot -o smtpd_sasl_path=private/auth -o smtpd_sasl_mechanism_filter=login\n"
         );
         server.edit("postfix/master.cf", |master| without_gateway(master).replace("=reject_sender_login_mismatch", "=") + &submissions)?;
@@ -26,76 +26,87 @@ async fn a_hosted_mail_service_sends_and_relays() {
                 + "smtp_bind_address = 127.0.0.2\nsmtp_tls_security_level = encrypt\n"
         })
     }).await.unwrap();
-    let own = MailServer::start_with("fairpost", |server| {
+    let own_server = MailServer::start_with("fairpost", |server| {
         let port = server
             .shipped_config("master-connector.cf")?
             .replace("\n10588", &format!("\n127.0.0.1:{connector}"))
             .replace("10029", &listen.to_string())
             .replace("/etc/postfix", &server.path("").display().to_string());
         let keys = std::fs::read_to_string(host.path("dkim/keys"))?;
-        server.edit("dkim/keys", |own| own + &keys)?;
+        server.edit("dkim/keys", |own_server| own_server + &keys)?;
         server.edit("fairpost-connector-domains", |_| "example.org OK\n".to_owned())?;
         server.edit("postfix/master.cf", |master| master + &port)
     })
     .await
     .unwrap();
-    let keys = format!("connector = {{ listen = '127.0.0.1:{listen}', host = 'localhost', secrets = {{}} }}");
-    let mut site =
-        Site::start_on(Cluster::start(Settings::default()).await.unwrap(), own, &keys, vec![]).await;
-    site.gateway.wait_ready().await;
+    let settings =
+        format!("connector = {{ listen = '127.0.0.1:{listen}', host = 'localhost', secrets = {{}} }}");
+    let mut provider = TestProvider::start_on(
+        Cluster::start(Settings::default()).await.unwrap(),
+        own_server,
+        &settings,
+        vec![],
+    )
+    .await;
+    provider.gateway.wait_ready().await;
     // Without a key directory, `check` looks up no public name.
-    let directory = site.mails.ports.others[2];
-    site.edit(&format!("[directory]\nlisten = '{directory}'"), "");
-    site.edit(&format!("directories = {{ 'example.net' = 'http://{directory}' }}"), "ask_providers = false");
-    site.edit("[relay]", &format!("[relay]\nresolver = '{}'", resolver().await));
+    let directory = provider.postfix.ports.others[2];
+    provider.edit(&format!("[directory]\nlisten = '{directory}'"), "");
+    provider
+        .edit(&format!("directories = {{ 'example.net' = 'http://{directory}' }}"), "ask_providers = false");
+    provider.edit("[relay]", &format!("[relay]\nresolver = '{}'", start_resolver().await));
 
-    only_the_tenant_sends(&site, &host, connector).await;
-    every_domain_is_signed_or_check_fails(&mut site).await;
-    the_relay_needs_tls_and_a_login(&site, &host, implicit).await;
+    only_the_tenant_sends(&provider, &host, connector).await;
+    every_domain_is_signed_or_check_fails(&mut provider).await;
+    the_relay_needs_tls_and_a_login(&provider, &host, smtps_port).await;
 }
 
-async fn restart(site: &Site) {
-    site.gateway.kill();
-    site.gateway.launch();
-    site.gateway.wait_ready().await;
+async fn restart(provider: &TestProvider) {
+    provider.gateway.kill();
+    provider.gateway.launch();
+    provider.gateway.wait_ready().await;
 }
 
-/// Asserts the level and some words of what `check` finds about each subject.
-async fn check(site: &Site, expected: &[(&str, &str, &str)]) {
-    let postfix = site.mails.path("postfix").display().to_string();
+/// Runs `check`, and asserts the level and a part of its last finding about each subject.
+async fn assert_check_finds(provider: &TestProvider, expected: &[(&str, &str, &str)]) {
+    let postfix = provider.postfix.path("postfix").display().to_string();
     let output =
-        site.command(&["check", "--all", "-o", "json", "--timeout", "60", "--postfix", &postfix]).await;
+        provider.command(&["check", "--all", "-o", "json", "--timeout", "60", "--postfix", &postfix]).await;
     let report: Value = serde_json::from_slice(&output.out).unwrap_or_else(|_| panic!("{output:?}"));
-    for (subject, level, words) in expected {
-        let last =
-            report["checks"].as_array().unwrap().iter().rfind(|one| one["subject"] == *subject).unwrap();
+    for (subject, level, text) in expected {
+        let finding = report["checks"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .rfind(|candidate| candidate["subject"] == *subject)
+            .unwrap();
         assert!(
-            last["level"] == *level && last["found"].as_str().unwrap().contains(words),
-            "{words}: {last}"
+            finding["level"] == *level && finding["found"].as_str().unwrap().contains(text),
+            "{text}: {finding}"
         );
     }
 }
 
-async fn only_the_tenant_sends(site: &Site, host: &MailServer, connector: u16) {
-    let printed =
-        String::from_utf8(site.command(&["domain", "--connector", "example.org"]).await.out).unwrap();
-    let line = |start: &str| printed[printed.find(start).unwrap()..].lines().next().unwrap();
-    site.edit("secrets = {}", &format!("secrets = {{ {} }}", line("\"example.org\" =")));
-    restart(site).await;
-    let secret = &format!("X-{}", line("Fairpost-Connector: "));
+async fn only_the_tenant_sends(provider: &TestProvider, host: &MailServer, connector: u16) {
+    let output =
+        String::from_utf8(provider.command(&["domain", "--connector", "example.org"]).await.out).unwrap();
+    let line_from = |prefix: &str| output[output.find(prefix).unwrap()..].lines().next().unwrap();
+    provider.edit("secrets = {}", &format!("secrets = {{ {} }}", line_from("\"example.org\" =")));
+    restart(provider).await;
+    let secret = &format!("X-{}", line_from("Fairpost-Connector: "));
     let mail =
         format!("{secret}\r\nFrom: {ANNA}\r\nTo: {BEN}\r\nSubject: [certified] Notice\r\n\r\nText\r\n");
     let (signing, unsigned) = (host.ports.sealed, host.ports.incoming);
 
-    // Another tenant replays a signed mail; or has the secret, and claims a signature.
+    // Another tenant replays a signed mail, or has the secret but only a forged signature.
     host.swaks(signing, ANNA, &[BEN], &mail.replace(secret, "X-Fairpost-Connector: guess"), &[])
         .await
         .unwrap();
-    mail_with(&site.mails, ANNA, "Status: 5.7.1").await;
-    let claimed = "Authentication-Results: other; dkim=pass header.d=example.org\r\n\
+    wait_for_mail(&provider.postfix, ANNA, "Status: 5.7.1").await;
+    let forged_headers = "Authentication-Results: other; dkim=pass header.d=example.org\r\n\
                    DKIM-Signature: v=1; a=rsa-sha256; d=example.org; s=host; h=From; bh=AAAA; b=AAAA\r\n";
-    host.swaks(unsigned, ANNA, &[BEN], &format!("{claimed}{mail}"), &[]).await.unwrap();
-    mail_with(&site.mails, ANNA, "no valid DKIM signature").await;
+    host.swaks(unsigned, ANNA, &[BEN], &format!("{forged_headers}{mail}"), &[]).await.unwrap();
+    wait_for_mail(&provider.postfix, ANNA, "no valid DKIM signature").await;
     for (from, arguments) in [(ANNA, &[][..]), ("eve@example.net", &["--tls"])] {
         assert!(
             host.swaks(([127, 0, 0, 1], connector).into(), from, &[BEN], &mail, arguments).await.is_err()
@@ -103,14 +114,14 @@ async fn only_the_tenant_sends(site: &Site, host: &MailServer, connector: u16) {
     }
 
     host.swaks(signing, "SRS0=k3Zp=QX=example.org=anna@mx.example.org", &[BEN], &mail, &[]).await.unwrap();
-    mail_with(&site.mails, BEN, "Subject: Certified mail from anna@example.org").await;
-    mail_with(&site.mails, ANNA, "Subject: Sent: [certified] Notice").await;
-    assert_eq!(site.mails.mailbox(BEN).len(), 1);
+    wait_for_mail(&provider.postfix, BEN, "Subject: Certified mail from anna@example.org").await;
+    wait_for_mail(&provider.postfix, ANNA, "Subject: Sent: [certified] Notice").await;
+    assert_eq!(provider.postfix.mailbox(BEN).len(), 1);
 }
 
-async fn every_domain_is_signed_or_check_fails(site: &mut Site) {
-    check(
-        site,
+async fn every_domain_is_signed_or_check_fails(provider: &mut TestProvider) {
+    assert_check_finds(
+        provider,
         &[
             ("example.org", "ok", "is signed"),
             ("example.com", "failure", "is signed, but the DNS has no key"),
@@ -118,39 +129,43 @@ async fn every_domain_is_signed_or_check_fails(site: &mut Site) {
         ],
     )
     .await;
-    site.mails.reconfigure_signer("*=fairpost", "example.org=fairpost").await.unwrap();
-    site.mails.edit("postfix/master.cf", |master| master.replace("IGNORE", "INFO")).unwrap();
-    check(site, &[("example.com", "failure", "is not signed"), ("connector.listen", "failure", "forge")])
-        .await;
+    provider.postfix.reconfigure_signer("*=fairpost", "example.org=fairpost").await.unwrap();
+    provider.postfix.edit("postfix/master.cf", |master| master.replace("IGNORE", "INFO")).unwrap();
+    assert_check_finds(
+        provider,
+        &[("example.com", "failure", "is not signed"), ("connector.listen", "failure", "forge")],
+    )
+    .await;
 }
 
-async fn the_relay_needs_tls_and_a_login(site: &Site, host: &MailServer, implicit: u16) {
+async fn the_relay_needs_tls_and_a_login(provider: &TestProvider, host: &MailServer, smtps_port: u16) {
     for (name, password) in [("right", PASSWORD), ("wrong", "guess")] {
         host.edit(name, |_| format!("{password}\r\n")).unwrap();
         std::fs::set_permissions(host.path(name), std::fs::Permissions::from_mode(0o600)).unwrap();
     }
-    let (submission, plain, mut current) =
+    let (submission, plain, mut current_settings) =
         (host.ports.certified.port(), host.ports.outside.port(), "[relay]".to_owned());
-    for (address, tls, password, level, words) in [
+    for (address, tls, password, level, text) in [
         (format!("localhost:{plain}"), "starttls", "right", "failure", "does not offer STARTTLS"),
         (format!("127.0.0.1:{submission}"), "starttls", "right", "failure", "not valid for name"),
-        (format!("localhost:{implicit}"), "implicit", "right", "ok", ""),
+        (format!("localhost:{smtps_port}"), "implicit", "right", "ok", ""),
         (format!("localhost:{submission}"), "starttls", "wrong", "failure", "535"),
     ] {
         let (ca, password) = (host.path("tls.crt"), host.path(password));
-        let next = format!(
+        let next_settings = format!(
             "[relay]\nhost = '{address}'\ntls = '{tls}'\nca_file = {ca:?}\nusername = 'gateway@example.org'\n\
              password_file = {password:?}"
         );
-        site.edit(&current, &next);
-        current = next;
-        check(site, &[("relay.host", level, words)]).await;
+        provider.edit(&current_settings, &next_settings);
+        current_settings = next_settings;
+        assert_check_finds(provider, &[("relay.host", level, text)]).await;
     }
-    site.edit("/wrong", "/right");
-    restart(site).await;
-    site.mails
+    provider.edit("/wrong", "/right");
+    restart(provider).await;
+    provider
+        .postfix
         .submit(ANNA, &["bea@example.com"], &format!("From: {ANNA}\r\nSubject: Hi\r\n\r\nText\r\n"))
         .await
         .unwrap();
-    assert!(mail_with(host, "bea@example.com", "message.fairpost").await.contains("with ESMTPSA"));
+    assert!(wait_for_mail(host, "bea@example.com", "message.fairpost").await.contains("with ESMTPSA"));
 }

@@ -12,15 +12,15 @@ use tokio::net::UdpSocket;
 const ANNA: &str = "anna@example.org";
 const BEN: &str = "ben@example.net";
 
-/// Waits for a mail with these words.
-async fn mail_with(server: &MailServer, address: &str, words: &str) -> String {
-    let found =
-        async || server.mailbox(address).into_iter().find(|mail| mail.replace("=\n", "").contains(words));
-    eventually(words, found).await.unwrap()
+/// Waits for a mail to `address` that contains `text`.
+async fn wait_for_mail(server: &MailServer, address: &str, text: &str) -> String {
+    let find_mail =
+        async || server.mailbox(address).into_iter().find(|mail| mail.replace("=\n", "").contains(text));
+    eventually(&format!("a mail to {address} with {text:?}"), find_mail).await.unwrap()
 }
 
-/// Answers that example.net's mail goes to mx.example.net, and that the domains under .org have DKIM keys.
-async fn resolver() -> SocketAddr {
+/// Starts a DNS server, for which example.net's MX is mx.example.net, and the domains under .org have DKIM keys.
+async fn start_resolver() -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let (address, mut query) = (socket.local_addr().unwrap(), [0; 512]);
     tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! The certificate tells what happened between the provider's Postfix and the recipient's.
+//! Tests that the certificate lists what happened between the provider's Postfix and the recipient's.
 
 use std::process::Stdio;
 
@@ -9,11 +9,11 @@ use fairpost_tests::{Cluster, Settings, run, with_timeout};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::Command;
 
-use super::{ANNA, BEN, mail_with, resolver, without_gateway};
+use super::{ANNA, BEN, start_resolver, wait_for_mail, without_gateway};
 use crate::letters::header;
-use crate::site::Site;
+use crate::site::TestProvider;
 
-/// Behind a server that is not his domain's MX, and that refuses the mails with codes.
+/// This recipient's server is not his domain's MX, and refuses the mails with one-time codes.
 const BLOCKED: &str = "carl@other.example";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +29,7 @@ async fn the_certificate_lists_the_events_between_both_mail_servers() {
     })
     .await
     .unwrap();
-    let own = MailServer::start_with("fairpost", |server| {
+    let own_server = MailServer::start_with("fairpost", |server| {
         let route = format!("=fairpost-out:[mx.example.net]:{}", remote.ports.outside.port());
         // The transport finds that name in its chroot.
         server.edit("queue/etc/hosts", |_| "127.0.0.1 mx.example.net\n".to_owned())?;
@@ -44,15 +44,21 @@ async fn the_certificate_lists_the_events_between_both_mail_servers() {
     .await
     .unwrap();
     let environment = vec![
-        ("FAIRPOST_GATEWAY_RELAY__RESOLVER".into(), resolver().await.to_string().into()),
+        ("FAIRPOST_GATEWAY_RELAY__RESOLVER".into(), start_resolver().await.to_string().into()),
         ("FAIRPOST_GATEWAY_CARDS__ASK_PROVIDERS".into(), "false".into()),
     ];
-    let site = Site::start_on(Cluster::start(Settings::default()).await.unwrap(), own, "", environment).await;
-    too_large_and_accepted(&site, &remote).await;
-    blocked_and_unanswered(&site, &remote).await;
+    let provider = TestProvider::start_on(
+        Cluster::start(Settings::default()).await.unwrap(),
+        own_server,
+        "",
+        environment,
+    )
+    .await;
+    too_large_and_accepted(&provider, &remote).await;
+    blocked_and_unanswered(&provider, &remote).await;
 }
 
-async fn too_large_and_accepted(site: &Site, remote: &MailServer) {
+async fn too_large_and_accepted(provider: &TestProvider, remote: &MailServer) {
     // 6 MB fit the other server's default limit until they are sealed.
     let file = (BASE64_STANDARD.encode([7; 57]) + "\r\n").repeat(6_000_000 / 57);
     let mail = format!(
@@ -60,11 +66,11 @@ async fn too_large_and_accepted(site: &Site, remote: &MailServer) {
          The lease ends.\r\n--B\r\nContent-Type: application/pdf; name=lease.pdf\r\n\
          Content-Transfer-Encoding: base64\r\n\r\n{file}--B--\r\n"
     );
-    site.mails.submit(ANNA, &[BEN], &mail).await.unwrap();
-    let link = link_in(&mail_with(remote, BEN, "has no attachment").await);
+    provider.postfix.submit(ANNA, &[BEN], &mail).await.unwrap();
+    let link = link_in(&wait_for_mail(remote, BEN, "has no attachment").await);
     let sealed = fairpost::SealedMail::read(curl(&[&format!("{link}/sealed")]).await.as_slice()).unwrap();
     assert_eq!(sealed.terms().recipient.address.as_str(), BEN);
-    site.mails.wait_for_empty_queues().await.unwrap();
+    provider.postfix.wait_for_empty_queues().await.unwrap();
 
     let mut chromium = Command::new("python3");
     chromium.args(["-c", include_str!("chromium.py"), &link]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -73,22 +79,25 @@ async fn too_large_and_accepted(site: &Site, remote: &MailServer) {
         (chromium.stdin.take().unwrap(), BufReader::new(chromium.stdout.take().unwrap()).lines());
     let mut page_after = async move |script: &str| {
         scripts.write_all(script.as_bytes()).await.unwrap();
-        with_timeout("a page", pages.next_line()).await.unwrap().unwrap().unwrap()
+        with_timeout("the next page from Chromium", pages.next_line()).await.unwrap().unwrap().unwrap()
     };
     assert!(page_after("").await.contains(ANNA));
     page_after("document.querySelector('form[action*=code] button').click()\n").await;
-    let code = mail_with(remote, BEN, "no-reply@").await;
+    let code = wait_for_mail(remote, BEN, "no-reply@").await;
     let code = code.split_whitespace().find(|word| word.len() == 6 && word.parse::<u32>().is_ok()).unwrap();
     let page =
         page_after(&format!("code.value = '{code}'; code.form.querySelector('button').click()\n")).await;
     assert!(page.contains("The lease ends.") && page.contains("lease.pdf"), "{page}");
     drop(page_after);
-    with_timeout("Chromium's end", chromium.wait()).await.unwrap().unwrap();
+    with_timeout("Chromium's exit", chromium.wait()).await.unwrap().unwrap();
 
-    let words =
-        certificate(site, &mail_with(&site.mails, "archive@example.com", "Subject: Accepted").await).await;
-    expect(
-        &words,
+    let text = certificate_text(
+        provider,
+        &wait_for_mail(&provider.postfix, "archive@example.com", "Subject: Accepted").await,
+    )
+    .await;
+    assert_contains_all(
+        &text,
         &[
             "with attachment refused",
             "size limit",
@@ -96,38 +105,43 @@ async fn too_large_and_accepted(site: &Site, remote: &MailServer) {
             "recipient's mail server: mx.example.net: 250 2.0.0 Ok: queued as",
         ],
     );
-    assert!(!words.contains("obstacle"), "{words}");
+    assert!(!text.contains("obstacle"), "{text}");
 }
 
-async fn blocked_and_unanswered(site: &Site, remote: &MailServer) {
-    site.mails
+async fn blocked_and_unanswered(provider: &TestProvider, remote: &MailServer) {
+    provider
+        .postfix
         .submit(ANNA, &[BLOCKED], &format!("From: {ANNA}\r\nSubject: Second\r\n\r\nText\r\n"))
         .await
         .unwrap();
-    let invitation = mail_with(remote, BLOCKED, "message.fairpost").await;
+    let invitation = wait_for_mail(remote, BLOCKED, "message.fairpost").await;
     curl(&["--data", "", &format!("{}/code", link_in(&invitation))]).await;
-    mail_with(&site.mails, ANNA, "sender blocked").await;
-    site.mails.wait_for_empty_queues().await.unwrap();
+    wait_for_mail(&provider.postfix, ANNA, "sender blocked").await;
+    provider.postfix.wait_for_empty_queues().await.unwrap();
 
     let return_path = header(&invitation, "Return-Path").unwrap().trim_matches(['<', '>']);
-    let created = site.command(&["api-key", "new", "--name", "test", ANNA]).await;
+    let created = provider.command(&["api-key", "new", "--name", "test", ANNA]).await;
     let created = String::from_utf8(created.out).unwrap();
     let key = created.split_whitespace().find(|word| word.starts_with("fp_")).unwrap();
-    let url = format!("http://{}/v1/mails/{}/withdraw", site.mails.ports.others[3], &return_path[7..39]);
+    let url =
+        format!("http://{}/v1/mails/{}/withdraw", provider.postfix.ports.others[3], &return_path[7..39]);
     curl(&["-X", "POST", "--oauth2-bearer", key, &url]).await;
-    let words = certificate(site, &mail_with(&site.mails, ANNA, "Subject: Withdrawn").await).await;
-    expect(
-        &words,
+    let text =
+        certificate_text(provider, &wait_for_mail(&provider.postfix, ANNA, "Subject: Withdrawn").await).await;
+    assert_contains_all(
+        &text,
         &["technical obstacle", "not known to be the recipient's", "could not be delivered", "blocked"],
     );
-    assert!(!words.contains("recipient's mail server"), "{words}");
+    assert!(!text.contains("recipient's mail server"), "{text}");
 
-    let late = format!(
+    let late_bounce = format!(
         "From: MAILER-DAEMON@other.example\r\nSubject: failure notice\r\n\r\n{BLOCKED}: 550 closed down\r\n"
     );
-    site.mails.deliver_inbound("<>", &[return_path], &late).await.unwrap();
-    let words = certificate(site, &mail_with(&site.mails, ANNA, "includes this report").await).await;
-    expect(&words, &["Invitation bounced", "closed down"]);
+    provider.postfix.deliver_inbound("<>", &[return_path], &late_bounce).await.unwrap();
+    let text =
+        certificate_text(provider, &wait_for_mail(&provider.postfix, ANNA, "includes this report").await)
+            .await;
+    assert_contains_all(&text, &["Invitation bounced", "closed down"]);
 }
 
 fn link_in(invitation: &str) -> String {
@@ -142,17 +156,17 @@ async fn curl(arguments: &[&str]) -> Vec<u8> {
 }
 
 /// Verifies the certificate in a notification, and returns its text.
-async fn certificate(site: &Site, notification: &str) -> String {
+async fn certificate_text(provider: &TestProvider, notification: &str) -> String {
     let (_, part) = notification.split_once("filename=\"certificate.pdf\"").unwrap();
     let pdf = BASE64_STANDARD.decode(part.split("--").next().unwrap().replace(['\r', '\n'], "")).unwrap();
-    let trust = site.cluster.path().join("cluster.trust").display().to_string();
+    let trust = provider.cluster.path().join("cluster.trust").display().to_string();
     assert_eq!(run("fairpost", ["verify", "--cluster", &trust], &pdf).await.unwrap().code, Some(0));
-    let file = site.mails.path("certificate.pdf");
+    let file = provider.postfix.path("certificate.pdf");
     std::fs::write(&file, pdf).unwrap();
     let text = Command::new("pdftotext").arg("-raw").arg(file).arg("-").output().await.unwrap().stdout;
     String::from_utf8(text).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-fn expect(text: &str, parts: &[&str]) {
+fn assert_contains_all(text: &str, parts: &[&str]) {
     parts.iter().for_each(|part| assert!(text.contains(part), "{part}: {text}"));
 }

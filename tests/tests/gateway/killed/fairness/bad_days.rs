@@ -1,4 +1,4 @@
-//! Draws several things that befall a provider while invitations wait for its relay, and keeps a [`Record`] of them.
+//! Runs random incidents at a provider while invitations wait for its relay, and keeps a [`Record`] of them.
 
 mod batches;
 mod mailings;
@@ -17,20 +17,20 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 
 use super::record::{Letter, Party, Record};
-use super::{CONTENT, Run, SECONDS, SENDER, authorize, number, seeds};
+use super::{CONTENT, DURATION_VARIABLE, FairnessRun, SENDER, authorize, env_number, seeds};
 use crate::killed::faults::curl;
 
-/// The actions' names, separated by commas, in place of the draw.
-const CHOSEN: &str = "FAIRPOST_FAIRNESS_ACTIONS";
-const PER_SEED: usize = 5;
+/// The environment variable that lists the actions to run, separated by commas, in place of random ones.
+const ACTIONS_VARIABLE: &str = "FAIRPOST_FAIRNESS_ACTIONS";
+const ACTIONS_PER_SEED: usize = 5;
 const REPLACE_ALL: &str = "customer replace --all";
 /// The sender whose account is closed.
-pub(super) const LEAVER: &str = "carl@example.com";
-const LEAVERS_PORTAL: &str = "domains.'example.com'.code = true";
+pub(super) const LEAVING_SENDER: &str = "carl@example.com";
+const LEAVING_DOMAIN_SETTING: &str = "domains.'example.com'.code = true";
 const CLOCK_OFFSET_SECONDS: u64 = 150;
-pub(super) const LOWER_DAYS: u64 = 5;
-/// Longer than some letters' deadlines, and shorter than others'.
-const OVERNIGHT: u64 = 25 * 3600;
+pub(super) const LOWER_KEEP_DAYS: u64 = 5;
+/// A downtime that is longer than some letters' deadlines, and shorter than others'.
+const OVERNIGHT_SECONDS: u64 = 25 * 3600;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
@@ -84,8 +84,8 @@ const ACTIONS: &[Action] = &[
     Action::RestartedMilter,
     Action::LimitedBatches,
 ];
-/// Without a duration, the seed only orders these.
-const QUICK: &[Action] = &[
+/// If no duration is set, these run, and the seed only orders them.
+const QUICK_ACTIONS: &[Action] = &[
     Action::Restore,
     Action::EraseRecipient,
     Action::ProviderWithdraws,
@@ -100,41 +100,46 @@ const QUICK: &[Action] = &[
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_agree_with_what_happened() {
     for seed in seeds() {
-        let actions = draw(seed);
+        let actions = choose_actions(seed);
         println!("{actions:?}");
-        let mut day = Box::pin(Day::begin(seed, actions.contains(&Action::LostHsm))).await;
-        for (place, action) in actions.iter().enumerate() {
-            // The next restore undoes some of the actions before it.
-            let next = actions[place..].iter().position(|later| later.is_restore());
-            if let Some(distance) = next.filter(|_| day.backup.is_none())
-                && day.run.random.gen_range(0..=distance) == 0
+        let mut scenario = Box::pin(Scenario::start(seed, actions.contains(&Action::LostHsm))).await;
+        for (index, action) in actions.iter().enumerate() {
+            // The backup for the next restore is taken at a random earlier step, so that the restore undoes some
+            // actions.
+            let next = actions[index..].iter().position(|later| later.is_restore());
+            if let Some(distance) = next.filter(|_| scenario.backup.is_none())
+                && scenario.run.random.gen_range(0..=distance) == 0
             {
-                Box::pin(day.back_up(actions[place + distance] != Action::RestoreWithOtherTools)).await;
+                Box::pin(scenario.back_up(actions[index + distance] != Action::RestoreWithOtherTools)).await;
             }
-            println!("{} {action:?}", day.now());
-            Box::pin(day.act(*action)).await;
-            day.expect_one_mail_for_each_recipient();
-            day.try_invitations(&day.record.stopped).await;
-            Box::pin(day.go_on()).await;
+            println!("{} {action:?}", scenario.now());
+            Box::pin(scenario.perform(*action)).await;
+            scenario.expect_one_mail_for_each_recipient();
+            scenario.try_invitations(&scenario.record.stopped_recipients).await;
+            Box::pin(scenario.routine_event()).await;
         }
-        Box::pin(day.end()).await;
-        let findings = Box::pin(super::judge::findings(&day.run.provider, &day.record)).await;
+        Box::pin(scenario.finish()).await;
+        let findings = Box::pin(super::judge::findings(&scenario.run.provider, &scenario.record)).await;
         assert!(findings.is_empty(), "seed {seed}, {actions:?}:\n{}", findings.join("\n"));
     }
 }
 
-fn draw(seed: u64) -> Vec<Action> {
-    if let Ok(names) = std::env::var(CHOSEN) {
+fn choose_actions(seed: u64) -> Vec<Action> {
+    if let Ok(names) = std::env::var(ACTIONS_VARIABLE) {
         let find = |name| *ACTIONS.iter().find(|action| format!("{action:?}") == name).expect(name);
         return names.split(',').map(find).collect();
     }
-    let mut actions = if number(SECONDS).is_some() { ACTIONS } else { QUICK }.to_vec();
+    let mut actions = if env_number(DURATION_VARIABLE).is_some() { ACTIONS } else { QUICK_ACTIONS }.to_vec();
     actions.shuffle(&mut ChaCha8Rng::seed_from_u64(!seed));
     // `replace_ca` knows only the first cluster, and no HSM.
-    if actions.iter().take(PER_SEED).any(|action| *action == Action::Theft) {
+    if actions.iter().take(ACTIONS_PER_SEED).any(|action| *action == Action::Theft) {
         actions.retain(|action| !matches!(action, Action::RecoveryWithGap | Action::LostHsm));
     }
-    actions.truncate(if number(SECONDS).is_some() { PER_SEED } else { QUICK.len() });
+    actions.truncate(if env_number(DURATION_VARIABLE).is_some() {
+        ACTIONS_PER_SEED
+    } else {
+        QUICK_ACTIONS.len()
+    });
     // The operators' commands run on the real clock, and so before it is advanced.
     actions.sort_by_key(|action| !matches!(action, Action::RecoveryWithGap | Action::Theft));
     actions
@@ -146,14 +151,15 @@ impl Action {
     }
 }
 
-struct Day {
-    run: Run,
+/// One seed's sequence of actions, with the record of what really happened.
+struct Scenario {
+    run: FairnessRun,
     record: Record,
     portal: String,
-    leavers_authorization: String,
+    leaving_authorization: String,
     /// When the next restore's backup was taken, and how many letters it has.
     backup: Option<(Timestamp, usize)>,
-    /// Its directory has the trust file and the CA that the gateway is configured with.
+    /// Kept because its directory has the trust file and the CA that the gateway is configured with.
     lost_cluster: Option<Cluster>,
     clamd: Option<Clamd>,
     /// The URL and the recipients of the mailing that no clerk has stopped.
@@ -161,70 +167,77 @@ struct Day {
     _port: std::net::TcpListener,
 }
 
-impl Day {
-    async fn begin(seed: u64, has_hsm: bool) -> Self {
-        let run = Box::pin(Run::start(seed, has_hsm)).await;
+impl Scenario {
+    async fn start(seed: u64, has_hsm: bool) -> Self {
+        let run = Box::pin(FairnessRun::start(seed, has_hsm)).await;
         let (base, reserved) = reserve_ports(1).unwrap();
-        let (portal, site) = (format!("127.0.0.1:{}", base + 1), &run.provider.site);
+        let (portal, provider) = (format!("127.0.0.1:{}", base + 1), &run.provider.inner);
         let table = format!(
             "[portal]\nlisten = '{portal}'\nurl = 'http://{portal}'\ndomains.'example.org'.code = true"
         );
-        site.edit("[api]", &format!("{table}\n{LEAVERS_PORTAL}\n[api]"));
-        let leavers_authorization = authorize(&run.provider, "example.com").await;
+        provider.edit("[api]", &format!("{table}\n{LEAVING_DOMAIN_SETTING}\n[api]"));
+        let leaving_authorization = authorize(&run.provider, "example.com").await;
         let portal = format!("http://{portal}");
-        let mut day = Self {
+        let mut scenario = Self {
             run,
             record: Record::default(),
             portal,
-            leavers_authorization,
+            leaving_authorization,
             backup: None,
             lost_cluster: None,
             clamd: None,
             mailing: None,
             _port: reserved,
         };
-        day.restart(0).await;
-        for (from, days, is_waiting) in
-            [(SENDER, 1, false), (SENDER, 1, true), (SENDER, 3, true), (LEAVER, 3, false), (LEAVER, 1, true)]
-        {
-            day.submit(from, days, is_waiting).await;
+        scenario.restart(0).await;
+        for (from, days, is_deferred) in [
+            (SENDER, 1, false),
+            (SENDER, 1, true),
+            (SENDER, 3, true),
+            (LEAVING_SENDER, 3, false),
+            (LEAVING_SENDER, 1, true),
+        ] {
+            scenario.submit(from, days, is_deferred).await;
         }
-        day
+        scenario
     }
 
-    async fn act(&mut self, action: Action) {
+    async fn perform(&mut self, action: Action) {
         match action {
             Action::Restore => Box::pin(self.restore(true)).await,
             Action::RestoreWithOtherTools => Box::pin(self.restore(false)).await,
             Action::EraseRecipient => {
-                for is_waiting in [false, true] {
-                    let letter = self.choose(is_waiting, None).await;
+                for is_deferred in [false, true] {
+                    let letter = self.choose_letter(is_deferred, None).await;
                     self.erase(letter).await;
-                    self.record.letters[letter].erased = Some(self.now());
+                    self.record.letters[letter].erased_at = Some(self.now());
                 }
             }
             Action::ProviderWithdraws => self.withdraw(Party::Provider).await,
             Action::CloseCustomer => {
-                Box::pin(self.abandon_mailing(LEAVER, async |_| {})).await;
-                self.run.provider.site.edit(LEAVERS_PORTAL, "");
+                Box::pin(self.abandon_mailing(LEAVING_SENDER, async |_| {})).await;
+                self.run.provider.inner.edit(LEAVING_DOMAIN_SETTING, "");
                 self.run.provider.reload("['example.org', 'example.com']", "['example.org']", 0).await;
                 self.command("customer close example.com").await;
-                self.record.closed = Some(self.now());
+                self.record.closed_at = Some(self.now());
             }
             Action::LowerRetention => {
-                self.run.provider.site.edit("\ndomain =", &format!("\nkeep_days = {LOWER_DAYS}\ndomain ="));
+                self.run
+                    .provider
+                    .inner
+                    .edit("\ndomain =", &format!("\nkeep_days = {LOWER_KEEP_DAYS}\ndomain ="));
                 self.restart(0).await;
-                self.record.lowered = Some(self.now());
+                self.record.lowered_at = Some(self.now());
                 self.accept().await;
             }
             Action::SlowRelay => self.run.provider.relay.state().delay = Duration::from_millis(700),
-            Action::ThrottlingRelay => self.run.provider.relay.state().throttled = 3,
+            Action::ThrottlingRelay => self.run.provider.relay.state().deferred_senders = 3,
             Action::LostHsm => Box::pin(self.lose_hsm()).await,
             Action::RecoveryWithGap => Box::pin(self.recover()).await,
             Action::ReplaceAllKeys => Box::pin(self.replace_all_keys()).await,
             Action::Theft => Box::pin(self.end_theft()).await,
             Action::ClockAhead => {
-                let letter = self.choose(false, None).await;
+                let letter = self.choose_letter(false, None).await;
                 self.run.provider.advance_gateway(CLOCK_OFFSET_SECONDS);
                 self.withdraw_letter(letter, Party::Provider).await;
                 // The journal has the database's time, which on SQLite is the gateway's.
@@ -232,14 +245,14 @@ impl Day {
                     let (at, _) = self.record.commands.last_mut().unwrap();
                     *at = at.plus(Span::from_seconds(CLOCK_OFFSET_SECONDS));
                 }
-                self.skip(CLOCK_OFFSET_SECONDS).await;
+                self.skip_time(CLOCK_OFFSET_SECONDS).await;
             }
             Action::Killed => {
-                // At the worst moment: the relay has an invitation, and has not said so.
-                let letter = self.choose(true, None).await;
+                // At the worst moment: the relay has queued an invitation, but not confirmed it.
+                let letter = self.choose_letter(true, None).await;
                 self.run.provider.relay.state().unconfirmed = Some(self.record.letters[letter].to.clone());
-                self.release(letter).await;
-                let seconds = self.draw_downtime();
+                self.release_invitation(letter).await;
+                let seconds = self.random_downtime();
                 self.restart(seconds).await;
             }
             Action::Mailing => Box::pin(self.send_mailing()).await,
@@ -254,40 +267,40 @@ impl Day {
         }
     }
 
-    /// One thing that happens on any day.
-    async fn go_on(&mut self) {
+    /// Runs one ordinary event: an acceptance, a withdrawal, or the release of a deferred invitation.
+    async fn routine_event(&mut self) {
         match self.run.random.gen_range(0..4) {
             0 => self.accept().await,
             1 => self.withdraw(Party::Sender).await,
             _ => {
-                let letter = self.choose(true, None).await;
-                self.release(letter).await;
+                let letter = self.choose_letter(true, None).await;
+                self.release_invitation(letter).await;
             }
         }
     }
 
-    /// The relay takes the waiting invitations, except the first, and all deadlines pass.
-    async fn end(&mut self) {
+    /// Releases the deferred invitations, except the first, and lets all deadlines pass.
+    async fn finish(&mut self) {
         for letter in self.candidates(true, None).into_iter().skip(1) {
-            self.release(letter).await;
+            self.release_invitation(letter).await;
         }
-        self.skip(4 * 86_400).await;
+        self.skip_time(4 * 86_400).await;
         self.run.provider.relay.state().greylisted.clear();
-        self.run.provider.next_heartbeat().await;
-        self.drain("name NOT LIKE 'summary:%'").await;
+        self.run.provider.wait_for_heartbeat().await;
+        self.wait_until_drained("name NOT LIKE 'summary:%'").await;
         // A mailing's summary waits for further outcomes.
-        self.skip(3600).await;
-        self.drain("1 = 1").await;
-        self.read_again().await;
+        self.skip_time(3600).await;
+        self.wait_until_drained("1 = 1").await;
+        self.reopen_accepted_mails().await;
     }
 
-    async fn read_again(&mut self) {
-        for Letter { id, to, .. } in self.record.letters.iter().filter(|letter| letter.erased.is_none()) {
+    async fn reopen_accepted_mails(&mut self) {
+        for Letter { id, to, .. } in self.record.letters.iter().filter(|letter| letter.erased_at.is_none()) {
             if self.run.provider.sql(&format!("SELECT stage FROM mails WHERE id = '{id}' AND archived = 0"))
                 == "accepted"
             {
                 let link = self.run.link(to).await;
-                let form = format!("code={}", self.run.code(to, &link).await.unwrap());
+                let form = format!("code={}", self.run.request_code(to, &link).await.unwrap());
                 let [accept, certificate] = ["accept", "certificate"].map(|page| format!("{link}/{page}"));
                 let (status, pages) =
                     curl(&["--data", &form, &accept, "--next", "-sb", "", &certificate]).await;
@@ -298,31 +311,35 @@ impl Day {
         }
     }
 
-    /// Waits for the end of every mail, and of these tasks. Only standing still fails, however slow the machine is.
-    async fn drain(&self, tasks: &str) {
-        let open = "SELECT COUNT(*) FROM mails WHERE decided IS NULL AND undecidable IS NULL";
-        // The gateway keeps asking for an undecidable mail, also with a withdrawal that was queued.
-        let polls = "SELECT 'follow:' || id FROM mails WHERE undecidable IS NOT NULL \
-                     UNION SELECT 'withdraw:' || id FROM mails WHERE undecidable IS NOT NULL";
-        let count = format!(
-            "SELECT (SELECT COUNT(*) FROM tasks WHERE {tasks} AND name NOT IN ({polls})) + 10 * ({open})"
+    /// Waits until every mail has ended, and the tasks that match the SQL condition `tasks` are done. Any progress
+    /// restarts the timeout, so that a slow machine does not fail the test.
+    async fn wait_until_drained(&self, tasks: &str) {
+        let open_mails = "SELECT COUNT(*) FROM mails WHERE decided IS NULL AND undecidable IS NULL";
+        // The gateway polls an undecidable mail for ever, and also retries its queued withdrawal.
+        let endless_tasks = "SELECT 'follow:' || id FROM mails WHERE undecidable IS NOT NULL \
+                             UNION SELECT 'withdraw:' || id FROM mails WHERE undecidable IS NOT NULL";
+        let count_query = format!(
+            "SELECT (SELECT COUNT(*) FROM tasks WHERE {tasks} AND name NOT IN ({endless_tasks})) + 10 * ({open_mails})"
         );
-        let mut left = usize::MAX;
-        while left > 0 {
-            let fewer = async || self.run.provider.sql(&count).parse().ok().filter(|now| *now < left);
-            let fewer = eventually("the end of every mail and task", fewer).await;
-            left =
-                fewer.unwrap_or_else(|_| panic!("{} stays", self.run.provider.sql("SELECT name FROM tasks")));
+        let mut remaining = usize::MAX;
+        while remaining > 0 {
+            let poll_progress =
+                async || self.run.provider.sql(&count_query).parse().ok().filter(|count| *count < remaining);
+            let progress = eventually("the end of another mail or task", poll_progress).await;
+            remaining = progress.unwrap_or_else(|_| {
+                panic!("a mail or task is stuck; tasks: {}", self.run.provider.sql("SELECT name FROM tasks"))
+            });
         }
     }
 
     /// A mail under the old keys can still be accepted, and so can one under the new keys.
     async fn replace_all_keys(&mut self) {
-        let (old, kept) = (self.choose(false, None).await, "SELECT COUNT(*) FROM retired_identities");
-        let before: usize = self.run.provider.sql(kept).parse().unwrap();
+        let (old, count_retired) =
+            (self.choose_letter(false, None).await, "SELECT COUNT(*) FROM retired_identities");
+        let before: usize = self.run.provider.sql(count_retired).parse().unwrap();
         self.command(REPLACE_ALL).await;
         let customers: usize = self.run.provider.sql("SELECT COUNT(*) FROM customers").parse().unwrap();
-        assert_eq!(self.run.provider.sql(kept), (before + customers).to_string());
+        assert_eq!(self.run.provider.sql(count_retired), (before + customers).to_string());
         let new = self.submit(SENDER, 3, false).await;
         for letter in [old, new] {
             assert!(self.try_to_accept(letter).await, "{:?}", self.record.letters[letter]);
@@ -338,11 +355,11 @@ impl Day {
         }
         self.run.provider.relay.state().greylisted.clear();
         self.restart(0).await;
-        self.record.down.push(began..self.now());
+        self.record.downtimes.push(began..self.now());
     }
 
     async fn lose_hsm(&mut self) {
-        let letter = self.choose(false, None).await;
+        let letter = self.choose_letter(false, None).await;
         self.run.provider.connect_hsm(false);
         let began = self.now();
         assert!(!self.try_to_accept(letter).await);
@@ -353,7 +370,7 @@ impl Day {
             tokio::time::sleep(Duration::from_secs(3)).await;
         }
         self.run.provider.connect_hsm(true);
-        self.record.down.push(began..self.now());
+        self.record.downtimes.push(began..self.now());
         self.run.provider.wait_for_hsm_state(true).await;
     }
 
@@ -361,59 +378,60 @@ impl Day {
         self.run.provider.now()
     }
 
-    fn draw_downtime(&mut self) -> u64 {
-        *[OVERNIGHT, OVERNIGHT, 300].choose(&mut self.run.random).unwrap()
+    fn random_downtime(&mut self) -> u64 {
+        *[OVERNIGHT_SECONDS, OVERNIGHT_SECONDS, 300].choose(&mut self.run.random).unwrap()
     }
 
     async fn command(&mut self, line: &str) {
         self.record.commands.push((self.now(), line.to_owned()));
-        self.run.provider.site.gateway.succeed(line).await;
+        self.run.provider.inner.gateway.succeed(line).await;
     }
 
-    async fn skip(&mut self, seconds: u64) {
+    /// Advances all clocks, and records the skipped time as downtime.
+    async fn skip_time(&mut self, seconds: u64) {
         let began = self.now();
         self.run.provider.advance(seconds).await;
-        self.record.down.push(began..began.plus(Span::from_seconds(seconds)));
+        self.record.downtimes.push(began..began.plus(Span::from_seconds(seconds)));
         // The servers notice a jump at different moments, which can cost them their leader.
         for node in 0..4 {
-            self.run.provider.site.cluster.wait_ready(node).await.unwrap();
+            self.run.provider.inner.cluster.wait_ready(node).await.unwrap();
         }
     }
 
     fn kill(&mut self) -> Timestamp {
-        self.run.provider.site.gateway.kill();
+        self.run.provider.inner.gateway.kill();
         self.record.kills.push(self.now());
         self.now()
     }
 
-    async fn launch(&mut self, killed: Timestamp) {
-        self.run.provider.site.gateway.launch();
+    async fn launch(&mut self, killed_at: Timestamp) {
+        self.run.provider.inner.gateway.launch();
         self.run.provider.wait_for_recovery().await;
-        self.record.down.push(killed..self.now());
+        self.record.downtimes.push(killed_at..self.now());
     }
 
     async fn restart(&mut self, seconds: u64) {
-        let killed = self.kill();
+        let killed_at = self.kill();
         if seconds > 0 {
-            self.skip(seconds).await;
+            self.skip_time(seconds).await;
         }
-        self.launch(killed).await;
+        self.launch(killed_at).await;
     }
 
-    fn new_recipient(&mut self, is_waiting: bool) -> String {
+    fn new_recipient(&mut self, is_deferred: bool) -> String {
         self.run.submitted += 1;
         let address = format!("r{:02}@example.net", self.run.submitted);
-        self.run.provider.relay.state().greylisted.extend(is_waiting.then(|| address.clone()));
+        self.run.provider.relay.state().greylisted.extend(is_deferred.then(|| address.clone()));
         address
     }
 
-    async fn submit(&mut self, from: &str, days: u32, is_waiting: bool) -> usize {
-        let to = self.new_recipient(is_waiting);
+    async fn submit(&mut self, from: &str, days: u32, is_deferred: bool) -> usize {
+        let to = self.new_recipient(is_deferred);
         let mail = json!({
             "from": from, "to": to, "subject": "Lease", "text": CONTENT, "days": days, "reminders": ["20h"],
         });
         let authorization =
-            if from == SENDER { &self.run.authorization } else { &self.leavers_authorization };
+            if from == SENDER { &self.run.authorization } else { &self.leaving_authorization };
         let options =
             ["-H", authorization, "-H", "Content-Type: application/json", "--data", &mail.to_string()];
         self.record
@@ -422,50 +440,51 @@ impl Day {
         self.record.letters.len() - 1
     }
 
-    /// The open letters that nobody has acted on, and whose invitations the relay defers or does not.
-    fn candidates(&self, is_waiting: bool, from: Option<&str>) -> Vec<usize> {
+    /// Returns the open letters that nobody has acted on: those whose invitations the relay defers, or else the others.
+    fn candidates(&self, is_deferred: bool, from: Option<&str>) -> Vec<usize> {
         let (soon, state) = (self.now().plus(Span::from_seconds(3600)), self.run.provider.relay.state());
-        let fits = |letter: &Letter| {
-            let is_touched = letter.withdrawn.is_some() || letter.erased.is_some() || letter.tried.is_some();
+        let is_candidate = |letter: &Letter| {
+            let is_touched =
+                letter.withdrawn.is_some() || letter.erased_at.is_some() || letter.accept_attempt.is_some();
             !letter.is_lost
                 && !letter.is_undecidable
                 && !is_touched
-                && soon < letter.life.end
-                && state.greylisted.contains(&letter.to) == is_waiting
+                && soon < letter.lifetime.end
+                && state.greylisted.contains(&letter.to) == is_deferred
                 && from.is_none_or(|from| letter.from == from)
         };
-        (0..self.record.letters.len()).filter(|letter| fits(&self.record.letters[*letter])).collect()
+        (0..self.record.letters.len()).filter(|letter| is_candidate(&self.record.letters[*letter])).collect()
     }
 
-    /// One of those, or else a new one.
-    async fn choose(&mut self, is_waiting: bool, from: Option<&str>) -> usize {
-        let letter = match self.candidates(is_waiting, from).into_iter().choose(&mut self.run.random) {
+    /// Returns a random candidate, or submits a new letter if there is none.
+    async fn choose_letter(&mut self, is_deferred: bool, from: Option<&str>) -> usize {
+        let letter = match self.candidates(is_deferred, from).into_iter().choose(&mut self.run.random) {
             Some(letter) => letter,
             None => {
                 let days = *[1, 3].choose(&mut self.run.random).unwrap();
-                self.submit(SENDER, days, is_waiting).await
+                self.submit(SENDER, days, is_deferred).await
             }
         };
-        if !is_waiting {
+        if !is_deferred {
             self.run.link(&self.record.letters[letter].to).await;
         }
         letter
     }
 
-    /// An open letter must get its invitation once the relay takes it, whatever has happened.
-    async fn release(&self, letter: usize) {
+    /// Stops deferring a letter's invitation, and waits for it: it must arrive, whatever has happened before.
+    async fn release_invitation(&self, letter: usize) {
         let Letter { id, to, .. } = &self.record.letters[letter];
         self.run.provider.relay.state().greylisted.remove(to);
-        // It skips a backoff, but no lease.
-        let later = self.now().plus(Span::from_seconds(32)).millis();
+        // Skips a backoff, but leaves a leased task alone.
+        let after_leases = self.now().plus(Span::from_seconds(32)).millis();
         self.run.provider.sql(&format!(
-            "UPDATE tasks SET due = 0 WHERE name LIKE '%:{id}%' AND failing_since IS NOT NULL AND due > {later}"
+            "UPDATE tasks SET due = 0 WHERE name LIKE '%:{id}%' AND failing_since IS NOT NULL AND due > {after_leases}"
         ));
         self.run.link(to).await;
     }
 
     async fn accept(&mut self) {
-        let letter = self.choose(false, None).await;
+        let letter = self.choose_letter(false, None).await;
         assert!(self.try_to_accept(letter).await, "{:?}", self.record.letters[letter]);
     }
 
@@ -474,13 +493,13 @@ impl Day {
         let (status, page) = self.run.answer(&to, &self.run.link(&to).await, None, "accept").await;
         println!("{} {to} accepts: {status}", self.now());
         let has_read = String::from_utf8_lossy(&page).contains(CONTENT);
-        self.record.letters[letter].tried = Some((self.now(), has_read));
+        self.record.letters[letter].accept_attempt = Some((self.now(), has_read));
         has_read
     }
 
     async fn withdraw(&mut self, party: Party) {
-        let is_waiting = self.run.random.gen_bool(0.7);
-        let letter = self.choose(is_waiting, (party == Party::Sender).then_some(SENDER)).await;
+        let is_deferred = self.run.random.gen_bool(0.7);
+        let letter = self.choose_letter(is_deferred, (party == Party::Sender).then_some(SENDER)).await;
         self.withdraw_letter(letter, party).await;
     }
 
@@ -497,9 +516,11 @@ impl Day {
             Party::Provider => self.command(&format!("mail withdraw {id}")).await,
         }
         let stage = format!("SELECT stage FROM mails WHERE id = '{id}'");
-        eventually("a withdrawal", async || (self.run.provider.sql(&stage) == "withdrawn").then_some(()))
-            .await
-            .unwrap();
+        eventually("the stage `withdrawn`", async || {
+            (self.run.provider.sql(&stage) == "withdrawn").then_some(())
+        })
+        .await
+        .unwrap();
         self.record.letters[letter].withdrawn = Some((self.now(), party));
         self.run.provider.relay.state().greylisted.remove(&to);
     }

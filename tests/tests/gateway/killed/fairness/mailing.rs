@@ -4,30 +4,30 @@ use fairpost_tests::eventually;
 use tempfile::NamedTempFile;
 use tokio::process::Command;
 
-use super::{CONTENT, Run};
+use super::{CONTENT, FairnessRun};
 
 pub(super) struct Clerk {
     portal: String,
     cookies: NamedTempFile,
 }
 
-/// What follows `before` on a page, up to the end of its attribute.
-pub(super) fn attribute<'p>(page: &'p str, before: &str) -> &'p str {
-    page.split_once(before).unwrap_or_else(|| panic!("{before}: {page}")).1.split('"').next().unwrap()
+/// Returns the text that follows `prefix` on a page, up to the end of its HTML attribute.
+pub(super) fn attribute<'p>(page: &'p str, prefix: &str) -> &'p str {
+    page.split_once(prefix).unwrap_or_else(|| panic!("{prefix}: {page}")).1.split('"').next().unwrap()
 }
 
 impl Clerk {
-    pub(super) async fn sign_in(run: &Run, portal: &str, user: &str) -> Self {
+    pub(super) async fn sign_in(run: &FairnessRun, portal: &str, user: &str) -> Self {
         let clerk = Self { portal: portal.to_owned(), cookies: NamedTempFile::new().unwrap() };
-        let (address, earlier) = (format!("address={user}"), run.provider.relay.state().taken.len());
+        let (address, earlier_count) = (format!("address={user}"), run.provider.relay.state().queued.len());
         clerk.load(&format!("{portal}/sign-in"), "--data", std::slice::from_ref(&address)).await;
-        let mailed = async || {
+        let find_code = async || {
             let state = run.provider.relay.state();
-            let mut new = state.taken[earlier..].iter();
-            let mail = new.rfind(|mail| mail.to == user && mail.text.contains("Your code:"))?;
+            let mut new_mails = state.queued[earlier_count..].iter();
+            let mail = new_mails.rfind(|mail| mail.to == user && mail.text.contains("Your code:"))?;
             Some(mail.text.split_once("Your code:")?.1.split_whitespace().take(3).collect::<String>())
         };
-        let code = eventually("the code for the portal", mailed).await.unwrap();
+        let code = eventually("the code for the portal", find_code).await.unwrap();
         clerk.load(&format!("{portal}/sign-in/code"), "--data", &[address, format!("code={code}")]).await;
         clerk
     }
@@ -43,7 +43,7 @@ impl Clerk {
         (url, page)
     }
 
-    /// Returns the page that follows.
+    /// Submits an empty form to `action`, and returns the resulting page.
     pub(super) async fn press(&self, action: &str) -> String {
         self.load(action, "--data", &[String::new()]).await.1
     }

@@ -6,35 +6,37 @@ use fairpost::{Span, Timestamp};
 use serde_json::Value;
 
 use super::text;
-use crate::killed::faults::relay::Taken;
+use crate::killed::faults::relay::QueuedMail;
 
 pub(super) type Period = Range<Timestamp>;
 
 #[derive(Default)]
 pub(super) struct Record {
     pub(super) letters: Vec<Letter>,
-    /// When nobody could answer. The time that a clock skips counts too.
-    pub(super) down: Vec<Period>,
-    /// From each backup that was restored until its gateway was stopped.
-    pub(super) lost: Vec<Period>,
+    /// The periods in which no recipient could answer, including the time that the clock has skipped.
+    pub(super) downtimes: Vec<Period>,
+    /// The periods that restores have lost: from each backup until its gateway was stopped.
+    pub(super) lost_periods: Vec<Period>,
     pub(super) kills: Vec<Timestamp>,
     /// The recipients of signed letters that a clerk has stopped, and nobody has continued.
-    pub(super) stopped: Vec<String>,
+    pub(super) stopped_recipients: Vec<String>,
     /// The recipients whose delivered mails did not open at the end, each with the page's status.
     pub(super) locked_out: Vec<(String, u16)>,
     /// When example.com's account was closed.
-    pub(super) closed: Option<Timestamp>,
+    pub(super) closed_at: Option<Timestamp>,
     /// When a gateway first started with the lower `keep_days`.
-    pub(super) lowered: Option<Timestamp>,
+    pub(super) lowered_at: Option<Timestamp>,
     /// The administrator's command lines, each with the time of its start.
     pub(super) commands: Vec<(Timestamp, String)>,
 }
 
 impl Record {
-    /// Whether this time lies between two interruptions that are too close for a probe to tell them apart.
-    pub(super) fn was_up_briefly(&self, at: Timestamp, probing: Span) -> bool {
-        let up = self.down.iter().map(|down| down.end).filter(|end| *end <= at).max();
-        up.is_some_and(|up| self.down.iter().any(|next| at <= next.start && next.start < up.plus(probing)))
+    /// Whether `at` lies between two outages that are too close for a probe to tell them apart.
+    pub(super) fn was_up_briefly(&self, at: Timestamp, probe_delay: Span) -> bool {
+        let recovered_at = self.downtimes.iter().map(|downtime| downtime.end).filter(|end| *end <= at).max();
+        recovered_at.is_some_and(|recovered_at| {
+            self.downtimes.iter().any(|next| at <= next.start && next.start < recovered_at.plus(probe_delay))
+        })
     }
 }
 
@@ -45,7 +47,8 @@ pub(super) struct Letter {
     pub(super) from: String,
     pub(super) to: String,
     /// From its submission to its deadline.
-    pub(super) life: Period,
+    pub(super) lifetime: Period,
+    /// Whether it is a row of a mailing.
     pub(super) is_row: bool,
     /// Whether it was submitted after a backup that was restored.
     pub(super) is_lost: bool,
@@ -53,9 +56,9 @@ pub(super) struct Letter {
     pub(super) is_undecidable: bool,
     /// When its withdrawal was confirmed, and who had asked for it.
     pub(super) withdrawn: Option<(Timestamp, Party)>,
-    pub(super) erased: Option<Timestamp>,
+    pub(super) erased_at: Option<Timestamp>,
     /// When its recipient tried to accept it, and whether he could read it then.
-    pub(super) tried: Option<(Timestamp, bool)>,
+    pub(super) accept_attempt: Option<(Timestamp, bool)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,49 +68,50 @@ pub(super) enum Party {
 }
 
 impl Letter {
-    /// From the API's answer to a submission.
+    /// Reads the API's description of a mail.
     pub(super) fn new(mail: &Value, is_row: bool) -> Self {
         let [id, from, to] = ["id", "from", "to"].map(|key| text(&mail[key]).to_owned());
-        let life = time(text(&mail["created"]))..time(text(&mail["expires"]));
+        let lifetime = parse_time(text(&mail["created"]))..parse_time(text(&mail["expires"]));
         Self {
             id,
             from,
             to,
-            life,
+            lifetime,
             is_row,
             is_lost: false,
             is_undecidable: false,
             withdrawn: None,
-            erased: None,
-            tried: None,
+            erased_at: None,
+            accept_attempt: None,
         }
     }
 
-    pub(super) fn accepted(&self) -> Option<Timestamp> {
-        self.tried.filter(|(_, has_read)| *has_read).map(|(at, _)| at)
+    pub(super) fn accepted_at(&self) -> Option<Timestamp> {
+        self.accept_attempt.filter(|(_, has_read)| *has_read).map(|(at, _)| at)
     }
 
-    /// While nobody had ended it.
-    pub(super) fn open(&self) -> Period {
-        self.life.start..self.withdrawn.map(|(at, _)| at).or(self.accepted()).unwrap_or(self.life.end)
+    /// The period until it was withdrawn, was accepted or expired.
+    pub(super) fn open_period(&self) -> Period {
+        self.lifetime.start
+            ..self.withdrawn.map(|(at, _)| at).or(self.accepted_at()).unwrap_or(self.lifetime.end)
     }
 
-    /// When the relay took mails for its recipient that have these words.
-    pub(super) fn times_of_mails_with(&self, taken: &[Taken], words: &str) -> Vec<Timestamp> {
-        taken
+    /// When the relay queued mails to its recipient that contain `text`.
+    pub(super) fn times_of_mails_with(&self, queued: &[QueuedMail], text: &str) -> Vec<Timestamp> {
+        queued
             .iter()
-            .filter(|mail| mail.to == self.to && mail.text.contains(words))
+            .filter(|mail| mail.to == self.to && mail.text.contains(text))
             .map(|mail| mail.at)
             .collect()
     }
 
-    pub(super) fn invitations(&self, taken: &[Taken]) -> Vec<Timestamp> {
-        self.times_of_mails_with(taken, "Subject: Certified mail from")
+    pub(super) fn invitations(&self, queued: &[QueuedMail]) -> Vec<Timestamp> {
+        self.times_of_mails_with(queued, "Subject: Certified mail from")
     }
 }
 
 /// Reads an RFC 3339 time in UTC, to the second.
-pub(super) fn time(text: &str) -> Timestamp {
+pub(super) fn parse_time(text: &str) -> Timestamp {
     let fields: Vec<u64> =
         text.split(|char: char| !char.is_ascii_digit()).take(6).map(|field| field.parse().unwrap()).collect();
     let seconds = fields[3] * 3600 + fields[4] * 60 + fields[5];

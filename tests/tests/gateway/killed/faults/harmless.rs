@@ -7,7 +7,7 @@ use std::time::Duration;
 use fairpost_tests::fault_injection::command;
 use fairpost_tests::{eventually, run};
 
-use super::{Provider, RELAY_CONNECTIONS};
+use super::{FaultyProvider, RELAY_CONNECTIONS};
 use crate::gateway::Gateway;
 
 /// Longer than the pause between two probes of the relay, and than a new gateway's warm-up.
@@ -18,9 +18,9 @@ pub(crate) enum Harmless {
     RelayAtLimit,
     /// A second gateway without `[evidence]` starts, and is frozen in its heartbeat; on SQLite it is killed.
     SecondGone,
-    /// Its clock is three minutes slow, except on SQLite, whose gateways share a machine.
+    /// A second gateway's clock is three minutes slow, except on SQLite, whose gateways share a machine.
     SecondSlow,
-    /// One that fails, and later one that succeeds.
+    /// A reload that fails, and later one that succeeds.
     Reload,
     Backup,
     CustomerCaLost,
@@ -37,21 +37,24 @@ impl Harmless {
     ];
 }
 
-impl Provider {
+impl FaultyProvider {
     pub(super) async fn archive_a_mail(&self) {
-        let (site, sender) = (&self.site, "carl@example.com");
-        site.mails
+        let (provider, sender) = (&self.inner, "carl@example.com");
+        provider
+            .postfix
             .submit(sender, &["old@example.net"], &format!("From: {sender}\r\nSubject: Old\r\n\r\n"))
             .await
             .unwrap();
-        site.mails.wait_for_mails(sender, 1).await.unwrap();
+        provider.postfix.wait_for_mails(sender, 1).await.unwrap();
         assert_eq!(
-            site.command(&["mail", "withdraw", &self.sql("SELECT id FROM mails")]).await.code,
+            provider.command(&["mail", "withdraw", &self.sql("SELECT id FROM mails")]).await.code,
             Some(0)
         );
-        eventually("its end", async || (self.sql("SELECT COUNT(*) FROM tasks") == "0").then_some(()))
-            .await
-            .unwrap();
+        eventually("the end of the withdrawn mail's tasks", async || {
+            (self.sql("SELECT COUNT(*) FROM tasks") == "0").then_some(())
+        })
+        .await
+        .unwrap();
         self.sql(&format!("UPDATE mails SET archived = 1, expires = expires - {}", 400 * 86_400_000_u64));
     }
 
@@ -63,12 +66,14 @@ impl Provider {
     pub(crate) async fn begin_harmless(&self, condition: Harmless) -> Option<Gateway> {
         match condition {
             Harmless::RelayAtLimit => self.relay.limit_connections(RELAY_CONNECTIONS),
-            Harmless::SecondGone | Harmless::SecondSlow => return Some(self.second(condition).await),
+            Harmless::SecondGone | Harmless::SecondSlow => {
+                return Some(self.start_second_gateway(condition).await);
+            }
             Harmless::Reload => self.reload("[evidence]", "[evidense]", 1).await,
             Harmless::Backup => {
-                let out = self.folder.path().join("backup").display().to_string();
+                let out = self.directory.path().join("backup").display().to_string();
                 // Earlier rounds have lost files.
-                assert!(matches!(self.site.command(&["backup", "--out", &out]).await.code, Some(0 | 2)));
+                assert!(matches!(self.inner.command(&["backup", "--out", &out]).await.code, Some(0 | 2)));
             }
             Harmless::CustomerCaLost => self.move_ca_key("ca/ca.key", "ca.key", 1).await,
         }
@@ -78,17 +83,17 @@ impl Provider {
     /// Lets more time pass than a restart may take, in steps that are no outage themselves.
     pub(crate) async fn outlast_a_restart(&mut self, condition: Harmless) {
         if matches!(condition, Harmless::RelayAtLimit | Harmless::SecondSlow) {
-            // Part of the condition: a probe that it misleads would fail meanwhile.
+            // Part of the condition: if it misled a probe, that probe would fail during this pause.
             tokio::time::sleep(PROBE_CYCLE).await;
         }
         for _ in 0..3 {
-            self.next_heartbeat().await;
+            self.wait_for_heartbeat().await;
             self.advance(40).await;
         }
         self.wait_for_health(200).await;
         // The servers notice a jump at different moments, which can cost them their leader.
         for node in 0..4 {
-            self.site.cluster.wait_ready(node).await.unwrap();
+            self.inner.cluster.wait_ready(node).await.unwrap();
         }
     }
 
@@ -101,30 +106,32 @@ impl Provider {
         }
     }
 
-    pub(crate) async fn next_heartbeat(&self) {
+    pub(crate) async fn wait_for_heartbeat(&self) {
         let query = format!("SELECT 1 FROM heartbeats WHERE reason = '' AND began > {}", self.now().millis());
-        eventually("a heartbeat", async || (self.sql(&query) == "1").then_some(())).await.unwrap();
+        eventually("the gateway's next heartbeat", async || (self.sql(&query) == "1").then_some(()))
+            .await
+            .unwrap();
     }
 
-    async fn second(&self, condition: Harmless) -> Gateway {
-        let mut environment = self.site.gateway.environment().clone();
+    async fn start_second_gateway(&self, condition: Harmless) -> Gateway {
+        let mut environment = self.inner.gateway.environment().clone();
         if condition == Harmless::SecondSlow && self.postgres.is_some() {
-            environment.push(("FAKETIME_TIMESTAMP_FILE".into(), self.folder.path().join("slow").into()));
+            environment.push(("FAKETIME_TIMESTAMP_FILE".into(), self.directory.path().join("slow").into()));
         }
-        let second = self.site.second_gateway_with(Ipv4Addr::new(127, 0, 0, 2).into(), environment);
+        let second = self.inner.second_gateway_with(Ipv4Addr::new(127, 0, 0, 2).into(), environment);
         second
             .wait_for_metric("fairpost_gateway_retention_unknown{setting=\"evidence.keep_references\"} 0")
             .await;
         if condition == Harmless::SecondGone {
-            self.next_heartbeat().await;
+            self.wait_for_heartbeat().await;
             match &self.postgres {
                 None => second.kill(),
                 Some(server) => {
                     // Both gateways' probes queue behind the lock, once the second has warmed up.
                     let freeze = format!("\\! kill -STOP {}", second.pid());
-                    let hold =
+                    let hold_lock =
                         "SELECT pg_sleep(15); BEGIN; LOCK heartbeats IN SHARE MODE; SELECT pg_sleep(6)";
-                    command("psql", [server.address("postgres").as_str(), "-c", hold, "-c", &freeze])
+                    command("psql", [server.address("postgres").as_str(), "-c", hold_lock, "-c", &freeze])
                         .unwrap();
                 }
             }
@@ -133,14 +140,14 @@ impl Provider {
     }
 
     pub(crate) async fn reload(&self, from: &str, to: &str, code: i32) {
-        self.site.edit(from, to);
-        let pid = self.site.gateway.pid().to_string();
+        self.inner.edit(from, to);
+        let pid = self.inner.gateway.pid().to_string();
         assert_eq!(run("fairpost-gateway", ["reload", &pid], b"").await.unwrap().code, Some(code));
     }
 
     async fn move_ca_key(&self, from: &str, to: &str, failing: u8) {
-        fs::rename(self.folder.path().join(from), self.folder.path().join(to)).unwrap();
-        self.site.gateway.wait_for_metric(&format!("fairpost_gateway_customer_ca_failing {failing}")).await;
+        fs::rename(self.directory.path().join(from), self.directory.path().join(to)).unwrap();
+        self.inner.gateway.wait_for_metric(&format!("fairpost_gateway_customer_ca_failing {failing}")).await;
     }
 
     /// The single value that a statement returns, if any.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use fairpost_tests::fault_injection::command;
 
-use super::Provider;
+use super::FaultyProvider;
 use crate::confirmed::hsm::SOFTHSM;
 
 pub(super) const SETTINGS: &str = "softhsm2.conf";
@@ -30,16 +30,16 @@ pub(super) fn import(directory: &Path) {
     fs::write(path("ca/pkcs11.toml"), settings).unwrap();
 }
 
-impl Provider {
+impl FaultyProvider {
     pub(crate) fn connect_hsm(&self, is_connected: bool) {
-        let [tokens, away] = ["tokens", "away"].map(|name| self.folder.path().join(name));
+        let [tokens, away] = ["tokens", "away"].map(|name| self.directory.path().join(name));
         if is_connected { fs::rename(away, tokens) } else { fs::rename(tokens, away) }.unwrap();
     }
 
-    /// Waits until the probes of both CAs say so.
+    /// Waits until the probes of both CAs report this state.
     pub(crate) async fn wait_for_hsm_state(&self, is_connected: bool) {
         self.wait_for_health(if is_connected { 200 } else { 503 }).await;
-        self.site
+        self.inner
             .gateway
             .wait_for_metric(&format!("fairpost_gateway_customer_ca_failing {}", u8::from(!is_connected)))
             .await;

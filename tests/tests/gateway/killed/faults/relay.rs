@@ -1,4 +1,4 @@
-//! An SMTP proxy in front of Postfix. It records what Postfix takes, and misbehaves as relays do.
+//! An SMTP proxy in front of Postfix. It records what Postfix queues, and misbehaves as relays do.
 
 use std::collections::HashSet;
 use std::io;
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 /// A mail that Postfix has queued.
 #[derive(Clone)]
-pub(crate) struct Taken {
+pub(crate) struct QueuedMail {
     pub(crate) at: Timestamp,
     pub(crate) to: String,
     /// Without its line breaks.
@@ -21,15 +21,15 @@ pub(crate) struct Taken {
 }
 
 pub(crate) struct State {
-    pub(crate) taken: Vec<Taken>,
+    pub(crate) queued: Vec<QueuedMail>,
     /// The recipients that are deferred.
     pub(crate) greylisted: HashSet<String>,
-    /// The recipient whose next mail is taken, but not confirmed.
+    /// The recipient whose next mail is queued, but not confirmed.
     pub(crate) unconfirmed: Option<String>,
     /// How long each confirmation takes.
     pub(crate) delay: Duration,
-    /// How many of the next senders are deferred.
-    pub(crate) throttled: u32,
+    /// How many of the next `MAIL FROM` commands are deferred.
+    pub(crate) deferred_senders: u32,
     /// The domain whose invitations are deferred after their content, as by a milter.
     pub(crate) limited: Option<&'static str>,
     /// How many mails may begin in each `PERIOD`.
@@ -40,7 +40,7 @@ pub(crate) struct State {
     pub(crate) generation: Arc<()>,
     /// When the period began, and how many mails have begun in it.
     period: (Instant, u32),
-    pub(super) ahead: Span,
+    pub(super) clock_offset: Span,
 }
 
 const PERIOD: Duration = Duration::from_secs(6);
@@ -55,17 +55,17 @@ impl Relay {
     pub(super) async fn start(postfix: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let state = Arc::new(Mutex::new(State {
-            taken: Vec::new(),
+            queued: Vec::new(),
             greylisted: HashSet::new(),
             unconfirmed: None,
             delay: Duration::ZERO,
-            throttled: 0,
+            deferred_senders: 0,
             limited: None,
             per_period: None,
             milter_refusals: 0,
             generation: Arc::default(),
             period: (Instant::now(), 0),
-            ahead: Span::from_seconds(0),
+            clock_offset: Span::from_seconds(0),
         }));
         let (address, (connections, limit)) = (listener.local_addr().unwrap(), watch::channel(usize::MAX));
         tokio::spawn(serve(listener, postfix, Arc::clone(&state), limit));
@@ -88,18 +88,19 @@ async fn serve(
     state: Arc<Mutex<State>>,
     limit: watch::Receiver<usize>,
 ) {
-    let open = Arc::new(());
+    let open_connections = Arc::new(());
     while let Ok((client, _)) = listener.accept().await {
-        if Arc::strong_count(&open) > *limit.borrow() {
+        if Arc::strong_count(&open_connections) > *limit.borrow() {
             continue;
         }
-        let (mut limit, counted, state) = (limit.clone(), Arc::clone(&open), Arc::clone(&state));
+        let (mut limit, connection_slot, state) =
+            (limit.clone(), Arc::clone(&open_connections), Arc::clone(&state));
         tokio::spawn(async move {
             let _generation = Arc::clone(&state.lock().unwrap().generation);
             tokio::select! {
                 biased;
                 _ = limit.wait_for(|limit| *limit == 0) => {}
-                _ = forward(client, postfix, &state, counted) => {}
+                _ = forward(client, postfix, &state, connection_slot) => {}
             }
         });
     }
@@ -109,7 +110,7 @@ async fn connect(postfix: SocketAddr) -> io::Result<(BufReader<TcpStream>, Strin
     let postfix = TcpStream::connect(postfix).await?;
     postfix.set_nodelay(true)?;
     let mut postfix = BufReader::new(postfix);
-    let greeting = ask(&mut postfix, b"").await?;
+    let greeting = smtp_exchange(&mut postfix, b"").await?;
     Ok((postfix, greeting))
 }
 
@@ -117,7 +118,7 @@ async fn forward(
     client: TcpStream,
     address: SocketAddr,
     state: &Mutex<State>,
-    counted: Arc<()>,
+    connection_slot: Arc<()>,
 ) -> io::Result<()> {
     client.set_nodelay(true)?;
     let (mut client, mut to) = (BufReader::new(client), String::new());
@@ -128,9 +129,9 @@ async fn forward(
         let request = read_until(&mut client, if is_content { b"\r\n.\r\n" } else { b"\r\n" }).await?;
         let text = String::from_utf8_lossy(&request).into_owned();
         if text == "QUIT\r\n" {
-            let reply = ask(&mut postfix, &request).await?;
+            let reply = smtp_exchange(&mut postfix, &request).await?;
             // The client may connect again as soon as it has the reply.
-            drop(counted);
+            drop(connection_slot);
             return client.write_all(reply.as_bytes()).await;
         }
         if let Some(path) = text.strip_prefix("RCPT TO:<") {
@@ -141,15 +142,17 @@ async fn forward(
             Some(deferral) if is_content => {
                 // Only a new connection keeps Postfix from waiting for that content.
                 postfix = connect(address).await?.0;
-                ask(&mut postfix, b"EHLO relay.example.org\r\n").await.map(|_| deferral.to_owned())?
+                smtp_exchange(&mut postfix, b"EHLO relay.example.org\r\n")
+                    .await
+                    .map(|_| deferral.to_owned())?
             }
             Some(deferral) => deferral.to_owned(),
-            None => ask(&mut postfix, &request).await?,
+            None => smtp_exchange(&mut postfix, &request).await?,
         };
         state.lock().unwrap().milter_refusals +=
             usize::from(reply.starts_with("451 4.7.1 Service unavailable"));
         if is_content && reply.starts_with("250") {
-            let delay = state.lock().unwrap().take(&to, &text);
+            let delay = state.lock().unwrap().record_mail(&to, &text);
             match delay {
                 Some(delay) => tokio::time::sleep(delay).await,
                 None => return read_until(&mut client, b"never").await.map(drop),
@@ -160,8 +163,8 @@ async fn forward(
 
 impl State {
     fn deferral(&mut self, command: &str, to: &str) -> Option<&'static str> {
-        if command.starts_with("MAIL FROM") && self.throttled > 0 {
-            self.throttled -= 1;
+        if command.starts_with("MAIL FROM") && self.deferred_senders > 0 {
+            self.deferred_senders -= 1;
             return Some("450 4.7.1 Error: too much mail\r\n");
         }
         if let Some(limit) = self.per_period.filter(|_| command.starts_with("MAIL FROM")) {
@@ -177,15 +180,15 @@ impl State {
             .then_some("450 4.2.0 Recipient address rejected: Greylisted\r\n")
     }
 
-    /// Returns when the mail is confirmed, if ever.
-    fn take(&mut self, to: &str, mail: &str) -> Option<Duration> {
+    /// Records a queued mail. Returns the delay of its confirmation, or `None` if it is never confirmed.
+    fn record_mail(&mut self, to: &str, mail: &str) -> Option<Duration> {
         let text = mail.replace("=\r\n", "").split_whitespace().collect::<Vec<_>>().join(" ");
-        self.taken.push(Taken { at: fairpost::now().plus(self.ahead), to: to.to_owned(), text });
+        self.queued.push(QueuedMail { at: fairpost::now().plus(self.clock_offset), to: to.to_owned(), text });
         self.unconfirmed.take_if(|address| address == to).is_none().then_some(self.delay)
     }
 }
 
-async fn ask(postfix: &mut BufReader<TcpStream>, request: &[u8]) -> io::Result<String> {
+async fn smtp_exchange(postfix: &mut BufReader<TcpStream>, request: &[u8]) -> io::Result<String> {
     postfix.write_all(request).await?;
     let mut reply = String::new();
     loop {

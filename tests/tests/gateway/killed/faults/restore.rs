@@ -6,18 +6,18 @@ use fairpost::Timestamp;
 use fairpost_tests::fault_injection::command;
 use fairpost_tests::{Cluster, wait_for_epoch_start};
 
-use super::Provider;
+use super::FaultyProvider;
 
-impl Provider {
-    fn backup_path(&self, is_own: bool) -> String {
-        self.folder.path().join(if is_own { "backup" } else { "dump" }).display().to_string()
+impl FaultyProvider {
+    fn backup_path(&self, uses_own_command: bool) -> String {
+        self.directory.path().join(if uses_own_command { "backup" } else { "dump" }).display().to_string()
     }
 
-    /// With the gateway's own command, or else with the database's tools.
-    pub(crate) async fn back_up(&self, is_own: bool) {
-        let path = self.backup_path(is_own);
+    /// Backs up with the gateway's own command, or else with the database's tools.
+    pub(crate) async fn back_up(&self, uses_own_command: bool) {
+        let path = self.backup_path(uses_own_command);
         match &self.postgres {
-            _ if is_own => _ = self.site.gateway.succeed(&format!("backup --out {path}")).await,
+            _ if uses_own_command => _ = self.inner.gateway.succeed(&format!("backup --out {path}")).await,
             Some(server) => {
                 _ = command("pg_dump", ["--clean", "-f", &path, &server.address("postgres")]).unwrap()
             }
@@ -27,39 +27,40 @@ impl Provider {
 
     /// Replaces the cluster by one that is recovered with a gap, and returns the lost one.
     pub(crate) async fn recover_cluster(&mut self) -> Cluster {
-        let (mut next, _) = Box::pin(self.site.cluster.recover_with_acknowledged_gap()).await.unwrap();
-        // It needs the test's clock.
-        let mut environment = self.site.gateway.environment().clone();
-        environment.push(("FAKETIME_TIMESTAMP_FILE".into(), self.folder.path().join("clock").into()));
+        let (mut new_cluster, _) =
+            Box::pin(self.inner.cluster.recover_with_acknowledged_gap()).await.unwrap();
+        // The new servers need the test's clock.
+        let mut environment = self.inner.gateway.environment().clone();
+        environment.push(("FAKETIME_TIMESTAMP_FILE".into(), self.directory.path().join("clock").into()));
         for node in 0..4 {
-            next.kill(node).unwrap();
-            next.nodes[node].set_wrapper([""; 0], environment.clone());
-            next.launch(node).unwrap();
+            new_cluster.kill(node).unwrap();
+            new_cluster.nodes[node].set_wrapper([""; 0], environment.clone());
+            new_cluster.launch(node).unwrap();
         }
         for node in 0..4 {
-            next.wait_ready(node).await.unwrap();
+            new_cluster.wait_ready(node).await.unwrap();
         }
-        std::mem::replace(&mut self.site.cluster, next)
+        std::mem::replace(&mut self.inner.cluster, new_cluster)
     }
 
     /// Has the cluster replace the provider's CA, and configures the new one.
     pub(crate) async fn replace_ca(&mut self) {
-        let (old_ca, new_ca) = (self.site.cluster.ca_directory(), self.folder.path().join("next-ca"));
+        let (old_ca, new_ca) = (self.inner.cluster.ca_directory(), self.directory.path().join("next-ca"));
         fairpost::ca::init(&new_ca, "Next CA", self.now()).unwrap();
         let [old, new] = [&old_ca, &new_ca].map(|ca| ca.join("ca.crt").display().to_string());
         wait_for_epoch_start(
-            &self.site.cluster.reconfigure(&["authority", "remove", &old, "--with", &new]).await.unwrap(),
+            &self.inner.cluster.reconfigure(&["authority", "remove", &old, "--with", &new]).await.unwrap(),
         )
         .await;
-        for copy in [old_ca, self.folder.path().join("ca")] {
-            self.site.edit(&format!("'{}'", copy.display()), &format!("'{}'", new_ca.display()));
+        for copy in [old_ca, self.directory.path().join("ca")] {
+            self.inner.edit(&format!("'{}'", copy.display()), &format!("'{}'", new_ca.display()));
         }
     }
 
-    /// The gateway must be stopped. After the database's tools, the files are those of a later time.
-    pub(crate) async fn restore(&self, is_own: bool, failed: Option<Timestamp>) {
-        let path = self.backup_path(is_own);
-        let option = failed.map(|time| format!(" --failed-at {time}")).unwrap_or_default();
+    /// The gateway must be stopped. A restore with the database's tools leaves the newer files in place.
+    pub(crate) async fn restore(&self, uses_own_command: bool, failed_at: Option<Timestamp>) {
+        let path = self.backup_path(uses_own_command);
+        let option = failed_at.map(|time| format!(" --failed-at {time}")).unwrap_or_default();
         if self.postgres.is_some() {
             self.sql(&self.sql(
                 "SELECT 'DROP TABLE ' || string_agg(tablename, ', ') FROM pg_tables WHERE schemaname = 'public'",
@@ -68,9 +69,9 @@ impl Provider {
         for name in ["gateway.db", "gateway.db-wal", "gateway.db-shm"] {
             drop(fs::remove_file(self.data(name)));
         }
-        if is_own {
+        if uses_own_command {
             fs::remove_dir_all(self.data("files")).unwrap();
-            self.site.gateway.succeed(&format!("restore {path}{option}")).await;
+            self.inner.gateway.succeed(&format!("restore {path}{option}")).await;
             fs::remove_dir_all(path).unwrap();
             return;
         }
@@ -79,8 +80,8 @@ impl Provider {
             None => _ = fs::copy(&path, self.data("gateway.db")).unwrap(),
         }
         // Releases before 0.6.0 have no such command.
-        if self.site.gateway.release == fairpost_tests::release::Release::current_build() {
-            self.site.gateway.succeed(&format!("after-restore{option}")).await;
+        if self.inner.gateway.release == fairpost_tests::release::Release::current_build() {
+            self.inner.gateway.succeed(&format!("after-restore{option}")).await;
         }
     }
 }

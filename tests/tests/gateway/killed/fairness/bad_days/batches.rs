@@ -4,7 +4,7 @@ use futures::future::join_all;
 use rand::Rng as _;
 use serde_json::{Value, json};
 
-use super::{CONTENT, Day, Letter, SENDER};
+use super::{CONTENT, Letter, SENDER, Scenario};
 use crate::killed::faults::curl;
 
 const BATCH_SIZE: usize = 3;
@@ -14,7 +14,7 @@ const LIMIT: &str = "[domains.'example.org']\nmails_per_day = 4\n[submission]";
 
 type Batch = [String; BATCH_SIZE];
 
-impl Day {
+impl Scenario {
     /// Each request has recipients of its own, so a second mail to one of them is a second mail under one key.
     pub(super) fn expect_one_mail_for_each_recipient(&self) {
         let repeated =
@@ -61,7 +61,7 @@ impl Day {
     async fn send_batch(&self, to: &Batch) -> (u16, Value) {
         let batch =
             json!({"from": SENDER, "to": to, "subject": "Lease", "text": CONTENT, "days": 3}).to_string();
-        let url = format!("http://{}/v1/batches", self.run.provider.site.mails.ports.others[3]);
+        let url = format!("http://{}/v1/batches", self.run.provider.inner.postfix.ports.others[3]);
         let key = format!("Idempotency-Key: {}", to[0]);
         let (status, body) = curl(&["-H", &self.run.authorization, "-H", &key, "--json", &batch, &url]).await;
         (status, serde_json::from_slice(&body).unwrap())

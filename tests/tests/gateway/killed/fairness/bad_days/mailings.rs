@@ -7,21 +7,21 @@ use fairpost_tests::eventually;
 use rand::Rng as _;
 
 use super::super::mailing::{Clerk, attribute};
-use super::{Day, Letter, Party, SENDER};
+use super::{Letter, Party, SENDER, Scenario};
 
 const ROWS: usize = 10;
 /// How many letters may leave after a stop.
-const IN_FLIGHT: usize = 5;
+const MAX_IN_FLIGHT: usize = 5;
 
-impl Day {
+impl Scenario {
     pub(super) async fn send_mailing(&mut self) {
-        let rows = [false, true, false].map(|is_waiting| self.new_recipient(is_waiting));
+        let rows = [false, true, false].map(|is_deferred| self.new_recipient(is_deferred));
         let url = Clerk::sign_in(&self.run, &self.portal, SENDER).await.send_mailing(&rows).await;
         self.mailing = Some((url, rows.to_vec()));
         self.record_rows(&rows).await;
     }
 
-    /// A restore has stopped that mailing, unless it has lost it.
+    /// Resumes the mailing, which a restore has either stopped or lost.
     pub(super) async fn continue_mailing(&self) {
         let Some((url, rows)) = &self.mailing else { return };
         if self.record.letters.iter().any(|letter| letter.to == rows[0] && !letter.is_lost) {
@@ -34,25 +34,27 @@ impl Day {
         }
     }
 
-    /// Has two letters signed, which the relay defers. After `meanwhile`, their clerk stops them and never continues.
+    /// Starts a mailing of two letters, which the relay defers. After `meanwhile`, its clerk stops it for good.
     pub(super) async fn abandon_mailing(&mut self, user: &str, meanwhile: impl AsyncFnOnce(&mut Self)) {
-        let rows = [true; 2].map(|is_waiting| self.new_recipient(is_waiting));
+        let rows = [true; 2].map(|is_deferred| self.new_recipient(is_deferred));
         let clerk = Clerk::sign_in(&self.run, &self.portal, user).await;
         let url = clerk.send_mailing(&rows).await;
-        let signed = format!("SELECT COUNT(*) FROM mails WHERE recipient IN ('{}')", rows.join("', '"));
-        eventually("two letters", async || (self.run.provider.sql(&signed) == "2").then_some(()))
-            .await
-            .unwrap();
+        let count_signed = format!("SELECT COUNT(*) FROM mails WHERE recipient IN ('{}')", rows.join("', '"));
+        eventually("the mailing's two signed letters", async || {
+            (self.run.provider.sql(&count_signed) == "2").then_some(())
+        })
+        .await
+        .unwrap();
         meanwhile(self).await;
         clerk.press(&format!("{url}/stop")).await;
         self.try_invitations(&rows).await;
         self.run.provider.relay.state().greylisted.retain(|address| !rows.contains(address));
-        self.record.stopped.extend(rows);
+        self.record.stopped_recipients.extend(rows);
     }
 
-    /// Makes these rows' invitations due, and waits until each has left, or has been put off without a failure.
+    /// Makes these rows' invitations due, and waits until each is sent, or postponed without a failure.
     pub(super) async fn try_invitations(&self, rows: &[String]) {
-        let is_theirs = format!(
+        let is_invitation = format!(
             "EXISTS (SELECT 1 FROM mails WHERE recipient IN ('{}') \
              AND (name = 'deliver:' || id OR name LIKE 'reinvite:' || id || '%'))",
             rows.join("', '")
@@ -60,27 +62,27 @@ impl Day {
         let after_leases = || self.now().plus(Span::from_seconds(35)).millis();
         self.run
             .provider
-            .sql(&format!("UPDATE tasks SET due = 0 WHERE {is_theirs} AND due > {}", after_leases()));
+            .sql(&format!("UPDATE tasks SET due = 0 WHERE {is_invitation} AND due > {}", after_leases()));
         let are_settled = async || {
-            let busy = format!(
-                "SELECT COUNT(*) FROM tasks WHERE name LIKE 'row:%' OR {is_theirs} AND (tries > 0 OR due < {})",
+            let count_busy = format!(
+                "SELECT COUNT(*) FROM tasks WHERE name LIKE 'row:%' OR {is_invitation} AND (tries > 0 OR due < {})",
                 after_leases()
             );
-            (self.run.provider.sql(&busy) == "0").then_some(())
+            (self.run.provider.sql(&count_busy) == "0").then_some(())
         };
-        eventually("the stop", are_settled).await.unwrap();
+        eventually("the sending or postponing of the rows' invitations", are_settled).await.unwrap();
     }
 
     async fn record_rows(&mut self, rows: &[String]) {
         for address in rows {
-            let sent = async || self.run.mails(&format!("&to={address}")).await.pop();
-            let mail = eventually("a row's mail", sent).await.unwrap();
+            let find_mail = async || self.run.mails(&format!("&to={address}")).await.pop();
+            let mail = eventually("a row's mail in the API's list", find_mail).await.unwrap();
             self.record.letters.push(Letter::new(&mail, true));
         }
     }
 
-    fn invitations(&self, rows: &[String]) -> usize {
-        self.run.provider.relay.state().taken.iter().filter(|mail| rows.contains(&mail.to)).count()
+    fn invitation_count(&self, rows: &[String]) -> usize {
+        self.run.provider.relay.state().queued.iter().filter(|mail| rows.contains(&mail.to)).count()
     }
 
     /// The relay defers the first rows, and is slow with the others.
@@ -90,8 +92,12 @@ impl Day {
         let clerk = Clerk::sign_in(&self.run, &self.portal, SENDER).await;
         let delay = std::mem::replace(&mut self.run.provider.relay.state().delay, Duration::from_secs(4));
         let url = clerk.send_mailing(&rows).await;
-        eventually("a first invitation", async || (self.invitations(&rows) > 0).then_some(())).await.unwrap();
-        let at_click = self.invitations(&rows);
+        eventually("the mailing's first invitation", async || {
+            (self.invitation_count(&rows) > 0).then_some(())
+        })
+        .await
+        .unwrap();
+        let sent_before_stop = self.invitation_count(&rows);
         clerk.press(&format!("{url}/stop")).await;
         {
             let mut relay = self.run.provider.relay.state();
@@ -99,10 +105,10 @@ impl Day {
             relay.greylisted.retain(|address| !rows.contains(address));
         }
         self.try_invitations(&rows).await;
-        let left = self.invitations(&rows);
+        let sent_in_all = self.invitation_count(&rows);
         assert!(
-            left <= at_click + IN_FLIGHT && self.invitations(&rows[..deferred]) == 0,
-            "{at_click}, then {left}"
+            sent_in_all <= sent_before_stop + MAX_IN_FLIGHT && self.invitation_count(&rows[..deferred]) == 0,
+            "{sent_before_stop} invitations were sent before the stop, and {sent_in_all} in all"
         );
         if self.run.random.gen_bool(0.5) {
             self.restart(0).await;
@@ -113,7 +119,7 @@ impl Day {
             for address in &rows {
                 self.run.link(address).await;
             }
-            assert_eq!(self.invitations(&rows), ROWS);
+            assert_eq!(self.invitation_count(&rows), ROWS);
             return self.record_rows(&rows).await;
         }
         clerk.press(&format!("{url}/withdraw")).await;
@@ -129,6 +135,6 @@ impl Day {
             }
         }
         assert_eq!(self.run.provider.sql("SELECT COUNT(*) FROM mailing_rows WHERE state = 'waiting'"), "0");
-        assert_eq!(self.invitations(&rows), left);
+        assert_eq!(self.invitation_count(&rows), sent_in_all);
     }
 }
