@@ -11,11 +11,10 @@ use crate::expression;
 use crate::metrics::documented;
 use crate::prometheus::{promtool, root};
 
-/// The names of all dashboards.
-const NAMES: [&str; 6] = ["cluster", "releases", "consensus", "storage", "keys", GATEWAY];
-/// The one that shows mail gateways; the others show clusters.
+const DASHBOARDS: [&str; 6] = ["cluster", "releases", "consensus", "storage", "keys", GATEWAY];
+/// The dashboard for mail gateways. The others show clusters.
 const GATEWAY: &str = "gateway";
-/// What must stand in every selector.
+/// The label matchers with which every selector must begin.
 const MATCHERS: &str = "{job=\"$job\", instance=~\"$instance\"";
 
 pub(super) fn dashboard(name: &str) -> Value {
@@ -25,24 +24,24 @@ pub(super) fn dashboard(name: &str) -> Value {
 
 /// Returns every PromQL expression in the cluster dashboards, each with its dashboard and panel.
 pub(super) fn expressions() -> Vec<(String, String)> {
-    expressions_of(NAMES.into_iter().filter(|name| *name != GATEWAY))
+    expressions_of(DASHBOARDS.into_iter().filter(|name| *name != GATEWAY))
 }
 
 fn expressions_of(names: impl IntoIterator<Item = &'static str>) -> Vec<(String, String)> {
-    let mut found = Vec::new();
+    let mut expressions = Vec::new();
     for name in names {
         for panel in dashboard(name)["panels"].as_array().unwrap() {
             for target in panel["targets"].as_array().unwrap() {
-                let place = format!("{name}: {}", panel["title"].as_str().unwrap());
-                found.push((place, target["expr"].as_str().unwrap().to_owned()));
+                let location = format!("{name}: {}", panel["title"].as_str().unwrap());
+                expressions.push((location, target["expr"].as_str().unwrap().to_owned()));
             }
         }
     }
-    found
+    expressions
 }
 
 /// Returns the series selector from which the dashboards' `job` variable gets its values.
-pub(super) fn clusters() -> String {
+pub(super) fn cluster_selector() -> String {
     let query = dashboard("cluster")["templating"]["list"][1]["definition"].as_str().unwrap().to_owned();
     query.strip_prefix("label_values(").unwrap().strip_suffix(", job)").unwrap().to_owned()
 }
@@ -50,18 +49,18 @@ pub(super) fn clusters() -> String {
 #[test]
 fn the_dashboards_match_their_generator() {
     let mut script = Command::new("python3");
-    let checked = script.args(["ops/grafana/generate", "--check"]).current_dir(root()).output().unwrap();
-    assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stderr));
-    let there = fs::read_dir(root().join("ops/dashboards")).unwrap();
-    let there = there.map(|file| file.unwrap().file_name().into_string().unwrap());
-    let there: BTreeSet<String> = there.filter(|name| name.ends_with(".json")).collect();
-    assert_eq!(there, NAMES.iter().map(|name| format!("{name}.json")).collect());
+    let output = script.args(["ops/grafana/generate", "--check"]).current_dir(root()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let files = fs::read_dir(root().join("ops/dashboards")).unwrap();
+    let files = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    let files: BTreeSet<String> = files.filter(|name| name.ends_with(".json")).collect();
+    assert_eq!(files, DASHBOARDS.iter().map(|name| format!("{name}.json")).collect());
 }
 
 #[test]
 fn each_dashboard_works_with_any_data_source_and_shows_one_cluster() {
     let mut uids = BTreeSet::new();
-    for name in NAMES {
+    for name in DASHBOARDS {
         let dashboard = dashboard(name);
         let uid = dashboard["uid"].as_str().unwrap();
         assert!(uids.insert(uid.to_owned()) && uid.len() <= 40, "{uid}");
@@ -76,30 +75,34 @@ fn each_dashboard_works_with_any_data_source_and_shows_one_cluster() {
         );
         for variable in &variables[1..] {
             assert_eq!(variable["type"], "query");
-            assert_eq!(variable["refresh"], 2, "{name}: looked up again when the time range changes");
+            assert_eq!(variable["refresh"], 2, "{name}: a variable is refreshed when the time range changes");
             assert!(!variable["label"].as_str().unwrap().is_empty());
         }
         let (job, instance) = (&variables[1], &variables[2]);
         assert_eq!((&job["multi"], &job["includeAll"]), (&false.into(), &false.into()));
-        assert_eq!(job["current"], json!({}), "{name}: Grafana takes the first");
+        assert_eq!(
+            job["current"],
+            json!({}),
+            "{name}: no job is preselected, so that Grafana takes the first"
+        );
         assert_eq!((&instance["multi"], &instance["includeAll"]), (&true.into(), &true.into()));
-        assert_eq!(instance["allValue"], ".+", "{name}: all of them must match");
+        assert_eq!(instance["allValue"], ".+", "{name}: the value for all instances matches each of them");
         let text = dashboard.to_string();
         let sources = text.matches("\"datasource\":{").count();
         assert_eq!(
             sources,
             text.matches("\"uid\":\"${datasource}\"").count(),
-            "{name}: a data source by name"
+            "{name}: every data source is the variable"
         );
     }
 }
 
 #[test]
 fn each_panel_has_a_description_and_a_unit() {
-    for name in NAMES {
+    for name in DASHBOARDS {
         let dashboard = dashboard(name);
         let (mut ids, mut titles) = (BTreeSet::new(), BTreeSet::new());
-        let mut places = BTreeSet::new();
+        let mut occupied_cells = BTreeSet::new();
         for panel in dashboard["panels"].as_array().unwrap() {
             let title = panel["title"].as_str().unwrap();
             assert!(
@@ -113,11 +116,11 @@ fn each_panel_has_a_description_and_a_unit() {
                 "{name}: {title}"
             );
             assert_eq!(panel["datasource"]["uid"], "${datasource}", "{name}: {title}");
-            let number = |key: &str| panel["gridPos"][key].as_u64().unwrap();
-            assert!(number("x") + number("w") <= 24, "{name}: {title} stands out");
-            for x in number("x")..number("x") + number("w") {
-                for y in number("y")..number("y") + number("h") {
-                    assert!(places.insert((x, y)), "{name}: {title} covers another panel");
+            let grid = |key: &str| panel["gridPos"][key].as_u64().unwrap();
+            assert!(grid("x") + grid("w") <= 24, "{name}: {title} exceeds the grid's width");
+            for x in grid("x")..grid("x") + grid("w") {
+                for y in grid("y")..grid("y") + grid("h") {
+                    assert!(occupied_cells.insert((x, y)), "{name}: {title} covers another panel");
                 }
             }
             let targets = panel["targets"].as_array().unwrap();
@@ -132,39 +135,46 @@ fn each_panel_has_a_description_and_a_unit() {
 
 #[test]
 fn each_expression_selects_by_job_and_instance_and_leaves_the_interval_to_grafana() {
-    let known = documented();
-    for (place, expression) in expressions_of(NAMES) {
+    let documented_metrics = documented();
+    for (location, expression) in expressions_of(DASHBOARDS) {
         assert_eq!(
             expression.matches('{').count(),
             expression.matches(MATCHERS).count() + expression.matches("ALERTS{job=\"$job\"").count(),
-            "{place}: a selector without the variables: {expression}"
+            "{location}: a selector without the variables: {expression}"
         );
         for metric in expression::metrics(&expression) {
-            assert!(known.contains_key(&metric), "{place}: {metric} is in no list");
+            assert!(
+                documented_metrics.contains_key(&metric),
+                "{location}: {metric} is not in docs/reference/metrics.md"
+            );
         }
         // A series without braces has no matchers at all.
-        for (at, _) in expression.match_indices("fairpost_") {
-            let name = expression[at..].find(|char: char| !char.is_ascii_alphanumeric() && char != '_');
-            assert!(expression[at..][name.unwrap()..].starts_with(MATCHERS), "{place}: {expression}");
+        for (index, _) in expression.match_indices("fairpost_") {
+            let name_length =
+                expression[index..].find(|char: char| !char.is_ascii_alphanumeric() && char != '_');
+            assert!(
+                expression[index..][name_length.unwrap()..].starts_with(MATCHERS),
+                "{location}: {expression}"
+            );
         }
         for function in ["rate(", "increase("] {
-            for (at, _) in expression.match_indices(function) {
-                let (_, range) = expression[at..].split_once('[').unwrap();
-                assert!(range.starts_with("$__rate_interval]"), "{place}: {expression}");
+            for (index, _) in expression.match_indices(function) {
+                let (_, range) = expression[index..].split_once('[').unwrap();
+                assert!(range.starts_with("$__rate_interval]"), "{location}: {expression}");
             }
         }
-        // What only counts up says nothing by its height.
-        for (at, _) in expression.match_indices("_total{") {
-            let before = &expression[..at];
+        // A counter's absolute value is meaningless, so it must be inside `rate` or `increase`.
+        for (index, _) in expression.match_indices("_total{") {
+            let before = &expression[..index];
             let before = &before[..before.rfind("fairpost_").unwrap()];
-            assert!(before.ends_with("rate(") || before.ends_with("increase("), "{place}: {expression}");
+            assert!(before.ends_with("rate(") || before.ends_with("increase("), "{location}: {expression}");
         }
     }
 }
 
 #[test]
 fn only_panels_with_thresholds_have_colours() {
-    for dashboard in NAMES.map(dashboard) {
+    for dashboard in DASHBOARDS.map(dashboard) {
         for panel in dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat") {
             let has_thresholds = panel["fieldConfig"]["defaults"]["thresholds"].is_object();
             assert_eq!(panel["options"]["colorMode"] != "none", has_thresholds, "{}", panel["title"]);
@@ -173,8 +183,8 @@ fn only_panels_with_thresholds_have_colours() {
 }
 
 /// Has promtool check what a panel shows after five minutes of these series, given as (selector, values).
-fn assert_panel_shows(place: &str, input: &[(&str, &str)], expected: &[(&str, u32)]) {
-    let (_, query) = expressions().into_iter().find(|(found, _)| found == place).unwrap();
+fn assert_panel_shows(location: &str, input: &[(&str, &str)], expected: &[(&str, u32)]) {
+    let (_, query) = expressions().into_iter().find(|(found, _)| found == location).unwrap();
     let query = query.replace("$job", "f").replace("$instance", ".+").replace("$__rate_interval", "2m");
     let input = input.iter().map(|(series, values)| json!({"series": series, "values": values}));
     let expected = expected.iter().map(|(labels, value)| json!({"labels": labels, "value": value}));
@@ -186,12 +196,12 @@ fn assert_panel_shows(place: &str, input: &[(&str, &str)], expected: &[(&str, u3
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, test.to_string()).unwrap();
     let output = promtool(&["test", "rules", file.path().to_str().unwrap()], "");
-    assert!(output.status.success(), "{place}: {output:?}");
+    assert!(output.status.success(), "{location}: {output:?}");
 }
 
 #[test]
 fn a_dead_member_shows_as_off() {
-    for (place, metric) in [
+    for (location, metric) in [
         ("cluster: Ready, by member", "fairpost_ready"),
         ("consensus: Leader", "fairpost_leading"),
         ("consensus: Has a leader", "fairpost_has_leader"),
@@ -204,7 +214,7 @@ fn a_dead_member_shows_as_off() {
             (alive.as_str(), "1x5"),
             (dead.as_str(), "1 1 stale"),
         ];
-        assert_panel_shows(place, &input, &[("{instance='n1'}", 1), ("{instance='n2'}", 0)]);
+        assert_panel_shows(location, &input, &[("{instance='n1'}", 1), ("{instance='n2'}", 0)]);
     }
 }
 
@@ -228,7 +238,7 @@ fn legends_have_no_idle_or_nameless_series() {
 
 #[test]
 fn percentiles_are_called_p50_p90_and_p99() {
-    for dashboard in NAMES.map(dashboard) {
+    for dashboard in DASHBOARDS.map(dashboard) {
         for panel in dashboard["panels"].as_array().unwrap() {
             for target in panel["targets"].as_array().unwrap() {
                 let query = target["expr"].as_str().unwrap();
@@ -243,10 +253,10 @@ fn percentiles_are_called_p50_p90_and_p99() {
 
 #[test]
 fn links_pass_variables_only_among_like_dashboards() {
-    for (from, to) in NAMES.into_iter().flat_map(|from| NAMES.map(|to| (from, to))) {
+    for (from, to) in DASHBOARDS.into_iter().flat_map(|from| DASHBOARDS.map(|to| (from, to))) {
         let (links, tags) = (dashboard(from)["links"].take(), dashboard(to)["tags"].take());
-        let leads_there = |link: &&Value| tags.as_array().unwrap().contains(&link["tags"][0]);
-        let link = links.as_array().unwrap().iter().find(leads_there).unwrap();
+        let links_to_target = |link: &&Value| tags.as_array().unwrap().contains(&link["tags"][0]);
+        let link = links.as_array().unwrap().iter().find(links_to_target).unwrap();
         assert_eq!(link["includeVars"], (from == GATEWAY) == (to == GATEWAY), "{from} to {to}");
     }
 }

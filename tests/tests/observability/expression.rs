@@ -16,7 +16,7 @@ pub(super) fn operands(expression: &str) -> Vec<String> {
             depth -= 1;
         }
         if !quoted && depth == 0 {
-            // It binds as `and` does: what follows `or` is another part.
+            // `unless` binds like `and`, so an `or` ends its right operand.
             skipped = (skipped || rest.starts_with(" unless ")) && !rest.starts_with(" or ");
         }
         let operator = [" and ", " or ", " == ", " != ", " >= ", " <= ", " > ", " < "]
@@ -45,9 +45,9 @@ pub(super) fn metrics(expression: &str) -> Vec<String> {
     names.map(|name| family(name).to_owned()).collect()
 }
 
-/// The metric that a series belongs to.
+/// Returns the name of the metric that a series belongs to.
 pub(super) fn family(series: &str) -> &str {
-    // No other metric of this project ends like this.
+    // Only histograms' series have these suffixes.
     let endings = ["_bucket", "_sum", "_count"];
     endings.iter().find_map(|ending| series.strip_suffix(ending)).unwrap_or(series)
 }

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// The program of this name: as `tools/setup test` has unpacked it, or installed.
+/// Returns the path of a program that `tools/setup test` has unpacked, or else of an installed one.
 fn program(name: &str) -> PathBuf {
     let unpacked = fairpost_fixtures::files::in_target("prometheus/usr/bin").join(name);
     if unpacked.is_file() {
@@ -21,11 +21,11 @@ fn program(name: &str) -> PathBuf {
     }
     let installed = std::env::var_os("PATH").unwrap_or_default();
     let installed =
-        std::env::split_paths(&installed).map(|folder| folder.join(name)).find(|file| file.is_file());
+        std::env::split_paths(&installed).map(|directory| directory.join(name)).find(|file| file.is_file());
     installed.unwrap_or_else(|| panic!("{} is missing: run `tools/setup test`", unpacked.display()))
 }
 
-fn encoded(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
 
@@ -39,7 +39,7 @@ pub(super) fn promtool(arguments: &[&str], input: &str) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // It reads all before it says anything.
+    // promtool reads all input before it writes, so this cannot deadlock.
     process.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     process.wait_with_output().unwrap()
 }
@@ -48,7 +48,7 @@ pub(super) fn promtool(arguments: &[&str], input: &str) -> Output {
 pub(super) struct Prometheus {
     address: SocketAddr,
     process: Child,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl Prometheus {
@@ -57,8 +57,8 @@ impl Prometheus {
     }
 
     pub(super) async fn start_with(job: &str, rules: &Path, targets: &[(String, SocketAddr)]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        // Nobody else takes it in the moment between.
+        let directory = tempfile::tempdir().unwrap();
+        // Assumes that no other process takes the port before Prometheus binds it.
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut config = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [\"{}\"]\n\
@@ -70,22 +70,22 @@ impl Prometheus {
         for (name, address) in targets {
             config += &format!("      - {{targets: [\"{address}\"], labels: {{instance: {name}}}}}\n");
         }
-        let file = folder.path().join("prometheus.yml");
+        let file = directory.path().join("prometheus.yml");
         std::fs::write(&file, config).unwrap();
-        let log = File::create(folder.path().join("log")).unwrap();
+        let log = File::create(directory.path().join("log")).unwrap();
         let process = Command::new(program("prometheus"))
             .arg(format!("--config.file={}", file.display()))
-            .arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()))
+            .arg(format!("--storage.tsdb.path={}", directory.path().join("data").display()))
             .arg(format!("--web.listen-address={address}"))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
             .unwrap();
-        let mut prometheus = Self { address, process, folder };
-        let ready = eventually("Prometheus", async || {
+        let mut prometheus = Self { address, process, directory };
+        let ready = eventually("Prometheus's readiness", async || {
             if let Some(status) = prometheus.process.try_wait().unwrap() {
-                let log = std::fs::read_to_string(prometheus.folder.path().join("log"));
+                let log = std::fs::read_to_string(prometheus.directory.path().join("log"));
                 panic!("Prometheus ended with {status}: {}", log.unwrap_or_default());
             }
             prometheus.get("/-/ready").await.ok().filter(|text| text.starts_with("HTTP/1.0 200")).map(drop)
@@ -95,33 +95,33 @@ impl Prometheus {
     }
 
     async fn get(&self, path: &str) -> std::io::Result<String> {
-        let asking = async {
+        let request = async {
             let mut stream = TcpStream::connect(self.address).await?;
             stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await?;
             let mut text = String::new();
             stream.read_to_string(&mut text).await?;
             Ok(text)
         };
-        with_timeout("Prometheus's answer", asking).await.unwrap()
+        with_timeout("Prometheus's response", request).await.unwrap()
     }
 
     async fn api(&self, path: &str) -> Result<Value, String> {
         let text = self.get(path).await.map_err(|error| error.to_string())?;
         let (_, body) = text.split_once("\r\n\r\n").ok_or("no body")?;
-        let answer: Value = serde_json::from_str(body).map_err(|error| format!("{error}: {text}"))?;
-        if answer["status"] == "success" {
-            Ok(answer["data"].clone())
+        let response: Value = serde_json::from_str(body).map_err(|error| format!("{error}: {text}"))?;
+        if response["status"] == "success" {
+            Ok(response["data"].clone())
         } else {
-            Err(answer["error"].to_string())
+            Err(response["error"].to_string())
         }
     }
 
     /// Runs an instant query, and returns one value per series.
     pub(super) async fn values(&self, expression: &str) -> Result<Vec<f64>, String> {
-        let data = self.api(&format!("/api/v1/query?query={}", encoded(expression))).await?;
+        let data = self.api(&format!("/api/v1/query?query={}", percent_encode(expression))).await?;
         let value = |sample: &Value| sample[1].as_str().unwrap().parse().unwrap();
         let result = &data["result"];
-        // A scalar is one.
+        // A scalar counts as one series.
         Ok(match data["resultType"].as_str().unwrap() {
             "scalar" => vec![value(result)],
             _ => result.as_array().unwrap().iter().map(|series| value(&series["value"])).collect(),
@@ -135,7 +135,7 @@ impl Prometheus {
 
     /// Returns the values of the `job` label among the series that match this selector.
     pub(super) async fn jobs(&self, series: &str) -> Value {
-        self.api(&format!("/api/v1/label/job/values?match[]={}", encoded(series))).await.unwrap()
+        self.api(&format!("/api/v1/label/job/values?match[]={}", percent_encode(series))).await.unwrap()
     }
 
     /// Returns all alerting rules that Prometheus has loaded.

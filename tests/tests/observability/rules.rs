@@ -15,37 +15,38 @@ use crate::prometheus::{promtool, root};
 const RULES: [&str; 3] =
     ["ops/alerts/fairpost.rules.yml", "ops/alerts/gateway.rules.yml", "ops/alerts/backup.rules.yml"];
 
-fn text() -> String {
+fn rules_text() -> String {
     RULES.map(|file| fs::read_to_string(root().join(file)).unwrap()).concat()
 }
 
-/// The lines of the rules with this key, without it.
-fn lines(key: &str) -> Vec<String> {
-    let text = text();
+/// Returns the values of `key` in all rule files.
+fn values_of(key: &str) -> Vec<String> {
+    let text = rules_text();
     let found = text.lines().filter_map(|line| line.trim().trim_start_matches("- ").strip_prefix(key));
     found.map(|value| value.trim().to_owned()).collect()
 }
 
 #[test]
 fn promtool_accepts_rules_and_configuration() {
-    let checked = promtool(&["check", "rules", RULES[0], RULES[1], RULES[2]], "");
-    assert!(checked.status.success(), "{checked:?}");
-    let text = String::from_utf8(checked.stdout).unwrap();
-    let found = text.lines().filter_map(|line| line.trim().strip_prefix("SUCCESS: ")?.split_once(" rules"));
-    let found: usize = found.map(|(rules, _)| rules.parse::<usize>().unwrap()).sum();
-    assert_eq!(found, lines("alert:").len() + lines("record:").len(), "{text}");
+    let output = promtool(&["check", "rules", RULES[0], RULES[1], RULES[2]], "");
+    assert!(output.status.success(), "{output:?}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let rule_count =
+        text.lines().filter_map(|line| line.trim().strip_prefix("SUCCESS: ")?.split_once(" rules"));
+    let rule_count: usize = rule_count.map(|(rules, _)| rules.parse::<usize>().unwrap()).sum();
+    assert_eq!(rule_count, values_of("alert:").len() + values_of("record:").len(), "{text}");
     let config = promtool(&["check", "config", "--syntax-only", "ops/prometheus/prometheus.yml"], "");
     assert!(config.status.success(), "{config:?}");
 }
 
 #[test]
 fn each_alert_fires_when_it_should_and_is_silent_when_it_should() {
-    let folder = root().join("ops/alerts/tests");
+    let directory = root().join("ops/alerts/tests");
     let (mut firing, mut silent) = (BTreeSet::new(), BTreeSet::new());
-    for file in fs::read_dir(folder).unwrap() {
+    for file in fs::read_dir(directory).unwrap() {
         let path = file.unwrap().path();
-        let tested = promtool(&["test", "rules", path.to_str().unwrap()], "");
-        assert!(tested.status.success(), "{}", String::from_utf8_lossy(&tested.stdout));
+        let output = promtool(&["test", "rules", path.to_str().unwrap()], "");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
         let text = fs::read_to_string(path).unwrap();
         let mut alert = "";
         for line in text.lines().map(str::trim) {
@@ -57,9 +58,9 @@ fn each_alert_fires_when_it_should_and_is_silent_when_it_should() {
             }
         }
     }
-    let alerts: BTreeSet<String> = lines("alert:").into_iter().collect();
-    assert_eq!(firing, alerts, "a firing case for each");
-    assert_eq!(silent, alerts, "a silent case for each");
+    let alerts: BTreeSet<String> = values_of("alert:").into_iter().collect();
+    assert_eq!(firing, alerts, "each alert has a test in which it fires");
+    assert_eq!(silent, alerts, "each alert has a test in which it is silent");
 }
 
 /// The runbook to which the first link in this text leads. The link's text is the section's heading.
@@ -74,15 +75,15 @@ fn linked_section(entry: &str) -> String {
 
 #[test]
 fn each_alert_leads_to_its_section() {
-    let alerts = lines("alert:");
-    let severities = lines("severity:");
+    let alerts = values_of("alert:");
+    let severities = values_of("severity:");
     assert_eq!(severities.len(), alerts.len());
     assert!(severities.iter().all(|severity| ["critical", "warning"].contains(&severity.as_str())));
-    assert_eq!((lines("summary:").len(), lines("description:").len()), (alerts.len(), alerts.len()));
-    assert_eq!(lines("runbook_url:").len(), alerts.len());
+    assert_eq!((values_of("summary:").len(), values_of("description:").len()), (alerts.len(), alerts.len()));
+    assert_eq!(values_of("runbook_url:").len(), alerts.len());
 
     let page = fs::read_to_string(root().join("docs/incidents.md")).unwrap();
-    for ((alert, severity), url) in alerts.iter().zip(&severities).zip(lines("runbook_url:")) {
+    for ((alert, severity), url) in alerts.iter().zip(&severities).zip(values_of("runbook_url:")) {
         let section = format!("/usr/share/doc/fairpost/incidents.md{{{{ end }}}}#{}\"", alert.to_lowercase());
         assert!(url.ends_with(&section), "{alert} leads to {url}");
         let (_, text) = page.split_once(&format!("\n### {alert}\n")).unwrap_or_else(|| panic!("no {alert}"));
@@ -94,7 +95,7 @@ fn each_alert_leads_to_its_section() {
         assert_eq!(text.starts_with("\n**Critical.**"), severity == "critical", "{alert}");
     }
     let sections = page.lines().filter_map(|line| line.strip_prefix("### Fairpost"));
-    assert_eq!(sections.count(), alerts.len(), "a section of an alert that is not there");
+    assert_eq!(sections.count(), alerts.len(), "each alert's section belongs to an existing alert");
 }
 
 #[test]
@@ -109,28 +110,35 @@ fn each_command_on_a_page_exists() {
         let text = fs::read_to_string(page).unwrap().replace("\\\n", "");
         for rest in text.split("fairpostctl ").skip(1) {
             let line = rest.split(['\n', '`', ';', '&', '|']).next().unwrap();
-            let is_verb = |word: &&str| word.chars().all(|char| char.is_ascii_lowercase() || char == '-');
-            let verb = line.split(' ').take_while(|word| !word.starts_with("--") && is_verb(word));
-            let verb = verb.collect::<Vec<_>>().join(" ");
+            let is_subcommand_word =
+                |word: &&str| word.chars().all(|char| char.is_ascii_lowercase() || char == '-');
+            let subcommand =
+                line.split(' ').take_while(|word| !word.starts_with("--") && is_subcommand_word(word));
+            let subcommand = subcommand.collect::<Vec<_>>().join(" ");
             let options = line.split(' ').filter(|word| word.starts_with("--"));
-            if !verb.is_empty() {
-                commands.insert((verb, options.map(str::to_owned).collect::<Vec<_>>()));
+            if !subcommand.is_empty() {
+                commands.insert((subcommand, options.map(str::to_owned).collect::<Vec<_>>()));
             }
         }
     }
     assert!(commands.len() > 20, "{commands:?}");
-    for (verb, options) in commands {
-        let shown = Command::new(binary("fairpostctl")).args(verb.split(' ')).arg("--help").output().unwrap();
-        assert!(shown.status.success(), "fairpostctl {verb}: {}", String::from_utf8_lossy(&shown.stderr));
-        let help = String::from_utf8_lossy(&shown.stdout);
+    for (subcommand, options) in commands {
+        let output =
+            Command::new(binary("fairpostctl")).args(subcommand.split(' ')).arg("--help").output().unwrap();
+        assert!(
+            output.status.success(),
+            "fairpostctl {subcommand}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        let help = String::from_utf8_lossy(&output.stdout);
         let unknown: Vec<_> = options.iter().filter(|option| !help.contains(option.as_str())).collect();
-        assert!(unknown.is_empty(), "fairpostctl {verb} has no {unknown:?}");
+        assert!(unknown.is_empty(), "fairpostctl {subcommand} has no {unknown:?}");
     }
 }
 
 #[test]
 fn the_list_of_metrics_names_the_alert_that_uses_each() {
-    for rule in text().split("- alert: Fairpost").skip(1) {
+    for rule in rules_text().split("- alert: Fairpost").skip(1) {
         let (alert, rest) = rule.split_once('\n').unwrap();
         let (expression, _) = rest.split_once("labels:").unwrap();
         for metric in expression::metrics(expression) {
@@ -138,10 +146,10 @@ fn the_list_of_metrics_names_the_alert_that_uses_each() {
             assert!(row.alert.contains(alert), "{metric} is in {alert}, and listed with {:?}", row.alert);
         }
     }
-    let alerts = lines("alert: Fairpost");
+    let alerts = values_of("alert: Fairpost");
     for (metric, row) in documented() {
         let mut listed = row.alert.trim_matches(['(', ')']).split_terminator(", ");
         let unknown = listed.find(|alert| !alerts.iter().any(|known| known == alert));
-        assert_eq!(unknown, None, "{metric} is listed with an alert that is not there");
+        assert_eq!(unknown, None, "{metric} is listed with an alert that does not exist");
     }
 }

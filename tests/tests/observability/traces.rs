@@ -22,7 +22,7 @@ const HOUR: Span = Span::from_seconds(3600);
 
 /// A span, and the node that it comes from.
 #[derive(Clone, Debug)]
-struct Seen {
+struct ExportedSpan {
     node: String,
     name: String,
     trace: Vec<u8>,
@@ -31,9 +31,9 @@ struct Seen {
     attributes: String,
 }
 
-/// Keeps all spans that come.
+/// An OpenTelemetry collector that stores all spans.
 #[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<Seen>>>);
+struct Collector(Arc<Mutex<Vec<ExportedSpan>>>);
 
 #[tonic::async_trait]
 impl TraceService for Collector {
@@ -42,11 +42,12 @@ impl TraceService for Collector {
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
         for resource in request.into_inner().resource_spans {
-            let about = format!("{:?}", resource.resource);
-            let node =
-                ["n1", "n2", "n3", "n4"].into_iter().find(|name| about.contains(&format!("\"{name}\"")));
+            let description = format!("{:?}", resource.resource);
+            let node = ["n1", "n2", "n3", "n4"]
+                .into_iter()
+                .find(|name| description.contains(&format!("\"{name}\"")));
             let spans = resource.scope_spans.into_iter().flat_map(|scope| scope.spans);
-            self.0.lock().unwrap().extend(spans.map(|span| Seen {
+            self.0.lock().unwrap().extend(spans.map(|span| ExportedSpan {
                 node: node.unwrap().to_owned(),
                 attributes: format!("{:?} {:?} {:?}", span.attributes, span.events, span.status),
                 name: span.name,
@@ -71,8 +72,8 @@ impl Collector {
     }
 
     /// The spans of each trace.
-    fn traces(&self) -> BTreeMap<Vec<u8>, Vec<Seen>> {
-        let mut traces = BTreeMap::<_, Vec<Seen>>::new();
+    fn traces(&self) -> BTreeMap<Vec<u8>, Vec<ExportedSpan>> {
+        let mut traces = BTreeMap::<_, Vec<ExportedSpan>>::new();
         for span in self.0.lock().unwrap().iter() {
             traces.entry(span.trace.clone()).or_default().push(span.clone());
         }
@@ -80,69 +81,70 @@ impl Collector {
     }
 }
 
-/// All that a request goes through when it comes to a node that does not lead.
-const NAMES: [&str; 9] =
+/// The spans of a request whose contact is not the leader.
+const SPAN_NAMES: [&str; 9] =
     ["submit", "admit", "order", "forward", "entry", "votes", "shares", "share", "token"];
 
-/// The nodes that a trace has spans of this name from.
-fn on<'a>(spans: &'a [Seen], name: &str) -> BTreeSet<&'a str> {
+/// Returns the nodes that have exported a span with this name.
+fn nodes_with_span<'a>(spans: &'a [ExportedSpan], name: &str) -> BTreeSet<&'a str> {
     spans.iter().filter(|span| span.name == name).map(|span| span.node.as_str()).collect()
 }
 
-/// Whether all of a trace is there: each node sends its spans when it likes.
-fn is_whole(spans: &[Seen]) -> bool {
+/// Whether all spans of a trace have arrived. Each node exports on its own schedule.
+fn is_complete(spans: &[ExportedSpan]) -> bool {
     let ids: BTreeSet<&[u8]> = spans.iter().map(|span| &span.id[..]).collect();
-    let has_parent = |span: &Seen| span.parent.is_empty() || ids.contains(&span.parent[..]);
-    NAMES.iter().all(|name| !on(spans, name).is_empty())
-        && on(spans, "share").len() >= 2
+    let has_parent = |span: &ExportedSpan| span.parent.is_empty() || ids.contains(&span.parent[..]);
+    SPAN_NAMES.iter().all(|name| !nodes_with_span(spans, name).is_empty())
+        && nodes_with_span(spans, "share").len() >= 2
         && spans.iter().all(has_parent)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn spans_of_one_request_come_from_several_nodes() {
     let (collector, address) = Collector::start().await;
-    // The one that leads now has to stamp the entry.
+    // Long election timeouts, so that the current leader also creates the entry.
     let mut cluster = Cluster::create(Settings { patient: true, ..Settings::default() }).unwrap();
-    let patience = Duration::from_secs(30);
-    let adjusted = cluster.edit_configs(|config| {
+    let timeout = Duration::from_secs(30);
+    let edit_result = cluster.edit_configs(|config| {
         config.telemetry.otlp = Some(address);
-        // A request that is asked again has several traces, and none of them is whole.
-        config.limits.request_millis = patience.as_millis() as u64;
+        // A retried request would have several traces, none of them complete.
+        config.limits.request_millis = timeout.as_millis() as u64;
     });
-    adjusted.unwrap();
+    edit_result.unwrap();
     for node in 0..4 {
         cluster.launch(node).unwrap();
     }
     for node in 0..4 {
         cluster.wait_ready(node).await.unwrap();
     }
-    let people = Parties::new(&cluster).unwrap();
+    let parties = Parties::new(&cluster).unwrap();
     let (leader, first, exchange) = loop {
         let leader = cluster.leader().await.unwrap();
         let (first, term) = ((leader + 1) % 4, cluster.status(leader).await.unwrap().term);
-        // Another node that was asked as well would have a trace of its own.
+        // A hedged request to another node would have a trace of its own.
         let options =
-            Options { first: Some(first), hedge: Some(patience), attempt: patience, ..Options::default() };
+            Options { first: Some(first), hedge: Some(timeout), attempt: timeout, ..Options::default() };
         let client = Client::new(cluster.trust.clone(), options).unwrap();
-        let sealed = people.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
-        assert_eq!(client.refuse(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Refused);
-        // Else the machine has stood still for so long that another leads by now.
+        let sealed = parties.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
+        assert_eq!(client.refuse(&parties.recipient, &sealed).await.unwrap().verdict, Verdict::Refused);
+        // Repeat if the machine has stalled for so long that the leader has changed.
         if cluster.status(leader).await.unwrap().term == term {
             break (leader, first, sealed.exchange().to_string());
         }
     };
 
-    let found = eventually("a trace from contact to token", async || {
-        let is_it = |spans: &Vec<Seen>| spans.iter().any(|span| span.attributes.contains(&exchange));
-        collector.traces().into_values().find(|spans| is_it(spans) && is_whole(spans))
+    let trace = eventually("a trace from contact to token", async || {
+        let is_of_exchange =
+            |spans: &Vec<ExportedSpan>| spans.iter().any(|span| span.attributes.contains(&exchange));
+        collector.traces().into_values().find(|spans| is_of_exchange(spans) && is_complete(spans))
     });
-    let Ok(spans) = found.await else { panic!("{:#?}", collector.traces()) };
+    let Ok(spans) = trace.await else { panic!("no trace is complete: {:#?}", collector.traces()) };
     let nodes: BTreeSet<&str> = spans.iter().map(|span| span.node.as_str()).collect();
     assert!(nodes.len() >= 3, "{spans:#?}");
     let contact = cluster.nodes[first].name.as_str();
-    assert_eq!(on(&spans, "submit"), [contact].into());
-    assert_eq!(on(&spans, "entry"), [cluster.nodes[leader].name.as_str()].into());
-    assert!(!on(&spans, "share").contains(contact), "{spans:#?}");
+    assert_eq!(nodes_with_span(&spans, "submit"), [contact].into());
+    assert_eq!(nodes_with_span(&spans, "entry"), [cluster.nodes[leader].name.as_str()].into());
+    assert!(!nodes_with_span(&spans, "share").contains(contact), "{spans:#?}");
 
     let root = spans.iter().filter(|span| span.parent.is_empty()).collect::<Vec<_>>();
     assert!(root.len() == 1 && root[0].name == "submit", "{root:#?}");
@@ -156,18 +158,18 @@ async fn spans_of_one_request_come_from_several_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unreachable_collector_delays_nothing() {
-    let away = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let silent_collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut cluster = Cluster::create(Settings { nodes: 1, ..Settings::default() }).unwrap();
-    // It takes connections, and never says a word.
-    let address = away.local_addr().unwrap();
+    // The collector's port accepts connections, but never responds.
+    let address = silent_collector.local_addr().unwrap();
     cluster.edit_configs(|config| config.telemetry.otlp = Some(address)).unwrap();
     cluster.launch(0).unwrap();
     cluster.wait_ready(0).await.unwrap();
-    let people = Parties::new(&cluster).unwrap();
+    let parties = Parties::new(&cluster).unwrap();
     let client = Client::new(cluster.trust.clone(), Options::default()).unwrap();
     for _ in 0..20 {
-        let sealed = people.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
-        assert_eq!(client.withdraw(&people.sender, &sealed).await.unwrap().verdict, Verdict::Withdrawn);
+        let sealed = parties.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
+        assert_eq!(client.withdraw(&parties.sender, &sealed).await.unwrap().verdict, Verdict::Withdrawn);
     }
     assert!(cluster.stop(0).await.unwrap().success(), "{}", cluster.log(0));
 }
