@@ -28,7 +28,7 @@ impl Double {
         let listener = TcpListener::bind(config.listen).await.unwrap();
         let tls = Arc::new(server_config(&credentials).unwrap().into());
         let incoming = Incoming::new(listener, tls, IncomingOptions::default());
-        let server = Server::builder().add_service(Says(status));
+        let server = Server::builder().add_service(FixedStatus(status));
         Self(tokio::spawn(async move { drop(server.serve_with_incoming(incoming).await) }))
     }
 }
@@ -40,13 +40,13 @@ impl Drop for Double {
 }
 
 #[derive(Clone)]
-struct Says(NodeStatus);
+struct FixedStatus(NodeStatus);
 
-impl NamedService for Says {
+impl NamedService for FixedStatus {
     const NAME: &'static str = "fairpost.v1.Admin";
 }
 
-impl UnaryService<GetNodeStatusRequest> for Says {
+impl UnaryService<GetNodeStatusRequest> for FixedStatus {
     type Response = NodeStatus;
     type Future = Ready<Result<Response<NodeStatus>, Status>>;
 
@@ -55,7 +55,7 @@ impl UnaryService<GetNodeStatusRequest> for Says {
     }
 }
 
-impl Service<http::Request<Body>> for Says {
+impl Service<http::Request<Body>> for FixedStatus {
     type Response = http::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
@@ -65,7 +65,9 @@ impl Service<http::Request<Body>> for Says {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let says = self.clone();
-        Box::pin(async move { Ok(Grpc::new(tonic_prost::ProstCodec::default()).unary(says, request).await) })
+        let service = self.clone();
+        Box::pin(
+            async move { Ok(Grpc::new(tonic_prost::ProstCodec::default()).unary(service, request).await) },
+        )
     }
 }

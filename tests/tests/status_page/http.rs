@@ -9,14 +9,14 @@ use tokio::net::TcpStream;
 
 /// An HTTP response.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct HttpResponse {
     pub(super) status: u16,
     /// The status line and the headers, in lower case.
     pub(super) head: String,
     pub(super) body: String,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the value of the header with this lower-case name.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
@@ -41,33 +41,33 @@ pub(super) async fn send(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
 }
 
 pub(super) async fn connect(address: SocketAddr) -> TcpStream {
-    with_timeout("a connection", TcpStream::connect(address)).await.unwrap().unwrap()
+    with_timeout("the TCP connection", TcpStream::connect(address)).await.unwrap().unwrap()
 }
 
 /// Reads until the server closes the connection.
 pub(super) async fn read_remaining(stream: &mut TcpStream) -> Vec<u8> {
-    let mut answer = Vec::new();
-    let _ = with_timeout("the end of a connection", stream.read_to_end(&mut answer)).await.unwrap();
-    answer
+    let mut response = Vec::new();
+    let _ = with_timeout("the close of the connection", stream.read_to_end(&mut response)).await.unwrap();
+    response
 }
 
-pub(super) fn parse(bytes: &[u8]) -> Answer {
+pub(super) fn parse(bytes: &[u8]) -> HttpResponse {
     let text = String::from_utf8_lossy(bytes);
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
     let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    Answer {
-        status: status.unwrap_or_else(|| panic!("no answer: {head:?}")),
+    HttpResponse {
+        status: status.unwrap_or_else(|| panic!("no HTTP status line: {head:?}")),
         head: head.to_ascii_lowercase(),
         body: body.to_owned(),
     }
 }
 
 /// Sends a request without a body.
-pub(super) async fn send_request(address: SocketAddr, method: &str, path: &str) -> Answer {
+pub(super) async fn send_request(address: SocketAddr, method: &str, path: &str) -> HttpResponse {
     let request = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n\r\n");
     parse(&send(address, request.as_bytes()).await)
 }
 
-pub(super) async fn get(address: SocketAddr, path: &str) -> Answer {
+pub(super) async fn get(address: SocketAddr, path: &str) -> HttpResponse {
     send_request(address, "GET", path).await
 }

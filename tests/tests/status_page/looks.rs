@@ -3,8 +3,8 @@
 use fairpost_tests::browser::Browser;
 use serde_json::Value;
 
-/// Texts that stand out from their background by less than 4.5 to 1, with the ratio.
-const FAINT: &str = r#"
+/// A script that returns the texts whose contrast ratio is below 4.5 to 1, each with its ratio.
+const FIND_LOW_CONTRAST: &str = r#"
 const channels = (text) => { const [r, g, b, a = 1] = text.match(/[\d.]+/g).map(Number); return { r, g, b, a }; };
 const luminance = ({ r, g, b }) => {
   const linear = (value) => (value /= 255) <= 0.04045 ? value / 12.92 : ((value + 0.055) / 1.055) ** 2.4;
@@ -32,8 +32,8 @@ if (seen.length < 40) throw new Error(`only ${seen.length} texts were looked at`
 return faint;
 "#;
 
-/// Words of headings that stand on two lines.
-const BROKEN: &str = r#"
+/// A script that returns the words in headings that are broken across lines.
+const FIND_BROKEN_WORDS: &str = r#"
 const broken = [], seen = [];
 for (const heading of document.querySelectorAll("h1, h2, dt, th[scope=col]")) {
   if (!heading.checkVisibility() || heading.closest("thead")?.offsetHeight === 1) continue;
@@ -59,12 +59,13 @@ pub(super) async fn assert_layout_and_contrast(browser: &Browser, name: &str) {
     for (width, height) in [(1280, 900), (1000, 800), (768, 1024), (360, 780)] {
         for scheme in ["light", "dark"] {
             browser.set_screen(width, height, scheme).await;
-            let wide = browser.run_script("return [document.documentElement.scrollWidth, innerWidth]").await;
-            assert!(wide[0].as_u64().unwrap() <= u64::from(width), "{name} at {width}: {wide}");
-            assert_eq!(wide[1], width, "{name}");
-            for (what, script) in [("faint", FAINT), ("broken words", BROKEN)] {
-                let found = browser.run_script(script).await;
-                assert_eq!(found, Value::Array(vec![]), "{what}: {name}, {width} wide, {scheme}");
+            let widths =
+                browser.run_script("return [document.documentElement.scrollWidth, innerWidth]").await;
+            assert!(widths[0].as_u64().unwrap() <= u64::from(width), "{name} at {width}: {widths}");
+            assert_eq!(widths[1], width, "{name}");
+            for (what, script) in [("low contrast", FIND_LOW_CONTRAST), ("broken words", FIND_BROKEN_WORDS)] {
+                let defects = browser.run_script(script).await;
+                assert_eq!(defects, Value::Array(vec![]), "{what}: {name}, {width} wide, {scheme}");
             }
             browser.save_screenshot(&format!("{name}-{width}-{scheme}")).await;
         }
@@ -75,14 +76,15 @@ pub(super) async fn assert_layout_and_contrast(browser: &Browser, name: &str) {
 /// Asserts that the contrast and overflow measurements of [`assert_layout_and_contrast`] detect deliberate defects.
 pub(super) async fn assert_defects_are_detected(browser: &Browser) {
     browser.set_screen(360, 780, "light").await;
-    // Each in one go: when the page renews itself it takes this back.
-    let faint =
-        browser.run_script(&format!("document.querySelector('h1').style.color = '#888';{FAINT}")).await;
-    assert_eq!(faint.as_array().map(Vec::len), Some(1), "{faint}");
-    let wide =
+    // Each script causes and measures its defect at once, because the page's next refresh undoes it.
+    let low_contrast = browser
+        .run_script(&format!("document.querySelector('h1').style.color = '#888';{FIND_LOW_CONTRAST}"))
+        .await;
+    assert_eq!(low_contrast.as_array().map(Vec::len), Some(1), "{low_contrast}");
+    let widen_script =
         "document.querySelector('main').style.width = '400px'; return document.documentElement.scrollWidth";
-    let wide = browser.run_script(wide).await;
-    assert!(wide.as_u64() > Some(360), "{wide}");
+    let scroll_width = browser.run_script(widen_script).await;
+    assert!(scroll_width.as_u64() > Some(360), "{scroll_width}");
     browser
         .run_script(
             "for (const name of ['h1', 'main']) document.querySelector(name).removeAttribute('style')",
@@ -93,7 +95,7 @@ pub(super) async fn assert_defects_are_detected(browser: &Browser) {
 
 /// Asserts that the page has the markup that assistive technology needs.
 pub(super) async fn assert_accessible(browser: &Browser) {
-    let found = browser
+    let markup = browser
         .run_script(
             "return {
                language: document.documentElement.lang, titles: document.querySelectorAll('h1').length,
@@ -107,12 +109,15 @@ pub(super) async fn assert_accessible(browser: &Browser) {
              }",
         )
         .await;
-    assert_eq!(found["language"], "en");
-    assert_eq!((&found["titles"], &found["landmarks"]), (&1.into(), &serde_json::json!([1, 1, 1, 1])));
+    assert_eq!(markup["language"], "en");
+    assert_eq!((&markup["titles"], &markup["landmarks"]), (&1.into(), &serde_json::json!([1, 1, 1, 1])));
     for name in ["captions", "heads", "labels"] {
-        assert_eq!(found[name], true, "{name}");
+        assert_eq!(markup[name], true, "{name}");
     }
-    assert_eq!(found["live"], 2, "the state, and that the node does not answer");
-    let ids = found["ids"].as_array().unwrap();
+    assert_eq!(
+        markup["live"], 2,
+        "the live regions are the state and the notice that the node does not answer"
+    );
+    let ids = markup["ids"].as_array().unwrap();
     assert!(ids.iter().all(|id| ids.iter().filter(|other| *other == id).count() == 1), "{ids:?}");
 }

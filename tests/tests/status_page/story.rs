@@ -16,18 +16,17 @@ use super::http::{address, get};
 use super::looks;
 use super::stages::assert_endpoints_respond;
 
-/// The whole of a test.
-const PATIENCE: Duration = Duration::from_secs(900);
+const TEST_TIMEOUT: Duration = Duration::from_secs(900);
 
-async fn opened(cluster: &Cluster, people: &Parties, times: usize) {
+async fn open_mails(cluster: &Cluster, parties: &Parties, count: usize) {
     let client = Client::new(cluster.trust.clone(), Options::default()).unwrap();
-    for _ in 0..times {
-        let mut sealed = people.seal(cluster, Protocol::Cmp1, Span::from_seconds(3600)).unwrap();
-        assert_eq!(open(&client, people, &mut sealed).await.unwrap(), mail());
+    for _ in 0..count {
+        let mut sealed = parties.seal(cluster, Protocol::Cmp1, Span::from_seconds(3600)).unwrap();
+        assert_eq!(open(&client, parties, &mut sealed).await.unwrap(), mail());
     }
 }
 
-/// What a member's row says in this column.
+/// Returns the text in a column of a member's row.
 async fn cell(browser: &Browser, name: &str, column: &str) -> String {
     let script = format!(
         "return [...document.querySelectorAll('tbody tr')].find(row => row.querySelector('th b')?.textContent === '{name}')
@@ -36,36 +35,37 @@ async fn cell(browser: &Browser, name: &str, column: &str) -> String {
     browser.run_script(&script).await.as_str().unwrap().trim().to_owned()
 }
 
-/// Waits until a member's state is this word.
-async fn becomes(browser: &Browser, name: &str, word: &str) {
-    comes_to(browser, name, "State", word).await;
+async fn wait_for_state(browser: &Browser, name: &str, expected: &str) {
+    wait_for_cell(browser, name, "State", expected).await;
 }
 
-/// Waits until a member's row says this in a column.
-async fn comes_to(browser: &Browser, name: &str, column: &str, word: &str) {
+/// Waits until the first line in a column of a member's row is `expected`.
+async fn wait_for_cell(browser: &Browser, name: &str, column: &str, expected: &str) {
     let probe = async || {
         let found = cell(browser, name, column).await;
-        (found.lines().next() == Some(word)).then_some(())
+        (found.lines().next() == Some(expected)).then_some(())
     };
-    if let Err(error) = eventually("a member's row", probe).await {
-        panic!("{error:#}: {column}: expected {word:?}, found {:?}", cell(browser, name, column).await);
+    if let Err(error) = eventually("the expected text in a member's row", probe).await {
+        panic!("{error:#}: {column}: expected {expected:?}, found {:?}", cell(browser, name, column).await);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_tracks_healthy_and_degraded_states() {
-    tokio::time::timeout(PATIENCE, days()).await.expect("told in time");
+    tokio::time::timeout(TEST_TIMEOUT, walk_through_states())
+        .await
+        .expect("the page shows all states within the test's timeout");
 }
 
-async fn days() {
+async fn walk_through_states() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = Parties::new(&cluster).unwrap();
-    opened(&cluster, &people, 3).await;
-    let at = address(&cluster, 0);
-    let home = format!("http://{at}/");
+    let parties = Parties::new(&cluster).unwrap();
+    open_mails(&cluster, &parties, 3).await;
+    let listener = address(&cluster, 0);
+    let home = format!("http://{listener}/");
 
-    // A good day.
-    let status = assert_endpoints_respond(at, true, "[+] leader: ok\n").await;
+    // All members are healthy.
+    let status = assert_endpoints_respond(listener, true, "[+] leader: ok\n").await;
     assert_eq!((&status["stage"], &status["node"]["share"]), (&"running".into(), &"working".into()));
     assert!(
         status["node"]["lag"].is_null() && status["node"]["certificate_not_after"].is_string(),
@@ -77,30 +77,30 @@ async fn days() {
     browser
         .wait_for_text(&["test", "Fine", "Every member is ready", "4 of 4 can sign", "1 more may fail"])
         .await;
-    let calm = async || (!browser.text().await.contains("Alarms")).then_some(());
-    eventually("a page without alarms", calm).await.unwrap();
+    let has_no_alarms = async || (!browser.text().await.contains("Alarms")).then_some(());
+    eventually("a page without alarms", has_no_alarms).await.unwrap();
     for name in ["n1", "n2", "n3", "n4"] {
-        becomes(&browser, name, "ready").await;
+        wait_for_state(&browser, name, "ready").await;
     }
     browser.wait_for_text(&["released\t3"]).await;
     looks::assert_layout_and_contrast(&browser, "fine").await;
     looks::assert_accessible(&browser).await;
     looks::assert_defects_are_detected(&browser).await;
-    alone(&browser, &home).await;
-    in_place(&browser).await;
-    without_scripts(&home).await;
+    assert_self_contained(&browser, &home).await;
+    assert_refreshes_in_place(&browser).await;
+    assert_works_without_scripts(&home).await;
 
-    // One hangs, and lags behind while the others go on; then it catches up.
+    // n3 hangs and lags behind the others, and then catches up.
     cluster.signal(2, "STOP").unwrap();
-    opened(&cluster, &people, 3).await;
+    open_mails(&cluster, &parties, 3).await;
     browser.wait_for_text(&["Degraded", "n3 does not answer: no answer within 1s", "released\t6"]).await;
-    becomes(&browser, "n3", "no answer").await;
+    wait_for_state(&browser, "n3", "no answer").await;
     looks::assert_layout_and_contrast(&browser, "silent").await;
     cluster.signal(2, "CONT").unwrap();
     browser.wait_for_text(&["Fine"]).await;
-    comes_to(&browser, "n3", "Lag", "0").await;
+    wait_for_cell(&browser, "n3", "Lag", "0").await;
 
-    // One is down.
+    // n4 is down.
     cluster.stop(3).await.unwrap();
     browser
         .wait_for_text(&[
@@ -111,10 +111,10 @@ async fn days() {
             "no more may fail",
         ])
         .await;
-    becomes(&browser, "n4", "no answer").await;
+    wait_for_state(&browser, "n4", "no answer").await;
     looks::assert_layout_and_contrast(&browser, "down").await;
 
-    // Its witness folder is lost: it comes back closed.
+    // n4 restarts without its witness database, so its key share is closed.
     let data = Config::load(&cluster.nodes[3].config).unwrap().data;
     fs::rename(data.join("witness"), data.with_file_name("witness")).unwrap();
     cluster.launch(3).unwrap();
@@ -125,7 +125,7 @@ async fn days() {
             "3 of 4 can sign",
         ])
         .await;
-    becomes(&browser, "n4", "closed").await;
+    wait_for_state(&browser, "n4", "closed").await;
     looks::assert_layout_and_contrast(&browser, "closed").await;
     let status = assert_endpoints_respond(address(&cluster, 3), false, "[-] share: ").await;
     assert_eq!(
@@ -134,43 +134,50 @@ async fn days() {
         "{status}"
     );
 
-    // In its place there is somebody who lags, and says what he likes.
+    // A Byzantine member replaces n4: it lags, and its status contains markup.
     cluster.stop(3).await.unwrap();
-    let double = Double::start(&cluster, 3, hostile(&cluster).await).await;
+    let double = Double::start(&cluster, 3, hostile_status(&cluster).await).await;
     browser.wait_for_text(&["expires in 2 days", "n4 is not ready: <img"]).await;
-    becomes(&browser, "n4", "not ready").await;
-    assert!(cell(&browser, "n4", "Lag").await.parse::<u64>().unwrap() > 5, "it has applied nothing");
+    wait_for_state(&browser, "n4", "not ready").await;
+    assert!(
+        cell(&browser, "n4", "Lag").await.parse::<u64>().unwrap() > 5,
+        "n4 lags, since it has applied nothing"
+    );
     assert_eq!(cell(&browser, "n4", "Version").await, "<b>9.9</b>");
-    assert!(cell(&browser, "n4", "State").await.len() < 200, "what it says is cut");
-    let made = browser
+    assert!(cell(&browser, "n4", "State").await.len() < 200, "n4's long reason is truncated");
+    let dom_state = browser
         .run_script("return [document.images.length, document.scripts.length, document.title, window.hacked]")
         .await;
-    assert_eq!((&made[0], &made[1], &made[3]), (&0.into(), &1.into(), &serde_json::Value::Null), "{made}");
+    assert_eq!(
+        (&dom_state[0], &dom_state[1], &dom_state[3]),
+        (&0.into(), &1.into(), &serde_json::Value::Null),
+        "{dom_state}"
+    );
     looks::assert_layout_and_contrast(&browser, "lagging").await;
 
-    // Another is silent: nobody knows why, and there is no quorum.
+    // n3 hangs too, so there is no quorum.
     cluster.signal(2, "STOP").unwrap();
     browser
         .wait_for_text(&["No quorum", "but 3 are required", "n3 does not answer: no answer within 1s"])
         .await;
-    // How long a silent member is waited for is asked where time does not matter:
+    // The timeout for a silent member is tested independently of real time, in
     // node/src/telemetry/member_status_polling.rs.
-    let page = get(at, "/").await;
+    let page = get(listener, "/").await;
     assert!(page.status == 200 && page.body.len() < 50_000, "{} bytes", page.body.len());
     looks::assert_layout_and_contrast(&browser, "no-quorum").await;
     cluster.signal(2, "CONT").unwrap();
-    becomes(&browser, "n3", "ready").await;
+    wait_for_state(&browser, "n3", "ready").await;
     drop(double);
 
-    // The node itself is gone: the page stays, and says that it is old.
+    // The page's own node is killed. The page remains, and says that it is stale.
     assert_eq!(browser.take_console_messages().await, Vec::<String>::new());
     cluster.kill(0).unwrap();
     browser.wait_for_text(&["This server does not answer. This page shows its last known state."]).await;
     browser.save_screenshot("stale").await;
 }
 
-/// A status with markup in all its texts, of a node that is far behind.
-async fn hostile(cluster: &Cluster) -> NodeStatus {
+/// Returns the status of a node that is far behind, with markup in all its texts.
+async fn hostile_status(cluster: &Cluster) -> NodeStatus {
     let honest = cluster.status(0).await.unwrap();
     let markup = "<img src=x onerror='window.hacked=1'><script>window.hacked=1</script>";
     NodeStatus {
@@ -189,8 +196,8 @@ async fn hostile(cluster: &Cluster) -> NodeStatus {
     }
 }
 
-/// That the page is light, and that nothing of it comes from elsewhere.
-async fn alone(browser: &Browser, home: &str) {
+/// Asserts that the page is small, and loads nothing from other origins.
+async fn assert_self_contained(browser: &Browser, home: &str) {
     let loaded = browser
         .run_script("return performance.getEntries().filter(entry => entry.name.includes(':')).map(entry => [entry.name, entry.transferSize])")
         .await;
@@ -202,8 +209,8 @@ async fn alone(browser: &Browser, home: &str) {
     assert_eq!(browser.take_console_messages().await, Vec::<String>::new());
 }
 
-/// That the page renews itself without being loaded anew, and leaves the reader where he was.
-async fn in_place(browser: &Browser) {
+/// Asserts that the page refreshes without a reload, and keeps the scroll position, focus and selection.
+async fn assert_refreshes_in_place(browser: &Browser) {
     browser.set_screen(360, 780, "light").await;
     browser
         .run_script(
@@ -215,50 +222,54 @@ async fn in_place(browser: &Browser) {
     let state = "return [document.getElementById('made').dateTime, window.mark, scrollY, document.activeElement.textContent,
                  String(getSelection())]";
     let before = browser.run_script(state).await;
-    let renewed = async || {
+    let refreshed_state = async || {
         let after = browser.run_script(state).await;
         (after[0] != before[0]).then_some(after)
     };
-    let after = eventually("the page's renewal", renewed).await.unwrap();
+    let after = eventually("the page's next refresh", refreshed_state).await.unwrap();
     assert_eq!((&after[1], &after[2], &after[3]), (&"here".into(), &300.into(), &"JSON".into()), "{after}");
     assert_eq!((&after[4], &before[4]), (&"test".into(), &"test".into()));
     browser.set_screen(1280, 900, "light").await;
 }
 
-/// That the page says the same where scripts do not run, and is loaded anew by itself.
-async fn without_scripts(home: &str) {
+/// Asserts that the page has the same content without scripts, and reloads itself.
+async fn assert_works_without_scripts(home: &str) {
     let browser = Browser::start(Scripts::Off).await;
     browser.navigate(home).await;
     browser.save_screenshot("without-scripts").await;
-    let made = |html: &str| html.split_once("id=\"made\" datetime=\"").map(|(_, rest)| rest[..24].to_owned());
-    let first = eventually("a page", async || browser.html().await).await.unwrap();
-    for words in ["Every member is ready", "4 of 4 can sign", "1 more may fail", "http-equiv=\"refresh\""] {
-        assert!(first.contains(words), "{words:?} is not in {first}");
+    let generated_at =
+        |html: &str| html.split_once("id=\"made\" datetime=\"").map(|(_, rest)| rest[..24].to_owned());
+    let first_html = eventually("the page's HTML", async || browser.html().await).await.unwrap();
+    for text in ["Every member is ready", "4 of 4 can sign", "1 more may fail", "http-equiv=\"refresh\""] {
+        assert!(first_html.contains(text), "{text:?} is not in {first_html}");
     }
-    let again = async || (made(&browser.html().await?)? != made(&first)?).then_some(());
-    eventually("the page's reload", again).await.unwrap();
+    let has_reloaded =
+        async || (generated_at(&browser.html().await?)? != generated_at(&first_html)?).then_some(());
+    eventually("the page's reload", has_reloaded).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_rolled_back_is_shown_as_closed_and_serves_its_page() {
-    tokio::time::timeout(PATIENCE, fenced()).await.expect("told in time");
+    tokio::time::timeout(TEST_TIMEOUT, roll_back_a_node())
+        .await
+        .expect("the page shows the rollback within the test's timeout");
 }
 
-async fn fenced() {
+async fn roll_back_a_node() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = Parties::new(&cluster).unwrap();
-    opened(&cluster, &people, 1).await;
+    let parties = Parties::new(&cluster).unwrap();
+    open_mails(&cluster, &parties, 1).await;
     cluster.stop(3).await.unwrap();
     let data = Config::load(&cluster.nodes[3].config).unwrap().data;
     copy(&data, &data.with_file_name("old"));
     cluster.launch(3).unwrap();
     cluster.wait_ready(3).await.unwrap();
-    opened(&cluster, &people, 2).await;
-    let voted = async || {
+    open_mails(&cluster, &parties, 2).await;
+    let has_voted = async || {
         let (node, other) = (cluster.status(3).await.ok()?, cluster.status(0).await.ok()?);
         (node.voted_sequence == other.sequence).then_some(())
     };
-    eventually("the node's votes", voted).await.unwrap();
+    eventually("n4's vote for the last entry", has_voted).await.unwrap();
     cluster.stop(3).await.unwrap();
     fs::rename(&data, data.with_file_name("new")).unwrap();
     fs::rename(data.with_file_name("old"), &data).unwrap();
@@ -269,15 +280,15 @@ async fn fenced() {
     browser
         .wait_for_text(&["Degraded", "n4: its key share is unavailable, so it does not sign", "rolled back"])
         .await;
-    becomes(&browser, "n4", "closed").await;
+    wait_for_state(&browser, "n4", "closed").await;
     looks::assert_layout_and_contrast(&browser, "fenced").await;
     assert_eq!(browser.take_console_messages().await, Vec::<String>::new());
-    // Its own page says the same.
-    let own = address(&cluster, 3);
-    browser.navigate(&format!("http://{own}/")).await;
+    // n4's own page reports the same.
+    let n4_address = address(&cluster, 3);
+    browser.navigate(&format!("http://{n4_address}/")).await;
     browser.wait_for_text(&["as n4 sees it", "Degraded", "n4 is not ready", "rolled back"]).await;
     browser.save_screenshot("fenced-itself").await;
-    let status = assert_endpoints_respond(own, false, "[-] share: ").await;
+    let status = assert_endpoints_respond(n4_address, false, "[-] share: ").await;
     assert!(status["node"]["not_ready_because"].as_str().unwrap().contains("rolled back"), "{status}");
-    assert!(get(own, "/metrics").await.body.lines().any(|line| line == "fairpost_share_usable 0"));
+    assert!(get(n4_address, "/metrics").await.body.lines().any(|line| line == "fairpost_share_usable 0"));
 }
