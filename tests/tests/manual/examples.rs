@@ -17,7 +17,7 @@ fn examples() -> PathBuf {
 
 #[test]
 fn the_four_sites_set_every_key_and_agree_on_timeouts_and_limits() {
-    let mut patience = Vec::new();
+    let mut shared_settings = Vec::new();
     for site in SITES {
         let path = examples().join(site).join("fairpostd.toml");
         let config = Config::load(&path).unwrap_or_else(|error| panic!("{error}"));
@@ -26,24 +26,24 @@ fn the_four_sites_set_every_key_and_agree_on_timeouts_and_limits() {
         assert!(config.share_escrow.is_some(), "{site} keeps the escrow file of the bootstrap");
         assert!(!config.evidence_readers.is_empty(), "{site} keeps the backup's key");
         let settings = Settings::read(&path, &[]).unwrap();
-        let left_out: BTreeSet<_> = settings
+        let omitted: BTreeSet<_> = settings
             .values
             .iter()
             .filter(|value| value.source == ValueSource::Default && value.value != "none")
             .map(|value| &value.key)
             .collect();
-        assert!(left_out.is_empty(), "{site} leaves out {left_out:?}");
-        patience.push((config.raft, config.log, config.limits));
+        assert!(omitted.is_empty(), "{site} leaves out {omitted:?}");
+        shared_settings.push((config.raft, config.log, config.limits));
     }
-    assert!(patience.iter().all(|site| *site == patience[0]), "{patience:#?}");
+    assert!(shared_settings.iter().all(|site| *site == shared_settings[0]), "{shared_settings:#?}");
 }
 
 #[test]
 fn nftables_accepts_the_example_firewall() {
-    let checked =
+    let output =
         Command::new("nft").arg("--check").arg("--file").arg(examples().join("nftables.conf")).output();
-    let checked = checked.expect("nft is missing: `tools/setup test` installs it");
-    assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stderr));
+    let output = output.expect("nft is missing: `tools/setup test` installs it");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
@@ -73,6 +73,6 @@ fn the_examples_and_their_pages_refer_to_each_other() {
     for page in pages {
         let text =
             std::fs::read_to_string(root().join(page)).unwrap_or_else(|error| panic!("{page}: {error}"));
-        assert!(text.contains("examples/four-sites"), "{page} is about something else");
+        assert!(text.contains("examples/four-sites"), "{page} does not mention the examples");
     }
 }

@@ -18,60 +18,65 @@ use tokio::process::Command;
 use crate::page::{Step, matches};
 use crate::root;
 
-/// How long all commands of a page may take, and those of the pages before it.
-const PATIENCE: Duration = Duration::from_secs(900);
-/// How long one block may.
-const BLOCK_SECONDS: u64 = 300;
+/// The timeout for all steps of one test.
+const HOST_TIMEOUT: Duration = Duration::from_secs(900);
+/// The timeout for one block.
+const BLOCK_TIMEOUT_SECONDS: u64 = 300;
 
 /// Runs the steps in order in a temporary directory, and returns a description of the first one that does not behave as
 /// documented. Each step is paired with the name of its page.
 pub(crate) async fn run(steps: &[(String, Step)]) -> Result<(), String> {
-    let folder = tempfile::Builder::new().prefix("host").tempdir().map_err(|error| error.to_string())?;
-    prepare(folder.path(), steps).map_err(|error| format!("preparing a host: {error}"))?;
+    let directory = tempfile::Builder::new().prefix("host").tempdir().map_err(|error| error.to_string())?;
+    prepare(directory.path(), steps).map_err(|error| format!("preparing a host: {error}"))?;
     let programs = binary("fairpostd").parent().map(Path::to_owned).unwrap_or_default();
     let running = Command::new("unshare")
         .args(["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "bash"])
         .arg(root().join("tests/tests/manual/host.sh"))
-        .env("HOST", folder.path())
+        .env("HOST", directory.path())
         .env("PROGRAMS", programs)
         .env("OPS", root().join("ops"))
         .env("HIDDEN", root().join("tests/tests/manual/hidden"))
-        .env("SECONDS_FOR_ONE", BLOCK_SECONDS.to_string())
+        .env("SECONDS_FOR_ONE", BLOCK_TIMEOUT_SECONDS.to_string())
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .output();
-    let ended = match tokio::time::timeout(PATIENCE, running).await {
-        Ok(ended) => ended.map_err(|error| format!("unshare: {error}"))?,
-        Err(_) => return Err(format!("not done after {PATIENCE:?}; {}", logs(&folder))),
+    let output = match tokio::time::timeout(HOST_TIMEOUT, running).await {
+        Ok(output) => output.map_err(|error| format!("unshare: {error}"))?,
+        Err(_) => {
+            return Err(format!(
+                "the steps did not finish within {HOST_TIMEOUT:?}; {}",
+                log_tails(&directory)
+            ));
+        }
     };
-    if !ended.status.success() {
-        let said = String::from_utf8_lossy(&ended.stderr).into_owned();
-        return Err(format!("no host can be made (it takes root, and namespaces): {said}"));
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        return Err(format!("the sandboxed host failed (it needs root and namespaces): {stderr}"));
     }
     for (number, (page, step)) in steps.iter().enumerate() {
-        check(folder.path(), number, step)
-            .map_err(|problem| format!("{page}, line {}: {problem}\n{}", step.line, logs(&folder)))?;
+        check_step(directory.path(), number, step)
+            .map_err(|problem| format!("{page}, line {}: {problem}\n{}", step.line, log_tails(&directory)))?;
     }
     Ok(())
 }
 
-fn prepare(folder: &Path, steps: &[(String, Step)]) -> std::io::Result<()> {
+fn prepare(directory: &Path, steps: &[(String, Step)]) -> std::io::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
-    let open = |path: &Path| fs::set_permissions(path, fs::Permissions::from_mode(0o755));
-    open(folder)?;
+    let make_executable = |path: &Path| fs::set_permissions(path, fs::Permissions::from_mode(0o755));
+    make_executable(directory)?;
     for name in ["steps", "bin", "desk", "units"] {
-        fs::create_dir(folder.join(name))?;
+        fs::create_dir(directory.join(name))?;
     }
-    let systemctl = folder.join("bin/systemctl");
+    let systemctl = directory.join("bin/systemctl");
     fs::copy(root().join("tests/tests/manual/systemctl.py"), &systemctl)?;
-    open(&systemctl)?;
+    make_executable(&systemctl)?;
     for unit in ["fairpostd@.service", "fairpost-gateway.service"] {
-        fs::copy(root().join("ops/systemd").join(unit), folder.join("units").join(unit))?;
+        fs::copy(root().join("ops/systemd").join(unit), directory.join("units").join(unit))?;
     }
     for (number, (_, step)) in steps.iter().enumerate() {
-        let file = |extension| folder.join(format!("steps/{number:03}.{extension}"));
+        let file = |extension| directory.join(format!("steps/{number:03}.{extension}"));
         fs::write(file("sh"), &step.commands)?;
         fs::write(file("expected"), step.code.to_string())?;
         if step.is_read_only() {
@@ -81,35 +86,35 @@ fn prepare(folder: &Path, steps: &[(String, Step)]) -> std::io::Result<()> {
     Ok(())
 }
 
-fn check(folder: &Path, number: usize, step: &Step) -> Result<(), String> {
-    let read = |extension: &str| fs::read_to_string(folder.join(format!("steps/{number:03}.{extension}")));
+fn check_step(directory: &Path, number: usize, step: &Step) -> Result<(), String> {
+    let read = |extension: &str| fs::read_to_string(directory.join(format!("steps/{number:03}.{extension}")));
     let (out, err) = (read("out").unwrap_or_default(), read("err").unwrap_or_default());
-    let about = || format!("\n{}\n--- standard output:\n{out}--- standard error:\n{err}", step.commands);
-    let Ok(code) = read("code") else { return Err(format!("was not run{}", about())) };
+    let details = || format!("\n{}\n--- standard output:\n{out}--- standard error:\n{err}", step.commands);
+    let Ok(code) = read("code") else { return Err(format!("was not run{}", details())) };
     if code.trim() != step.code.to_string() {
-        return Err(format!("ended with {}, and the page says {}{}", code.trim(), step.code, about()));
+        return Err(format!("exited with {}, but the page expects {}{}", code.trim(), step.code, details()));
     }
-    // A reader sees both; messages need not be shown.
+    // A reader sees both streams, but the page may omit the messages on standard error.
     let printed: Vec<&str> = out.lines().collect();
-    let all: Vec<&str> = out.lines().chain(err.lines()).collect();
-    match &step.prints {
-        Some(shown) if !matches(shown, &printed) && !matches(shown, &all) => {
-            Err(format!("does not print what the page shows:\n{}{}", shown.join("\n"), about()))
+    let with_stderr: Vec<&str> = out.lines().chain(err.lines()).collect();
+    match &step.expected_output {
+        Some(expected) if !matches(expected, &printed) && !matches(expected, &with_stderr) => {
+            Err(format!("does not print what the page shows:\n{}{}", expected.join("\n"), details()))
         }
         _ => Ok(()),
     }
 }
 
-/// The ends of what servers have logged there.
-fn logs(folder: &TempDir) -> String {
+/// Returns the last lines of each server's log on the host.
+fn log_tails(directory: &TempDir) -> String {
     let mut text = String::new();
-    for place in ["units", "desk"] {
-        for entry in fs::read_dir(folder.path().join(place)).into_iter().flatten().flatten() {
+    for subdirectory in ["units", "desk"] {
+        for entry in fs::read_dir(directory.path().join(subdirectory)).into_iter().flatten().flatten() {
             if entry.path().extension().is_some_and(|extension| extension == "log") {
                 let log = fs::read_to_string(entry.path()).unwrap_or_default();
                 let lines: Vec<&str> = log.lines().collect();
-                let end = &lines[lines.len().saturating_sub(6)..];
-                text.push_str(&format!("--- {}:\n{}\n", entry.path().display(), end.join("\n")));
+                let tail = &lines[lines.len().saturating_sub(6)..];
+                text.push_str(&format!("--- {}:\n{}\n", entry.path().display(), tail.join("\n")));
             }
         }
     }

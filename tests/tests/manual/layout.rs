@@ -5,21 +5,21 @@ use crate::pages::{manual, read};
 
 const MAX_COLUMNS: usize = 120;
 
-/// The numbers of the lines that are too long although they could be wrapped, unlike tables, code and single links.
-fn unwrapped(text: &str) -> Vec<usize> {
-    let mut fenced = false;
-    let mut found = Vec::new();
+/// Returns the numbers of the overlong lines that could be wrapped, unlike tables, code and single links.
+fn overlong_lines(text: &str) -> Vec<usize> {
+    let mut is_fenced = false;
+    let mut line_numbers = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let trimmed = line.trim_start();
-        fenced ^= trimmed.starts_with("```");
+        is_fenced ^= trimmed.starts_with("```");
         let is_link = trimmed.trim_start_matches(['!', '-', ' ']).starts_with('[')
             && trimmed.split_once("](").is_some_and(|(_, rest)| !rest.contains(' '));
-        let exempt = fenced || is_link || line.starts_with("    ") || trimmed.starts_with('|');
-        if !exempt && line.chars().count() > MAX_COLUMNS {
-            found.push(index + 1);
+        let is_exempt = is_fenced || is_link || line.starts_with("    ") || trimmed.starts_with('|');
+        if !is_exempt && line.chars().count() > MAX_COLUMNS {
+            line_numbers.push(index + 1);
         }
     }
-    found
+    line_numbers
 }
 
 #[test]
@@ -27,12 +27,13 @@ fn only_prose_needs_wrapping() {
     let long = "word ".repeat(25);
     let text =
         format!("{long}\n| {long} |\n    {long}\n```\n{long}\n```\n[{long}](a.md).\n[a](a.md) {long}\n");
-    assert_eq!(unwrapped(&text), [1, 8]);
+    assert_eq!(overlong_lines(&text), [1, 8]);
 }
 
 #[test]
 fn prose_is_wrapped_at_120_columns() {
-    let lines = |page: String| unwrapped(&read(&page)).into_iter().map(move |line| format!("{page}:{line}"));
+    let lines =
+        |page: String| overlong_lines(&read(&page)).into_iter().map(move |line| format!("{page}:{line}"));
     let too_long: Vec<String> = manual().into_iter().flat_map(lines).collect();
     assert!(too_long.is_empty(), "wrap these lines: {too_long:?}");
 }

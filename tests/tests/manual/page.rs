@@ -32,14 +32,14 @@ pub(crate) struct Step {
     /// The expected exit code.
     pub(crate) code: i32,
     /// The expected output, if the page shows it.
-    pub(crate) prints: Option<Vec<String>>,
+    pub(crate) expected_output: Option<Vec<String>>,
 }
 
 /// The line before a block that runs with one role's files.
 const ONLY_WITH: &str = ". \"$HIDDEN/roles.sh\"; only_with";
 
-/// Commands that change nothing.
-const LOOKS: [&str; 7] = [
+/// The prefixes of commands that change nothing.
+const READ_ONLY_COMMANDS: [&str; 7] = [
     ONLY_WITH,
     "fairpostctl status",
     "fairpostctl health",
@@ -53,12 +53,12 @@ impl Step {
     /// A call of a function in `hidden/`.
     pub(crate) fn hidden(line: usize, call: &str) -> Self {
         let commands = format!("for file in \"$HIDDEN\"/*.sh; do . \"$file\"; done\nset -x\n{call}");
-        Self { line, commands, code: 0, prints: None }
+        Self { line, commands, code: 0, expected_output: None }
     }
 
     /// Whether all of its commands are read-only, and so can be retried safely.
     pub(crate) fn is_read_only(&self) -> bool {
-        self.commands.lines().all(|line| LOOKS.iter().any(|command| line.starts_with(command)))
+        self.commands.lines().all(|line| READ_ONLY_COMMANDS.iter().any(|command| line.starts_with(command)))
     }
 }
 
@@ -66,36 +66,36 @@ impl Step {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Page {
     /// The section that is run before this page.
-    pub(crate) after: Option<String>,
+    pub(crate) prerequisite: Option<String>,
     /// The blocks to run, in order.
     pub(crate) steps: Vec<Step>,
     /// The number of command blocks that are skipped.
-    pub(crate) left_out: usize,
+    pub(crate) skipped_blocks: usize,
 }
 
 impl Page {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut page = Self::default();
-        let mut note: Option<(usize, String)> = None;
+        let mut annotation: Option<(usize, String)> = None;
         let mut role_line = None;
         let mut lines = text.lines().enumerate().map(|(index, line)| (index + 1, line)).peekable();
-        let mut blank = true;
+        let mut follows_blank_line = true;
         while let Some((number, line)) = lines.next() {
             let trimmed = line.trim();
             if let Some(comment) =
                 trimmed.strip_prefix("<!--").and_then(|rest| rest.strip_suffix("-->")).map(str::trim)
             {
-                if let Some((number, note)) = note {
-                    return Err(format!("line {number}: no block follows {note:?}"));
+                if let Some((number, annotation)) = annotation {
+                    return Err(format!("line {number}: no block follows {annotation:?}"));
                 }
-                if let Some(after) = comment.strip_prefix("begins after: ") {
-                    page.after = Some(after.to_owned());
+                if let Some(prerequisite) = comment.strip_prefix("begins after: ") {
+                    page.prerequisite = Some(prerequisite.to_owned());
                 } else if let Some(call) = comment.strip_prefix("test: ") {
                     page.steps.push(Step::hidden(number, call));
                 } else if let Some(files) = comment.strip_prefix("only with: ") {
                     role_line = Some(format!("{ONLY_WITH} {files}"));
                 } else {
-                    note = Some((number, comment.to_owned()));
+                    annotation = Some((number, comment.to_owned()));
                 }
                 continue;
             }
@@ -105,12 +105,12 @@ impl Page {
                     .map(|(_, line)| line)
                     .take_while(|line| !line.trim_start().starts_with("```"))
                     .collect();
-                if language != "sh" && note.is_none() {
-                    blank = true;
+                if language != "sh" && annotation.is_none() {
+                    follows_blank_line = true;
                     continue;
                 }
                 inner
-            } else if blank && line.starts_with("    ") {
+            } else if follows_blank_line && line.starts_with("    ") {
                 let mut inner = vec![line];
                 while let Some((_, line)) =
                     lines.next_if(|(_, line)| line.starts_with("    ") || line.trim().is_empty())
@@ -119,31 +119,31 @@ impl Page {
                 }
                 inner
             } else {
-                blank = trimmed.is_empty();
-                if let Some((number, note)) = note.as_ref().filter(|_| !blank) {
-                    return Err(format!("line {number}: no block follows {note:?}"));
+                follows_blank_line = trimmed.is_empty();
+                if let Some((number, annotation)) = annotation.as_ref().filter(|_| !follows_blank_line) {
+                    return Err(format!("line {number}: no block follows {annotation:?}"));
                 }
                 continue;
             };
-            blank = true;
+            follows_blank_line = true;
             let block: Vec<String> = role_line.take().into_iter().chain(dedent(&block)).collect();
-            page.add(number, &block, note.take().map(|(_, note)| note).as_deref())
+            page.add(number, &block, annotation.take().map(|(_, annotation)| annotation).as_deref())
                 .map_err(|problem| format!("line {number}: {problem}"))?;
         }
-        match note {
-            Some((number, note)) => Err(format!("line {number}: no block follows {note:?}")),
+        match annotation {
+            Some((number, annotation)) => Err(format!("line {number}: no block follows {annotation:?}")),
             None => Ok(page),
         }
     }
 
-    fn add(&mut self, line: usize, lines: &[String], note: Option<&str>) -> Result<(), String> {
+    fn add(&mut self, line: usize, lines: &[String], annotation: Option<&str>) -> Result<(), String> {
         let commands = lines.join("\n");
-        let step = |commands: String, code: i32| Step { line, commands, code, prints: None };
-        let note = note.unwrap_or_default();
-        let (word, rest) = note.split_once(": ").unwrap_or((note, ""));
-        match (word, rest.trim()) {
+        let step = |commands: String, code: i32| Step { line, commands, code, expected_output: None };
+        let annotation = annotation.unwrap_or_default();
+        let (keyword, rest) = annotation.split_once(": ").unwrap_or((annotation, ""));
+        match (keyword, rest.trim()) {
             ("", _) => self.steps.push(step(commands, 0)),
-            ("not run" | "run on", reason) if !reason.is_empty() => self.left_out += 1,
+            ("not run" | "run on", reason) if !reason.is_empty() => self.skipped_blocks += 1,
             ("no commands", "") => {}
             ("ends with", code) => {
                 let code = code.parse().map_err(|_| format!("{code:?} is no exit code"))?;
@@ -151,7 +151,7 @@ impl Page {
             }
             ("run for", names) => {
                 let mut names = names.split_whitespace();
-                let first = names.next().ok_or("run for nobody")?;
+                let first = names.next().ok_or("`run for` has no names")?;
                 self.steps.push(step(commands.clone(), 0));
                 self.steps.extend(names.map(|name| step(commands.replace(first, name), 0)));
             }
@@ -160,10 +160,10 @@ impl Page {
                 self.steps.extend(names.split_whitespace().map(run));
             }
             ("prints", "") => {
-                let last = self.steps.last_mut().ok_or("nothing was run that prints it")?;
-                last.prints = Some(lines.to_vec());
+                let last = self.steps.last_mut().ok_or("`prints` follows no block of commands")?;
+                last.expected_output = Some(lines.to_vec());
             }
-            _ => return Err(format!("{note:?} says nothing that is known here")),
+            _ => return Err(format!("unknown annotation {annotation:?}")),
         }
         Ok(())
     }
@@ -172,8 +172,8 @@ impl Page {
 /// Converts a heading to its anchor, as GitHub does.
 pub(crate) fn anchor(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase();
-    let kept = text.chars().filter(|char| char.is_alphanumeric() || matches!(char, ' ' | '-' | '_'));
-    kept.map(|char| if char == ' ' { '-' } else { char }).collect()
+    let allowed = text.chars().filter(|char| char.is_alphanumeric() || matches!(char, ' ' | '-' | '_'));
+    allowed.map(|char| if char == ' ' { '-' } else { char }).collect()
 }
 
 /// Returns the page with all lines outside the section `wanted` blanked, which preserves line numbers. Returns `None`
@@ -187,25 +187,25 @@ pub(crate) fn section(text: &str, wanted: &str) -> Option<String> {
         }
         if inside { line } else { "" }
     });
-    let kept = lines.collect::<Vec<_>>().join("\n");
-    found.then_some(kept)
+    let blanked = lines.collect::<Vec<_>>().join("\n");
+    found.then_some(blanked)
 }
 
-/// Without the indentation that all lines have, and without the blank lines at the end.
+/// Removes the common indentation, and trailing blank lines.
 fn dedent(lines: &[&str]) -> Vec<String> {
-    let indented = |line: &&&str| !line.trim().is_empty();
-    let depth = lines.iter().filter(indented).map(|line| line.len() - line.trim_start().len()).min();
-    let mut all: Vec<String> =
+    let has_text = |line: &&&str| !line.trim().is_empty();
+    let depth = lines.iter().filter(has_text).map(|line| line.len() - line.trim_start().len()).min();
+    let mut dedented: Vec<String> =
         lines.iter().map(|line| line.get(depth.unwrap_or(0)..).unwrap_or("").trim_end().to_owned()).collect();
-    while all.last().is_some_and(String::is_empty) {
-        all.pop();
+    while dedented.last().is_some_and(String::is_empty) {
+        dedented.pop();
     }
-    all
+    dedented
 }
 
-/// Whether the actual output, `printed`, matches the output that the page shows.
-pub(crate) fn matches(shown: &[String], printed: &[&str]) -> bool {
-    let Some((first, rest)) = shown.split_first() else { return printed.is_empty() };
+/// Whether the output `printed` matches what the page shows.
+pub(crate) fn matches(expected: &[String], printed: &[&str]) -> bool {
+    let Some((first, rest)) = expected.split_first() else { return printed.is_empty() };
     if first == "…" {
         return (0..=printed.len()).any(|skipped| matches(rest, &printed[skipped..]));
     }
@@ -213,11 +213,11 @@ pub(crate) fn matches(shown: &[String], printed: &[&str]) -> bool {
     line_matches(first, line) && matches(rest, others)
 }
 
-fn line_matches(shown: &str, line: &str) -> bool {
-    let parts: Vec<&str> = shown.split('…').collect();
+fn line_matches(expected: &str, line: &str) -> bool {
+    let parts: Vec<&str> = expected.split('…').collect();
     let (Some(first), Some(last)) = (parts.first(), parts.last()) else { return false };
     if parts.len() == 1 {
-        return shown.trim_end() == line.trim_end();
+        return expected.trim_end() == line.trim_end();
     }
     let Some(mut rest) = line.strip_prefix(first) else { return false };
     for part in &parts[1..parts.len() - 1] {
@@ -236,13 +236,13 @@ fn an_annotation_applies_to_the_next_block() {
          ```rust\nfn main() {}\n```\n\n```sh\nfalse\n```\n",
     )
     .unwrap();
-    assert_eq!((page.after.as_deref(), page.left_out), (Some("other.md#one"), 1));
+    assert_eq!((page.prerequisite.as_deref(), page.skipped_blocks), (Some("other.md#one"), 1));
     let commands: Vec<&str> = page.steps.iter().map(|step| step.commands.as_str()).collect();
     assert_eq!(commands, ["true\n# two", "exit 2", "echo n1", "echo n2", "false"]);
-    assert_eq!(page.steps[1].prints, Some(vec!["a…".to_owned(), "…".to_owned()]));
+    assert_eq!(page.steps[1].expected_output, Some(vec!["a…".to_owned(), "…".to_owned()]));
     assert_eq!(page.steps.iter().map(|step| step.code).collect::<Vec<_>>(), [0, 2, 0, 0, 0]);
 
-    for wrong in [
+    for invalid in [
         "<!-- not run -->\n\n    fly\n",
         "<!-- ends with: two -->\n\n    x\n",
         "<!-- ends wiht: 2 -->\n\n    x\n",
@@ -250,34 +250,37 @@ fn an_annotation_applies_to_the_next_block() {
         "<!-- prints -->\n\n    nothing before\n",
         "<!-- not run: a moon -->\n",
     ] {
-        assert!(Page::parse(wrong).is_err(), "{wrong:?}");
+        assert!(Page::parse(invalid).is_err(), "{invalid:?}");
     }
 }
 
 #[test]
 fn a_section_keeps_its_line_numbers() {
     let text = "# Title\n\n    true\n\n## One & only\n\n    false\n\n### Below\n\n## Next\n";
-    let kept = section(text, "one--only").unwrap();
-    assert_eq!(kept, "\n\n\n\n## One & only\n\n    false\n\n### Below\n\n");
+    let blanked = section(text, "one--only").unwrap();
+    assert_eq!(blanked, "\n\n\n\n## One & only\n\n    false\n\n### Below\n\n");
     assert_eq!(section(text, "below"), None);
 }
 
 #[test]
 fn output_is_compared_line_by_line() {
-    let shown: Vec<String> =
+    let expected: Vec<String> =
         ["…", "state    fine", "quorum   3 of …, … usable", "…"].map(str::to_owned).into();
-    assert!(matches(&shown, &["cluster", "state    fine", "quorum   3 of 4, 4 usable"]));
-    assert!(matches(&shown, &["state    fine", "quorum   3 of 4, 4 usable", "", "more"]));
-    assert!(!matches(&shown, &["cluster", "state    degraded", "quorum   3 of 4, 4 usable"]));
-    assert!(!matches(&shown, &["state    fine", "quorum   3 of 4, 4 usable now"]));
+    assert!(matches(&expected, &["cluster", "state    fine", "quorum   3 of 4, 4 usable"]));
+    assert!(matches(&expected, &["state    fine", "quorum   3 of 4, 4 usable", "", "more"]));
+    assert!(!matches(&expected, &["cluster", "state    degraded", "quorum   3 of 4, 4 usable"]));
+    assert!(!matches(&expected, &["state    fine", "quorum   3 of 4, 4 usable now"]));
     assert!(!matches(&["a".to_owned()], &["a", "b"]));
 }
 
 #[test]
 fn read_only_steps_are_recognized() {
-    let looks =
-        |commands: &str| Step { line: 1, commands: commands.into(), code: 0, prints: None }.is_read_only();
-    assert!(looks("until fairpostctl health --dir demo; do sleep 1; done\nfairpostctl status --dir demo"));
-    assert!(!looks("fairpostctl health --dir demo\nsystemctl restart fairpostd@n1"));
-    assert!(!looks("fairpostctl member drain n1"));
+    let is_read_only = |commands: &str| {
+        Step { line: 1, commands: commands.into(), code: 0, expected_output: None }.is_read_only()
+    };
+    assert!(is_read_only(
+        "until fairpostctl health --dir demo; do sleep 1; done\nfairpostctl status --dir demo"
+    ));
+    assert!(!is_read_only("fairpostctl health --dir demo\nsystemctl restart fairpostd@n1"));
+    assert!(!is_read_only("fairpostctl member drain n1"));
 }

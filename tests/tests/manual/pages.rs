@@ -16,44 +16,45 @@ fn parse(name: &str, text: &str) -> Page {
     Page::parse(text).unwrap_or_else(|problem| panic!("{name}: {problem}"))
 }
 
-fn named(name: &str, steps: Vec<Step>) -> impl Iterator<Item = (String, Step)> {
+fn with_page_name(name: &str, steps: Vec<Step>) -> impl Iterator<Item = (String, Step)> {
     steps.into_iter().map(move |step| (name.to_owned(), step))
 }
 
 /// The steps of these pages in order, after those of the sections that they begin after. No section runs twice.
 /// `test: FUNCTION` in place of a page calls a hidden function.
 fn steps(names: &[&str]) -> Vec<(String, Step)> {
-    let mut all = Vec::new();
+    let mut all_steps = Vec::new();
     for name in names {
         if let Some(call) = name.strip_prefix("test: ") {
-            all.push(((*name).to_owned(), Step::hidden(0, call)));
+            all_steps.push(((*name).to_owned(), Step::hidden(0, call)));
             continue;
         }
-        let before = all.len();
-        add_steps(name, None, &mut all);
-        assert!(all[before..].iter().any(|(page, _)| page == name), "{name} has no commands");
+        let first_index = all_steps.len();
+        add_steps(name, None, &mut all_steps);
+        assert!(all_steps[first_index..].iter().any(|(page, _)| page == name), "{name} has no commands");
     }
-    all
+    all_steps
 }
 
-fn add_steps(name: &str, wanted: Option<&str>, all: &mut Vec<(String, Step)>) {
+fn add_steps(name: &str, wanted: Option<&str>, all_steps: &mut Vec<(String, Step)>) {
     let text = read(name);
-    if let Some(after) = parse(name, &text).after {
-        let (before, section) = after.split_once('#').expect("a page begins after a section");
-        let before = format!("docs/{before}");
-        if !all.iter().any(|(page, _)| *page == before) {
-            add_steps(&before, Some(section), all);
+    if let Some(prerequisite) = parse(name, &text).prerequisite {
+        let (earlier_page, section) =
+            prerequisite.split_once('#').expect("a prerequisite has the form PAGE#SECTION");
+        let earlier_page = format!("docs/{earlier_page}");
+        if !all_steps.iter().any(|(page, _)| *page == earlier_page) {
+            add_steps(&earlier_page, Some(section), all_steps);
         }
     }
     let part =
         wanted.map(|wanted| section(&text, wanted).unwrap_or_else(|| panic!("{name} has no {wanted}")));
-    all.extend(named(name, parse(name, part.as_ref().unwrap_or(&text)).steps));
+    all_steps.extend(with_page_name(name, parse(name, part.as_ref().unwrap_or(&text)).steps));
 }
 
 /// A test for each list of pages, and the list of all pages. The pages of one test share a host and its cluster.
 macro_rules! pages {
     ($($test:ident: [$($page:literal),+ $(,)?],)*) => {
-        const TESTED: &[&str] = &[$($($page),+),*];
+        const TESTED_PAGES: &[&str] = &[$($($page),+),*];
         $(
             #[tokio::test]
             async fn $test() {
@@ -135,46 +136,46 @@ pages! {
     ],
 }
 
-const AT_THE_ROOT: [&str; 5] =
+const ROOT_PAGES: [&str; 5] =
     ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"];
 
-/// All pages in this folder and below it, by their paths in the project.
-fn pages_in(folder: &str, found: &mut BTreeSet<String>) {
-    for entry in fs::read_dir(root().join(folder)).unwrap() {
+/// Adds all pages in and below `directory`, by their paths in the repository.
+fn collect_pages(directory: &str, pages: &mut BTreeSet<String>) {
+    for entry in fs::read_dir(root().join(directory)).unwrap() {
         let path = entry.unwrap().path();
         let name = path.strip_prefix(root()).unwrap_or(&path).display().to_string();
         if path.is_dir() {
-            pages_in(&name, found);
+            collect_pages(&name, pages);
         } else if Path::new(&name).extension().is_some_and(|extension| extension == "md") {
-            found.insert(name);
+            pages.insert(name);
         }
     }
 }
 
 /// The pages in `docs` and at the project's root.
 pub(crate) fn manual() -> BTreeSet<String> {
-    let mut pages = BTreeSet::from(AT_THE_ROOT.map(str::to_owned));
-    pages_in("docs", &mut pages);
+    let mut pages = BTreeSet::from(ROOT_PAGES.map(str::to_owned));
+    collect_pages("docs", &mut pages);
     pages
 }
 
 #[test]
 fn every_page_with_commands_is_run() {
-    let mut left_out = 0;
+    let mut skipped_blocks = 0;
     for name in &manual() {
         let page = parse(name, &read(name));
-        let tested = TESTED.contains(&name.as_str());
-        assert!(tested || page.steps.is_empty(), "{name} has commands that nobody runs");
-        left_out += page.left_out;
+        let tested = TESTED_PAGES.contains(&name.as_str());
+        assert!(tested || page.steps.is_empty(), "{name} has commands, but no test runs it");
+        skipped_blocks += page.skipped_blocks;
     }
-    assert!(left_out <= 16, "{left_out} blocks of commands are not run here: too many");
+    assert!(skipped_blocks <= 16, "too many blocks of commands are skipped: {skipped_blocks}");
 }
 
 #[test]
 fn every_link_between_pages_leads_somewhere() {
     let mut pages = manual();
-    for folder in ["ops/examples", "proto/vectors", "client/python"] {
-        pages_in(folder, &mut pages);
+    for directory in ["ops/examples", "proto/vectors", "client/python"] {
+        collect_pages(directory, &mut pages);
     }
     check_links(&pages);
 }
@@ -192,32 +193,32 @@ pub(crate) fn packaged_manual() -> tempfile::TempDir {
 fn the_packaged_manual_has_no_dead_link() {
     let directory = packaged_manual();
     let mut pages = BTreeSet::new();
-    pages_in(directory.path().to_str().unwrap(), &mut pages);
-    assert!(pages.len() >= manual().len() - AT_THE_ROOT.len());
+    collect_pages(directory.path().to_str().unwrap(), &mut pages);
+    assert!(pages.len() >= manual().len() - ROOT_PAGES.len());
     check_links(&pages);
 }
 
 fn check_links(pages: &BTreeSet<String>) {
-    let mut wrong = Vec::new();
+    let mut dead_links = Vec::new();
     for name in pages {
         let text = read(name);
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if link.starts_with("http") {
                 continue;
             }
-            let (file, wanted) = link.split_once('#').unwrap_or((link, ""));
-            let here = root().join(name);
-            let target = if file.is_empty() { here } else { here.parent().unwrap().join(file) };
-            let Ok(found) = (if target.is_dir() { Ok(Vec::new()) } else { fs::read(&target) }) else {
-                wrong.push(format!("{name}: {link}: there is no such file"));
+            let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
+            let page_path = root().join(name);
+            let target = if file.is_empty() { page_path } else { page_path.parent().unwrap().join(file) };
+            let Ok(content) = (if target.is_dir() { Ok(Vec::new()) } else { fs::read(&target) }) else {
+                dead_links.push(format!("{name}: {link}: there is no such file"));
                 continue;
             };
-            let found = String::from_utf8_lossy(&found);
-            let mut headings = found.lines().filter(|line| line.starts_with('#')).map(anchor);
-            if !wanted.is_empty() && !headings.any(|heading| heading == wanted) {
-                wrong.push(format!("{name}: {link}: there is no such heading"));
+            let content = String::from_utf8_lossy(&content);
+            let mut headings = content.lines().filter(|line| line.starts_with('#')).map(anchor);
+            if !fragment.is_empty() && !headings.any(|heading| heading == fragment) {
+                dead_links.push(format!("{name}: {link}: there is no such heading"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(dead_links.is_empty(), "{dead_links:#?}");
 }

@@ -1,5 +1,5 @@
-//! Tests that the pages and headings still exist to which the alerts, dashboards, systemd units and messages of
-//! the releases up to 6b4504e0 link, and the files that their manuals' commands name.
+//! Tests that the pages and headings still exist to which the releases up to 6b4504e0 link in their alerts, dashboards,
+//! systemd units and messages, and so do the files that their manuals' commands name.
 
 use crate::page::{anchor, section};
 use crate::pages::{packaged_manual, read};

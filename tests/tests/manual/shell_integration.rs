@@ -33,7 +33,7 @@ fn bash_completes_each_programs_options() {
     }
 }
 
-/// The help of this command and of all below it, in a terminal of this width.
+/// Returns the help of this command and of all its subcommands, in a terminal of this width.
 fn help_pages(words: &[&str], columns: &str) -> Vec<String> {
     let mut command = Command::new(binary(words[0]));
     let output = command.args(&words[1..]).arg("--help").env("COLUMNS", columns).output().unwrap();
