@@ -9,6 +9,8 @@ use rand_chacha::ChaCha8Rng;
 
 /// How long a hidden fault lasts, and for how long the other faults go on between two hidden ones.
 const HIDDEN_FAULT_DURATION: Duration = Duration::from_secs(30);
+/// How long lost logs stay unrepaired. The repair itself takes as long as another hidden fault.
+const LOST_LOGS_DURATION: Duration = Duration::from_secs(5);
 
 /// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,8 @@ pub enum HiddenFault {
     LargePacketsLost { target: Target, paths: usize },
     /// The open connections of the node and of the clients fall silent.
     ForgottenConnections(Target),
+    /// The leader and one follower restart without their Raft logs, so nobody can be elected until a key refresh.
+    LostLogs,
 }
 
 impl Fault {
@@ -89,6 +93,7 @@ impl Fault {
             Self::Hidden { fault: HiddenFault::DeadResolver { .. }, .. } => "dead-resolver",
             Self::Hidden { fault: HiddenFault::LargePacketsLost { .. }, .. } => "large-packets",
             Self::Hidden { fault: HiddenFault::ForgottenConnections(_), .. } => "forgotten-connections",
+            Self::Hidden { fault: HiddenFault::LostLogs, .. } => "lost-logs",
         }
     }
 }
@@ -125,8 +130,12 @@ pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault
         if at >= next_hidden_at
             && let Some(fault) = hidden_faults.pop()
         {
-            planned.push(ScheduledFault { after: calm, fault, lasts: HIDDEN_FAULT_DURATION });
-            at += calm + HIDDEN_FAULT_DURATION;
+            let lasts = match fault {
+                Fault::Hidden { fault: HiddenFault::LostLogs, .. } => LOST_LOGS_DURATION,
+                _ => HIDDEN_FAULT_DURATION,
+            };
+            planned.push(ScheduledFault { after: calm, fault, lasts });
+            at += calm + lasts;
             next_hidden_at = at + HIDDEN_FAULT_DURATION;
             continue;
         }
@@ -151,6 +160,7 @@ fn draw_hidden_faults(random: &mut ChaCha8Rng, nodes: usize) -> Vec<Fault> {
         HiddenFault::DeadResolver { count: random.gen_range(1..=2) },
         HiddenFault::LargePacketsLost { target: draw_target(random, nodes), paths },
         HiddenFault::ForgottenConnections(draw_target(random, nodes)),
+        HiddenFault::LostLogs,
     ];
     faults.shuffle(random);
     faults.map(|fault| Fault::Hidden { fault, victim: draw_target(random, nodes) }).into()
@@ -198,7 +208,7 @@ mod tests {
         assert_eq!(schedule(7, 4, hour), schedule(7, 4, hour));
         assert_ne!(schedule(7, 4, hour), schedule(8, 4, hour));
         let kinds: BTreeSet<_> = schedule(7, 4, hour).iter().map(|planned| planned.fault.kind()).collect();
-        assert_eq!(kinds.len(), 16, "{kinds:?}");
+        assert_eq!(kinds.len(), 17, "{kinds:?}");
         let length: Duration = schedule(7, 4, hour)
             .iter()
             .filter(|planned| !planned.after.is_zero())

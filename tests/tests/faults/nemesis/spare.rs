@@ -1,10 +1,12 @@
 //! The invariant for hidden faults: if `health` says that one more member may fail, then any one may.
 
+use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use fairpost_tests::eventually;
+use fairpost_node::store::DatabaseKind;
 use fairpost_tests::fault_injection::{FaultCluster, HiddenFault, Link, Target};
+use fairpost_tests::{eventually, wait_for_epoch_start};
 use tokio::time::{sleep, timeout};
 
 use crate::traffic::exchange;
@@ -45,6 +47,10 @@ pub(super) async fn check(
     let opened = timeout(OPEN_TIMEOUT, exchange(world, &client)).await;
     opened.map_err(anyhow::Error::from).flatten().with_context(|| format!("{events}, and no mail opens"))?;
     events.push_str(&format!(", and a mail opens within {:.1?}", started_at.elapsed()));
+    if fault == HiddenFault::LostLogs {
+        start_new_log(world).await?;
+        events.push_str(&format!(", with {} direct verdicts so far", world.cluster.direct_verdict_count()));
+    }
     heal(world).await?;
     // A false alarm in a busy cluster, or other wording, would otherwise disable the invariant.
     let has_spare = async || {
@@ -70,7 +76,14 @@ async fn heal(world: &mut FaultCluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn inject(world: &FaultCluster, fault: HiddenFault) -> anyhow::Result<()> {
+/// Follows the runbook for a stopped log.
+async fn start_new_log(world: &mut FaultCluster) -> anyhow::Result<()> {
+    world.heal().await?;
+    wait_for_epoch_start(&world.cluster.reconfigure(&["key", "refresh"]).await?).await;
+    Ok(())
+}
+
+async fn inject(world: &mut FaultCluster, fault: HiddenFault) -> anyhow::Result<()> {
     let nodes = world.cluster.nodes.len();
     match fault {
         HiddenFault::DeadResolver { count } => {
@@ -83,6 +96,17 @@ async fn inject(world: &FaultCluster, fault: HiddenFault) -> anyhow::Result<()> 
         HiddenFault::ForgottenConnections(target) => {
             world.network.forget_connections(find_node(world, target).await?);
             world.network.forget_connections(world.network.client_host());
+        }
+        HiddenFault::LostLogs => {
+            // The final reads compare only the last epoch's logs.
+            world.wait_for_equal_logs().await?;
+            let leader = find_node(world, Target::Leader).await?;
+            let victims = [(leader + 1) % nodes, leader];
+            victims.into_iter().try_for_each(|node| world.kill(node))?;
+            for node in victims {
+                fs::remove_dir_all(world.cluster.epoch_config(node)?.data.join(DatabaseKind::Log.name()))?;
+                world.cluster.launch(node)?;
+            }
         }
     }
     Ok(())
