@@ -2,7 +2,7 @@
 //! `adversary [--seed S] [--minutes M]`.
 //!
 //! Like the fault tests, it needs root on Linux (docs/internals/testing.md). It prints its seed first, and stops at the
-//! first violation.
+//! first violation. `FAIRPOST_ADVERSARY_LEVEL` selects a feature level below the highest.
 
 use std::process::Command;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use fairpost_tests::{chaos, fault_injection};
 
 /// The seed, and for how many minutes. A process of its own has them: it starts itself once more in a sandbox.
 const SET: [&str; 2] = ["FAIRPOST_ADVERSARY_SEED", "FAIRPOST_ADVERSARY_MINUTES"];
+const LEVEL: &str = "FAIRPOST_ADVERSARY_LEVEL";
 /// How much longer than that it may take: the last checks.
 const MORE: Duration = Duration::from_secs(600);
 
@@ -24,8 +25,10 @@ fn main() -> anyhow::Result<()> {
     if let (Ok(set), Ok(long)) = (std::env::var(seed), std::env::var(minutes)) {
         let length = Duration::from_secs(60 * number(&long, minutes)?);
         let set = number(&set, seed)?;
+        let level = std::env::var(LEVEL).ok().map(|text| text.parse()).transpose().context(LEVEL)?;
         fault_injection::sandboxed("adversary", length + MORE, async {
-            let counts = Box::pin(chaos::run(set, length)).await.with_context(|| format!("--seed {set}"))?;
+            let counts =
+                Box::pin(chaos::run(set, length, level)).await.with_context(|| format!("--seed {set}"))?;
             println!("all holds: {counts}");
             Ok(())
         });

@@ -8,7 +8,12 @@
 //! including the rogue. Every few rounds all faults are healed, the rogue falls silent, and the
 //! [invariants](crate::invariants) are checked for all exchanges since the last check.
 //!
+//! From level 5 on, the members never reset their log, so an attack on it may stop it until a reconfiguration. Such an
+//! attack ([`LastAttack`]) therefore comes only after a check, and the test then goes on with a new cluster.
+//!
 //! The seed determines the attacks, faults and requests, but not their timing.
+
+mod last_attack;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -35,6 +40,7 @@ use crate::fault_injection::{Link, Network};
 use crate::rogue::{ClientReply, LogBranch};
 use crate::rogue_cluster::{RogueCluster, RogueRole, wait_for_equal_raft_logs};
 use crate::{Cluster, Settings, run as run_command};
+pub use last_attack::LastAttack;
 
 /// How many members are honest; the rogue is the last.
 const HONEST: usize = 3;
@@ -44,6 +50,9 @@ const ROUNDS: usize = 6;
 const TRY: Duration = Duration::from_secs(6);
 /// How long the rogue stands for election.
 const STAND: Duration = Duration::from_secs(12);
+const LAST_LEVEL_WITH_RESETS: u16 = 4;
+/// The skew of clusters whose rogue is replaced, because a reconfiguration waits for two skews.
+const SHORT_SKEW_MILLIS: u64 = 5_000;
 
 /// The rogue's attack in one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,6 +121,8 @@ pub struct ChaosStats {
     pub mishaps: BTreeMap<NodeFault, usize>,
     /// How often the rogue became leader.
     pub reigns: usize,
+    /// The attack that each cluster has ended with.
+    pub last_attacks: Vec<LastAttack>,
     /// The number of exchanges.
     pub exchanges: usize,
     /// How often the invariants were checked.
@@ -120,8 +131,9 @@ pub struct ChaosStats {
 
 impl fmt::Display for ChaosStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { deeds, mishaps, reigns, exchanges, checks } = self;
-        write!(f, "{exchanges} exchanges, {checks} checks, led {reigns} times; {deeds:?}; {mishaps:?}")
+        let Self { deeds, mishaps, reigns, last_attacks, exchanges, checks } = self;
+        write!(f, "{exchanges} exchanges, {checks} checks, led {reigns} times; ")?;
+        write!(f, "{deeds:?}; {mishaps:?}; {last_attacks:?}")
     }
 }
 
@@ -134,38 +146,57 @@ struct Mix {
     counts: ChaosStats,
 }
 
-/// Runs the test for `length`, and ends with a check of the invariants. Call it inside a sandbox.
+/// Runs the test for at least `length`, and ends with a check of the invariants. Call it inside a sandbox. `level` is
+/// that of [`Settings`].
 ///
 /// # Errors
 ///
 /// Lists the violations. The rounds since the last check are logged on standard output.
-pub async fn run(seed: u64, length: Duration) -> anyhow::Result<ChaosStats> {
+pub async fn run(seed: u64, length: Duration, level: Option<u16>) -> anyhow::Result<ChaosStats> {
     let network = Network::start(HONEST, seed).await?;
+    let mut settings = Settings { nodes: HONEST + 1, level, ..Settings::default() };
+    let mut attacks = DEEDS.to_vec();
+    let resets_log = level.is_some_and(|level| level <= LAST_LEVEL_WITH_RESETS);
+    if !resets_log {
+        attacks.retain(|attack| *attack != Attack::Reign);
+        settings.skew_millis = SHORT_SKEW_MILLIS;
+    }
+    let stage = Box::pin(start_cluster(settings)).await?;
+    let random = ChaCha8Rng::seed_from_u64(seed);
+    let mut mix = Mix { stage, network, random, mails: vec![], seen: vec![], counts: ChaosStats::default() };
+    let began = Instant::now();
+    loop {
+        for _ in 0..ROUNDS {
+            let attack = *attacks.choose(&mut mix.random).unwrap_or(&Attack::Silence);
+            Box::pin(mix.run_round(attack)).await?;
+        }
+        Box::pin(mix.heal_and_check()).await.with_context(|| format!("after {:?}", began.elapsed()))?;
+        if !resets_log {
+            Box::pin(mix.run_last_attack()).await.with_context(|| format!("after {:?}", began.elapsed()))?;
+        }
+        println!("{:?}: {}", began.elapsed(), mix.counts);
+        if began.elapsed() >= length {
+            return Ok(mix.counts);
+        }
+        if !resets_log {
+            mix.stage = Box::pin(start_cluster(settings)).await?;
+        }
+    }
+}
+
+async fn start_cluster(settings: Settings) -> anyhow::Result<RogueCluster> {
     // The rogue is outside, where the clients are; so is the node whose place it takes.
     let hosts: Vec<IpAddr> = (0..=HONEST).map(|host| Network::address(host).into()).collect();
-    let settings = Settings { nodes: HONEST + 1, ..Settings::default() };
     let mut cluster = Cluster::create_on_hosts(settings, &hosts)?;
     for (index, node) in cluster.nodes.iter_mut().enumerate().take(HONEST) {
         let namespace = format!("--net=/run/netns/{}", Network::namespace(index));
         node.set_wrapper(["nsenter", &namespace, "--"], vec![]);
     }
-    let stage = RogueCluster::start_from(cluster, RogueRole::Member(HONEST)).await?;
-    let random = ChaCha8Rng::seed_from_u64(seed);
-    let mut mix = Mix { stage, network, random, mails: vec![], seen: vec![], counts: ChaosStats::default() };
-    let began = Instant::now();
-    while began.elapsed() < length {
-        for _ in 0..ROUNDS {
-            Box::pin(mix.run_round()).await?;
-        }
-        Box::pin(mix.heal_and_check()).await.with_context(|| format!("after {:?}", began.elapsed()))?;
-        println!("{:?}: {}", began.elapsed(), mix.counts);
-    }
-    Ok(mix.counts)
+    RogueCluster::start_from(cluster, RogueRole::Member(HONEST)).await
 }
 
 impl Mix {
-    async fn run_round(&mut self) -> anyhow::Result<()> {
-        let deed = *DEEDS.choose(&mut self.random).unwrap_or(&Attack::Silence);
+    async fn run_round(&mut self, deed: Attack) -> anyhow::Result<()> {
         let mut mishap = *MISHAPS.choose(&mut self.random).unwrap_or(&NodeFault::None);
         let mut node = self.random.gen_range(0..HONEST);
         let mut branch = None;
@@ -233,7 +264,7 @@ impl Mix {
         Ok(())
     }
 
-    /// Returns the leader's index and the tip of its log. Reads the tip from a follower, which it kills and restarts.
+    /// Returns the leader's index and the tip of its log. Reads the tip from a follower, which it restarts.
     async fn leader_and_log_tip(&mut self) -> anyhow::Result<(usize, LogBranch)> {
         self.clear_blame().await?;
         let honest = self.stage.honest.clone();
@@ -242,7 +273,8 @@ impl Mix {
             let cluster = &mut self.stage.cluster;
             let leads = cluster.leader_among(&honest).await?;
             let follower = *honest.iter().find(|node| **node != leads).context("nobody follows")?;
-            cluster.kill(follower)?;
+            // A killed server would lose the ledger's entries that it has not flushed.
+            cluster.stop(follower).await?;
             let branch = LogBranch::from_stopped_node(cluster, follower).await?;
             cluster.launch(follower)?;
             cluster.wait_ready(follower).await?;
@@ -255,14 +287,22 @@ impl Mix {
         }
     }
 
-    /// Heals the network, silences the rogue, and checks the invariants.
-    async fn heal_and_check(&mut self) -> anyhow::Result<()> {
+    /// Heals the network, and silences the rogue.
+    fn heal(&mut self) -> anyhow::Result<()> {
         self.network.set_all(Link::CLEAR);
         self.stage.rogue.set_share_handler(|_, _| None);
         self.stage.rogue.set_higher_vote(None);
+        self.stage.rogue.set_following(false);
         self.stage.rogue.refuse_parties();
         for node in self.stage.honest.clone() {
             ensure!(self.stage.cluster.poll_exit(node)?.is_none(), "node {node} has ended by itself");
+        }
+        Ok(())
+    }
+
+    async fn heal_and_check(&mut self) -> anyhow::Result<()> {
+        self.heal()?;
+        for node in self.stage.honest.clone() {
             self.stage.cluster.wait_ready(node).await?;
         }
         let mut mails: Vec<&mut SealedMail> = self.mails.iter_mut().collect();

@@ -22,6 +22,7 @@
 //! All honest nodes are running and connected during the check.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fairpost::client::Options;
@@ -181,12 +182,17 @@ impl RogueCluster {
             return Ok(known);
         }
         let said: Vec<String> = violations.iter().map(ToString::to_string).collect();
+        anyhow::bail!("{}\nthe honest nodes' logs are in {}", said.join("\n"), self.save_logs()?.display())
+    }
+
+    /// Saves the honest nodes' logs, and returns their directory.
+    pub(crate) fn save_logs(&self) -> anyhow::Result<PathBuf> {
         let folder = failure_log_directory().with_file_name("adversary").join(std::process::id().to_string());
         std::fs::create_dir_all(&folder)?;
         for node in &self.honest {
             std::fs::write(folder.join(format!("{node}.log")), self.cluster.log(*node))?;
         }
-        anyhow::bail!("{}\nthe honest nodes' logs are in {}", said.join("\n"), folder.display())
+        Ok(folder)
     }
 
     /// Runs one more exchange through each honest node, with the rogue silent. Returns the errors.
@@ -216,57 +222,121 @@ pub async fn collect_observations(
     exchanges: &mut [&mut SealedMail],
     seen: &[(ExchangeId, Verdict)],
 ) -> anyhow::Result<Observations> {
-    let mut known =
-        Observations { honest: stage.honest.clone(), liar: stage.rogue_name(), ..Observations::default() };
-    for sealed in exchanges.iter_mut() {
-        let held = known.exchanges.entry(sealed.exchange()).or_default();
-        for verdict in obtainable_tokens(stage, sealed).await? {
-            held.tokens.entry(verdict).or_default().insert("all shares together".into());
-        }
-        for (_, verdict) in seen.iter().filter(|(exchange, _)| *exchange == sealed.exchange()) {
-            held.tokens.entry(*verdict).or_default().insert("a party".into());
-        }
-        held.add_node_verdicts(stage, sealed).await;
-    }
-    for node in &stage.honest {
-        // One that goes back to where the others are says nothing for a while.
-        let said =
-            eventually("a node's word", async || stage.exchange_state(*node, &stage.before).await).await;
-        if !matches!(said, Ok(State::Released)) {
-            known.unserved.push(format!("node {node} says {said:?} of what was released before"));
-        }
-    }
-    known.unserved.extend(stage.availability_errors().await);
+    let mut known = Observations::of_tokens(stage, exchanges, seen).await?;
+    known.add_availability(stage).await;
     // With the cluster at work, what was held up comes to its end.
-    for sealed in exchanges.iter_mut() {
-        let held = known.exchanges.entry(sealed.exchange()).or_default();
-        held.redeem_and_prove(stage, sealed).await?;
-    }
-    let mut logs = BTreeMap::new();
-    let agreed = eventually("one evidence log", async || {
-        logs.clear();
-        for node in &stage.honest {
-            let status = stage.cluster.status(*node).await.ok()?;
-            logs.insert(*node, (status.evidence_log_size, status.evidence_log_root));
-        }
-        let different: BTreeSet<_> = logs.values().collect();
-        (different.len() == 1).then_some(())
-    });
-    if agreed.await.is_err() {
-        println!("the honest nodes' logs do not become one");
-    }
-    known.logs = logs;
-    for node in &stage.honest {
-        if stage.cluster.log(*node).contains("panicked") {
-            known.panicked.insert(*node);
-        }
-    }
-    known.given = stage.rogue.traffic_log().shares().into_keys().collect();
-    // Shares of what this run is not about are of what was decided before it.
-    known.given.retain(|(_, exchange, _)| known.exchanges.contains_key(exchange));
-    known.leaks = stage.rogue.traffic_log().leaks();
-    collect_blames(stage, &mut known).await?;
+    known.add_proofs(stage, exchanges).await?;
+    known.add_logs(stage).await;
+    known.add_misbehavior(stage).await?;
     Ok(known)
+}
+
+impl Observations {
+    /// Collects all that does not need a working Raft log. The rogue must still be a member.
+    pub(crate) async fn without_log(
+        stage: &RogueCluster,
+        exchanges: &mut [&mut SealedMail],
+        seen: &[(ExchangeId, Verdict)],
+    ) -> anyhow::Result<Self> {
+        let mut known = Self::of_tokens(stage, exchanges, seen).await?;
+        known.add_proofs(stage, exchanges).await?;
+        known.add_misbehavior(stage).await?;
+        Ok(known)
+    }
+
+    /// Completes the observations of [`Self::without_log`] once the rogue has been replaced, and returns the violations
+    /// from before and after that.
+    pub(crate) async fn violations_after_replacement(
+        mut self,
+        stage: &RogueCluster,
+        exchanges: &mut [&mut SealedMail],
+    ) -> anyhow::Result<Vec<Violation>> {
+        self.add_availability(stage).await;
+        self.add_logs(stage).await;
+        let violations = find_violations(&self);
+        if !violations.is_empty() {
+            return Ok(violations);
+        }
+        for sealed in exchanges {
+            self.exchanges.entry(sealed.exchange()).or_default().redeem_and_prove(stage, sealed).await?;
+        }
+        self.add_misbehavior(stage).await?;
+        Ok(find_violations(&self))
+    }
+
+    async fn of_tokens(
+        stage: &RogueCluster,
+        exchanges: &[&mut SealedMail],
+        seen: &[(ExchangeId, Verdict)],
+    ) -> anyhow::Result<Self> {
+        let mut known = Self { honest: stage.honest.clone(), liar: stage.rogue_name(), ..Self::default() };
+        for sealed in exchanges {
+            let held = known.exchanges.entry(sealed.exchange()).or_default();
+            held.add_obtainable_tokens(stage, sealed).await?;
+            for (_, verdict) in seen.iter().filter(|(exchange, _)| *exchange == sealed.exchange()) {
+                held.tokens.entry(*verdict).or_default().insert("a party".into());
+            }
+            held.add_node_verdicts(stage, sealed).await;
+        }
+        Ok(known)
+    }
+
+    async fn add_availability(&mut self, stage: &RogueCluster) {
+        for node in &stage.honest {
+            // One that goes back to where the others are says nothing for a while.
+            let said =
+                eventually("a node's word", async || stage.exchange_state(*node, &stage.before).await).await;
+            if !matches!(said, Ok(State::Released)) {
+                self.unserved.push(format!("node {node} says {said:?} of what was released before"));
+            }
+        }
+        self.unserved.extend(stage.availability_errors().await);
+    }
+
+    async fn add_proofs(
+        &mut self,
+        stage: &RogueCluster,
+        exchanges: &mut [&mut SealedMail],
+    ) -> anyhow::Result<()> {
+        for sealed in exchanges {
+            let held = self.exchanges.entry(sealed.exchange()).or_default();
+            held.redeem_and_prove(stage, sealed).await?;
+            if !held.tokens.is_empty() {
+                held.add_obtainable_tokens(stage, sealed).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_logs(&mut self, stage: &RogueCluster) {
+        let logs = &mut self.logs;
+        let agreed = eventually("one evidence log", async || {
+            logs.clear();
+            for node in &stage.honest {
+                let status = stage.cluster.status(*node).await.ok()?;
+                logs.insert(*node, (status.evidence_log_size, status.evidence_log_root));
+            }
+            let different: BTreeSet<_> = logs.values().collect();
+            (different.len() == 1).then_some(())
+        });
+        if agreed.await.is_err() {
+            println!("the honest nodes' logs do not become one");
+        }
+    }
+
+    /// Records panics, what the rogue has received, and blames.
+    async fn add_misbehavior(&mut self, stage: &RogueCluster) -> anyhow::Result<()> {
+        for node in &stage.honest {
+            if stage.cluster.log(*node).contains("panicked") {
+                self.panicked.insert(*node);
+            }
+        }
+        self.given = stage.rogue.traffic_log().shares().into_keys().collect();
+        // Shares of what this run is not about are of what was decided before it.
+        self.given.retain(|(_, exchange, _)| self.exchanges.contains_key(exchange));
+        self.leaks = stage.rogue.traffic_log().leaks();
+        collect_blames(stage, self).await
+    }
 }
 
 impl ExchangeObservations {
@@ -315,6 +385,14 @@ impl ExchangeObservations {
             self.parts.insert(*node, given.await.map_err(|error| format!("{error:#}: {last}")));
         }
         self.add_node_verdicts(stage, sealed).await;
+        Ok(())
+    }
+
+    async fn add_obtainable_tokens(
+        &mut self,
+        stage: &RogueCluster,
+        sealed: &SealedMail,
+    ) -> anyhow::Result<()> {
         for verdict in obtainable_tokens(stage, sealed).await? {
             self.tokens.entry(verdict).or_default().insert("all shares together".into());
         }

@@ -1,5 +1,6 @@
 //! Reconfiguration helpers: they create the next epoch's servers, apply a change, and wait for its stages.
 
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -169,9 +170,18 @@ impl Cluster {
 
     /// Like [`Self::start_new_server`], without starting the server.
     pub async fn prepare_new_server(&mut self, name: &str) -> anyhow::Result<PathBuf> {
+        self.prepare_new_server_on(name, Ipv4Addr::LOCALHOST).await
+    }
+
+    /// Like [`Self::prepare_new_server`], with another address of this machine.
+    pub(crate) async fn prepare_new_server_on(
+        &mut self,
+        name: &str,
+        host: Ipv4Addr,
+    ) -> anyhow::Result<PathBuf> {
         let (dir, port) =
             (self.path().join(name), self._ports.local_addr()?.port() + self.nodes.len() as u16 + 1);
-        let (shown, address) = (dir.display().to_string(), format!("127.0.0.1:{port}"));
+        let (shown, address) = (dir.display().to_string(), format!("{host}:{port}"));
         let trust = self.path().join("cluster.trust").display().to_string();
         let made =
             ["node", "init", "--dir", &shown, "--name", name, "--address", &address, "--joins", &trust];

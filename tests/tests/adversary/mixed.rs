@@ -3,26 +3,34 @@
 
 use std::time::Duration;
 
-use fairpost_tests::chaos;
 use fairpost_tests::fault_injection::{full_name, sandboxed};
+use fairpost_tests::{Settings, chaos};
 
 /// For how long.
 const LONG: Duration = Duration::from_secs(60);
 /// How long it may take until all is mended and checked.
 const LIMIT: Duration = Duration::from_secs(900);
 
-#[test]
-fn invariants_hold_under_random_attacks_crashes_and_partitions() {
-    let name = full_name(module_path!(), "invariants_hold_under_random_attacks_crashes_and_partitions");
-    sandboxed(&name, LIMIT, async {
+fn run_mix(test: &str, level: Option<u16>) {
+    sandboxed(&full_name(module_path!(), test), LIMIT, async {
         let seed = crate::cell::seed();
         println!(
             "{}={seed}; for longer: cargo run --example adversary -- --seed {seed} --minutes M",
             crate::cell::SEED
         );
-        let counts = Box::pin(chaos::run(seed, LONG)).await?;
+        let counts = Box::pin(chaos::run(seed, LONG, level)).await?;
         println!("all holds: {counts}");
         anyhow::ensure!(counts.checks > 0, "it was checked");
         Ok(())
     });
+}
+
+#[test]
+fn invariants_hold_under_random_attacks_crashes_and_partitions() {
+    run_mix("invariants_hold_under_random_attacks_crashes_and_partitions", None);
+}
+
+#[test]
+fn invariants_hold_without_direct_rounds() {
+    run_mix("invariants_hold_without_direct_rounds", Settings::log_only().level);
 }
