@@ -22,6 +22,7 @@
 //! All honest nodes are running and connected during the check.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use fairpost::client::Options;
@@ -183,12 +184,21 @@ impl RogueCluster {
             return Ok(observations);
         }
         let messages: Vec<String> = violations.iter().map(ToString::to_string).collect();
+        anyhow::bail!(
+            "{}\nthe honest nodes' logs are in {}",
+            messages.join("\n"),
+            self.save_logs()?.display()
+        )
+    }
+
+    /// Saves the honest nodes' logs, and returns their directory.
+    pub(crate) fn save_logs(&self) -> anyhow::Result<PathBuf> {
         let folder = failure_log_directory().with_file_name("adversary").join(std::process::id().to_string());
         std::fs::create_dir_all(&folder)?;
         for node in &self.honest {
             std::fs::write(folder.join(format!("{node}.log")), self.cluster.log(*node))?;
         }
-        anyhow::bail!("{}\nthe honest nodes' logs are in {}", messages.join("\n"), folder.display())
+        Ok(folder)
     }
 
     /// Runs one more exchange through each honest node, with the rogue silent. Returns the errors.
@@ -225,59 +235,124 @@ pub async fn collect_observations(
     exchanges: &mut [&mut SealedMail],
     party_verdicts: &[(ExchangeId, Verdict)],
 ) -> anyhow::Result<Observations> {
-    let mut observations =
-        Observations { honest: stage.honest.clone(), liar: stage.rogue_name(), ..Observations::default() };
-    for sealed in exchanges.iter_mut() {
-        let observed = observations.exchanges.entry(sealed.exchange()).or_default();
-        for verdict in obtainable_tokens(stage, sealed).await? {
-            observed.tokens.entry(verdict).or_default().insert("all shares together".into());
-        }
-        for (_, verdict) in party_verdicts.iter().filter(|(exchange, _)| *exchange == sealed.exchange()) {
-            observed.tokens.entry(*verdict).or_default().insert("a party".into());
-        }
-        observed.add_node_verdicts(stage, sealed).await;
-    }
-    for node in &stage.honest {
-        // A node that is recovering from a fork does not answer for a while.
-        let state = eventually("a node's answer to the status call", async || {
-            stage.exchange_state(*node, &stage.before).await
-        })
-        .await;
-        if !matches!(state, Ok(State::Released)) {
-            observations.unserved.push(format!("node {node} reports {state:?} for a mail released earlier"));
-        }
-    }
-    observations.unserved.extend(stage.availability_errors().await);
+    let mut observations = Observations::of_tokens(stage, exchanges, party_verdicts).await?;
+    observations.add_availability(stage).await;
     // Now that the cluster makes progress, the pending exchanges can be decided.
-    for sealed in exchanges.iter_mut() {
-        let observed = observations.exchanges.entry(sealed.exchange()).or_default();
-        observed.redeem_and_prove(stage, sealed).await?;
-    }
-    let mut logs = BTreeMap::new();
-    let equal_logs = eventually("equal evidence logs on the honest nodes", async || {
-        logs.clear();
-        for node in &stage.honest {
-            let status = stage.cluster.status(*node).await.ok()?;
-            logs.insert(*node, (status.evidence_log_size, status.evidence_log_root));
-        }
-        let distinct: BTreeSet<_> = logs.values().collect();
-        (distinct.len() == 1).then_some(())
-    });
-    if equal_logs.await.is_err() {
-        println!("the honest nodes' evidence logs do not converge");
-    }
-    observations.logs = logs;
-    for node in &stage.honest {
-        if stage.cluster.log(*node).contains("panicked") {
-            observations.panicked.insert(*node);
-        }
-    }
-    observations.given = stage.rogue.traffic_log().shares().into_keys().collect();
-    // Shares for other exchanges belong to mails that were decided before this run.
-    observations.given.retain(|(_, exchange, _)| observations.exchanges.contains_key(exchange));
-    observations.leaks = stage.rogue.traffic_log().leaks();
-    collect_blames(stage, &mut observations).await?;
+    observations.add_proofs(stage, exchanges).await?;
+    observations.add_logs(stage).await;
+    observations.add_misbehavior(stage).await?;
     Ok(observations)
+}
+
+impl Observations {
+    /// Collects all that does not need a working Raft log. The rogue must still be a member.
+    pub(crate) async fn without_log(
+        stage: &RogueCluster,
+        exchanges: &mut [&mut SealedMail],
+        party_verdicts: &[(ExchangeId, Verdict)],
+    ) -> anyhow::Result<Self> {
+        let mut observations = Self::of_tokens(stage, exchanges, party_verdicts).await?;
+        observations.add_proofs(stage, exchanges).await?;
+        observations.add_misbehavior(stage).await?;
+        Ok(observations)
+    }
+
+    /// Completes the observations of [`Self::without_log`] once the rogue has been replaced, and returns the violations
+    /// from before and after that.
+    pub(crate) async fn violations_after_replacement(
+        mut self,
+        stage: &RogueCluster,
+        exchanges: &mut [&mut SealedMail],
+    ) -> anyhow::Result<Vec<Violation>> {
+        self.add_availability(stage).await;
+        self.add_logs(stage).await;
+        let violations = find_violations(&self);
+        if !violations.is_empty() {
+            return Ok(violations);
+        }
+        for sealed in exchanges {
+            self.exchanges.entry(sealed.exchange()).or_default().redeem_and_prove(stage, sealed).await?;
+        }
+        self.add_misbehavior(stage).await?;
+        Ok(find_violations(&self))
+    }
+
+    async fn of_tokens(
+        stage: &RogueCluster,
+        exchanges: &[&mut SealedMail],
+        party_verdicts: &[(ExchangeId, Verdict)],
+    ) -> anyhow::Result<Self> {
+        let mut observations =
+            Self { honest: stage.honest.clone(), liar: stage.rogue_name(), ..Self::default() };
+        for sealed in exchanges {
+            let observed = observations.exchanges.entry(sealed.exchange()).or_default();
+            observed.add_obtainable_tokens(stage, sealed).await?;
+            for (_, verdict) in party_verdicts.iter().filter(|(exchange, _)| *exchange == sealed.exchange()) {
+                observed.tokens.entry(*verdict).or_default().insert("a party".into());
+            }
+            observed.add_node_verdicts(stage, sealed).await;
+        }
+        Ok(observations)
+    }
+
+    async fn add_availability(&mut self, stage: &RogueCluster) {
+        for node in &stage.honest {
+            // A node that is recovering from a fork does not answer for a while.
+            let state = eventually("a node's answer to the status call", async || {
+                stage.exchange_state(*node, &stage.before).await
+            })
+            .await;
+            if !matches!(state, Ok(State::Released)) {
+                self.unserved.push(format!("node {node} reports {state:?} for a mail released earlier"));
+            }
+        }
+        self.unserved.extend(stage.availability_errors().await);
+    }
+
+    async fn add_proofs(
+        &mut self,
+        stage: &RogueCluster,
+        exchanges: &mut [&mut SealedMail],
+    ) -> anyhow::Result<()> {
+        for sealed in exchanges {
+            let observed = self.exchanges.entry(sealed.exchange()).or_default();
+            observed.redeem_and_prove(stage, sealed).await?;
+            if !observed.tokens.is_empty() {
+                observed.add_obtainable_tokens(stage, sealed).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_logs(&mut self, stage: &RogueCluster) {
+        let logs = &mut self.logs;
+        let equal_logs = eventually("equal evidence logs on the honest nodes", async || {
+            logs.clear();
+            for node in &stage.honest {
+                let status = stage.cluster.status(*node).await.ok()?;
+                logs.insert(*node, (status.evidence_log_size, status.evidence_log_root));
+            }
+            let distinct: BTreeSet<_> = logs.values().collect();
+            (distinct.len() == 1).then_some(())
+        });
+        if equal_logs.await.is_err() {
+            println!("the honest nodes' evidence logs do not converge");
+        }
+    }
+
+    /// Records panics, what the rogue has received, and blames.
+    async fn add_misbehavior(&mut self, stage: &RogueCluster) -> anyhow::Result<()> {
+        for node in &stage.honest {
+            if stage.cluster.log(*node).contains("panicked") {
+                self.panicked.insert(*node);
+            }
+        }
+        self.given = stage.rogue.traffic_log().shares().into_keys().collect();
+        // Shares for other exchanges belong to mails that were decided before this run.
+        self.given.retain(|(_, exchange, _)| self.exchanges.contains_key(exchange));
+        self.leaks = stage.rogue.traffic_log().leaks();
+        collect_blames(stage, self).await
+    }
 }
 
 impl ExchangeObservations {
@@ -327,6 +402,14 @@ impl ExchangeObservations {
                 .insert(*node, proved_verdict.await.map_err(|error| format!("{error:#}: {last_error}")));
         }
         self.add_node_verdicts(stage, sealed).await;
+        Ok(())
+    }
+
+    async fn add_obtainable_tokens(
+        &mut self,
+        stage: &RogueCluster,
+        sealed: &SealedMail,
+    ) -> anyhow::Result<()> {
         for verdict in obtainable_tokens(stage, sealed).await? {
             self.tokens.entry(verdict).or_default().insert("all shares together".into());
         }
