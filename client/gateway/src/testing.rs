@@ -1,4 +1,4 @@
-//! Test fixtures: a mail provider's files, and a cluster that has a known key but no running servers.
+//! Test fixtures: builders for a gateway and a stored mail, and a cluster with a known key but no running servers.
 #![allow(dead_code, reason = "each part's tests use what they need")]
 
 pub(crate) mod mime;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use age::secrecy::ExposeSecret as _;
-use fairpost::{Address, Identity, Trust, ca, trust};
+use fairpost::{Address, Identity, Protocol, Span, Timestamp, Trust, ca, trust};
 use fairpost_fixtures::cluster::{offline, token_of};
 use fairpost_fixtures::mock_cluster::certified;
 pub(crate) use fairpost_fixtures::postgres;
@@ -19,23 +19,67 @@ use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::threshold_signing::{KeyShare, Message, Token};
 
 use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
-use crate::model::Mail;
+use crate::model::{Mail, MailOptions, Stage};
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::{Config, Gateway};
 
 pub(crate) const PNG: &[u8] = include_bytes!("admin/demo/logo.png");
 
+/// Writes a file that only its owner may read.
+pub(crate) fn write_secret(path: &Path, content: impl AsRef<[u8]>) {
+    std::fs::write(path, content).unwrap();
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
+}
+
 /// Writes a seal's key and certificate into this directory, and returns the table `[seal]` for them.
 pub(crate) fn write_seal(directory: &Path, timestamp_url: &str) -> String {
     let seal = fairpost::pades::generate("Test Provider").unwrap();
     std::fs::write(directory.join("seal.crt"), &seal.chain_pem).unwrap();
-    std::fs::write(directory.join("seal.key"), &seal.key_pem).unwrap();
-    std::fs::set_permissions(directory.join("seal.key"), std::fs::Permissions::from_mode(0o600)).unwrap();
+    write_secret(&directory.join("seal.key"), &seal.key_pem);
     format!("[seal]\ncertificate = 'seal.crt'\nkey = 'seal.key'\ntimestamp_url = '{timestamp_url}'\n")
 }
 
-/// The provider of `example.org` and `example.com`. Its temporary directory contains `gateway.toml`, `gateway.key`,
-/// `ca` and `cluster.trust`.
+/// Configures and opens a gateway in a directory that has a `ca` and a `cluster.trust`. The cluster's name is `one`.
+pub(crate) struct GatewayBuilder<'a> {
+    directory: &'a Path,
+    customers: &'a [&'a str],
+}
+
+impl<'a> GatewayBuilder<'a> {
+    /// The customers are `example.org` and `example.com`.
+    pub(crate) fn new(directory: &'a Path) -> Self {
+        Self { directory, customers: &["example.org", "example.com"] }
+    }
+
+    pub(crate) fn customers(self, customers: &'a [&'a str]) -> Self {
+        Self { customers, ..self }
+    }
+
+    /// Writes and loads `gateway.toml`, which ends with `settings`. The first call also creates `gateway.key`.
+    pub(crate) fn config(&self, settings: &str) -> Config {
+        let [path, key] = ["gateway.toml", "gateway.key"].map(|name| self.directory.join(name));
+        if !key.exists() {
+            write_secret(&key, age::x25519::Identity::generate().to_string().expose_secret());
+        }
+        let text = format!(
+            "domain = 'certified.example.org'\ncustomers = ['{}']\n\
+             clusters = [{{ name = 'one', trust = 'cluster.trust' }}]\n{settings}\n",
+            self.customers.join("', '")
+        );
+        std::fs::write(&path, text).unwrap();
+        let mut config = Config::read(&path).unwrap();
+        // No test may depend on the Internet. Directories that the configuration names are still asked.
+        config.cards.ask_providers = false;
+        config
+    }
+
+    /// Gateways in one directory share their database and files, unless `settings` say otherwise.
+    pub(crate) async fn open(self, settings: &str) -> Arc<Gateway> {
+        Box::pin(Gateway::open(self.config(settings))).await.unwrap()
+    }
+}
+
+/// A temporary directory for a [`GatewayBuilder`], and the key shares of its cluster, which has no running servers.
 pub(crate) struct Provider {
     pub(crate) folder: tempfile::TempDir,
     /// The trust file of the cluster, which trusts the provider's CA.
@@ -50,16 +94,21 @@ impl Provider {
 
     /// Creates a provider whose CA is name-constrained to `domains`.
     pub(crate) fn constrained_to(domains: &[&str]) -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        Self::with_cas(&[("ca", "Test CA")], domains, Parameters::default())
+    }
+
+    /// Creates CAs with these directories and names, and a cluster that trusts all of them.
+    pub(crate) fn with_cas(cas: &[(&str, &str)], domains: &[&str], parameters: Parameters) -> Self {
+        let folder = tempfile::tempdir().unwrap();
         let domains: Vec<_> = domains.iter().map(ToString::to_string).collect();
-        let authority =
-            ca::init_for_domains(&directory.path().join("ca"), "Test CA", &domains, fairpost::now()).unwrap();
-        let (trust, shares) = offline(vec![Anchor::parse(authority).unwrap()], Parameters::default());
-        let provider = Self { folder: directory, trust, shares };
+        let anchors = cas.iter().map(|(directory, name)| {
+            let certificate =
+                ca::init_for_domains(&folder.path().join(directory), name, &domains, fairpost::now());
+            Anchor::parse(certificate.unwrap()).unwrap()
+        });
+        let (trust, shares) = offline(anchors.collect(), parameters);
+        let provider = Self { folder, trust, shares };
         trust::save(&provider.trust_file(), &provider.trust).unwrap();
-        let key = provider.folder.path().join("gateway.key");
-        std::fs::write(&key, age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
-        std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
         provider
     }
 
@@ -67,23 +116,16 @@ impl Provider {
         self.folder.path().join("cluster.trust")
     }
 
-    /// Writes and loads the configuration, with `extra_toml` appended. `extra_toml` may start new TOML tables.
-    pub(crate) fn config(&self, extra_toml: &str) -> Config {
-        let path = self.folder.path().join("gateway.toml");
-        let text = format!(
-            "domain = 'certified.example.org'\ncustomers = ['example.org', 'example.com']\n\
-             clusters = [{{ name = 'one', trust = 'cluster.trust' }}]\n{extra_toml}\n"
-        );
-        std::fs::write(&path, text).unwrap();
-        let mut config = Config::read(&path).unwrap();
-        // No test may depend on the Internet. Directories that the configuration names are still asked.
-        config.cards.ask_providers = false;
-        config
+    pub(crate) fn config(&self, settings: &str) -> Config {
+        GatewayBuilder::new(self.folder.path()).config(settings)
     }
 
-    /// Opens a gateway. All gateways of one provider share their database and files.
     pub(crate) async fn gateway(&self) -> Arc<Gateway> {
-        Gateway::open(self.config("")).await.unwrap()
+        self.gateway_with("").await
+    }
+
+    pub(crate) async fn gateway_with(&self, settings: &str) -> Arc<Gateway> {
+        GatewayBuilder::new(self.folder.path()).open(settings).await
     }
 
     /// Creates an identity for `address`, with a certificate from the provider's CA.
@@ -102,6 +144,33 @@ pub(crate) fn new_storage_cipher() -> StorageCipher {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
     StorageCipher::open(file.path(), &[]).unwrap()
+}
+
+/// A mail from Anna to Ben for `Store::add_mail`, without files. A test overrides the fields that matter to it.
+pub(crate) fn stored_mail(id: &str) -> Mail {
+    let created = Timestamp::from_seconds(1_772_443_800).unwrap();
+    Mail {
+        id: id.to_owned(),
+        fingerprint: format!("fingerprint of {id}"),
+        sender: Address::parse("anna@example.org").unwrap(),
+        recipient: Address::parse("ben@example.net").unwrap(),
+        subject: "Notice".to_owned(),
+        message_id: String::new(),
+        language: "en".to_owned(),
+        cluster: "one".to_owned(),
+        exchange: id.repeat(2),
+        protocol: Protocol::Cmp1,
+        created,
+        expires: created.plus(Span::from_seconds(86_400)),
+        stage: Stage::Sealed,
+        decided: None,
+        detail: String::new(),
+        posted: None,
+        is_archived: false,
+        undecidable: None,
+        is_link_disabled: false,
+        options: MailOptions::default(),
+    }
 }
 
 /// Certifies a mail with this subject and a body that starts with `Text of`.

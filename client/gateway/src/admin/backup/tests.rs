@@ -12,8 +12,7 @@ async fn a_backup_under_load_is_consistent() {
     for (name, from, to) in
         [("a", String::new(), postgresql("target").await), ("b", postgresql("source").await, String::new())]
     {
-        let gateway =
-            Gateway::open(provider.config(&format!("{from}\ndata = '{name}'\n{NO_CARDS}"))).await.unwrap();
+        let gateway = provider.gateway_with(&format!("{from}\ndata = '{name}'\n{NO_CARDS}")).await;
         let first = send(&gateway, "anna@example.org", "ben@example.net", "Termination").await;
         let directory = provider.folder.path().join(format!("backup-{name}"));
         let load = async {

@@ -10,7 +10,7 @@ const MAIN: &str = "customer_directory = 'customers'\ncards.ask_providers = fals
 
 async fn open(provider: &Provider) -> Arc<Gateway> {
     fs::create_dir(provider.folder.path().join("customers")).unwrap();
-    Gateway::open(provider.config(MAIN)).await.unwrap()
+    provider.gateway_with(MAIN).await
 }
 
 fn write(provider: &Provider, name: &str, text: impl AsRef<[u8]>) {

@@ -38,7 +38,7 @@ async fn health_and_metrics_are_served_until_the_end() {
     let running = tokio::spawn(run(config, || ready.send(()).unwrap(), async { is_stopped.await.unwrap() }));
     is_ready.await.unwrap();
     let log = provider.folder.path().join("data/gateway.db-wal");
-    let gateway = Gateway::open(provider.config("")).await.unwrap();
+    let gateway = provider.gateway().await;
     crate::frontends::api::keys::add(gateway.store.database(), &gateway.config, "example.org", "billing")
         .await
         .unwrap();

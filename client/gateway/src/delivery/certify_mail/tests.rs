@@ -12,7 +12,7 @@ const SETTINGS: &str = "[cards]\nask_providers = false\n[relay]\npickup_url = 'h
 
 async fn site() -> (Provider, Arc<Gateway>) {
     let provider = Provider::new();
-    let gateway = Gateway::open(provider.config(SETTINGS)).await.unwrap();
+    let gateway = provider.gateway_with(SETTINGS).await;
     (provider, gateway)
 }
 

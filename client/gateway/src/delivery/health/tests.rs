@@ -10,7 +10,7 @@ async fn is_healthy(gateway: &Gateway) -> bool {
 }
 
 async fn with_mail(provider: &Provider, more: &str) -> (Arc<Gateway>, crate::model::Mail) {
-    let gateway = Gateway::open(provider.config(more)).await.unwrap();
+    let gateway = provider.gateway_with(more).await;
     let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
     assert!(is_healthy(&gateway).await);
     (gateway, mail)
@@ -91,7 +91,7 @@ async fn a_postgresql_standby_is_unhealthy() {
     let address = server.database("standby").await;
     let (gateway, mail) = with_mail(&provider, &format!("database = '{address}'")).await;
     let read_only = format!("database = '{address}?options=-c%20default_transaction_read_only%3Don'");
-    let standby = Gateway::open(provider.config(&read_only)).await.unwrap();
+    let standby = provider.gateway_with(&read_only).await;
     assert!(!is_healthy(&standby).await && standby.store.database().expect_primary().await.is_err());
 
     let link = gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;

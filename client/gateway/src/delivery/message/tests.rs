@@ -38,7 +38,7 @@ async fn invitations_show_customer_provider_and_address() {
     let settings = "[provider]\nname = 'Example Post'\nhelp = 'help@example.org'\nprivacy_url = \
                     'https://example.org/privacy'\n\
                     [domains.'example.com']\nname = 'Bank & <Co>'\nlogo = 'logo.png'\ncolor = '#ffcc00'\ntime_zone = 'Europe/Rome'";
-    let gateway = Gateway::open(provider.config(settings)).await.unwrap();
+    let gateway = provider.gateway_with(settings).await;
     let options = MailOptions {
         sender_name: "Anna Müller".to_owned(),
         reply_to: Some("claims@example.com".to_owned()),

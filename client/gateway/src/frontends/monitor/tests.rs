@@ -26,7 +26,7 @@ async fn the_manual_lists_what_is_counted() {
     count_everything();
     let provider = Provider::new();
     let seal = crate::testing::write_seal(provider.folder.path(), "http://127.0.0.1:1");
-    let gateway = Gateway::open(provider.config(&seal)).await.unwrap();
+    let gateway = provider.gateway_with(&seal).await;
     update_alert_gauges(&gateway).await.unwrap();
     count_open(gateway.store.database()).await.unwrap();
     gauge!("fairpost_gateway_healthy").set(1);

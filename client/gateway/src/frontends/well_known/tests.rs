@@ -21,7 +21,7 @@ fn address(text: &str) -> Address {
 async fn asking(provider: &Provider, listener: &TcpListener) -> Arc<Gateway> {
     let place = listener.local_addr().unwrap();
     let line = format!("cards.directories = {{ 'Example.net' = 'http://{place}' }}");
-    Gateway::open(provider.config(&line)).await.unwrap()
+    provider.gateway_with(&line).await
 }
 
 /// The same, where these answers are given.
@@ -86,7 +86,7 @@ async fn cards_in_the_folder_count() {
 #[tokio::test]
 async fn providers_need_not_be_asked() {
     let provider = Provider::new();
-    let gateway = Gateway::open(provider.config("cards.ask_providers = false")).await.unwrap();
+    let gateway = provider.gateway_with("cards.ask_providers = false").await;
     assert!(find_card(&gateway, &address("ben@example.net")).await.unwrap().is_none());
 }
 

@@ -142,7 +142,7 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
         "{}[relay]\naddress = '{address}'\npickup_url = 'https://pickup.example.org/'\n[submission]\nlisten = '127.0.0.1:0'",
         no_cards().await
     );
-    let gateway = Gateway::open(provider.config(&more)).await.unwrap();
+    let gateway = provider.gateway_with(&more).await;
     let working = tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
     let original = SubmittedMail {
         sender: Address::parse("anna@example.org").unwrap(),

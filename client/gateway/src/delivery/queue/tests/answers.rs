@@ -1,31 +1,30 @@
 //! Tests that a recipient learns what became of his answer, with real pages and an in-process cluster.
 
-use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use tokio::net::TcpListener;
 
 use super::evidence::days_later;
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::model::{Mail, MailForPickup, Stage, Task, TimelineEventKind};
 use crate::testing::stored_file;
 
 pub(super) const PICKUP: &str =
     "[pickup]\nlisten = '127.0.0.1:0'\nurl = 'https://pickup.example.org'\nauthority = 'ca'\n";
 
-impl Post {
+impl QueueGateway {
     /// A provider with pages, and a mail whose invitation and first notification have been read.
-    pub(super) async fn invited(tables: &str, fields: &str) -> (Self, Mail) {
-        let mut post = Self::new([Honest; 4], 86_400, usize::MAX).await;
-        let mail = post.submit(&format!("{PICKUP}{tables}"), fields).await;
-        post.run_due().await;
-        post.mails_for("");
-        (post, mail)
+    pub(super) async fn with_sent_mail(tables: &str, fields: &str) -> (Self, Mail) {
+        let mut queue = Self::new().await;
+        let mail = queue.submit(&format!("{PICKUP}{tables}"), fields).await;
+        queue.run_due().await;
+        queue.mails_for("");
+        (queue, mail)
     }
 
     pub(super) async fn sql(&self, statements: &str) {
         sqlx::Executor::execute(&*self.gateway.store.database().pool(), statements).await.unwrap();
     }
 
-    pub(super) async fn steps(&self, mail: &Mail) -> Vec<&'static str> {
+    pub(super) async fn timeline(&self, mail: &Mail) -> Vec<&'static str> {
         self.gateway
             .store
             .timeline(&mail.exchange)
@@ -63,7 +62,7 @@ impl Post {
     }
 
     /// Runs the tasks of the next minutes, without adding any.
-    pub(super) async fn wait(&self, minutes: u64) {
+    pub(super) async fn advance_minutes(&self, minutes: u64) {
         self.sql(&format!("UPDATE tasks SET due = due - {minutes} * 60000")).await;
         self.run_due().await;
     }
@@ -78,27 +77,27 @@ impl Post {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unseen_acceptance_is_noticed_and_mailed() {
     for is_inbound in [false, true] {
-        let (mut post, mail) = Post::invited("", "").await;
-        post.sql(&format!("UPDATE tasks SET due = {}", days_later(1).millis())).await;
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+        queue.sql(&format!("UPDATE tasks SET due = {}", days_later(1).millis())).await;
         if is_inbound {
-            post.sql("DELETE FROM mails").await;
+            queue.sql("DELETE FROM mails").await;
         }
         // The receipt counts, and the page does not get to store that.
-        post.sql(
+        queue.sql(
             "CREATE TRIGGER crash BEFORE UPDATE OF verdict ON deliveries BEGIN SELECT RAISE(ABORT, ''); END",
         )
         .await;
-        assert!(post.accept(&mail).await.contains("technical error"));
-        post.sql("DROP TRIGGER crash").await;
-        post.wait(1).await;
-        post.wait(10).await;
+        assert!(queue.accept(&mail).await.contains("technical error"));
+        queue.sql("DROP TRIGGER crash").await;
+        queue.advance_minutes(1).await;
+        queue.advance_minutes(10).await;
 
-        let [notice] = &post.mails_for("ben@")[..] else { panic!("one notice") };
-        let texts = post.gateway.brand_and_texts(None, "en").1;
+        let [notice] = &queue.mails_for("ben@")[..] else { panic!("one notice") };
+        let texts = queue.gateway.brand_and_texts(None, "en").1;
         let mut times =
             vec![fairpost::Timestamp::from_seconds((mail.expires.seconds() / 86_400 + 90) * 86_400).unwrap()];
-        times.extend(post.gateway.store.mail(&mail.id).await.unwrap().map(|mail| mail.decided.unwrap()));
-        for part in times.into_iter().map(|time| texts.date(time)).chain([post.delivery(&mail).await.link]) {
+        times.extend(queue.gateway.store.mail(&mail.id).await.unwrap().map(|mail| mail.decided.unwrap()));
+        for part in times.into_iter().map(|time| texts.date(time)).chain([queue.delivery(&mail).await.link]) {
             assert!(notice.text.contains(&part), "{part}: {}", notice.text);
         }
         assert!(
@@ -106,91 +105,92 @@ async fn an_unseen_acceptance_is_noticed_and_mailed() {
                 && notice.files.is_empty()
                 && !notice.text.contains("SUM")
         );
-        assert!(post.accept(&mail).await.contains("The lease ends."));
+        assert!(queue.accept(&mail).await.contains("The lease ends."));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failure_to_show_reaches_the_certificate() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.accept(&mail).await;
-    post.wait(1).await;
-    post.sql("UPDATE deliveries SET shown = NULL").await;
-    let first = stored_file(&post.gateway, &mail.certificate_file()).await.unwrap();
-    let sealed = stored_file(&post.gateway, &mail.sealed_file()).await.unwrap();
-    post.gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
-    let mut added = post.gateway.store.watch_tasks();
-    assert!(post.accept(&mail).await.contains("Your link is correct"));
-    while !post.steps(&mail).await.contains(&"display_failed") {
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.accept(&mail).await;
+    queue.advance_minutes(1).await;
+    queue.sql("UPDATE deliveries SET shown = NULL").await;
+    let first = stored_file(&queue.gateway, &mail.certificate_file()).await.unwrap();
+    let sealed = stored_file(&queue.gateway, &mail.sealed_file()).await.unwrap();
+    queue.gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
+    let mut added = queue.gateway.store.watch_tasks();
+    assert!(queue.accept(&mail).await.contains("Your link is correct"));
+    while !queue.timeline(&mail).await.contains(&"display_failed") {
         added.changed().await.unwrap();
     }
-    post.run_due().await;
-    assert!(post.mails_for("anna@")[0].text.contains("kept us from showing"));
-    let second = stored_file(&post.gateway, &mail.certificate_file()).await.unwrap();
+    queue.run_due().await;
+    assert!(queue.mails_for("anna@")[0].text.contains("kept us from showing"));
+    let second = stored_file(&queue.gateway, &mail.certificate_file()).await.unwrap();
     assert!(
         second != first && super::evidence::contents(&second).sealed.as_ref() == Some(&sealed),
         "the last copy"
     );
 
-    post.gateway.store.files().put(&mail.sealed_file(), sealed).await.unwrap();
-    post.accept(&mail).await;
-    assert_eq!(post.steps(&mail).await.last(), Some(&TimelineEventKind::Displayed.name()));
+    queue.gateway.store.files().put(&mail.sealed_file(), sealed).await.unwrap();
+    queue.accept(&mail).await;
+    assert_eq!(queue.timeline(&mail).await.last(), Some(&TimelineEventKind::Displayed.name()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unfinished_answer_is_stated_and_not_finished() {
-    let (mut post, mail) = Post::invited("", "Fairpost-Passphrase: harbour\r\n").await;
-    post.require_confirmation(&mail).await;
-    post.accept(&mail).await;
-    post.wait(6).await;
-    let [notice] = &post.mails_for("ben@")[..] else { panic!("one notice") };
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "Fairpost-Passphrase: harbour\r\n").await;
+    queue.require_confirmation(&mail).await;
+    queue.accept(&mail).await;
+    queue.advance_minutes(6).await;
+    let [notice] = &queue.mails_for("ben@")[..] else { panic!("one notice") };
     assert!(
         notice.subject.starts_with("Please complete")
-            && notice.text.contains(&post.delivery(&mail).await.link)
+            && notice.text.contains(&queue.delivery(&mail).await.link)
     );
-    assert_eq!(post.current(&mail).await.stage, Stage::Sent);
-    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-    let text = post.mails_for("anna@").remove(0).text;
+    assert_eq!(queue.reload(&mail).await.stage, Stage::Sent);
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    let text = queue.mails_for("anna@").remove(0).text;
     assert!(text.contains("chose to accept") && text.contains("confirmation by Second Post"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn accepted_mails_open_after_a_restore() {
     for fields in ["", "Fairpost-Passphrase: harbour\r\n"] {
-        let (mut post, mail) = Post::invited("", fields).await;
-        post.sql("CREATE TABLE dump AS SELECT * FROM deliveries").await;
-        post.accept(&mail).await;
-        post.sql("DELETE FROM timeline; DELETE FROM deliveries; INSERT INTO deliveries SELECT * FROM dump")
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", fields).await;
+        queue.sql("CREATE TABLE dump AS SELECT * FROM deliveries").await;
+        queue.accept(&mail).await;
+        queue
+            .sql("DELETE FROM timeline; DELETE FROM deliveries; INSERT INTO deliveries SELECT * FROM dump")
             .await;
         if !fields.is_empty() {
-            post.require_confirmation(&mail).await;
+            queue.require_confirmation(&mail).await;
         }
-        post.wait(1).await;
-        assert!(post.mails_for("ben@")[0].subject.starts_with("You have accepted"));
-        assert!(post.accept(&mail).await.contains("The lease ends."));
+        queue.advance_minutes(1).await;
+        assert!(queue.mails_for("ben@")[0].subject.starts_with("You have accepted"));
+        assert!(queue.accept(&mail).await.contains("The lease ends."));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failure_after_reading_alarms_nobody() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.accept(&mail).await;
-    post.wait(1).await;
-    post.mails_for("");
-    assert!(!post.steps(&mail).await.contains(&"displayed"));
-    let link = post.delivery(&mail).await.link;
-    post.gateway.store.add_failed_visit(&link, fairpost::now(), true).await.unwrap();
-    post.run_due().await;
-    assert!(post.steps(&mail).await.ends_with(&["displayed", "display_failed"]));
-    assert!(post.mails_for("").is_empty());
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.accept(&mail).await;
+    queue.advance_minutes(1).await;
+    queue.mails_for("");
+    assert!(!queue.timeline(&mail).await.contains(&"displayed"));
+    let link = queue.delivery(&mail).await.link;
+    queue.gateway.store.add_failed_visit(&link, fairpost::now(), true).await.unwrap();
+    queue.run_due().await;
+    assert!(queue.timeline(&mail).await.ends_with(&["displayed", "display_failed"]));
+    assert!(queue.mails_for("").is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_opened_mail_has_time_and_reply_link() {
-    let (mut post, mail) = Post::invited("", "Reply-To: a?cc=b@example.org\r\n").await;
-    let page = post.accept(&mail).await;
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "Reply-To: a?cc=b@example.org\r\n").await;
+    let page = queue.accept(&mail).await;
     assert!(page.contains("href=\"mailto:a%3Fcc%3Db@example.org\">Reply by ordinary e-mail"), "{page}");
-    post.wait(1).await;
-    let time = post.gateway.texts.get("en").date(post.current(&mail).await.decided.unwrap());
+    queue.advance_minutes(1).await;
+    let time = queue.gateway.texts.get("en").date(queue.reload(&mail).await.decided.unwrap());
     assert!(page.contains(&format!("<dt>Accepted</dt><dd>{time}")), "{page}");
 }

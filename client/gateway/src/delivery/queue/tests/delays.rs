@@ -25,7 +25,7 @@ fn news(heard: &mut UnboundedReceiver<SmtpEvent>) -> Vec<String> {
 #[tokio::test]
 async fn delays_are_reported_once_and_at_most_hourly() {
     let (provider, (relay, mut heard)) = (Provider::new(), serve(accept_all).await);
-    let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
+    let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
     let mut after = async |minutes: u64| {
         delays::report_delays(&gateway, fairpost::now().plus(Span::from_seconds(minutes * 60)))
             .await
@@ -74,7 +74,7 @@ async fn a_throttled_customer_does_not_block_others() {
         }
     };
     let (provider, (relay, _heard)) = (Provider::new(), serve(script).await);
-    let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
+    let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
     for number in 0..12 {
         let mail = send(&gateway, ANNA, &format!("tenant{number}@example.net"), "Rent").await;
         deliver::deliver(&gateway, mail, Attempt::default()).await.unwrap_err();

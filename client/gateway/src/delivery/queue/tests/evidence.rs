@@ -9,10 +9,10 @@ use fairpost::{
     PostingProof, Proof, SealedMail, Span, Timestamp, Verdict, content_proof, delivery_certificate, trust,
     verify,
 };
-use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest};
+use fairpost_fixtures::mock_cluster::Behaviour::Dead;
 use mail_parser::{MessageParser, MimeHeaders as _};
 
-use super::verdicts::Post;
+use super::fixture::{QueueGateway, open_gateway};
 use crate::admin::{backup, export};
 use crate::config::Config;
 use crate::delivery::evidence;
@@ -25,25 +25,18 @@ use crate::testing::{Provider, stored_file, submit, write_seal};
 const MAIL: &str = "From: anna@example.org\r\nSubject: =1+1;@SUM(A1)\r\nMessage-ID: <two@example.org>\r\n\r\nThe lease ends.\r\n";
 
 /// A mail as a mail program shows it.
-pub(super) struct Shown {
+pub(super) struct ParsedMail {
     pub(super) subject: String,
     pub(super) text: String,
     pub(super) files: Vec<(String, Vec<u8>)>,
 }
 
-impl Post {
+impl QueueGateway {
     /// Opens the gateway again with these further tables, and submits a mail with these further header fields.
     pub(super) async fn submit(&mut self, tables: &str, fields: &str) -> Mail {
-        let path = self.gateway.config.keys.with_file_name("gateway.toml");
-        let text = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(
-            &path,
-            format!(
-                "{text}pickup_url = 'https://pickup.example.org'\n[cards]\nask_providers = false\n{tables}"
-            ),
-        )
-        .unwrap();
-        self.gateway = Gateway::open(Config::read(&path).unwrap()).await.unwrap();
+        let pickup_url = "pickup_url = 'https://pickup.example.org'";
+        let settings = format!("{}{pickup_url}\n[cards]\nask_providers = false\n{tables}", self.settings);
+        self.gateway = open_gateway(&self.cluster, &settings).await;
         submit(&self.gateway, "anna@example.org", "ben@example.net", &format!("{fields}{MAIL}"))
             .await
             .unwrap()
@@ -56,24 +49,24 @@ impl Post {
         }
     }
 
-    pub(super) async fn run(&self, task: Task) {
+    pub(super) async fn run_now(&self, task: Task) {
         self.gateway.store.hurry(&task).await.unwrap();
         self.run_due().await;
     }
 
-    pub(super) async fn current(&self, mail: &Mail) -> Mail {
+    pub(super) async fn reload(&self, mail: &Mail) -> Mail {
         self.gateway.store.mail(&mail.id).await.unwrap().unwrap()
     }
 
     /// The mails for this address since the last call. Others are dropped.
-    pub(super) fn mails_for(&mut self, address: &str) -> Vec<Shown> {
+    pub(super) fn mails_for(&mut self, address: &str) -> Vec<ParsedMail> {
         let all = std::iter::from_fn(|| self.inbox.try_recv().ok());
         let show = |bytes: &[u8]| {
             let mail = MessageParser::new().parse(bytes).unwrap();
             let files = mail
                 .attachments()
                 .map(|file| (file.attachment_name().unwrap().to_owned(), file.contents().to_vec()));
-            Shown {
+            ParsedMail {
                 subject: mail.subject().unwrap().to_owned(),
                 text: mail.body_text(0).unwrap().into_owned(),
                 files: files.collect(),
@@ -83,8 +76,8 @@ impl Post {
     }
 
     /// What a proof of posting and an opening show that was written.
-    fn written(&self, posting: &[u8], opening: &[u8]) -> String {
-        let trust = &self.world.trust;
+    fn proven_content(&self, posting: &[u8], opening: &[u8]) -> String {
+        let trust = &self.cluster.trust;
         let (posted, mut mail) =
             (PostingProof::parse_for(posting, trust.cluster()).unwrap().verify(trust).unwrap(), Vec::new());
         content_proof::check(&posted.terms, opening, &mut mail).unwrap();
@@ -103,24 +96,25 @@ pub(super) fn days_later(days: u64) -> Timestamp {
 #[tokio::test(flavor = "multi_thread")]
 async fn first_notification_proves_posting_and_content() {
     for keeps_content in [false, true] {
-        let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
-        let mail = post.submit(&format!("[domains.'example.org']\nkeep_content = {keeps_content}"), "").await;
-        post.run_due().await;
-        let [first] = &post.mails_for("anna@")[..] else { panic!("one notification") };
+        let mut queue = QueueGateway::new().await;
+        let mail =
+            queue.submit(&format!("[domains.'example.org']\nkeep_content = {keeps_content}"), "").await;
+        queue.run_due().await;
+        let [first] = &queue.mails_for("anna@")[..] else { panic!("one notification") };
         assert_eq!(
             (first.subject.as_str(), first.files[0].0.as_str()),
             ("Sent: =1+1;@SUM(A1)", "posting.pdf")
         );
         let inside = contents(&first.files[0].1);
-        assert_eq!(post.written(&inside.proof, &inside.opening.unwrap()), MAIL);
+        assert_eq!(queue.proven_content(&inside.proof, &inside.opening.unwrap()), MAIL);
         assert!(first.text.contains("We keep a copy for you while the mail is open"));
 
-        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-        let last = contents(&post.mails_for("anna@")[0].files[0].1);
+        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        let last = contents(&queue.mails_for("anna@")[0].files[0].1);
         assert!(last.posting.is_some() && last.opening.is_some() == keeps_content);
         let mut copy = Vec::new();
-        let ended = post.current(&mail).await;
-        evidence::recipient_certificate(&post.gateway, &ended)
+        let ended = queue.reload(&mail).await;
+        evidence::recipient_certificate(&queue.gateway, &ended)
             .await
             .unwrap()
             .unwrap()
@@ -133,30 +127,30 @@ async fn first_notification_proves_posting_and_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_quorum_the_posting_follows_later() {
-    let mut post = Post::new([Dead; 4], 86_400, usize::MAX).await;
-    let mail = post.submit("", "").await;
+    let mut queue = QueueGateway::with_limits([Dead; 4], 86_400, usize::MAX).await;
+    let mail = queue.submit("", "").await;
     let task = |stage| Task::Notify { mail: mail.id.clone(), stage };
     let sent =
-        perform(&post.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone())).await.unwrap();
+        perform(&queue.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone())).await.unwrap();
     assert!(matches!(sent, TaskOutcome::Reached { stage: Stage::Sent, .. }));
-    perform(&post.gateway, &task(Stage::Sent), Some(mail.clone())).await.unwrap();
-    let first = post.mails_for("anna@").remove(0);
+    perform(&queue.gateway, &task(Stage::Sent), Some(mail.clone())).await.unwrap();
+    let first = queue.mails_for("anna@").remove(0);
     assert!(
         first.text.contains("proof of posting is delayed") && first.files[0].0 == content_proof::FILE_NAME,
         "{}",
         first.text
     );
     let follow_up = Task::NotifyPosted { mail: mail.id.clone() };
-    assert!(post.gateway.store.has_task(&follow_up).await.unwrap());
-    assert!(matches!(perform(&post.gateway, &follow_up, Some(mail)).await.unwrap(), TaskOutcome::Again(_)));
+    assert!(queue.gateway.store.has_task(&follow_up).await.unwrap());
+    assert!(matches!(perform(&queue.gateway, &follow_up, Some(mail)).await.unwrap(), TaskOutcome::Again(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hanging_seal_counts_as_unavailable() {
-    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+    let mut queue = QueueGateway::new().await;
     let tsa = TimestampServer::start().await;
-    post.submit(&write_seal(post.gateway.config.keys.parent().unwrap(), tsa.url()), "").await;
-    let error = evidence::with_seal_timeout::<()>(&post.gateway, std::future::pending()).await.unwrap_err();
+    queue.submit(&write_seal(queue.gateway.config.keys.parent().unwrap(), tsa.url()), "").await;
+    let error = evidence::with_seal_timeout::<()>(&queue.gateway, std::future::pending()).await.unwrap_err();
     assert!(error.is::<evidence::SealUnavailable>());
 }
 
@@ -166,49 +160,49 @@ mod system {
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs the DejaVu fonts"]
     async fn certificates_use_the_fallback_fonts() {
-        let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+        let mut queue = QueueGateway::new().await;
         let fonts = "[evidence]\nfonts = ['/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf']";
-        post.submit(&format!("{fonts}\n[provider]\nname = 'بريد'"), "").await;
-        post.run_due().await;
-        assert!(String::from_utf8_lossy(&post.mails_for("anna@")[0].files[0].1).contains("+DejaVuSans"));
+        queue.submit(&format!("{fonts}\n[provider]\nname = 'بريد'"), "").await;
+        queue.run_due().await;
+        assert!(String::from_utf8_lossy(&queue.mails_for("anna@")[0].files[0].1).contains("+DejaVuSans"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn timestamp_outage_delays_certificates_and_loses_nothing() {
-    let (mut post, tsa) = (Post::new([Honest; 4], 86_400, usize::MAX).await, TimestampServer::start().await);
-    let tables = write_seal(post.gateway.config.keys.parent().unwrap(), tsa.url());
-    let mail = post.submit(&tables, "").await;
+    let (mut queue, tsa) = (QueueGateway::new().await, TimestampServer::start().await);
+    let tables = write_seal(queue.gateway.config.keys.parent().unwrap(), tsa.url());
+    let mail = queue.submit(&tables, "").await;
     tsa.set_down(true);
-    post.run_due().await;
-    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-    assert_eq!(post.current(&mail).await.stage, Stage::Withdrawn);
-    let [first, outcome] = &post.mails_for("anna@")[..] else { panic!("both notifications") };
+    queue.run_due().await;
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    assert_eq!(queue.reload(&mail).await.stage, Stage::Withdrawn);
+    let [first, outcome] = &queue.mails_for("anna@")[..] else { panic!("both notifications") };
     assert!(outcome.subject.starts_with("Withdrawn") && outcome.files.is_empty(), "{}", outcome.subject);
     assert!(outcome.text.contains("certificate is delayed"), "{}", outcome.text);
-    post.run(Task::NotifyCertificate { mail: mail.id.clone() }).await;
-    assert!(post.mails_for("anna@").is_empty());
-    assert_eq!(cleanup::remove_old(&post.gateway, days_later(200)).await.unwrap(), 0);
+    queue.run_now(Task::NotifyCertificate { mail: mail.id.clone() }).await;
+    assert!(queue.mails_for("anna@").is_empty());
+    assert_eq!(cleanup::remove_old(&queue.gateway, days_later(200)).await.unwrap(), 0);
     assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [content_proof::FILE_NAME]);
-    assert!(stored_file(&post.gateway, &mail.certificate_file()).await.is_none());
-    let unsealed = evidence::certificate_without_content(&post.gateway, &post.current(&mail).await).await;
+    assert!(stored_file(&queue.gateway, &mail.certificate_file()).await.is_none());
+    let unsealed = evidence::certificate_without_content(&queue.gateway, &queue.reload(&mail).await).await;
     assert!(unsealed.err().unwrap().is::<evidence::SealUnavailable>(), "this must not delay archiving");
 
     tsa.set_down(false);
     let tasks =
         [Task::NotifyPosted { mail: mail.id.clone() }, Task::NotifyCertificate { mail: mail.id.clone() }];
     for task in tasks {
-        assert!(post.gateway.store.has_task(&task).await.unwrap());
-        post.gateway.store.hurry(&task).await.unwrap();
+        assert!(queue.gateway.store.has_task(&task).await.unwrap());
+        queue.gateway.store.hurry(&task).await.unwrap();
     }
-    post.run_due().await;
-    let later = post.mails_for("anna@");
+    queue.run_due().await;
+    let later = queue.mails_for("anna@");
     assert_eq!(later.len(), 2);
     for (_, pdf) in later.iter().map(|mail| &mail.files[0]) {
         let report = pades::verify(pdf, &TrustedCas::default());
         assert!(report.status == Status::Intact && report.timestamp.is_some(), "{report:?}");
         assert_eq!(
-            post.written(&contents(pdf).posting.unwrap_or(contents(pdf).proof), &first.files[0].1),
+            queue.proven_content(&contents(pdf).posting.unwrap_or(contents(pdf).proof), &first.files[0].1),
             MAIL
         );
     }
@@ -216,15 +210,15 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reminders_go_once_and_not_after_verdicts() {
-    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
-    let mail = post.submit("[provider]\nreminders = ['1d', '2d']", "").await;
-    post.run_due().await;
-    assert_eq!(post.mails_for("ben@").len(), 1);
-    let (second, remind) = (Gateway::open(post.gateway.config.as_ref().clone()).await.unwrap(), |number| {
+    let mut queue = QueueGateway::new().await;
+    let mail = queue.submit("[provider]\nreminders = ['1d', '2d']", "").await;
+    queue.run_due().await;
+    assert_eq!(queue.mails_for("ben@").len(), 1);
+    let (second, remind) = (Gateway::open(queue.gateway.config.as_ref().clone()).await.unwrap(), |number| {
         Task::Remind { mail: mail.id.clone(), number }
     });
     let due = mail.created.plus(Span::from_seconds(86_400));
-    let (one, two) = tokio::join!(post.gateway.store.take_tasks(due, 9), second.store.take_tasks(due, 9));
+    let (one, two) = tokio::join!(queue.gateway.store.take_tasks(due, 9), second.store.take_tasks(due, 9));
     let taken: Vec<_> = [one.unwrap(), two.unwrap()]
         .concat()
         .into_iter()
@@ -232,10 +226,10 @@ async fn reminders_go_once_and_not_after_verdicts() {
         .collect();
     assert_eq!(taken.iter().map(|taken| &taken.task).collect::<Vec<_>>(), [&remind(0)]);
     // The second run is that of a gateway which has taken the task over from one that died.
-    for gateway in [&post.gateway, &second] {
-        perform(gateway, &remind(0), Some(post.current(&mail).await)).await.unwrap();
+    for gateway in [&queue.gateway, &second] {
+        perform(gateway, &remind(0), Some(queue.reload(&mail).await)).await.unwrap();
     }
-    let [reminder] = &post.mails_for("ben@")[..] else { panic!("one reminder") };
+    let [reminder] = &queue.mails_for("ben@")[..] else { panic!("one reminder") };
     assert!(
         reminder.subject.starts_with("Reminder: ") && reminder.text.contains("https://pickup.example.org/m/")
     );
@@ -245,8 +239,8 @@ async fn reminders_go_once_and_not_after_verdicts() {
         SealedMail::read(stored_file(&second, &mail.sealed_file()).await.unwrap().as_slice()).unwrap();
     let sender = second.customers.identity(&mail.sender).await.unwrap();
     second.clusters.get("one").unwrap().client.withdraw(&sender, &sealed).await.unwrap();
-    post.run(remind(1)).await;
-    assert!(post.mails_for("ben@").is_empty() && post.current(&mail).await.stage == Stage::Withdrawn);
+    queue.run_now(remind(1)).await;
+    assert!(queue.mails_for("ben@").is_empty() && queue.reload(&mail).await.stage == Stage::Withdrawn);
     let steps: Vec<_> =
         second.store.timeline(&mail.exchange).await.unwrap().iter().map(|entry| entry.step).collect();
     assert_eq!(steps, [TimelineEventKind::Invited, TimelineEventKind::Reminded]);
@@ -254,23 +248,25 @@ async fn reminders_go_once_and_not_after_verdicts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_mails_get_certificates_but_no_notifications() {
-    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
-    let mail = post.submit("", "Fairpost-Notify: no\r\n").await;
+    let mut queue = QueueGateway::new().await;
+    let mail = queue.submit("", "Fairpost-Notify: no\r\n").await;
 
-    post.run_due().await;
-    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-    assert!(post.mails_for("anna@").is_empty());
-    assert!(contents(&stored_file(&post.gateway, &mail.certificate_file()).await.unwrap()).posting.is_some());
+    queue.run_due().await;
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    assert!(queue.mails_for("anna@").is_empty());
+    assert!(
+        contents(&stored_file(&queue.gateway, &mail.certificate_file()).await.unwrap()).posting.is_some()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn evidence_outlasts_content_and_is_exported() {
-    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+    let mut queue = QueueGateway::new().await;
     let mail =
-        post.submit("[evidence]\nkeep_days = 3653\n[domains.'example.org']\nkeep_content = true", "").await;
-    post.run_due().await;
-    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-    let (gateway, out) = (&post.gateway, tempfile::tempdir().unwrap());
+        queue.submit("[evidence]\nkeep_days = 3653\n[domains.'example.org']\nkeep_content = true", "").await;
+    queue.run_due().await;
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    let (gateway, out) = (&queue.gateway, tempfile::tempdir().unwrap());
     let export = async |gateway: &Gateway, name: &str| {
         let (owner, directory) = (AddressOrDomain::Domain("example.org".to_owned()), out.path().join(name));
         let filter = MailFilter {
@@ -309,7 +305,7 @@ async fn evidence_outlasts_content_and_is_exported() {
     assert_eq!((subject.as_str(), files.as_str()), ("", "posting.cbor certificate.pdf proof.cbor"));
     assert!(inside.posting.is_some() && inside.sealed.is_none() && inside.opening.is_none());
     assert_eq!(
-        verify::verify(&Proof::parse(&inside.proof).unwrap(), &post.world.trust).unwrap().verdict,
+        verify::verify(&Proof::parse(&inside.proof).unwrap(), &queue.cluster.trust).unwrap().verdict,
         Verdict::Withdrawn
     );
 
@@ -335,12 +331,12 @@ async fn evidence_outlasts_content_and_is_exported() {
 async fn evidence_outlives_its_cluster() {
     // The new cluster may also take over the old one's name.
     for name in ["two", "one"] {
-        let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
-        let mail = post.submit("", "").await;
-        post.run_due().await;
-        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-        let (mail, old, new) = (post.current(&mail).await, &post.world.trust, Provider::new());
-        let mut config = post.gateway.config.as_ref().clone();
+        let mut queue = QueueGateway::new().await;
+        let mail = queue.submit("", "").await;
+        queue.run_due().await;
+        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        let (mail, old, new) = (queue.reload(&mail).await, &queue.cluster.trust, Provider::new());
+        let mut config = queue.gateway.config.as_ref().clone();
         (config.clusters[0].name, config.clusters[0].trust) = (name.to_owned(), new.trust_file());
         config.evidence.keep_days = Some(3653);
         let gateway = Gateway::open(config.clone()).await.unwrap();
@@ -368,14 +364,14 @@ async fn evidence_outlives_its_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_misplaced_proof_costs_no_certificate() {
-    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
-    let damaged = post.submit("", "").await;
-    let intact = submit(&post.gateway, "anna@example.org", "carl@example.net", MAIL).await.unwrap();
-    post.run_due().await;
+    let mut queue = QueueGateway::new().await;
+    let damaged = queue.submit("", "").await;
+    let intact = submit(&queue.gateway, "anna@example.org", "carl@example.net", MAIL).await.unwrap();
+    queue.run_due().await;
     for mail in [&damaged, &intact] {
-        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
     }
-    let mut config = post.gateway.config.as_ref().clone();
+    let mut config = queue.gateway.config.as_ref().clone();
     config.evidence.keep_days = Some(3653);
     // Otherwise the proof would be fetched again.
     config.clusters[0].name = "renamed".to_owned();

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use fairpost::now;
 use futures::future::join_all;
 
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::delivery::health;
 use crate::delivery::queue::{cleanup, lease_with_mails, run_task};
 use crate::frontends::monitor;
 use crate::testing::{postgres, send};
 
-impl Post {
+impl QueueGateway {
     /// Adds ended mails of the last years. A tenth are large, and their domain keeps them.
     async fn fill_archive(&self, count: u32) {
         let (now, day) = (now().millis(), 86_400_000_u64);
@@ -45,7 +45,10 @@ impl Post {
                 "SELECT SUM({what})::bigint FROM pg_stat_statements WHERE query !~ '^SET |pg_(stat|advisory|tables)'"
             )
         };
-        (self.number(&sum("calls")).await, self.number(&sum("shared_blks_hit + shared_blks_read")).await)
+        (
+            self.query_i64(&sum("calls")).await,
+            self.query_i64(&sum("shared_blks_hit + shared_blks_read")).await,
+        )
     }
 }
 
@@ -53,36 +56,37 @@ impl Post {
 #[ignore = "needs PostgreSQL"]
 async fn periodic_work_on_postgresql_ignores_the_archive() {
     let server = postgres::Server::start();
-    let (post, mail) = Post::on(&server).await;
-    let (gateway, database, mut costs) = (&post.gateway, post.gateway.store.database(), Vec::new());
+    let (queue, mail) = QueueGateway::on_postgresql(&server).await;
+    let (gateway, database, mut costs) = (&queue.gateway, queue.gateway.store.database(), Vec::new());
     health::probe(gateway, false).await;
     for count in [6000, 54_000] {
-        post.fill_archive(count).await;
-        post.sql("DELETE FROM tasks; ANALYZE").await;
+        queue.fill_archive(count).await;
+        queue.sql("DELETE FROM tasks; ANALYZE").await;
         // Everything is new once.
         cleanup::run_cleanup(gateway).await.unwrap();
-        post.sql("VACUUM ANALYZE").await;
+        queue.sql("VACUUM ANALYZE").await;
         let mut jobs = vec![
-            ("cleanup", post.cost(async { cleanup::run_cleanup(gateway).await.unwrap() }).await),
-            ("probe", post.cost(health::probe(gateway, false)).await),
-            ("alerts", post.cost(async { monitor::update_alert_gauges(gateway).await.unwrap() }).await),
-            ("open mails", post.cost(async { monitor::count_open(database).await.unwrap() }).await),
-            ("newest mails", post.cost(async { database.newest_mails(None, 0).await.unwrap() }).await),
-            ("page of files", post.cost(async { database.files_after("").await.unwrap() }).await),
+            ("cleanup", queue.cost(async { cleanup::run_cleanup(gateway).await.unwrap() }).await),
+            ("probe", queue.cost(health::probe(gateway, false)).await),
+            ("alerts", queue.cost(async { monitor::update_alert_gauges(gateway).await.unwrap() }).await),
+            ("open mails", queue.cost(async { monitor::count_open(database).await.unwrap() }).await),
+            ("newest mails", queue.cost(async { database.newest_mails(None, 0).await.unwrap() }).await),
+            ("page of files", queue.cost(async { database.files_after("").await.unwrap() }).await),
         ];
         let (id, later) = (&mail.id, now().millis() * 2);
-        post.sql(&format!(
-            "INSERT INTO tasks (name, due, tries) SELECT 'deliver:{id}:' || n, n % 2 * {later}, 0 \
+        queue
+            .sql(&format!(
+                "INSERT INTO tasks (name, due, tries) SELECT 'deliver:{id}:' || n, n % 2 * {later}, 0 \
              FROM generate_series(1, {count} * 2) n; ANALYZE tasks"
-        ))
-        .await;
+            ))
+            .await;
         let leases = async || {
             for _ in 0..20 {
                 assert_eq!(gateway.store.take_tasks(now(), 16).await.unwrap().len(), 16);
             }
         };
         leases().await;
-        jobs.push(("leases", post.cost(leases()).await));
+        jobs.push(("leases", queue.cost(leases()).await));
         costs.push(jobs);
     }
     println!("{costs:?}");
@@ -95,35 +99,35 @@ async fn periodic_work_on_postgresql_ignores_the_archive() {
 #[ignore = "needs PostgreSQL"]
 async fn polls_on_postgresql_share_their_statements() {
     let server = postgres::Server::start();
-    let (post, _) = Post::on(&server).await;
+    let (queue, _) = QueueGateway::on_postgresql(&server).await;
     for number in 1..16 {
-        send(&post.gateway, "anna@example.org", "ben@example.net", &number.to_string()).await;
+        send(&queue.gateway, "anna@example.org", "ben@example.net", &number.to_string()).await;
     }
-    post.run_due().await;
-    post.sql("UPDATE tasks SET due = 0").await;
+    queue.run_due().await;
+    queue.sql("UPDATE tasks SET due = 0").await;
     let polls = async {
-        let taken = lease_with_mails(&post.gateway, 16).await.into_iter();
-        join_all(taken.map(|(taken, mail)| run_task(Arc::clone(&post.gateway), taken, mail))).await
+        let taken = lease_with_mails(&queue.gateway, 16).await.into_iter();
+        join_all(taken.map(|(taken, mail)| run_task(Arc::clone(&queue.gateway), taken, mail))).await
     };
     // How many writes are shared depends on when the cluster answers.
-    assert!(post.cost(polls).await.0 <= 4 + 16);
-    assert_eq!(post.number("SELECT COUNT(*) FROM tasks WHERE due > 0 AND tries = 0").await, 16);
+    assert!(queue.cost(polls).await.0 <= 4 + 16);
+    assert_eq!(queue.query_i64("SELECT COUNT(*) FROM tasks WHERE due > 0 AND tries = 0").await, 16);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_cleanup_step_skips_no_other() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.accept(&mail).await;
-    post.wait(1).await;
-    let (gateway, database) = (&post.gateway, post.gateway.store.database());
-    post.sql("ALTER TABLE api_requests RENAME TO broken; UPDATE mails SET expires = 1").await;
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.accept(&mail).await;
+    queue.advance_minutes(1).await;
+    let (gateway, database) = (&queue.gateway, queue.gateway.store.database());
+    queue.sql("ALTER TABLE api_requests RENAME TO broken; UPDATE mails SET expires = 1").await;
     cleanup::run_cleanup(gateway).await.unwrap_err();
     assert!(!gateway.store.files().exists(&mail.sealed_file()).await.unwrap());
 
-    post.sql("UPDATE cleanups SET completed = completed - 86400000").await;
+    queue.sql("UPDATE cleanups SET completed = completed - 86400000").await;
     cleanup::run_cleanup(gateway).await.unwrap_err();
     assert!(database.cleanup_age().await.unwrap().millis() >= 86_400_000);
-    post.sql("ALTER TABLE broken RENAME TO api_requests").await;
+    queue.sql("ALTER TABLE broken RENAME TO api_requests").await;
     cleanup::run_cleanup(gateway).await.unwrap();
     assert!(database.cleanup_age().await.unwrap().millis() < 86_400_000);
 }

@@ -1,6 +1,7 @@
 mod answers;
 mod delays;
 mod evidence;
+mod fixture;
 mod growth;
 mod lost_files;
 mod openings;

@@ -2,7 +2,7 @@
 
 use fairpost::{Span, Timestamp};
 
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::admin::backup;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::perform;
@@ -18,19 +18,19 @@ fn minutes_ago(minutes: u64) -> Timestamp {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_is_stated_once_the_mail_ends() {
     for is_recorded_first in [true, false] {
-        let (mut post, mail) = Post::invited("", "").await;
-        let store = post.gateway.store.clone();
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+        let store = queue.gateway.store.clone();
         store.record_service_up(Service::Gateway, minutes_ago(60)).await.unwrap();
         if is_recorded_first {
             let tasks = store.database().backlog(fairpost::now()).await.unwrap().all;
             store.record_service_up(Service::Gateway, fairpost::now()).await.unwrap();
             assert_eq!(store.database().backlog(fairpost::now()).await.unwrap().all, tasks);
         }
-        assert_eq!(post.steps(&mail).await, ["outage", "invited"]);
-        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+        assert_eq!(queue.timeline(&mail).await, ["outage", "invited"]);
+        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
         store.record_service_up(Service::Gateway, fairpost::now()).await.unwrap();
-        post.run_due().await;
-        let [told] = &post.mails_for("")[..] else { panic!("one notification") };
+        queue.run_due().await;
+        let [told] = &queue.mails_for("")[..] else { panic!("one notification") };
         assert!(
             told.subject.starts_with("Withdrawn") && told.text.contains("had an outage"),
             "{}",
@@ -63,23 +63,23 @@ async fn restarts_and_unrelated_outages_are_not_stated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_declared_outage_reissues_certificates() {
     for is_accepted in [false, true] {
-        let (mut post, mail) = Post::invited("", "").await;
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
         if is_accepted {
-            post.accept(&mail).await;
+            queue.accept(&mail).await;
         }
-        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-        post.mails_for("");
-        let before = stored_file(&post.gateway, &mail.certificate_file()).await;
+        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.mails_for("");
+        let before = stored_file(&queue.gateway, &mail.certificate_file()).await;
         let outage = Outage { began: minutes_ago(60), ended: fairpost::now(), reason: "DNS".to_owned() };
         for ended in [minutes_ago(61), mail.expires] {
-            post.gateway.store.declare_outage(&Outage { ended, ..outage.clone() }).await.unwrap_err();
+            queue.gateway.store.declare_outage(&Outage { ended, ..outage.clone() }).await.unwrap_err();
         }
         for reissued in [1, 0] {
-            assert_eq!(post.gateway.store.declare_outage(&outage).await.unwrap(), reissued);
+            assert_eq!(queue.gateway.store.declare_outage(&outage).await.unwrap(), reissued);
         }
-        post.run_due().await;
-        assert!(stored_file(&post.gateway, &mail.certificate_file()).await != before);
-        let told = post.mails_for("");
+        queue.run_due().await;
+        assert!(stored_file(&queue.gateway, &mail.certificate_file()).await != before);
+        let told = queue.mails_for("");
         assert_eq!(told.len(), usize::from(!is_accepted));
         assert!(told.iter().all(|told| told.text.contains("DNS") && told.files[0].0 == "certificate.pdf"));
     }
@@ -97,7 +97,7 @@ async fn a_late_invitation_is_reported() {
             if is_deferred && command == "." { Some("451 later\r\n") } else { accept_all(command) }
         };
         let (provider, (relay, _heard)) = (Provider::new(), serve_relay(script).await);
-        let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
+        let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
         let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
         let (task, old) =
             (Task::Deliver { mail: mail.id.clone() }, Mail { created: minutes_ago(minutes), ..mail.clone() });
@@ -111,13 +111,13 @@ async fn a_late_invitation_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_correction_is_visible_and_removes_nothing() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-    let store = post.gateway.store.clone();
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    let store = queue.gateway.store.clone();
     let outage = Outage { began: minutes_ago(6000), ended: fairpost::now(), reason: "DNS".to_owned() };
     assert_eq!(store.preview_outage(&outage).await.unwrap(), store.declare_outage(&outage).await.unwrap());
-    post.run_due().await;
-    post.mails_for("");
+    queue.run_due().await;
+    queue.mails_for("");
     let id = store.outage_records().await.unwrap()[0].id().unwrap();
     let real = Some((outage.began, minutes_ago(5990)));
     for (id, why) in [("0", "wrong day"), (&id, " ")] {
@@ -129,9 +129,9 @@ async fn a_correction_is_visible_and_removes_nothing() {
     store.correct_outage(&id, None, "again", false).await.unwrap_err();
     let kinds: Vec<_> = store.outage_records().await.unwrap().iter().map(|record| record.kind).collect();
     assert_eq!(kinds, [OutageKind::Outage, OutageKind::Corrected]);
-    assert_eq!(post.steps(&mail).await, ["outage_corrected", "invited"]);
-    post.run_due().await;
-    let [told] = &post.mails_for("")[..] else { panic!("one notification") };
+    assert_eq!(queue.timeline(&mail).await, ["outage_corrected", "invited"]);
+    queue.run_due().await;
+    let [told] = &queue.mails_for("")[..] else { panic!("one notification") };
     assert!(
         told.text.contains("We have corrected") && told.text.contains("wrong day") && told.files.len() == 1
     );
@@ -140,7 +140,7 @@ async fn a_correction_is_visible_and_removes_nothing() {
     for minutes in [30, 20] {
         store.declare_outage(&Outage { began: minutes_ago(minutes), ..outage.clone() }).await.unwrap();
     }
-    assert_eq!(post.steps(&mail).await, ["outage_corrected", "outage", "invited"], "overlaps are merged");
+    assert_eq!(queue.timeline(&mail).await, ["outage_corrected", "outage", "invited"], "overlaps are merged");
 }
 
 #[tokio::test]

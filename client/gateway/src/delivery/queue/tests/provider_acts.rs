@@ -1,29 +1,28 @@
 //! Tests that what the provider does to an open mail reaches its timeline and its sender.
 
 use fairpost::Timestamp;
-use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 
 use super::answers::PICKUP;
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::delivery::queue::{perform, requests};
 use crate::delivery::support;
 use crate::model::{AddressOrDomain, Stage, Task};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erased_recipient_does_not_look_silent() {
-    let (mut post, mail) = Post::invited("", "Fairpost-Reminders: 1h\r\n").await;
-    let store = post.gateway.store.clone();
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "Fairpost-Reminders: 1h\r\n").await;
+    let store = queue.gateway.store.clone();
     for open in [1, 0] {
         assert_eq!(store.personal_data(&mail.recipient).await.unwrap().open_received_mails, open);
         store.erase(&mail.recipient).await.unwrap();
     }
-    assert_eq!(post.steps(&mail).await, ["invited", "link_disabled"]);
-    post.run_due().await;
-    let [told] = &post.mails_for("")[..] else { panic!("one notification") };
+    assert_eq!(queue.timeline(&mail).await, ["invited", "link_disabled"]);
+    queue.run_due().await;
+    let [told] = &queue.mails_for("")[..] else { panic!("one notification") };
     assert!(told.text.contains("We have disabled the link"), "{}", told.text);
     assert!(!told.text.contains("stays open") && !told.text.contains("eras"), "{}", told.text);
 
-    let current = post.current(&mail).await;
+    let current = queue.reload(&mail).await;
     assert!(matches!(support::resend(&store, &mail.id).await, Err(support::Refusal::LinkDisabled)));
     assert!(matches!(
         requests::remind(&store, &current, fairpost::now()).await,
@@ -32,56 +31,59 @@ async fn an_erased_recipient_does_not_look_silent() {
     // A worker may have read the mail before the erasure.
     for task in [Task::Remind { mail: mail.id.clone(), number: 0 }, Task::Resend { mail: mail.id.clone() }] {
         let stale = crate::model::Mail { is_link_disabled: false, ..current.clone() };
-        Box::pin(perform(&post.gateway, &task, Some(stale))).await.unwrap();
+        Box::pin(perform(&queue.gateway, &task, Some(stale))).await.unwrap();
     }
-    assert!(post.mails_for("").is_empty() && post.current(&mail).await.stage == Stage::Sent);
-    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-    assert!(post.mails_for("anna@")[0].text.contains("We have disabled the link"));
+    assert!(queue.mails_for("").is_empty() && queue.reload(&mail).await.stage == Stage::Sent);
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    assert!(queue.mails_for("anna@")[0].text.contains("We have disabled the link"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erased_recipient_is_not_invited() {
-    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
-    let mail = post.submit(PICKUP, "").await;
-    post.gateway.store.erase(&mail.recipient).await.unwrap();
-    post.run_due().await;
-    assert!(post.mails_for("ben@").is_empty());
-    assert!(post.gateway.store.has_task(&Task::Follow { mail: mail.id }).await.unwrap(), "it must still end");
+    let mut queue = QueueGateway::new().await;
+    let mail = queue.submit(PICKUP, "").await;
+    queue.gateway.store.erase(&mail.recipient).await.unwrap();
+    queue.run_due().await;
+    assert!(queue.mails_for("ben@").is_empty());
+    assert!(
+        queue.gateway.store.has_task(&Task::Follow { mail: mail.id }).await.unwrap(),
+        "it must still end"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn erasure_after_the_answer_states_nothing() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.accept(&mail).await;
-    assert_eq!(post.gateway.store.personal_data(&mail.recipient).await.unwrap().open_received_mails, 0);
-    post.gateway.store.erase(&mail.recipient).await.unwrap();
-    assert!(!post.steps(&mail).await.contains(&"link_disabled"));
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.accept(&mail).await;
+    assert_eq!(queue.gateway.store.personal_data(&mail.recipient).await.unwrap().open_received_mails, 0);
+    queue.gateway.store.erase(&mail.recipient).await.unwrap();
+    assert!(!queue.timeline(&mail).await.contains(&"link_disabled"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_closed_account_is_not_told() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.gateway.store.close_account("example.org").await.unwrap();
-    post.gateway.store.erase(&mail.recipient).await.unwrap();
-    post.run_due().await;
-    assert!(post.mails_for("").is_empty() && post.steps(&mail).await.contains(&"link_disabled"));
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.gateway.store.close_account("example.org").await.unwrap();
+    queue.gateway.store.erase(&mail.recipient).await.unwrap();
+    queue.run_due().await;
+    assert!(queue.mails_for("").is_empty() && queue.timeline(&mail).await.contains(&"link_disabled"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sender_learns_who_withdrew() {
     for who in ["sender", "support", "provider"] {
-        let (mut post, mail) = Post::invited("", "").await;
-        let (store, sender) = (&post.gateway.store, AddressOrDomain::Address(mail.sender.clone()));
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+        let (store, sender) = (&queue.gateway.store, AddressOrDomain::Address(mail.sender.clone()));
         match who {
             "support" => support::withdraw(store, &mail.id).await.unwrap(),
             "provider" => _ = store.withdraw_all(&sender, Timestamp::EPOCH, false).await.unwrap(),
             _ => requests::withdraw(store, &mail, None).await.unwrap(),
         }
         // As if the gateway's clock were ahead of the cluster's.
-        post.sql("UPDATE timeline SET happened = happened + 600000").await;
-        post.run_due().await;
-        let is_told = post.mails_for("anna@").iter().any(|told| told.text.contains("We, as your provider"));
-        let is_stated = post.steps(&mail).await.contains(&"provider_withdrew");
+        queue.sql("UPDATE timeline SET happened = happened + 600000").await;
+        queue.run_due().await;
+        let is_told = queue.mails_for("anna@").iter().any(|told| told.text.contains("We, as your provider"));
+        let is_stated = queue.timeline(&mail).await.contains(&"provider_withdrew");
         assert_eq!([is_told, is_stated], [who != "sender"; 2], "{who}");
     }
 }

@@ -3,13 +3,12 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use fairpost::{Span, Timestamp};
-use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_mime::dsn::Cause;
 use fairpost_proto::request::Method;
 
 use super::answers::PICKUP;
 use super::evidence::days_later;
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::admin::backup;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
@@ -19,9 +18,9 @@ use crate::model::{Attempt, DeliveryReport, Mail, Obstacle, Stage, Task, Timelin
 use crate::testing::smtp::{accept_all, serve as serve_relay};
 use crate::testing::{Provider, postgres, send};
 
-impl Post {
+impl QueueGateway {
     /// Takes a backup, runs `meanwhile`, and continues with the restored backup.
-    pub(super) async fn lose(&mut self, meanwhile: impl AsyncFnOnce(&mut Self)) {
+    pub(super) async fn restore_after(&mut self, meanwhile: impl AsyncFnOnce(&mut Self)) {
         let mut config = Config::clone(&self.gateway.config);
         let directory = config.data.with_file_name("backup");
         Box::pin(backup::save(&config, &directory)).await.unwrap();
@@ -32,15 +31,15 @@ impl Post {
         self.gateway = Gateway::open(config).await.unwrap();
     }
 
-    fn has_asked(&self, wanted: Method) -> bool {
-        self.world.asked().iter().any(|(_, method)| *method == wanted)
+    fn has_called(&self, wanted: Method) -> bool {
+        self.cluster.asked().iter().any(|(_, method)| *method == wanted)
     }
 }
 
-async fn unsent() -> (Post, Mail) {
-    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
-    let mail = post.submit(PICKUP, "").await;
-    (post, mail)
+async fn unsent() -> (QueueGateway, Mail) {
+    let mut queue = QueueGateway::new().await;
+    let mail = queue.submit(PICKUP, "").await;
+    (queue, mail)
 }
 
 /// Runs the invitation's task as it would run so many hours after the submission of a mail with one day to answer.
@@ -53,28 +52,29 @@ async fn invite_after(gateway: &Gateway, mail: &Mail, hours: u64) -> anyhow::Res
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_mail_is_invited_unless_decided() {
     for expected in [Stage::Sent, Stage::Withdrawn, Stage::Accepted] {
-        let (mut post, mail) = unsent().await;
-        post.lose(async |post| match expected {
-            Stage::Withdrawn => {
-                requests::withdraw(&post.gateway.store, &mail, None).await.unwrap();
-                post.run_due().await;
-            }
-            Stage::Accepted => {
-                post.run_due().await;
-                post.accept(&mail).await;
-            }
-            _ => {}
-        })
-        .await;
+        let (mut queue, mail) = unsent().await;
+        queue
+            .restore_after(async |queue| match expected {
+                Stage::Withdrawn => {
+                    requests::withdraw(&queue.gateway.store, &mail, None).await.unwrap();
+                    queue.run_due().await;
+                }
+                Stage::Accepted => {
+                    queue.run_due().await;
+                    queue.accept(&mail).await;
+                }
+                _ => {}
+            })
+            .await;
         // Before the poll, which would end the mail first.
         let task = Task::Reinvite { mail: mail.id.clone(), attempt: Attempt::default() };
-        assert!(post.gateway.store.has_task(&task).await.unwrap());
-        let outcome = Box::pin(perform(&post.gateway, &task, Some(mail.clone()))).await.unwrap();
-        post.gateway.store.complete(&task, &outcome).await.unwrap();
-        assert_eq!(post.mails_for("ben@").len(), usize::from(expected == Stage::Sent), "{expected:?}");
-        post.run_due().await;
-        assert_eq!(post.current(&mail).await.stage, expected);
-        assert_eq!(post.steps(&mail).await[0], "records_lost");
+        assert!(queue.gateway.store.has_task(&task).await.unwrap());
+        let outcome = Box::pin(perform(&queue.gateway, &task, Some(mail.clone()))).await.unwrap();
+        queue.gateway.store.complete(&task, &outcome).await.unwrap();
+        assert_eq!(queue.mails_for("ben@").len(), usize::from(expected == Stage::Sent), "{expected:?}");
+        queue.run_due().await;
+        assert_eq!(queue.reload(&mail).await.stage, expected);
+        assert_eq!(queue.timeline(&mail).await[0], "records_lost");
     }
 }
 
@@ -82,21 +82,22 @@ async fn a_restored_mail_is_invited_unless_decided() {
 #[ignore = "needs much CPU time"]
 async fn an_act_after_a_lost_verdict_is_not_stated() {
     for verdict in [None, Some(Stage::Withdrawn), Some(Stage::Accepted)] {
-        let (mut post, mail) = Post::invited("", "").await;
-        post.lose(async |post| match verdict {
-            Some(Stage::Accepted) => _ = post.accept(&mail).await,
-            Some(_) => post.run(Task::Withdraw { mail: mail.id.clone() }).await,
-            None => {}
-        })
-        .await;
-        post.gateway.store.erase(&mail.recipient).await.unwrap();
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+        queue
+            .restore_after(async |queue| match verdict {
+                Some(Stage::Accepted) => _ = queue.accept(&mail).await,
+                Some(_) => queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await,
+                None => {}
+            })
+            .await;
+        queue.gateway.store.erase(&mail.recipient).await.unwrap();
         // Before the poll, which would end the mail first.
         let disabled = DeliveryReport::Blocked(Obstacle::LinkDisabled, String::new());
         let task = Task::Report { mail: mail.id.clone(), report: disabled.id(Some(&[])) };
-        Box::pin(perform(&post.gateway, &task, Some(post.current(&mail).await))).await.unwrap();
-        support::withdraw(&post.gateway.store, &mail.id).await.unwrap();
-        post.run_due().await;
-        let (told, steps) = (post.mails_for("anna@"), post.steps(&mail).await);
+        Box::pin(perform(&queue.gateway, &task, Some(queue.reload(&mail).await))).await.unwrap();
+        support::withdraw(&queue.gateway.store, &mail.id).await.unwrap();
+        queue.run_due().await;
+        let (told, steps) = (queue.mails_for("anna@"), queue.timeline(&mail).await);
         let is_told = |words| told.iter().any(|told| told.text.contains(words));
         let stated = [
             steps.contains(&"link_disabled"),
@@ -105,20 +106,20 @@ async fn an_act_after_a_lost_verdict_is_not_stated() {
             is_told("We, as your provider"),
         ];
         assert_eq!(stated, [verdict.is_none(); 4], "{verdict:?}");
-        assert_eq!(post.current(&mail).await.stage, verdict.unwrap_or(Stage::Withdrawn));
+        assert_eq!(queue.reload(&mail).await.stage, verdict.unwrap_or(Stage::Withdrawn));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_invitation_is_neither_late_nor_unsent() {
     for hours in [12, 25] {
-        let (mut post, mail) = unsent().await;
-        post.lose(async |post| post.run_due().await).await;
-        invite_after(&post.gateway, &mail, hours).await.unwrap();
-        assert_eq!(post.mails_for("ben@").len(), usize::from(hours < 24));
-        assert_eq!(post.steps(&mail).await, ["records_lost"]);
-        post.run_due().await;
-        assert!(!post.has_asked(Method::Withdraw));
+        let (mut queue, mail) = unsent().await;
+        queue.restore_after(async |queue| queue.run_due().await).await;
+        invite_after(&queue.gateway, &mail, hours).await.unwrap();
+        assert_eq!(queue.mails_for("ben@").len(), usize::from(hours < 24));
+        assert_eq!(queue.timeline(&mail).await, ["records_lost"]);
+        queue.run_due().await;
+        assert!(!queue.has_called(Method::Withdraw));
     }
 }
 
@@ -126,34 +127,34 @@ async fn a_restored_invitation_is_neither_late_nor_unsent() {
 async fn a_repeated_invitations_bounce_withdraws_nothing() {
     for (cause, step, retries) in [(Cause::MailboxFull, "reminder_bounced", 0), (Cause::Size, "filtered", 1)]
     {
-        let (mut post, mail) = unsent().await;
-        post.lose(async |post| post.run_due().await).await;
-        post.run_due().await;
-        post.mails_for("");
-        let sent = post.current(&mail).await;
-        deliver::handle_bounce(&post.gateway, &sent, Attempt::default(), cause, "552 no".to_owned())
+        let (mut queue, mail) = unsent().await;
+        queue.restore_after(async |queue| queue.run_due().await).await;
+        queue.run_due().await;
+        queue.mails_for("");
+        let sent = queue.reload(&mail).await;
+        deliver::handle_bounce(&queue.gateway, &sent, Attempt::default(), cause, "552 no".to_owned())
             .await
             .unwrap();
-        post.run_due().await;
-        assert_eq!(post.mails_for("ben@").len(), retries);
-        assert!(post.steps(&mail).await.contains(&step) && !post.has_asked(Method::Withdraw));
+        queue.run_due().await;
+        assert_eq!(queue.mails_for("ben@").len(), retries);
+        assert!(queue.timeline(&mail).await.contains(&step) && !queue.has_called(Method::Withdraw));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ordinary_sending_asks_for_no_verdict() {
-    let (mut post, mail) = unsent().await;
-    post.run_due().await;
-    assert_eq!(post.mails_for("ben@").len(), 1);
-    assert!(!post.has_asked(Method::Status));
+    let (mut queue, mail) = unsent().await;
+    queue.run_due().await;
+    assert_eq!(queue.mails_for("ben@").len(), 1);
+    assert!(!queue.has_called(Method::Status));
     // Its invitation is on record, so its bounce counts after a restore too.
-    post.lose(async |_| {}).await;
-    let sent = post.current(&mail).await;
-    deliver::handle_bounce(&post.gateway, &sent, Attempt::default(), Cause::Address, "550 no".to_owned())
+    queue.restore_after(async |_| {}).await;
+    let sent = queue.reload(&mail).await;
+    deliver::handle_bounce(&queue.gateway, &sent, Attempt::default(), Cause::Address, "550 no".to_owned())
         .await
         .unwrap();
-    post.run_due().await;
-    assert_eq!(post.current(&mail).await.stage, Stage::Undeliverable);
+    queue.run_due().await;
+    assert_eq!(queue.reload(&mail).await.stage, Stage::Undeliverable);
 }
 
 #[tokio::test]
@@ -173,7 +174,7 @@ async fn only_a_submission_without_response_is_uncertain() {
                 _ => accept_all(command),
             };
         let (provider, (relay, _heard)) = (Provider::new(), serve_relay(script).await);
-        let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
+        let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
         let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
         for _ in 0..2 {
             invite_after(&gateway, &mail, 0).await.unwrap_err();
@@ -189,13 +190,13 @@ async fn only_a_submission_without_response_is_uncertain() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_opening_survives_a_lost_bounce() {
     for is_restored in [false, true] {
-        let (mut post, mail) = Post::invited("", "").await;
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
         if is_restored {
-            post.lose(async |_| {}).await;
+            queue.restore_after(async |_| {}).await;
         }
-        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-        Box::pin(cleanup::remove_old(&post.gateway, days_later(8))).await.unwrap();
-        assert_eq!(post.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_restored);
+        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        Box::pin(cleanup::remove_old(&queue.gateway, days_later(8))).await.unwrap();
+        assert_eq!(queue.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_restored);
     }
 }
 
@@ -203,14 +204,14 @@ async fn an_opening_survives_a_lost_bounce() {
 #[ignore = "needs PostgreSQL"]
 async fn a_restore_by_another_tool_makes_invitations_uncertain() {
     let server = postgres::Server::start();
-    let (mut post, mail) = Post::on(&server).await;
+    let (mut queue, mail) = QueueGateway::on_postgresql(&server).await;
     for _ in 0..2 {
-        assert!(Box::pin(backup::after_restore(&post.gateway.config, None)).await.unwrap().is_some());
+        assert!(Box::pin(backup::after_restore(&queue.gateway.config, None)).await.unwrap().is_some());
     }
-    invite_after(&post.gateway, &mail, 25).await.unwrap();
-    post.run_due().await;
-    assert_eq!(post.mails_for("ben@").len(), 1);
-    assert!(post.has_asked(Method::Status) && !post.has_asked(Method::Withdraw));
+    invite_after(&queue.gateway, &mail, 25).await.unwrap();
+    queue.run_due().await;
+    assert_eq!(queue.mails_for("ben@").len(), 1);
+    assert!(queue.has_called(Method::Status) && !queue.has_called(Method::Withdraw));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -218,9 +219,9 @@ async fn an_invitation_precedes_its_effects() {
     for (is_repeated, expected) in
         [(false, &["invited", "relayed"][..]), (true, &["invited", "relayed", "invited"])]
     {
-        let (post, mail) = unsent().await;
-        let (store, task) = (&post.gateway.store, Task::Deliver { mail: mail.id.clone() });
-        let outcome = Box::pin(perform(&post.gateway, &task, Some(mail.clone()))).await.unwrap();
+        let (queue, mail) = unsent().await;
+        let (store, task) = (&queue.gateway.store, Task::Deliver { mail: mail.id.clone() });
+        let outcome = Box::pin(perform(&queue.gateway, &task, Some(mail.clone()))).await.unwrap();
         store.add_timeline_entry(&mail.exchange, TimelineEventKind::Relayed, "").await.unwrap();
         let reported = fairpost::now();
         while fairpost::now() == reported {
@@ -229,7 +230,7 @@ async fn an_invitation_precedes_its_effects() {
         if !is_repeated {
             store.complete(&task, &outcome).await.unwrap();
         }
-        post.run_due().await;
-        assert_eq!(post.steps(&mail).await, expected);
+        queue.run_due().await;
+        assert_eq!(queue.timeline(&mail).await, expected);
     }
 }

@@ -18,7 +18,7 @@ async fn sql(gateway: &Gateway, statements: &str) {
 
 /// Starts a gateway so many days from now, and runs its cleanup.
 async fn start(provider: &Provider, keys: &str, day: u64) -> Arc<Gateway> {
-    let gateway = Gateway::open(provider.config(keys)).await.unwrap();
+    let gateway = provider.gateway_with(keys).await;
     Box::pin(cleanup::remove_old(&gateway, days_later(day))).await.unwrap();
     gateway
 }
@@ -124,7 +124,7 @@ async fn a_prolonged_opening_outlasts_its_setting() {
 async fn a_clock_ahead_of_postgresql_destroys_nothing() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let keys = format!("database = '{}?options[search_path]=public,pg_catalog'", server.address("postgres"));
-    let gateway = Gateway::open(provider.config(&keys)).await.unwrap();
+    let gateway = provider.gateway_with(&keys).await;
     let id = archive(&gateway).await;
     let mail = gateway.store.mail(&id).await.unwrap().unwrap();
     gateway.store.files().put(&mail.proof_file(), Vec::new()).await.unwrap();
@@ -149,11 +149,7 @@ async fn an_announced_period_shortens_new_promises() {
             .await;
     let days = |gateway: Arc<Gateway>| gateway.config.content_days(&mail);
     assert_eq!(days(provider.gateway().await), 90);
-    assert_eq!(
-        days(Gateway::open(provider.config("keep_days = 30")).await.unwrap()),
-        30,
-        "before it is announced"
-    );
+    assert_eq!(days(provider.gateway_with("keep_days = 30").await), 30, "before it is announced");
     assert_eq!(days(start(&provider, "keep_days = 30", 0).await), 30);
     assert_eq!(days(provider.gateway().await), 30, "on another gateway");
     let until = start(&provider, "keep_days = 1", 0).await.config.content_kept_until(&mail);

@@ -82,17 +82,18 @@ async fn busy_workers_leave_room_for_awaited_tasks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_relays_rate_delays_only_bulk_mails() {
-    let (mut post, first) = super::verdicts::Post::invited("", "").await;
-    let mut config = crate::Config::clone(&post.gateway.config);
+    let (mut queue, first) = super::fixture::QueueGateway::with_sent_mail("", "").await;
+    let mut config = crate::Config::clone(&queue.gateway.config);
     config.relay.mails_per_minute = Some(std::num::NonZeroU32::MIN);
-    post.gateway = Gateway::open(config).await.unwrap();
+    queue.gateway = Gateway::open(config).await.unwrap();
     for number in 0..12 {
-        crate::testing::send(&post.gateway, "anna@example.org", "ida@example.net", &number.to_string()).await;
+        crate::testing::send(&queue.gateway, "anna@example.org", "ida@example.net", &number.to_string())
+            .await;
     }
-    post.accept(&first).await;
-    let working = tokio::spawn(work(Arc::clone(&post.gateway), || {}));
-    while !post.inbox.recv().await.unwrap().to.contains("ben@") {}
-    post.gateway.stop();
+    queue.accept(&first).await;
+    let working = tokio::spawn(work(Arc::clone(&queue.gateway), || {}));
+    while !queue.inbox.recv().await.unwrap().to.contains("ben@") {}
+    queue.gateway.stop();
     working.await.unwrap();
-    assert!(post.number("SELECT COUNT(*) FROM mails WHERE stage = 'sealed'").await > 0);
+    assert!(queue.query_i64("SELECT COUNT(*) FROM mails WHERE stage = 'sealed'").await > 0);
 }

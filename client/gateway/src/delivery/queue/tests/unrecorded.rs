@@ -7,7 +7,7 @@ use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::{World, certified};
 
 use super::answers::PICKUP;
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::delivery::evidence;
 use crate::model::{Mail, Stage};
 use crate::services::user_certificate_ca::{create_for, read_operator_id};
@@ -15,7 +15,7 @@ use crate::testing::{send, stored_file};
 
 const CAVEAT: &str = "no record of this answer";
 
-impl Post {
+impl QueueGateway {
     async fn certificate_text(&self, mail: &Mail) -> String {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, stored_file(&self.gateway, &mail.certificate_file()).await.unwrap()).unwrap();
@@ -39,61 +39,62 @@ async fn a_proof_opens_without_cluster_and_ca() {
         ("Fairpost-Passphrase: harbour\r\n", false, true),
         ("Fairpost-Passphrase: harbour\r\n", false, false),
     ] {
-        let (mut post, mut mail) = Post::invited("", fields).await;
+        let (mut queue, mut mail) = QueueGateway::with_sent_mail("", fields).await;
         if is_customer {
-            send(&post.gateway, "ben@example.org", "carl@example.net", "His first").await;
-            mail = send(&post.gateway, "anna@example.org", "ben@example.org", "The lease ends.").await;
-            post.run_due().await;
+            send(&queue.gateway, "ben@example.org", "carl@example.net", "His first").await;
+            mail = send(&queue.gateway, "anna@example.org", "ben@example.org", "The lease ends.").await;
+            queue.run_due().await;
         }
-        post.lose(async |post| _ = post.accept(&mail).await).await;
-        post.run_due().await;
+        queue.restore_after(async |queue| _ = queue.accept(&mail).await).await;
+        queue.run_due().await;
         if !opens {
             // The second factor becomes one that nobody knows.
-            post.sql("UPDATE mails SET options = x'00'").await;
+            queue.sql("UPDATE mails SET options = x'00'").await;
         }
-        *post.world.without_epoch.lock().unwrap() = 4;
-        std::fs::remove_dir_all(&post.gateway.config.authority).unwrap();
-        let page = post.accept(&mail).await;
+        *queue.cluster.without_epoch.lock().unwrap() = 4;
+        std::fs::remove_dir_all(&queue.gateway.config.authority).unwrap();
+        let page = queue.accept(&mail).await;
         assert_eq!(page.contains("The lease ends."), opens, "{fields} {is_customer}: {page}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_proof_ends_a_restored_mail() {
-    let (mut post, mail) = Post::invited("", "").await;
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
     let mut proof = None;
-    post.lose(async |post| {
-        post.accept(&mail).await;
-        post.wait(1).await;
-        proof = stored_file(&post.gateway, &mail.proof_file()).await;
-    })
-    .await;
-    post.gateway.store.files().put(&mail.proof_file(), proof.unwrap()).await.unwrap();
-    *post.world.without_epoch.lock().unwrap() = 4;
-    post.run_due().await;
-    assert_eq!(post.current(&mail).await.stage, Stage::Accepted);
-    assert!(post.accept(&mail).await.contains("The lease ends."));
+    queue
+        .restore_after(async |queue| {
+            queue.accept(&mail).await;
+            queue.advance_minutes(1).await;
+            proof = stored_file(&queue.gateway, &mail.proof_file()).await;
+        })
+        .await;
+    queue.gateway.store.files().put(&mail.proof_file(), proof.unwrap()).await.unwrap();
+    *queue.cluster.without_epoch.lock().unwrap() = 4;
+    queue.run_due().await;
+    assert_eq!(queue.reload(&mail).await.stage, Stage::Accepted);
+    assert!(queue.accept(&mail).await.contains("The lease ends."));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_parties_learn_of_a_missing_record() {
     for case in ["page", "present CA", "former CA", "visit with another key"] {
-        let (mut post, mail) = Post::invited("", "").await;
-        let directory = post.gateway.config.authority.clone();
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+        let directory = queue.gateway.config.authority.clone();
         if case != "page" {
-            post.accept_elsewhere(&mail, &directory).await;
+            queue.accept_elsewhere(&mail, &directory).await;
         }
         match case {
             "present CA" => {}
             "former CA" => {
-                post.gateway.customers.replace(&mail.sender).await.unwrap();
+                queue.gateway.customers.replace(&mail.sender).await.unwrap();
                 std::fs::remove_dir_all(&directory).unwrap();
                 ca::init(&directory, "Next CA", fairpost::now()).unwrap();
             }
-            _ => _ = post.accept(&mail).await,
+            _ => _ = queue.accept(&mail).await,
         }
-        post.wait(2).await;
-        let mails = post.mails_for("");
+        queue.advance_minutes(2).await;
+        let mails = queue.mails_for("");
         for words in [CAVEAT, "no record of your visit"] {
             assert_eq!(mails.iter().any(|mail| mail.text.contains(words)), case != "page", "{case}: {words}");
         }
@@ -102,13 +103,13 @@ async fn both_parties_learn_of_a_missing_record() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_later_visit_never_becomes_the_record() {
-    let (mut post, mail) = Post::invited("", "Fairpost-Copy: lawyer@example.com\r\n").await;
-    post.lose(async |post| _ = post.accept(&mail).await).await;
-    post.accept(&mail).await;
-    post.wait(1).await;
-    assert!(post.mails_for("lawyer@")[0].text.contains(CAVEAT));
-    post.gateway.store.erase(&mail.recipient).await.unwrap();
-    assert!(evidence::is_answer_unrecorded(&post.gateway, &post.current(&mail).await).await.unwrap());
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "Fairpost-Copy: lawyer@example.com\r\n").await;
+    queue.restore_after(async |queue| _ = queue.accept(&mail).await).await;
+    queue.accept(&mail).await;
+    queue.advance_minutes(1).await;
+    assert!(queue.mails_for("lawyer@")[0].text.contains(CAVEAT));
+    queue.gateway.store.erase(&mail.recipient).await.unwrap();
+    assert!(evidence::is_answer_unrecorded(&queue.gateway, &queue.reload(&mail).await).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,24 +121,24 @@ async fn former_cas_are_distinguished_from_other_providers() {
     for (operator, is_own) in [("post.example", true), ("other.example", false)] {
         let answering_ca = directory.path().join(operator);
         create(&answering_ca, operator);
-        let world = World::trusting(vec![ca::Ca { folder: &answering_ca, hsm: None }.anchor().unwrap()]);
-        let mut post = Post::in_world(world, [Honest; 4], 86_400, usize::MAX).await;
-        create(&post.gateway.config.authority.with_file_name("pickup-ca"), "post.example");
-        let mail = post.submit(&PICKUP.replace("'ca'", "'pickup-ca'"), "").await;
-        post.run_due().await;
-        post.mails_for("");
-        post.accept_elsewhere(&mail, &answering_ca).await;
-        post.wait(2).await;
-        let mails = post.mails_for("");
+        let cluster = World::trusting(vec![ca::Ca { folder: &answering_ca, hsm: None }.anchor().unwrap()]);
+        let mut queue = QueueGateway::with_cluster(cluster, [Honest; 4], 86_400, usize::MAX).await;
+        create(&queue.gateway.config.authority.with_file_name("pickup-ca"), "post.example");
+        let mail = queue.submit(&PICKUP.replace("'ca'", "'pickup-ca'"), "").await;
+        queue.run_due().await;
+        queue.mails_for("");
+        queue.accept_elsewhere(&mail, &answering_ca).await;
+        queue.advance_minutes(2).await;
+        let mails = queue.mails_for("");
         assert_eq!(mails.len(), 1 + usize::from(is_own), "another provider's user gets no notice");
         assert_eq!(mails.iter().any(|mail| mail.text.contains(CAVEAT)), is_own);
 
         // The next epoch has neither that CA nor the sender's.
-        let mail = post.current(&mail).await;
-        let mut proof = evidence::parsed_proof(&post.gateway, &mail).await.unwrap().unwrap();
-        proof.trust = post.world.successor().trust.clone();
-        post.gateway.store.files().put(&mail.proof_file(), proof.to_bytes()).await.unwrap();
-        assert!(evidence::is_answer_unrecorded(&post.gateway, &mail).await.unwrap());
+        let mail = queue.reload(&mail).await;
+        let mut proof = evidence::parsed_proof(&queue.gateway, &mail).await.unwrap().unwrap();
+        proof.trust = queue.cluster.successor().trust.clone();
+        queue.gateway.store.files().put(&mail.proof_file(), proof.to_bytes()).await.unwrap();
+        assert!(evidence::is_answer_unrecorded(&queue.gateway, &mail).await.unwrap());
     }
 }
 
@@ -145,24 +146,25 @@ async fn former_cas_are_distinguished_from_other_providers() {
 #[ignore = "needs Poppler"]
 async fn certificates_state_only_what_is_recorded() {
     for is_lost in [false, true] {
-        let (mut post, mail) = Post::invited("", "").await;
-        post.lose(async |post| {
-            if is_lost {
-                post.accept(&mail).await;
-            }
-        })
-        .await;
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+        queue
+            .restore_after(async |queue| {
+                if is_lost {
+                    queue.accept(&mail).await;
+                }
+            })
+            .await;
         if !is_lost {
-            post.accept(&mail).await;
-            post.sql("UPDATE deliveries SET shown = NULL").await;
+            queue.accept(&mail).await;
+            queue.sql("UPDATE deliveries SET shown = NULL").await;
         }
-        post.wait(1).await;
-        post.mails_for("");
-        let link = post.delivery(&mail).await.link;
-        post.gateway.store.add_failed_visit(&link, fairpost::now(), true).await.unwrap();
-        post.run_due().await;
-        assert_eq!(post.mails_for("anna@").is_empty(), is_lost);
-        let text = post.certificate_text(&mail).await;
+        queue.advance_minutes(1).await;
+        queue.mails_for("");
+        let link = queue.delivery(&mail).await.link;
+        queue.gateway.store.add_failed_visit(&link, fairpost::now(), true).await.unwrap();
+        queue.run_due().await;
+        assert_eq!(queue.mails_for("anna@").is_empty(), is_lost);
+        let text = queue.certificate_text(&mail).await;
         for (words, expected) in [
             (CAVEAT, is_lost),
             ("What this CA states", is_lost),

@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use sqlx::Executor as _;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::answers::PICKUP;
 use super::evidence::days_later;
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::admin::{backup, run};
 use crate::delivery::queue::cleanup;
 use crate::model::{Mail, Stage};
@@ -23,22 +22,16 @@ const NEXT: &str = "ALTER TABLE mails ADD COLUMN paper BIGINT NOT NULL DEFAULT 0
     ALTER TABLE customers ADD COLUMN paper TEXT; ALTER TABLE pickup_codes ADD COLUMN paper TEXT; \
     ALTER TABLE tasks ADD COLUMN paper TEXT; INSERT INTO tasks (name, due, tries) VALUES ('print:1', 0, 0)";
 
-impl Post {
+impl QueueGateway {
     /// A provider with pages on this server, and a mail that it has yet to send.
-    pub(super) async fn on(server: &postgres::Server) -> (Self, Mail) {
-        let mut post = Self::new([Honest; 4], 86_400, usize::MAX).await;
-        let path = post.gateway.config.path();
-        let text = format!(
-            "database = '{}'\n{}",
-            server.address("postgres"),
-            std::fs::read_to_string(path).unwrap()
-        );
-        std::fs::write(path, text).unwrap();
-        let mail = post.submit(&format!("{PICKUP}[evidence]\nkeep_days = 3650\n"), "").await;
-        (post, mail)
+    pub(super) async fn on_postgresql(server: &postgres::Server) -> (Self, Mail) {
+        let mut queue = Self::new().await;
+        queue.settings.insert_str(0, &format!("database = '{}'\n", server.address("postgres")));
+        let mail = queue.submit(&format!("{PICKUP}[evidence]\nkeep_days = 3650\n"), "").await;
+        (queue, mail)
     }
 
-    pub(super) async fn number(&self, query: &str) -> i64 {
+    pub(super) async fn query_i64(&self, query: &str) -> i64 {
         sqlx::query_scalar(query).fetch_one(&*self.gateway.store.database().pool()).await.unwrap()
     }
 }
@@ -67,17 +60,17 @@ impl Running {
 #[ignore = "needs PostgreSQL"]
 async fn gateways_on_postgresql_upgrade_in_turn() {
     let server = postgres::Server::start();
-    let (mut post, first) = Post::on(&server).await;
-    let (config, address) = (Arc::clone(&post.gateway.config), server.address("postgres"));
+    let (mut queue, first) = QueueGateway::on_postgresql(&server).await;
+    let (config, address) = (Arc::clone(&queue.gateway.config), server.address("postgres"));
     let gateways = [Running::start(&config).await, Running::start(&config).await];
     let (count, mut counted) = tokio::sync::watch::channel(0);
     let sending = async {
         while !count.is_closed() {
             let to = format!("{}@example.net", *count.borrow());
-            send(&post.gateway, "anna@example.org", &to, "Notice").await;
+            send(&queue.gateway, "anna@example.org", &to, "Notice").await;
             count.send_modify(|count| *count += 1);
             // A sender without a limit would outrun the gateways.
-            while post.number("SELECT COUNT(*) FROM mails WHERE stage = 'sealed'").await > 8 {
+            while queue.query_i64("SELECT COUNT(*) FROM mails WHERE stage = 'sealed'").await > 8 {
                 tokio::time::sleep(std::time::Duration::from_millis(50)).await;
             }
         }
@@ -91,7 +84,7 @@ async fn gateways_on_postgresql_upgrade_in_turn() {
         let refusal = apply_next(&address, NEXT, CURRENT + 1).await.unwrap_err();
         assert!(refusal.to_string().contains("Stop all gateways"), "{refusal:#}");
         // Mails go on while the migration waits for a backup.
-        let mut backup = post.gateway.store.database().pool().begin().await.unwrap();
+        let mut backup = queue.gateway.store.database().pool().begin().await.unwrap();
         backup
             .execute("SET LOCAL idle_in_transaction_session_timeout = 0; SELECT 1 FROM mails")
             .await
@@ -114,29 +107,29 @@ async fn gateways_on_postgresql_upgrade_in_turn() {
     for gateway in gateways {
         gateway.stop().await;
     }
-    post.run_due().await;
+    queue.run_due().await;
 
     let sent = *count.borrow() + 1;
-    let received: Vec<_> = std::iter::from_fn(|| post.inbox.try_recv().ok()).map(|mail| mail.to).collect();
+    let received: Vec<_> = std::iter::from_fn(|| queue.inbox.try_recv().ok()).map(|mail| mail.to).collect();
     let invited: Vec<_> = received.iter().filter(|to| to.contains("example.net")).collect();
     assert_eq!(
         [invited.len(), BTreeSet::from_iter(&invited).len(), received.len() - invited.len()],
         [sent; 3]
     );
-    assert_eq!(post.number("SELECT COUNT(*) FROM mails WHERE stage = 'sent'").await, sent as i64);
-    assert_eq!(post.number("SELECT due + tries FROM tasks WHERE name = 'print:1'").await, 0);
-    assert!(post.accept(&first).await.contains("The lease ends."));
-    post.wait(1).await;
-    assert_eq!(post.current(&first).await.stage, Stage::Accepted);
-    assert_eq!(post.gateway.store.outage_records().await.unwrap(), []);
+    assert_eq!(queue.query_i64("SELECT COUNT(*) FROM mails WHERE stage = 'sent'").await, sent as i64);
+    assert_eq!(queue.query_i64("SELECT due + tries FROM tasks WHERE name = 'print:1'").await, 0);
+    assert!(queue.accept(&first).await.contains("The lease ends."));
+    queue.advance_minutes(1).await;
+    assert_eq!(queue.reload(&first).await.stage, Stage::Accepted);
+    assert_eq!(queue.gateway.store.outage_records().await.unwrap(), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_newer_schema_loses_nothing_to_maintenance() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.accept(&mail).await;
-    post.wait(1).await;
-    let (config, directory) = (Config::clone(&post.gateway.config), tempfile::tempdir().unwrap());
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.accept(&mail).await;
+    queue.advance_minutes(1).await;
+    let (config, directory) = (Config::clone(&queue.gateway.config), tempfile::tempdir().unwrap());
     let (saved, provider) = (directory.path().join("before"), Provider::new());
     backup::save(&config, &saved).await.unwrap();
     let empty = provider.config("");
@@ -154,6 +147,6 @@ async fn a_newer_schema_loses_nothing_to_maintenance() {
         assert!(refusal.is::<NewerSchema>(), "{refusal:#}");
     }
     assert!(gateway.store.files().exists(&mail.sealed_file()).await.unwrap());
-    post.sql("UPDATE schema_compatibility SET oldest = version").await;
+    queue.sql("UPDATE schema_compatibility SET oldest = version").await;
     assert!(Gateway::open(config).await.err().unwrap().to_string().contains("upgrade this program"));
 }

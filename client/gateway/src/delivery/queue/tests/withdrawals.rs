@@ -5,7 +5,7 @@ use fairpost_fixtures::mock_cluster::Behaviour::{self, Honest, NoWithdrawals};
 use fairpost_proto::request::Method;
 
 use super::answers::PICKUP;
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::delivery::queue::{perform, requests};
 use crate::delivery::support;
 use crate::model::{AddressOrDomain, Mail, Stage, Task};
@@ -13,21 +13,21 @@ use crate::testing::send;
 
 const TEXT: &str = "The lease ends.";
 
-async fn unsent(behaviour: Behaviour) -> (Post, Mail) {
-    let mut post = Post::new([behaviour; 4], 86_400, usize::MAX).await;
-    let mail = post.submit(PICKUP, "").await;
-    (post, mail)
+async fn unsent(behaviour: Behaviour) -> (QueueGateway, Mail) {
+    let mut queue = QueueGateway::with_limits([behaviour; 4], 86_400, usize::MAX).await;
+    let mail = queue.submit(PICKUP, "").await;
+    (queue, mail)
 }
 
-fn has_receipt(post: &Post) -> bool {
-    post.world.asked().iter().any(|(_, method)| *method == Method::Redeem)
+fn has_receipt(queue: &QueueGateway) -> bool {
+    queue.cluster.asked().iter().any(|(_, method)| *method == Method::Redeem)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queued_withdrawal_precedes_the_receipt() {
     for who in ["sender", "support", "provider", "sender after a bounce"] {
-        let (mut post, mail) = Post::invited("", "").await;
-        let (store, sender) = (&post.gateway.store, AddressOrDomain::Address(mail.sender.clone()));
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+        let (store, sender) = (&queue.gateway.store, AddressOrDomain::Address(mail.sender.clone()));
         if who.ends_with("bounce") {
             store.mark_undeliverable(&mail.id, "550 unknown").await.unwrap();
         }
@@ -36,26 +36,30 @@ async fn a_queued_withdrawal_precedes_the_receipt() {
             "provider" => assert_eq!(store.withdraw_all(&sender, Timestamp::EPOCH, false).await.unwrap(), 2),
             _ => requests::withdraw(store, &mail, None).await.unwrap(),
         }
-        assert!(!post.accept(&mail).await.contains(TEXT) && !has_receipt(&post), "{who}");
-        post.run_due().await;
-        assert!(matches!(post.current(&mail).await.stage, Stage::Withdrawn | Stage::Undeliverable));
+        assert!(!queue.accept(&mail).await.contains(TEXT) && !has_receipt(&queue), "{who}");
+        queue.run_due().await;
+        assert!(matches!(queue.reload(&mail).await.stage, Stage::Withdrawn | Stage::Undeliverable));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bounce_holds_up_no_answer() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.gateway.store.mark_undeliverable(&mail.id, "550 unknown").await.unwrap();
-    assert!(post.accept(&mail).await.contains(TEXT));
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.gateway.store.mark_undeliverable(&mail.id, "550 unknown").await.unwrap();
+    assert!(queue.accept(&mail).await.contains(TEXT));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_final_rejection_admits_the_receipt() {
     for (reason, is_final) in [("INVALID", true), ("CREATED_LATER", false)] {
-        let (mut post, mail) = unsent(NoWithdrawals(reason)).await;
-        post.run_due().await;
-        requests::withdraw(&post.gateway.store, &mail, None).await.unwrap();
-        assert_eq!([post.accept(&mail).await.contains(TEXT), has_receipt(&post)], [is_final; 2], "{reason}");
+        let (mut queue, mail) = unsent(NoWithdrawals(reason)).await;
+        queue.run_due().await;
+        requests::withdraw(&queue.gateway.store, &mail, None).await.unwrap();
+        assert_eq!(
+            [queue.accept(&mail).await.contains(TEXT), has_receipt(&queue)],
+            [is_final; 2],
+            "{reason}"
+        );
     }
 }
 
@@ -64,44 +68,45 @@ async fn a_queued_withdrawal_precedes_the_invitation() {
     for (cluster, invitations) in
         [(Honest, 0), (NoWithdrawals("CERTIFICATE"), 0), (NoWithdrawals("INVALID"), 1)]
     {
-        let (mut post, mail) = unsent(cluster).await;
-        requests::withdraw(&post.gateway.store, &mail, None).await.unwrap();
+        let (mut queue, mail) = unsent(cluster).await;
+        requests::withdraw(&queue.gateway.store, &mail, None).await.unwrap();
         // The second time, a worker has read the mail before the withdrawal's task ran.
         for _ in 0..2 {
-            perform(&post.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone()))
+            perform(&queue.gateway, &Task::Deliver { mail: mail.id.clone() }, Some(mail.clone()))
                 .await
                 .unwrap();
-            assert_eq!(post.mails_for("ben@").len(), invitations, "{cluster:?}");
-            post.run_due().await;
-            post.mails_for("");
+            assert_eq!(queue.mails_for("ben@").len(), invitations, "{cluster:?}");
+            queue.run_due().await;
+            queue.mails_for("");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abused_account_is_withdrawn_alone() {
-    let (mut post, earlier) = unsent(Honest).await;
-    post.sql("UPDATE mails SET created = created - 1000").await;
-    let stolen = send(&post.gateway, "anna@example.org", "ida@example.net", "Prize").await;
-    let other = send(&post.gateway, "carl@example.org", "urs@example.net", "Rent").await;
-    let (store, domain) = (&post.gateway.store, AddressOrDomain::Domain("example.org".to_owned()));
+    let (mut queue, earlier) = unsent(Honest).await;
+    queue.sql("UPDATE mails SET created = created - 1000").await;
+    let stolen = send(&queue.gateway, "anna@example.org", "ida@example.net", "Prize").await;
+    let other = send(&queue.gateway, "carl@example.org", "urs@example.net", "Rent").await;
+    let (store, domain) = (&queue.gateway.store, AddressOrDomain::Domain("example.org".to_owned()));
     assert_eq!(store.withdraw_all(&domain, Timestamp::EPOCH, true).await.unwrap(), 4);
     let anna = AddressOrDomain::Address(fairpost::Address::parse("Anna@example.org").unwrap());
     assert_eq!(store.withdraw_all(&anna, stolen.created, false).await.unwrap(), 1);
-    post.run_due().await;
-    assert!(post.mails_for("ida@").is_empty());
+    queue.run_due().await;
+    assert!(queue.mails_for("ida@").is_empty());
     for (mail, stage) in [(earlier, Stage::Sent), (stolen, Stage::Withdrawn), (other, Stage::Sent)] {
-        assert_eq!(post.current(&mail).await.stage, stage);
+        assert_eq!(queue.reload(&mail).await.stage, stage);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_closed_accounts_recipient_can_still_accept() {
-    let (mut post, mail) = Post::invited("[domains.'example.org']\nname = 'New Owner'", "").await;
-    post.gateway.store.close_account("example.org").await.unwrap();
-    let page = post.accept(&mail).await;
+    let (mut queue, mail) =
+        QueueGateway::with_sent_mail("[domains.'example.org']\nname = 'New Owner'", "").await;
+    queue.gateway.store.close_account("example.org").await.unwrap();
+    let page = queue.accept(&mail).await;
     assert!(page.contains(TEXT) && !page.contains("New Owner"));
-    post.wait(1).await;
-    assert_eq!(post.current(&mail).await.stage, Stage::Accepted);
-    assert!(post.mails_for("anna@").is_empty(), "her mailbox may be somebody else's");
+    queue.advance_minutes(1).await;
+    assert_eq!(queue.reload(&mail).await.stage, Stage::Accepted);
+    assert!(queue.mails_for("anna@").is_empty(), "her mailbox may be somebody else's");
 }

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use super::Site;
+use super::ApiGateway;
 use super::idempotency::send;
 use crate::testing::postgres::Server;
 
@@ -14,23 +14,23 @@ fn mail(to: Value, factor: Value) -> Value {
 async fn check_limits(database: &str) {
     let settings = "[relay]\npickup_url = 'https://pickup.example.org'\n[sms]\nurl = 'https://sms.example'\n\
                     [domains.'example.org']\nmails_per_day = 3\nsms_mails_per_day = 1";
-    let site = Site::on(database, settings).await;
+    let api = ApiGateway::with_database(database, settings).await;
     let sms = mail(json!("ben@example.net"), json!({"sms": "+41791234567"}));
-    assert_eq!(send(&site, "first", &sms).await.status, 201);
+    assert_eq!(send(&api, "first", &sms).await.status, 201);
     assert!(
-        site.post("/v1/mails", &sms).await.text("detail").contains("1 certified mails with a code by SMS")
+        api.post("/v1/mails", &sms).await.text("detail").contains("1 certified mails with a code by SMS")
     );
     let batch = mail(json!(["a@example.net", "b@example.net", "c@example.net"]), Value::Null);
-    assert_eq!(site.post("/v1/batches", &batch).await.problem().1, "mail_refused");
+    assert_eq!(api.post("/v1/batches", &batch).await.problem().1, "mail_refused");
 
     let plain = mail(json!("ben@example.net"), Value::Null);
-    let answers = join_all((0..6).map(|_| site.post("/v1/mails", &plain))).await;
+    let answers = join_all((0..6).map(|_| api.post("/v1/mails", &plain))).await;
     assert_eq!(answers.iter().filter(|answer| answer.status == 201).count(), 2);
-    assert_eq!(send(&site, "first", &sms).await.status, 201, "a retry sends nothing");
-    crate::testing::send(&site.gateway, "carl@example.com", "ben@example.net", "Another domain").await;
-    let database = site.gateway.store.database().pool();
+    assert_eq!(send(&api, "first", &sms).await.status, 201, "a retry sends nothing");
+    crate::testing::send(&api.gateway, "carl@example.com", "ben@example.net", "Another domain").await;
+    let database = api.gateway.store.database().pool();
     sqlx::query("UPDATE daily_counts SET day = day - 1").execute(&*database).await.unwrap();
-    assert_eq!(site.post("/v1/batches", &batch).await.status, 201);
+    assert_eq!(api.post("/v1/batches", &batch).await.status, 201);
 }
 
 #[tokio::test]
@@ -47,15 +47,15 @@ async fn daily_limits_hold_on_postgresql() {
 
 #[tokio::test]
 async fn batches_hold_up_no_single_mail() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let batch = mail((0..25).map(|number| format!("{number}@example.net")).collect(), Value::Null);
-    let mut stored = site.gateway.store.watch_tasks();
+    let mut stored = api.gateway.store.watch_tasks();
     let single = async {
         stored.changed().await.unwrap();
-        site.post("/v1/mails", &mail(json!("ben@example.net"), Value::Null)).await
+        api.post("/v1/mails", &mail(json!("ben@example.net"), Value::Null)).await
     };
     tokio::select! {
-        _ = futures::future::select_all((0..8).map(|_| Box::pin(site.post("/v1/batches", &batch)))) => {
+        _ = futures::future::select_all((0..8).map(|_| Box::pin(api.post("/v1/batches", &batch)))) => {
             panic!("the mail has waited for a whole batch")
         }
         answer = single => assert_eq!(answer.status, 201),

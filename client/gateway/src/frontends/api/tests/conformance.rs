@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axum::http::Method;
 use serde_json::Value;
 
-use super::{ApiResponse, Site};
+use super::{ApiGateway, ApiResponse};
 use crate::frontends::api::error_response::{self, Code};
 use crate::frontends::api::{openapi, routes};
 
@@ -156,24 +156,24 @@ fn each_problem_code_belongs_to_a_route() {
 
 #[tokio::test]
 async fn description_and_codes_need_no_key() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let open = [("authorization", "")];
-    let description = site.ask(Method::GET, "/v1/openapi.json", &open, "").await;
+    let description = api.request(Method::GET, "/v1/openapi.json", &open, "").await;
     assert_eq!((description.status, description.text("openapi").as_str()), (200, "3.1.0"));
     for code in Code::ALL {
         let path = format!("/v1/problems/{}", code.name());
-        let answer = site.ask(Method::GET, &path, &open, "").await;
+        let answer = api.request(Method::GET, &path, &open, "").await;
         assert_eq!((answer.status, answer.text("code").as_str()), (200, code.name()));
     }
-    assert_eq!(site.ask(Method::GET, "/v1/problems/none", &open, "").await.problem().0, 404);
+    assert_eq!(api.request(Method::GET, "/v1/problems/none", &open, "").await.problem().0, 404);
 }
 
 #[tokio::test]
 async fn unknown_paths_and_methods_are_problems() {
-    let site = Site::new().await;
-    assert_eq!(site.get("/v2/mails").await.problem(), (404, "not_found".to_owned()));
+    let api = ApiGateway::new().await;
+    assert_eq!(api.get("/v2/mails").await.problem(), (404, "not_found".to_owned()));
     assert_eq!(
-        site.ask(Method::PUT, "/v1/mails", &[], "").await.problem(),
+        api.request(Method::PUT, "/v1/mails", &[], "").await.problem(),
         (405, "method_not_allowed".to_owned())
     );
 }
@@ -223,9 +223,9 @@ fn assembled(document: &Value, schema: &Value) -> Value {
 
 #[tokio::test]
 async fn every_example_of_a_request_succeeds() {
-    let site = Site::with(super::repetition::PICKUP).await;
+    let api = ApiGateway::with_settings(super::repetition::PICKUP).await;
     let document = openapi::document();
-    let mail = site.add_mail("anna@example.org", crate::model::Stage::Sent, 0).await;
+    let mail = api.add_mail("anna@example.org", crate::model::Stage::Sent, 0).await;
     let mut count = 0;
     for (_, path, operation) in operations(&document) {
         let Some(media) = operation["requestBody"]["content"].get("application/json") else { continue };
@@ -234,7 +234,7 @@ async fn every_example_of_a_request_succeeds() {
         let path = format!("{}?{}", path.replace("{id}", &mail.id), query.collect::<Vec<_>>().join("&"));
         let from_fields = media["schema"].get("$ref").map(|_| assembled(&document, &media["schema"]));
         for body in from_fields.iter().chain([media.get("example").unwrap()]) {
-            let answer = site.post(&path.replace('"', ""), body).await;
+            let answer = api.post(&path.replace('"', ""), body).await;
             assert!(answer.status < 300, "{path} {body}: {}", answer.json());
             count += 1;
         }
@@ -242,17 +242,17 @@ async fn every_example_of_a_request_succeeds() {
     assert!(count >= 7, "{count}");
 }
 
-pub(super) async fn expect_odd_bytes_refused(site: &Site) {
+pub(super) async fn expect_odd_bytes_refused(api: &ApiGateway) {
     for (path, status) in
         [("mails/%ff", 400), ("problems/%ff", 400), ("mails/%00", 404), ("events?mail=%00", 400)]
     {
-        assert_eq!(site.get(&format!("/v1/{path}")).await.problem().0, status, "{path}");
+        assert_eq!(api.get(&format!("/v1/{path}")).await.problem().0, status, "{path}");
     }
     let webhook = serde_json::json!({"url": "https://example.org/\0"});
-    assert_eq!(site.post("/v1/webhooks", &webhook).await.problem().0, 422);
+    assert_eq!(api.post("/v1/webhooks", &webhook).await.problem().0, 422);
 }
 
 #[tokio::test]
 async fn odd_bytes_in_urls_are_problems() {
-    expect_odd_bytes_refused(&Site::new().await).await;
+    expect_odd_bytes_refused(&ApiGateway::new().await).await;
 }

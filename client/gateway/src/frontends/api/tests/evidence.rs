@@ -2,13 +2,13 @@
 
 use fairpost::spool::Spool;
 
-use super::Site;
+use super::ApiGateway;
 use crate::model::Stage;
 
 #[tokio::test]
 async fn files_come_whole_with_their_types() {
-    let site = Site::new().await;
-    let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let api = ApiGateway::new().await;
+    let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     let content: Vec<u8> = (0..200_000_u32).flat_map(u32::to_be_bytes).collect();
     for (part, name, media_type, extension) in [
         ("certificate", mail.certificate_file(), "application/pdf", "pdf"),
@@ -16,9 +16,9 @@ async fn files_come_whole_with_their_types() {
         ("sealed", mail.sealed_file(), "application/vnd.fairpost.sealed+cose", "fairpost"),
     ] {
         let path = format!("/v1/mails/{}/{part}", mail.id);
-        assert_eq!(site.get(&path).await.problem(), (404, "not_ready".to_owned()));
-        site.gateway.store.files().put(&name, Spool::of(content.as_slice()).unwrap()).await.unwrap();
-        let answer = site.get(&path).await;
+        assert_eq!(api.get(&path).await.problem(), (404, "not_ready".to_owned()));
+        api.gateway.store.files().put(&name, Spool::of(content.as_slice()).unwrap()).await.unwrap();
+        let answer = api.get(&path).await;
         assert_eq!((answer.status, answer.header("content-type")), (200, Some(media_type)));
         assert_eq!(answer.header("content-length"), Some("800000"));
         assert!(
@@ -30,9 +30,9 @@ async fn files_come_whole_with_their_types() {
 
 #[tokio::test]
 async fn undecided_mails_have_no_certificate() {
-    let site = Site::new().await;
-    let mail = site.add_mail("anna@example.org", Stage::Sent, 0).await;
-    let answer = site.get(&format!("/v1/mails/{}/certificate", mail.id)).await;
+    let api = ApiGateway::new().await;
+    let mail = api.add_mail("anna@example.org", Stage::Sent, 0).await;
+    let answer = api.get(&format!("/v1/mails/{}/certificate", mail.id)).await;
     assert_eq!(answer.problem(), (404, "not_ready".to_owned()));
     assert!(answer.text("detail").contains("sent"));
 }

@@ -10,7 +10,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
-use super::Site;
+use super::ApiGateway;
 use super::webhooks::Receiver;
 use crate::delivery::gateway::Gateway;
 use crate::model::{Stage, Task, TaskOutcome};
@@ -74,16 +74,16 @@ async fn run(
 #[ignore = "needs curl and jq"]
 async fn the_manuals_examples_work() {
     let receiver = Receiver::new().await;
-    let site = Site::with(&format!("internal_webhooks = ['{}']", receiver.url)).await;
+    let api = ApiGateway::with_settings(&format!("internal_webhooks = ['{}']", receiver.url)).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let api = format!("http://{}", listener.local_addr().unwrap());
-    let router = site.router.clone();
+    let api_url = format!("http://{}", listener.local_addr().unwrap());
+    let router = api.router.clone();
     tokio::spawn(async move { axum::serve(listener, router).await });
-    tokio::spawn(work(Arc::clone(&site.gateway)));
+    tokio::spawn(work(Arc::clone(&api.gateway)));
 
     let folder = tempfile::tempdir().unwrap();
     let hook = format!("{}/hook", receiver.url);
-    let variables = [("API", api.as_str()), ("KEY", site.key.as_str()), ("HOOK", hook.as_str())];
+    let variables = [("API", api_url.as_str()), ("KEY", api.key.as_str()), ("HOOK", hook.as_str())];
     let output = run(folder.path(), "api.sh", &[], &variables, b"").await;
     let said = String::from_utf8(output.stdout.clone()).unwrap();
     assert!(

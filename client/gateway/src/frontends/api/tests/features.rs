@@ -3,7 +3,7 @@
 use axum::http::Method;
 use serde_json::{Value, json};
 
-use super::Site;
+use super::ApiGateway;
 use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
 
 pub(super) fn mail(more: Value) -> Value {
@@ -13,44 +13,44 @@ pub(super) fn mail(more: Value) -> Value {
     mail
 }
 
-pub(super) async fn values(site: &Site, path: &str, list: &str, field: &str) -> Vec<String> {
-    let answer = site.get(path).await.json();
+pub(super) async fn values(api: &ApiGateway, path: &str, list: &str, field: &str) -> Vec<String> {
+    let answer = api.get(path).await.json();
     let items = answer[list].as_array().unwrap_or_else(|| panic!("{answer}")).iter();
     items.map(|item| item[field].as_str().unwrap().to_owned()).collect()
 }
 
 #[tokio::test]
 async fn a_batch_is_sent_whole_and_once() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     for (to, field) in [
         (json!(["a@example.net", "nobody"]), "to[1]"),
         (json!(["a@example.net", "A@example.net"]), "to[1]"),
         (json!([]), "to"),
     ] {
-        assert_eq!(site.post("/v1/batches", &mail(json!({"to": to}))).await.text("field"), field);
+        assert_eq!(api.post("/v1/batches", &mail(json!({"to": to}))).await.text("field"), field);
     }
-    assert!(values(&site, "/v1/mails", "mails", "id").await.is_empty());
+    assert!(values(&api, "/v1/mails", "mails", "id").await.is_empty());
     let batch = mail(
         json!({"to": ["a@example.net", "B <b@example.net>"], "reference": "r1", "metadata": {"k": "v"}, "reply_to": "c@example.org"}),
     );
     let headers = [("content-type", "application/json"), ("idempotency-key", "1")];
-    let first = site.ask(Method::POST, "/v1/batches", &headers, batch.to_string()).await.json();
-    assert_eq!(site.ask(Method::POST, "/v1/batches", &headers, batch.to_string()).await.json(), first);
+    let first = api.request(Method::POST, "/v1/batches", &headers, batch.to_string()).await.json();
+    assert_eq!(api.request(Method::POST, "/v1/batches", &headers, batch.to_string()).await.json(), first);
     let second = &first["mails"][1];
     assert_eq!(
         [&second["to"], &second["reply_to"], &second["metadata"]["k"]],
         ["b@example.net", "c@example.org", "v"]
     );
     assert_ne!(first["mails"][0]["message_id"], second["message_id"]);
-    assert_eq!(site.get("/v1/usage").await.json()["usage"][0]["mails"], 2);
-    assert_eq!(site.get("/v1/usage?month=2001-01").await.json()["usage"], json!([]));
+    assert_eq!(api.get("/v1/usage").await.json()["usage"][0]["mails"], 2);
+    assert_eq!(api.get("/v1/usage?month=2001-01").await.json()["usage"], json!([]));
 }
 
 #[tokio::test]
 async fn mails_are_filtered_by_recipient_date_reference() {
-    let site = Site::new().await;
-    site.add_mail("anna@example.org", Stage::Sent, 0).await;
-    site.post("/v1/mails", &mail(json!({"to": "carl@example.net", "reference": "claim 1' --"}))).await;
+    let api = ApiGateway::new().await;
+    api.add_mail("anna@example.org", Stage::Sent, 0).await;
+    api.post("/v1/mails", &mail(json!({"to": "carl@example.net", "reference": "claim 1' --"}))).await;
     for (query, expected) in [
         ("to=CARL@example.net", &["carl@example.net"][..]),
         ("reference=claim+1%27+--", &["carl@example.net"]),
@@ -58,13 +58,13 @@ async fn mails_are_filtered_by_recipient_date_reference() {
         ("created_from=2026-03-02&created_before=2026-03-02T10:30:01%2B01:00", &["ben@example.net"]),
         ("created_before=2026-03-02T09:30:00Z", &[]),
     ] {
-        assert_eq!(values(&site, &format!("/v1/mails?{query}"), "mails", "to").await, expected, "{query}");
+        assert_eq!(values(&api, &format!("/v1/mails?{query}"), "mails", "to").await, expected, "{query}");
     }
 }
 
 #[tokio::test]
 async fn each_validation_error_names_its_field() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     for (more, field) in [
         (json!({"days": "7"}), "days"),
         (json!({"days": 91}), "days"),
@@ -77,7 +77,7 @@ async fn each_validation_error_names_its_field() {
         (json!({"factor": {}}), "factor"),
         (json!({"factor": {"sms": "+41791234567"}}), "factor.sms"),
     ] {
-        let answer = site.post("/v1/mails", &mail(more)).await;
+        let answer = api.post("/v1/mails", &mail(more)).await;
         assert_eq!(answer.text("field"), field);
         assert!(answer.header("request-id").unwrap().starts_with("req_"));
     }
@@ -87,29 +87,29 @@ async fn each_validation_error_names_its_field() {
         ("mails?created_from=May", "created_from"),
         ("usage?month=2026-13", "month"),
     ] {
-        assert_eq!(site.get(&format!("/v1/{path}")).await.text("field"), field);
+        assert_eq!(api.get(&format!("/v1/{path}")).await.text("field"), field);
     }
 }
 
 #[tokio::test]
 async fn events_are_listed_for_their_owner() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let (own, other) = (
-        site.add_mail("anna@example.org", Stage::Sealed, 0).await,
-        site.add_mail("bea@example.com", Stage::Sealed, 0).await,
+        api.add_mail("anna@example.org", Stage::Sealed, 0).await,
+        api.add_mail("bea@example.com", Stage::Sealed, 0).await,
     );
     for (mail, stage) in [(&own, Stage::Sent), (&other, Stage::Sent), (&own, Stage::Withdrawn)] {
-        site.gateway
+        api.gateway
             .store
             .complete(&Task::Follow { mail: mail.id.clone() }, &TaskOutcome::Reached { stage, at: None })
             .await
             .unwrap();
     }
-    let next = site.get("/v1/events?limit=1").await.text("next");
-    assert_eq!(values(&site, "/v1/events", "events", "type").await, ["mail.withdrawn", "mail.sent"]);
-    assert_eq!(values(&site, &format!("/v1/events?cursor={next}"), "events", "type").await, ["mail.sent"]);
+    let next = api.get("/v1/events?limit=1").await.text("next");
+    assert_eq!(values(&api, "/v1/events", "events", "type").await, ["mail.withdrawn", "mail.sent"]);
+    assert_eq!(values(&api, &format!("/v1/events?cursor={next}"), "events", "type").await, ["mail.sent"]);
     assert_eq!(
-        values(&site, "/v1/events?type=mail.sent", "events", "id").await,
+        values(&api, "/v1/events?type=mail.sent", "events", "id").await,
         [format!("evt_{}_sent", own.id)]
     );
 }
@@ -124,11 +124,10 @@ async fn webhooks_are_tested_rolled_and_resent() {
     tokio::spawn(
         axum::serve(listener, axum::Router::new().route("/", axum::routing::post(endpoint))).into_future(),
     );
-    let site = Site::with(&format!("internal_webhooks = ['{url}']")).await;
-    let added = site.post("/v1/webhooks", &json!({"url": url})).await;
-    let post = async |below: &str| {
-        site.post(&format!("/v1/webhooks/{}/{below}", added.text("id")), &json!({})).await
-    };
+    let api = ApiGateway::with_settings(&format!("internal_webhooks = ['{url}']")).await;
+    let added = api.post("/v1/webhooks", &json!({"url": url})).await;
+    let post =
+        async |below: &str| api.post(&format!("/v1/webhooks/{}/{below}", added.text("id")), &json!({})).await;
     let secrets = [post("roll-secret").await.text("secret"), added.text("secret")];
     assert_eq!(post("test").await.json(), json!({"delivered": true, "failure": null}));
     let (headers, body) = called.recv().await.unwrap();
@@ -144,7 +143,7 @@ async fn webhooks_are_tested_rolled_and_resent() {
     };
     assert_eq!(header("webhook-signature"), secrets.map(sign).join(" "));
 
-    let (mail, store) = (site.add_mail("anna@example.org", Stage::Sealed, 0).await, &site.gateway.store);
+    let (mail, store) = (api.add_mail("anna@example.org", Stage::Sealed, 0).await, &api.gateway.store);
     let (call, event) =
         (Task::Call { mail: mail.id.clone(), stage: Stage::Sent }, format!("evt_{}_sent", mail.id));
     assert_eq!(post(&format!("events/{event}/resend")).await.status, 404);
@@ -158,39 +157,36 @@ async fn webhooks_are_tested_rolled_and_resent() {
     store.complete(&call, &TaskOutcome::Done).await.unwrap();
     assert_eq!(post(&format!("events/{event}/resend")).await.status, 202);
     assert!(store.has_task(&call).await.unwrap());
-    site.gateway.webhooks.deliver_event(&mail, Stage::Sent, fairpost::now()).await.unwrap();
+    api.gateway.webhooks.deliver_event(&mail, Stage::Sent, fairpost::now()).await.unwrap();
     assert_eq!(called.recv().await.unwrap().0["webhook-id"], event);
 }
 
 #[tokio::test]
 async fn reminders_on_request_are_limited() {
-    let site = Site::new().await;
-    let (sent, store) = (site.post("/v1/mails", &mail(json!({}))).await, &site.gateway.store);
-    let remind = async |id: &str| site.post(&format!("/v1/mails/{id}/remind"), &json!({})).await;
+    let api = ApiGateway::new().await;
+    let (sent, store) = (api.post("/v1/mails", &mail(json!({}))).await, &api.gateway.store);
+    let remind = async |id: &str| api.post(&format!("/v1/mails/{id}/remind"), &json!({})).await;
     assert_eq!(remind(&sent.text("id")).await.status, 202);
     assert!(store.has_task(&Task::Remind { mail: sent.text("id"), number: 5 }).await.unwrap());
     store.add_timeline_entry(&sent.text("exchange"), TimelineEventKind::Reminded, "5").await.unwrap();
     assert_eq!(remind(&sent.text("id")).await.problem().0, 429);
-    assert_eq!(
-        remind(&site.add_mail("anna@example.org", Stage::Accepted, 0).await.id).await.problem().0,
-        409
-    );
+    assert_eq!(remind(&api.add_mail("anna@example.org", Stage::Accepted, 0).await.id).await.problem().0, 409);
 }
 
 #[tokio::test]
 async fn posting_and_opening_are_the_senders_alone() {
-    let site = Site::new().await;
-    let id = site.post("/v1/mails", &mail(json!({}))).await.text("id");
+    let api = ApiGateway::new().await;
+    let id = api.post("/v1/mails", &mail(json!({}))).await.text("id");
     let path = |file: &str| format!("/v1/mails/{id}/{file}");
-    assert_eq!(site.get(&path("posting")).await.problem().1, "not_ready");
-    let stored = site.gateway.store.mail(&id).await.unwrap().unwrap();
-    site.gateway.store.add_posting_proof(&stored, stored.created, b"proof").await.unwrap();
-    assert_eq!(site.get(&path("posting")).await.body, b"proof");
-    assert!(String::from_utf8_lossy(&site.get(&path("opening")).await.body).contains("June."));
-    let stranger = format!("Bearer {}", site.key_for("example.com").await);
+    assert_eq!(api.get(&path("posting")).await.problem().1, "not_ready");
+    let stored = api.gateway.store.mail(&id).await.unwrap().unwrap();
+    api.gateway.store.add_posting_proof(&stored, stored.created, b"proof").await.unwrap();
+    assert_eq!(api.get(&path("posting")).await.body, b"proof");
+    assert!(String::from_utf8_lossy(&api.get(&path("opening")).await.body).contains("June."));
+    let stranger = format!("Bearer {}", api.create_key("example.com").await);
     for file in ["posting", "posting-certificate", "opening"] {
         assert_eq!(
-            site.ask(Method::GET, &path(file), &[("authorization", &stranger)], "").await.problem().1,
+            api.request(Method::GET, &path(file), &[("authorization", &stranger)], "").await.problem().1,
             "not_found"
         );
     }
@@ -200,10 +196,10 @@ async fn posting_and_opening_are_the_senders_alone() {
 async fn bulk_example_survives_a_kill() {
     use tokio::io::AsyncBufReadExt as _;
 
-    let (site, directory) = (Site::new().await, tempfile::tempdir().unwrap());
+    let (api, directory) = (ApiGateway::new().await, tempfile::tempdir().unwrap());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, site.router.clone()).into_future());
+    tokio::spawn(axum::serve(listener, api.router.clone()).into_future());
     let rows: String =
         (0..30).map(|number| format!("\"Müller; {number}\";ben{number}@example.net\r\n")).collect();
     let rows = format!("Last name;E-Mail\r\n{rows};\r\n");
@@ -222,7 +218,7 @@ async fn bulk_example_survives_a_kill() {
             "rows.csv",
             "letter.txt",
         ]);
-        command.env("FAIRPOST_API", &url).env("FAIRPOST_KEY", &site.key).env("no_proxy", "*");
+        command.env("FAIRPOST_API", &url).env("FAIRPOST_KEY", &api.key).env("no_proxy", "*");
         command.stdout(std::process::Stdio::piped()).kill_on_drop(true).spawn().unwrap()
     };
     let mut killed = start(&encoding_rs::WINDOWS_1252.encode(&rows).0);
@@ -230,39 +226,40 @@ async fn bulk_example_survives_a_kill() {
     killed.kill().await.unwrap();
     let again = start(format!("\u{feff}{rows}").as_bytes()).wait_with_output().await.unwrap();
     assert!(again.status.success() && again.stdout.starts_with(b"row 2: already sent"), "{again:?}");
-    let subjects = values(&site, "/v1/mails?limit=100", "mails", "subject").await;
+    let subjects = values(&api, "/v1/mails?limit=100", "mails", "subject").await;
     assert!(subjects.len() == 30 && subjects.contains(&"For Müller; 29".to_owned()), "{subjects:?}");
 }
 
 #[tokio::test]
 async fn a_deadline_can_be_a_date() {
-    let site = Site::with("[provider]\ntime_zone = 'Asia/Tokyo'").await;
+    let api = ApiGateway::with_settings("[provider]\ntime_zone = 'Asia/Tokyo'").await;
     let day = &fairpost::now().plus(fairpost::Span::from_seconds(20 * 86_400)).to_string()[..10];
     let whole = format!("From: anna@example.org\nFairpost-Last-Day: {day}\n\nJune.");
-    let by_header = site
-        .ask(Method::POST, "/v1/mails?to=ben@example.net", &[("content-type", "message/rfc822")], whole)
+    let by_header = api
+        .request(Method::POST, "/v1/mails?to=ben@example.net", &[("content-type", "message/rfc822")], whole)
         .await;
-    for answer in [by_header, site.post("/v1/mails", &mail(json!({"last_day": day}))).await] {
+    for answer in [by_header, api.post("/v1/mails", &mail(json!({"last_day": day}))).await] {
         assert_eq!(answer.text("expires"), format!("{day}T15:00:00Z"));
     }
     for more in [json!({"last_day": day, "days": 3}), json!({"last_day": "2020-01-01"})] {
-        assert_eq!(site.post("/v1/mails", &mail(more)).await.text("field"), "last_day");
+        assert_eq!(api.post("/v1/mails", &mail(more)).await.text("field"), "last_day");
     }
     let (texts, time) =
-        (site.gateway.brand_and_texts(None, "en").1, |text| crate::model::parse_time(text).unwrap());
+        (api.gateway.brand_and_texts(None, "en").1, |text| crate::model::parse_time(text).unwrap());
     assert_eq!(texts.date(time("2027-03-29T15:00:00Z")), "29 March 2027, 24:00 JST");
     assert_eq!(texts.remaining_time(time("2027-03-01T00:00:09Z"), time("2027-03-15")), "in 14 days");
 }
 
 #[tokio::test]
 async fn a_batch_shares_no_phone_number() {
-    let site =
-        Site::with("[relay]\npickup_url = 'https://pickup.example.org'\n[sms]\nurl = 'https://sms.example'")
-            .await;
+    let api = ApiGateway::with_settings(
+        "[relay]\npickup_url = 'https://pickup.example.org'\n[sms]\nurl = 'https://sms.example'",
+    )
+    .await;
     let batch = |to: &[&str]| mail(json!({"to": to, "factor": {"sms": "+41791234567"}}));
-    assert_eq!(site.post("/v1/batches", &batch(&["a@example.net"])).await.status, 201);
+    assert_eq!(api.post("/v1/batches", &batch(&["a@example.net"])).await.status, 201);
     assert_eq!(
-        site.post("/v1/batches", &batch(&["a@example.net", "b@example.net"])).await.text("field"),
+        api.post("/v1/batches", &batch(&["a@example.net", "b@example.net"])).await.text("field"),
         "factor.sms"
     );
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::features::mail;
-use super::{ApiResponse, Site};
+use super::{ApiGateway, ApiResponse};
 use crate::delivery::certify_mail::max_attachment_bytes;
 use crate::model::{Stage, sealed_file};
 use crate::storage::files::SpooledBuffer;
@@ -27,7 +27,7 @@ fn form(boundary: &str, more: Value, file: &[u8]) -> Vec<u8> {
     [start.as_bytes(), file, format!("\r\n--{boundary}--\r\n").as_bytes()].concat()
 }
 
-async fn upload(site: &Site, key: &str, more: Value, file: &[u8]) -> ApiResponse {
+async fn upload(api: &ApiGateway, key: &str, more: Value, file: &[u8]) -> ApiResponse {
     let (path, boundary) =
         (if more["to"].is_array() { "/v1/batches" } else { "/v1/mails" }, crate::model::random_id());
     let (kind, body) = (format!("multipart/form-data; boundary={boundary}"), form(&boundary, more, file));
@@ -36,17 +36,17 @@ async fn upload(site: &Site, key: &str, more: Value, file: &[u8]) -> ApiResponse
         ("idempotency-key", key),
         ("content-length", &body.len().to_string()),
     ];
-    site.ask(Method::POST, path, &headers, body).await
+    api.request(Method::POST, path, &headers, body).await
 }
 
 #[tokio::test]
 async fn uploaded_files_arrive_unchanged() {
-    let (site, file) = (Site::new().await, content(300_000));
+    let (api, file) = (ApiGateway::new().await, content(300_000));
     let json =
         mail(json!({"attachments": [{"content": BASE64_STANDARD.encode(&file), "name": "Pläne.zip"}]}));
-    let batch = upload(&site, "1", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.json();
-    for sent in [&site.post("/v1/mails", &json).await.json(), &batch["mails"][1]] {
-        let stored = site.gateway.store.mail(sent["id"].as_str().unwrap()).await.unwrap().unwrap();
+    let batch = upload(&api, "1", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.json();
+    for sent in [&api.post("/v1/mails", &json).await.json(), &batch["mails"][1]] {
+        let stored = api.gateway.store.mail(sent["id"].as_str().unwrap()).await.unwrap().unwrap();
         let [listed] = &stored.options.attachments.files[..] else { panic!("one file") };
         assert_eq!(
             (listed.name.as_deref(), Digest::new(listed.sha256)),
@@ -57,16 +57,19 @@ async fn uploaded_files_arrive_unchanged() {
 
 #[tokio::test]
 async fn refusal_reaches_clients_that_write_first() {
-    let (site, body) = (
-        Site::with("max_bytes = 200000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000").await,
+    let (api, body) = (
+        ApiGateway::with_settings(
+            "max_bytes = 200000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000",
+        )
+        .await,
         vec![b' '; 26_700_000],
     );
     let room = max_attachment_bytes(200_000);
     for (key, expected) in
-        [(site.key.as_str(), format!("Attachments may have {room} bytes")), ("fp_wrong", "401".to_owned())]
+        [(api.key.as_str(), format!("Attachments may have {room} bytes")), ("fp_wrong", "401".to_owned())]
     {
         let (mut stream, mut answer) =
-            (tokio::net::TcpStream::connect(site.listen().await).await.unwrap(), String::new());
+            (tokio::net::TcpStream::connect(api.listen().await).await.unwrap(), String::new());
         let head = format!(
             "POST /v1/mails HTTP/1.1\r\nHost: api\r\nConnection: close\r\nAuthorization: Bearer {key}\r\n\
              Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
@@ -76,29 +79,28 @@ async fn refusal_reaches_clients_that_write_first() {
         stream.read_to_string(&mut answer).await.unwrap();
         assert!(answer.contains(&expected), "{answer}");
     }
-    assert_eq!(upload(&site, "1", json!({}), &vec![0; room as usize]).await.status, 201);
+    assert_eq!(upload(&api, "1", json!({}), &vec![0; room as usize]).await.status, 201);
 }
 
 async fn check_quota(database: &str) {
-    let site = Site::on(database, "[provider]\nquota_bytes = 2000000").await;
-    let (store, file, full) = (&site.gateway.store, content(1_010_000), (413, "quota_exceeded".to_owned()));
+    let api = ApiGateway::with_database(database, "[provider]\nquota_bytes = 2000000").await;
+    let (store, file, full) = (&api.gateway.store, content(1_010_000), (413, "quota_exceeded".to_owned()));
     assert_eq!(
-        upload(&site, "0", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.problem(),
+        upload(&api, "0", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.problem(),
         full
     );
-    let first = upload(&site, "1", json!({}), &file).await.text("id");
-    assert_eq!(upload(&site, "1", json!({}), &file).await.text("id"), first);
-    assert_eq!(upload(&site, "2", json!({}), &file[..800_000]).await.problem(), full);
+    let first = upload(&api, "1", json!({}), &file).await.text("id");
+    assert_eq!(upload(&api, "1", json!({}), &file).await.text("id"), first);
+    assert_eq!(upload(&api, "2", json!({}), &file[..800_000]).await.problem(), full);
     let never_sent = Body::from_stream(futures::stream::pending::<std::io::Result<Vec<u8>>>());
     let headers = [("content-type", "message/rfc822"), ("content-length", "5000000")];
-    assert_eq!(site.ask(Method::POST, "/v1/mails", &headers, never_sent).await.problem(), full);
-    assert_eq!(site.post("/v1/mails", &mail(json!({}))).await.status, 201);
+    assert_eq!(api.request(Method::POST, "/v1/mails", &headers, never_sent).await.problem(), full);
+    assert_eq!(api.post("/v1/mails", &mail(json!({}))).await.status, 201);
     assert_eq!(store.stored_bytes("example.com").await.unwrap(), 0);
 
     store.archive(&store.mail(&first).await.unwrap().unwrap(), false).await.unwrap();
     assert_eq!(store.stored_bytes("example.org").await.unwrap(), 0);
-    let (one, other) =
-        tokio::join!(upload(&site, "3", json!({}), &file), upload(&site, "4", json!({}), &file));
+    let (one, other) = tokio::join!(upload(&api, "3", json!({}), &file), upload(&api, "4", json!({}), &file));
     assert!(
         [one.status, other.status].contains(&413)
             && store.stored_bytes("example.org").await.unwrap() < 2_000_000
@@ -122,17 +124,17 @@ async fn quota_limits_stored_mails_on_postgresql() {
 
 #[tokio::test]
 async fn broken_submissions_leave_nothing() {
-    let site = Site::new().await;
-    let (store, headers) = (&site.gateway.store, [("content-type", "multipart/form-data; boundary=b")]);
+    let api = ApiGateway::new().await;
+    let (store, headers) = (&api.gateway.store, [("content-type", "multipart/form-data; boundary=b")]);
     let start = form("b", json!({}), &content(2 * SpooledBuffer::ON_DISK))[..SpooledBuffer::ON_DISK].to_vec();
     let broken = futures::stream::iter([Ok(start.clone()), Err(std::io::Error::other("reset"))]);
     for body in [Body::from(start), Body::from_stream(broken)] {
-        assert_eq!(site.ask(Method::POST, "/v1/mails", &headers, body).await.status, 400);
+        assert_eq!(api.request(Method::POST, "/v1/mails", &headers, body).await.status, 400);
     }
-    assert_eq!(std::fs::read_dir(site.gateway.config.files()).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(api.gateway.config.files()).unwrap().count(), 0);
 
     // As a gateway leaves it that is killed before it records the mail.
-    let kept = site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    let kept = api.add_mail("anna@example.org", Stage::Sent, 0).await;
     for exchange in ["killed", &kept.exchange] {
         store.count_mail_size(exchange, "example.org", 7).await.unwrap();
         store.files().put(&sealed_file(exchange), vec![0]).await.unwrap();
@@ -145,26 +147,34 @@ async fn broken_submissions_leave_nothing() {
         assert_eq!(store.stored_bytes("example.org").await.unwrap(), bytes);
     }
     assert!(
-        stored_file(&site.gateway, "sealed/killed").await.is_some()
-            && stored_file(&site.gateway, &kept.sealed_file()).await.is_some()
+        stored_file(&api.gateway, "sealed/killed").await.is_some()
+            && stored_file(&api.gateway, &kept.sealed_file()).await.is_some()
     );
 }
 
 #[tokio::test]
 async fn large_mail_for_another_provider_is_refused() {
-    let site = Site::with("max_bytes = 100000000\n[relay]\npickup_url = 'https://pickup.example.org'").await;
-    let cards = &site.gateway.config.cards.folder;
+    let api = ApiGateway::with_settings(
+        "max_bytes = 100000000\n[relay]\npickup_url = 'https://pickup.example.org'",
+    )
+    .await;
+    let cards = &api.gateway.config.cards.folder;
     std::fs::create_dir_all(cards).unwrap();
     std::fs::write(
         cards.join("ben"),
-        site.provider.certified_identity("ben@example.net").card(fairpost::now()).unwrap(),
+        api.provider.certified_identity("ben@example.net").card(fairpost::now()).unwrap(),
     )
     .unwrap();
-    let (site, text) = (site.second().await, format!("{}\n", "a".repeat(999)).repeat(18_001));
+    let (api, text) = (api.open_second().await, format!("{}\n", "a".repeat(999)).repeat(18_001));
     let send = async |field: &str| {
         let whole = format!("From: anna@example.org\n{field}\n{text}");
-        site.ask(Method::POST, "/v1/mails?to=ben@example.net", &[("content-type", "message/rfc822")], whole)
-            .await
+        api.request(
+            Method::POST,
+            "/v1/mails?to=ben@example.net",
+            &[("content-type", "message/rfc822")],
+            whole,
+        )
+        .await
     };
     let refused = send("").await;
     assert!(refused.status == 413 && refused.text("detail").contains("waive to card"), "{}", refused.json());
@@ -173,13 +183,13 @@ async fn large_mail_for_another_provider_is_refused() {
 
 #[tokio::test]
 async fn downloads_resume_only_the_same_file() {
-    let (site, file) = (Site::new().await, content(700_000));
-    let stored = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
-    let (files, path) = (site.gateway.store.files(), format!("/v1/mails/{}/certificate", stored.id));
+    let (api, file) = (ApiGateway::new().await, content(700_000));
+    let stored = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let (files, path) = (api.gateway.store.files(), format!("/v1/mails/{}/certificate", stored.id));
     files.put(&stored.certificate_file(), file.clone()).await.unwrap();
-    let whole = site.get(&path).await;
+    let whole = api.get(&path).await;
     let get = async |range| {
-        site.ask(Method::GET, &path, &[("range", range), ("if-range", whole.header("etag").unwrap())], "")
+        api.request(Method::GET, &path, &[("range", range), ("if-range", whole.header("etag").unwrap())], "")
             .await
     };
     let rest = get("bytes=300000-").await;

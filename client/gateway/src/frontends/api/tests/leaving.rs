@@ -4,7 +4,7 @@ use axum::http::Method;
 use fairpost::now;
 use serde_json::json;
 
-use super::Site;
+use super::ApiGateway;
 use super::idempotency::{new_mail, send};
 use super::webhooks::{Receiver, add, tell};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
@@ -16,20 +16,23 @@ use crate::testing::postgres::Server;
 const DOMAIN: &str = "example.org";
 
 /// Sends a mail, always with the same idempotency key.
-async fn sent(site: &Site) -> Mail {
-    site.gateway.store.mail(&send(site, "1", &new_mail()).await.text("id")).await.unwrap().unwrap()
+async fn sent(api: &ApiGateway) -> Mail {
+    api.gateway.store.mail(&send(api, "1", &new_mail()).await.text("id")).await.unwrap().unwrap()
 }
 
 async fn check_new_owner(database: &str) {
     let (old_hook, new_hook) = (Receiver::new().await, Receiver::new().await);
-    let mut site =
-        Site::on(database, &format!("internal_webhooks = {:?}", [&old_hook.url, &new_hook.url])).await;
-    let gateway = site.gateway.clone();
+    let mut api = ApiGateway::with_database(
+        database,
+        &format!("internal_webhooks = {:?}", [&old_hook.url, &new_hook.url]),
+    )
+    .await;
+    let gateway = api.gateway.clone();
     let (store, owner) = (&gateway.store, AddressOrDomain::Domain(DOMAIN.to_owned()));
-    add(&site, &old_hook, json!([])).await;
-    site.key_for("anna@example.org").await;
-    site.key_for("example.com").await;
-    let old = sent(&site).await;
+    add(&api, &old_hook, json!([])).await;
+    api.create_key("anna@example.org").await;
+    api.create_key("example.com").await;
+    let old = sent(&api).await;
     let neighbour = crate::testing::send(&gateway, "carl@example.com", "anna@example.org", "Rent").await;
     let old_key = gateway.customers.identity(&old.sender).await.unwrap().key_id();
     let untouched = store.preview_closing("example.com").await.unwrap();
@@ -40,28 +43,28 @@ async fn check_new_owner(database: &str) {
     store.erase_in(&owner, store.ownership_period(DOMAIN, 0).await.unwrap()).await.unwrap_err();
 
     store.close_account(DOMAIN).await.unwrap();
-    assert_eq!(site.get("/v1/mails").await.status, 401);
+    assert_eq!(api.get("/v1/mails").await.status, 401);
     assert_eq!(store.preview_closing(DOMAIN).await.unwrap(), Closing::default());
     let former = store.choose_tenure(DOMAIN, false, None).await.unwrap();
 
-    site.key = site.key_for(DOMAIN).await;
-    add(&site, &new_hook, json!([])).await;
-    let (old, new) = (store.mail(&old.id).await.unwrap().unwrap(), sent(&site).await);
+    api.key = api.create_key(DOMAIN).await;
+    add(&api, &new_hook, json!([])).await;
+    let (old, new) = (store.mail(&old.id).await.unwrap().unwrap(), sent(&api).await);
     for mail in [&old, &new] {
         let reached = TaskOutcome::Reached { stage: Stage::Sent, at: None };
         store.complete(&Task::Deliver { mail: mail.id.clone() }, &reached).await.unwrap();
-        tell(&site, mail, Stage::Sent, now()).await;
+        tell(&api, mail, Stage::Sent, now()).await;
     }
     assert!(String::from_utf8_lossy(&new_hook.call().await.1).contains(&new.id));
     assert!(old_hook.is_quiet().await && new_hook.is_quiet().await);
     for list in ["/v1/mails", "/v1/events"] {
-        let text = site.get(list).await.json().to_string();
+        let text = api.get(list).await.json().to_string();
         assert!(text.contains(&new.id) && !text.contains(&old.id), "{text}");
     }
     for (method, below) in [(Method::GET, ""), (Method::GET, "/opening"), (Method::POST, "/withdraw")] {
-        assert_eq!(site.ask(method, &format!("/v1/mails/{}{below}", old.id), &[], "").await.status, 404);
+        assert_eq!(api.request(method, &format!("/v1/mails/{}{below}", old.id), &[], "").await.status, 404);
     }
-    assert_eq!(site.get("/v1/usage").await.json()["usage"][0]["mails"], 1);
+    assert_eq!(api.get("/v1/usage").await.json()["usage"][0]["mails"], 1);
     assert_ne!(gateway.customers.identity(&old.sender).await.unwrap().key_id(), old_key);
 
     // Neither owner's erasure touches the other's evidence.
@@ -97,33 +100,35 @@ async fn a_domains_owners_share_nothing_on_postgresql() {
 
 #[tokio::test]
 async fn a_removed_customer_only_reads_and_withdraws() {
-    let site = Site::new().await;
-    let (mail, path) = (sent(&site).await, site.gateway.config.path());
+    let api = ApiGateway::new().await;
+    let (mail, path) = (sent(&api).await, api.gateway.config.path());
     std::fs::write(path, std::fs::read_to_string(path).unwrap().replace("'example.org', ", "")).unwrap();
-    site.gateway.reload().unwrap();
+    api.gateway.reload().unwrap();
     for (method, below, status) in
         [(Method::GET, "", 200), (Method::POST, "/remind", 403), (Method::POST, "/withdraw", 202)]
     {
-        assert_eq!(site.ask(method, &format!("/v1/mails/{}{below}", mail.id), &[], "").await.status, status);
+        assert_eq!(
+            api.request(method, &format!("/v1/mails/{}{below}", mail.id), &[], "").await.status,
+            status
+        );
     }
 }
 
 #[tokio::test]
 async fn the_provider_removes_a_thiefs_webhook() {
     let thief = Receiver::new().await;
-    let site = Site::with(&format!("internal_webhooks = {:?}", [&thief.url])).await;
-    let (database, (id, _)) = (site.gateway.store.database(), add(&site, &thief, json!([])).await);
+    let api = ApiGateway::with_settings(&format!("internal_webhooks = {:?}", [&thief.url])).await;
+    let (database, (id, _)) = (api.gateway.store.database(), add(&api, &thief, json!([])).await);
     assert_eq!(database.webhooks().await.unwrap()[0].id, id);
     assert!(database.remove_webhook(&id).await.unwrap() && !database.remove_webhook(&id).await.unwrap());
-    tell(&site, &sent(&site).await, Stage::Sent, now()).await;
+    tell(&api, &sent(&api).await, Stage::Sent, now()).await;
     assert!(thief.is_quiet().await);
 }
 
 #[tokio::test]
 async fn a_future_mail_hides_no_new_owners() {
-    let site = Site::new().await;
-    let (store, mail) =
-        (&site.gateway.store, site.add_mail("anna@example.org", Stage::Expired, 1 << 32).await);
+    let api = ApiGateway::new().await;
+    let (store, mail) = (&api.gateway.store, api.add_mail("anna@example.org", Stage::Expired, 1 << 32).await);
     assert!(store.close_account(DOMAIN).await.unwrap_err().to_string().contains("customer remove"));
     store.erase(&mail.sender).await.unwrap();
     store.close_account(DOMAIN).await.unwrap();

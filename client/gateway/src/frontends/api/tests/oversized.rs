@@ -3,7 +3,7 @@
 use axum::http::Method;
 use serde_json::{Value, json};
 
-use super::Site;
+use super::ApiGateway;
 use super::features::mail;
 use super::repetition::PICKUP;
 
@@ -20,7 +20,7 @@ fn encodings(json: &str) -> [(&'static str, Vec<u8>); 3] {
 
 #[tokio::test]
 async fn too_many_values_or_long_options_are_refused() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let map: Value = (0..10_001).map(|index| (index.to_string(), "")).collect();
     for (field, value, words) in [
         ("to", json!(vec![json!({"a": 0}); 5001]), "10000 values"),
@@ -33,7 +33,7 @@ async fn too_many_values_or_long_options_are_refused() {
         for (media_type, body) in encodings(&mail(json!({field: value})).to_string()) {
             for path in ["/v1/mails", "/v1/batches"] {
                 let headers = [("content-type", media_type), ("idempotency-key", "a")];
-                let refused = site.ask(Method::POST, path, &headers, body.clone()).await;
+                let refused = api.request(Method::POST, path, &headers, body.clone()).await;
                 assert_eq!((refused.status, refused.text("field").as_str()), (422, field));
                 assert!(refused.text("detail").contains(words), "{field}: {}", refused.text("detail"));
             }
@@ -48,7 +48,7 @@ async fn too_many_values_or_long_options_are_refused() {
     ] {
         let message = format!("From: anna@example.org\r\nTo: {}b@b.c\r\n\r\nJune.", item.repeat(count));
         let headers = [("content-type", "message/rfc822")];
-        let response = site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await;
+        let response = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await;
         assert_eq!(response.status, status, "{item}");
         assert!(status == 201 || response.text("detail").contains("lines and list items"), "{item}");
     }
@@ -56,7 +56,7 @@ async fn too_many_values_or_long_options_are_refused() {
 
 #[tokio::test]
 async fn the_largest_valid_requests_pass() {
-    let site = Site::with(PICKUP).await;
+    let api = ApiGateway::with_settings(PICKUP).await;
     let metadata: Value = (0..50).map(|index| (index.to_string(), "😀".repeat(500))).collect();
     let file = json!({"name": "ä".repeat(450), "type": "text/plain", "content": "QQ=="});
     let fields = json!({
@@ -65,7 +65,7 @@ async fn the_largest_valid_requests_pass() {
     });
     let json = mail(fields).to_string().replace(r#""text":"#, r#""last_day": null, "text" : "#);
     for (media_type, body) in encodings(&json.replace('😀', r"\ud83d\ude00")) {
-        let sent = site.ask(Method::POST, "/v1/batches", &[("content-type", media_type)], body).await;
+        let sent = api.request(Method::POST, "/v1/batches", &[("content-type", media_type)], body).await;
         assert_eq!(sent.status, 201, "{}", sent.json());
     }
 }

@@ -6,20 +6,20 @@ use serde_json::{Value, json};
 
 use super::features::{mail, values};
 use super::idempotency::{lose_answers, new_mail, send};
-use super::{ApiResponse, Site};
+use super::{ApiGateway, ApiResponse};
 use crate::frontends::api::idempotency::renew_lease;
 use crate::testing::postgres::Server;
 
 const DAILY_LIMIT: &str = "[domains.'example.org']\nmails_per_day = 6";
 
-async fn send_batch(site: &Site, key: &str, count: usize) -> ApiResponse {
+async fn send_batch(api: &ApiGateway, key: &str, count: usize) -> ApiResponse {
     let to: Vec<_> = (0..count).map(|index| format!("{key}{index}@example.net")).collect();
     let headers = [("content-type", "application/json"), ("idempotency-key", key)];
-    site.ask(Method::POST, "/v1/batches", &headers, mail(json!({"to": to})).to_string()).await
+    api.request(Method::POST, "/v1/batches", &headers, mail(json!({"to": to})).to_string()).await
 }
 
-async fn execute(site: &Site, statement: &str) {
-    sqlx::raw_sql(statement).execute(&*site.gateway.store.database().pool()).await.unwrap();
+async fn execute(api: &ApiGateway, statement: &str) {
+    sqlx::raw_sql(statement).execute(&*api.gateway.store.database().pool()).await.unwrap();
 }
 
 fn ids(batch: &ApiResponse) -> Vec<Value> {
@@ -28,25 +28,25 @@ fn ids(batch: &ApiResponse) -> Vec<Value> {
 
 /// `trigger` lets each stored mail use up two more of the day's, as concurrent requests would.
 async fn check_limit_within_a_batch(database: &str, trigger: &str) {
-    let site = Site::on(database, DAILY_LIMIT).await;
-    execute(&site, trigger).await;
-    let stopped = send_batch(&site, "a", 4).await;
+    let api = ApiGateway::with_database(database, DAILY_LIMIT).await;
+    execute(&api, trigger).await;
+    let stopped = send_batch(&api, "a", 4).await;
     assert_eq!((stopped.problem().1, stopped.text("daily_limit")), ("mail_refused".into(), "mails".into()));
     let sent_ids = stopped.json()["mails"].as_array().unwrap().clone();
     assert_eq!(sent_ids.len(), 2);
     for (count, code) in [(4, "mail_refused"), (3, "idempotency_key_reused"), (4, "mail_refused")] {
-        let refused = send_batch(&site, "a", count).await;
+        let refused = send_batch(&api, "a", count).await;
         assert_eq!((refused.problem().1.as_str(), &refused.json()["mails"]), (code, &json!(sent_ids)));
     }
-    let unsent = send_batch(&site, "b", 4).await;
+    let unsent = send_batch(&api, "b", 4).await;
     assert_eq!((unsent.status, &unsent.json()["mails"]), (422, &Value::Null));
 
-    execute(&site, "DELETE FROM daily_counts").await;
-    let completed = send_batch(&site.second().await, "a", 4).await;
+    execute(&api, "DELETE FROM daily_counts").await;
+    let completed = send_batch(&api.open_second().await, "a", 4).await;
     assert_eq!((ids(&completed)[..2].to_vec(), completed.header("idempotent-replayed")), (sent_ids, None));
-    assert_eq!(values(&site, "/v1/mails", "mails", "to").await.len(), 4);
-    execute(&site, "DELETE FROM daily_counts").await;
-    assert_eq!(send_batch(&site, "b", 1).await.status, 201, "a key that has sent nothing is free");
+    assert_eq!(values(&api, "/v1/mails", "mails", "to").await.len(), 4);
+    execute(&api, "DELETE FROM daily_counts").await;
+    assert_eq!(send_batch(&api, "b", 1).await.status, 201, "a key that has sent nothing is free");
 }
 
 #[tokio::test]
@@ -69,45 +69,45 @@ async fn a_stopped_batch_continues_on_postgresql() {
 
 #[tokio::test]
 async fn a_refused_retry_after_a_crash_keeps_its_key() {
-    let site = Site::new().await;
-    let send_raw = async |site: &Site| {
+    let api = ApiGateway::new().await;
+    let send_raw = async |api: &ApiGateway| {
         let headers = [("content-type", "message/rfc822"), ("idempotency-key", "raw")];
         let message = "From: anna@example.org\r\nMessage-ID: <1@example.org>\r\n\r\nJune.\r\n";
-        site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await
+        api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await
     };
-    let (batch, raw) = (ids(&send_batch(&site, "a", 3).await), send_raw(&site).await.text("id"));
-    lose_answers(&site, Timestamp::EPOCH).await;
-    execute(&site, "UPDATE mails SET fingerprint = id, message_id = '' WHERE recipient = 'a2@example.net'")
+    let (batch, raw) = (ids(&send_batch(&api, "a", 3).await), send_raw(&api).await.text("id"));
+    lose_answers(&api, Timestamp::EPOCH).await;
+    execute(&api, "UPDATE mails SET fingerprint = id, message_id = '' WHERE recipient = 'a2@example.net'")
         .await;
     // The first refuses the mail, and the second the request before it is read.
     for settings in ["[domains.'example.org']\nsenders = ['carl@example.org']", "max_bytes = 10"] {
-        let stricter = site.second_with(settings).await;
+        let stricter = api.open_second_with(settings).await;
         let refused = send_batch(&stricter, "a", 3).await;
         assert_eq!((refused.status / 100, &refused.json()["mails"]), (4, &json!(batch[..2])), "{settings}");
     }
-    let stricter = site.second_with("[domains.'example.org']\nsenders = ['carl@example.org']").await;
+    let stricter = api.open_second_with("[domains.'example.org']\nsenders = ['carl@example.org']").await;
     assert_eq!(send_raw(&stricter).await.json()["mails"], json!([raw]));
-    assert_eq!(send(&site, "raw", &new_mail()).await.problem().1, "idempotency_key_reused");
-    assert_eq!(ids(&send_batch(&site, "a", 3).await)[..2], batch[..2]);
-    assert_eq!(send_raw(&site).await.text("id"), raw);
+    assert_eq!(send(&api, "raw", &new_mail()).await.problem().1, "idempotency_key_reused");
+    assert_eq!(ids(&send_batch(&api, "a", 3).await)[..2], batch[..2]);
+    assert_eq!(send_raw(&api).await.text("id"), raw);
 }
 
 #[tokio::test]
 async fn a_retry_finds_mails_with_other_bytes() {
-    let site = Site::new().await;
-    let (single, batch) = (send(&site, "a", &new_mail()).await, send_batch(&site, "b", 2).await);
-    lose_answers(&site, Timestamp::EPOCH).await;
+    let api = ApiGateway::new().await;
+    let (single, batch) = (send(&api, "a", &new_mail()).await, send_batch(&api, "b", 2).await);
+    lose_answers(&api, Timestamp::EPOCH).await;
     // As if another release had written them.
-    execute(&site, "UPDATE mails SET fingerprint = id").await;
-    assert_eq!(send(&site, "a", &new_mail()).await.json(), single.json());
-    assert_eq!(send_batch(&site, "b", 2).await.json(), batch.json());
+    execute(&api, "UPDATE mails SET fingerprint = id").await;
+    assert_eq!(send(&api, "a", &new_mail()).await.json(), single.json());
+    assert_eq!(send_batch(&api, "b", 2).await.json(), batch.json());
 }
 
 #[tokio::test]
 async fn an_overtaken_attempt_cannot_free_the_key() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let (store, [first, second]) =
-        (&site.gateway.store, [1, 2].map(|at| Timestamp::from_seconds(at).unwrap()));
+        (&api.gateway.store, [1, 2].map(|at| Timestamp::from_seconds(at).unwrap()));
     assert!(store.add_request("key", "digest", fairpost::now(), first).await.unwrap());
     assert!(store.lease_request("key", first, second).await.unwrap());
     for (lease_end, is_kept) in [(first, true), (second, false)] {
@@ -118,8 +118,8 @@ async fn an_overtaken_attempt_cannot_free_the_key() {
 
 #[tokio::test]
 async fn a_slow_attempt_renews_its_lease() {
-    let site = Site::new().await;
-    let (store, first_end, finished) = (&site.gateway.store, Timestamp::EPOCH, tokio::sync::Notify::new());
+    let api = ApiGateway::new().await;
+    let (store, first_end, finished) = (&api.gateway.store, Timestamp::EPOCH, tokio::sync::Notify::new());
     assert!(store.add_request("key", "digest", fairpost::now(), first_end).await.unwrap());
     let stored_end = async || store.idempotent_request("key").await.unwrap().unwrap().lease_expires_at;
     let working = async {
@@ -129,7 +129,7 @@ async fn a_slow_attempt_renews_its_lease() {
         finished.notify_one();
     };
     let renewing =
-        renew_lease(&site.gateway, "key", first_end, std::time::Duration::from_millis(1), &finished);
+        renew_lease(&api.gateway, "key", first_end, std::time::Duration::from_millis(1), &finished);
     let ((), last_end) = tokio::join!(working, Box::pin(renewing));
     assert_eq!(stored_end().await, last_end);
 }

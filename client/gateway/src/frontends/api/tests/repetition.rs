@@ -6,20 +6,21 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::idempotency::{lose_answers, new_mail, send};
-use super::{ApiResponse, Site};
+use super::{ApiGateway, ApiResponse};
 
 pub(super) const PICKUP: &str =
     "[pickup]\nlisten = '127.0.0.1:0'\nurl = 'https://pickup.example.org'\nauthority = 'ca'";
 const PASSPHRASE: &str = "Fairpost-Passphrase: blue harbour\r\n";
 
-async fn post(site: &Site, id: u8, fields: &str, query: &str) -> ApiResponse {
+async fn post(api: &ApiGateway, id: u8, fields: &str, query: &str) -> ApiResponse {
     let mail = format!("{fields}From: anna@example.org\r\nMessage-ID: <{id}@example.org>\r\n\r\nJune.\r\n");
     let path = format!("/v1/mails?to=ben@example.net{query}");
-    site.ask(Method::POST, &path, &[("content-type", "message/rfc822")], mail).await
+    api.request(Method::POST, &path, &[("content-type", "message/rfc822")], mail).await
 }
 
-async fn with_key(site: &Site, path: &str, media_type: &str, body: String) -> ApiResponse {
-    site.ask(Method::POST, path, &[("content-type", media_type), ("idempotency-key", media_type)], body).await
+async fn with_key(api: &ApiGateway, path: &str, media_type: &str, body: String) -> ApiResponse {
+    api.request(Method::POST, path, &[("content-type", media_type), ("idempotency-key", media_type)], body)
+        .await
 }
 
 #[track_caller]
@@ -31,55 +32,55 @@ fn expect_replay(again: &ApiResponse, first: &ApiResponse, warnings: &[&str]) {
 
 #[tokio::test]
 async fn another_protection_needs_a_new_message_id() {
-    let site = Site::with(PICKUP).await;
+    let api = ApiGateway::with_settings(PICKUP).await;
     for (id, before, again, field) in [
         (1, "", PASSPHRASE, "factor"),
         (2, PASSPHRASE, "Fairpost-Passphrase: green harbour\r\n", "factor"),
         (3, PASSPHRASE, "Fairpost-Passphrase: generate\r\n", "factor"),
         (4, "", "Fairpost-Confirmer: second\r\n", "confirmer"),
     ] {
-        let first = post(&site, id, before, "").await.text("id");
-        let refused = post(&site, id, again, "").await;
+        let first = post(&api, id, before, "").await.text("id");
+        let refused = post(&api, id, again, "").await;
         assert_eq!(refused.problem(), (422, "mail_refused".to_owned()));
         assert_eq!((refused.text("field").as_str(), &refused.json()["mails"]), (field, &json!([first])));
         assert!(refused.text("detail").contains(&first) && refused.text("detail").contains("new Message-ID"));
     }
-    assert_eq!(post(&site, 5, PASSPHRASE, "").await.text("factor"), "passphrase");
+    assert_eq!(post(&api, 5, PASSPHRASE, "").await.text("factor"), "passphrase");
 }
 
 #[tokio::test]
 async fn other_repetitions_are_marked_as_replays() {
-    let site = Site::with(PICKUP).await;
+    let api = ApiGateway::with_settings(PICKUP).await;
     let generate = "Fairpost-Passphrase: generate\r\n";
     for (id, before, again) in
         [(1, "", ""), (2, generate, generate), (3, PASSPHRASE, &PASSPHRASE.to_uppercase())]
     {
-        let first = post(&site, id, before, "").await;
-        expect_replay(&post(&site, id, again, "").await, &first, &[]);
+        let first = post(&api, id, before, "").await;
+        expect_replay(&post(&api, id, again, "").await, &first, &[]);
     }
-    let first = post(&site, 4, PASSPHRASE, "").await;
-    let again = post(&site, 4, "Fairpost-Confirmer: none\r\n", "&days=30").await;
+    let first = post(&api, 4, PASSPHRASE, "").await;
+    let again = post(&api, 4, "Fairpost-Confirmer: none\r\n", "&days=30").await;
     expect_replay(&again, &first, &["options_ignored"]);
     assert_eq!(again.json()["ignored_options"], json!(["confirmer", "days", "factor"]));
 }
 
 #[tokio::test]
 async fn requests_from_before_the_upgrade_are_replayed() {
-    let site = Site::with(PICKUP).await;
-    let pool = site.gateway.store.database().pool();
-    let first = post(&site, 1, "", "").await;
+    let api = ApiGateway::with_settings(PICKUP).await;
+    let pool = api.gateway.store.database().pool();
+    let first = post(&api, 1, "", "").await;
     sqlx::query("UPDATE mails SET options = NULL").execute(&*pool).await.unwrap();
-    expect_replay(&post(&site, 1, PASSPHRASE, "").await, &first, &["options_not_compared"]);
+    expect_replay(&post(&api, 1, PASSPHRASE, "").await, &first, &["options_not_compared"]);
 
-    let first = send(&site, "a", &new_mail()).await;
+    let first = send(&api, "a", &new_mail()).await;
     let released = hex::encode(Sha256::digest(format!("/v1/mails\0application/json\0{}", new_mail())));
     sqlx::query("UPDATE api_requests SET request = $1").bind(released).execute(&*pool).await.unwrap();
-    expect_replay(&send(&site, "a", &new_mail()).await, &first, &[]);
+    expect_replay(&send(&api, "a", &new_mail()).await, &first, &[]);
 }
 
 #[tokio::test]
 async fn a_reformatted_request_counts_as_the_same() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let mail = |byte: u8, is_reversed: bool| {
         let mut mail = new_mail();
         mail["attachments"][0]["content"] =
@@ -95,7 +96,7 @@ async fn a_reformatted_request_counts_as_the_same() {
     let form = "--b\r\nContent-Disposition: form-data; name=mail\r\n\r\nJSON\r\n--b--\r\n";
     for (media_type, frame) in [("application/json", "JSON"), ("multipart/form-data; boundary=b", form)] {
         let post = async |query: &str, mail: String| {
-            with_key(&site, &format!("/v1/mails?{query}"), media_type, frame.replace("JSON", &mail)).await
+            with_key(&api, &format!("/v1/mails?{query}"), media_type, frame.replace("JSON", &mail)).await
         };
         let first = post("days=5&to=ben@example.net", mail(1, false)).await;
         expect_replay(&post("to=ben%40example.net&_=123&days=5", mail(1, true)).await, &first, &[]);
@@ -108,11 +109,11 @@ async fn a_reformatted_request_counts_as_the_same() {
 
 #[tokio::test]
 async fn a_reused_key_names_the_batchs_mails() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let post = async |to: &[&str]| {
         let mut batch = new_mail();
         batch["to"] = json!(to);
-        with_key(&site, "/v1/batches", "application/json", batch.to_string()).await
+        with_key(&api, "/v1/batches", "application/json", batch.to_string()).await
     };
     let both = ["ben@example.net", "carla@example.net"];
     let first = post(&both).await.json();
@@ -120,7 +121,7 @@ async fn a_reused_key_names_the_batchs_mails() {
         post(&both[..1]).await.json()["mails"],
         json!([first["mails"][0]["id"], first["mails"][1]["id"]])
     );
-    lose_answers(&site, fairpost::Timestamp::EPOCH).await;
+    lose_answers(&api, fairpost::Timestamp::EPOCH).await;
     assert!(post(&both[..1]).await.text("detail").contains("may have sent mail"));
     assert_eq!(post(&both).await.header("idempotent-replayed"), Some("true"));
 }
@@ -130,7 +131,7 @@ async fn an_empty_attachment_only_warns() {
     let mut mail = new_mail();
     mail["attachments"] =
         json!([{"name": "notice.pdf", "content": ""}, {"name": "full.txt", "content": "QQ=="}]);
-    let sent = Site::new().await.post("/v1/mails", &mail).await.json();
+    let sent = ApiGateway::new().await.post("/v1/mails", &mail).await.json();
     assert_eq!(
         [&sent["warnings"], &sent["empty_attachments"]],
         [&json!(["empty_attachment"]), &json!(["notice.pdf"])]
@@ -139,26 +140,26 @@ async fn an_empty_attachment_only_warns() {
 
 #[tokio::test]
 async fn generate_gives_each_recipient_a_random_passphrase() {
-    let site = Site::with(PICKUP).await;
-    let mut ids = vec![post(&site, 1, "Fairpost-Passphrase: Gene-rate\r\n", "").await.text("id")];
+    let api = ApiGateway::with_settings(PICKUP).await;
+    let mut ids = vec![post(&api, 1, "Fairpost-Passphrase: Gene-rate\r\n", "").await.text("id")];
     for keyword in ["generate", " GENERATE "] {
         let mut batch = new_mail();
         batch["factor"] = json!({"passphrase": keyword});
-        ids.push(site.post("/v1/mails", &batch).await.text("id"));
+        ids.push(api.post("/v1/mails", &batch).await.text("id"));
         batch["to"] = json!(["ben@example.net", "carla@example.net"]);
-        let sent = site.post("/v1/batches", &batch).await.json();
+        let sent = api.post("/v1/batches", &batch).await.json();
         ids.extend([0, 1].map(|index| sent["mails"][index]["id"].as_str().unwrap().to_owned()));
     }
     let mut passphrases = std::collections::BTreeSet::new();
     for id in &ids {
-        passphrases.insert(site.get(&format!("/v1/mails/{id}")).await.text("generated_passphrase"));
+        passphrases.insert(api.get(&format!("/v1/mails/{id}")).await.text("generated_passphrase"));
     }
     assert_eq!(passphrases.len(), ids.len());
 }
 
 #[tokio::test]
 async fn other_keywords_mean_the_same_or_are_refused() {
-    let site = Site::with(PICKUP).await;
+    let api = ApiGateway::with_settings(PICKUP).await;
     for (field, value, status) in [
         ("confirmer", json!("None"), 201),
         ("reminders", json!("none"), 400),
@@ -168,7 +169,7 @@ async fn other_keywords_mean_the_same_or_are_refused() {
     ] {
         let mut mail = new_mail();
         mail[field] = value;
-        let response = site.post("/v1/mails", &mail).await;
+        let response = api.post("/v1/mails", &mail).await;
         assert_eq!((response.status, &response.json()["confirmer"]), (status, &json!(null)), "{mail}");
     }
 }

@@ -4,7 +4,7 @@ use axum::http::Method;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
-use super::Site;
+use super::ApiGateway;
 use super::features::mail;
 use crate::frontends::api::openapi;
 use crate::model::Stage;
@@ -13,7 +13,7 @@ const PDF: &str = "%PDF-1.7\n";
 
 #[tokio::test]
 async fn only_false_pdfs_get_a_warning() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let late = |offset: usize| format!("{}{PDF}", "x".repeat(offset));
     for (name, media_type, content, is_warned) in [
         ("Notice", "application/pdf", BASE64_STANDARD.encode(PDF), true),
@@ -24,7 +24,7 @@ async fn only_false_pdfs_get_a_warning() {
         ("a.zip", "application/zip", "PK".to_owned(), false),
     ] {
         let file = json!({"name": name, "type": media_type, "content": BASE64_STANDARD.encode(&content)});
-        let as_json = site.post("/v1/mails", &mail(json!({"attachments": [file]}))).await;
+        let as_json = api.post("/v1/mails", &mail(json!({"attachments": [file]}))).await;
         let part = "--b\r\nContent-Disposition: form-data; name=";
         let form = format!(
             "{part}mail\r\n\r\n{}\r\n{part}file; filename={name}\r\nContent-Type: {media_type}\r\n\r\n\
@@ -32,7 +32,7 @@ async fn only_false_pdfs_get_a_warning() {
             mail(json!({}))
         );
         let headers = [("content-type", "multipart/form-data; boundary=b")];
-        let as_form = site.ask(Method::POST, "/v1/mails", &headers, form).await;
+        let as_form = api.request(Method::POST, "/v1/mails", &headers, form).await;
         let expected = if is_warned { json!([["invalid_pdf"], [name]]) } else { json!([[], null]) };
         for sent in [as_json.json(), as_form.json()] {
             assert_eq!(json!([sent["warnings"], sent["invalid_pdfs"]]), expected, "{name}: {sent}");
@@ -42,10 +42,10 @@ async fn only_false_pdfs_get_a_warning() {
 
 #[tokio::test]
 async fn only_missing_pictures_get_a_warning() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let file = json!({"name": "plan.png", "content": "QQ=="});
     let attached = mail(json!({"html": "<img src=\"cid:plan.png\">", "attachments": [file]}));
-    assert_eq!(site.post("/v1/mails", &attached).await.json()["warnings"], json!(["missing_picture"]));
+    assert_eq!(api.post("/v1/mails", &attached).await.json()["warnings"], json!(["missing_picture"]));
     for (html, is_warned) in [
         ("<img src='cid:other'>", true),
         ("<img src=cid:other alt=Plan>", true),
@@ -59,7 +59,7 @@ async fn only_missing_pictures_get_a_warning() {
              --b\r\nContent-Type: image/png\r\nContent-ID: <Plan@example.org>\r\n\r\nPNG\r\n--b--\r\n"
         );
         let headers = [("content-type", "message/rfc822")];
-        let sent = site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, whole).await.json();
+        let sent = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, whole).await.json();
         let expected = if is_warned { json!(["missing_picture"]) } else { json!([]) };
         assert_eq!(sent["warnings"], expected, "{html}: {sent}");
     }
@@ -79,12 +79,12 @@ fn with_nulls(schema: &str, mut body: Value) -> Value {
 
 #[tokio::test]
 async fn null_means_absent() {
-    let site = Site::with(super::repetition::PICKUP).await;
+    let api = ApiGateway::with_settings(super::repetition::PICKUP).await;
     let nested = json!({
         "attachments": [with_nulls("Attachment", json!({"name": "a.txt", "content": "QQ=="}))],
         "factor": with_nulls("SecondFactorRequest", json!({"passphrase": "blue harbour"})),
     });
-    let open = site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    let open = api.add_mail("anna@example.org", Stage::Sent, 0).await;
     let withdraw = format!("/v1/mails/{}/withdraw", open.id);
     for (path, schema, body) in [
         ("/v1/mails", "NewMail", mail(json!({}))),
@@ -93,15 +93,15 @@ async fn null_means_absent() {
         ("/v1/webhooks", "NewWebhook", json!({"url": "https://example.org/hook"})),
         (withdraw.as_str(), "Withdrawal", json!({})),
     ] {
-        let answer = site.post(path, &with_nulls(schema, body)).await;
+        let answer = api.post(path, &with_nulls(schema, body)).await;
         assert!(answer.status < 300, "{schema}: {}", answer.json());
     }
 }
 
 #[tokio::test]
 async fn a_type_error_names_its_field() {
-    let site = Site::new().await;
-    let open = site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    let api = ApiGateway::new().await;
+    let open = api.add_mail("anna@example.org", Stage::Sent, 0).await;
     let withdraw = format!("/v1/mails/{}/withdraw", open.id);
     for (path, body, field) in [
         ("/v1/mails", mail(json!({"subject": null})), "subject"),
@@ -112,7 +112,7 @@ async fn a_type_error_names_its_field() {
         (withdraw.as_str(), json!({"notify_recipient": "yes"}), "notify_recipient"),
         (withdraw.as_str(), json!({"options": {"notify_recipient": true}}), "notify_recipient"),
     ] {
-        let answer = site.post(path, &body).await;
+        let answer = api.post(path, &body).await;
         assert_eq!((answer.status, answer.text("field").as_str()), (400, field));
         assert!(answer.text("detail").starts_with(&format!("`{field}`")), "{}", answer.json());
     }

@@ -1,10 +1,10 @@
 //! Runs `bulk.py` on spreadsheets as people keep them.
 
-use super::Site;
+use super::ApiGateway;
 use super::features::values;
 
 /// Whether it succeeded, and all that it printed.
-async fn bulk(site: &Site, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool, String) {
+async fn bulk(api: &ApiGateway, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, rows).unwrap();
     let output = tokio::process::Command::new("python3")
@@ -13,8 +13,8 @@ async fn bulk(site: &Site, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool, Str
         .args(flags)
         .arg(file.path())
         .arg("src/frontends/api/tests/inputs/letter.txt")
-        .env("FAIRPOST_API", format!("http://{}", site.listen().await))
-        .env("FAIRPOST_API_KEY", &site.key)
+        .env("FAIRPOST_API", format!("http://{}", api.listen().await))
+        .env("FAIRPOST_API_KEY", &api.key)
         .env("no_proxy", "*")
         .output()
         .await
@@ -24,7 +24,7 @@ async fn bulk(site: &Site, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool, Str
 
 #[tokio::test]
 async fn one_bad_row_stops_all_letters() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     for (rows, named) in [
         (include_str!("inputs/first.csv"), "row 3: column `email`"),
         (include_str!("inputs/gaps.csv"), "row 2: column `amount` is empty"),
@@ -33,17 +33,17 @@ async fn one_bad_row_stops_all_letters() {
         ("Name;Email;Amount\nBen;ben@example.net;5\nTotal;;5", "row 3: column `email`"),
         ("Name,Email,Amount\nBen,ben@example.net,\"5\nIda,ida@example.net,6", "row 2 has a misplaced"),
     ] {
-        let (is_done, printed) = bulk(&site, rows, &[]).await;
+        let (is_done, printed) = bulk(&api, rows, &[]).await;
         assert!(!is_done && printed.contains(named), "{printed}");
     }
-    let (is_done, printed) = bulk(&site, include_str!("inputs/second.csv"), &["--dry-run"]).await;
+    let (is_done, printed) = bulk(&api, include_str!("inputs/second.csv"), &["--dry-run"]).await;
     assert!(is_done && printed.contains("Dear Ida Holm, please pay 980.00 EUR."), "{printed}");
-    assert!(values(&site, "/v1/mails", "mails", "to").await.is_empty());
+    assert!(values(&api, "/v1/mails", "mails", "to").await.is_empty());
 }
 
 #[tokio::test]
 async fn edited_spreadsheets_send_each_letter_once() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let saved_again = "\u{feff}\t\t\r\nAmount\tE-Mail\tName\r\n980\tIDA@example.net\tIda  Holm\r\n";
     let saved_again: Vec<u8> = saved_again.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (rows, total) in [
@@ -52,25 +52,25 @@ async fn edited_spreadsheets_send_each_letter_once() {
         (&saved_again, 2),
         (b"sep=;\nName;Email;Amount\nIda Holm;ida@example.net;98\nIda Holm;ida@example.net;98", 3),
     ] {
-        let (is_done, printed) = bulk(&site, rows, &[]).await;
-        assert!(is_done && values(&site, "/v1/mails", "mails", "to").await.len() == total, "{printed}");
+        let (is_done, printed) = bulk(&api, rows, &[]).await;
+        assert!(is_done && values(&api, "/v1/mails", "mails", "to").await.len() == total, "{printed}");
     }
 }
 
 #[tokio::test]
 async fn a_readable_reference_identifies_no_letter() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     // Ben's row, as released versions of the script referred to it.
     let digest = "694f2c44de3ddfaad1ba50c48b1b32be4abe3ad051f2c3cc2c905ec49c263c87";
     let old = serde_json::json!({
         "from": "anna@example.org", "to": "ben@example.net", "subject": "a", "text": "b", "reference": digest
     });
-    site.post("/v1/mails", &old).await;
+    api.post("/v1/mails", &old).await;
     let rows =
         "Name,Email,Amount,Flat\nBen,ben@example.net,5,1\nIda,ida@example.net,6,2\nIda,ida@example.net,7,3";
-    assert!(bulk(&site, rows, &[]).await.0);
-    assert!(bulk(&site, format!("{rows}\nIda,ida@example.net,8,4"), &["--reference", "flat $flat"]).await.0);
-    let mut references = values(&site, "/v1/mails", "mails", "reference").await;
+    assert!(bulk(&api, rows, &[]).await.0);
+    assert!(bulk(&api, format!("{rows}\nIda,ida@example.net,8,4"), &["--reference", "flat $flat"]).await.0);
+    let mut references = values(&api, "/v1/mails", "mails", "reference").await;
     references.sort();
     assert_eq!(references, [digest, "flat 4", "rent", "rent"]);
 }

@@ -4,7 +4,7 @@ use axum::http::Method;
 use fairpost::SealedMail;
 use serde_json::{Value, json};
 
-use super::Site;
+use super::ApiGateway;
 use crate::model::Stage;
 
 const RAW: (&str, &str) = ("content-type", "message/rfc822");
@@ -16,14 +16,14 @@ fn new_mail() -> Value {
 
 #[tokio::test]
 async fn fields_become_a_sealed_mail() {
-    let site = Site::new().await;
-    let answer = site.post("/v1/mails", &new_mail()).await;
+    let api = ApiGateway::new().await;
+    let answer = api.post("/v1/mails", &new_mail()).await;
     assert_eq!(answer.status, 201, "{answer:?}");
     let fields = ["stage", "from", "to", "subject", "protocol"].map(|field| answer.text(field));
     assert_eq!(fields, ["sealed", "anna@example.org", "ben@example.net", "Notice", "CMP1"]);
     let place = answer.header("location").unwrap();
-    assert_eq!(site.get(place).await.json(), answer.json());
-    let sealed = site.get(&format!("{place}/sealed")).await;
+    assert_eq!(api.get(place).await.json(), answer.json());
+    let sealed = api.get(&format!("{place}/sealed")).await;
     let sealed = SealedMail::read(sealed.body.as_slice()).unwrap();
     assert_eq!(sealed.terms().exchange().to_string(), answer.text("exchange"));
     let lifetime = sealed.terms().expires.seconds() - sealed.terms().created.seconds();
@@ -32,8 +32,9 @@ async fn fields_become_a_sealed_mail() {
 
 #[tokio::test]
 async fn a_raw_message_is_certified_once() {
-    let site = Site::new().await;
-    let hand_in = async |to: &str| site.ask(Method::POST, &format!("/v1/mails?to={to}"), &[RAW], WHOLE).await;
+    let api = ApiGateway::new().await;
+    let hand_in =
+        async |to: &str| api.request(Method::POST, &format!("/v1/mails?to={to}"), &[RAW], WHOLE).await;
     let first = hand_in("ben@example.net").await;
     assert_eq!((first.status, first.text("message_id").as_str()), (201, "<1@example.org>"));
     assert_eq!(hand_in("ben@example.net").await.text("id"), first.text("id"));
@@ -48,40 +49,40 @@ async fn a_raw_message_is_certified_once() {
     let mut later = crate::delivery::certify_mail::SubmittedMail::new(anna, ben, dated);
     later.requested.has_added_fields = true;
     assert_eq!(
-        Box::pin(crate::delivery::certify_mail::certify(&site.gateway, later)).await.unwrap().id,
+        Box::pin(crate::delivery::certify_mail::certify(&api.gateway, later)).await.unwrap().id,
         first.text("id")
     );
 }
 
 #[tokio::test]
 async fn a_key_sends_for_its_owner_alone() {
-    let site = Site::new().await;
-    let (own, other) = (site.key_for("anna@example.org").await, site.key_for("example.com").await);
+    let api = ApiGateway::new().await;
+    let (own, other) = (api.create_key("anna@example.org").await, api.create_key("example.com").await);
     let send = async |key: &str, from: &str| {
         let mut mail = new_mail();
         mail["from"] = from.into();
         let key = format!("Bearer {key}");
         let headers = [("authorization", key.as_str()), ("content-type", "application/json")];
-        site.ask(Method::POST, "/v1/mails", &headers, mail.to_string()).await
+        api.request(Method::POST, "/v1/mails", &headers, mail.to_string()).await
     };
     assert_eq!(send(&own, "ANNA@example.org").await.text("from"), "anna@example.org");
     for (key, from) in [
         (&own, "bob@example.org"),
         (&other, "anna@example.org"),
-        (&site.key, "eve@example.com"),
-        (&site.key, "a@b.example.org"),
+        (&api.key, "eve@example.com"),
+        (&api.key, "a@b.example.org"),
     ] {
         assert_eq!(send(key, from).await.problem(), (403, "sender_not_allowed".to_owned()), "{from}");
     }
     let key = format!("Bearer {other}");
     let headers = [("authorization", key.as_str()), RAW];
-    let answer = site.ask(Method::POST, "/v1/mails?to=ben@example.net", &headers, WHOLE).await;
+    let answer = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, WHOLE).await;
     assert_eq!(answer.problem(), (403, "sender_not_allowed".to_owned()));
 }
 
 #[tokio::test]
 async fn bad_requests_are_refused_with_reasons() {
-    let site = Site::with("max_bytes = 20000").await;
+    let api = ApiGateway::with_settings("max_bytes = 20000").await;
     let json = [("content-type", "application/json; charset=utf-8")];
     let text = [("content-type", "text/plain")];
     let fields = new_mail().to_string();
@@ -107,23 +108,23 @@ async fn bad_requests_are_refused_with_reasons() {
         (to_ben, &[RAW], "From: anna@example.org\r\n\r\n".to_owned(), "mail_refused"),
         (to_ben, &[RAW], format!("{WHOLE}{long}"), "too_large"),
     ] {
-        let answer = site.ask(Method::POST, path, headers, body.clone()).await;
+        let answer = api.request(Method::POST, path, headers, body.clone()).await;
         assert_eq!(answer.problem().1, code, "{path} {headers:?} {body:.200}");
     }
-    assert_eq!(site.get("/v1/mails").await.json()["mails"], json!([]));
+    assert_eq!(api.get("/v1/mails").await.json()["mails"], json!([]));
 }
 
 #[tokio::test]
 async fn json_with_a_byte_order_mark_is_read() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let headers = [("content-type", "application/json")];
-    let answer = site.ask(Method::POST, "/v1/mails", &headers, format!("\u{feff}{}", new_mail())).await;
+    let answer = api.request(Method::POST, "/v1/mails", &headers, format!("\u{feff}{}", new_mail())).await;
     assert_eq!(answer.status, 201, "{answer:?}");
 }
 
 #[tokio::test]
 async fn only_undecided_mails_are_withdrawn() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     for (stage, status) in [
         (Stage::Sealed, 202),
         (Stage::Sent, 202),
@@ -131,17 +132,17 @@ async fn only_undecided_mails_are_withdrawn() {
         (Stage::Accepted, 409),
         (Stage::Expired, 409),
     ] {
-        let mail = site.add_mail("anna@example.org", stage, 0).await;
-        let answer = site.ask(Method::POST, &format!("/v1/mails/{}/withdraw", mail.id), &[], "").await;
+        let mail = api.add_mail("anna@example.org", stage, 0).await;
+        let answer = api.request(Method::POST, &format!("/v1/mails/{}/withdraw", mail.id), &[], "").await;
         assert_eq!(answer.status, status, "{answer:?}");
     }
-    let tasks = site.gateway.store.take_tasks(fairpost::now(), 10).await.unwrap();
+    let tasks = api.gateway.store.take_tasks(fairpost::now(), 10).await.unwrap();
     assert_eq!(tasks.iter().map(|taken| taken.task.kind()).collect::<Vec<_>>(), ["withdraw"; 2]);
 }
 
 #[tokio::test]
 async fn several_addresses_are_refused() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     for (field, list) in [
         ("to", "A <a@example.net>, B <b@example.net>"),
         ("to", "a@example.net, b@example.net"),
@@ -149,33 +150,33 @@ async fn several_addresses_are_refused() {
     ] {
         let mut mail = new_mail();
         mail[field] = list.into();
-        let answer = site.post("/v1/mails", &mail).await;
+        let answer = api.post("/v1/mails", &mail).await;
         assert_eq!((answer.status, answer.text("field").as_str()), (422, field), "{list}");
     }
     let path = "/v1/mails?to=a@example.net,%3Cb@example.net%3E";
-    assert_eq!(site.ask(Method::POST, path, &[RAW], WHOLE).await.status, 422);
+    assert_eq!(api.request(Method::POST, path, &[RAW], WHOLE).await.status, 422);
 }
 
 #[tokio::test]
 async fn a_query_beside_json_counts_or_conflicts() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let mut mail = new_mail();
     for (query, field) in [("days=8", "days"), ("to=carla@example.net", "to"), ("language=xx", "language")] {
-        let answer = site.post(&format!("/v1/mails?{query}"), &mail).await;
+        let answer = api.post(&format!("/v1/mails?{query}"), &mail).await;
         assert_eq!((answer.status, answer.text("field").as_str()), (422, field));
     }
     mail.as_object_mut().unwrap().remove("days");
-    let id = site.post("/v1/mails?days=9&language=it&to=ben@example.net", &mail).await.text("id");
-    let sent = site.gateway.store.mail(&id).await.unwrap().unwrap();
+    let id = api.post("/v1/mails?days=9&language=it&to=ben@example.net", &mail).await.text("id");
+    let sent = api.gateway.store.mail(&id).await.unwrap().unwrap();
     assert_eq!((sent.expires.seconds() - sent.created.seconds(), sent.language.as_str()), (9 * 86_400, "it"));
 }
 
 #[tokio::test]
 async fn unread_input_is_refused_only_when_sending() {
-    let site = Site::new().await;
-    let stored = site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    let api = ApiGateway::new().await;
+    let stored = api.add_mail("anna@example.org", Stage::Sent, 0).await;
     for file in [stored.certificate_file(), stored.proof_file(), stored.sealed_file()] {
-        site.gateway.store.files().put(&file, b"content".to_vec()).await.unwrap();
+        api.gateway.store.files().put(&file, b"content".to_vec()).await.unwrap();
     }
     let (json, hook) = ([("content-type", "application/json")], r#"{"url": "https://example.org/hook"}"#);
     let mut batch = new_mail();
@@ -197,13 +198,13 @@ async fn unread_input_is_refused_only_when_sending() {
         (Method::POST, "mails/ID/remind", r#"{"text": "Last call"}"#, 400),
     ] {
         let path = format!("/v1/{}", path.replace("ID", &stored.id));
-        assert_eq!(site.ask(method, &path, &json, body.to_owned()).await.status, status, "{path} {body}");
+        assert_eq!(api.request(method, &path, &json, body.to_owned()).await.status, status, "{path} {body}");
     }
 }
 
 #[tokio::test]
 async fn mails_that_earlier_versions_sent_are_sent() {
-    let site = Site::with("max_bytes = 20000").await;
+    let api = ApiGateway::with_settings("max_bytes = 20000").await;
     for (field, value) in [
         ("from", "Claims @ Example <anna@example.org>"),
         ("from", "eve@example.com <anna@example.org>"),
@@ -216,28 +217,31 @@ async fn mails_that_earlier_versions_sent_are_sent() {
     ] {
         let mut mail = new_mail();
         mail[field] = value.into();
-        let answer = site.post("/v1/mails?language=de", &mail).await;
+        let answer = api.post("/v1/mails?language=de", &mail).await;
         assert_eq!([answer.text("from"), answer.text("to")], ["anna@example.org", "ben@example.net"]);
     }
 }
 
 #[tokio::test]
 async fn the_apis_own_size_limit_counts() {
-    let site = Site::with("max_bytes = 30000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 1000").await;
+    let api = ApiGateway::with_settings(
+        "max_bytes = 30000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 1000",
+    )
+    .await;
     let mail = format!("{WHOLE}{}", "June.\r\n".repeat(3000));
-    assert_eq!(site.ask(Method::POST, "/v1/mails?to=ben@example.net", &[RAW], mail).await.status, 201);
+    assert_eq!(api.request(Method::POST, "/v1/mails?to=ben@example.net", &[RAW], mail).await.status, 201);
 }
 
 #[tokio::test]
 async fn no_setting_turns_on_the_demo() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let mut mail = new_mail();
     mail["to"] = "expire@example.net".into();
-    let id = site.post("/v1/mails", &mail).await.text("id");
-    let stored = site.gateway.store.mail(&id).await.unwrap().unwrap();
+    let id = api.post("/v1/mails", &mail).await.text("id");
+    let stored = api.gateway.store.mail(&id).await.unwrap().unwrap();
     assert_eq!(stored.expires.seconds() - stored.created.seconds(), 7 * 86_400);
-    assert_eq!(site.post(&format!("/mails/{id}/accept"), &json!({})).await.status, 404);
-    let path = site.gateway.config.path();
+    assert_eq!(api.post(&format!("/mails/{id}/accept"), &json!({})).await.status, 404);
+    let path = api.gateway.config.path();
     std::fs::write(path, format!("is_demo = true\n{}", std::fs::read_to_string(path).unwrap())).unwrap();
     assert!(crate::Config::read(path).unwrap_err().to_string().contains("is_demo"));
 }

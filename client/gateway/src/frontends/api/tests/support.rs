@@ -3,7 +3,7 @@
 use axum::http::Method;
 use serde_json::json;
 
-use super::Site;
+use super::ApiGateway;
 use super::features::mail;
 use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
 
@@ -11,24 +11,24 @@ use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
 async fn support_finds_and_resends_but_cannot_send() {
     let (file, token) = (tempfile::NamedTempFile::new().unwrap(), crate::model::random_id());
     std::fs::write(&file, format!("{token}\r\n")).unwrap();
-    let mut site = Site::with(&format!("support_token_file = {:?}", file.path())).await;
-    let (sent, store) = (site.post("/v1/mails", &mail(json!({}))).await, site.gateway.store.clone());
+    let mut api = ApiGateway::with_settings(&format!("support_token_file = {:?}", file.path())).await;
+    let (sent, store) = (api.post("/v1/mails", &mail(json!({}))).await, api.gateway.store.clone());
     let (id, exchange) = (sent.text("id"), sent.text("exchange"));
     store
         .complete(&Task::Deliver { mail: id.clone() }, &TaskOutcome::Reached { stage: Stage::Sent, at: None })
         .await
         .unwrap();
     store.add_timeline_entry(&exchange, TimelineEventKind::Delayed, "451 greylisted").await.unwrap();
-    let ended = site.add_mail("bea@example.com", Stage::Expired, 0).await;
-    site.post("/v1/mails", &mail(json!({"to": "carl@example.net"}))).await;
-    let resend = async |site: &Site, exchange: &str| {
-        site.ask(Method::POST, &format!("/v1/support/mails/{exchange}/resend"), &[], "").await.status
+    let ended = api.add_mail("bea@example.com", Stage::Expired, 0).await;
+    api.post("/v1/mails", &mail(json!({"to": "carl@example.net"}))).await;
+    let resend = async |api: &ApiGateway, exchange: &str| {
+        api.request(Method::POST, &format!("/v1/support/mails/{exchange}/resend"), &[], "").await.status
     };
     let find = "/v1/support/mails?to=BEN@example.net";
-    assert_eq!([site.get(find).await.status, resend(&site, &exchange).await], [401, 401]);
+    assert_eq!([api.get(find).await.status, resend(&api, &exchange).await], [401, 401]);
 
-    site.key = token;
-    let found = site.get(find).await.json()["mails"].take();
+    api.key = token;
+    let found = api.get(find).await.json()["mails"].take();
     assert!(
         found[0]["exchange"] == exchange && found[1]["stage"] == "expired" && found[2].is_null(),
         "{found}"
@@ -36,8 +36,8 @@ async fn support_finds_and_resends_but_cannot_send() {
     let (found, link) =
         (found.to_string(), store.delivery_by_exchange(&exchange).await.unwrap().unwrap().link);
     assert!(found.contains("451 greylisted") && !found.contains("Notice") && !found.contains(&link));
-    assert_eq!([resend(&site, &exchange).await, resend(&site, &ended.exchange).await], [202, 409]);
+    assert_eq!([resend(&api, &exchange).await, resend(&api, &ended.exchange).await], [202, 409]);
     assert!(store.has_task(&Task::Resend { mail: id.clone() }).await.unwrap());
-    assert_eq!(site.post("/v1/mails", &mail(json!({}))).await.status, 401);
-    assert_eq!(site.get(&format!("/v1/mails/{id}/opening")).await.status, 401);
+    assert_eq!(api.post("/v1/mails", &mail(json!({}))).await.status, 401);
+    assert_eq!(api.get(&format!("/v1/mails/{id}/opening")).await.status, 401);
 }

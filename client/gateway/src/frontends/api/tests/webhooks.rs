@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::sleep;
 
-use super::{Site, conformance};
+use super::{ApiGateway, conformance};
 use crate::frontends::api::openapi;
 use crate::model::{Mail, Stage, TaskOutcome};
 
@@ -65,21 +65,21 @@ impl Receiver {
     }
 }
 
-async fn site(receivers: &[&Receiver]) -> Site {
+async fn gateway_allowing(receivers: &[&Receiver]) -> ApiGateway {
     let allowed: Vec<&str> = receivers.iter().map(|receiver| receiver.url.as_str()).collect();
-    Site::with(&format!("internal_webhooks = {allowed:?}")).await
+    ApiGateway::with_settings(&format!("internal_webhooks = {allowed:?}")).await
 }
 
 /// Registers a webhook endpoint and returns its ID and secret.
-pub(super) async fn add(site: &Site, receiver: &Receiver, events: Value) -> (String, String) {
+pub(super) async fn add(api: &ApiGateway, receiver: &Receiver, events: Value) -> (String, String) {
     let answer =
-        site.post("/v1/webhooks", &json!({"url": format!("{}/hook", receiver.url), "events": events})).await;
+        api.post("/v1/webhooks", &json!({"url": format!("{}/hook", receiver.url), "events": events})).await;
     assert_eq!(answer.status, 201, "{answer:?}");
     (answer.text("id"), answer.text("secret"))
 }
 
-pub(super) async fn tell(site: &Site, mail: &Mail, stage: Stage, now: Timestamp) -> TaskOutcome {
-    let webhooks = &site.gateway.webhooks;
+pub(super) async fn tell(api: &ApiGateway, mail: &Mail, stage: Stage, now: Timestamp) -> TaskOutcome {
+    let webhooks = &api.gateway.webhooks;
     if webhooks.deliver_event(mail, stage, now).await.unwrap() == TaskOutcome::Done {
         return TaskOutcome::Done;
     }
@@ -93,11 +93,11 @@ pub(super) async fn tell(site: &Site, mail: &Mail, stage: Stage, now: Timestamp)
 #[tokio::test]
 async fn events_are_signed_and_come_once() {
     let receiver = Receiver::new().await;
-    let site = site(&[&receiver]).await;
-    let (_, secret) = add(&site, &receiver, json!([])).await;
-    let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let api = gateway_allowing(&[&receiver]).await;
+    let (_, secret) = add(&api, &receiver, json!([])).await;
+    let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     let now = fairpost::now();
-    assert_eq!(tell(&site, &mail, Stage::Sent, now).await, TaskOutcome::Done);
+    assert_eq!(tell(&api, &mail, Stage::Sent, now).await, TaskOutcome::Done);
     let (headers, body) = receiver.call().await;
     let header = |name: &str| headers[name].to_str().unwrap().to_owned();
     let event: Value = serde_json::from_slice(&body).unwrap();
@@ -121,47 +121,47 @@ async fn events_are_signed_and_come_once() {
 #[tokio::test]
 async fn an_event_is_retried_at_a_failing_endpoint() {
     let (failing, healthy) = (Receiver::new().await, Receiver::new().await);
-    let site = site(&[&failing, &healthy]).await;
-    let (id, _) = add(&site, &failing, json!([])).await;
-    add(&site, &healthy, json!([])).await;
-    let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let api = gateway_allowing(&[&failing, &healthy]).await;
+    let (id, _) = add(&api, &failing, json!([])).await;
+    add(&api, &healthy, json!([])).await;
+    let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     for answer in [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::FOUND] {
         failing.answers.send(Some(answer)).unwrap();
     }
     let start = fairpost::now();
-    let TaskOutcome::Again(due) = tell(&site, &mail, Stage::Accepted, start).await else {
+    let TaskOutcome::Again(due) = tell(&api, &mail, Stage::Accepted, start).await else {
         panic!("it has failed")
     };
     // The endpoint asked for two hours.
     assert!(due >= start.plus(Span::from_seconds(7200)));
     let first = failing.call().await;
     healthy.call().await;
-    assert!(site.get(&format!("/v1/webhooks/{id}")).await.text("failure").contains("500"));
+    assert!(api.get(&format!("/v1/webhooks/{id}")).await.text("failure").contains("500"));
 
-    assert_eq!(tell(&site, &mail, Stage::Accepted, start).await, TaskOutcome::Again(due));
-    let TaskOutcome::Again(due) = tell(&site, &mail, Stage::Accepted, due).await else {
+    assert_eq!(tell(&api, &mail, Stage::Accepted, start).await, TaskOutcome::Again(due));
+    let TaskOutcome::Again(due) = tell(&api, &mail, Stage::Accepted, due).await else {
         panic!("it has failed again")
     };
-    assert!(site.get(&format!("/v1/webhooks/{id}")).await.text("failure").contains("redirects"));
-    assert_eq!(tell(&site, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
+    assert!(api.get(&format!("/v1/webhooks/{id}")).await.text("failure").contains("redirects"));
+    assert_eq!(tell(&api, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
     for again in [failing.call().await, failing.call().await] {
         assert_eq!((&again.0["webhook-id"], &again.1), (&first.0["webhook-id"], &first.1));
     }
     assert!(healthy.is_quiet().await && failing.is_quiet().await);
-    assert_eq!(site.get(&format!("/v1/webhooks/{id}")).await.json()["failing_since"], Value::Null);
+    assert_eq!(api.get(&format!("/v1/webhooks/{id}")).await.json()["failing_since"], Value::Null);
 }
 
 #[tokio::test]
 async fn a_slow_endpoint_delays_no_other() {
     let (slow, healthy) = (Receiver::new().await, Receiver::new().await);
-    let site = site(&[&slow, &healthy]).await;
-    add(&site, &slow, json!([])).await;
-    add(&site, &healthy, json!([])).await;
+    let api = gateway_allowing(&[&slow, &healthy]).await;
+    add(&api, &slow, json!([])).await;
+    add(&api, &healthy, json!([])).await;
     slow.answers.send(None).unwrap();
-    let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     // It comes back though there is no answer yet, and calls neither of them twice.
     let start = fairpost::now();
-    let webhooks = &site.gateway.webhooks;
+    let webhooks = &api.gateway.webhooks;
     let TaskOutcome::Again(due) = webhooks.deliver_event(&mail, Stage::Accepted, start).await.unwrap() else {
         panic!("there is no answer")
     };
@@ -175,58 +175,58 @@ async fn a_slow_endpoint_delays_no_other() {
 #[tokio::test]
 async fn endpoints_that_fail_for_long_are_switched_off() {
     let receiver = Receiver::new().await;
-    let site = site(&[&receiver]).await;
-    let (id, _) = add(&site, &receiver, json!([])).await;
-    let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let api = gateway_allowing(&[&receiver]).await;
+    let (id, _) = add(&api, &receiver, json!([])).await;
+    let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     let (start, mut now, mut tries) = (fairpost::now(), fairpost::now(), 0);
     loop {
         receiver.answers.send(Some(StatusCode::NOT_FOUND)).unwrap();
         tries += 1;
-        match tell(&site, &mail, Stage::Accepted, now).await {
+        match tell(&api, &mail, Stage::Accepted, now).await {
             TaskOutcome::Again(due) => now = due,
             progress => break assert_eq!(progress, TaskOutcome::Done),
         }
     }
     assert!(tries > 5 && now >= start.plus(Span::from_seconds(3 * 86_400)), "{tries} tries until {now}");
-    let endpoint = site.get(&format!("/v1/webhooks/{id}")).await.json();
+    let endpoint = api.get(&format!("/v1/webhooks/{id}")).await.json();
     assert!(endpoint["disabled"].is_string() && endpoint["failing_since"].is_string(), "{endpoint}");
     while !receiver.is_quiet().await {}
 
-    assert_eq!(tell(&site, &mail, Stage::Withdrawn, now).await, TaskOutcome::Done);
+    assert_eq!(tell(&api, &mail, Stage::Withdrawn, now).await, TaskOutcome::Done);
     assert!(receiver.is_quiet().await);
-    let enabled = site.ask(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
+    let enabled = api.request(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
     assert_eq!((enabled.status, &enabled.json()["disabled"]), (200, &Value::Null));
-    tell(&site, &mail, Stage::Refused, now).await;
+    tell(&api, &mail, Stage::Refused, now).await;
     receiver.call().await;
 }
 
 #[tokio::test]
 async fn an_endpoint_that_answers_410_is_disabled() {
     let receiver = Receiver::new().await;
-    let site = site(&[&receiver]).await;
-    let (id, _) = add(&site, &receiver, json!([])).await;
-    let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let api = gateway_allowing(&[&receiver]).await;
+    let (id, _) = add(&api, &receiver, json!([])).await;
+    let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     receiver.answers.send(Some(StatusCode::GONE)).unwrap();
-    assert_eq!(tell(&site, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Done);
-    assert!(site.get(&format!("/v1/webhooks/{id}")).await.json()["disabled"].is_string());
+    assert_eq!(tell(&api, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Done);
+    assert!(api.get(&format!("/v1/webhooks/{id}")).await.json()["disabled"].is_string());
 }
 
 #[tokio::test]
 async fn endpoints_get_only_their_own_events() {
     let receiver = Receiver::new().await;
-    let site = site(&[&receiver]).await;
-    let (id, _) = add(&site, &receiver, json!(["mail.accepted"])).await;
+    let api = gateway_allowing(&[&receiver]).await;
+    let (id, _) = add(&api, &receiver, json!(["mail.accepted"])).await;
     let now = fairpost::now();
-    let own = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
-    let other = site.add_mail("eve@example.com", Stage::Accepted, 0).await;
-    tell(&site, &own, Stage::Sent, now).await;
-    tell(&site, &other, Stage::Accepted, now).await;
+    let own = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let other = api.add_mail("eve@example.com", Stage::Accepted, 0).await;
+    tell(&api, &own, Stage::Sent, now).await;
+    tell(&api, &other, Stage::Accepted, now).await;
     assert!(receiver.is_quiet().await);
-    tell(&site, &own, Stage::Accepted, now).await;
+    tell(&api, &own, Stage::Accepted, now).await;
     receiver.call().await;
-    let removed = site.ask(Method::DELETE, &format!("/v1/webhooks/{id}"), &[], "").await;
+    let removed = api.request(Method::DELETE, &format!("/v1/webhooks/{id}"), &[], "").await;
     assert_eq!(removed.status, 204);
-    tell(&site, &own, Stage::Accepted, now).await;
+    tell(&api, &own, Stage::Accepted, now).await;
     assert!(receiver.is_quiet().await);
 }
 
@@ -234,7 +234,7 @@ async fn endpoints_get_only_their_own_events() {
 async fn a_name_of_this_machine_is_not_called() {
     let receiver = Receiver::new().await;
     // Another place is allowed, and this one is not.
-    let site = Site::with("internal_webhooks = ['http://127.0.0.1:1']").await;
+    let api = ApiGateway::with_settings("internal_webhooks = ['http://127.0.0.1:1']").await;
     let port = receiver.url.rsplit(':').next().unwrap();
     for url in [
         format!("{}/hook", receiver.url),
@@ -242,38 +242,38 @@ async fn a_name_of_this_machine_is_not_called() {
         format!("https://[::1]:{port}/hook"),
     ] {
         assert_eq!(
-            site.post("/v1/webhooks", &json!({"url": url})).await.problem(),
+            api.post("/v1/webhooks", &json!({"url": url})).await.problem(),
             (422, "invalid_field".to_owned()),
             "{url}"
         );
     }
     // Where a name leads is known when it is called.
-    let answer = site.post("/v1/webhooks", &json!({"url": format!("https://localhost:{port}/hook")})).await;
-    let mail = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
-    assert!(matches!(tell(&site, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Again(_)));
-    let failure = site.get(&format!("/v1/webhooks/{}", answer.text("id"))).await.text("failure");
+    let answer = api.post("/v1/webhooks", &json!({"url": format!("https://localhost:{port}/hook")})).await;
+    let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    assert!(matches!(tell(&api, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Again(_)));
+    let failure = api.get(&format!("/v1/webhooks/{}", answer.text("id"))).await.text("failure");
     assert!(failure.contains("no public IP address"), "{failure}");
     assert!(receiver.is_quiet().await);
 }
 
 #[tokio::test]
 async fn endpoints_belong_to_their_owner() {
-    let site = Site::new().await;
+    let api = ApiGateway::new().await;
     let new = json!({"url": "https://example.org/hook", "events": ["mail.sent"]});
-    let id = site.post("/v1/webhooks", &new).await.text("id");
-    assert!(site.get(&format!("/v1/webhooks/{id}")).await.json().get("secret").is_none());
-    let other = format!("Bearer {}", site.key_for("example.com").await);
+    let id = api.post("/v1/webhooks", &new).await.text("id");
+    assert!(api.get(&format!("/v1/webhooks/{id}")).await.json().get("secret").is_none());
+    let other = format!("Bearer {}", api.create_key("example.com").await);
     let other = [("authorization", other.as_str())];
     for (method, path) in [(Method::GET, ""), (Method::DELETE, ""), (Method::POST, "/enable")] {
-        let answer = site.ask(method, &format!("/v1/webhooks/{id}{path}"), &other, "").await;
+        let answer = api.request(method, &format!("/v1/webhooks/{id}{path}"), &other, "").await;
         assert_eq!(answer.problem(), (404, "not_found".to_owned()));
     }
-    assert_eq!(site.ask(Method::GET, "/v1/webhooks", &other, "").await.json()["webhooks"], json!([]));
-    assert_eq!(site.get("/v1/webhooks").await.json()["webhooks"].as_array().unwrap().len(), 1);
+    assert_eq!(api.request(Method::GET, "/v1/webhooks", &other, "").await.json()["webhooks"], json!([]));
+    assert_eq!(api.get("/v1/webhooks").await.json()["webhooks"].as_array().unwrap().len(), 1);
     for _ in 1..16 {
-        assert_eq!(site.post("/v1/webhooks", &new).await.status, 201);
+        assert_eq!(api.post("/v1/webhooks", &new).await.status, 201);
     }
-    assert_eq!(site.post("/v1/webhooks", &new).await.problem(), (409, "too_many_webhooks".to_owned()));
+    assert_eq!(api.post("/v1/webhooks", &new).await.problem(), (409, "too_many_webhooks".to_owned()));
     let unknown = json!({"url": "https://example.org/hook", "events": ["mail.read"]});
-    assert_eq!(site.post("/v1/webhooks", &unknown).await.problem(), (422, "invalid_field".to_owned()));
+    assert_eq!(api.post("/v1/webhooks", &unknown).await.problem(), (422, "invalid_field".to_owned()));
 }

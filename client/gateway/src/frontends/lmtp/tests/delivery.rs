@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 
-use super::office::{Office, input};
+use super::fixture::{GatewayStack, input};
 use super::*;
 use crate::delivery::queue::cleanup;
 use crate::model::{Attempt, Task};
@@ -12,9 +12,9 @@ use crate::testing::files_containing;
 
 #[tokio::test]
 async fn a_silent_senders_reports_reach_api_and_webhooks() {
-    let mut office = Office::new("").await;
+    let mut stack = GatewayStack::new("").await;
     let (mail, invitation) =
-        office.invite(json!({"to": "b.ek@example.net", "days": 1, "notify": false})).await;
+        stack.invite(json!({"to": "b.ek@example.net", "days": 1, "notify": false})).await;
     let bounce = input("api-misses-bounces-bounce");
     let delay = bounce.replace("failed", "delayed").replace("5.1.1", "4.4.1");
     let reply = "From: b.ek@example.net\r\nSubject: Out of office\r\n\r\nBack in May.\r\n".to_owned();
@@ -23,40 +23,45 @@ async fn a_silent_senders_reports_reach_api_and_webhooks() {
         (delay, "delayed", json!("550 4.4.1 no such user")),
         (reply, "replied", json!(null)),
     ] {
-        assert!(office.report(&invitation, &report).await);
-        let event = office.event(kind).await;
+        assert!(stack.deliver_report(&invitation, &report).await);
+        let event = stack.await_event(kind).await;
         assert_eq!([&event["type"], &event["data"]["stage"]], ["mail.report", "sent"]);
         assert_eq!(event["report"]["detail"], detail);
-        assert_eq!(office.json("/events?type=mail.report").await["events"][0], event);
-        assert_eq!(office.shown(&mail).await["timeline"].as_array().unwrap().last(), Some(&event["report"]));
+        assert_eq!(stack.json("/events?type=mail.report").await["events"][0], event);
+        assert_eq!(
+            stack.mail_json(&mail).await["timeline"].as_array().unwrap().last(),
+            Some(&event["report"])
+        );
     }
-    assert_eq!(office.json("/events?type=mail.sent").await["events"].as_array().unwrap().len(), 1);
+    assert_eq!(stack.json("/events?type=mail.sent").await["events"].as_array().unwrap().len(), 1);
 }
 
 #[tokio::test]
 async fn a_subaddress_counts_as_its_mailbox() {
-    let mut office = Office::new("").await;
-    let (mail, invitation) = office.invite(json!({"to": "plus+law@example.net"})).await;
-    office.report(&invitation, &input("api-misses-bounces-bounce").replace("bek@mail.", "plus@")).await;
-    assert_eq!(office.shown(&mail).await["detail"], "550 5.1.1 no such user");
+    let mut stack = GatewayStack::new("").await;
+    let (mail, invitation) = stack.invite(json!({"to": "plus+law@example.net"})).await;
+    stack
+        .deliver_report(&invitation, &input("api-misses-bounces-bounce").replace("bek@mail.", "plus@"))
+        .await;
+    assert_eq!(stack.mail_json(&mail).await["detail"], "550 5.1.1 no such user");
 }
 
 #[tokio::test]
 async fn contradictory_reports_are_read_as_meant() {
-    let mut office = Office::new("").await;
-    let (mail, invitation) = office.invite(json!({})).await;
-    office.report(&invitation, &input("bounce-misread-held")).await;
-    assert!(office.shown(&mail).await["detail"].is_null());
-    office.letter("held until the sender is approved").await;
-    office.report(&invitation, &input("bounce-misread-warning")).await;
-    assert!(office.shown(&mail).await["detail"].as_str().unwrap().contains("no such user"));
+    let mut stack = GatewayStack::new("").await;
+    let (mail, invitation) = stack.invite(json!({})).await;
+    stack.deliver_report(&invitation, &input("bounce-misread-held")).await;
+    assert!(stack.mail_json(&mail).await["detail"].is_null());
+    stack.await_mail("held until the sender is approved").await;
+    stack.deliver_report(&invitation, &input("bounce-misread-warning")).await;
+    assert!(stack.mail_json(&mail).await["detail"].as_str().unwrap().contains("no such user"));
 }
 
 #[tokio::test]
 async fn only_our_postfix_can_report_an_acceptance() {
-    let mut office = Office::new("").await;
+    let mut stack = GatewayStack::new("").await;
     for (host, kind) in [("mx.example.net", "server_accepted"), ("smtp.example.net", "relayed")] {
-        let (_, invitation) = office.invite(json!({})).await;
+        let (_, invitation) = stack.invite(json!({})).await;
         assert!(invitation.envelope.ends_with(" NOTIFY=SUCCESS,FAILURE,DELAY"));
         let secret = &invitation.envelope.split_once("ENVID=").unwrap().1[..32];
         assert!(!invitation.raw.contains(secret) && !invitation.return_path.contains(secret));
@@ -70,42 +75,47 @@ async fn only_our_postfix_can_report_an_acceptance() {
             format!("Received: from mx.example.net by mx.example.org\r\n{own}"),
             own.replace("(Postfix)", "(Postfix, from userid 1000)"),
         ] {
-            assert!(!office.report(&invitation, &forged).await, "{forged}");
+            assert!(!stack.deliver_report(&invitation, &forged).await, "{forged}");
         }
         // The sender gets replies attached.
-        office.report(&invitation, &format!("From: ben@example.net\r\n\r\nAbout {secret}\r\n")).await;
-        assert!(!office.letter("out-of-office").await.raw.contains(secret));
+        stack.deliver_report(&invitation, &format!("From: ben@example.net\r\n\r\nAbout {secret}\r\n")).await;
+        assert!(!stack.await_mail("out-of-office").await.raw.contains(secret));
 
-        assert!(office.report(&invitation, &own).await);
-        let report = office.event(kind).await["report"].take();
+        assert!(stack.deliver_report(&invitation, &own).await);
+        let report = stack.await_event(kind).await["report"].take();
         assert_eq!([&report["host"], &report["detail"]], [host, "250 2.6.0 Queued as 7731"]);
     }
 }
 
 #[tokio::test]
 async fn a_refused_attachment_is_followed_by_a_link() {
-    let mut office = Office::new("").await;
+    let mut stack = GatewayStack::new("").await;
     let size = input("invitation-too-large-bounce");
     let kind =
         size.replace("5.3.4", "5.7.0").replace("Message size exceeds fixed limit", "Banned attachment");
     for (bounce, advice) in [(size, "divide the attachments"), (kind, "A mail filter refused")] {
-        let (mail, first) = office.invite(json!({})).await;
+        let (mail, first) = stack.invite(json!({})).await;
         assert_eq!(first.files, ["message.fairpost"]);
-        assert!(office.report(&first, &bounce).await && office.shown(&mail).await["detail"].is_null());
-        let second = office.letter("has no attachment").await;
+        assert!(
+            stack.deliver_report(&first, &bounce).await && stack.mail_json(&mail).await["detail"].is_null()
+        );
+        let second = stack.await_mail("has no attachment").await;
         assert!(second.files.is_empty() && second.text.contains("/m/"));
-        assert!(!office.report(&first, &bounce).await, "a duplicate ends nothing");
-        office
-            .finished(Task::Retry {
+        assert!(!stack.deliver_report(&first, &bounce).await, "a duplicate ends nothing");
+        stack
+            .await_task(Task::Retry {
                 mail: mail.id.clone(),
                 attempt: Attempt { number: 1, is_link_only: true },
             })
             .await;
-        assert_eq!(office.shown(&mail).await["timeline"][2]["type"], "link_sent");
+        assert_eq!(stack.mail_json(&mail).await["timeline"][2]["type"], "link_sent");
 
-        assert!(office.report(&second, &bounce).await && office.shown(&mail).await["detail"].is_string());
-        office.end(&mail, Stage::Undeliverable).await;
-        office.letter(advice).await;
+        assert!(
+            stack.deliver_report(&second, &bounce).await
+                && stack.mail_json(&mail).await["detail"].is_string()
+        );
+        stack.set_stage(&mail, Stage::Undeliverable).await;
+        stack.await_mail(advice).await;
     }
 }
 
@@ -117,37 +127,37 @@ async fn the_relays_size_limit_leads_to_a_link() {
             true => Some("552 5.3.4 Message size exceeds fixed limit\r\n"),
             false => accept_all(command),
         };
-    let (_, invitation) = Office::with_relay("", script).await.invite(json!({})).await;
+    let (_, invitation) = GatewayStack::with_relay("", script).await.invite(json!({})).await;
     assert!(invitation.files.is_empty());
 }
 
 #[tokio::test]
 async fn large_files_are_never_attached() {
-    let mut office = Office::new("").await;
-    let (mail, _) = office.invite(json!({})).await;
+    let mut stack = GatewayStack::new("").await;
+    let (mail, _) = stack.invite(json!({})).await;
     let (store, notify) =
-        (office.gateway.store.clone(), Task::Notify { mail: mail.id.clone(), stage: Stage::Sent });
-    office.finished(notify.clone()).await;
+        (stack.gateway.store.clone(), Task::Notify { mail: mail.id.clone(), stage: Stage::Sent });
+    stack.await_task(notify.clone()).await;
     let invite = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number: 1, is_link_only: false } };
     for (file, task, words) in
         [(mail.sealed_file(), invite, "/m/"), (mail.opening_file(), notify, "could not be attached")]
     {
         store.files().put(&file, vec![0; 18_200_000]).await.unwrap();
         store.hurry(&task).await.unwrap();
-        assert!(office.letter(words).await.files.is_empty());
+        assert!(stack.await_mail(words).await.files.is_empty());
     }
 }
 
 #[tokio::test]
 async fn openings_are_mailed_up_to_the_smtp_limit() {
-    let mut office = Office::new("submission.max_bytes = 19_000_000").await;
-    let (mail, _) = office.invite(json!({})).await;
+    let mut stack = GatewayStack::new("submission.max_bytes = 19_000_000").await;
+    let (mail, _) = stack.invite(json!({})).await;
     let notify = Task::Notify { mail: mail.id.clone(), stage: Stage::Sent };
-    office.letter("message.opening").await;
-    office.finished(notify.clone()).await;
-    office.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
-    office.gateway.store.hurry(&notify).await.unwrap();
-    assert_eq!(office.letter("message.opening").await.files, ["message.opening"]);
+    stack.await_mail("message.opening").await;
+    stack.await_task(notify.clone()).await;
+    stack.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
+    stack.gateway.store.hurry(&notify).await.unwrap();
+    assert_eq!(stack.await_mail("message.opening").await.files, ["message.opening"]);
 }
 
 #[tokio::test]
@@ -158,24 +168,24 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
         text.lines()
             .find_map(|line| line.strip_prefix("fairpost_gateway_relay_refusals_total ")?.parse::<u64>().ok())
     };
-    let mut office = Office::new("").await;
-    let (mail, mut invitation) = office.invite(json!({})).await;
+    let mut stack = GatewayStack::new("").await;
+    let (mail, mut invitation) = stack.invite(json!({})).await;
     for number in 1..3 {
         let before = refusals();
-        office.report(&invitation, &input("smart-host-refuses-bounce")).await;
+        stack.deliver_report(&invitation, &input("smart-host-refuses-bounce")).await;
         let retry = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number, is_link_only: false } };
-        assert!(refusals() > before && office.gateway.store.has_task(&retry).await.unwrap());
-        office.gateway.store.hurry(&retry).await.unwrap();
-        invitation = office.letter("/m/").await;
+        assert!(refusals() > before && stack.gateway.store.has_task(&retry).await.unwrap());
+        stack.gateway.store.hurry(&retry).await.unwrap();
+        invitation = stack.await_mail("/m/").await;
     }
-    assert!(office.shown(&mail).await["detail"].is_null() && invitation.files == ["message.fairpost"]);
-    office.letter("We will keep trying").await;
+    assert!(stack.mail_json(&mail).await["detail"].is_null() && invitation.files == ["message.fairpost"]);
+    stack.await_mail("We will keep trying").await;
     let (late, last) = (
         Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() },
         Attempt { number: 12, is_link_only: false },
     );
     crate::delivery::queue::deliver::handle_bounce(
-        &office.gateway,
+        &stack.gateway,
         &late,
         last,
         fairpost_mime::dsn::Cause::Provider,
@@ -183,45 +193,45 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
     )
     .await
     .unwrap();
-    assert_eq!(office.shown(&mail).await["detail"], "the mail could not be sent before its deadline: 530");
+    assert_eq!(stack.mail_json(&mail).await["detail"], "the mail could not be sent before its deadline: 530");
 
-    let mut office = Office::with_relay("", |command| match command {
+    let mut stack = GatewayStack::with_relay("", |command| match command {
         "." => Some("554 Message rejected: Email address is not verified\r\n"),
         other => accept_all(other),
     })
     .await;
-    office.submit(json!({})).await;
-    assert_eq!(office.event("provider_refused").await["data"]["stage"], "sealed");
+    stack.submit(json!({})).await;
+    assert_eq!(stack.await_event("provider_refused").await["data"]["stage"], "sealed");
 }
 
 #[tokio::test]
 async fn a_repeated_invitations_bounce_ends_nothing() {
-    let mut office = Office::new("").await;
-    let (mail, _) = office.invite(json!({})).await;
-    office.gateway.store.hurry(&Task::Resend { mail: mail.id.clone() }).await.unwrap();
-    let again = office.letter("/m/").await;
-    office.report(&again, &input("bounce-misread-warning")).await;
-    assert!(office.shown(&mail).await["detail"].is_null());
-    office.event("reminder_bounced").await;
+    let mut stack = GatewayStack::new("").await;
+    let (mail, _) = stack.invite(json!({})).await;
+    stack.gateway.store.hurry(&Task::Resend { mail: mail.id.clone() }).await.unwrap();
+    let again = stack.await_mail("/m/").await;
+    stack.deliver_report(&again, &input("bounce-misread-warning")).await;
+    assert!(stack.mail_json(&mail).await["detail"].is_null());
+    stack.await_event("reminder_bounced").await;
 }
 
 #[tokio::test]
 async fn a_bounced_notice_of_acceptance_is_reported() {
-    let mut office = Office::new("").await;
-    let (mail, _) = office.invite(json!({})).await;
+    let mut stack = GatewayStack::new("").await;
+    let (mail, _) = stack.invite(json!({})).await;
     let step = crate::model::TimelineEventKind::Authenticated;
-    office.gateway.store.add_timeline_entry(&mail.exchange, step, "").await.unwrap();
-    office.end(&mail, Stage::Accepted).await;
-    let notice = office.letter("Your acceptance").await;
-    assert!(office.report(&notice, &input("invitation-too-large-bounce")).await);
-    office.event("notice_failed").await;
-    office.letter("confirms the acceptance").await;
+    stack.gateway.store.add_timeline_entry(&mail.exchange, step, "").await.unwrap();
+    stack.set_stage(&mail, Stage::Accepted).await;
+    let notice = stack.await_mail("Your acceptance").await;
+    assert!(stack.deliver_report(&notice, &input("invitation-too-large-bounce")).await);
+    stack.await_event("notice_failed").await;
+    stack.await_mail("confirms the acceptance").await;
 }
 
-impl Office {
+impl GatewayStack {
     /// The days count from an outcome right after the submission.
     async fn has_opening_after(&self, mail: &Mail, days: u64) -> bool {
-        self.finished(Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await;
+        self.await_task(Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await;
         let end = sqlx::query("UPDATE mails SET stage = 'withdrawn', decided = created");
         end.execute(&*self.gateway.store.database().pool()).await.unwrap();
         cleanup::remove_old(&self.gateway, fairpost::now().plus(Span::from_seconds(days * 86_400)))
@@ -239,12 +249,12 @@ impl Office {
 #[tokio::test]
 async fn openings_are_kept_encrypted_for_seven_days() {
     for (notify, keeps_content) in [(true, false), (false, false), (false, true)] {
-        let mut office =
-            Office::new(&format!("[domains.'example.org']\nkeep_content = {keeps_content}")).await;
-        let (mail, _) = office.invite(json!({"notify": notify})).await;
-        assert!(office.has_opening_after(&mail, 6).await);
-        assert!(files_containing(office.provider.folder.path(), "The lease ends.").is_empty());
-        assert_eq!(office.has_opening_after(&mail, 8).await, keeps_content);
+        let mut stack =
+            GatewayStack::new(&format!("[domains.'example.org']\nkeep_content = {keeps_content}")).await;
+        let (mail, _) = stack.invite(json!({"notify": notify})).await;
+        assert!(stack.has_opening_after(&mail, 6).await);
+        assert!(files_containing(stack.provider.folder.path(), "The lease ends.").is_empty());
+        assert_eq!(stack.has_opening_after(&mail, 8).await, keeps_content);
     }
 }
 
@@ -261,21 +271,23 @@ async fn reports_and_openings_work_on_postgresql() {
 }
 
 async fn lose_notification(database: &str) {
-    let mut office = Office::new(&format!("{database}\n[provider]\nfactor = 'passphrase'")).await;
-    let (mail, _) = office.invite(json!({})).await;
-    let first = office.letter("We keep a copy for you while").await;
+    let mut stack = GatewayStack::new(&format!("{database}\n[provider]\nfactor = 'passphrase'")).await;
+    let (mail, _) = stack.invite(json!({})).await;
+    let first = stack.await_mail("We keep a copy for you while").await;
     assert!(
-        office.report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA)).await
+        stack
+            .deliver_report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA))
+            .await
     );
     assert_eq!(
-        office.event("notification_bounced").await,
-        office.json("/events?type=mail.report").await["events"][0]
+        stack.await_event("notification_bounced").await,
+        stack.json("/events?type=mail.report").await["events"][0]
     );
-    let (second, shown) = (office.letter("An earlier notification").await, office.shown(&mail).await);
+    let (second, shown) = (stack.await_mail("An earlier notification").await, stack.mail_json(&mail).await);
     assert!(second.files.is_empty() && second.return_path.is_empty() && shown["detail"].is_null());
     assert!(second.text.contains(shown["generated_passphrase"].as_str().unwrap()));
-    assert!(office.has_opening_after(&mail, 30).await);
+    assert!(stack.has_opening_after(&mail, 30).await);
 
-    office.gateway.store.erase(&mail.sender).await.unwrap();
-    assert!(office.gateway.store.files().read(&mail.opening_file()).await.unwrap().is_none());
+    stack.gateway.store.erase(&mail.sender).await.unwrap();
+    assert!(stack.gateway.store.files().read(&mail.opening_file()).await.unwrap().is_none());
 }

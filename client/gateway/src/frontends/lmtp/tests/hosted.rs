@@ -3,7 +3,7 @@
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use super::office::{Office, input, serve_http};
+use super::fixture::{GatewayStack, input, serve_http};
 use super::*;
 
 const BEN: [&str; 1] = ["ben@example.net"];
@@ -16,30 +16,30 @@ pub(in crate::frontends::lmtp) const ORIGIN: &str = "Authentication-Results: mx.
     Received: from host (host [192.0.2.1])\r\n\tby mx.example.org (Postfix) with ESMTPS id 4abc\r\n\
     DKIM-Signature: v=1; d=example.org; s=host; b=AAAA\r\nX-Fairpost-Connector: first-secret\r\n";
 
-async fn connector(tables: &str) -> (Office, Postfix) {
+async fn connector(tables: &str) -> (GatewayStack, LmtpClient) {
     let [first, second] = ["first-secret", "second-secret"].map(|secret| hex::encode(Sha256::digest(secret)));
-    let office = Office::new(&format!(
+    let stack = GatewayStack::new(&format!(
         "submission.tagged_senders = true\n\
          [connector]\nlisten = '127.0.0.1:0'\nhost = 'connector.example.org'\n\
          secrets = {{ 'example.org' = ['{first}'], 'example.com' = ['{second}'] }}\n\
          [portal]\nurl = 'https://send.example.org'\ndomains.'example.org'.code = true\n{tables}"
     ))
     .await;
-    let port = Postfix::connect(&office.gateway, ListenerKind::Connector).await;
-    (office, port)
+    let port = LmtpClient::connect(&stack.gateway, ListenerKind::Connector).await;
+    (stack, port)
 }
 
 #[tokio::test]
 async fn tagged_return_paths_work_but_authenticate_nobody() {
-    let ((mut office, mut port), mail) = (connector("").await, input("rewritten-envelope-mail"));
+    let ((mut stack, mut port), mail) = (connector("").await, input("rewritten-envelope-mail"));
     for from in TAGGED {
-        assert!(office.postfix.send(from, &BEN, &mail).await[0].starts_with("250 "), "{from}");
-        let refusal = office.postfix.send(&from.replace("anna", "eve"), &BEN, &mail).await.remove(0);
+        assert!(stack.postfix.send(from, &BEN, &mail).await[0].starts_with("250 "), "{from}");
+        let refusal = stack.postfix.send(&from.replace("anna", "eve"), &BEN, &mail).await.remove(0);
         assert!(refusal.starts_with("550") && refusal.contains("rewrote"), "{refusal}");
     }
-    let mut upgraded = Office::new("").await;
+    let mut upgraded = GatewayStack::new("").await;
     assert!(upgraded.postfix.send(TAGGED[2], &BEN, &mail).await[0].contains("tagged_senders"));
-    let refusal = office.postfix.send(SRS, &BEN, &mail).await.remove(0);
+    let refusal = stack.postfix.send(SRS, &BEN, &mail).await.remove(0);
     assert!(refusal.starts_with("550") && refusal.contains("(SRS)"), "{refusal}");
     for from in TAGGED.into_iter().chain([SRS]) {
         assert!(
@@ -47,12 +47,12 @@ async fn tagged_return_paths_work_but_authenticate_nobody() {
             "{from}"
         );
     }
-    assert!(office.json("/mails").await["mails"].as_array().unwrap().iter().all(|mail| mail["from"] == ANNA));
+    assert!(stack.json("/mails").await["mails"].as_array().unwrap().iter().all(|mail| mail["from"] == ANNA));
 }
 
 #[tokio::test]
 async fn the_connector_needs_secret_signature_and_tls() {
-    let ((mut office, mut port), mail) =
+    let ((mut stack, mut port), mail) =
         (connector("").await, format!("{ORIGIN}{}", input("rewritten-envelope-mail")));
     for (genuine, changed, reply) in [
         ("first-secret", "guess", "550 "),
@@ -76,28 +76,27 @@ async fn the_connector_needs_secret_signature_and_tls() {
         let answer = port.send(ANNA, &BEN, &mail.replace(genuine, changed)).await.remove(0);
         assert!(answer.contains(reply), "{changed}: {answer}");
     }
-    assert_eq!(office.json("/mails").await["mails"], json!([]));
-    assert!(!office.letter("enable DKIM").await.raw.contains("first-secret"));
+    assert_eq!(stack.json("/mails").await["mails"], json!([]));
+    assert!(!stack.await_mail("enable DKIM").await.raw.contains("first-secret"));
 
-    let sent = port.certify(&office.gateway, BEN[0], &mail).await;
-    assert!(!content(&office.provider, &office.gateway, &sent).await.contains("first-secret"));
-    office.letter(&office.gateway.config.portal_mail_url(&sent).unwrap()).await;
+    let sent = port.certify(&stack.gateway, BEN[0], &mail).await;
+    assert!(!content(&stack.provider, &stack.gateway, &sent).await.contains("first-secret"));
+    stack.await_mail(&stack.gateway.config.portal_mail_url(&sent).unwrap()).await;
 }
 
 #[tokio::test]
 async fn a_clerk_can_supply_a_missing_number() {
     let url = serve_http(axum::Router::new()).await;
-    let (mut office, mut port) =
-        connector(&format!("[sms]\nurl = '{url}'\n[provider]\nfactor = 'sms'")).await;
+    let (mut stack, mut port) = connector(&format!("[sms]\nurl = '{url}'\n[provider]\nfactor = 'sms'")).await;
     let mail = format!("{ORIGIN}{}", input("no-number").replace("desk@bank.example", ANNA));
     port.send(ANNA, &BEN, &mail).await;
     for advice in
-        [office.letter("was not sent").await.text, office.postfix.send(ANNA, &BEN, &mail).await.remove(0)]
+        [stack.await_mail("was not sent").await.text, stack.postfix.send(ANNA, &BEN, &mail).await.remove(0)]
     {
         assert!(advice.contains("[SMS +44") && advice.contains("https://send.example.org/new"), "{advice}");
     }
     let mail = mail.replace("Notice", "Notice [sms: +44 7700 900123]");
-    let factor = port.certify(&office.gateway, BEN[0], &mail).await.options.factor;
+    let factor = port.certify(&stack.gateway, BEN[0], &mail).await.options.factor;
     assert_eq!(factor, Some(crate::model::SecondFactor::Sms { number: "+447700900123".to_owned() }));
     assert!(port.send(ANNA, &["bcc@example.net"], &mail).await[0].contains("not certified"));
     let to_two = mail.replace("Subject:", "Cc: carl@example.net\r\nSubject:");
@@ -109,10 +108,10 @@ async fn a_number_in_the_subject_is_never_ignored() {
     let sms = format!("[sms]\nurl = '{}'", serve_http(axum::Router::new()).await);
     let plain = format!("{ORIGIN}{}", input("no-number").replace("desk@bank.example", ANNA));
     let tagged = |tag: &str| plain.replace("Notice", &format!("[certified] Notice {tag}"));
-    let ((office, mut port), mail) = (connector(&sms).await, tagged("[SMS +44 7700 900123]"));
-    assert!(port.certify(&office.gateway, BEN[0], &mail).await.options.factor.is_some());
+    let ((stack, mut port), mail) = (connector(&sms).await, tagged("[SMS +44 7700 900123]"));
+    assert!(port.certify(&stack.gateway, BEN[0], &mail).await.options.factor.is_some());
     assert!(
-        port.certify(&office.gateway, BEN[0], &tagged("[SMS campaign 2027]")).await.options.factor.is_none()
+        port.certify(&stack.gateway, BEN[0], &tagged("[SMS campaign 2027]")).await.options.factor.is_none()
     );
     for refused in [
         tagged("[ SMS 07700 900123"),
@@ -131,17 +130,17 @@ async fn a_number_in_the_subject_is_never_ignored() {
 
 #[tokio::test]
 async fn fields_count_as_google_writes_them() {
-    let (office, mut port) = connector("").await;
+    let (stack, mut port) = connector("").await;
     let more = "X-Fairpost-Connector: second-secret\r\nX-X-Fairpost-Passphrase: third-secret\r\n";
     let mail = format!("{}{more}{}", ORIGIN.replace("X-F", "X-X-F"), input("rewritten-envelope-mail"));
-    let sent = port.certify(&office.gateway, BEN[0], &mail).await;
+    let sent = port.certify(&stack.gateway, BEN[0], &mail).await;
     assert!(sent.options.factor.is_some());
-    assert!(!content(&office.provider, &office.gateway, &sent).await.contains("-secret"));
+    assert!(!content(&stack.provider, &stack.gateway, &sent).await.contains("-secret"));
 }
 
 #[tokio::test]
 async fn no_bounce_returns_a_known_secret() {
-    let ((mut office, mut port), mail) =
+    let ((mut stack, mut port), mail) =
         (connector("").await, format!("{ORIGIN}{}", input("rewritten-envelope-mail")));
     let from = |author: &str| mail.replace("From: anna@example.org", &format!("From: {author}"));
     for (mail, to, told, words) in [
@@ -152,14 +151,14 @@ async fn no_bounce_returns_a_known_secret() {
     ] {
         let reply = port.send(ANNA, &[to], &mail).await.remove(0);
         assert!(reply.starts_with("250") && reply.contains("not certified"), "{reply}");
-        let letter = office.letter(words).await;
+        let letter = stack.await_mail(words).await;
         assert!(letter.envelope.contains(told) && !letter.raw.contains("first-secret"), "{letter:?}");
     }
 }
 
 #[tokio::test]
 async fn senders_are_warned_of_content_elsewhere() {
-    let mut office = Office::new("").await;
+    let mut stack = GatewayStack::new("").await;
     let outlook = "From: anna@example.org\r\nSubject: Report\r\nContent-Type: text/html\r\n\
         Content-Transfer-Encoding: quoted-printable\r\n\r\n<a href=3D\"https://firm.share=\r\npoint.com/:b:/g/1\">\r\n";
     for (mail, warnings, words) in [
@@ -177,28 +176,28 @@ async fn senders_are_warned_of_content_elsewhere() {
             "labelled as PDF",
         ),
     ] {
-        let mail = office.postfix.certify(&office.gateway, BEN[0], &mail).await;
-        assert_eq!(office.shown(&mail).await["warnings"], warnings);
-        office.letter(words).await;
+        let mail = stack.postfix.certify(&stack.gateway, BEN[0], &mail).await;
+        assert_eq!(stack.mail_json(&mail).await["warnings"], warnings);
+        stack.await_mail(words).await;
     }
 }
 
 #[tokio::test]
 async fn open_connections_and_tasks_follow_a_reload() {
-    let mut office = Office::new("").await;
-    let (path, clerk) = (office.provider.folder.path().join("gateway.toml"), "clerk@firm.example");
+    let mut stack = GatewayStack::new("").await;
+    let (path, clerk) = (stack.provider.folder.path().join("gateway.toml"), "clerk@firm.example");
     let (text, mail) =
         (std::fs::read_to_string(&path).unwrap(), input("no-number").replace("desk@bank.example", clerk));
-    office.json("/mails").await;
+    stack.json("/mails").await;
     let changed = text.replace("'example.com'", "'firm.example'")
         + "[domains.'example.org']\nname = 'Renamed Ltd'\ndays = 9";
     for (text, reply) in [(&text, "550"), (&changed, "250"), (&text, "550"), (&changed, "250")] {
         std::fs::write(&path, text).unwrap();
-        office.gateway.reload().unwrap();
-        assert!(office.postfix.send(clerk, &BEN, &mail).await[0].starts_with(reply));
+        stack.gateway.reload().unwrap();
+        assert!(stack.postfix.send(clerk, &BEN, &mail).await[0].starts_with(reply));
     }
-    let sent = office.submit(json!({})).await;
+    let sent = stack.submit(json!({})).await;
     assert_eq!(sent.expires.distance(sent.created).millis(), 9 * 86_400_000);
-    while !office.letter("/m/").await.raw.contains("Renamed Ltd") {}
-    assert!(office.press(&sent, "code", &[]).await.contains("Renamed Ltd"));
+    while !stack.await_mail("/m/").await.raw.contains("Renamed Ltd") {}
+    assert!(stack.submit_form(&sent, "code", &[]).await.contains("Renamed Ltd"));
 }

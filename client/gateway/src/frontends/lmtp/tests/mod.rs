@@ -1,9 +1,9 @@
 //! Tests of the LMTP server's replies to Postfix, with a real store, a real CA, and a known cluster key.
 
 mod delivery;
+mod fixture;
 pub(super) mod hosted;
 mod obstacles;
-mod office;
 mod relay_account;
 mod reports;
 
@@ -30,23 +30,23 @@ const MAIL: &str = "Received: from laptop by mx.example.org id 4abc; Mon, 21 Dec
     Subject: =?utf-8?q?K=C3=BCndigung?=\r\nMessage-ID: <one@example.org>\r\nContent-Language: de-AT\r\n\r\nzum 31. M\u{e4}rz\r\n";
 
 /// A connection as Postfix has one.
-struct Postfix {
+struct LmtpClient {
     stream: BufReader<TcpStream>,
 }
 
-impl Postfix {
+impl LmtpClient {
     async fn connect(gateway: &Arc<Gateway>, door: ListenerKind) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(accept_connections(Arc::clone(gateway), listener, door));
         let mut postfix = Self { stream: BufReader::new(TcpStream::connect(address).await.unwrap()) };
-        assert_eq!(postfix.hear().await, "220 certified.example.org LMTP Fairpost");
-        assert!(postfix.say("LHLO mx.example.org\r\n").await.contains("250-PIPELINING\n"));
+        assert_eq!(postfix.read_reply().await, "220 certified.example.org LMTP Fairpost");
+        assert!(postfix.command("LHLO mx.example.org\r\n").await.contains("250-PIPELINING\n"));
         postfix
     }
 
     /// One answer, with all its lines.
-    async fn hear(&mut self) -> String {
+    async fn read_reply(&mut self) -> String {
         let mut answer = String::new();
         loop {
             let start = answer.len();
@@ -57,29 +57,29 @@ impl Postfix {
         }
     }
 
-    async fn say(&mut self, text: &str) -> String {
+    async fn command(&mut self, text: &str) -> String {
         self.stream.write_all(text.as_bytes()).await.unwrap();
-        self.hear().await
+        self.read_reply().await
     }
 
     /// Hands a mail over at once, as pipelining allows; gives the answers to recipients, and to the mail for each that
     /// was taken.
     async fn send(&mut self, from: &str, to: &[&str], mail: &str) -> Vec<String> {
         let recipients: String = to.iter().map(|to| format!("RCPT TO:<{to}>\r\n")).collect();
-        let start = self.say(&format!("MAIL FROM:<{from}> BODY=8BITMIME\r\n{recipients}DATA\r\n")).await;
+        let start = self.command(&format!("MAIL FROM:<{from}> BODY=8BITMIME\r\n{recipients}DATA\r\n")).await;
         assert_eq!(start, "250 2.1.0 ok");
         let mut answers = Vec::new();
         for _ in to {
-            answers.push(self.hear().await);
+            answers.push(self.read_reply().await);
         }
         let taken = answers.iter().filter(|answer| answer.starts_with("250")).count();
-        if self.hear().await.starts_with("354") {
+        if self.read_reply().await.starts_with("354") {
             self.stream
                 .write_all(format!("{}.\r\n", mail.replace("\r\n.", "\r\n..")).as_bytes())
                 .await
                 .unwrap();
             for _ in 0..taken {
-                answers.push(self.hear().await);
+                answers.push(self.read_reply().await);
             }
         }
         answers.retain(|answer| answer != "250 2.1.5 ok");
@@ -96,19 +96,27 @@ impl Postfix {
 }
 
 /// A gateway that relays nothing.
-async fn gateway(provider: &Provider) -> Arc<Gateway> {
+async fn gateway_without_relay(provider: &Provider) -> Arc<Gateway> {
     // Nothing listens there.
-    relaying(provider, SocketAddr::from(([127, 0, 0, 1], 1)), "").await
+    gateway_with_relay(provider, SocketAddr::from(([127, 0, 0, 1], 1)), "").await
+}
+
+/// Opens a gateway that relays nothing, and connects to its submission port.
+async fn connect_to_submission() -> (Provider, Arc<Gateway>, LmtpClient) {
+    let provider = Provider::new();
+    let gateway = gateway_without_relay(&provider).await;
+    let postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
+    (provider, gateway, postfix)
 }
 
 /// A gateway that hands mails on to this server, with further settings.
-async fn relaying(provider: &Provider, address: SocketAddr, more: &str) -> Arc<Gateway> {
+async fn gateway_with_relay(provider: &Provider, address: SocketAddr, more: &str) -> Arc<Gateway> {
     let config = format!(
         "{}[relay]\naddress = '{address}'\ninbound_address = '{address}'\npickup_url = 'https://pickup.example.org'\n[submission]\nlisten = '127.0.0.1:0'\n\
          max_bytes = 200000\nrecipients = 3\nconnections = 2\n{more}",
         no_cards().await
     );
-    Gateway::open(provider.config(&config)).await.unwrap()
+    provider.gateway_with(&config).await
 }
 
 /// What the recipient of a mail reads once it is released.
@@ -132,9 +140,7 @@ async fn content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String 
 
 #[tokio::test]
 async fn each_recipient_gets_a_separate_reply() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let answers =
         postfix.send(ANNA, &["ben@example.net", "gr\u{fc}n@example.net", "bea@example.com"], MAIL).await;
     assert!(answers[0].starts_with("553 5.1.3 the recipient's address"), "{answers:?}");
@@ -160,9 +166,7 @@ async fn each_recipient_gets_a_separate_reply() {
 
 #[tokio::test]
 async fn recipients_read_nothing_of_the_others() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (provider, gateway, mut postfix) = connect_to_submission().await;
     for to in ["ben@example.net", "lawyer@example.com"] {
         let mail = postfix.certify(&gateway, to, MAIL).await;
         let expected = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: =?utf-8?q?K=C3=BCndigung?=\r\n\
@@ -173,9 +177,7 @@ async fn recipients_read_nothing_of_the_others() {
 
 #[tokio::test]
 async fn refusals_say_what_is_wrong() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let from = |from: &str| MAIL.replace("Anna <anna@example.org>", from);
     let above = |line: &str| format!("{line}\r\n{MAIL}");
     let large = format!("{MAIL}{}", "large\r\n".repeat(40_000));
@@ -221,9 +223,7 @@ async fn refusals_say_what_is_wrong() {
 
 #[tokio::test]
 async fn a_repeated_mail_is_the_same_one() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let nameless = MAIL.replace("Message-ID: <one@example.org>\r\n", "");
     let mut ids = Vec::new();
     for (to, mail, number) in [
@@ -247,9 +247,7 @@ async fn a_repeated_mail_is_the_same_one() {
 
 #[tokio::test]
 async fn only_another_protection_bounces_a_repetition() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let id = postfix.certify(&gateway, "ben@example.net", MAIL).await.id;
     for (field, code, words) in [
         ("", "250", "earlier"),
@@ -265,7 +263,7 @@ async fn only_another_protection_bounces_a_repetition() {
 #[tokio::test]
 async fn programs_repeat_mails_by_their_keys() {
     let provider = Provider::new();
-    let gateway = gateway(&provider).await;
+    let gateway = gateway_without_relay(&provider).await;
     let certify = async |key: Option<&str>| {
         let original = certify_mail::SubmittedMail {
             sender: Address::parse(ANNA).unwrap(),
@@ -287,14 +285,12 @@ async fn programs_repeat_mails_by_their_keys() {
 
 #[tokio::test]
 async fn past_a_limit_the_next_mail_is_taken() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
-    assert!(postfix.say(&format!("NOOP {}\r\n", "a".repeat(100_000))).await.starts_with("500 5.5.2"));
-    assert!(postfix.say("EHLO mx.example.org\r\n").await.contains("this port speaks LMTP"));
-    let large = postfix.say("MAIL FROM:<anna@example.org> SIZE=25000000\r\n").await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
+    assert!(postfix.command(&format!("NOOP {}\r\n", "a".repeat(100_000))).await.starts_with("500 5.5.2"));
+    assert!(postfix.command("EHLO mx.example.org\r\n").await.contains("this port speaks LMTP"));
+    let large = postfix.command("MAIL FROM:<anna@example.org> SIZE=25000000\r\n").await;
     assert!(large.starts_with("552 5.3.4 this mail has 25.0 MB"), "{large}");
-    assert!(postfix.say("DATA\r\n").await.starts_with("503"));
+    assert!(postfix.command("DATA\r\n").await.starts_with("503"));
     let all = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
     let answers = postfix.send(ANNA, &all, MAIL).await;
     assert!(answers[0].starts_with("452 4.5.3 too many recipients, the limit is 3"), "{answers:?}");
@@ -312,9 +308,7 @@ async fn past_a_limit_the_next_mail_is_taken() {
 
 #[tokio::test]
 async fn only_a_dot_between_two_crlf_ends_a_mail() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (provider, gateway, mut postfix) = connect_to_submission().await;
     let hidden =
         "\n.\r\nMAIL FROM:<boss@example.org>\r\nRCPT TO:<ben@example.net>\r\nDATA\r\n\r.\r\n.\n..x\r\n";
     let mail = postfix.certify(&gateway, "ben@example.net", &format!("{MAIL}{hidden}")).await;
@@ -322,35 +316,32 @@ async fn only_a_dot_between_two_crlf_ends_a_mail() {
     // One with nothing at all ends as well.
     let answers = postfix.send(ANNA, &["ben@example.net"], "").await;
     assert!(answers[0].starts_with("550 5.7.1 the From address of this mail is nobody"), "{answers:?}");
-    assert_eq!(postfix.say("QUIT\r\n").await, "221 2.0.0 bye");
+    assert_eq!(postfix.command("QUIT\r\n").await, "221 2.0.0 bye");
 }
 
 #[tokio::test]
 async fn idle_timeout_and_shutdown_get_a_reply() {
     let provider = Provider::new();
-    let patient = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&patient, ListenerKind::Submission).await;
+    let patient = gateway_without_relay(&provider).await;
+    let mut postfix = LmtpClient::connect(&patient, ListenerKind::Submission).await;
     patient.stop();
-    assert_eq!(postfix.hear().await, "421 4.3.2 the gateway is shutting down: try again");
-    let hasty = relaying(&provider, SocketAddr::from(([127, 0, 0, 1], 1)), "idle_seconds = 1").await;
-    let mut postfix = Postfix::connect(&hasty, ListenerKind::Submission).await;
-    assert_eq!(postfix.hear().await, "421 4.4.2 timeout: no input for 1 seconds");
+    assert_eq!(postfix.read_reply().await, "421 4.3.2 the gateway is shutting down: try again");
+    let hasty =
+        gateway_with_relay(&provider, SocketAddr::from(([127, 0, 0, 1], 1)), "idle_seconds = 1").await;
+    let mut postfix = LmtpClient::connect(&hasty, ListenerKind::Submission).await;
+    assert_eq!(postfix.read_reply().await, "421 4.4.2 timeout: no input for 1 seconds");
 }
 
 #[tokio::test]
 async fn a_subject_alone_is_a_mail() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let mail = "From: anna@example.org\r\nSubject: I give notice\r\n\r\n";
     assert_eq!(postfix.certify(&gateway, "ben@example.net", mail).await.subject, "I give notice");
 }
 
 #[tokio::test]
 async fn subjects_for_notifications_are_decoded_whole() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     for (encoded, subject) in
         [("=?utf-8?q?K=C3?= =?utf-8?q?=BCndigung?=", "Kündigung"), ("=?gb2312?B?zajWqg==?=", "通知")]
     {
@@ -361,9 +352,7 @@ async fn subjects_for_notifications_are_decoded_whole() {
 
 #[tokio::test]
 async fn typos_and_capitals_get_no_identity() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     assert_eq!(postfix.certify(&gateway, "tpyo@example.org", MAIL).await.protocol, Protocol::Cmp2);
     assert_eq!(postfix.certify(&gateway, "ANNA@example.org", MAIL).await.recipient.as_str(), ANNA);
     assert!(postfix.send("Anna@example.org", &["ben@example.net"], MAIL).await[0].starts_with("250"));
@@ -401,8 +390,8 @@ async fn from_elsewhere(provider: &Provider, gateway: &Gateway) -> String {
 async fn sealed_mails_for_customers_get_a_link() {
     let provider = Provider::new();
     let (address, mut heard) = serve_relay(accept_all).await;
-    let gateway = relaying(&provider, address, "").await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
+    let gateway = gateway_with_relay(&provider, address, "").await;
+    let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
     let mut next = async || {
         loop {
             if let SmtpEvent::Mail(mail) = heard.recv().await.unwrap() {
@@ -456,8 +445,8 @@ async fn customers_mails_wait_while_postfix_refuses() {
         other => accept_all(other),
     })
     .await;
-    let gateway = relaying(&provider, address, "").await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
+    let gateway = gateway_with_relay(&provider, address, "").await;
+    let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
     let answers = postfix.send("eve@example.net", &["bea@example.com", "anna@example.org"], MAIL).await;
     assert_eq!(answers, ["550 5.1.1 nobody of this name", "450 4.2.0 later"]);
 }
@@ -466,8 +455,8 @@ async fn customers_mails_wait_while_postfix_refuses() {
 async fn incoming_envelopes_go_back_as_they_came() {
     let provider = Provider::new();
     let (address, mut heard) = serve_relay(accept_all).await;
-    let gateway = relaying(&provider, address, "").await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
+    let gateway = gateway_with_relay(&provider, address, "").await;
+    let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
     let long = format!("{}@example.net", "a".repeat(1000));
     for path in [
         "scanner@[203.0.113.7]",
@@ -486,5 +475,5 @@ async fn incoming_envelopes_go_back_as_they_came() {
             assert!(events.iter().any(is_expected), "{start}: {events:?}");
         }
     }
-    assert!(postfix.say("MAIL FROM:<a> AUTH=<> SIZE=100000001\r\n").await.starts_with("552 "));
+    assert!(postfix.command("MAIL FROM:<a> AUTH=<> SIZE=100000001\r\n").await.starts_with("552 "));
 }

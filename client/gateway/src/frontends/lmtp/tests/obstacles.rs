@@ -6,7 +6,7 @@ use axum::{Json, Router};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::unbounded_channel;
 
-use super::office::{Letter, Office, input, serve_http};
+use super::fixture::{GatewayStack, SentMail, input, serve_http};
 use super::*;
 
 fn code_in(text: &str) -> String {
@@ -14,36 +14,39 @@ fn code_in(text: &str) -> String {
     text.split_whitespace().find(is_code).unwrap().to_owned()
 }
 
-impl Office {
-    async fn request_code(&mut self, mail: &Mail) -> Letter {
-        self.press(mail, "code", &[]).await;
-        self.letter(&self.gateway.texts.get("en").get("code-mail-code")).await
+impl GatewayStack {
+    async fn request_code(&mut self, mail: &Mail) -> SentMail {
+        self.submit_form(mail, "code", &[]).await;
+        self.await_mail(&self.gateway.texts.get("en").get("code-mail-code")).await
     }
 }
 
 #[tokio::test]
 async fn a_bounced_code_reaches_the_sender() {
-    let mut office = Office::new("").await;
-    let (mail, _) = office.invite(json!({"days": 1})).await;
+    let mut stack = GatewayStack::new("").await;
+    let (mail, _) = stack.invite(json!({"days": 1})).await;
     // The recipient has asked again by the time that the first mail bounces.
-    let (first, _) = (office.request_code(&mail).await, office.request_code(&mail).await);
+    let (first, _) = (stack.request_code(&mail).await, stack.request_code(&mail).await);
     let quoting = format!("sender blocked ({})", code_in(&first.text));
     assert!(
-        office
-            .report(&first, &input("tried-and-blocked-code-bounce").replace("sender blocked", &quoting))
+        stack
+            .deliver_report(
+                &first,
+                &input("tried-and-blocked-code-bounce").replace("sender blocked", &quoting)
+            )
             .await
     );
-    assert_eq!(office.event("code_failed").await["report"]["detail"], "550 5.7.1 sender blocked (…)");
-    assert!(office.letter("sender blocked").await.files.is_empty());
+    assert_eq!(stack.await_event("code_failed").await["report"]["detail"], "550 5.7.1 sender blocked (…)");
+    assert!(stack.await_mail("sender blocked").await.files.is_empty());
     // After a bounce, the next code has a new return path.
-    let second = office.request_code(&mail).await;
+    let second = stack.request_code(&mail).await;
     let failure = input("tried-and-blocked-code-bounce");
     for report in [failure.replace("failed", "delayed"), failure] {
-        office.report(&second, &report).await;
-        office.event("code_failed").await;
+        stack.deliver_report(&second, &report).await;
+        stack.await_event("code_failed").await;
     }
-    office.end(&mail, Stage::Expired).await;
-    assert!(office.letter("No acceptance").await.text.contains("sender blocked"));
+    stack.set_stage(&mail, Stage::Expired).await;
+    assert!(stack.await_mail("No acceptance").await.text.contains("sender blocked"));
 }
 
 #[tokio::test]
@@ -66,15 +69,16 @@ async fn sms_failures_reach_the_sender_and_keep_codes() {
             (StatusCode::from_u16(status).unwrap(), body)
         };
         let url = serve_http(Router::new().route("/", post(service))).await;
-        let mut office = Office::new(&format!("[sms]\nurl = '{url}'")).await;
-        let (mail, _) = office.invite(json!({"factor": {"sms": "+44 7700 900123"}})).await;
-        let code = code_in(&office.request_code(&mail).await.text);
-        assert!(office.press(&mail, "accept", &[("code", &code)]).await.contains(page), "{page}");
-        office.event("sms_failed").await;
-        assert!(!office.letter(reason).await.text.contains("account 17"));
+        let mut stack = GatewayStack::new(&format!("[sms]\nurl = '{url}'")).await;
+        let (mail, _) = stack.invite(json!({"factor": {"sms": "+44 7700 900123"}})).await;
+        let code = code_in(&stack.request_code(&mail).await.text);
+        assert!(stack.submit_form(&mail, "accept", &[("code", &code)]).await.contains(page), "{page}");
+        stack.await_event("sms_failed").await;
+        assert!(!stack.await_mail(reason).await.text.contains("account 17"));
         // With both codes right, the page asks whether he really declines.
-        let next =
-            office.press(&mail, "refuse", &[("code", &code), ("factor", &texts.recv().await.unwrap())]).await;
+        let next = stack
+            .submit_form(&mail, "refuse", &[("code", &code), ("factor", &texts.recv().await.unwrap())])
+            .await;
         assert_eq!(next.contains("name=\"sure\""), is_valid, "{reason}");
     }
 }

@@ -3,7 +3,7 @@
 use fairpost_mime::dsn::Cause;
 use serde_json::json;
 
-use super::office::{Office, input};
+use super::fixture::{GatewayStack, input};
 use super::*;
 use crate::model::Attempt;
 
@@ -23,16 +23,16 @@ async fn a_relays_unclear_refusals_withdraw_nothing() {
     // The last one is refused again as a link alone.
     for reply in REPLIES.into_iter().chain(["554 5.7.1 Suspicion of spam\r\n"]) {
         let script = move |command: &str| if command == "." { Some(reply) } else { accept_all(command) };
-        let mut office = Office::with_relay("", script).await;
-        let mail = office.submit(json!({})).await;
-        office.event("provider_refused").await;
-        assert!(office.shown(&mail).await["detail"].is_null(), "{reply}");
+        let mut stack = GatewayStack::with_relay("", script).await;
+        let mail = stack.submit(json!({})).await;
+        stack.await_event("provider_refused").await;
+        assert!(stack.mail_json(&mail).await["detail"].is_null(), "{reply}");
     }
 }
 
 #[tokio::test]
 async fn only_the_recipients_server_reports_full_mailboxes() {
-    let mut office = Office::new("").await;
+    let mut stack = GatewayStack::new("").await;
     for (host, command, trace, is_final) in [
         ("smtp.relay.example", "end of DATA", "", false),
         ("mx.example.net", "end of DATA", "", true),
@@ -47,19 +47,19 @@ async fn only_the_recipients_server_reports_full_mailboxes() {
             .replace("See the report.", &format!("(in reply to {command} command)"))
             .replace("530 5.7.57 Client not authenticated to send mail\r\n", reply)
             .replace("Status: 5.7.57", &format!("Status: 5.2.2\r\nRemote-MTA: dns; {host}"));
-        let (mail, invitation) = office.invite(json!({})).await;
-        assert!(office.report(&invitation, &format!("{trace}{bounce}")).await);
-        assert_eq!(office.shown(&mail).await["detail"].is_string(), is_final, "{host}, {command}");
+        let (mail, invitation) = stack.invite(json!({})).await;
+        assert!(stack.deliver_report(&invitation, &format!("{trace}{bounce}")).await);
+        assert_eq!(stack.mail_json(&mail).await["detail"].is_string(), is_final, "{host}, {command}");
     }
 }
 
 #[tokio::test]
 async fn the_last_refusal_still_names_the_provider() {
-    let mut office = Office::new("").await;
-    let (mail, _) = office.invite(json!({})).await;
+    let mut stack = GatewayStack::new("").await;
+    let (mail, _) = stack.invite(json!({})).await;
     let (late, reason) = (Mail { expires: fairpost::now(), ..mail.clone() }, FULL.trim().to_owned());
     crate::delivery::queue::deliver::handle_bounce(
-        &office.gateway,
+        &stack.gateway,
         &late,
         Attempt::default(),
         Cause::Provider,
@@ -67,7 +67,7 @@ async fn the_last_refusal_still_names_the_provider() {
     )
     .await
     .unwrap();
-    office.end(&mail, Stage::Undeliverable).await;
-    let advice = office.gateway.texts.get("en").get("notify-advice-provider");
-    assert!(office.letter("mailbox full").await.text.contains(&advice[..30]));
+    stack.set_stage(&mail, Stage::Undeliverable).await;
+    let advice = stack.gateway.texts.get("en").get("notify-advice-provider");
+    assert!(stack.await_mail("mailbox full").await.text.contains(&advice[..30]));
 }

@@ -11,7 +11,7 @@ use crate::services::smtp::ReturnPath;
 /// A mail from Anna to Ben whose invitation is on its way, and a gateway at work.
 struct Sent {
     gateway: Arc<Gateway>,
-    postfix: Postfix,
+    postfix: LmtpClient,
     mail: Mail,
     signed: UnboundedReceiver<SmtpEvent>,
     unsigned: UnboundedReceiver<SmtpEvent>,
@@ -29,9 +29,9 @@ impl Sent {
              1\n{other}\n\
              [submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000"
         );
-        let gateway = Gateway::open(provider.config(&config)).await.unwrap();
+        let gateway = provider.gateway_with(&config).await;
         tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
-        let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+        let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
         let mail = postfix.certify(&gateway, "ben@example.net", &MAIL.replace("de-AT", "en")).await;
         while !text(&next_mail(&mut signed).await).contains("on its way") {}
         Self { gateway, postfix, mail, signed, unsigned, _provider: provider }

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use axum::http::{Method, StatusCode};
 use fairpost::{Protocol, Span, Verdict};
+use fairpost_fixtures::mock_cluster::certified;
 
-use super::{Browser, CUSTOMER, MAIL, RECIPIENT, State, World};
+use super::{BackendState, Browser, CUSTOMER, MAIL, PickupGateway, RECIPIENT};
 use crate::frontends::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
 use crate::model::{Mail, Stage, Task};
+use crate::testing::stored_mail;
 
 #[tokio::test]
 async fn looking_signs_nothing_and_shows_no_content() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     for below in [
         "",
         "/code",
@@ -28,7 +30,7 @@ async fn looking_signs_nothing_and_shows_no_content() {
         "/leave",
     ] {
         for method in [Method::GET, Method::HEAD] {
-            let page = browser.ask(method, &format!("/m/{}{below}", delivery.link), "").await;
+            let page = browser.request(method, &format!("/m/{}{below}", delivery.link), "").await;
             assert!(!page.text().contains("June") && !page.text().contains("Notice"), "{below}");
         }
     }
@@ -38,8 +40,8 @@ async fn looking_signs_nothing_and_shows_no_content() {
     {
         assert!(page.text().contains(fact), "{fact}\n{}", page.text());
     }
-    assert_eq!(world.gateway.store.delivery(&delivery.link).await.unwrap(), Some(delivery));
-    assert!(world.signed().is_empty() && world.outside.mails.lock().unwrap().is_empty());
+    assert_eq!(pickup.gateway.store.delivery(&delivery.link).await.unwrap(), Some(delivery));
+    assert!(pickup.signed_requests().is_empty() && pickup.backend.mails.lock().unwrap().is_empty());
 }
 
 /// Addresses in a page, and forms with what is filled in: what programs find that open and press everything.
@@ -72,14 +74,14 @@ fn everything(page: &str) -> Vec<(Method, String, String)> {
 
 #[tokio::test]
 async fn no_button_signs_anything_without_the_code() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     let mut known = HashSet::new();
     let mut left = vec![(Method::GET, format!("/m/{}", delivery.link), String::new())];
     while let Some((method, path, form)) = left.pop() {
         if path.starts_with("/m/") && known.insert((method.clone(), path.clone(), form.clone())) {
-            let page = browser.ask(method, &path, &form).await;
+            let page = browser.request(method, &path, &form).await;
             left.extend(everything(&String::from_utf8_lossy(&page.bytes)));
             let next =
                 browser.get(page.headers.get("location").map_or(&path, |next| next.to_str().unwrap())).await;
@@ -87,52 +89,52 @@ async fn no_button_signs_anything_without_the_code() {
         }
     }
     assert!(known.iter().any(|(_, path, _)| path.contains("/accept")), "{known:?}");
-    assert!(world.signed().is_empty());
+    assert!(pickup.signed_requests().is_empty());
 }
 
 #[tokio::test]
 async fn the_mailed_code_accepts_and_opens() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.accept(&delivery).await;
-    assert_eq!(world.signed().len(), 1);
-    let (to, _) = world.outside.mails.lock().unwrap()[0].clone();
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.accept(&delivery).await;
+    assert_eq!(pickup.signed_requests().len(), 1);
+    let (to, _) = pickup.backend.mails.lock().unwrap()[0].clone();
     assert_eq!(to.as_str(), RECIPIENT);
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(page.text().contains("The flat &lt;b&gt;ends&lt;/b&gt; in June."), "{}", page.text());
     let first = browser.get(&format!("/m/{}", delivery.link)).await;
     assert_eq!(first.header("location"), format!("/m/{}/mail", delivery.link));
-    let kept = world.gateway.store.delivery(&delivery.link).await.unwrap().unwrap();
+    let kept = pickup.gateway.store.delivery(&delivery.link).await.unwrap().unwrap();
     assert_eq!(kept.verdict, Some(Verdict::Released.code()));
 }
 
 #[tokio::test]
 async fn a_code_is_good_for_its_own_mail() {
-    let world = World::new().await;
-    let (own, other) = (world.deliver(MAIL).await, world.deliver(MAIL).await);
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let (own, other) = (pickup.deliver(MAIL).await, pickup.deliver(MAIL).await);
+    let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", other.link), "").await;
     browser.post(&format!("/m/{}/code", own.link), "").await;
-    let code = format!("code={}", world.code());
+    let code = format!("code={}", pickup.last_code());
     let refused = browser.post(&format!("/m/{}/accept", other.link), &code).await;
     assert_eq!(refused.status, StatusCode::UNPROCESSABLE_ENTITY);
     assert!(refused.text().contains("aria-invalid=\"true\"") && refused.text().contains("Incorrect code"));
-    assert!(world.signed().is_empty());
+    assert!(pickup.signed_requests().is_empty());
     // Nor does the session of one mail open another.
     let accepted = browser.post(&format!("/m/{}/accept", own.link), &code).await;
     assert_eq!(accepted.status, StatusCode::SEE_OTHER);
-    world.accept(&other).await;
+    pickup.accept(&other).await;
     assert_eq!(browser.get(&format!("/m/{}/mail", other.link)).await.status, StatusCode::FORBIDDEN);
 }
 
 #[tokio::test]
 async fn ten_wrong_codes_lock_out_on_all_gateways() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
     let (accept, send) = (format!("/m/{}/accept", delivery.link), format!("/m/{}/code", delivery.link));
-    let mut gateways = [world.browser().await, world.browser().await];
+    let mut gateways = [pickup.browser().await, pickup.browser().await];
     gateways[0].post(&send, "").await;
-    let right = world.code();
+    let right = pickup.last_code();
     let wrong = if right == "000000" { "code=000001" } else { "code=000000" };
     for guess in 0..10 {
         let refused = gateways[guess % 2].post(&accept, wrong).await;
@@ -146,85 +148,85 @@ async fn ten_wrong_codes_lock_out_on_all_gateways() {
         assert!(refused.text().contains("Please request a new code then"), "{}", refused.text());
         assert_eq!(browser.post(&send, "").await.status, StatusCode::TOO_MANY_REQUESTS);
     }
-    assert!(world.signed().is_empty());
+    assert!(pickup.signed_requests().is_empty());
 }
 
 #[tokio::test]
 async fn codes_are_taken_as_people_type_them() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     let accept = format!("/m/{}/accept", delivery.link);
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     for empty in ["", "code=", "code=12345", "code=hello"] {
         let refused = browser.post(&accept, empty).await;
         assert!(refused.text().contains("enter the six digits"), "{empty}");
     }
-    let code = world.code();
+    let code = pickup.last_code();
     let spaced = format!("code=+{}+{}%0A", &code[..3], &code[3..]);
     assert_eq!(browser.post(&accept, &spaced).await.status, StatusCode::SEE_OTHER);
 }
 
 #[tokio::test]
 async fn a_lost_answer_leads_to_the_same_receipt() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
     let accept = format!("/m/{}/accept", delivery.link);
-    let mut browser = world.browser().await;
+    let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    for state in [State::Unreachable, State::Deaf] {
+    for state in [BackendState::Unreachable, BackendState::LosesResponses] {
         // The code's own mail has come.
-        world.set(state);
-        let page = browser.post(&accept, &format!("code={}", world.code())).await;
+        pickup.set_backend(state);
+        let page = browser.post(&accept, &format!("code={}", pickup.last_code())).await;
         assert_eq!(page.status, StatusCode::SERVICE_UNAVAILABLE);
         assert!(page.text().contains("only be counted once"), "{}", page.text());
         let (_, action, form) =
             everything(page.text()).into_iter().find(|(method, ..)| *method == Method::POST).unwrap();
-        assert_eq!((action, form), (accept.clone(), format!("code={}&", world.code())));
+        assert_eq!((action, form), (accept.clone(), format!("code={}&", pickup.last_code())));
     }
-    world.set(State::Well);
+    pickup.set_backend(BackendState::Healthy);
     // A double click, at two gateways that know nothing of each other's work.
-    let mut second = world.browser().await;
-    let form = format!("code={}", world.code());
+    let mut second = pickup.browser().await;
+    let form = format!("code={}", pickup.last_code());
     let (one, two) = tokio::join!(browser.post(&accept, &form), second.post(&accept, &form));
     assert_eq!([one.status, two.status], [StatusCode::SEE_OTHER; 2]);
-    let keys: HashSet<_> = world.signed().into_iter().map(|(_, key)| key).collect();
+    let keys: HashSet<_> = pickup.signed_requests().into_iter().map(|(_, key)| key).collect();
     assert_eq!(keys.len(), 1);
 }
 
 #[tokio::test]
 async fn a_late_receipt_is_asked_for_again() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", world.code()));
-    world.set(State::TooLate);
+    let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", pickup.last_code()));
+    pickup.set_backend(BackendState::TooLate);
     let page = browser.post(&accept, &form).await;
     assert!(
         page.status == StatusCode::ACCEPTED && page.text().contains("still determining"),
         "{}",
         page.text()
     );
-    world.set(State::Well);
+    pickup.set_backend(BackendState::Healthy);
     assert_eq!(browser.post(&accept, &form).await.status, StatusCode::SEE_OTHER);
 }
 
 #[tokio::test]
 async fn an_answer_counts_after_the_browser_left() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    world.set(State::Waiting);
-    let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", world.code()));
+    pickup.set_backend(BackendState::Blocked);
+    let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", pickup.last_code()));
     tokio::select! {
         _ = browser.post(&accept, &form) => panic!("it was answered before the cluster"),
-        () = world.outside.arrived.notified() => {}
+        () = pickup.backend.arrived.notified() => {}
     }
-    world.outside.goes_on.notify_one();
+    pickup.backend.unblocked.notify_one();
     let kept = async {
-        while world.gateway.store.delivery(&delivery.link).await.unwrap().unwrap().token.is_none() {
+        while pickup.gateway.store.delivery(&delivery.link).await.unwrap().unwrap().token.is_none() {
             tokio::task::yield_now().await;
         }
     };
@@ -233,41 +235,42 @@ async fn an_answer_counts_after_the_browser_left() {
 
 #[tokio::test]
 async fn declining_takes_the_code_and_two_steps() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
     let refuse = format!("/m/{}/refuse", delivery.link);
-    let mut browser = world.browser().await;
+    let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    let form = format!("code={}", world.code());
+    let form = format!("code={}", pickup.last_code());
     let asked = browser.post(&refuse, &form).await;
-    assert!(asked.text().contains("Decline this mail permanently?") && world.signed().is_empty());
+    assert!(asked.text().contains("Decline this mail permanently?") && pickup.signed_requests().is_empty());
     assert_eq!(browser.post(&refuse, "sure=yes&code=1").await.status, StatusCode::UNPROCESSABLE_ENTITY);
     let declined = browser.post(&refuse, &format!("{form}&sure=yes")).await;
     assert_eq!(declined.header("location"), format!("/m/{}", delivery.link));
-    assert!(matches!(world.signed()[..], [(RecipientRequest::Decline, _)]));
+    assert!(matches!(pickup.signed_requests()[..], [(RecipientRequest::Decline, _)]));
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     assert!(page.text().contains("You have declined this mail") && !page.text().contains("<form"));
 }
 
 #[tokio::test]
 async fn an_existing_verdict_gets_its_page() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     for (verdict, words) in [
         (Verdict::Withdrawn, "This mail was withdrawn"),
         (Verdict::Expired, "has expired"),
         (Verdict::Refused, "You have declined this mail"),
     ] {
-        let delivery = world.deliver(MAIL).await;
-        let mut browser = world.browser().await;
+        let delivery = pickup.deliver(MAIL).await;
+        let mut browser = pickup.browser().await;
         browser.post(&format!("/m/{}/code", delivery.link), "").await;
         let exchange = delivery.exchange.clone();
         let id = (0..32)
             .map(|at| u8::from_str_radix(&exchange[at * 2..at * 2 + 2], 16).unwrap())
             .collect::<Vec<_>>();
         let id = fairpost_proto::ids::ExchangeId::from_slice(&id).unwrap();
-        world.outside.verdicts.lock().unwrap().insert(id, verdict);
-        let accepted =
-            browser.post(&format!("/m/{}/accept", delivery.link), &format!("code={}", world.code())).await;
+        pickup.backend.verdicts.lock().unwrap().insert(id, verdict);
+        let accepted = browser
+            .post(&format!("/m/{}/accept", delivery.link), &format!("code={}", pickup.last_code()))
+            .await;
         assert_eq!(accepted.header("location"), format!("/m/{}", delivery.link));
         let page = browser.get(&format!("/m/{}", delivery.link)).await;
         assert!(page.text().contains(words), "{}", page.text());
@@ -277,84 +280,71 @@ async fn an_existing_verdict_gets_its_page() {
 
 #[tokio::test]
 async fn after_the_deadline_nothing_is_signed() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     let (lifetime, now) = (Span::from_seconds(1200), fairpost::now());
     let earlier = fairpost::Timestamp::from_seconds(now.seconds() - 1800).unwrap();
     // Nobody ever answered: there is nothing to find out.
-    let delivery = world.deliver_with(MAIL, lifetime, earlier).await;
-    let mut browser = world.browser().await;
+    let delivery = pickup.deliver_with(MAIL, lifetime, earlier).await;
+    let mut browser = pickup.browser().await;
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     assert!(page.text().contains("was not accepted") && !page.text().contains("<form"), "{}", page.text());
     // Somebody may have, and the answer was lost.
-    let identity = super::certified(&world.folder.path().join("pickup-ca"), RECIPIENT, 365, fairpost::now());
-    let secret = world.gateway.vault.encrypt(identity.to_secret_text().unwrap().as_bytes()).unwrap();
-    world.gateway.store.keep_identity(&delivery.link, None, &secret).await.unwrap();
+    let identity =
+        certified(&pickup.provider.folder.path().join("pickup-ca"), RECIPIENT, 365, fairpost::now());
+    let secret = pickup.gateway.vault.encrypt(identity.to_secret_text().unwrap().as_bytes()).unwrap();
+    pickup.gateway.store.keep_identity(&delivery.link, None, &secret).await.unwrap();
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     assert!(page.text().contains("If you accepted the mail in time"), "{}", page.text());
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     let asked =
-        browser.post(&format!("/m/{}/accept", delivery.link), &format!("code={}", world.code())).await;
+        browser.post(&format!("/m/{}/accept", delivery.link), &format!("code={}", pickup.last_code())).await;
     assert_eq!(asked.status, StatusCode::ACCEPTED);
-    assert!(world.signed().is_empty());
+    assert!(pickup.signed_requests().is_empty());
 }
 
 #[tokio::test]
 async fn customers_open_with_their_own_identity() {
-    let world = World::new().await;
-    let delivery = world.deliver_to_customer(MAIL).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver_to_customer(MAIL).await;
     assert_eq!(delivery.protocol, Protocol::Cmp2);
-    let mut browser: Browser = world.accept(&delivery).await;
+    let mut browser: Browser = pickup.accept(&delivery).await;
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(page.text().contains("in June."), "{}", page.text());
-    let customer = world.gateway.customers.identity(&super::address(CUSTOMER)).await.unwrap();
-    assert_eq!(world.signed(), [(RecipientRequest::Accept, customer.key_id())]);
+    let customer = pickup.gateway.customers.identity(&super::address(CUSTOMER)).await.unwrap();
+    assert_eq!(pickup.signed_requests(), [(RecipientRequest::Accept, customer.key_id())]);
 }
 
 #[tokio::test]
 async fn the_sender_is_told_soon() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
     let mail = Mail {
-        id: "1".repeat(32),
-        fingerprint: "one".to_owned(),
         sender: delivery.sender.clone(),
-        recipient: delivery.recipient.clone(),
-        subject: "Notice".to_owned(),
-        message_id: String::new(),
-        language: "en".to_owned(),
-        cluster: delivery.cluster.clone(),
         exchange: delivery.exchange.clone(),
-        protocol: delivery.protocol,
         created: delivery.created,
         expires: delivery.expires,
         stage: Stage::Sent,
-        decided: None,
-        detail: String::new(),
-        posted: None,
-        is_archived: false,
-        undecidable: None,
-        is_link_disabled: false,
-        options: crate::model::MailOptions::default(),
+        ..stored_mail(&"1".repeat(32))
     };
-    world.gateway.store.add_mail(&mail, &[]).await.unwrap();
-    world.accept(&delivery).await;
+    pickup.gateway.store.add_mail(&mail, &[]).await.unwrap();
+    pickup.accept(&delivery).await;
     let soon = fairpost::now().plus(Span::from_seconds(1));
-    let tasks = world.gateway.store.take_tasks(soon, 10).await.unwrap();
+    let tasks = pickup.gateway.store.take_tasks(soon, 10).await.unwrap();
     let tasks: Vec<Task> = tasks.into_iter().map(|taken| taken.task).collect();
     assert_eq!(tasks, [Task::Follow { mail: mail.id }]);
 }
 
 #[tokio::test]
 async fn an_unsent_code_does_not_count_towards_the_limit() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let (mut browser, send) = (world.browser().await, format!("/m/{}/code", delivery.link));
-    world.set(State::Unreachable);
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let (mut browser, send) = (pickup.browser().await, format!("/m/{}/code", delivery.link));
+    pickup.set_backend(BackendState::Unreachable);
     for _ in 0..10 {
         let page = browser.post(&send, "").await;
         assert_eq!(page.status, StatusCode::SERVICE_UNAVAILABLE);
         assert!(page.text().contains("could not be sent") && !page.text().contains("<input"));
     }
-    world.set(State::Well);
+    pickup.set_backend(BackendState::Healthy);
     assert_eq!(browser.post(&send, "").await.status, StatusCode::SEE_OTHER);
 }

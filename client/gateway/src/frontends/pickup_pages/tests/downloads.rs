@@ -3,25 +3,25 @@
 use axum::http::StatusCode;
 use rand::RngCore as _;
 
-use super::World;
-use super::shown::{base64_part, multipart, part};
+use super::PickupGateway;
+use super::opened_mail::{base64_part, multipart, part};
 use crate::testing::stored_file;
 
 #[tokio::test]
 async fn downloads_resume_without_decrypting_again() {
-    let (world, mut file) = (World::new().await, vec![0; 3_500_000]);
+    let (pickup, mut file) = (PickupGateway::new().await, vec![0; 3_500_000]);
     rand::rngs::OsRng.fill_bytes(&mut file);
     let mail =
         multipart("mixed", &[part("text/plain", "June."), base64_part("application/zip; name=a.zip", &file)]);
-    let (delivery, mut stranger) = (world.deliver(&mail).await, world.browser().await);
-    let (path, files) = (|below: &str| format!("/m/{}{below}", delivery.link), world.gateway.store.files());
+    let (delivery, mut stranger) = (pickup.deliver(&mail).await, pickup.browser().await);
+    let (path, files) = (|below: &str| format!("/m/{}{below}", delivery.link), pickup.gateway.store.files());
     assert!(stranger.get(&path("")).await.text().contains(&path("/sealed")));
     assert!(
         stranger.get(&path("/sealed")).await.bytes
-            == stored_file(&world.gateway, &delivery.sealed_file()).await.unwrap()
+            == stored_file(&pickup.gateway, &delivery.sealed_file()).await.unwrap()
     );
 
-    let mut browser = world.accept(&delivery).await;
+    let mut browser = pickup.accept(&delivery).await;
     assert_eq!(browser.get(&path("/mail/files/1")).await.header("content-length"), "3500000");
     files.remove(&delivery.sealed_file()).await.unwrap();
     files.put(&delivery.certificate_file(), file.clone()).await.unwrap();

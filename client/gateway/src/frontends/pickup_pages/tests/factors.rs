@@ -1,7 +1,6 @@
 //! Tests of second factors, with a mock SMS service and a mock OpenID provider on loopback.
 
 use std::collections::HashMap;
-use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
 use axum::http::StatusCode;
@@ -14,9 +13,7 @@ use fairpost::Span;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use super::{Browser, Page, RECIPIENT, World};
-use crate::config::Config;
-use crate::delivery::gateway::Gateway;
+use super::{Browser, Page, PickupGateway, RECIPIENT};
 use crate::frontends::pages::one_time_codes::{CodeCheck, OneTimeCodes};
 use crate::testing::submit;
 
@@ -27,25 +24,14 @@ pub(super) struct Recipient {
     code: String,
 }
 
-impl World {
-    pub(super) async fn with_tables(tables: &str) -> Self {
-        let mut world = Self::new().await;
-        let (path, secret) = (world.folder.path().join("gateway.toml"), world.folder.path().join("secret"));
-        std::fs::write(&secret, "s3cret\n").unwrap();
-        std::fs::set_permissions(&secret, std::fs::Permissions::from_mode(0o600)).unwrap();
-        let text = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, format!("{text}[cards]\nask_providers = false\n{tables}")).unwrap();
-        world.gateway = Gateway::open(Config::read(&path).unwrap()).await.unwrap();
-        world
-    }
-
+impl PickupGateway {
     pub(super) async fn recipient(&self, field: &str) -> Recipient {
         let mail = format!("From: anna@example.org\r\n{field}\r\nSubject: Notice\r\n\r\nThe lease ends.\r\n");
         let mail = submit(&self.gateway, "anna@example.org", RECIPIENT, &mail).await.unwrap();
         let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
         let mut browser = self.browser().await;
         browser.post(&format!("/m/{link}/code"), "").await;
-        Recipient { browser, link, code: self.code() }
+        Recipient { browser, link, code: self.last_code() }
     }
 }
 
@@ -59,9 +45,9 @@ impl Recipient {
     }
 
     /// The recipient's X.509 certificate, which goes into the proof, as lossy text.
-    async fn certificate(&self, world: &World) -> String {
-        let stored = world.gateway.store.delivery(&self.link).await.unwrap().unwrap().identity.unwrap();
-        let text = String::from_utf8(world.gateway.vault.decrypt(&stored).unwrap().to_vec()).unwrap();
+    async fn certificate(&self, pickup: &PickupGateway) -> String {
+        let stored = pickup.gateway.store.delivery(&self.link).await.unwrap().unwrap().identity.unwrap();
+        let text = String::from_utf8(pickup.gateway.vault.decrypt(&stored).unwrap().to_vec()).unwrap();
         let identity = fairpost::Identity::from_secret_text(&text).unwrap();
         String::from_utf8_lossy(&identity.chain().unwrap().certificates()[0]).into_owned()
     }
@@ -80,19 +66,19 @@ pub(super) fn between<'t>(text: &'t str, start: &str, end: char) -> &'t str {
 
 #[tokio::test]
 async fn the_mailbox_alone_signs_and_reads_nothing() {
-    let world = World::with_tables("").await;
-    let mut ben = world.recipient("Fairpost-Passphrase: Blue Harbour-7").await;
+    let pickup = PickupGateway::new().await;
+    let mut ben = pickup.recipient("Fairpost-Passphrase: Blue Harbour-7").await;
     assert!(ben.accept("").await.text().contains("name=\"factor\""));
     assert!(ben.accept("factor=blue+harbour").await.text().contains("Attempts remaining: 9"));
     let refusal = format!("code={}&sure=yes", ben.code);
     ben.browser.post(&format!("/m/{}/refuse", ben.link), &refusal).await;
     let without_code = ben.browser.post(&format!("/m/{}/accept", ben.link), "factor=blueharbour7").await;
     assert_eq!(without_code.status, StatusCode::UNPROCESSABLE_ENTITY);
-    assert!(world.signed().is_empty() && !ben.can_read().await);
+    assert!(pickup.signed_requests().is_empty() && !ben.can_read().await);
 
     assert_eq!(ben.accept("factor=BLUE+harbour+7").await.status, StatusCode::SEE_OTHER);
-    assert!(world.signed().len() == 1 && ben.can_read().await);
-    assert!(ben.certificate(&world).await.contains(fairpost::authentication::Method::Passphrase.code()));
+    assert!(pickup.signed_requests().len() == 1 && ben.can_read().await);
+    assert!(ben.certificate(&pickup).await.contains(fairpost::authentication::Method::Passphrase.code()));
     ben.browser.cookie = None;
     ben.accept("").await;
     assert!(!ben.can_read().await);
@@ -101,18 +87,18 @@ async fn the_mailbox_alone_signs_and_reads_nothing() {
 
 #[tokio::test]
 async fn guessing_closes_the_factor_for_an_hour() {
-    let world = World::with_tables("").await;
-    let mut ben = world.recipient("Fairpost-Passphrase: blue harbour").await;
+    let pickup = PickupGateway::new().await;
+    let mut ben = pickup.recipient("Fairpost-Passphrase: blue harbour").await;
     for _ in 0..10 {
         ben.accept("factor=guess").await;
         // A new code gives no new tries.
-        OneTimeCodes::of(&world.gateway).issue("another link", fairpost::now()).await.unwrap();
+        OneTimeCodes::of(&pickup.gateway).issue("another link", fairpost::now()).await.unwrap();
     }
     assert_eq!(ben.accept("factor=blue+harbour").await.status, StatusCode::TOO_MANY_REQUESTS);
-    assert!(world.signed().is_empty());
+    assert!(pickup.signed_requests().is_empty());
     let (key, later) = (format!("{}:factor", ben.link), fairpost::now().plus(Span::from_seconds(3601)));
     assert_eq!(
-        OneTimeCodes::of(&world.gateway).count_attempt(&key, true, later).await.unwrap(),
+        OneTimeCodes::of(&pickup.gateway).count_attempt(&key, true, later).await.unwrap(),
         CodeCheck::Correct
     );
 }
@@ -132,8 +118,8 @@ async fn sms_outage_is_explained_and_loses_nothing() {
             .map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK)
     };
     let url = serve(|_| Router::new().route("/", post(service))).await;
-    let world = World::with_tables(&format!("[sms]\nurl = '{url}'\ntoken_file = 'secret'")).await;
-    let mut ben = world.recipient("Fairpost-SMS: +41 79 123 45 67").await;
+    let pickup = PickupGateway::with_settings(&format!("[sms]\nurl = '{url}'\ntoken_file = 'secret'")).await;
+    let mut ben = pickup.recipient("Fairpost-SMS: +41 79 123 45 67").await;
     let page = ben.accept("").await;
     assert!(page.status == StatusCode::SERVICE_UNAVAILABLE && page.text().contains("SMS could not be sent"));
 
@@ -146,10 +132,10 @@ async fn sms_outage_is_explained_and_loses_nothing() {
     assert_eq!(sms["to"], "+41791234567");
     let code: u32 = sms["text"].as_str().unwrap()[..6].parse().unwrap();
     ben.accept(&format!("factor={:06}", (code + 1) % 1_000_000)).await;
-    assert!(world.signed().is_empty());
+    assert!(pickup.signed_requests().is_empty());
     ben.accept(&format!("factor={code:06}")).await;
     assert!(ben.can_read().await);
-    assert_eq!(world.gateway.store.usage(None, None).await.unwrap()[0].sms, 1);
+    assert_eq!(pickup.gateway.store.usage(None, None).await.unwrap()[0].sms, 1);
 }
 
 /// An OpenID provider whose ID token is the code that it is given.
@@ -180,8 +166,8 @@ async fn only_the_named_persons_fresh_login_counts() {
     let table = format!(
         "[oidc.eid]\nissuer = '{url}'\nlabel = 'Example ID'\nclient_id = 'gateway'\nclient_secret_file = 'secret'"
     );
-    let world = World::with_tables(&table).await;
-    let mut ben = world.recipient("Fairpost-OIDC: EID; family_name=Müller").await;
+    let pickup = PickupGateway::with_settings(&table).await;
+    let mut ben = pickup.recipient("Fairpost-OIDC: EID; family_name=Müller").await;
     let now = fairpost::now().seconds();
     let login = async |ben: &mut Recipient, key: &SigningKey, changes: Value| {
         let page = ben.accept("").await;
@@ -214,22 +200,22 @@ async fn only_the_named_persons_fresh_login_counts() {
     assert!(page.text().contains("signed in as Ben &lt;b&gt;Müller."), "{}", page.text());
     assert!(ben.browser.get(&callback).await.text().contains("already been used"));
     let ticket = format!("factor={}", between(page.text(), "name=\"factor\" value=\"", '"'));
-    world.recipient("Fairpost-OIDC: eid").await.accept(&ticket).await;
-    assert!(world.signed().is_empty());
+    pickup.recipient("Fairpost-OIDC: eid").await.accept(&ticket).await;
+    assert!(pickup.signed_requests().is_empty());
     ben.accept(&ticket).await;
-    assert!(ben.can_read().await && ben.certificate(&world).await.contains("Ben <b>Müller"));
+    assert!(ben.can_read().await && ben.certificate(&pickup).await.contains("Ben <b>Müller"));
 }
 
 #[tokio::test]
 async fn the_providers_own_outages_are_obstacles() {
-    let world = World::with_tables("").await;
-    let mut ben = world.recipient("Fairpost-Days: 1").await;
-    world.set(super::State::Unreachable);
+    let pickup = PickupGateway::new().await;
+    let mut ben = pickup.recipient("Fairpost-Days: 1").await;
+    pickup.set_backend(super::BackendState::Unreachable);
     for _ in 0..2 {
         ben.accept("").await;
     }
     ben.browser.post(&format!("/m/{}/code", ben.link), "").await;
-    let store = &world.gateway.store;
+    let store = &pickup.gateway.store;
     let timeline = store.timeline(&store.delivery(&ben.link).await.unwrap().unwrap().exchange).await.unwrap();
     let problems: Vec<_> =
         timeline.iter().filter(|entry| entry.step.is_problem()).map(|entry| entry.step.name()).collect();

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::World;
-use super::shown::{GIF, PDF, Shown, base64_part, multipart, part, read};
+use super::PickupGateway;
+use super::opened_mail::{GIF, OpenedMail, PDF, base64_part, multipart, page_text, part};
 
 fn html(source: &str) -> String {
     part("text/html; charset=utf-8", source)
@@ -13,38 +13,38 @@ fn versions(plain: &str, source: &str) -> String {
     multipart("alternative", &[part("text/plain; charset=utf-8", plain), html(source)])
 }
 
-fn letter(shown: &Shown) -> &str {
-    shown.page.split_once("<article").unwrap().1.split_once("</article>").unwrap().0
+fn letter(opened: &OpenedMail) -> &str {
+    opened.page.split_once("<article").unwrap().1.split_once("</article>").unwrap().0
 }
 
 /// The letters imitate what these programs write.
 #[tokio::test]
 async fn ordinary_letters_appear_once_without_a_notice() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     for name in ["apple", "billing", "gmail", "outlook", "thunderbird"] {
         let path = format!("src/frontends/pickup_pages/tests/inputs/letters/{name}.eml");
-        let shown =
-            world.show(std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()).await;
-        let text = letter(&shown);
+        let opened =
+            pickup.open_mail(std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()).await;
+        let text = letter(&opened);
         assert!(text.matches(" Roth,").count() == 1 && !text.contains("MIME"), "{name}: {text}");
-        assert!(shown.omissions().is_empty() && shown.page.contains(read("design")), "{name}");
+        assert!(opened.omissions().is_empty() && opened.page.contains(page_text("design")), "{name}");
     }
 }
 
 #[tokio::test]
 async fn styles_hide_no_digit() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     for attribute in ["style=font-size:0", "style=color:#fff", "class=a", "hidden", "dir=rtl"] {
         let source = format!("<style>.a{{opacity:0}}</style>Please pay <span {attribute}>1</span>4,500 EUR");
-        let shown = world.show(versions("Please pay 14,500 EUR", &source)).await;
-        assert!(letter(&shown).contains(">Please pay 14,500 EUR<"), "{}", letter(&shown));
-        assert_eq!(shown.page.matches("4,500").count(), 1);
+        let opened = pickup.open_mail(versions("Please pay 14,500 EUR", &source)).await;
+        assert!(letter(&opened).contains(">Please pay 14,500 EUR<"), "{}", letter(&opened));
+        assert_eq!(opened.page.matches("4,500").count(), 1);
     }
 }
 
 #[tokio::test]
 async fn another_version_appears_if_its_words_differ() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     for (plain, source, differs) in [
         ("The lease ends.", "Best wishes", true),
         ("Pay 14,500", "Pay 4,500", true),
@@ -89,16 +89,20 @@ async fn another_version_appears_if_its_words_differ() {
         ("| a | 1 |\n|---|---|\n|2|3|", "<table><tr><td>a<td>1<tr><td>2<td>3", false),
         ("契約は六月に\n終了します", "契約は六月に終了します", false),
     ] {
-        let shown = world.show(versions(plain, source)).await;
-        assert_eq!(letter(&shown).contains(read("other-version")), differs, "{plain}");
+        let opened = pickup.open_mail(versions(plain, source)).await;
+        assert_eq!(letter(&opened).contains(page_text("other-version")), differs, "{plain}");
     }
     let hidden = multipart("alternative", &[html("<p hidden>The lease ends."), html("Best wishes")]);
-    world.show(hidden).await.assert_text(&["Best wishes", read("other-version"), "The lease ends."]);
+    pickup.open_mail(hidden).await.assert_text(&[
+        "Best wishes",
+        page_text("other-version"),
+        "The lease ends.",
+    ]);
 }
 
 #[tokio::test]
 async fn texts_that_mail_programs_skip_are_shown() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     let (greeting, notice) = (html("Hello"), "The lease ends.");
     let around = |preamble, epilogue| {
         part(
@@ -117,41 +121,49 @@ async fn texts_that_mail_programs_skip_are_shown() {
         html(&format!("{}{notice}", "<table><td>a<td>".repeat(120))),
         html(&format!("{}{notice}", "<b>".repeat(500))),
     ] {
-        assert!(letter(&world.show(&mail).await).contains(notice), "{mail}");
+        assert!(letter(&pickup.open_mail(&mail).await).contains(notice), "{mail}");
     }
     let usual_preamble = around("Dies ist eine mehrteilige Nachricht im MIME-Format.", "");
-    assert!(!letter(&world.show(usual_preamble).await).contains("MIME"));
+    assert!(!letter(&pickup.open_mail(usual_preamble).await).contains("MIME"));
 }
 
 #[tokio::test]
 async fn nested_clauses_keep_their_labels() {
     let source = "<style>ol ol{list-style-type:lower-alpha}</style><ol><li>Rent<ol><li>Flat<li>Garage";
-    World::new().await.show(html(source)).await.assert_text(&["1. </span>Rent", "b. </span>Garage"]);
+    PickupGateway::new()
+        .await
+        .open_mail(html(source))
+        .await
+        .assert_text(&["1. </span>Rent", "b. </span>Garage"]);
 }
 
 #[tokio::test]
 async fn no_word_is_pushed_out_of_sight() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     let paddings =
         ["<br>", "<p>&nbsp;</p>", "&nbsp;&zwnj; ", "<hr>", "<li>", "<tr><td>&nbsp;", "<td colspan=999>"];
     for padding in paddings {
-        let shown = world.show(html(&format!("<table><td>Hello{}end", padding.repeat(500)))).await;
-        let text = letter(&shown);
+        let opened = pickup.open_mail(html(&format!("<table><td>Hello{}end", padding.repeat(500)))).await;
+        let text = letter(&opened);
         let count = |marks: &[&str]| marks.iter().map(|mark| text.matches(mark).count()).sum::<usize>();
         assert!(count(&["<br>", "<hr>", "•", "<tr>", "<td"]) < 9 && count(&["\u{a0}"]) < 40, "{text}");
     }
-    let shown =
-        world.show(part("text/plain; charset=utf-8", &format!("Pay{}\u{202e}009", "\n".repeat(500)))).await;
-    shown.assert_text(&[&format!("Pay{}009", "\n".repeat(9))]);
+    let opened = pickup
+        .open_mail(part("text/plain; charset=utf-8", &format!("Pay{}\u{202e}009", "\n".repeat(500))))
+        .await;
+    opened.assert_text(&[&format!("Pay{}009", "\n".repeat(9))]);
 }
 
 #[tokio::test]
 async fn cells_neither_overlap_nor_leave_the_paper() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     let overlapping = "<table><tr><td>a<td rowspan=2>b<tr><td colspan=2>c";
-    world.show(html(overlapping)).await.assert_text(&["<td rowspan=\"2\">b</td></tr><tr><td>c</td></tr>"]);
-    let shown = world.show(html(&format!("<table>{}<td>last", "<td>cell".repeat(40)))).await;
-    assert!(!letter(&shown).contains("<table") && letter(&shown).contains("[41] </small>last"));
+    pickup
+        .open_mail(html(overlapping))
+        .await
+        .assert_text(&["<td rowspan=\"2\">b</td></tr><tr><td>c</td></tr>"]);
+    let opened = pickup.open_mail(html(&format!("<table>{}<td>last", "<td>cell".repeat(40)))).await;
+    assert!(!letter(&opened).contains("<table") && letter(&opened).contains("[41] </small>last"));
 }
 
 #[tokio::test]
@@ -159,6 +171,6 @@ async fn files_have_the_exhibits_numbers() {
     let picture = "<img src='data:image/gif;base64,R0lGODlh'>";
     let forwarded = part("message/rfc822", &base64_part("application/pdf", PDF));
     let parts = [versions("", picture), forwarded, base64_part("image/gif", GIF)];
-    let shown = World::new().await.show(multipart("mixed", &parts)).await;
-    assert_eq!(shown.names(), ["Forwarded mail.eml", "Attachment 3.pdf", "Attachment 2.gif", "Image 1.gif"]);
+    let opened = PickupGateway::new().await.open_mail(multipart("mixed", &parts)).await;
+    assert_eq!(opened.names(), ["Forwarded mail.eml", "Attachment 3.pdf", "Attachment 2.gif", "Image 1.gif"]);
 }

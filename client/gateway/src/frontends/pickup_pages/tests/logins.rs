@@ -12,13 +12,13 @@ use ed25519_dalek::SigningKey;
 use serde_json::{Value, json};
 
 use super::factors::{Recipient, between, id_token, serve};
-use super::{Page, RECIPIENT, World};
+use super::{Page, PickupGateway, RECIPIENT};
 use crate::model::{SecondFactor, TimelineEventKind};
 use crate::testing::submit;
 
 /// A gateway, and a provider that behaves like an entry of `providers.json`. Its code is the login's nonce.
 struct Deployment {
-    world: World,
+    pickup: PickupGateway,
     behaviour: Arc<Mutex<Value>>,
 }
 
@@ -64,9 +64,9 @@ fn provider(url: String, behaviour: Arc<Mutex<Value>>) -> Router {
     })
 }
 
-async fn world(issuer: &str, settings: &str) -> World {
+async fn gateway_with_issuer(issuer: &str, settings: &str) -> PickupGateway {
     let client = "label = 'Example ID'\nclient_id = 'gateway'\nclient_secret_file = 'secret'";
-    World::with_tables(&format!(
+    PickupGateway::with_settings(&format!(
         "[sms]\nurl = '{issuer}'\n[oidc.eid]\nissuer = '{issuer}'\n{client}\n{settings}"
     ))
     .await
@@ -76,14 +76,15 @@ impl Deployment {
     async fn new(settings: &str) -> Self {
         let behaviour = Arc::default();
         Self {
-            world: world(&serve(|url| provider(url, Arc::clone(&behaviour))).await, settings).await,
+            pickup: gateway_with_issuer(&serve(|url| provider(url, Arc::clone(&behaviour))).await, settings)
+                .await,
             behaviour,
         }
     }
 
     async fn sign_in(&self, entry: &Value, claims: &str) -> (Recipient, Page) {
         *self.behaviour.lock().unwrap() = entry.clone();
-        let mut ben = self.world.recipient(&format!("Fairpost-OIDC: eid; {claims}")).await;
+        let mut ben = self.pickup.recipient(&format!("Fairpost-OIDC: eid; {claims}")).await;
         let page = ben.accept("").await;
         let [state, nonce] = ["state=", "nonce="].map(|name| between(page.text(), name, '&'));
         let error = entry["error"].as_str().unwrap_or_default();
@@ -112,19 +113,19 @@ fn token(changes: Value) -> Value {
 
 #[tokio::test]
 async fn all_deployed_providers_work() {
-    let site = Deployment::new("claims = { acr = 'substantial' }").await;
+    let deployment = Deployment::new("claims = { acr = 'substantial' }").await;
     let providers: HashMap<String, Value> =
         serde_json::from_str(include_str!("inputs/providers.json")).unwrap();
     assert_eq!(providers.len(), 6);
     for (name, entry) in providers {
-        assert!(site.admits(&entry, "").await, "{name}");
-        site.world.gateway.oidc["eid"].check().await.unwrap();
+        assert!(deployment.admits(&entry, "").await, "{name}");
+        deployment.pickup.gateway.oidc["eid"].check().await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn old_weak_and_unverified_logins_are_refused() {
-    let site = Deployment::new("claims = { acr = 'substantial' }").await;
+    let deployment = Deployment::new("claims = { acr = 'substantial' }").await;
     let tenants = json!({"discovery": {"issuer": "ORIGIN/{tenantid}/v2.0"}});
     let other_address = json!({"userinfo": {"email": "eve@example.net", "email_verified": true}});
     for (entry, claims) in [
@@ -136,36 +137,39 @@ async fn old_weak_and_unverified_logins_are_refused() {
         (merged(token(json!({"tid": "t2"})), &tenants), ""),
         (merged(token(json!({"family_name": "Ek"})), &tenants), "family_name=Ek"),
     ] {
-        assert!(!site.admits(&entry, claims).await, "{entry}");
+        assert!(!deployment.admits(&entry, claims).await, "{entry}");
     }
-    assert!(site.admits(&token(json!({})), "").await);
+    assert!(deployment.admits(&token(json!({})), "").await);
 }
 
 #[tokio::test]
 async fn settings_adapt_to_other_providers() {
-    let site = Deployment::new(
+    let deployment = Deployment::new(
         "allow_missing_auth_time = true\ntrusted_email_claim = 'upn'\nacr_levels = ['b', 'a']",
     )
     .await;
     let entry = json!({"id_token": {"upn": RECIPIENT, "auth_time": null, "acr": "a"}});
-    assert!(site.admits(&entry, "email=Ben@example.net; acr=b").await);
-    assert!(!site.admits(&token(json!({"auth_time": 1})), "").await);
-    *site.behaviour.lock().unwrap() =
+    assert!(deployment.admits(&entry, "email=Ben@example.net; acr=b").await);
+    assert!(!deployment.admits(&token(json!({"auth_time": 1})), "").await);
+    *deployment.behaviour.lock().unwrap() =
         json!({"discovery": {"token_endpoint_auth_methods_supported": ["private_key_jwt"]}});
-    assert!(site.world.gateway.oidc["eid"].check().await.unwrap_err().to_string().contains("unsupported"));
+    assert!(
+        deployment.pickup.gateway.oidc["eid"].check().await.unwrap_err().to_string().contains("unsupported")
+    );
 }
 
 #[tokio::test]
 async fn broken_registration_is_the_services_fault() {
-    let (site, recorder) =
+    let (deployment, recorder) =
         (Deployment::new("").await, metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder());
-    let (_recording, store) = (::metrics::set_default_local_recorder(&recorder), &site.world.gateway.store);
+    let (_recording, store) =
+        (::metrics::set_default_local_recorder(&recorder), &deployment.pickup.gateway.store);
     for (entry, is_fault) in [
         (json!({"error": "access_denied"}), false),
         (json!({"error": "invalid_scope"}), true),
         (json!({"expired": true}), true),
     ] {
-        let (ben, page) = site.sign_in(&entry, "").await;
+        let (ben, page) = deployment.sign_in(&entry, "").await;
         let timeline =
             store.timeline(&store.delivery(&ben.link).await.unwrap().unwrap().exchange).await.unwrap();
         let is_recorded = timeline.iter().any(|entry| entry.step == TimelineEventKind::LoginFailed);
@@ -180,28 +184,28 @@ async fn broken_registration_is_the_services_fault() {
         counted.contains("\"oidc\",result=\"failed\"} 2") && counted.contains("\"oidc\",result=\"taken\"} 1"),
         "{counted}"
     );
-    let error = site.world.gateway.oidc["eid"].check().await.unwrap_err().to_string();
+    let error = deployment.pickup.gateway.oidc["eid"].check().await.unwrap_err().to_string();
     assert!(error.contains("invalid_client: the client secret has expired"), "{error}");
 }
 
 #[tokio::test]
 async fn factors_match_as_people_type_them() {
-    let (site, mut numbers) = (Deployment::new("").await, Vec::new());
+    let (deployment, mut numbers) = (Deployment::new("").await, Vec::new());
     let send = async |field: &str| {
         let mail = format!("From: anna@example.org\r\n{field}\r\n\r\nJune.\r\n");
-        submit(&site.world.gateway, "anna@example.org", RECIPIENT, &mail)
+        submit(&deployment.pickup.gateway, "anna@example.org", RECIPIENT, &mail)
             .await
             .ok()
             .and_then(|mail| mail.options.factor)
     };
     for pair in serde_json::from_str::<Vec<Value>>(include_str!("inputs/pairs.json")).unwrap() {
         if let Some(passphrase) = pair["passphrase"].as_str() {
-            let mut ben = site.world.recipient(&format!("Fairpost-Passphrase: {passphrase}")).await;
+            let mut ben = deployment.pickup.recipient(&format!("Fairpost-Passphrase: {passphrase}")).await;
             ben.accept(&format!("factor={}", pair["typed"].as_str().unwrap())).await;
             assert!(ben.can_read().await, "{pair}");
         } else if let Some((name, value)) = pair["claims"].as_object().and_then(|claims| claims.iter().next())
         {
-            assert!(site.admits(&pair, &format!("{name}={}", value.as_str().unwrap())).await, "{pair}");
+            assert!(deployment.admits(&pair, &format!("{name}={}", value.as_str().unwrap())).await, "{pair}");
         } else {
             numbers.push(send(&format!("Fairpost-SMS: {}", pair["sms"].as_str().unwrap())).await);
         }
@@ -253,14 +257,14 @@ mod system {
             .arg(settings.to_string());
         let mut node = node.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
         let issuer = BufReader::new(node.stdout.take().unwrap()).lines().next_line().await.unwrap();
-        let world = world(&issuer.expect("run `tools/setup test`"), "").await;
-        world.gateway.oidc["eid"].check().await.unwrap();
+        let pickup = gateway_with_issuer(&issuer.expect("run `tools/setup test`"), "").await;
+        pickup.gateway.oidc["eid"].check().await.unwrap();
         for (removed, is_fresh) in [("", true), ("&prompt=login", true), ("&prompt=login&max_age=0", false)] {
-            let mut ben = world.recipient("Fairpost-OIDC: eid").await;
+            let mut ben = pickup.recipient("Fairpost-OIDC: eid").await;
             let url =
                 between(ben.accept("").await.text(), "class=\"button\" href=\"", '"').replace("&amp;", "&");
             let (callback, was_asked) =
-                browse(url.replace(removed, ""), &world.folder.path().join("cookies")).await;
+                browse(url.replace(removed, ""), &pickup.provider.folder.path().join("cookies")).await;
             let page = ben.browser.get(&callback).await;
             assert_eq!(
                 [was_asked, accepts_from(&mut ben, &page).await],
@@ -269,8 +273,8 @@ mod system {
                 page.text()
             );
         }
-        std::fs::write(world.folder.path().join("secret"), "wrong").unwrap();
-        let wrong = crate::services::oidc::OpenIdProvider::open(&world.gateway.config.oidc["eid"]).unwrap();
+        std::fs::write(pickup.provider.folder.path().join("secret"), "wrong").unwrap();
+        let wrong = crate::services::oidc::OpenIdProvider::open(&pickup.gateway.config.oidc["eid"]).unwrap();
         assert!(wrong.check().await.unwrap_err().to_string().contains("invalid_client"));
     }
 }

@@ -11,31 +11,26 @@ mod limits;
 mod logins;
 mod lost_and_late;
 mod obstacles;
+mod opened_mail;
 mod pages;
 mod postgresql;
 mod reading;
-mod shown;
 mod wrappers;
 
 use std::collections::HashMap;
 use std::io::{Cursor, Read as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
-use age::secrecy::ExposeSecret as _;
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderMap, Method, Request as HttpRequest, StatusCode};
 use fairpost::client::{self, Outcome};
 use fairpost::seal::{self, seal_to_address};
 use fairpost::spool::Spool;
-use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Span, Timestamp, Trust, Verdict, ca, trust};
-use fairpost_fixtures::cluster::{offline, token_of};
-use fairpost_fixtures::mock_cluster::certified;
-use fairpost_proto::cert_chain::Anchor;
+use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Span, Timestamp, Verdict};
 use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::ids::{ExchangeId, KeyId};
-use fairpost_proto::threshold_signing::{KeyShare, Message};
+use fairpost_proto::threshold_signing::Message;
 use futures::future::BoxFuture;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
@@ -44,11 +39,12 @@ use super::cluster_and_smtp_calls::{
     ClusterAndSmtpClient, ClusterRequestError, RecipientRequest, ReinjectionRoute,
 };
 use super::{Pickup, router};
-use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::model::MailForPickup;
 use crate::services::smtp;
+use crate::testing::{GatewayBuilder, Provider, write_secret};
 
+const URL: &str = "https://pickup.example.org";
 pub(super) const SENDER: &str = "o'neil&anna@example.org";
 pub(super) const RECIPIENT: &str = "ben@example.net";
 pub(super) const CUSTOMER: &str = "carla@example.org";
@@ -56,52 +52,50 @@ pub(super) const MAIL: &str = "From: \"Anna <b>\" <anna@example.org>\r\nTo: ben@
                                Date: Thu, 24 Dec 2026 14:05:00 +0100\r\n\r\nThe flat <b>ends</b> in June. See https://a.example/?b=1&c=2.\r\n";
 
 /// A gateway with a pickup service, and everything that it depends on.
-pub(super) struct World {
-    pub(super) folder: tempfile::TempDir,
+pub(super) struct PickupGateway {
+    pub(super) provider: Arc<Provider>,
     pub(super) gateway: Arc<Gateway>,
-    pub(super) outside: Arc<Fake>,
+    pub(super) backend: Arc<FakeBackend>,
     pub(super) sender: Identity,
-    pub(super) trust: Trust,
 }
 
 /// A fake cluster that signs with a local key, and a fake Postfix that records submitted mails.
-pub(super) struct Fake {
-    trust: Trust,
-    shares: Vec<KeyShare>,
+pub(super) struct FakeBackend {
+    provider: Arc<Provider>,
     pub(super) verdicts: Mutex<HashMap<ExchangeId, Verdict>>,
     /// The signed requests, each with the key that signed it.
-    pub(super) signed: Mutex<Vec<(RecipientRequest, KeyId)>>,
+    pub(super) signed_requests: Mutex<Vec<(RecipientRequest, KeyId)>>,
     pub(super) mails: Mutex<Vec<(Address, Vec<u8>)>>,
     pub(super) routes: Mutex<Vec<ReinjectionRoute>>,
-    pub(super) state: Mutex<State>,
-    /// In [`State::Waiting`], notified when a request arrives. The response then waits for `goes_on`.
+    pub(super) state: Mutex<BackendState>,
+    /// In [`BackendState::Blocked`], notified when a request arrives. The response then waits for `unblocked`.
     pub(super) arrived: Notify,
-    pub(super) goes_on: Notify,
+    pub(super) unblocked: Notify,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum State {
-    Well,
+pub(super) enum BackendState {
+    Healthy,
     /// Nothing arrives.
     Unreachable,
     /// Requests are recorded, and answers are lost.
-    Deaf,
+    LosesResponses,
     /// Requests wait until they may go on.
-    Waiting,
+    Blocked,
     /// Receipts come too late to be counted now.
     TooLate,
 }
 
-impl Fake {
+impl FakeBackend {
     fn decide(&self, request: RecipientRequest, identity: &Identity, mail: &SealedMail) -> Option<Outcome> {
         let terms = mail.terms();
         // A cluster believes an authority of its view, now and until the verdict.
         for at in [fairpost::now(), terms.expires.plus(Span::from_seconds(86_400))] {
             let chain = identity.chain().unwrap();
-            chain.verify(self.trust.view().anchors(), terms.recipient.address.as_str(), at).unwrap();
+            chain.verify(self.provider.trust.view().anchors(), terms.recipient.address.as_str(), at).unwrap();
         }
         if request != RecipientRequest::QueryVerdict {
-            self.signed.lock().unwrap().push((request, identity.key_id()));
+            self.signed_requests.lock().unwrap().push((request, identity.key_id()));
         }
         let mut verdicts = self.verdicts.lock().unwrap();
         let verdict = match request {
@@ -109,12 +103,13 @@ impl Fake {
             RecipientRequest::Decline => *verdicts.entry(mail.exchange()).or_insert(Verdict::Refused),
             RecipientRequest::QueryVerdict => *verdicts.get(&mail.exchange())?,
         };
-        let message = Message::Verdict { cluster: self.trust.cluster(), verdict, exchange: mail.exchange() };
-        Some(Outcome { verdict, token: token_of(&self.shares, &message), evidence: None })
+        let message =
+            Message::Verdict { cluster: self.provider.trust.cluster(), verdict, exchange: mail.exchange() };
+        Some(Outcome { verdict, token: self.provider.token(&message), evidence: None })
     }
 }
 
-impl ClusterAndSmtpClient for Arc<Fake> {
+impl ClusterAndSmtpClient for Arc<FakeBackend> {
     fn request_verdict<'a>(
         &'a self,
         cluster: &'a str,
@@ -123,20 +118,20 @@ impl ClusterAndSmtpClient for Arc<Fake> {
         mail: &'a SealedMail,
     ) -> BoxFuture<'a, Result<Option<Outcome>, ClusterRequestError>> {
         Box::pin(async move {
-            assert_eq!(cluster, "test");
+            assert_eq!(cluster, "one");
             let state = *self.state.lock().unwrap();
             let lost = || ClusterRequestError::Client(client::Error::NotReached { failures: vec![] });
             match state {
-                State::Unreachable => return Err(lost()),
-                State::TooLate => return Ok(None),
-                State::Waiting => {
+                BackendState::Unreachable => return Err(lost()),
+                BackendState::TooLate => return Ok(None),
+                BackendState::Blocked => {
                     self.arrived.notify_one();
-                    self.goes_on.notified().await;
+                    self.unblocked.notified().await;
                 }
-                State::Well | State::Deaf => {}
+                BackendState::Healthy | BackendState::LosesResponses => {}
             }
             let outcome = self.decide(request, identity, mail);
-            if state == State::Deaf { Err(lost()) } else { Ok(outcome) }
+            if state == BackendState::LosesResponses { Err(lost()) } else { Ok(outcome) }
         })
     }
 
@@ -165,7 +160,7 @@ impl ClusterAndSmtpClient for Arc<Fake> {
         mut mail: Spool,
     ) -> BoxFuture<'a, Result<(), smtp::Error>> {
         Box::pin(async move {
-            if *self.state.lock().unwrap() == State::Unreachable {
+            if *self.state.lock().unwrap() == BackendState::Unreachable {
                 return Err(smtp::Error::Temporary("nobody is there".to_owned()));
             }
             let mut bytes = Vec::new();
@@ -181,56 +176,46 @@ fn address(text: &str) -> Address {
     Address::parse(text).unwrap()
 }
 
-impl World {
+impl PickupGateway {
     pub(super) async fn new() -> Self {
-        Self::at("https://pickup.example.org").await
+        Self::with_url(URL).await
     }
 
-    /// Creates a world whose pages have the public URL `url`.
-    pub(super) async fn at(url: &str) -> Self {
-        Self::with(url, None).await
+    /// `url` is the public URL of the pages.
+    pub(super) async fn with_url(url: &str) -> Self {
+        Self::open(url, "").await
     }
 
-    /// Like [`Self::at`], with the given database URL. `None` selects SQLite.
-    pub(super) async fn with(url: &str, database: Option<&str>) -> Self {
-        let (folder, now) = (tempfile::tempdir().unwrap(), fairpost::now());
-        let authorities = ["ca", "pickup-ca"]
-            .map(|name| Anchor::parse(ca::init(&folder.path().join(name), name, now).unwrap()).unwrap());
-        let sender = certified(&folder.path().join("ca"), SENDER, 365, now);
+    /// `settings` may name the file `secret`, which contains `s3cret`.
+    pub(super) async fn with_settings(settings: &str) -> Self {
+        Self::open(URL, settings).await
+    }
+
+    async fn open(url: &str, settings: &str) -> Self {
         let parameters = Parameters { shortest_lifetime: Span::from_seconds(1), ..Parameters::default() };
-        let (trust, shares) = offline(authorities.to_vec(), parameters);
-        trust::save(&folder.path().join("cluster.trust"), &trust).unwrap();
-
-        let key = folder.path().join("gateway.key");
-        std::fs::write(&key, age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
-        std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
-        let config = folder.path().join("gateway.toml");
-        let database = database.map(|database| format!("database = '{database}'\n")).unwrap_or_default();
-        let text = format!(
-            "{database}domain = 'certified.example.org'\ncustomers = ['example.org']\n\
-             [[clusters]]\nname = 'test'\ntrust = 'cluster.trust'\n\
-             [pickup]\nlisten = '127.0.0.1:0'\nurl = '{url}'\nauthority = 'pickup-ca'\n"
-        );
-        std::fs::write(&config, text).unwrap();
-        let gateway = Gateway::open(Config::read(&config).unwrap()).await.unwrap();
-        let outside = Arc::new(Fake {
-            trust: trust.clone(),
-            shares,
+        let provider =
+            Arc::new(Provider::with_cas(&[("ca", "ca"), ("pickup-ca", "pickup-ca")], &[], parameters));
+        write_secret(&provider.folder.path().join("secret"), "s3cret\n");
+        let table = format!("[pickup]\nlisten = '127.0.0.1:0'\nurl = '{url}'\nauthority = 'pickup-ca'");
+        let builder = GatewayBuilder::new(provider.folder.path()).customers(&["example.org"]);
+        let gateway = builder.open(&format!("{settings}\n{table}")).await;
+        let backend = Arc::new(FakeBackend {
+            provider: Arc::clone(&provider),
             verdicts: Mutex::default(),
-            signed: Mutex::default(),
+            signed_requests: Mutex::default(),
             mails: Mutex::default(),
             routes: Mutex::default(),
-            state: Mutex::new(State::Well),
+            state: Mutex::new(BackendState::Healthy),
             arrived: Notify::new(),
-            goes_on: Notify::new(),
+            unblocked: Notify::new(),
         });
-        Self { folder, gateway, outside, sender, trust }
+        Self { sender: provider.certified_identity(SENDER), provider, gateway, backend }
     }
 
     /// Returns a browser connected to a new pickup service. All of these services share one store.
     pub(super) async fn browser(&self) -> Browser {
-        let pickup = Pickup::new(self.gateway.clone(), Box::new(self.outside.clone())).await.unwrap();
-        Browser { router: router(pickup), cookie: None, headers: vec![] }
+        let service = Pickup::new(self.gateway.clone(), Box::new(self.backend.clone())).await.unwrap();
+        Browser { router: router(service), cookie: None, headers: vec![] }
     }
 
     /// Seals a mail to the recipient, stores it for pickup, and returns its link.
@@ -247,9 +232,15 @@ impl World {
     ) -> MailForPickup {
         let options = seal::Options { protocol: Protocol::Cmp1, lifetime, now: Some(now) };
         let (mut sealed, recipient) = (Vec::new(), address(RECIPIENT));
-        let made =
-            seal_to_address(&self.sender, &recipient, &self.trust, options, Cursor::new(mail), &mut sealed);
-        self.keep(made.unwrap(), &sealed).await
+        let made = seal_to_address(
+            &self.sender,
+            &recipient,
+            &self.provider.trust,
+            options,
+            Cursor::new(mail),
+            &mut sealed,
+        );
+        self.store_for_pickup(made.unwrap(), &sealed).await
     }
 
     /// Like [`Self::deliver`], for a mail that is sealed to a customer's own keys.
@@ -260,20 +251,20 @@ impl World {
         let made = seal::seal(
             &self.sender,
             &card,
-            &self.trust,
+            &self.provider.trust,
             seal::Options::default(),
             Cursor::new(mail),
             &mut sealed,
         );
-        self.keep(made.unwrap(), &sealed).await
+        self.store_for_pickup(made.unwrap(), &sealed).await
     }
 
-    async fn keep(&self, made: seal::Sealed, sealed: &[u8]) -> MailForPickup {
+    async fn store_for_pickup(&self, made: seal::Sealed, sealed: &[u8]) -> MailForPickup {
         let exchange = made.exchange.to_string();
         let delivery = MailForPickup {
             link: exchange.chars().rev().take(32).collect(),
             exchange,
-            cluster: "test".to_owned(),
+            cluster: "one".to_owned(),
             sender: made.terms.sender.address.clone(),
             recipient: made.terms.recipient.address.clone(),
             language: "de".to_owned(),
@@ -291,8 +282,8 @@ impl World {
     }
 
     /// Returns the recipient's one-time code from the most recent mail.
-    pub(super) fn code(&self) -> String {
-        let mails = self.outside.mails.lock().unwrap();
+    pub(super) fn last_code(&self) -> String {
+        let mails = self.backend.mails.lock().unwrap();
         let (_, mail) = mails.last().unwrap();
         let mail = mail_parser::MessageParser::new().parse(mail).unwrap();
         let text = mail.body_text(0).unwrap();
@@ -307,7 +298,7 @@ impl World {
         let mut browser = self.browser().await;
         let link = format!("/m/{}", delivery.link);
         assert_eq!(browser.post(&format!("{link}/code"), "").await.status, StatusCode::SEE_OTHER);
-        let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", self.code())).await;
+        let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", self.last_code())).await;
         assert_eq!(
             (accepted.status, accepted.header("location")),
             (StatusCode::SEE_OTHER, format!("{link}/mail").as_str())
@@ -315,12 +306,12 @@ impl World {
         browser
     }
 
-    pub(super) fn set(&self, state: State) {
-        *self.outside.state.lock().unwrap() = state;
+    pub(super) fn set_backend(&self, state: BackendState) {
+        *self.backend.state.lock().unwrap() = state;
     }
 
-    pub(super) fn signed(&self) -> Vec<(RecipientRequest, KeyId)> {
-        self.outside.signed.lock().unwrap().clone()
+    pub(super) fn signed_requests(&self) -> Vec<(RecipientRequest, KeyId)> {
+        self.backend.signed_requests.lock().unwrap().clone()
     }
 }
 
@@ -340,14 +331,14 @@ pub(super) struct Page {
 
 impl Browser {
     pub(super) async fn get(&mut self, path: &str) -> Page {
-        self.ask(Method::GET, path, "").await
+        self.request(Method::GET, path, "").await
     }
 
     pub(super) async fn post(&mut self, path: &str, form: &str) -> Page {
-        self.ask(Method::POST, path, form).await
+        self.request(Method::POST, path, form).await
     }
 
-    pub(super) async fn ask(&mut self, method: Method, path: &str, form: &str) -> Page {
+    pub(super) async fn request(&mut self, method: Method, path: &str, form: &str) -> Page {
         let mut request = HttpRequest::builder().method(method).uri(path).header("accept-language", "en");
         if !form.is_empty() {
             request = request.header("content-type", "application/x-www-form-urlencoded");

@@ -3,35 +3,35 @@
 use axum::http::StatusCode;
 use fairpost::Verdict;
 
-use super::{CUSTOMER, MAIL, RECIPIENT, World, address};
+use super::{CUSTOMER, MAIL, PickupGateway, RECIPIENT, address};
 use crate::frontends::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
 use crate::model::{Mail, MailForPickup, Stage, Task, TaskOutcome};
 use crate::services::smtp::ReturnPath;
 use crate::testing::send;
 
 /// A mail that a customer sends to another address of the provider.
-async fn from_customer(world: &World, to: &str) -> (Mail, MailForPickup) {
-    let mail = send(&world.gateway, "anna@example.org", to, "Lease").await;
-    let delivery = world.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap();
+async fn from_customer(pickup: &PickupGateway, to: &str) -> (Mail, MailForPickup) {
+    let mail = send(&pickup.gateway, "anna@example.org", to, "Lease").await;
+    let delivery = pickup.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap();
     (mail, delivery)
 }
 
-fn last_route(world: &World) -> ReinjectionRoute {
-    world.outside.routes.lock().unwrap().last().unwrap().clone()
+fn last_route(pickup: &PickupGateway) -> ReinjectionRoute {
+    pickup.backend.routes.lock().unwrap().last().unwrap().clone()
 }
 
 #[tokio::test]
 async fn the_page_says_when_a_code_bounced() {
-    let world = World::new().await;
-    let (link, mut browser) = (format!("/m/{}", world.deliver(MAIL).await.link), world.browser().await);
+    let pickup = PickupGateway::new().await;
+    let (link, mut browser) = (format!("/m/{}", pickup.deliver(MAIL).await.link), pickup.browser().await);
     let words = format!("could not be delivered to {RECIPIENT}");
     browser.post(&format!("{link}/code"), "").await;
-    let ReinjectionRoute::DkimSigned(ReturnPath::Code(id)) = last_route(&world) else {
+    let ReinjectionRoute::DkimSigned(ReturnPath::Code(id)) = last_route(&pickup) else {
         panic!("it has no return path")
     };
     assert!(!browser.get(&link).await.text().contains(&words));
 
-    assert!(world.gateway.store.mark_code_bounced(&id).await.unwrap());
+    assert!(pickup.gateway.store.mark_code_bounced(&id).await.unwrap());
     assert!(browser.get(&link).await.text().contains(&words));
     browser.post(&format!("{link}/code"), "").await;
     assert!(!browser.get(&link).await.text().contains(&words));
@@ -39,33 +39,33 @@ async fn the_page_says_when_a_code_bounced() {
 
 #[tokio::test]
 async fn only_customers_opened_mails_are_signed() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     for (delivery, route) in [
-        (world.deliver_to_customer(MAIL).await, ReinjectionRoute::Unsigned(ReturnPath::Ignored)),
-        (from_customer(&world, CUSTOMER).await.1, ReinjectionRoute::DkimSigned(ReturnPath::Ignored)),
+        (pickup.deliver_to_customer(MAIL).await, ReinjectionRoute::Unsigned(ReturnPath::Ignored)),
+        (from_customer(&pickup, CUSTOMER).await.1, ReinjectionRoute::DkimSigned(ReturnPath::Ignored)),
     ] {
-        let page = world.accept(&delivery).await.post(&format!("/m/{}/deliver", delivery.link), "").await;
-        assert_eq!((page.status, last_route(&world)), (StatusCode::OK, route));
+        let page = pickup.accept(&delivery).await.post(&format!("/m/{}/deliver", delivery.link), "").await;
+        assert_eq!((page.status, last_route(&pickup)), (StatusCode::OK, route));
     }
 }
 
 #[tokio::test]
 async fn cookies_of_the_parent_domain_do_no_harm() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.accept(&delivery).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.accept(&delivery).await;
     browser.cookie = browser.cookie.map(|own| format!("city=Zürich; fairpost-mail=other; {own}"));
     assert_eq!(browser.get(&format!("/m/{}/mail", delivery.link)).await.status, StatusCode::OK);
 }
 
 #[tokio::test]
 async fn an_undeliverable_mail_is_not_blamed_on_its_sender() {
-    let world = World::new().await;
-    let ((mail, delivery), store) = (from_customer(&world, CUSTOMER).await, &world.gateway.store);
+    let pickup = PickupGateway::new().await;
+    let ((mail, delivery), store) = (from_customer(&pickup, CUSTOMER).await, &pickup.gateway.store);
     let end = TaskOutcome::Reached { stage: Stage::Undeliverable, at: Some(fairpost::now()) };
     store.complete(&Task::Withdraw { mail: mail.id }, &end).await.unwrap();
     store.keep_verdict(&delivery.link, Verdict::Withdrawn.code(), b"token").await.unwrap();
-    let page = world.browser().await.get(&format!("/m/{}", delivery.link)).await;
+    let page = pickup.browser().await.get(&format!("/m/{}", delivery.link)).await;
     assert!(
         page.text().contains("withdrawn automatically") && !page.text().contains("called"),
         "{}",
@@ -75,22 +75,22 @@ async fn an_undeliverable_mail_is_not_blamed_on_its_sender() {
 
 #[tokio::test]
 async fn answering_makes_a_recipient_a_customer() {
-    let world = World::new().await;
-    let (customers, carla) = (&world.gateway.customers, address(CUSTOMER));
-    let deliveries = [from_customer(&world, CUSTOMER).await.1, from_customer(&world, CUSTOMER).await.1];
+    let pickup = PickupGateway::new().await;
+    let (customers, carla) = (&pickup.gateway.customers, address(CUSTOMER));
+    let deliveries = [from_customer(&pickup, CUSTOMER).await.1, from_customer(&pickup, CUSTOMER).await.1];
     assert!(customers.stored(&carla).await.unwrap().is_none());
     for delivery in &deliveries {
-        let page = world.accept(delivery).await.get(&format!("/m/{}/mail/whole", delivery.link)).await;
+        let page = pickup.accept(delivery).await.get(&format!("/m/{}/mail/whole", delivery.link)).await;
         assert!(page.text().contains("Text of Lease"));
-        assert_eq!(customers.stored(&carla).await.unwrap().unwrap().key_id(), world.signed()[0].1);
+        assert_eq!(customers.stored(&carla).await.unwrap().unwrap().key_id(), pickup.signed_requests()[0].1);
     }
 }
 
 #[tokio::test]
 async fn mails_to_a_replaced_identity_still_open() {
-    let world = World::new().await;
-    let delivery = world.deliver_to_customer(MAIL).await;
-    world.gateway.customers.replace(&address(CUSTOMER)).await.unwrap().unwrap();
-    let page = world.accept(&delivery).await.get(&format!("/m/{}/mail/whole", delivery.link)).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver_to_customer(MAIL).await;
+    pickup.gateway.customers.replace(&address(CUSTOMER)).await.unwrap().unwrap();
+    let page = pickup.accept(&delivery).await.get(&format!("/m/{}/mail/whole", delivery.link)).await;
     assert!(page.text().contains("in June."));
 }

@@ -2,14 +2,14 @@
 
 use axum::http::{Method, StatusCode};
 
-use super::{MAIL, World};
+use super::{MAIL, PickupGateway};
 use crate::frontends::pickup_pages::middleware::LARGEST_FORM;
 
 #[tokio::test]
 async fn every_answer_has_its_security_headers() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.accept(&delivery).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.accept(&delivery).await;
     let link = format!("/m/{}", delivery.link);
     let requests = [
         (Method::GET, link.clone()),
@@ -23,7 +23,7 @@ async fn every_answer_has_its_security_headers() {
         (Method::GET, "/m/%FF".to_owned()),
     ];
     for (method, path) in requests {
-        let answer = browser.ask(method.clone(), &path, "").await;
+        let answer = browser.request(method.clone(), &path, "").await;
         let policy = answer.header("content-security-policy");
         assert!(
             policy.contains("default-src 'none'") && !policy.contains("script-src"),
@@ -48,9 +48,9 @@ async fn every_answer_has_its_security_headers() {
 
 #[tokio::test]
 async fn every_wrong_link_gets_the_same_answer() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     let expected = browser.get(&format!("/m/{}", "0".repeat(32))).await;
     assert_eq!(expected.status, StatusCode::NOT_FOUND);
     let shortened = &delivery.link[..31];
@@ -82,9 +82,9 @@ async fn every_wrong_link_gets_the_same_answer() {
 
 #[tokio::test]
 async fn the_language_is_the_readers() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     let link = format!("/m/{}", delivery.link);
     let cases =
         [("nl", "", "de"), ("it-CH, en;q=0.5", "", "it"), ("it", "?lang=en", "en"), ("it", "?lang=nl", "it")];
@@ -103,7 +103,7 @@ async fn the_language_is_the_readers() {
     assert!(page.text().contains(&format!("action=\"{link}/code?lang=de\"")), "{}", page.text());
     let sent = browser.post(&format!("{link}/code?lang=de"), "").await;
     assert_eq!(sent.header("location"), format!("{link}?lang=de"));
-    let (_, mail) = world.outside.mails.lock().unwrap()[0].clone();
+    let (_, mail) = pickup.backend.mails.lock().unwrap()[0].clone();
     let mail = mail_parser::MessageParser::new().parse(&mail).unwrap().into_owned();
     let number = &delivery.exchange[..16];
     let subject = format!("Ihr Code für die E-Mail von o'neil&anna@example.org - Sendungsnummer {number}");
@@ -113,9 +113,9 @@ async fn the_language_is_the_readers() {
 
 #[tokio::test]
 async fn cross_site_forms_are_refused() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     let send = format!("/m/{}/code", delivery.link);
     for foreign in [
         ("sec-fetch-site", "cross-site"),
@@ -130,7 +130,7 @@ async fn cross_site_forms_are_refused() {
             "{foreign:?}"
         );
     }
-    assert!(world.outside.mails.lock().unwrap().is_empty());
+    assert!(pickup.backend.mails.lock().unwrap().is_empty());
     for own in [("sec-fetch-site", "same-origin"), ("origin", "https://pickup.example.org")] {
         browser.headers = vec![own];
         assert_eq!(browser.post(&send, "").await.status, StatusCode::SEE_OTHER, "{own:?}");
@@ -139,13 +139,13 @@ async fn cross_site_forms_are_refused() {
 
 #[tokio::test]
 async fn large_forms_are_not_read() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     let (accept, filler) = (format!("/m/{}/accept", delivery.link), "x".repeat(LARGEST_FORM));
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    let refused = browser.post(&accept, &format!("code={}&more={filler}", world.code())).await;
-    assert!(refused.status == StatusCode::UNPROCESSABLE_ENTITY && world.signed().is_empty());
+    let refused = browser.post(&accept, &format!("code={}&more={filler}", pickup.last_code())).await;
+    assert!(refused.status == StatusCode::UNPROCESSABLE_ENTITY && pickup.signed_requests().is_empty());
 }
 
 #[tokio::test]
@@ -153,15 +153,15 @@ async fn pages_are_served_under_the_public_urls_path() {
     for (url, base, secure) in
         [("https://example.org/post/", "/post", "; Secure"), ("http://127.0.0.1:8080", "", "")]
     {
-        let world = World::at(url).await;
-        let delivery = world.deliver(MAIL).await;
-        let mut browser = world.browser().await;
+        let pickup = PickupGateway::with_url(url).await;
+        let delivery = pickup.deliver(MAIL).await;
+        let mut browser = pickup.browser().await;
         let link = format!("{base}/m/{}", delivery.link);
         let page = browser.get(&link).await;
         assert!(page.text().contains(&format!("action=\"{link}/code\"")), "{}", page.text());
         // A proxy may take the path off.
         assert_eq!(browser.post(&format!("/m/{}/code", delivery.link), "").await.header("location"), link);
-        let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", world.code())).await;
+        let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", pickup.last_code())).await;
         let cookie = accepted.header("set-cookie");
         let expected = format!("; Path={link}; Max-Age=3600; HttpOnly; SameSite=Lax{secure}");
         assert!(cookie.ends_with(&expected), "{cookie}");
@@ -170,9 +170,9 @@ async fn pages_are_served_under_the_public_urls_path() {
 
 #[tokio::test]
 async fn pages_suit_keyboards_and_screen_readers() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.browser().await;
     let link = format!("/m/{}", delivery.link);
     let mut pages = vec![browser.get(&link).await];
     browser.post(&format!("{link}/code"), "").await;
@@ -183,7 +183,7 @@ async fn pages_suit_keyboards_and_screen_readers() {
             && failed.text().contains("id=\"problem\" role=\"alert\"")
     );
     pages.push(failed);
-    let form = format!("code={}", world.code());
+    let form = format!("code={}", pickup.last_code());
     pages.push(browser.post(&format!("{link}/refuse"), &form).await);
     browser.post(&format!("{link}/accept"), &form).await;
     pages.push(browser.get(&format!("{link}/mail")).await);
@@ -203,9 +203,9 @@ async fn pages_suit_keyboards_and_screen_readers() {
 
 #[tokio::test]
 async fn the_verification_page_trusts_this_providers_cluster() {
-    let world = World::at("https://example.org/certified").await;
-    let mut browser = world.browser().await;
-    let armor = fairpost::trust::to_text(&world.trust);
+    let pickup = PickupGateway::with_url("https://example.org/certified").await;
+    let mut browser = pickup.browser().await;
+    let armor = fairpost::trust::to_text(&pickup.provider.trust);
     for path in ["/verify", "/certified/verify"] {
         let page = browser.get(path).await;
         assert_eq!(page.status, StatusCode::OK, "{path}");

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use futures::future::join_all;
 
-use super::{MAIL, World};
+use super::{MAIL, PickupGateway};
 use crate::testing::postgres::Server;
 
 #[tokio::test]
@@ -11,19 +11,19 @@ use crate::testing::postgres::Server;
 async fn gateways_on_postgresql_share_codes_and_sessions() {
     let server = Server::start();
     let database = server.database("pickup").await;
-    let world = World::with("https://pickup.example.org", Some(&database)).await;
-    let delivery = world.deliver(MAIL).await;
-    let mut reader = world.accept(&delivery).await;
-    reader.router = world.browser().await.router;
+    let pickup = PickupGateway::with_settings(&format!("database = '{database}'")).await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut reader = pickup.accept(&delivery).await;
+    reader.router = pickup.browser().await.router;
     let page = reader.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(page.status == StatusCode::OK && page.text().contains("in June."), "{}", page.text());
 
     // However many guess at once, each try counts.
-    let delivery = world.deliver(MAIL).await;
+    let delivery = pickup.deliver(MAIL).await;
     let (accept, send) = (format!("/m/{}/accept", delivery.link), format!("/m/{}/code", delivery.link));
-    world.browser().await.post(&send, "").await;
-    let wrong = if world.code() == "000000" { "code=000001" } else { "code=000000" };
-    let guesses = (0..12).map(|_| async { world.browser().await.post(&accept, wrong).await.status });
+    pickup.browser().await.post(&send, "").await;
+    let wrong = if pickup.last_code() == "000000" { "code=000001" } else { "code=000000" };
+    let guesses = (0..12).map(|_| async { pickup.browser().await.post(&accept, wrong).await.status });
     let refused = join_all(guesses).await;
     let is_closed = |status: &&StatusCode| **status == StatusCode::TOO_MANY_REQUESTS;
     assert_eq!(refused.iter().filter(is_closed).count(), 3, "{refused:?}");

@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use fairpost::Timestamp;
 
-use super::{MAIL, RECIPIENT, State, World};
+use super::{BackendState, MAIL, PickupGateway, RECIPIENT};
 use crate::storage::store::millis;
 
 /// A mail with HTML, its own picture, and files with odd names.
@@ -22,9 +22,9 @@ const RICH: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubj
 
 #[tokio::test]
 async fn hostile_html_is_harmless_in_its_frame() {
-    let world = World::new().await;
-    let delivery = world.deliver(RICH).await;
-    let mut browser = world.accept(&delivery).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(RICH).await;
+    let mut browser = pickup.accept(&delivery).await;
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(
         page.text().contains(">Grüße</h1>") && page.text().contains("sandbox=\"allow-popups"),
@@ -48,9 +48,9 @@ async fn hostile_html_is_harmless_in_its_frame() {
 
 #[tokio::test]
 async fn attachments_are_saved_and_never_shown() {
-    let world = World::new().await;
-    let delivery = world.deliver(RICH).await;
-    let mut browser = world.accept(&delivery).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(RICH).await;
+    let mut browser = pickup.accept(&delivery).await;
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     // The picture in the text comes after the attachments.
     assert_eq!(page.text().matches("/mail/files/").count(), 3, "{}", page.text());
@@ -81,10 +81,10 @@ async fn attachments_are_saved_and_never_shown() {
 
 #[tokio::test]
 async fn the_whole_mail_leaves_byte_for_byte() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     let long = format!("{MAIL}{}", "A line of a long mail.\r\n".repeat(100_000));
-    let delivery = world.deliver(&long).await;
-    let mut browser = world.accept(&delivery).await;
+    let delivery = pickup.deliver(&long).await;
+    let mut browser = pickup.accept(&delivery).await;
     let file = browser.get(&format!("/m/{}/mail/whole", delivery.link)).await;
     assert!(file.bytes == long.as_bytes());
     assert_eq!(file.header("content-length"), long.len().to_string());
@@ -94,29 +94,29 @@ async fn the_whole_mail_leaves_byte_for_byte() {
 
     let sent = browser.post(&format!("/m/{}/deliver", delivery.link), "").await;
     assert!(sent.text().contains("The mail is on its way"));
-    let (to, mail) = world.outside.mails.lock().unwrap().last().unwrap().clone();
+    let (to, mail) = pickup.backend.mails.lock().unwrap().last().unwrap().clone();
     assert!(to.as_str() == RECIPIENT && mail == long.as_bytes());
-    world.set(State::Unreachable);
+    pickup.set_backend(BackendState::Unreachable);
     let unsent = browser.post(&format!("/m/{}/deliver", delivery.link), "").await;
     assert!(unsent.status == StatusCode::SERVICE_UNAVAILABLE && unsent.text().contains("remains available"));
 }
 
 #[tokio::test]
 async fn a_session_ends_after_an_hour_or_on_leaving() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
     let mail = format!("/m/{}/mail", delivery.link);
-    let mut browser = world.accept(&delivery).await;
+    let mut browser = pickup.accept(&delivery).await;
     let cookie = browser.cookie.clone();
     assert_eq!(browser.get(&mail).await.status, StatusCode::OK);
     browser.post(&format!("/m/{}/leave", delivery.link), "").await;
     browser.cookie = cookie;
     assert_eq!(browser.get(&mail).await.status, StatusCode::FORBIDDEN);
     // The mail can be read again with a new code, and is accepted once.
-    let mut browser = world.accept(&delivery).await;
-    assert_eq!((browser.get(&mail).await.status, world.signed().len()), (StatusCode::OK, 1));
+    let mut browser = pickup.accept(&delivery).await;
+    assert_eq!((browser.get(&mail).await.status, pickup.signed_requests().len()), (StatusCode::OK, 1));
     let hour_ago = Timestamp::from_seconds(fairpost::now().seconds()).unwrap();
-    let pool = &*world.gateway.store.database().pool();
+    let pool = &*pickup.gateway.store.database().pool();
     sqlx::query("UPDATE pickup_sessions SET ends = $1").bind(millis(hour_ago)).execute(pool).await.unwrap();
     let page = browser.get(&mail).await;
     assert!(
@@ -128,10 +128,10 @@ async fn a_session_ends_after_an_hour_or_on_leaving() {
 
 #[tokio::test]
 async fn content_that_is_not_a_mail_can_be_downloaded() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     for content in ["\0\u{1}\u{2}".to_owned(), "Content-Type: message/rfc822\n\n".repeat(5000)] {
-        let delivery = world.deliver(&content).await;
-        let mut browser = world.accept(&delivery).await;
+        let delivery = pickup.deliver(&content).await;
+        let mut browser = pickup.accept(&delivery).await;
         let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
         assert!(
             page.status == StatusCode::OK && page.text().contains("Download the whole mail"),
@@ -145,10 +145,10 @@ async fn content_that_is_not_a_mail_can_be_downloaded() {
 
 #[tokio::test]
 async fn a_missing_file_is_the_providers_fault() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.accept(&delivery).await;
-    world.gateway.store.files().remove(&delivery.sealed_file()).await.unwrap();
+    let pickup = PickupGateway::new().await;
+    let delivery = pickup.deliver(MAIL).await;
+    let mut browser = pickup.accept(&delivery).await;
+    pickup.gateway.store.files().remove(&delivery.sealed_file()).await.unwrap();
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(page.status == StatusCode::INTERNAL_SERVER_ERROR && page.text().contains("fault in our service"));
 }

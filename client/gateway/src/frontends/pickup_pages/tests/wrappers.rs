@@ -1,7 +1,7 @@
 //! Tests that wrapped content (S/MIME, TNEF, uuencode, forwarded mails) is either unpacked or reported as unopened.
 
-use super::World;
-use super::shown::{GIF, PDF, base64_part, input, multipart, part, read};
+use super::PickupGateway;
+use super::opened_mail::{GIF, PDF, base64_part, multipart, page_text, part, sample_mail};
 use crate::testing::mime::{cms, length_prefixed, tnef};
 
 const TNEF: &str = "application/ms-tnef; name=winmail.dat";
@@ -26,26 +26,26 @@ fn utf16(text: &str) -> Vec<u8> {
 
 #[tokio::test]
 async fn wrapped_inputs_are_opened() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     for (mail, text, names) in [
         ("smime-opaque", "SIGNED TEXT: the lease ends.", &["notice.pdf", "smime.p7m"][..]),
         ("tnef", "The notice is attached.", &["notice.pdf", "winmail.dat"]),
         ("uuencode", "Invoice below.", &["invoice.pdf"]),
         ("x-uuencode", "Invoice.", &["invoice.pdf"]),
     ] {
-        let shown = world.show(input(mail)).await;
-        assert_eq!(shown.text().matches(text).count(), 1, "{mail}");
-        assert_eq!((shown.names(), shown.file(names[0])), (names.to_vec(), PDF));
-        assert!(shown.omissions().is_empty() && !shown.text().contains("begin 644"), "{mail}");
+        let opened = pickup.open_mail(sample_mail(mail)).await;
+        assert_eq!(opened.text().matches(text).count(), 1, "{mail}");
+        assert_eq!((opened.names(), opened.file(names[0])), (names.to_vec(), PDF));
+        assert!(opened.omissions().is_empty() && !opened.text().contains("begin 644"), "{mail}");
     }
 }
 
 #[tokio::test]
 async fn text_that_only_resembles_uuencode_stays() {
     let text = "begin 100 days from now\nand pay by the\nend\nbegin 644 a.txt\n#86)C\n`\nend\nBye";
-    let shown = World::new().await.show(part("text/plain", text)).await;
-    shown.assert_text(&["begin 100 days from now\nand pay by the\nend\nBye"]);
-    assert_eq!(shown.files, [("a.txt".to_owned(), b"abc".to_vec())]);
+    let opened = PickupGateway::new().await.open_mail(part("text/plain", text)).await;
+    opened.assert_text(&["begin 100 days from now\nand pay by the\nend\nBye"]);
+    assert_eq!(opened.files, [("a.txt".to_owned(), b"abc".to_vec())]);
 }
 
 #[tokio::test]
@@ -59,10 +59,10 @@ async fn tnef_has_html_pictures_and_long_names() {
         (0x6_9002, vec![0; 14]),
         (0x6_9005, properties(&[(0x3712_001e, b"logo\0"), (0x3701_0102, GIF)])),
     ]);
-    let shown = World::new().await.show(base64_part(TNEF, &container)).await;
-    shown.assert_text(&["<s>800</s> 900 €<img src=\"data:image/gif"]);
-    assert_eq!(shown.file("Kündigung März.pdf"), PDF);
-    assert!(shown.omissions().is_empty());
+    let opened = PickupGateway::new().await.open_mail(base64_part(TNEF, &container)).await;
+    opened.assert_text(&["<s>800</s> 900 €<img src=\"data:image/gif"]);
+    assert_eq!(opened.file("Kündigung März.pdf"), PDF);
+    assert!(opened.omissions().is_empty());
 }
 
 #[tokio::test]
@@ -70,28 +70,29 @@ async fn an_rtf_body_is_shown_and_listed() {
     let rtf = br"{\rtf1\ansi The rent is {\strike 800} 900.}";
     let stored = length_prefixed(&[&length_prefixed(rtf)[..4], b"MELA\0\0\0\0", rtf].concat());
     let container = tnef(&[(0x6_9003, properties(&[(0x1009_0102, &stored)]))]);
-    let shown = World::new().await.show(base64_part(TNEF, &container)).await;
-    shown.assert_text(&["The rent is <s>800</s> 900."]);
-    assert_eq!((shown.omissions(), shown.file("Other version.rtf")), (vec![read("styles")], &rtf[..]));
+    let opened = PickupGateway::new().await.open_mail(base64_part(TNEF, &container)).await;
+    opened.assert_text(&["The rent is <s>800</s> 900."]);
+    assert_eq!((opened.omissions(), opened.file("Other version.rtf")), (vec![page_text("styles")], &rtf[..]));
 }
 
 #[tokio::test]
 async fn streamed_smime_and_signed_files_are_opened() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     let inner = multipart(
         "mixed",
         &[part("text/html", "<b>signed</b>"), base64_part("application/pdf; name=a.pdf", PDF)],
     );
-    let shown = world.show(base64_part(SMIME, &cms(2, inner.as_bytes()))).await;
-    shown.assert_text(&["<b>signed</b>"]);
-    assert_eq!(shown.file("a.pdf"), PDF);
-    let shown = world.show(base64_part("application/octet-stream; name=lease.pdf.p7m", &cms(2, PDF))).await;
-    assert_eq!((shown.names(), shown.file("lease.pdf")), (vec!["lease.pdf.p7m", "lease.pdf"], PDF));
+    let opened = pickup.open_mail(base64_part(SMIME, &cms(2, inner.as_bytes()))).await;
+    opened.assert_text(&["<b>signed</b>"]);
+    assert_eq!(opened.file("a.pdf"), PDF);
+    let opened =
+        pickup.open_mail(base64_part("application/octet-stream; name=lease.pdf.p7m", &cms(2, PDF))).await;
+    assert_eq!((opened.names(), opened.file("lease.pdf")), (vec!["lease.pdf.p7m", "lease.pdf"], PDF));
 }
 
 #[tokio::test]
 async fn encrypted_content_is_reported() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     let armor = "-----BEGIN PGP MESSAGE-----\r\n\r\nhQEM\r\n-----END PGP MESSAGE-----";
     let pgp = [part("application/pgp-encrypted", "Version: 1"), part("application/octet-stream", armor)];
     for (mail, files) in [
@@ -100,15 +101,15 @@ async fn encrypted_content_is_reported() {
         (multipart("encrypted", &pgp), 2),
         (part("text/plain", armor), 0),
     ] {
-        let shown = world.show(mail).await;
-        assert_eq!((shown.omissions(), shown.files.len()), (vec![read("encrypted")], files));
-        assert!(!shown.page.contains(read("empty")));
+        let opened = pickup.open_mail(mail).await;
+        assert_eq!((opened.omissions(), opened.files.len()), (vec![page_text("encrypted")], files));
+        assert!(!opened.page.contains(page_text("empty")));
     }
 }
 
 #[tokio::test]
 async fn unopened_wrappers_are_reported_and_listed() {
-    let world = World::new().await;
+    let pickup = PickupGateway::new().await;
     let container = tnef(&[(0x6_9002, vec![0; 14]), (0x6_800f, PDF.to_vec())]);
     let endless = tnef(&[(0x6_9003, b"\xff\xff\xff\xff\x03\x10\x01\0\xff\xff\xff\xff".to_vec())]);
     let meeting = tnef(&[(0x7_8008, b"IPM.Microsoft Schedule.MtgReq\0".to_vec())]);
@@ -121,8 +122,8 @@ async fn unopened_wrappers_are_reported_and_listed() {
         (SMIME, &signed[..signed.len() - 20]),
         (SMIME, b"\x30\x84\xff\xff\xff\xff\x06\x84\xff\xff\xff\xff"),
     ] {
-        let shown = world.show(base64_part(content_type, content)).await;
-        assert_eq!((shown.omissions(), shown.files[0].1.as_slice()), (vec![read("wrapper")], content));
+        let opened = pickup.open_mail(base64_part(content_type, content)).await;
+        assert_eq!((opened.omissions(), opened.files[0].1.as_slice()), (vec![page_text("wrapper")], content));
     }
 }
 
@@ -138,8 +139,14 @@ async fn forwarded_messages_are_shown_and_listed() {
         base64_part("message/rfc822", inner.as_bytes()),
         part("message/rfc822\r\nContent-Disposition: attachment", "\r\nnot shown"),
     ];
-    let shown = World::new().await.show(multipart("mixed", &parts)).await;
-    shown.assert_text(&["See below.", read("forwarded"), "Rent 1/2", "carla@example.org", "inner text"]);
-    assert_eq!(shown.names(), ["Rent 1_2.eml", "a.pdf", "Forwarded mail.eml"]);
-    assert!(shown.file("Rent 1_2.eml") == inner.as_bytes() && !shown.text().contains("not shown"));
+    let opened = PickupGateway::new().await.open_mail(multipart("mixed", &parts)).await;
+    opened.assert_text(&[
+        "See below.",
+        page_text("forwarded"),
+        "Rent 1/2",
+        "carla@example.org",
+        "inner text",
+    ]);
+    assert_eq!(opened.names(), ["Rent 1_2.eml", "a.pdf", "Forwarded mail.eml"]);
+    assert!(opened.file("Rent 1_2.eml") == inner.as_bytes() && !opened.text().contains("not shown"));
 }

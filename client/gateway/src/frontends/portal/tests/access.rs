@@ -1,6 +1,6 @@
 use axum::body::Body;
 
-use super::site::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, Site, address};
+use super::fixture::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, PortalGateway, address};
 use crate::frontends::portal::private_routes;
 use crate::model::{Stage, Task};
 
@@ -8,15 +8,15 @@ const EVIDENCE: [&str; 6] = ["certificate", "posting-certificate", "opening", "p
 
 #[tokio::test(flavor = "multi_thread")]
 async fn routes_serve_only_the_sender_and_her_managers() {
-    let mut site = Site::new().await;
-    site.start_queue();
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
+    let anna = portal.log_in(ANNA).await;
     anna.send(&[("reference", "114")], &[("a.txt", "Termination")]).await;
-    let (cookie, _) = site.accept(BEN).await;
-    site.mail_to(ANNA, "Accepted:").await;
+    let (cookie, _) = portal.accept(BEN).await;
+    portal.await_mail(ANNA, "Accepted:").await;
     anna.send(&[("to", "desk@bank.example")], &[]).await;
-    let mails = site.mails_of(ANNA).await;
-    let (draft, preview) = anna.write(&[], &[("a.txt", "Termination")]).await;
+    let mails = portal.mails_of(ANNA).await;
+    let (draft, preview) = anna.compose(&[], &[("a.txt", "Termination")]).await;
 
     let mut paths = Vec::new();
     for (route, _) in private_routes() {
@@ -34,13 +34,13 @@ async fn routes_serve_only_the_sender_and_her_managers() {
         paths.extend(["/", "/export.csv", "/certificates.zip"].map(|path| format!("{path}?{query}")));
     }
 
-    let recipient = site.stranger();
-    recipient.keep(&cookie);
-    recipient.keep(&cookie.replace("fairpost-mail", "__Host-fairpost-session"));
-    let mut others = vec![(site.stranger(), false), (recipient, false)];
+    let recipient = portal.browser();
+    recipient.set_cookie(&cookie);
+    recipient.set_cookie(&cookie.replace("fairpost-mail", "__Host-fairpost-session"));
+    let mut others = vec![(portal.browser(), false), (recipient, false)];
     // A colleague, a namesake at another customer, a recipient who is a customer, and that one's manager.
     for user in ["carla@example.org", "anna@law.example", "desk@bank.example", "manager@bank.example"] {
-        others.push((site.user(user).await, true));
+        others.push((portal.log_in(user).await, true));
     }
     for (other, is_signed_in) in &others {
         for path in &paths {
@@ -54,7 +54,7 @@ async fn routes_serve_only_the_sender_and_her_managers() {
             }
         }
     }
-    let manager = site.user(MANAGER).await;
+    let manager = portal.log_in(MANAGER).await;
     for path in paths.iter().filter(|path| path.starts_with("/drafts/")) {
         assert_eq!(
             [manager.get(path).await.status, manager.post(path, &preview.revision()).await.status],
@@ -73,7 +73,7 @@ async fn routes_serve_only_the_sender_and_her_managers() {
     }
 
     assert_eq!(anna.get(&preview.path).await.revision(), preview.revision());
-    assert_eq!(site.mails_of(ANNA).await.len(), 2);
+    assert_eq!(portal.mails_of(ANNA).await.len(), 2);
     anna.get(&format!("/mails/{}", mails[0].exchange)).await.expect(200, "/withdraw");
     anna.get(paths.iter().find(|path| path.contains("/files/")).unwrap()).await.expect(200, "Termination");
     let accepted = anna.get(&format!("/mails/{}", mails[1].exchange)).await;
@@ -85,10 +85,10 @@ async fn routes_serve_only_the_sender_and_her_managers() {
 
 #[tokio::test]
 async fn no_route_serves_a_recipient_before_acceptance() {
-    let site = Site::new().await;
+    let portal = PortalGateway::new().await;
     let [desk, board] = ["desk@example.org", "board@example.org"];
     let [carla, other_manager] = ["carla@example.org", "owner@example.org"];
-    let gateway = site.second(|config| {
+    let gateway = portal.open_second(|config| {
         let firm = config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap();
         firm.managers = vec![MANAGER.to_owned(), other_manager.to_owned()].try_into().unwrap();
         firm.mailboxes.insert(desk.to_owned(), vec![ANNA.to_owned(), carla.to_owned()]);
@@ -97,7 +97,7 @@ async fn no_route_serves_a_recipient_before_acceptance() {
         config.portal = serde_json::from_value(serde_json::to_value(&config.portal).unwrap()).unwrap();
     });
     let gateway = gateway.await;
-    let anna = site.user(ANNA).await.at(&gateway);
+    let anna = portal.log_in(ANNA).await.via(&gateway);
     for (from, to, reader) in [
         (ANNA, "Manager@example.org", MANAGER),
         (ANNA, board, MANAGER),
@@ -107,9 +107,9 @@ async fn no_route_serves_a_recipient_before_acceptance() {
         let fields = [("from", from), ("to", to), ("reference", "114")];
         let path =
             anna.send(&fields, &[("a.txt", "Termination")]).await.expect(200, "Termination").mail_path();
-        let mail = site.mail_at(&path).await;
+        let mail = portal.mail_at(&path).await;
         let mailbox = if reader == MANAGER { "example.org" } else { desk };
-        let reader = site.user(reader).await.at(&gateway);
+        let reader = portal.log_in(reader).await.via(&gateway);
         for (route, _) in private_routes().into_iter().filter(|(route, _)| route.starts_with("/mails/")) {
             for kind in EVIDENCE {
                 let route =
@@ -121,8 +121,8 @@ async fn no_route_serves_a_recipient_before_acceptance() {
             }
         }
         assert!(!gateway.store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await.unwrap());
-        assert!(!reader.write(&fields[1..], &[]).await.1.expect(200, "").text.contains(&path));
-        site.user(other_manager).await.at(&gateway).get(&path).await.expect(200, "Termination");
+        assert!(!reader.compose(&fields[1..], &[]).await.1.expect(200, "").text.contains(&path));
+        portal.log_in(other_manager).await.via(&gateway).get(&path).await.expect(200, "Termination");
         for stage in [Stage::Sent, Stage::Refused, Stage::Accepted] {
             let update = sqlx::query("UPDATE mails SET stage = $1, attention = 1 WHERE id = $2");
             update
@@ -145,55 +145,55 @@ async fn no_route_serves_a_recipient_before_acceptance() {
             }
         }
     }
-    site.user(MANAGER).await.send(&[("to", MANAGER)], &[]).await.expect(200, "Read the letter");
+    portal.log_in(MANAGER).await.send(&[("to", MANAGER)], &[]).await.expect(200, "Read the letter");
 }
 
 #[tokio::test]
 async fn hidden_mails_do_not_end_the_list() {
-    let site = Site::new().await;
-    crate::testing::send(&site.gateway, ANNA, BEN, "Oldest").await;
-    let mut hidden = crate::testing::send(&site.gateway, ANNA, MANAGER, "Complaint").await;
+    let portal = PortalGateway::new().await;
+    crate::testing::send(&portal.gateway, ANNA, BEN, "Oldest").await;
+    let mut hidden = crate::testing::send(&portal.gateway, ANNA, MANAGER, "Complaint").await;
     hidden.created = hidden.created.plus(fairpost::Span::from_seconds(1));
     for number in 0..60 {
         [hidden.id, hidden.fingerprint] = [number.to_string(), number.to_string()];
-        site.gateway.store.add_mail(&hidden, &[]).await.unwrap();
+        portal.gateway.store.add_mail(&hidden, &[]).await.unwrap();
     }
-    let page = site.user(MANAGER).await.get("/").await;
+    let page = portal.log_in(MANAGER).await.get("/").await;
     assert!(!page.expect(200, "Oldest").text.contains("after="));
 }
 
 #[tokio::test]
 async fn own_draft_reaches_no_file_of_another() {
-    let site = Site::new().await;
-    let (_, annas) = site.user(ANNA).await.write(&[], &[("a.txt", "secret")]).await;
-    let (carla, file) = (site.user("carla@example.org").await, annas.between("/files/", "\""));
-    let (draft, _) = carla.write(&[], &[]).await;
+    let portal = PortalGateway::new().await;
+    let (_, annas) = portal.log_in(ANNA).await.compose(&[], &[("a.txt", "secret")]).await;
+    let (carla, file) = (portal.log_in("carla@example.org").await, annas.between("/files/", "\""));
+    let (draft, _) = carla.compose(&[], &[]).await;
     assert_eq!(carla.get(&format!("{draft}/files/{file}")).await.status, 404);
     carla.post(&format!("{draft}?remove={file}"), &LETTER).await;
-    assert_eq!(site.stored_draft_files(), 1);
+    assert_eq!(portal.stored_draft_files(), 1);
 }
 
 #[tokio::test]
 async fn only_listed_users_use_a_shared_mailbox() {
-    let site = Site::new().await;
-    let (clerk, other) = (site.user(CLERK).await, site.user("other@law.example").await);
+    let portal = PortalGateway::new().await;
+    let (clerk, other) = (portal.log_in(CLERK).await, portal.log_in("other@law.example").await);
     let sent = clerk.send(&[("from", PARTNER)], &[]).await;
     sent.expect(200, &format!("<dt>Sent by</dt><dd>{CLERK}"));
-    site.user(PARTNER).await.get("/").await.expect(200, "Termination");
+    portal.log_in(PARTNER).await.get("/").await.expect(200, "Termination");
     assert_eq!(other.get(&sent.path).await.status, 404);
-    other.write(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted");
+    other.compose(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted");
 
-    let (draft, preview) = clerk.write(&[("from", PARTNER)], &[]).await;
-    let unshared = site.second(|config| {
+    let (draft, preview) = clerk.compose(&[("from", PARTNER)], &[]).await;
+    let unshared = portal.open_second(|config| {
         config.portal.as_mut().unwrap().domains.get_mut("law.example").unwrap().mailboxes.clear()
     });
-    let clerk = clerk.at(&unshared.await);
+    let clerk = clerk.via(&unshared.await);
     assert_eq!(clerk.get(&sent.path).await.status, 404);
     clerk.post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "not permitted");
-    assert_eq!(site.mails_of(PARTNER).await.len(), 1);
+    assert_eq!(portal.mails_of(PARTNER).await.len(), 1);
 
     let submit =
-        |login| crate::testing::submit(&site.gateway, login, BEN, include_str!("inputs/on-behalf.eml"));
+        |login| crate::testing::submit(&portal.gateway, login, BEN, include_str!("inputs/on-behalf.eml"));
     assert_eq!(submit(CLERK).await.unwrap().sender, address(PARTNER));
     assert!(submit("other@law.example").await.unwrap_err().to_string().contains("From address"));
 }
@@ -201,16 +201,16 @@ async fn only_listed_users_use_a_shared_mailbox() {
 #[tokio::test(flavor = "multi_thread")]
 async fn users_text_stays_text() {
     const TEXT: &str = "=1+1\"></textarea><img src=x>\r\nX-Added: yes;@SUM(1)";
-    let mut site = Site::new().await;
-    site.start_queue();
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
+    let anna = portal.log_in(ANNA).await;
     let fields = ["sender_name", "subject", "text", "reference"].map(|name| (name, TEXT));
-    let (draft, preview) = anna.write(&fields, &[("<img src=x>.html", "<p>")]).await;
+    let (draft, preview) = anna.compose(&fields, &[("<img src=x>.html", "<p>")]).await;
     for page in [
         anna.get(&draft).await,
         anna.get("/drafts").await,
-        anna.write(&[("to", TEXT)], &[]).await.1,
-        site.stranger().post(&draft, &fields).await,
+        anna.compose(&[("to", TEXT)], &[]).await.1,
+        portal.browser().post(&draft, &fields).await,
         anna.post(&format!("{draft}/send"), &preview.revision()).await,
         anna.get("/").await,
         anna.get("/?to=%22%3E%3Cimg+src=x%3E'").await,
@@ -221,7 +221,7 @@ async fn users_text_stays_text() {
     let export = anna.get("/export.csv").await.text;
     let row = csv::Reader::from_reader(export.as_bytes()).records().next().unwrap().unwrap();
     assert_eq!([&row[3], &row[4]], ["'=1+1\"></textarea><img src=x> X-Added: yes;'@SUM(1)"; 2]);
-    let (invitation, (_, mail)) = (site.mail_to(BEN, "/m/").await, site.accept(BEN).await);
+    let (invitation, (_, mail)) = (portal.await_mail(BEN, "/m/").await, portal.accept(BEN).await);
     assert!(invitation.header("X-Added").is_none() && mail.header("X-Added").is_none());
     assert_eq!(mail.subject().unwrap(), TEXT.replace("\r\n", " "));
     assert_eq!(

@@ -1,6 +1,6 @@
 //! A mail as the template for another recipient's.
 
-use super::site::{ANNA, BEN, Page, Site};
+use super::fixture::{ANNA, BEN, Page, PortalGateway};
 
 const NORA: &str = "nora@example.net";
 
@@ -15,8 +15,8 @@ fn details(preview: &Page) -> Vec<String> {
 
 #[tokio::test]
 async fn a_copy_names_each_remaining_personal_detail() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let neutral = [("subject", "Rent"), ("text", "It benefits all.")];
     for (personal, detail) in [
         (&[("reference", "H12 <1>")][..], "Reference: H12 &lt;1&gt;"),
@@ -28,7 +28,7 @@ async fn a_copy_names_each_remaining_personal_detail() {
     ] {
         let to = |to| [&neutral, personal, &[("to", to)]].concat();
         let path = anna.send(&to("Ben Meier <ben@example.net>"), &[]).await.mail_path();
-        let draft = anna.copy(&site.mail_at(&path).await).await;
+        let draft = anna.copy(&portal.mail_at(&path).await).await;
         assert_eq!(details(&anna.edit(&draft, &to(NORA)).await), [detail]);
         assert!(details(&anna.edit(&draft, &to("BEN@example.net")).await).is_empty());
         assert!(details(&anna.edit(&draft, &[neutral[0], neutral[1], ("to", NORA)]).await).is_empty());
@@ -39,11 +39,11 @@ async fn a_copy_names_each_remaining_personal_detail() {
 
 #[tokio::test]
 async fn copied_files_are_named_and_shown_first() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
-    let store = &site.gateway.store;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
+    let store = &portal.gateway.store;
     let path = anna.send(&[], &[("Meier.pdf", "%PDF-")]).await.mail_path();
-    let draft = anna.copy(&site.mail_at(&path).await).await;
+    let draft = anna.copy(&portal.mail_at(&path).await).await;
     let mut stored = store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
     store.add_draft_file(&stored, "Nora.txt", 0, store.files().writer(0).unwrap()).await.unwrap();
     let preview = anna.edit(&draft, &[("to", NORA), ("subject", "Rent"), ("copied_for", BEN)]).await;

@@ -2,27 +2,28 @@
 
 use fairpost::Span;
 
-use super::site::{ANNA, BEN, CLERK, Site};
+use super::fixture::{ANNA, BEN, CLERK, PortalGateway};
 use crate::model::Stage;
 use crate::testing::submit;
 
 #[tokio::test]
 async fn every_address_field_refuses_a_typo() {
-    let site = Site::new().await;
-    let (anna, slip) = (site.user(ANNA).await, "paul,weber@example.net");
+    let portal = PortalGateway::new().await;
+    let (anna, slip) = (portal.log_in(ANNA).await, "paul,weber@example.net");
     for field in ["to", "copy_to"] {
-        anna.write(&[(field, slip)], &[]).await.1.expect(422, &format!("“{slip}”"));
+        anna.compose(&[(field, slip)], &[]).await.1.expect(422, &format!("“{slip}”"));
         let list = "Dora <d@example.net>, Carl Roth, Emil <e@example.net>";
-        anna.write(&[(field, list)], &[]).await.1.expect(200, "separate recipient: Carl Roth");
+        anna.compose(&[(field, list)], &[]).await.1.expect(200, "separate recipient: Carl Roth");
     }
     for field in ["to", "copy_to", "reply_to"] {
         let mut mail = serde_json::json!({"from": ANNA, "to": BEN, "subject": "a", "text": "b"});
         mail[field] = slip.into();
-        assert_eq!(super::notices::call(&site, "/mails", &mail).await.1["field"], field);
+        assert_eq!(super::notices::call(&portal, "/mails", &mail).await.1["field"], field);
     }
     let mail = format!("From: {ANNA}\r\nFairpost-Copy: {slip}\r\n\r\nText\r\n");
-    assert!(submit(&site.gateway, ANNA, BEN, &mail).await.unwrap_err().to_string().contains(slip));
-    site.stranger()
+    assert!(submit(&portal.gateway, ANNA, BEN, &mail).await.unwrap_err().to_string().contains(slip));
+    portal
+        .browser()
         .post("/sign-in", &[("address", "paul,anna@example.org")])
         .await
         .expect(422, "cannot sign in");
@@ -30,46 +31,53 @@ async fn every_address_field_refuses_a_typo() {
 
 #[tokio::test]
 async fn the_preview_warns_of_what_is_doubtful() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     assert!(
-        !anna.write(&[], &[("a.pdf", "%PDF-")]).await.1.expect(200, "").text.contains("class=\"warning\"")
+        !anna.compose(&[], &[("a.pdf", "%PDF-")]).await.1.expect(200, "").text.contains("class=\"warning\"")
     );
     anna.send(&[], &[]).await;
-    site.end(&site.mails_of(ANNA).await[0], Stage::Undeliverable).await;
+    portal.set_stage(&portal.mails_of(ANNA).await[0], Stage::Undeliverable).await;
     let fields = [("text", "See https://firm.sharepoint.com/:w:/a"), ("sender_name", "boss@example.org")];
-    let (_, page) = anna.write(&fields, &[("message.rpmsg", "a"), ("Rent.PDF", "<html>Error")]).await;
+    let (_, page) = anna.compose(&fields, &[("message.rpmsg", "a"), ("Rent.PDF", "<html>Error")]).await;
     page.expect(200, "unable to open them: Rent.PDF<");
     for warning in ["Only the link is", "rights-protected", "looks like another", "could not be delivered"] {
         page.expect(200, warning);
     }
-    anna.write(&[], &[("Letter.pdf", "first"), ("letter.pdf", "corrected")])
+    anna.compose(&[], &[("Letter.pdf", "first"), ("letter.pdf", "corrected")])
         .await
         .1
         .expect(422, "already attached");
     let fields = [("to", "c@example.net; anna@example.org"), ("factor", "passphrase"), ("waive", "factor")];
-    site.user(CLERK).await.write(&fields, &[]).await.1.expect(200, "anna@example.org can accept without");
+    portal
+        .log_in(CLERK)
+        .await
+        .compose(&fields, &[])
+        .await
+        .1
+        .expect(200, "anna@example.org can accept without");
 }
 
 #[tokio::test]
 async fn the_default_deadline_counts_from_the_sending() {
     // Where it is about noon, so that the day does not end during the test.
     let hour = i64::try_from(fairpost::now().seconds() / 3600 % 24).unwrap();
-    let site = Site::with(&format!("provider.time_zone = 'Etc/GMT{:+}'", hour - 12)).await;
-    let anna = site.user(ANNA).await;
+    let portal =
+        PortalGateway::with_settings(&format!("provider.time_zone = 'Etc/GMT{:+}'", hour - 12)).await;
+    let anna = portal.log_in(ANNA).await;
     anna.get("/new")
         .await
         .expect(200, "name=\"last_day\" type=\"date\" value=\"\"")
         .expect(200, "day 3 after");
-    let (draft, preview) = anna.write(&[], &[]).await;
-    let later =
-        site.second(|config| config.domains.entry("example.org".to_owned()).or_default().days = Some(14));
-    anna.at(&later.await).post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "24:00");
-    let mail = site.mails_of(ANNA).await.remove(0);
+    let (draft, preview) = anna.compose(&[], &[]).await;
+    let later = portal
+        .open_second(|config| config.domains.entry("example.org".to_owned()).or_default().days = Some(14));
+    anna.via(&later.await).post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "24:00");
+    let mail = portal.mails_of(ANNA).await.remove(0);
     assert_eq!(mail.created.distance(mail.expires).millis() / Span::from_seconds(86_400).millis(), 14);
 
     let today = anna.get("/export.csv").await.between("\r\n", " ").to_owned();
-    let (draft, preview) = anna.write(&[("last_day", &today)], &[]).await;
+    let (draft, preview) = anna.compose(&[("last_day", &today)], &[]).await;
     let (send, [revision]) = (format!("{draft}/send"), preview.expect(200, "name=\"short\"").revision());
     // As from a preview of the day before.
     anna.post(&send, &[revision]).await.expect(200, "less than a day");
@@ -82,15 +90,15 @@ async fn the_default_deadline_counts_from_the_sending() {
 
 #[tokio::test]
 async fn valid_but_suspicious_addresses_get_a_warning() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     for (to, warning) in [
         ("Ben\tb@example.net\to@example.com\r\nIda\ti@example.net\to@example.com", "recipients: 3."),
         ("\tb@example.net\tBasel\r\nIda\ti@example.net\tBern", ""),
         ("ben@GMIAL.com, ben@gmail.com", "ben@gmial.com. Did you mean gmail.com?"),
         ("carla@example.org, dora@example.org", "read and withdraw this mail without accepting"),
     ] {
-        let (_, page) = anna.write(&[("to", to)], &[]).await;
+        let (_, page) = anna.compose(&[("to", to)], &[]).await;
         let count = page.expect(200, warning).text.matches("class=\"warning\"").count();
         assert_eq!(count, usize::from(!warning.is_empty()), "{page:?}");
     }
@@ -98,42 +106,42 @@ async fn valid_but_suspicious_addresses_get_a_warning() {
 
 #[tokio::test]
 async fn one_message_names_all_rows_without_address() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     for (to, message) in [
         ("Name\tE-mail\r\nBen\tb@example.net", ": “Name E-mail”. The first row may be a heading.<"),
         ("Ben\tb@example.net\r\nIda\t\r\n\t\r\nUrs\t", ": “Ida”, “Urs”.<"),
         ("b@example\nIda", ": “Ida”. “b@example” is not a valid"),
     ] {
-        anna.write(&[("to", to)], &[]).await.1.expect(422, message);
+        anna.compose(&[("to", to)], &[]).await.1.expect(422, message);
     }
 }
 
 #[tokio::test]
 async fn the_preview_links_to_the_same_open_letter() {
-    let site = Site::new().await;
-    let path = site.user(ANNA).await.send(&[], &[]).await.mail_path();
+    let portal = PortalGateway::new().await;
+    let path = portal.log_in(ANNA).await.send(&[], &[]).await.mail_path();
     let warns = async |user: &str, fields: &[(&str, &str)]| {
-        site.user(user).await.write(fields, &[]).await.1.expect(200, "").text.contains(&path)
+        portal.log_in(user).await.compose(fields, &[]).await.1.expect(200, "").text.contains(&path)
     };
-    assert!(warns(ANNA, &[]).await && warns(super::site::MANAGER, &[]).await);
+    assert!(warns(ANNA, &[]).await && warns(super::fixture::MANAGER, &[]).await);
     assert!(!warns("carla@example.org", &[]).await);
     for field in ["to", "subject", "reference"] {
         assert!(!warns(ANNA, &[(field, "other@example.net")]).await, "{field}");
     }
-    site.end(&site.mails_of(ANNA).await[0], Stage::Expired).await;
+    portal.set_stage(&portal.mails_of(ANNA).await[0], Stage::Expired).await;
     assert!(!warns(ANNA, &[]).await);
 }
 
 #[tokio::test]
 async fn a_short_deadline_drops_the_default_reminder() {
-    let site = Site::with("provider.days = 7\nprovider.reminders = ['3d']").await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::with_settings("provider.days = 7\nprovider.reminders = ['3d']").await;
+    let anna = portal.log_in(ANNA).await;
     let tomorrow = &fairpost::now().plus(Span::from_seconds(86_400)).to_string()[..10];
     for (last_day, reminders, status, is_reminded) in
         [("", "3", 200, true), ("", "", 200, false), (tomorrow, "3", 200, false), (tomorrow, "4", 422, false)]
     {
-        let (_, page) = anna.write(&[("last_day", last_day), ("reminders", reminders)], &[]).await;
+        let (_, page) = anna.compose(&[("last_day", last_day), ("reminders", reminders)], &[]).await;
         assert_eq!(page.expect(status, "").text.contains("<dt>Reminders"), is_reminded);
     }
 }

@@ -4,7 +4,7 @@ use axum::body::Body;
 use fairpost::Span;
 use futures::{StreamExt as _, stream};
 
-use super::site::{ANNA, CLERK, LETTER, MAX_BYTES, MULTIPART, Site, address, multipart};
+use super::fixture::{ANNA, CLERK, LETTER, MAX_BYTES, MULTIPART, PortalGateway, address, multipart};
 use crate::admin::backup;
 use crate::model::AddressOrDomain;
 use crate::storage::files::SpooledBuffer;
@@ -18,8 +18,8 @@ fn start(bytes: usize) -> io::Result<String> {
 
 #[tokio::test]
 async fn too_large_files_are_refused_before_their_end() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let draft = anna.get("/new").await.path;
     for (headers, sent) in
         [(&[MULTIPART, ("content-length", "2000000000")][..], 100), (&[MULTIPART], MAX_BYTES + 100)]
@@ -30,26 +30,36 @@ async fn too_large_files_are_refused_before_their_end() {
             .expect(422, "exceed 300 kB")
             .expect(422, "The lease ends.");
     }
-    assert_eq!(site.stored_draft_files(), 0);
-    anna.write(&[], &[("all.bin", &"x".repeat(MAX_BYTES)), ("more.bin", "x")]).await.1.expect(422, "all.bin");
-    assert_eq!(site.stored_draft_files(), 1);
+    assert_eq!(portal.stored_draft_files(), 0);
+    anna.compose(&[], &[("all.bin", &"x".repeat(MAX_BYTES)), ("more.bin", "x")])
+        .await
+        .1
+        .expect(422, "all.bin");
+    assert_eq!(portal.stored_draft_files(), 1);
 }
 
 #[tokio::test]
 async fn drafts_count_towards_the_quota() {
-    let site = Site::with("provider.quota_bytes = 3_000_000").await;
-    let gateway = site.second(|config| config.portal.as_mut().unwrap().max_bytes = 10_000_000).await;
-    let (anna, content) = (site.user(ANNA).await.at(&gateway), "x".repeat(1_200_000));
-    anna.write(&[], &[("a.bin", &content)]).await.1.expect(200, "a.bin");
-    anna.write(&[], &[("a.bin", &content)]).await.1.expect(422, "enough storage");
-    assert_eq!(site.stored_draft_files(), 1);
-    site.user(CLERK).await.at(&gateway).write(&[], &[("a.bin", &content)]).await.1.expect(200, "a.bin");
+    let portal = PortalGateway::with_settings("provider.quota_bytes = 3_000_000").await;
+    let gateway = portal.open_second(|config| config.portal.as_mut().unwrap().max_bytes = 10_000_000).await;
+    let (anna, content) = (portal.log_in(ANNA).await.via(&gateway), "x".repeat(1_200_000));
+    anna.compose(&[], &[("a.bin", &content)]).await.1.expect(200, "a.bin");
+    anna.compose(&[], &[("a.bin", &content)]).await.1.expect(422, "enough storage");
+    assert_eq!(portal.stored_draft_files(), 1);
+    portal
+        .log_in(CLERK)
+        .await
+        .via(&gateway)
+        .compose(&[], &[("a.bin", &content)])
+        .await
+        .1
+        .expect(200, "a.bin");
 }
 
 #[tokio::test]
 async fn a_broken_upload_leaves_only_the_text() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     for end in [Err(io::ErrorKind::ConnectionReset.into()), Ok(String::new())] {
         let (draft, body) = (
             anna.get("/new").await.path,
@@ -59,41 +69,41 @@ async fn a_broken_upload_leaves_only_the_text() {
         assert!(!anna.get(&draft).await.expect(200, "The lease ends.").text.contains("big.bin"));
     }
     assert_eq!(
-        (site.stored_draft_files(), site.gateway.store.draft_bytes(&address(ANNA)).await.unwrap()),
+        (portal.stored_draft_files(), portal.gateway.store.draft_bytes(&address(ANNA)).await.unwrap()),
         (0, 0)
     );
 }
 
-async fn check_life_cycle(site: Site) {
+async fn check_life_cycle(portal: PortalGateway) {
     let (anna, store, file) =
-        (site.user(ANNA).await, &site.gateway.store, [("diagnosis.txt", "confidential")]);
-    let (draft, preview) = anna.write(&[], &file).await;
+        (portal.log_in(ANNA).await, &portal.gateway.store, [("diagnosis.txt", "confidential")]);
+    let (draft, preview) = anna.compose(&[], &file).await;
     for secret in ["diagnosis", "confidential", "The lease ends.", "Termination"] {
-        assert!(files_containing(&site.directory.join("data"), secret).is_empty(), "{secret}");
+        assert!(files_containing(&portal.directory.join("data"), secret).is_empty(), "{secret}");
     }
-    let (saved, mut config) = (site.directory.join("backup"), site.gateway.config.as_ref().clone());
+    let (saved, mut config) = (portal.directory.join("backup"), portal.gateway.config.as_ref().clone());
     backup::save(&config, &saved).await.unwrap();
-    (config.data, config.database) = (site.directory.join("restored"), None);
+    (config.data, config.database) = (portal.directory.join("restored"), None);
     backup::restore(&config, &saved).await.unwrap();
-    let gateway = site.second(|own| *own = config).await;
-    let restored = anna.at(&gateway);
+    let gateway = portal.open_second(|own| *own = config).await;
+    let restored = anna.via(&gateway);
     assert_eq!(restored.get("/").await.path, "/sign-in", "a restore must not revive a session");
     let settings = gateway.config.portal.as_ref().unwrap();
-    restored.keep(
+    restored.set_cookie(
         &crate::frontends::portal::open_for_demo(&gateway.store, settings, address(ANNA)).await.unwrap(),
     );
     let id = preview.between("/files/", "\"");
     restored.get(&format!("{draft}/files/{id}")).await.expect(200, "confidential");
 
     anna.post(&format!("{draft}?remove={id}"), &LETTER).await;
-    anna.post(&format!("{}/discard", anna.write(&[], &file).await.0), &[]).await;
-    assert_eq!(site.stored_draft_files(), 0);
+    anna.post(&format!("{}/discard", anna.compose(&[], &file).await.0), &[]).await;
+    assert_eq!(portal.stored_draft_files(), 0);
     anna.send(&[], &file).await;
     anna.get("/?to=BEN").await.expect(200, "Termination");
     anna.get("/").await.expect(200, "Termination");
 
-    anna.write(&[], &file).await;
-    site.user(CLERK).await.write(&[], &file).await;
+    anna.compose(&[], &file).await;
+    portal.log_in(CLERK).await.compose(&[], &file).await;
     let link = async |account| store.link_portal_account(account, &address(ANNA), "issuer").await.unwrap();
     assert!(link("first").await && !link("second").await);
     store.unlink_portal_accounts(&AddressOrDomain::Domain("example.org".to_owned())).await.unwrap();
@@ -105,21 +115,22 @@ async fn check_life_cycle(site: Site) {
 
     for (days, files) in [(29, 1), (31, 0)] {
         let later = fairpost::now().plus(Span::from_seconds(days * 86_400));
-        Box::pin(crate::delivery::queue::cleanup::remove_old(&site.gateway, later)).await.unwrap();
-        assert_eq!(site.stored_draft_files(), files);
+        Box::pin(crate::delivery::queue::cleanup::remove_old(&portal.gateway, later)).await.unwrap();
+        assert_eq!(portal.stored_draft_files(), files);
     }
     assert_eq!(store.personal_data(&address(CLERK)).await.unwrap().portal_records, 0);
 }
 
 #[tokio::test]
 async fn drafts_are_encrypted_saved_erased_and_expired() {
-    Box::pin(check_life_cycle(Site::new().await)).await;
+    Box::pin(check_life_cycle(PortalGateway::new().await)).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn drafts_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
-    let site = Site::with(&format!("database = '{}'", server.database("portal").await)).await;
-    Box::pin(check_life_cycle(site)).await;
+    let portal =
+        PortalGateway::with_settings(&format!("database = '{}'", server.database("portal").await)).await;
+    Box::pin(check_life_cycle(portal)).await;
 }

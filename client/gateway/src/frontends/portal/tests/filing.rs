@@ -5,7 +5,7 @@ use std::io::Read as _;
 use fairpost::Span;
 use mail_parser::{MessageParser, MimeHeaders as _};
 
-use super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
+use super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address};
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::model::{AddressOrDomain, Mail, Stage};
@@ -22,24 +22,24 @@ pub(super) async fn after(gateway: &Gateway, mail: &Mail, days: u64) -> Option<M
     gateway.store.mail(&mail.id).await.unwrap()
 }
 
-async fn check_references(site: Site) {
-    let store = &site.gateway.store;
-    let erasing = site.second(|config| config.evidence.keep_references = false).await;
+async fn check_references(portal: PortalGateway) {
+    let store = &portal.gateway.store;
+    let erasing = portal.open_second(|config| config.evidence.keep_references = false).await;
     let count =
         async |query: &str| sqlx::query(query).fetch_all(&*store.database().pool()).await.unwrap().len();
     let search = async |words: &str| {
-        site.user(CLERK).await.get(&format!("/?mailbox={PARTNER}&reference={words}")).await
+        portal.log_in(CLERK).await.get(&format!("/?mailbox={PARTNER}&reference={words}")).await
     };
-    for (gateway, is_kept) in [(&erasing, false), (&site.gateway, true)] {
-        let clerk = site.user(CLERK).await;
+    for (gateway, is_kept) in [(&erasing, false), (&portal.gateway, true)] {
+        let clerk = portal.log_in(CLERK).await;
         let path = clerk.send(&[("from", PARTNER), ("reference", REFERENCE)], &[]).await.mail_path();
         clerk.post(&format!("{path}/remind"), &[]).await.expect(200, "Reminder requested by");
-        let mail = site.mails_of(PARTNER).await.remove(0);
+        let mail = portal.mails_of(PARTNER).await.remove(0);
         if is_kept {
             store.index_references(None).await.unwrap();
         }
         search("kp-2026/114").await.expect(200, &path);
-        site.end(&mail, Stage::Expired).await;
+        portal.set_stage(&mail, Stage::Expired).await;
         let archived = after(gateway, &mail, 500).await.unwrap();
         assert!(archived.is_archived && archived.subject.is_empty() && archived.options.factor.is_none());
 
@@ -48,7 +48,7 @@ async fn check_references(site: Site) {
         }
         search("KP-2026/11").await.expect(200, "No mail matches");
         let (page, owner) =
-            (site.user(CLERK).await.get(&path).await, AddressOrDomain::Address(address(PARTNER)));
+            (portal.log_in(CLERK).await.get(&path).await, AddressOrDomain::Address(address(PARTNER)));
         assert_eq!([REFERENCE, "<dt>Sent by"].map(|words| page.text.contains(words)), [is_kept; 2]);
         for (reference, is_found) in [(REFERENCE, is_kept), ("KP-2026/114", false)] {
             let exact = MailFilter { reference: Some(reference.to_owned()), ..MailFilter::default() };
@@ -61,7 +61,7 @@ async fn check_references(site: Site) {
         assert_eq!(search("2026/114").await.expect(200, "").text.contains(&path), is_kept);
         let exact = MailFilter { reference: Some(REFERENCE.to_owned()), ..MailFilter::default() };
         assert_eq!(store.mails_of(&owner, &exact, None, 9).await.unwrap().len(), usize::from(is_kept));
-        assert!(files_containing(&site.directory.join("data"), "2026/114").is_empty());
+        assert!(files_containing(&portal.directory.join("data"), "2026/114").is_empty());
         assert_eq!(
             count("SELECT id FROM mails WHERE length(reference_hash) = 64").await,
             0,
@@ -76,41 +76,46 @@ async fn check_references(site: Site) {
 
 #[tokio::test]
 async fn references_outlast_the_content_only_on_request() {
-    Box::pin(check_references(Site::with(KEPT).await)).await;
+    Box::pin(check_references(PortalGateway::with_settings(KEPT).await)).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn references_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
-    let site = Site::with(&format!("{KEPT}\ndatabase = '{}'", server.database("filing").await)).await;
-    Box::pin(check_references(site)).await;
+    let portal =
+        PortalGateway::with_settings(&format!("{KEPT}\ndatabase = '{}'", server.database("filing").await))
+            .await;
+    Box::pin(check_references(portal)).await;
 }
 
 #[tokio::test]
 async fn no_later_configuration_shortens_a_domains_period() {
     for keys in ["", KEPT] {
-        let site = Site::with(keys).await;
-        let longer = site.second(|config| {
+        let portal = PortalGateway::with_settings(keys).await;
+        let longer = portal.open_second(|config| {
             config.domains.entry("example.org".to_owned()).or_default().keep_days = Some(730)
         });
         let longer = longer.await;
         let held = crate::testing::send(&longer, ANNA, BEN, "Held").await;
         let other = crate::testing::send(&longer, CLERK, BEN, "Other").await;
         for mail in [&held, &other] {
-            site.end(mail, Stage::Accepted).await;
+            portal.set_stage(mail, Stage::Accepted).await;
         }
-        let until = site
+        let until = portal
             .gateway
             .texts
             .get("en")
             .last_whole_day(held.created, held.expires.plus(Span::from_seconds(730 * 86_400)));
-        let page = site.user(ANNA).await.get(&format!("/mails/{}", held.exchange)).await;
+        let page = portal.log_in(ANNA).await.get(&format!("/mails/{}", held.exchange)).await;
         page.expect(200, &format!("Content kept until</dt><dd>{until}"));
         for (mail, days, is_kept) in [(&other, 500, false), (&held, 729, true), (&held, 731, false)] {
-            assert_eq!(after(&site.gateway, mail, days).await.is_some_and(|mail| !mail.is_archived), is_kept);
             assert_eq!(
-                site.gateway.store.files().read(&mail.sealed_file()).await.unwrap().is_some(),
+                after(&portal.gateway, mail, days).await.is_some_and(|mail| !mail.is_archived),
+                is_kept
+            );
+            assert_eq!(
+                portal.gateway.store.files().read(&mail.sealed_file()).await.unwrap().is_some(),
                 is_kept
             );
         }
@@ -128,15 +133,15 @@ fn pdf_text(pdf: &[u8]) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn the_reference_reaches_the_sender_alone() {
-    let mut site = Site::with(KEPT).await;
-    site.start_queue();
-    let (anna, other) = (site.user(ANNA).await, "carl@example.net");
+    let mut portal = PortalGateway::with_settings(KEPT).await;
+    portal.start_queue();
+    let (anna, other) = (portal.log_in(ANNA).await, "carl@example.net");
     anna.send(&[("reference", REFERENCE)], &[]).await;
-    let (cookie, letter) = site.accept(BEN).await;
+    let (cookie, letter) = portal.accept(BEN).await;
     let path = anna.send(&[("reference", REFERENCE), ("to", other)], &[]).await.mail_path();
     anna.post(&format!("{path}/withdraw"), &[("notify", "on")]).await;
     for subject in ["Sent:", "Accepted:", "Withdrawn:"] {
-        let notification = site.mail_to(ANNA, subject).await;
+        let notification = portal.await_mail(ANNA, subject).await;
         assert!(notification.body_text(0).unwrap().contains(REFERENCE), "{subject}");
         assert!(
             notification.attachment(0).unwrap().attachment_name().unwrap().starts_with("KP-2026-114-Müller_")
@@ -149,17 +154,17 @@ async fn the_reference_reaches_the_sender_alone() {
     assert!(pdf_text(&posting.bytes).contains(REFERENCE));
 
     let mut received = vec![String::from_utf8_lossy(letter.raw_message()).into_owned()];
-    for mail in site.mails_of(ANNA).await {
-        for (_, stored) in site.mailboxes.mails_to(mail.recipient.as_str()) {
+    for mail in portal.mails_of(ANNA).await {
+        for (_, stored) in portal.mailboxes.mails_to(mail.recipient.as_str()) {
             received.push(format!("{:?}", MessageParser::new().parse(&stored.mail[..]).unwrap().parts));
         }
         let (certificate, mut pdf) =
-            (Box::pin(evidence::recipient_certificate(&site.gateway, &mail)), Vec::new());
+            (Box::pin(evidence::recipient_certificate(&portal.gateway, &mail)), Vec::new());
         certificate.await.unwrap().unwrap().read_to_end(&mut pdf).unwrap();
         received.push(pdf_text(&pdf));
-        let link = site.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+        let link = portal.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
         for page in ["", "/mail", "/mail/whole", "/certificate"] {
-            let url = format!("{}/m/{link}{page}", site.gateway.config.pickup_url().unwrap());
+            let url = format!("{}/m/{link}{page}", portal.gateway.config.pickup_url().unwrap());
             let response = reqwest::Client::new().get(url).header("cookie", &cookie).send().await.unwrap();
             received.push(format!("{:?}", response.headers()));
             received.push(response.text().await.unwrap());
@@ -171,19 +176,19 @@ async fn the_reference_reaches_the_sender_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_zip_file_accounts_for_every_mail() {
-    let mut site = Site::with(KEPT).await;
-    site.start_queue();
-    let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
+    let mut portal = PortalGateway::with_settings(KEPT).await;
+    portal.start_queue();
+    let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
     let fields = [("reference", "../=A,=B 7")];
     let path = anna.send(&fields, &[]).await.mail_path();
     let page = manager.post(&format!("{path}/withdraw"), &[]).await;
     page.expect(200, &format!("Withdrawal requested by {MANAGER}"));
-    let notification = site.mail_to(ANNA, "Withdrawn:").await;
+    let notification = portal.await_mail(ANNA, "Withdrawn:").await;
     assert_eq!(notification.attachment(0).unwrap().attachment_name(), Some("A-B-7_certificate.pdf"));
-    let mut mail = after(&site.gateway, &site.mails_of(ANNA).await[0], 500).await.unwrap();
-    let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
+    let mut mail = after(&portal.gateway, &portal.mails_of(ANNA).await[0], 500).await.unwrap();
+    let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
     let open = anna.send(&fields, &[]).await.mail_path();
-    site.mail_to(ANNA, &open).await;
+    portal.await_mail(ANNA, &open).await;
     anna.send(&[], &[]).await;
 
     let download = async || unpack_zip(&manager.get("/certificates.zip?reference=7&lang=de").await.bytes, 0);
@@ -202,7 +207,7 @@ async fn the_zip_file_accounts_for_every_mail() {
 
     // A mail whose files are lost.
     [mail.id, mail.fingerprint, mail.exchange] = ["00"; 3].map(str::to_owned);
-    site.gateway.store.add_mail(&mail, &[]).await.unwrap();
+    portal.gateway.store.add_mail(&mail, &[]).await.unwrap();
     let files = download().await;
     assert!(files.contains_key("INCOMPLETE.txt") && files.contains_key(&name));
     assert!(String::from_utf8_lossy(&files["index.csv"]).contains(";00;;;Nachweis fehlt"));
@@ -210,12 +215,12 @@ async fn the_zip_file_accounts_for_every_mail() {
 
 #[tokio::test]
 async fn the_zip_file_has_large_accepted_mails() {
-    let (site, limit) = (Site::new().await, fairpost::delivery_certificate::MAX_SEALED);
+    let (portal, limit) = (PortalGateway::new().await, fairpost::delivery_certificate::MAX_SEALED);
     let (files, mail) =
-        (site.gateway.store.files(), crate::testing::send(&site.gateway, ANNA, BEN, "Plans").await);
-    site.end(&mail, Stage::Accepted).await;
+        (portal.gateway.store.files(), crate::testing::send(&portal.gateway, ANNA, BEN, "Plans").await);
+    portal.set_stage(&mail, Stage::Accepted).await;
     files.put(&mail.certificate_file(), b"%PDF-1.7".to_vec()).await.unwrap();
-    let anna = site.user(ANNA).await;
+    let anna = portal.log_in(ANNA).await;
     assert!(!anna.get("/certificates.zip").await.expect(200, "%PDF-1.7").text.contains(".fairpost"));
     files.put(&mail.sealed_file(), vec![0_u8; limit + 1]).await.unwrap();
     let zip = anna.get("/certificates.zip").await.bytes;

@@ -1,24 +1,24 @@
 //! Finding a mail by the words of its reference, by its number, and by its recipient's name.
 
 use super::filing::{KEPT, after};
-use super::site::{ANNA, BEN, Site};
+use super::fixture::{ANNA, BEN, PortalGateway};
 use crate::frontends::portal::visit::link;
 use crate::model::{Mail, Stage};
 use crate::testing::{files_containing, postgres, send, submit};
 
-async fn finds(site: &Site, field: &str, typed: &str, mail: &Mail) -> bool {
-    let page = site.user(ANNA).await.get(&link("/", &[(field, typed)])).await;
+async fn finds(portal: &PortalGateway, field: &str, typed: &str, mail: &Mail) -> bool {
+    let page = portal.log_in(ANNA).await.get(&link("/", &[(field, typed)])).await;
     page.expect(200, "").text.contains(&format!("/mails/{}", mail.exchange))
 }
 
-async fn sql(site: &Site, statement: &str) -> usize {
-    sqlx::query(statement).fetch_all(&*site.gateway.store.database().pool()).await.unwrap().len()
+async fn sql(portal: &PortalGateway, statement: &str) -> usize {
+    sqlx::query(statement).fetch_all(&*portal.gateway.store.database().pool()).await.unwrap().len()
 }
 
-async fn check_words(site: &Site) {
-    let anna = site.user(ANNA).await;
+async fn check_words(portal: &PortalGateway) {
+    let anna = portal.log_in(ANNA).await;
     let page = anna.send(&[("reference", "KP-2026/114 Meier, flat 12/3 a.b_c+Zürich")], &[]).await;
-    let mail = site.mails_of(ANNA).await.remove(0);
+    let mail = portal.mails_of(ANNA).await.remove(0);
     let number = &mail.exchange[..16];
     page.expect(200, &format!("<dd>{number}</dd>"));
     let spoken = format!("{} {}", &number[..8], number[8..].to_uppercase());
@@ -32,53 +32,57 @@ async fn check_words(site: &Site) {
         &spoken,
         &mail.exchange,
     ] {
-        assert!(finds(site, "reference", typed, &mail).await, "{typed}");
+        assert!(finds(portal, "reference", typed, &mail).await, "{typed}");
     }
     for typed in ["1/23", "3/12", "11", "KP-2025/114 Meier", "/", &number[..15]] {
-        assert!(!finds(site, "reference", typed, &mail).await, "{typed}");
+        assert!(!finds(portal, "reference", typed, &mail).await, "{typed}");
     }
-    site.user("carla@example.org")
+    portal
+        .log_in("carla@example.org")
         .await
         .get(&format!("/?reference={number}"))
         .await
         .expect(200, "No mail matches");
-    assert!(crate::delivery::support::show(&site.gateway.store, &spoken).await.unwrap().is_some());
+    assert!(crate::delivery::support::show(&portal.gateway.store, &spoken).await.unwrap().is_some());
 }
 
-async fn check_reindexing(site: &Site) {
-    let store = &site.gateway.store;
-    let mut mail = send(&site.gateway, ANNA, BEN, "Old").await;
+async fn check_reindexing(portal: &PortalGateway) {
+    let store = &portal.gateway.store;
+    let mut mail = send(&portal.gateway, ANNA, BEN, "Old").await;
     for number in 0..130 {
         [mail.id, mail.fingerprint] = [number.to_string(), number.to_string()];
         mail.options.reference = Some(format!("old/{number}"));
         store.add_mail(&mail, &[]).await.unwrap();
     }
-    sql(site, "INSERT INTO reference_terms SELECT id, 'of 0.4.0', created FROM mails WHERE length(id) < 4")
+    sql(portal, "INSERT INTO reference_terms SELECT id, 'of 0.4.0', created FROM mails WHERE length(id) < 4")
         .await;
-    sql(site, "UPDATE mails SET has_terms = 1").await;
-    sql(site, include_str!("../../../storage/store/migrations/16_letters.sql").lines().last().unwrap()).await;
-    assert!(!finds(site, "reference", "old", &mail).await, "no search waits for the archive");
+    sql(portal, "UPDATE mails SET has_terms = 1").await;
+    sql(portal, include_str!("../../../storage/store/migrations/16_letters.sql").lines().last().unwrap())
+        .await;
+    assert!(!finds(portal, "reference", "old", &mail).await, "no search waits for the archive");
     store.index_references(None).await.unwrap();
     assert_eq!(
-        site.user(ANNA).await.get("/export.csv?reference=old").await.text.matches("old/").count(),
+        portal.log_in(ANNA).await.get("/export.csv?reference=old").await.text.matches("old/").count(),
         130
     );
-    assert_eq!(sql(site, "SELECT last_mail FROM reindexing").await, 0);
+    assert_eq!(sql(portal, "SELECT last_mail FROM reindexing").await, 0);
 }
 
-async fn check_names(site: &Site, is_kept: bool) {
-    let anna = site.user(ANNA).await;
+async fn check_names(portal: &PortalGateway, is_kept: bool) {
+    let anna = portal.log_in(ANNA).await;
     let path = anna.send(&[("to", "Ida Bergström <ib77@example.net>")], &[]).await.mail_path();
     assert!(!anna.get(&format!("{path}/letter.eml")).await.expect(200, "ib77").text.contains("Ida"));
     anna.post(&format!("{path}/again"), &[]).await.expect(200, "&quot;Ida Bergström&quot; &lt;ib77");
     let text =
         format!("From: {ANNA}\r\nTo: Urs <u@example.net>, Ida Bergström <ib78@example.net>\r\n\r\nText\r\n");
-    let mails =
-        [site.mail_at(&path).await, submit(&site.gateway, ANNA, "ib78@example.net", &text).await.unwrap()];
+    let mails = [
+        portal.mail_at(&path).await,
+        submit(&portal.gateway, ANNA, "ib78@example.net", &text).await.unwrap(),
+    ];
     for list in ["/?to=ida", "/export.csv"] {
         assert_eq!(anna.get(list).await.text.matches("Ida Bergström").count(), 2);
     }
-    assert!(files_containing(&site.directory.join("data"), "Bergstr").is_empty());
+    assert!(files_containing(&portal.directory.join("data"), "Bergstr").is_empty());
     for mail in &mails {
         for (field, typed, is_found) in [
             ("to", "bergstroem, IDA", true),
@@ -86,31 +90,31 @@ async fn check_names(site: &Site, is_kept: bool) {
             ("to", "Urs Bergström", false),
             ("reference", "Ida", false),
         ] {
-            assert_eq!(finds(site, field, typed, mail).await, is_found, "{typed}");
+            assert_eq!(finds(portal, field, typed, mail).await, is_found, "{typed}");
         }
-        site.end(mail, Stage::Expired).await;
+        portal.set_stage(mail, Stage::Expired).await;
         assert_eq!(
-            after(&site.gateway, mail, 500).await.unwrap().options.recipient_name.is_empty(),
+            after(&portal.gateway, mail, 500).await.unwrap().options.recipient_name.is_empty(),
             !is_kept
         );
-        assert_eq!(finds(site, "to", "Ida", mail).await, is_kept);
+        assert_eq!(finds(portal, "to", "Ida", mail).await, is_kept);
     }
 }
 
 #[tokio::test]
 async fn words_and_numbers_find_a_mail() {
-    Box::pin(check_words(&Site::new().await)).await;
+    Box::pin(check_words(&PortalGateway::new().await)).await;
 }
 
 #[tokio::test]
 async fn old_references_are_indexed_in_the_background() {
-    Box::pin(check_reindexing(&Site::new().await)).await;
+    Box::pin(check_reindexing(&PortalGateway::new().await)).await;
 }
 
 #[tokio::test]
 async fn names_are_kept_and_found_like_references() {
     for (keys, is_kept) in [(KEPT, true), ("evidence.keep_days = 3653", false)] {
-        Box::pin(check_names(&Site::with(keys).await, is_kept)).await;
+        Box::pin(check_names(&PortalGateway::with_settings(keys).await, is_kept)).await;
     }
 }
 
@@ -118,8 +122,10 @@ async fn names_are_kept_and_found_like_references() {
 #[ignore = "needs PostgreSQL"]
 async fn mails_are_found_alike_in_postgresql() {
     let server = postgres::Server::start();
-    let site = Site::with(&format!("{KEPT}\ndatabase = '{}'", server.database("finding").await)).await;
-    Box::pin(check_words(&site)).await;
-    Box::pin(check_reindexing(&site)).await;
-    Box::pin(check_names(&site, true)).await;
+    let portal =
+        PortalGateway::with_settings(&format!("{KEPT}\ndatabase = '{}'", server.database("finding").await))
+            .await;
+    Box::pin(check_words(&portal)).await;
+    Box::pin(check_reindexing(&portal)).await;
+    Box::pin(check_names(&portal, true)).await;
 }

@@ -1,13 +1,13 @@
 //! Managers, the limit on who may send, and who did what.
 
-use super::site::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, Site, address};
+use super::fixture::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, PortalGateway, address};
 use crate::model::Stage;
 use crate::testing::submit;
 
 #[tokio::test]
 async fn a_manager_handles_mail_under_her_name() {
-    let site = Site::new().await;
-    let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
+    let portal = PortalGateway::new().await;
+    let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
     let path = anna.send(&[("sender_name", "Anna Muster"), ("reference", "KP 114")], &[]).await.mail_path();
     for query in ["", "reference=kp114", "from=Anna@example.org&to=ben"] {
         for list in ["/", "/export.csv", "/certificates.zip"] {
@@ -15,8 +15,8 @@ async fn a_manager_handles_mail_under_her_name() {
         }
     }
     manager.get("/?from=carla@example.org").await.expect(200, "No mail matches");
-    manager.write(&[("from", ANNA)], &[]).await.1.expect(422, "not permitted");
-    assert!(submit(&site.gateway, MANAGER, BEN, &format!("From: {ANNA}\r\n\r\nText\r\n")).await.is_err());
+    manager.compose(&[("from", ANNA)], &[]).await.1.expect(422, "not permitted");
+    assert!(submit(&portal.gateway, MANAGER, BEN, &format!("From: {ANNA}\r\n\r\nText\r\n")).await.is_err());
     let copy = manager.post(&format!("{path}/again"), &[]).await;
     assert!(!copy.expect(200, "The lease ends.").text.to_lowercase().contains("anna"));
 
@@ -24,39 +24,42 @@ async fn a_manager_handles_mail_under_her_name() {
         let page = manager.post(&format!("{path}/remind"), &[]).await;
         assert_eq!(page.text.matches(&format!("Reminder requested by {MANAGER}")).count(), 1);
     }
-    let mail = site.mails_of(ANNA).await.remove(0);
-    assert!(site.gateway.store.timeline(&mail.exchange).await.unwrap().is_empty(), "certificates show these");
-    super::notices::call(&site, &format!("/mails/{}/withdraw", mail.id), &serde_json::json!({})).await;
-    crate::delivery::support::withdraw(&site.gateway.store, &mail.id).await.unwrap();
-    site.end(&mail, Stage::Withdrawn).await;
+    let mail = portal.mails_of(ANNA).await.remove(0);
+    assert!(
+        portal.gateway.store.timeline(&mail.exchange).await.unwrap().is_empty(),
+        "certificates show these"
+    );
+    super::notices::call(&portal, &format!("/mails/{}/withdraw", mail.id), &serde_json::json!({})).await;
+    crate::delivery::support::withdraw(&portal.gateway.store, &mail.id).await.unwrap();
+    portal.set_stage(&mail, Stage::Withdrawn).await;
     anna.get(&path)
         .await
         .expect(200, "requested by API (key_")
         .expect(200, "requested by certified.example.org");
 
-    let demoted = site.second(|config| {
+    let demoted = portal.open_second(|config| {
         config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap().managers = Default::default();
     });
-    assert_eq!(manager.at(&demoted.await).get(&path).await.status, 404);
+    assert_eq!(manager.via(&demoted.await).get(&path).await.status, 404);
     // Her session, two drafts, and the reminder.
-    assert_eq!(site.gateway.store.personal_data(&address(MANAGER)).await.unwrap().portal_records, 4);
-    site.gateway.store.erase(&address(MANAGER)).await.unwrap();
+    assert_eq!(portal.gateway.store.personal_data(&address(MANAGER)).await.unwrap().portal_records, 4);
+    portal.gateway.store.erase(&address(MANAGER)).await.unwrap();
     anna.get(&path).await.expect(200, "Reminder requested by a deleted user");
 }
 
 #[tokio::test]
 async fn only_listed_senders_send_by_any_way() {
-    let site = Site::new().await;
-    let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
-    let (path, (draft, preview)) = (anna.send(&[], &[]).await.mail_path(), manager.write(&[], &[]).await);
-    let limited = site.second(|config| {
+    let portal = PortalGateway::new().await;
+    let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
+    let (path, (draft, preview)) = (anna.send(&[], &[]).await.mail_path(), manager.compose(&[], &[]).await);
+    let limited = portal.open_second(|config| {
         for (domain, sender) in [("example.org", "Carla@example.org"), ("law.example", CLERK)] {
             config.domains.entry(domain.to_owned()).or_default().senders =
                 vec![sender.to_owned()].try_into().ok();
         }
     });
     let limited = limited.await;
-    let (anna, manager) = (anna.at(&limited), manager.at(&limited));
+    let (anna, manager) = (anna.via(&limited), manager.via(&limited));
     assert_eq!(anna.get("/").await.path, "/sign-in");
     anna.post("/sign-in", &[("address", ANNA)]).await.expect(422, "cannot sign in");
     assert!(!manager.get("/").await.expect(200, "Termination").text.contains("/new"));
@@ -68,28 +71,28 @@ async fn only_listed_senders_send_by_any_way() {
         let result = submit(&limited, user, BEN, &format!("From: {user}\r\n\r\nText\r\n")).await;
         assert_eq!(result.err().map(|rejection| rejection.status().code), status, "{user}");
     }
-    site.user(CLERK).await.at(&limited).send(&[("from", PARTNER)], &[]).await.expect(200, "on its way");
+    portal.log_in(CLERK).await.via(&limited).send(&[("from", PARTNER)], &[]).await.expect(200, "on its way");
 }
 
 #[tokio::test]
 async fn the_start_page_covers_all_her_mailboxes() {
-    let site = Site::new().await;
-    let clerk = site.user(CLERK).await;
-    let mail = submit(&site.gateway, CLERK, BEN, include_str!("inputs/on-behalf.eml")).await.unwrap();
+    let portal = PortalGateway::new().await;
+    let clerk = portal.log_in(CLERK).await;
+    let mail = submit(&portal.gateway, CLERK, BEN, include_str!("inputs/on-behalf.eml")).await.unwrap();
     assert!(!clerk.get("/").await.text.contains("class=\"mark\""));
-    site.end(&mail, Stage::Undeliverable).await;
+    portal.set_stage(&mail, Stage::Undeliverable).await;
     clerk.get("/").await.expect(200, &mail.exchange).expect(200, &format!("{PARTNER}<span class=\"mark\""));
-    let page = site.user(PARTNER).await.post(&format!("/mails/{}/dismiss", mail.exchange), &[]).await;
+    let page = portal.log_in(PARTNER).await.post(&format!("/mails/{}/dismiss", mail.exchange), &[]).await;
     page.expect(200, &format!("Marked as handled by {PARTNER}")).expect(200, &format!("<bdi>{CLERK}"));
 }
 
 #[tokio::test]
 async fn metadata_cannot_name_who_sent_a_mail() {
-    let site = Site::new().await;
+    let portal = PortalGateway::new().await;
     let mut mail = serde_json::json!({"from": ANNA, "to": BEN, "subject": "a", "text": "b"});
     mail["metadata"] = serde_json::json!({"sent_by": MANAGER});
-    assert_eq!(super::notices::call(&site, "/mails", &mail).await.0, 201);
-    let (anna, mail) = (site.user(ANNA).await, site.mails_of(ANNA).await.remove(0));
+    assert_eq!(super::notices::call(&portal, "/mails", &mail).await.0, 201);
+    let (anna, mail) = (portal.log_in(ANNA).await, portal.mails_of(ANNA).await.remove(0));
     for (path, count) in [(format!("/mails/{}", mail.exchange), 2), ("/export.csv".to_owned(), 1)] {
         let page = anna.get(&path).await;
         assert_eq!(
@@ -102,38 +105,38 @@ async fn metadata_cannot_name_who_sent_a_mail() {
 
 #[tokio::test]
 async fn a_reload_changes_access_at_once() {
-    let site = Site::new().await;
+    let portal = PortalGateway::new().await;
     let reload = |old: &str, new: &str| {
-        let path = site.directory.join("gateway.toml");
+        let path = portal.directory.join("gateway.toml");
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(text.contains(old), "{old}");
         std::fs::write(&path, text.replacen(old, new, 1)).unwrap();
-        assert!(site.gateway.reload().unwrap().is_empty());
+        assert!(portal.gateway.reload().unwrap().is_empty());
     };
     // All requests go to one router.
-    let (browser, carla, newcomer) = (site.user(ANNA).await, "carla@example.org", "nina@new.example");
+    let (browser, carla, newcomer) = (portal.log_in(ANNA).await, "carla@example.org", "nina@new.example");
     let path = browser.send(&[], &[]).await.mail_path();
     reload("[domains.", &format!("[domains.'example.org']\nsenders = ['{carla}']\n[domains."));
     assert!(browser.get(&path).await.path.starts_with("/sign-in"));
 
-    site.sign_in(&browser, carla).await;
+    portal.sign_in(&browser, carla).await;
     assert_eq!(browser.get(&path).await.status, 404);
     reload(MANAGER, carla);
     browser.get(&path).await.expect(200, "Termination");
 
-    browser.write(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted");
+    browser.compose(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted");
     reload(CLERK, carla);
     browser.send(&[("from", PARTNER)], &[]).await.expect(200, "on its way");
     // The mailbox's domain also limits users from other domains.
     reload("factor = ", "senders = []\nfactor = ");
-    browser.write(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted to send from this address");
+    browser.compose(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted to send from this address");
     reload("senders = []", &format!("senders = ['{PARTNER}']"));
-    browser.write(&[("from", PARTNER)], &[]).await.1.expect(200, "Send certified mail");
+    browser.compose(&[("from", PARTNER)], &[]).await.1.expect(200, "Send certified mail");
 
-    site.sign_in(&browser, newcomer).await;
+    portal.sign_in(&browser, newcomer).await;
     assert_eq!(browser.get("/").await.path, "/sign-in");
-    std::fs::create_dir(site.directory.join("customers")).unwrap();
-    std::fs::write(site.directory.join("customers/new.example.toml"), "portal.code = true").unwrap();
+    std::fs::create_dir(portal.directory.join("customers")).unwrap();
+    std::fs::write(portal.directory.join("customers/new.example.toml"), "portal.code = true").unwrap();
     reload("customers = ", "customer_directory = 'customers'\ncustomers = ");
     browser.send(&[], &[]).await.expect(200, "on its way");
 }

@@ -1,14 +1,14 @@
 //! Reading one's own letter, and sending it again.
 
-use super::site::{ANNA, BEN, CLERK, MAX_BYTES, Site};
+use super::fixture::{ANNA, BEN, CLERK, MAX_BYTES, PortalGateway};
 use crate::model::{Outage, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::storage::files::SpooledBuffer;
 use crate::testing::submit;
 
 #[tokio::test]
 async fn a_letter_is_sent_again_with_everything() {
-    let site = Site::new().await;
-    let (anna, content) = (site.user(ANNA).await, "Zeile ä\n".repeat(SpooledBuffer::ON_DISK / 9));
+    let portal = PortalGateway::new().await;
+    let (anna, content) = (portal.log_in(ANNA).await, "Zeile ä\n".repeat(SpooledBuffer::ON_DISK / 9));
     let day = &fairpost::now().plus(fairpost::Span::from_seconds(2 * 86_400)).to_string()[..10];
     let fields = [
         ("text", "Grüße,\r\n\r\n  <b>Anna"),
@@ -22,17 +22,17 @@ async fn a_letter_is_sent_again_with_everything() {
         ("copy_to", "c@example.net d@example.net"),
     ];
     let sent = anna.send(&fields, &[("Kündigung.txt", &content), ("old.eml", "Subject: a\n\nb")]).await;
-    let (path, first) = (sent.expect(200, "Send again").mail_path(), site.mails_of(ANNA).await.remove(0));
+    let (path, first) = (sent.expect(200, "Send again").mail_path(), portal.mails_of(ANNA).await.remove(0));
     let text = ">Grüße,\r\n\r\n  &lt;b&gt;Anna<";
     anna.get(&format!("{path}/letter")).await.expect(200, text).expect(200, "Kündigung.txt");
     assert!(anna.get(&format!("{path}/letter/0")).await.text == content);
 
     let draft = anna.post(&format!("{path}/again"), &[]).await.path;
-    assert_eq!(site.mails_of(ANNA).await.len(), 1);
+    assert_eq!(portal.mails_of(ANNA).await.len(), 1);
     let preview = anna.get(&format!("{draft}/preview")).await;
     assert!(!preview.text.contains("copied"), "{preview:?}");
     let again = anna.post(&format!("{draft}/send"), &preview.expect(200, text).revision()).await.mail_path();
-    let second = site.gateway.store.mail_by_exchange(&again["/mails/".len()..]).await.unwrap().unwrap();
+    let second = portal.gateway.store.mail_by_exchange(&again["/mails/".len()..]).await.unwrap().unwrap();
     assert!(second.expires > first.expires);
     let [first, second] = [first, second].map(|mut mail| {
         // These digests cover the deadline, which is new.
@@ -44,17 +44,17 @@ async fn a_letter_is_sent_again_with_everything() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_accepted_letter_outlasts_its_opening() {
-    let mut site = Site::new().await;
-    site.start_queue();
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
+    let anna = portal.log_in(ANNA).await;
     // Sealed to an address, and to a customer's key.
     for recipient in [BEN, CLERK] {
         let path = anna.send(&[("to", recipient), ("subject", recipient)], &[]).await.mail_path();
-        let (_, received) = site.accept(recipient).await;
-        site.mail_to(ANNA, &format!("Accepted: {recipient}")).await;
+        let (_, received) = portal.accept(recipient).await;
+        portal.await_mail(ANNA, &format!("Accepted: {recipient}")).await;
         for _ in 0..2 {
             assert_eq!(anna.get(&format!("{path}/letter.eml")).await.bytes, received.raw_message());
-            site.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
+            portal.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
         }
         anna.get(&path).await.expect(200, "Read the letter").expect(200, "certificate proves the content");
     }
@@ -62,17 +62,17 @@ async fn an_accepted_letter_outlasts_its_opening() {
 
 #[tokio::test]
 async fn a_copy_says_what_it_lacks() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let send = async |kind: &str, first: &str, second: &str| {
         let mail = format!(
             "From: {ANNA}\r\nSubject: a\r\nFairpost-SMS: +41791234567\r\nContent-Type: multipart/{kind}; \
              boundary=b\r\n\r\n--b\r\n\r\n{first}\r\n--b\r\nContent-Type: {second}\r\n--b--\r\n"
         );
-        let mail = submit(&site.gateway, ANNA, BEN, &mail).await.unwrap();
+        let mail = submit(&portal.gateway, ANNA, BEN, &mail).await.unwrap();
         format!("/mails/{}/again", mail.exchange)
     };
-    let without_sms = anna.at(&site.second(|config| config.sms = None).await);
+    let without_sms = anna.via(&portal.open_second(|config| config.sms = None).await);
     for plain in ["Pay now", ""] {
         let draft =
             without_sms.post(&send("alternative", plain, "text/html\r\n\r\n<p>Pay now").await, &[]).await;
@@ -84,26 +84,26 @@ async fn a_copy_says_what_it_lacks() {
     assert_eq!(anna.get("/drafts").await.text.matches("/discard").count(), 2);
 
     // Anna has a key by now.
-    let carla = site.user("carla@example.org").await;
+    let carla = portal.log_in("carla@example.org").await;
     for (fields, warning) in [
         ("Fairpost-Passphrase: open sesame\r\nFairpost-Waive: factor", "required an identity check"),
         ("Fairpost-Days: 14\r\nFairpost-Reminders: 1d, 7d", "Not all options"),
         ("Reply-To: desk@example.org", "Not all options"),
     ] {
         let mail = format!("From: carla@example.org\r\n{fields}\r\n\r\nText\r\n");
-        let mail = submit(&site.gateway, "carla@example.org", ANNA, &mail).await.unwrap();
+        let mail = submit(&portal.gateway, "carla@example.org", ANNA, &mail).await.unwrap();
         carla.post(&format!("/mails/{}/again", mail.exchange), &[]).await.expect(200, warning);
     }
 }
 
 #[tokio::test]
 async fn an_unmailed_or_deleted_opening_is_announced() {
-    let site = Site::new().await;
-    let (anna, request) = (site.user(ANNA).await, "has not been delivered by e-mail. Download it");
+    let portal = PortalGateway::new().await;
+    let (anna, request) = (portal.log_in(ANNA).await, "has not been delivered by e-mail. Download it");
     assert!(!anna.send(&[], &[]).await.expect(200, "Content kept until").text.contains(request));
-    let (store, mail) = (&site.gateway.store, site.mails_of(ANNA).await.remove(0));
+    let (store, mail) = (&portal.gateway.store, portal.mails_of(ANNA).await.remove(0));
     let path = format!("/mails/{}", mail.exchange);
-    site.end(&mail, Stage::Sent).await;
+    portal.set_stage(&mail, Stage::Sent).await;
     assert!(!anna.get(&path).await.text.contains(request));
     // As when the relay takes only a notification without the opening.
     let notify = Task::Notify { mail: mail.id.clone(), stage: Stage::Sent };
@@ -112,9 +112,9 @@ async fn an_unmailed_or_deleted_opening_is_announced() {
     store.mark_opening_mailed(&mail.id).await.unwrap();
     assert!(!anna.get(&path).await.text.contains(request));
 
-    let silent = site.second(|config| config.provider.notify = Some(false)).await;
-    let path = anna.at(&silent).send(&[], &[]).await.expect(200, request).mail_path();
-    site.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
+    let silent = portal.open_second(|config| config.provider.notify = Some(false)).await;
+    let path = anna.via(&silent).send(&[], &[]).await.expect(200, request).mail_path();
+    portal.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
     let page = anna.get(&path).await;
     assert!(
         !page.expect(200, "Our copy has been deleted").text.contains("/letter")
@@ -125,25 +125,26 @@ async fn an_unmailed_or_deleted_opening_is_announced() {
 
 #[tokio::test]
 async fn the_timeline_words_an_outages_period() {
-    let site = Site::new().await;
-    let mail = crate::testing::send(&site.gateway, ANNA, BEN, "Notice").await;
+    let portal = PortalGateway::new().await;
+    let mail = crate::testing::send(&portal.gateway, ANNA, BEN, "Notice").await;
     let outage = Outage { began: mail.created, ended: mail.expires, reason: "Power cut".to_owned() };
-    site.gateway
+    portal
+        .gateway
         .store
         .add_timeline_entry(&mail.exchange, TimelineEventKind::OutageCorrected, &outage.detail())
         .await
         .unwrap();
-    let page = site.user(ANNA).await.get(&format!("/mails/{}", mail.exchange)).await;
-    page.expect(200, &format!(" – {} · <bdi>Power cut", site.gateway.texts.get("en").date(outage.ended)));
+    let page = portal.log_in(ANNA).await.get(&format!("/mails/{}", mail.exchange)).await;
+    page.expect(200, &format!(" – {} · <bdi>Power cut", portal.gateway.texts.get("en").date(outage.ended)));
 }
 
 #[tokio::test]
 async fn an_undecidable_mail_can_be_sent_again() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let sent = anna.send(&[("factor", "passphrase")], &[]).await;
-    let mail = site.mail_at(&sent.expect(200, "needs this passphrase").mail_path()).await;
-    site.gateway.store.mark_undecidable(&mail.exchange).await.unwrap();
+    let mail = portal.mail_at(&sent.expect(200, "needs this passphrase").mail_path()).await;
+    portal.gateway.store.mark_undecidable(&mail.exchange).await.unwrap();
     anna.get("/").await.expect(200, "Must be sent again");
     let page = anna.get(&format!("/mails/{}", mail.exchange)).await;
     assert!(page.text.contains("/again") && !page.text.contains("/remind"));
@@ -153,12 +154,12 @@ async fn an_undecidable_mail_can_be_sent_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_comes_in_the_portals_language() {
-    let mut site = Site::new().await;
-    site.start_queue();
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
+    let anna = portal.log_in(ANNA).await;
     let path = anna.send(&[], &[]).await.mail_path();
-    site.accept(BEN).await;
-    site.mail_to(ANNA, "Accepted: ").await;
+    portal.accept(BEN).await;
+    portal.await_mail(ANNA, "Accepted: ").await;
     assert!(!anna.get(&path).await.text.contains("?language="));
     anna.get(&format!("{path}?lang=de")).await.expect(200, "/certificate?language=de\">Auf Deutsch");
     let download = async |file: &str, language: &str| {
@@ -169,17 +170,17 @@ async fn a_certificate_comes_in_the_portals_language() {
     let contents = |pdf: &[u8]| fairpost::delivery_certificate::read(pdf).unwrap().unwrap();
     let stored = download("certificate", "en").await;
     download("posting-certificate?language=de", "de").await;
-    let mail = site.mail_at(&path).await;
+    let mail = portal.mail_at(&path).await;
     // In the second round, only the stored certificate has the sealed mail.
     for _ in 0..2 {
         assert!(contents(&download("certificate?language=de", "de").await) == contents(&stored));
         assert!(download("certificate?language=en", "en").await == stored);
-        site.gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
+        portal.gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
     }
     download("certificate?language=fr", "fr").await;
     assert!(download("certificate", "en").await == stored);
     let archived = crate::model::Mail { is_archived: true, ..mail };
     let pdf =
-        crate::delivery::evidence::unstored_certificate(&site.gateway, &archived).await.unwrap().unwrap();
+        crate::delivery::evidence::unstored_certificate(&portal.gateway, &archived).await.unwrap().unwrap();
     assert!(contents(&stored).sealed.is_some() && contents(&pdf).sealed.is_none());
 }

@@ -1,6 +1,6 @@
 use fairpost::Timestamp;
 
-use super::site::{ANNA, BEN, Page, Site, address};
+use super::fixture::{ANNA, BEN, Page, PortalGateway, address};
 use crate::model::{DeliveryReport, Stage, Task, TaskOutcome};
 
 /// 1 January 2026, 23:30 UTC, which is the next day in Rome.
@@ -17,9 +17,9 @@ fn numbers(page: &Page) -> Vec<u64> {
 
 #[tokio::test]
 async fn the_list_pages_filters_and_puts_problems_first() {
-    let site = Site::with("provider.time_zone = 'Europe/Rome'").await;
-    let (anna, store) = (site.user(ANNA).await, &site.gateway.store);
-    let mut mail = crate::testing::send(&site.gateway, "carla@example.org", BEN, "Of a colleague").await;
+    let portal = PortalGateway::with_settings("provider.time_zone = 'Europe/Rome'").await;
+    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
+    let mut mail = crate::testing::send(&portal.gateway, "carla@example.org", BEN, "Of a colleague").await;
     for number in 0..COUNT {
         [mail.id, mail.fingerprint, mail.exchange] = [(); 3].map(|()| number.to_string());
         (mail.sender, mail.recipient) =

@@ -4,19 +4,19 @@ use fairpost::delivery_certificate;
 use mail_parser::MimeHeaders as _;
 use serde_json::{Value, json};
 
-use super::site::{ANNA, BEN, Site};
+use super::fixture::{ANNA, BEN, PortalGateway};
 use crate::frontends::api::keys;
 use crate::model::Task;
 use crate::testing::submit;
 
 const COUNSEL: &str = "counsel@example.com";
 
-pub(super) async fn call(site: &Site, path: &str, body: &Value) -> (u16, Value) {
-    let key = keys::add(site.gateway.store.database(), &site.gateway.config, "example.org", "test")
+pub(super) async fn call(portal: &PortalGateway, path: &str, body: &Value) -> (u16, Value) {
+    let key = keys::add(portal.gateway.store.database(), &portal.gateway.config, "example.org", "test")
         .await
         .unwrap()
         .1;
-    let request = reqwest::Client::new().post(format!("{}{path}", site.api)).bearer_auth(key);
+    let request = reqwest::Client::new().post(format!("{}{path}", portal.api)).bearer_auth(key);
     let response =
         request.header("content-type", "application/json").body(body.to_string()).send().await.unwrap();
     (response.status().as_u16(), serde_json::from_slice(&response.bytes().await.unwrap()).unwrap())
@@ -24,39 +24,39 @@ pub(super) async fn call(site: &Site, path: &str, body: &Value) -> (u16, Value) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_has_the_content_after_acceptance() {
-    let mut site = Site::new().await;
-    site.start_queue();
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
     let (carla, tenant) = ("carla@example.org", "tenant@example.net");
     let text = format!("Fairpost-Copy: {COUNSEL}\r\n{}", include_str!("inputs/with-cc.eml"));
-    submit(&site.gateway, carla, tenant, &text).await.unwrap();
-    site.mail_to(carla, "Sent:").await;
-    assert!(site.mailboxes.mails_to(COUNSEL).is_empty());
-    site.accept(tenant).await;
-    let copy = site.mail_to(COUNSEL, "Accepted: certified mail to tenant@").await;
+    submit(&portal.gateway, carla, tenant, &text).await.unwrap();
+    portal.await_mail(carla, "Sent:").await;
+    assert!(portal.mailboxes.mails_to(COUNSEL).is_empty());
+    portal.accept(tenant).await;
+    let copy = portal.await_mail(COUNSEL, "Accepted: certified mail to tenant@").await;
     assert!(
         delivery_certificate::read(copy.attachment(0).unwrap().contents()).unwrap().unwrap().sealed.is_some()
     );
-    assert_eq!(site.mails_of(carla).await.len(), 1);
+    assert_eq!(portal.mails_of(carla).await.len(), 1);
 
     // An address in the envelope gets a certified mail of its own, whatever the header calls it.
-    assert!(submit(&site.gateway, carla, COUNSEL, &text).await.unwrap().options.copy_to.is_empty());
-    site.mail_to(COUNSEL, "/m/").await;
+    assert!(submit(&portal.gateway, carla, COUNSEL, &text).await.unwrap().options.copy_to.is_empty());
+    portal.await_mail(COUNSEL, "/m/").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_portal_reminds_and_withdraws_with_a_notice() {
-    let mut site = Site::new().await;
-    site.start_queue();
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
+    let anna = portal.log_in(ANNA).await;
     let path = anna.send(&[("copy_to", COUNSEL), ("reference", "114")], &[]).await.mail_path();
-    site.mail_to(ANNA, &format!("https://send.example.org{path}")).await;
+    portal.await_mail(ANNA, &format!("https://send.example.org{path}")).await;
     anna.post(&format!("{path}/remind"), &[]).await.expect(200, "reminder is on its way");
-    site.mail_to(BEN, "Reminder").await;
+    portal.await_mail(BEN, "Reminder").await;
     anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong <b>date")]).await;
     let (notice, copy) =
-        (site.mail_to(BEN, "Wrong <b>date").await, site.mail_to(COUNSEL, "Withdrawn:").await);
+        (portal.await_mail(BEN, "Wrong <b>date").await, portal.await_mail(COUNSEL, "Withdrawn:").await);
     assert!(notice.body_html(0).unwrap().contains("Wrong &lt;b&gt;date"));
-    let own = site.mail_to(ANNA, "Withdrawn:").await;
+    let own = portal.await_mail(ANNA, "Withdrawn:").await;
     assert_eq!(
         own.attachment(0).unwrap().attachment_name(),
         Some("certificate.pdf"),
@@ -76,54 +76,54 @@ async fn the_portal_reminds_and_withdraws_with_a_notice() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_api_notifies_the_recipient_only_on_request() {
-    let mut site = Site::new().await;
-    site.start_queue();
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
     let mut new: Value = serde_json::from_str(include_str!("inputs/mail.json")).unwrap();
     new["cc"] = json!(["nobody"]);
-    assert_eq!(call(&site, "/mails", &new).await.1["field"], "copy_to");
+    assert_eq!(call(&portal, "/mails", &new).await.1["field"], "copy_to");
     for (copy, body) in [
         ("first@example.com", json!({"reason": "Internal remark"})),
         (COUNSEL, json!({"notify_recipient": true, "reason": "A correction follows."})),
     ] {
         new["cc"] = json!(copy);
-        let (_, mail) = call(&site, "/mails", &new).await;
+        let (_, mail) = call(&portal, "/mails", &new).await;
         let id = mail["id"].as_str().unwrap();
-        site.mail_to(ANNA, mail["exchange"].as_str().unwrap()).await;
-        assert_eq!(call(&site, &format!("/mails/{id}/withdraw"), &body).await.0, 202);
-        site.mail_to(copy, "Withdrawn:").await;
+        portal.await_mail(ANNA, mail["exchange"].as_str().unwrap()).await;
+        assert_eq!(call(&portal, &format!("/mails/{id}/withdraw"), &body).await.0, 202);
+        portal.await_mail(copy, "Withdrawn:").await;
         let is_queued =
-            site.gateway.store.has_task(&Task::NotifyWithdrawal { mail: id.to_owned() }).await.unwrap();
-        assert!(copy == COUNSEL || (!is_queued && site.mailboxes.mails_to(BEN).len() == 1));
+            portal.gateway.store.has_task(&Task::NotifyWithdrawal { mail: id.to_owned() }).await.unwrap();
+        assert!(copy == COUNSEL || (!is_queued && portal.mailboxes.mails_to(BEN).len() == 1));
     }
-    site.mail_to(BEN, "A correction follows.").await;
+    portal.await_mail(BEN, "A correction follows.").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn notifications_have_the_portals_language() {
-    let mut site = Site::new().await;
-    site.start_queue();
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
+    let anna = portal.log_in(ANNA).await;
     anna.get("/?lang=de").await;
     let path = anna.send(&[("language", "it"), ("copy_to", COUNSEL)], &[]).await.mail_path();
-    assert_eq!(site.mail_to(ANNA, "Termination").await.subject(), Some("Gesendet: Termination"));
+    assert_eq!(portal.await_mail(ANNA, "Termination").await.subject(), Some("Gesendet: Termination"));
     anna.post(&format!("{path}/withdraw"), &[]).await;
-    assert!(site.mail_to(COUNSEL, BEN).await.subject().unwrap().contains("Einschreiben"));
-    assert!(site.mail_to(BEN, "/m/").await.body_text(0).unwrap().contains("raccomandata"));
+    assert!(portal.await_mail(COUNSEL, BEN).await.subject().unwrap().contains("Einschreiben"));
+    assert!(portal.await_mail(BEN, "/m/").await.body_text(0).unwrap().contains("raccomandata"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_reach_the_sender_except_to_codes() {
-    let mut site = Site::new().await;
-    site.start_queue();
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
     for (recipient, field, expected) in
         [(BEN, "", ANNA), ("carl@example.net", "Reply-To: desk@example.org\r\n", "desk@example.org")]
     {
-        submit(&site.gateway, ANNA, recipient, &format!("From: {ANNA}\r\n{field}\r\nText\r\n"))
+        submit(&portal.gateway, ANNA, recipient, &format!("From: {ANNA}\r\n{field}\r\nText\r\n"))
             .await
             .unwrap();
-        site.accept(recipient).await;
-        let notice = site.mail_to(recipient, "You have accepted").await;
+        portal.accept(recipient).await;
+        let notice = portal.await_mail(recipient, "You have accepted").await;
         assert_eq!(notice.reply_to().unwrap().first().unwrap().address(), Some(expected));
-        assert!(site.mail_to(recipient, "Your code").await.reply_to().is_none());
+        assert!(portal.await_mail(recipient, "Your code").await.reply_to().is_none());
     }
 }

@@ -1,32 +1,32 @@
 use fairpost::Span;
 
-use super::site::{ANNA, BEN, CLERK, LETTER, Site};
+use super::fixture::{ANNA, BEN, CLERK, LETTER, PortalGateway};
 use crate::model::{SecondFactor, WaivedAuthFactor};
 use crate::testing::submit;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn double_click_and_reload_send_once() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
-    let elsewhere = anna.at(&site.second(|_| ()).await);
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
+    let elsewhere = anna.via(&portal.open_second(|_| ()).await);
     let (draft, preview) =
-        anna.write(&[("to", "Muster, Ben <ben@example.net>; c@example.net")], &[("a", "b")]).await;
+        anna.compose(&[("to", "Muster, Ben <ben@example.net>; c@example.net")], &[("a", "b")]).await;
     let (path, form) = (format!("{draft}/send"), preview.revision());
     let (first, second) = tokio::join!(anna.post(&path, &form), elsewhere.post(&path, &form));
     anna.post(&draft, &LETTER).await.expect(422, "already been sent");
     for page in [first, second, anna.post(&path, &form).await] {
         page.expect(200, BEN).expect(200, "c@example.net");
     }
-    assert_eq!(site.mails_of(ANNA).await.len(), 2);
+    assert_eq!(portal.mails_of(ANNA).await.len(), 2);
     anna.send(&[], &[("a", "b")]).await;
-    assert_eq!(site.mails_of(ANNA).await.len(), 3);
+    assert_eq!(portal.mails_of(ANNA).await.len(), 3);
 }
 
 #[tokio::test]
 async fn sending_again_after_a_crash_repeats_nothing() {
-    let site = Site::new().await;
-    let (anna, store) = (site.user(ANNA).await, &site.gateway.store);
-    let (path, _) = anna.write(&[("to", "a@example.net b@example.net")], &[]).await;
+    let portal = PortalGateway::new().await;
+    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
+    let (path, _) = anna.compose(&[("to", "a@example.net b@example.net")], &[]).await;
     let (id, preview, send) = (&path["/drafts/".len()..], format!("{path}/preview"), format!("{path}/send"));
     let mut draft = store.draft(id).await.unwrap().unwrap();
     draft.progress.date = fairpost::now().millis() - 60_000;
@@ -46,23 +46,23 @@ async fn sending_again_after_a_crash_repeats_nothing() {
     anna.post(&send, &again.expect(200, "Already sent to a@example.net").revision())
         .await
         .expect(200, "on its way");
-    assert_eq!(site.mails_of(ANNA).await.len(), 2);
+    assert_eq!(portal.mails_of(ANNA).await.len(), 2);
 }
 
 #[tokio::test]
 async fn only_the_previewed_revision_is_sent() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
-    let (draft, preview) = anna.write(&[("text", "First version")], &[]).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
+    let (draft, preview) = anna.compose(&[("text", "First version")], &[]).await;
     anna.post(&draft, &[&LETTER[..], &anna.get(&draft).await.revision()].concat()).await;
     anna.post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "has changed");
-    assert!(site.mails_of(ANNA).await.is_empty());
+    assert!(portal.mails_of(ANNA).await.is_empty());
 }
 
 #[tokio::test]
 async fn errors_name_their_field_and_lose_nothing() {
-    let site = Site::new().await;
-    let (anna, long) = (site.user(ANNA).await, "x".repeat(301));
+    let portal = PortalGateway::new().await;
+    let (anna, long) = (portal.log_in(ANNA).await, "x".repeat(301));
     for (name, value) in [
         ("to", "ben@example.net; Muster, Carla"),
         ("to", ""),
@@ -74,31 +74,31 @@ async fn errors_name_their_field_and_lose_nothing() {
         ("copy_to", BEN),
     ] {
         let (_, page) =
-            anna.write(&[("factor", "passphrase"), (name, value)], &[("lease.pdf", "%PDF")]).await;
+            anna.compose(&[("factor", "passphrase"), (name, value)], &[("lease.pdf", "%PDF")]).await;
         for kept in [&format!("href=\"#{name}\""), value, "The lease ends.", "lease.pdf"] {
             page.expect(422, kept);
         }
     }
     let draft = anna.get("/new").await.path;
-    sqlx::query("DROP TABLE portal_drafts").execute(&*site.gateway.store.database().pool()).await.unwrap();
+    sqlx::query("DROP TABLE portal_drafts").execute(&*portal.gateway.store.database().pool()).await.unwrap();
     anna.post(&draft, &LETTER).await.expect(503, "The lease ends.");
 }
 
 #[tokio::test]
 async fn options_reach_the_preview_and_the_mail() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let day = &fairpost::now().plus(Span::from_seconds(2 * 86_400)).to_string()[..10];
     let options = [("last_day", day), ("reminders", "12h, 1"), ("reference", "2026/17"), ("language", "de")];
-    anna.write(&options, &[])
+    anna.compose(&options, &[])
         .await
         .1
         .expect(200, "Einschreiben von")
         .expect(200, "24:00 UTC")
         .expect(200, "The lease ends.");
-    anna.write(&[("confirmer", "unknown")], &[]).await.1.expect(422, "cannot confirm");
+    anna.compose(&[("confirmer", "unknown")], &[]).await.1.expect(422, "cannot confirm");
     anna.send(&options, &[]).await;
-    let mail = site.mails_of(ANNA).await.remove(0);
+    let mail = portal.mails_of(ANNA).await.remove(0);
     assert_eq!(mail.expires, crate::model::parse_time(day).unwrap().plus(Span::from_seconds(86_400)));
     assert_eq!(mail.options.reminders, ["12h", "1d"].map(|delay| delay.parse().unwrap()));
     assert_eq!((mail.language.as_str(), mail.options.reference.as_deref()), ("de", Some("2026/17")));
@@ -108,28 +108,31 @@ async fn options_reach_the_preview_and_the_mail() {
 
 #[tokio::test]
 async fn a_clerk_needs_no_header_fields() {
-    let site = Site::new().await;
-    site.user(ANNA).await.send(&[], &[]).await;
-    let (clerk, desk) = (site.user(CLERK).await, site.user("desk@bank.example").await);
-    clerk.write(&[("to", ANNA)], &[]).await.1.expect(422, "<select id=\"waive\"");
+    let portal = PortalGateway::new().await;
+    portal.log_in(ANNA).await.send(&[], &[]).await;
+    let (clerk, desk) = (portal.log_in(CLERK).await, portal.log_in("desk@bank.example").await);
+    clerk.compose(&[("to", ANNA)], &[]).await.1.expect(422, "<select id=\"waive\"");
     let sent = clerk.send(&[("to", ANNA), ("waive", "card")], &[]).await;
     let Some(SecondFactor::Passphrase { passphrase, .. }) =
-        site.mails_of(CLERK).await.remove(0).options.factor
+        portal.mails_of(CLERK).await.remove(0).options.factor
     else {
         panic!("the domain requires a passphrase")
     };
     sent.expect(200, &passphrase);
 
     assert!(
-        submit(&site.gateway, "desk@bank.example", BEN, include_str!("inputs/no-number.eml")).await.is_err()
+        submit(&portal.gateway, "desk@bank.example", BEN, include_str!("inputs/no-number.eml"))
+            .await
+            .is_err()
     );
-    desk.write(&[], &[]).await.1.expect(422, "href=\"#phone\"");
+    desk.compose(&[], &[]).await.1.expect(422, "href=\"#phone\"");
     desk.send(&[("factor", "sms"), ("phone", "+41 79 123 45 67")], &[]).await.expect(200, "+41791234567");
 
     let mail = include_str!("inputs/to-customer.eml");
     for (waive, keeps_factor) in [(WaivedAuthFactor::Card, true), (WaivedAuthFactor::Factor, false)] {
-        let gateway =
-            site.second(|config| config.domains.get_mut("law.example").unwrap().waive = Some(waive)).await;
+        let gateway = portal
+            .open_second(|config| config.domains.get_mut("law.example").unwrap().waive = Some(waive))
+            .await;
         assert_eq!(submit(&gateway, CLERK, ANNA, mail).await.unwrap().options.factor.is_some(), keeps_factor);
         let own_choice =
             submit(&gateway, CLERK, ANNA, &format!("Fairpost-Passphrase: generate\r\n{mail}")).await;
@@ -139,8 +142,8 @@ async fn a_clerk_needs_no_header_fields() {
 
 #[tokio::test]
 async fn the_keyword_generate_is_no_passphrase() {
-    let site = Site::new().await;
-    site.user(ANNA).await.send(&[("factor", "passphrase"), ("passphrase", "Generate")], &[]).await;
-    let factor = site.mails_of(ANNA).await.remove(0).options.factor;
+    let portal = PortalGateway::new().await;
+    portal.log_in(ANNA).await.send(&[("factor", "passphrase"), ("passphrase", "Generate")], &[]).await;
+    let factor = portal.mails_of(ANNA).await.remove(0).options.factor;
     assert!(matches!(factor, Some(SecondFactor::Passphrase { is_generated: true, .. })));
 }

@@ -1,6 +1,6 @@
 use fairpost::Timestamp;
 
-use super::site::{ANNA, BEN, Browser, CLERK, LETTER, Site, address, code_in};
+use super::fixture::{ANNA, BEN, Browser, CLERK, LETTER, PortalGateway, address, code_in};
 use crate::config::Config;
 use crate::frontends::portal::session;
 use crate::frontends::portal::visit::local_path;
@@ -12,26 +12,26 @@ async fn is_signed_in(browser: &Browser) -> bool {
 
 #[tokio::test]
 async fn a_code_works_once_in_its_browser() {
-    let site = Site::new().await;
-    let browser = site.stranger();
+    let portal = PortalGateway::new().await;
+    let browser = portal.browser();
     browser.post("/sign-in", &[("address", BEN)]).await.expect(422, "cannot sign in");
     let asked = browser.post("/sign-in", &[("address", " Anna@Example.org")]).await;
     assert!(asked.headers["set-cookie"].to_str().unwrap().ends_with("HttpOnly; SameSite=Lax; Secure"));
-    let code = code_in(&site.mail_to(ANNA, "sign-in code").await);
+    let code = code_in(&portal.await_mail(ANNA, "sign-in code").await);
     let form = [("address", ANNA), ("code", &code), ("next", "/drafts")];
-    let stranger = site.stranger();
+    let stranger = portal.browser();
     for _ in 0..11 {
         assert_eq!(stranger.post("/sign-in/code", &form).await.status, 422);
     }
     browser.post("/sign-in/code", &[("address", CLERK), ("code", &code)]).await.expect(422, "incorrect");
-    let elsewhere = browser.at(&site.second(|_| ()).await);
+    let elsewhere = browser.via(&portal.open_second(|_| ()).await);
     assert_eq!(elsewhere.post("/sign-in/code", &form).await.expect(200, ANNA).path, "/drafts");
     // A double click, without and with the first response's cookie.
     for _ in 0..2 {
         assert_eq!(browser.post("/sign-in/code", &form).await.path, "/drafts");
     }
 
-    let copy = elsewhere.at(&site.gateway);
+    let copy = elsewhere.via(&portal.gateway);
     assert!(is_signed_in(&copy).await);
     elsewhere.post("/sign-out", &[]).await;
     assert!(!is_signed_in(&copy).await && !is_signed_in(&browser).await);
@@ -40,12 +40,12 @@ async fn a_code_works_once_in_its_browser() {
 
 #[tokio::test]
 async fn codes_and_guesses_are_limited() {
-    let site = Site::new().await;
-    let browser = site.stranger();
+    let portal = PortalGateway::new().await;
+    let browser = portal.browser();
     for status in [200, 200, 200, 200, 200, 429] {
         assert_eq!(browser.post("/sign-in", &[("address", ANNA)]).await.status, status);
     }
-    let code = code_in(&site.mail_to(ANNA, "sign-in code").await);
+    let code = code_in(&portal.await_mail(ANNA, "sign-in code").await);
     for _ in 0..10 {
         browser.post("/sign-in/code", &[("address", ANNA), ("code", "1")]).await;
     }
@@ -54,20 +54,20 @@ async fn codes_and_guesses_are_limited() {
 
 #[tokio::test]
 async fn sessions_end_by_time_command_and_configuration() {
-    let site = Site::new().await;
-    let (store, settings) = (&site.gateway.store, site.gateway.config.portal.as_ref().unwrap());
+    let portal = PortalGateway::new().await;
+    let (store, settings) = (&portal.gateway.store, portal.gateway.config.portal.as_ref().unwrap());
     for (hours, is_valid) in [(9, true), (10, false)] {
         let began = Timestamp::from_seconds(fairpost::now().seconds() - hours * 3600).unwrap();
         let secret = session::add(store, &session::new(settings, address(ANNA), began)).await.unwrap();
-        let browser = site.stranger();
-        browser.keep(&format!("__Host-fairpost-session={secret}"));
+        let browser = portal.browser();
+        browser.set_cookie(&format!("__Host-fairpost-session={secret}"));
         assert_eq!(is_signed_in(&browser).await, is_valid);
     }
-    let (anna, clerk) = (site.user(ANNA).await, site.user(CLERK).await);
-    let strict = site.second(|config| {
+    let (anna, clerk) = (portal.log_in(ANNA).await, portal.log_in(CLERK).await);
+    let strict = portal.open_second(|config| {
         config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap().code = false
     });
-    let without_codes = anna.at(&strict.await);
+    let without_codes = anna.via(&strict.await);
     assert!(!is_signed_in(&without_codes).await);
     without_codes
         .post("/sign-in", &[("address", ANNA), ("method", "code")])
@@ -92,8 +92,8 @@ fn signing_in_leads_to_no_other_site() {
 
 #[tokio::test]
 async fn mistakes_in_the_section_are_named() {
-    let site = Site::new().await;
-    let path = site.directory.join("gateway.toml");
+    let portal = PortalGateway::new().await;
+    let path = portal.directory.join("gateway.toml");
     let text = std::fs::read_to_string(&path).unwrap();
     let google = ".oidc = { issuer = 'https://accounts.google.com', label = 'G', client_id = 'a', \
                   client_secret_file = 'b' }";

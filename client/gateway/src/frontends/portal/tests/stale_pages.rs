@@ -1,13 +1,13 @@
 //! Requests from pages that are out of date.
 
-use super::site::{ANNA, MULTIPART, Site, multipart};
+use super::fixture::{ANNA, MULTIPART, PortalGateway, multipart};
 use crate::model::{DeliveryReport, Stage, TimelineEventKind};
 
 #[tokio::test]
 async fn an_older_form_overwrites_nothing() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
-    let (draft, preview) = anna.write(&[("text", "Pay 1,000.")], &[("a.txt", "a")]).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
+    let (draft, preview) = anna.compose(&[("text", "Pay 1,000.")], &[("a.txt", "a")]).await;
     let (tab, list, stay) = (anna.get(&draft).await, anna.get("/drafts").await, format!("{draft}?stay=1"));
     let [old] = tab.revision();
     anna.post(&stay, &[old, ("text", "Pay 10,000.")]).await.expect(200, "Pay 10,000.");
@@ -29,9 +29,9 @@ async fn an_older_form_overwrites_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_two_simultaneous_edits_is_refused() {
-    let site = Site::new().await;
-    let (anna, store) = (site.user(ANNA).await, &site.gateway.store);
-    let (draft, _) = anna.write(&[], &[]).await;
+    let portal = PortalGateway::new().await;
+    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
+    let (draft, _) = anna.compose(&[], &[]).await;
     let read = store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
     let (tab, path) = (anna.get(&draft).await, format!("{draft}?script=1"));
     let [one, other] = ["One", "Other"].map(|text| [tab.revision()[0], ("text", text)]);
@@ -42,16 +42,16 @@ async fn one_of_two_simultaneous_edits_is_refused() {
 
 #[tokio::test]
 async fn an_old_mail_page_hides_no_news() {
-    let site = Site::new().await;
-    let (anna, store) = (site.user(ANNA).await, &site.gateway.store);
+    let portal = PortalGateway::new().await;
+    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
     let path = anna.send(&[], &[]).await.mail_path();
-    let mail = site.mails_of(ANNA).await.remove(0);
+    let mail = portal.mails_of(ANNA).await.remove(0);
     store.add_timeline_entry(&mail.exchange, TimelineEventKind::Reminded, "5").await.unwrap();
     anna.post(&format!("{path}/remind"), &[]).await.expect(200, "The last reminder was sent on");
 
     store.add_report(&mail.id, &DeliveryReport::Delayed("451 busy".to_owned()), None).await.unwrap();
     let mut page = anna.get(&path).await;
-    site.end(&mail, Stage::Expired).await;
+    portal.set_stage(&mail, Stage::Expired).await;
     for answer in ["out of date", "Marked as handled by anna@"] {
         page = anna.post(&format!("{path}/dismiss{}", page.between("/dismiss", "\"")), &[]).await;
         page.expect(200, answer);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use fairpost::{PostingProof, content_proof, delivery_certificate};
 
 use super::filing::after;
-use super::site::{ANNA, BEN, MANAGER, Site};
+use super::fixture::{ANNA, BEN, MANAGER, PortalGateway};
 use crate::model::retention::days;
 use crate::model::{Stage, Task, TaskOutcome};
 use crate::testing::{send, submit, unpack_zip};
@@ -13,19 +13,19 @@ use crate::testing::{send, submit, unpack_zip};
 const FOLDER: &str = "confidential-discloses-letters/";
 
 /// The ZIP file's index, and its other files.
-async fn download(site: &Site) -> (String, BTreeMap<String, Vec<u8>>) {
-    let mut files = unpack_zip(&site.user(MANAGER).await.get("/certificates.zip").await.bytes, 0);
+async fn download(portal: &PortalGateway) -> (String, BTreeMap<String, Vec<u8>>) {
+    let mut files = unpack_zip(&portal.log_in(MANAGER).await.get("/certificates.zip").await.bytes, 0);
     (String::from_utf8(files.remove("index.csv").unwrap()).unwrap(), files)
 }
 
 #[tokio::test]
 async fn a_letter_outlasts_a_long_deadline() {
-    let site = Site::with("provider.days = 30").await;
-    let store = &site.gateway.store;
-    let page = site.user(ANNA).await.send(&[], &[("a.pdf", "Lease")]).await;
+    let portal = PortalGateway::with_settings("provider.days = 30").await;
+    let store = &portal.gateway.store;
+    let page = portal.log_in(ANNA).await.send(&[], &[("a.pdf", "Lease")]).await;
     let path = page.expect(200, "Can be accepted until").mail_path();
-    let mail = site.mails_of(ANNA).await.remove(0);
-    let until = site.gateway.texts.get("en").date(mail.expires.plus(days(7)));
+    let mail = portal.mails_of(ANNA).await.remove(0);
+    let until = portal.gateway.texts.get("en").date(mail.expires.plus(days(7)));
     page.expect(200, &format!("Content kept until</dt><dd>{until} (this date changes"));
     store.mark_opening_mailed(&mail.id).await.unwrap();
     let expired = TaskOutcome::Reached { stage: Stage::Expired, at: Some(mail.expires) };
@@ -34,50 +34,50 @@ async fn a_letter_outlasts_a_long_deadline() {
         .complete(&Task::Notify { mail: mail.id.clone(), stage: Stage::Expired }, &TaskOutcome::Done)
         .await
         .unwrap();
-    let page = site.user(ANNA).await.get(&path).await;
+    let page = portal.log_in(ANNA).await.get(&path).await;
     page.expect(200, "<dt>Deadline").expect(200, &format!("{until}</dd>"));
 
     for (day, status) in [(1, 200), (7, 200), (8, 404)] {
-        after(&site.gateway, &mail, day).await;
-        let manager = site.user(MANAGER).await;
+        after(&portal.gateway, &mail, day).await;
+        let manager = portal.log_in(MANAGER).await;
         for task in ["letter", "letter.eml", "letter/0", "evidence/opening"] {
             assert_eq!(manager.get(&format!("{path}/{task}")).await.status, status, "{task} on day {day}");
         }
         assert_eq!(manager.post(&format!("{path}/again"), &[]).await.status, status);
-        assert_eq!(download(&site).await.0.contains(FOLDER), status == 200);
+        assert_eq!(download(&portal).await.0.contains(FOLDER), status == 200);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_zip_file_alone_proves_each_letter() {
-    let mut site = Site::new().await;
-    site.start_queue();
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
+    let anna = portal.log_in(ANNA).await;
     anna.send(&[], &[]).await;
-    site.accept(BEN).await;
+    portal.accept(BEN).await;
     let mut mails = Vec::new();
     for (subject, lines) in [("Open", 1), ("Bounced", 1), ("Large", 5000)] {
         let text = format!(
             "From: {ANNA}\r\nSubject: {subject}\r\n\r\n{}",
             format!("{:900}\r\n", "Pay.").repeat(lines)
         );
-        let mail = submit(&site.gateway, ANNA, "carl@example.net", &text).await.unwrap();
-        while site.gateway.store.posting_proof(&mail.exchange).await.unwrap().is_none() {
+        let mail = submit(&portal.gateway, ANNA, "carl@example.net", &text).await.unwrap();
+        while portal.gateway.store.posting_proof(&mail.exchange).await.unwrap().is_none() {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
         mails.push((mail, text));
     }
-    site.gateway.store.mark_undeliverable(&mails[1].0.id, "550 5.1.1 unknown").await.unwrap();
-    let last = site.mail_to(ANNA, "Undeliverable:").await.body_text(0).unwrap().into_owned();
+    portal.gateway.store.mark_undeliverable(&mails[1].0.id, "550 5.1.1 unknown").await.unwrap();
+    let last = portal.await_mail(ANNA, "Undeliverable:").await.body_text(0).unwrap().into_owned();
     assert!(last.contains("24:00 UTC, you can read the letter") && !last.contains("reminder"), "{last}");
-    site.mail_to(ANNA, "Accepted:").await;
+    portal.await_mail(ANNA, "Accepted:").await;
 
-    let (index, files) = download(&site).await;
+    let (index, files) = download(&portal).await;
     assert!(files.len() == 6 && files.keys().all(|name| index.contains(name)), "{index}");
     for (name, pdf) in files.iter().filter(|(name, _)| !name.starts_with(FOLDER)) {
         assert!(delivery_certificate::read(&pdf[..]).unwrap().unwrap().opening.is_none(), "{name}");
     }
-    let trust = &site.world.trust;
+    let trust = &portal.cluster.trust;
     for (mail, text) in &mails {
         let file = |extension| {
             let end = format!("{:.16}.{extension}", mail.exchange);
@@ -93,23 +93,23 @@ async fn the_zip_file_alone_proves_each_letter() {
         )
         .unwrap();
         assert!(proved == text.as_bytes());
-        site.gateway.store.files().remove(&mail.opening_file()).await.unwrap();
+        portal.gateway.store.files().remove(&mail.opening_file()).await.unwrap();
     }
-    let (index, files) = download(&site).await;
+    let (index, files) = download(&portal).await;
     assert_eq!([index.matches("can no longer be proved").count(), files.len()], [3, 2], "{index}");
 }
 
 #[tokio::test]
 async fn a_transient_fault_makes_the_zip_incomplete() {
     for has_posting in [true, false] {
-        let site = Site::with(&format!("evidence.posting = {has_posting}")).await;
-        site.gateway.store.identify_file_store().await.unwrap();
-        send(&site.gateway, ANNA, BEN, "Notice").await;
-        let (index, files) = download(&site).await;
+        let portal = PortalGateway::with_settings(&format!("evidence.posting = {has_posting}")).await;
+        portal.gateway.store.identify_file_store().await.unwrap();
+        send(&portal.gateway, ANNA, BEN, "Notice").await;
+        let (index, files) = download(&portal).await;
         assert!(index.contains(".opening") && files.contains_key("INCOMPLETE.txt") == has_posting, "{index}");
 
-        std::fs::rename(site.directory.join("data/files"), site.directory.join("unmounted")).unwrap();
-        let (index, files) = download(&site).await;
+        std::fs::rename(portal.directory.join("data/files"), portal.directory.join("unmounted")).unwrap();
+        let (index, files) = download(&portal).await;
         assert!(files.contains_key("INCOMPLETE.txt") && !index.contains("no longer"), "{index}");
     }
 }

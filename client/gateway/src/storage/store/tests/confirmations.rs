@@ -2,7 +2,6 @@
 
 use fairpost::Span;
 
-use crate::delivery::gateway::Gateway;
 use crate::testing::{Provider, postgres};
 
 #[tokio::test]
@@ -10,7 +9,7 @@ use crate::testing::{Provider, postgres};
 async fn first_confirmation_stays_on_sqlite_and_postgresql() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("confirmations").await)] {
-        let gateway = Gateway::open(provider.config(&database)).await.unwrap();
+        let gateway = provider.gateway_with(&database).await;
         let (store, now) = (&gateway.store, fairpost::now());
         let ends = now.plus(Span::from_seconds(60));
         let link = store.request_confirmation(b"nro", ends).await.unwrap().link;

@@ -15,7 +15,7 @@ use crate::testing::{
 #[tokio::test]
 async fn new_mails_are_unreadable_on_disk() {
     let provider = Provider::new();
-    let gateway = Gateway::open(provider.config("cards.ask_providers = false")).await.unwrap();
+    let gateway = provider.gateway().await;
     let mail = send(&gateway, "anna@example.org", "ben@example.net", "Termination").await;
     let link = gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
     gateway.store.keep_verdict(&link, 1, b"the cluster's token").await.unwrap();

@@ -2,7 +2,6 @@
 
 use fairpost::Address;
 
-use crate::delivery::gateway::Gateway;
 use crate::frontends::api::keys;
 use crate::model::{DeliveryReport, Mail};
 use crate::storage::store::personal_data_erasure::PersonalData;
@@ -13,7 +12,7 @@ const ANNA: &str = "anna@example.org";
 #[tokio::test]
 async fn no_file_names_an_erased_customer() {
     let provider = Provider::new();
-    let gateway = Gateway::open(provider.config("cards.ask_providers = false")).await.unwrap();
+    let gateway = provider.gateway().await;
     let mail = send(&gateway, ANNA, "ben@example.net", "One").await;
     gateway.store.add_report(&mail.id, &DeliveryReport::Unknown, Some(b"report")).await.unwrap();
     keys::add(gateway.store.database(), &gateway.config, ANNA, "billing").await.unwrap();
@@ -34,7 +33,7 @@ async fn no_file_names_an_erased_customer() {
 async fn other_customers_keep_their_evidence() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("erasure").await)] {
-        let gateway = Gateway::open(provider.config(&database)).await.unwrap();
+        let gateway = provider.gateway_with(&database).await;
         let anna = Address::parse(ANNA).unwrap();
         send(&gateway, ANNA, "bea@example.org", "From Anna").await;
         gateway.customers.replace(&anna).await.unwrap();

@@ -8,7 +8,6 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use sqlx::Executor as _;
 
-use crate::Gateway;
 use crate::model::{Mail, Stage, Task, TaskOutcome};
 use crate::storage::store::Store;
 use crate::storage::store::task_order::Capacity;
@@ -18,7 +17,7 @@ const BULK: [&str; 7] = ["deliver", "post", "follow", "reissue", "report", "call
 
 /// A mail of each customer, and an empty queue.
 async fn customers(provider: &Provider, database: &str) -> (Store, [Mail; 2]) {
-    let gateway = Gateway::open(provider.config(database)).await.unwrap();
+    let gateway = provider.gateway_with(database).await;
     let utility = send(&gateway, "bills@example.org", "ben@example.net", "Bill").await;
     let clinic = send(&gateway, "desk@example.com", "ida@example.net", "Result").await;
     sql(&gateway.store, "DELETE FROM tasks").await;

@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 
 use fairpost::spool::Spool;
-use fairpost::{Address, Protocol, Span, Timestamp};
+use fairpost::{Protocol, Span, Timestamp};
 use futures::future::{join_all, try_join_all};
 
 use crate::model::{DeliveryReport, Mail, MailForPickup, Stage, Task, TaskOutcome};
 use crate::storage::store::Store;
 use crate::storage::store::tasks::{LEASE, LeasedTask};
-use crate::testing::{new_storage_cipher, postgres};
+use crate::testing::{new_storage_cipher, postgres, stored_mail};
 
 /// Two gateways with one database.
 struct Gateways {
@@ -45,28 +45,12 @@ impl Gateways {
 }
 
 fn mail(id: &str) -> Mail {
-    let created = Timestamp::from_seconds(1_772_443_800).unwrap();
     Mail {
-        id: id.to_owned(),
-        fingerprint: format!("print of {id}"),
-        sender: Address::parse("anna@example.org").unwrap(),
-        recipient: Address::parse("ben@example.net").unwrap(),
         subject: "Kündigung \u{1f4e8}".to_owned(),
         message_id: "<1@example.org>".to_owned(),
         language: "de".to_owned(),
-        cluster: "one".to_owned(),
-        exchange: format!("exchange-of-{id}"),
         protocol: Protocol::Cmp2,
-        created,
-        expires: created.plus(Span::from_seconds(86_400)),
-        stage: Stage::Sealed,
-        decided: None,
-        detail: String::new(),
-        posted: None,
-        is_archived: false,
-        undecidable: None,
-        is_link_disabled: false,
-        options: crate::model::MailOptions::default(),
+        ..stored_mail(id)
     }
 }
 

@@ -4,8 +4,8 @@
 use serde::Deserialize;
 use tokio::process::Command;
 
-use super::super::World;
-use super::super::shown::{multipart, part};
+use super::super::PickupGateway;
+use super::super::opened_mail::{multipart, part};
 use super::{Frames, LEGIBLE, NARROW, View, WIDE, mails, run_chromium};
 
 const LETTERS: u64 = 24;
@@ -62,9 +62,9 @@ async fn recipient_and_court_read_the_same_letter() {
         |length: usize| format!("<table><tr><td>w0<td>w1<tr><td>{}<td>w2 w3", "W".repeat(length));
     let sources = (0..LETTERS).map(letter).chain([wide_table(55), wide_table(25)]);
     let letters: Vec<_> = sources.map(|source| part("text/html; charset=utf-8", &source)).collect();
-    let (world, mut frames) = (World::new().await, Frames::default());
+    let (pickup, mut frames) = (PickupGateway::new().await, Frames::default());
     for (index, letter) in letters.iter().enumerate() {
-        frames.add(&world.show(letter).await.page, [WIDE, NARROW][index % 2]);
+        frames.add(&pickup.open_mail(letter).await.page, [WIDE, NARROW][index % 2]);
     }
     let sources = serde_json::to_string(&letters).unwrap().replace('<', "\\u003c");
     let report = format!("report((frame, index) => compare(frame, {sources}[index]))");
@@ -92,7 +92,7 @@ async fn recipient_and_court_read_the_same_letter() {
     }
 
     // One mail with all letters fills many sheets, and needs only one more run of Chromium.
-    let printout = printed_text(&world.show(multipart("mixed", &letters)).await.page).await;
+    let printout = printed_text(&pickup.open_mail(multipart("mixed", &letters)).await.page).await;
     let generated_words = comparisons.iter().flat_map(|comparison| &comparison.exhibit.places);
     let mut rest = printout.as_str();
     for (word, _) in generated_words.clone().filter_map(|place| place.split_once(':')) {

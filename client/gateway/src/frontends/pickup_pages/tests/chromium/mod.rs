@@ -19,8 +19,8 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
-use super::World;
-use super::shown::{input, multipart, part};
+use super::PickupGateway;
+use super::opened_mail::{multipart, part, sample_mail};
 
 const GENERATED: usize = 36;
 const WIDE: u32 = 1100;
@@ -57,8 +57,8 @@ impl Frames {
         self.0.len() - 1
     }
 
-    async fn add_mail(&mut self, world: &World, mail: impl AsRef<[u8]>, width: u32) -> usize {
-        let frame = world.show(mail).await.frame;
+    async fn add_mail(&mut self, pickup: &PickupGateway, mail: impl AsRef<[u8]>, width: u32) -> usize {
+        let frame = pickup.open_mail(mail).await.frame;
         // The sandbox would keep the measuring script out, and changes nothing else.
         let policy = frame.header("content-security-policy");
         assert!(POLICY.split("; ").all(|directive| policy.contains(directive)), "{policy}");
@@ -121,28 +121,33 @@ async fn run_chromium(arguments: &[&str]) -> String {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn the_recipient_sees_what_the_sender_saw() {
-    let (world, mut frames) = (World::new().await, Frames::default());
+    let (pickup, mut frames) = (PickupGateway::new().await, Frames::default());
     let samples = ["font-many", "outlook-table", "rtl-html", "cid-link"].map(|name| {
-        mail_parser::MessageParser::new().parse(&input(name)).unwrap().body_html(0).unwrap().into_owned()
+        mail_parser::MessageParser::new()
+            .parse(&sample_mail(name))
+            .unwrap()
+            .body_html(0)
+            .unwrap()
+            .into_owned()
     });
     let mut pairs = Vec::new();
     for (number, html) in mails::generate(GENERATED).iter().chain(&samples).enumerate() {
         let (width, mail) = ([WIDE, NARROW][number / 6 % 2], part("text/html; charset=utf-8", html));
         let original = frames.add(html, width);
-        pairs.push((original, frames.add_mail(&world, &mail, width).await));
+        pairs.push((original, frames.add_mail(&pickup, &mail, width).await));
         if html.starts_with("<!DOCTYPE") {
             // Neither the styles nor the unclosed elements of one part may reach another.
             let other = part("text/html", "<style>*,body{color:red;display:none}</style><table><td><s>x");
-            pairs.push((original, frames.add_mail(&world, multipart("mixed", &[other, mail]), width).await));
+            pairs.push((original, frames.add_mail(&pickup, multipart("mixed", &[other, mail]), width).await));
         }
     }
-    let table = frames.add_mail(&world, input("wide-table"), NARROW).await;
+    let table = frames.add_mail(&pickup, sample_mail("wide-table"), NARROW).await;
     let lost = "<table background=https://a.example/a><tr><td><font color=white>one</font> two</table>\
         <style>.hero{background:#fff url(//a.example/b)}</style><div class=hero><p style=color:#eee>three</div>\
         <div style='background:#000'><p style='background-image:url(cid:missing)'>four</div>";
-    let lost = frames.add_mail(&world, part("text/html", lost), WIDE).await;
-    let dark = frames.add_mail(&world, input("style-sheet"), WIDE).await;
-    let plain = frames.add_mail(&world, input("rtl-plain"), WIDE).await;
+    let lost = frames.add_mail(&pickup, part("text/html", lost), WIDE).await;
+    let dark = frames.add_mail(&pickup, sample_mail("style-sheet"), WIDE).await;
+    let plain = frames.add_mail(&pickup, sample_mail("rtl-plain"), WIDE).await;
 
     let views: Vec<View> = frames.measure("report(view)").await;
     for (original, ours) in pairs {

@@ -1,4 +1,4 @@
-use super::super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
+use super::super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address};
 use super::{id, resume, send, start, watch, write};
 use crate::frontends::portal::private_routes;
 use crate::model::mailing::RowState;
@@ -12,13 +12,13 @@ fn routes(path: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn others_reach_nothing_of_a_mailing() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &["carla@example.org", BEN], &[]).await;
     let review = write(&anna, &[BEN], &[]).await;
     let paths = [routes(&path), vec![review.path.clone(), format!("{}/1", review.path)]].concat();
     for user in ["carla@example.org", "anna@law.example", "manager@bank.example"] {
-        let other = site.user(user).await;
+        let other = portal.log_in(user).await;
         other.get("/mailings").await.expect(200, "No mailings yet");
         for path in &paths {
             assert_eq!(
@@ -28,19 +28,25 @@ async fn others_reach_nothing_of_a_mailing() {
             );
         }
     }
-    site.user(MANAGER).await.get("/mailings").await.expect(200, &path).expect(200, "Waiting to be sent · 2");
+    portal
+        .log_in(MANAGER)
+        .await
+        .get("/mailings")
+        .await
+        .expect(200, &path)
+        .expect(200, "Waiting to be sent · 2");
 }
 
 #[tokio::test]
 async fn a_manager_handles_all_rows_but_hers() {
-    let site = Site::new().await;
-    let store = &site.gateway.store;
-    let anna = site.user(ANNA).await;
-    let manager = site.user(MANAGER).await;
+    let portal = PortalGateway::new().await;
+    let store = &portal.gateway.store;
+    let anna = portal.log_in(ANNA).await;
+    let manager = portal.log_in(MANAGER).await;
     let path = start(&anna, &[MANAGER, MANAGER, MANAGER, BEN, BEN], &[("factor", "passphrase")]).await;
-    let mails = send(&site.gateway, &path, [1, 2, 4]).await;
-    site.end(&mails[1], Stage::Refused).await;
-    site.end(&mails[2], Stage::Sent).await;
+    let mails = send(&portal.gateway, &path, [1, 2, 4]).await;
+    portal.set_stage(&mails[1], Stage::Refused).await;
+    portal.set_stage(&mails[2], Stage::Sent).await;
     for route in routes(&path) {
         let pages = [manager.get(&route).await, manager.post(&route, &[]).await];
         assert!(pages.iter().any(|page| page.status == 200), "{route}");
@@ -60,7 +66,7 @@ async fn a_manager_handles_all_rows_but_hers() {
     assert!(rows[2].state == RowState::Waiting && rows[4].state.is_unsent());
     write(&anna, &[MANAGER, BEN], &[]).await.expect(200, "can open the other letters");
     assert!(!write(&manager, &[MANAGER, ANNA], &[]).await.text.contains("can open the other letters"));
-    site.end(&mails[0], Stage::Accepted).await;
+    portal.set_stage(&mails[0], Stage::Accepted).await;
     manager.get(&path).await.expect(200, "Flat 1");
     assert_eq!(manager.get(&start(&anna, &[MANAGER], &[]).await).await.status, 404);
     manager.get(&start(&manager, &[MANAGER], &[]).await).await.expect(200, "Flat 1");
@@ -68,57 +74,57 @@ async fn a_manager_handles_all_rows_but_hers() {
 
 #[tokio::test]
 async fn sending_ends_with_the_senders_rights() {
-    let site = Site::new().await;
-    let clerk = site.user(CLERK).await;
+    let portal = PortalGateway::new().await;
+    let clerk = portal.log_in(CLERK).await;
     let path = start(&clerk, &[BEN; 4], &[("from", PARTNER)]).await;
-    let gone = site.second(|config| config.customers = Default::default()).await;
-    let unshared = site.second(|config| config.portal.as_mut().unwrap().domains.clear()).await;
+    let gone = portal.open_second(|config| config.customers = Default::default()).await;
+    let unshared = portal.open_second(|config| config.portal.as_mut().unwrap().domains.clear()).await;
     send(&gone, &path, [1]).await;
     send(&unshared, &path, [2]).await;
-    send(&site.gateway, &path, [3]).await;
+    send(&portal.gateway, &path, [3]).await;
     for (owner, rows) in
         [(AddressOrDomain::Address(address(ANNA)), 0), (AddressOrDomain::Domain("law.example".into()), 1)]
     {
-        assert_eq!(site.gateway.store.stop_mailings(&owner).await.unwrap(), rows);
+        assert_eq!(portal.gateway.store.stop_mailings(&owner).await.unwrap(), rows);
     }
-    let mails = send(&site.gateway, &path, 1..=4).await;
+    let mails = send(&portal.gateway, &path, 1..=4).await;
     assert_eq!((mails.len(), mails[0].options.sent_by.as_deref()), (1, Some(CLERK)));
     let page = clerk.get(&path).await;
     assert_eq!(page.expect(200, "Your provider stopped").text.matches("no longer permitted").count(), 2);
-    site.end(&mails[0], Stage::Sent).await;
-    let summary = watch(&site, &path, PARTNER, 0).await;
+    portal.set_stage(&mails[0], Stage::Sent).await;
+    let summary = watch(&portal, &path, PARTNER, 0).await;
     assert!(
         summary.starts_with("Mailing incomplete") && summary.contains("no longer permitted"),
         "{summary}"
     );
     resume(&clerk, &path).await;
-    assert_eq!(send(&site.gateway, &path, 1..=4).await.len(), 4);
+    assert_eq!(send(&portal.gateway, &path, 1..=4).await.len(), 4);
 }
 
 #[tokio::test]
 async fn no_summary_reaches_a_recipients_mailbox() {
-    let site = Site::new().await;
-    let path = start(&site.user(CLERK).await, &[PARTNER], &[("from", PARTNER), ("waive", "card")]).await;
-    site.end(&send(&site.gateway, &path, [1]).await[0], Stage::Sent).await;
+    let portal = PortalGateway::new().await;
+    let path = start(&portal.log_in(CLERK).await, &[PARTNER], &[("from", PARTNER), ("waive", "card")]).await;
+    portal.set_stage(&send(&portal.gateway, &path, [1]).await[0], Stage::Sent).await;
     // The domain requires passphrases.
-    assert!(watch(&site, &path, CLERK, 0).await.contains("personal passphrase"));
-    assert!(site.mailboxes.mails_to(PARTNER).is_empty());
+    assert!(watch(&portal, &path, CLERK, 0).await.contains("personal passphrase"));
+    assert!(portal.mailboxes.mails_to(PARTNER).is_empty());
 }
 
 #[tokio::test]
 async fn a_new_owner_inherits_no_letter_or_mailing() {
-    let site = Site::new().await;
-    let (anna, store) = (site.user(ANNA).await, &site.gateway.store);
-    let (single, (draft, _)) = (anna.send(&[], &[]).await.mail_path(), anna.write(&[], &[]).await);
+    let portal = PortalGateway::new().await;
+    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
+    let (single, (draft, _)) = (anna.send(&[], &[]).await.mail_path(), anna.compose(&[], &[]).await);
     let path = start(&anna, &[BEN; 2], &[]).await;
-    send(&site.gateway, &path, [1]).await;
+    send(&portal.gateway, &path, [1]).await;
     let domain = AddressOrDomain::Domain("example.org".into());
     assert_eq!(store.withdraw_all(&domain, fairpost::Timestamp::EPOCH, false).await.unwrap(), 2);
-    assert_eq!(send(&site.gateway, &path, [2]).await.len(), 1);
+    assert_eq!(send(&portal.gateway, &path, [2]).await.len(), 1);
 
     store.close_account("example.org").await.unwrap();
-    assert_eq!((anna.get("/").await.path.as_str(), site.stored_draft_files()), ("/sign-in", 0));
-    let namesake = site.user(ANNA).await;
+    assert_eq!((anna.get("/").await.path.as_str(), portal.stored_draft_files()), ("/sign-in", 0));
+    let namesake = portal.log_in(ANNA).await;
     for path in [single, path, format!("{draft}/preview")] {
         assert_eq!(namesake.get(&path).await.status, 404, "{path}");
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fairpost::Span;
 
-use super::super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
+use super::super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address};
 use super::{id, resume, run_row, send, start, watch};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::deliver;
@@ -26,23 +26,23 @@ async fn certify(gateway: &Gateway, path: &str, rows: std::ops::RangeInclusive<u
     send(gateway, path, []).await.len()
 }
 
-async fn check_stop(mut site: Site) {
-    let anna = site.user(ANNA).await;
+async fn check_stop(mut portal: PortalGateway) {
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN; 14], &[]).await;
     // Deferred invitations hold up no row, but waiting ones do.
-    send(&site.gateway, &path, 1..=7).await;
-    assert_eq!(certify(&site.gateway, &path, 8..=14).await, 12);
+    send(&portal.gateway, &path, 1..=7).await;
+    assert_eq!(certify(&portal.gateway, &path, 8..=14).await, 12);
     anna.get(&path).await.expect(200, "Stop sending");
-    let page = site.user(MANAGER).await.post(&format!("{path}/stop"), &[]).await;
+    let page = portal.log_in(MANAGER).await.post(&format!("{path}/stop"), &[]).await;
     page.expect(200, "manager@example.org stopped").expect(200, "14 letters were not sent");
-    for mail in send(&site.gateway, &path, 1..=14).await {
-        assert!(matches!(invite(&site.gateway, &mail).await.unwrap(), TaskOutcome::Again(_)));
+    for mail in send(&portal.gateway, &path, 1..=14).await {
+        assert!(matches!(invite(&portal.gateway, &mail).await.unwrap(), TaskOutcome::Again(_)));
     }
-    let (store, now) = (&site.gateway.store, fairpost::now());
-    delays::report_delays(&site.gateway, now.plus(Span::from_seconds(7200))).await.unwrap();
-    assert!(site.mailboxes.all_mails().is_empty());
+    let (store, now) = (&portal.gateway.store, fairpost::now());
+    delays::report_delays(&portal.gateway, now.plus(Span::from_seconds(7200))).await.unwrap();
+    assert!(portal.mailboxes.all_mails().is_empty());
     assert!(store.readable_deliveries(&address(BEN), now, 50).await.unwrap().is_empty());
-    assert!(watch(&site, &path, ANNA, 0).await.contains("manager@example.org stopped"));
+    assert!(watch(&portal, &path, ANNA, 0).await.contains("manager@example.org stopped"));
     store.erase(&address(MANAGER)).await.unwrap();
     anna.get(&path).await.expect(200, "A former user stopped");
 
@@ -52,53 +52,57 @@ async fn check_stop(mut site: Site) {
     age.execute(&*store.database().pool()).await.unwrap();
     resume(&anna, &path).await;
     assert!(store.newly_delayed(now, now).await.unwrap().is_empty(), "her own stop is no delay");
-    site.start_queue();
-    site.mail_to(ANNA, "Mailing sent").await;
-    assert_eq!([site.mailboxes.mails_to(BEN).len(), site.mails_of(ANNA).await.len()], [14; 2]);
+    portal.start_queue();
+    portal.await_mail(ANNA, "Mailing sent").await;
+    assert_eq!([portal.mailboxes.mails_to(BEN).len(), portal.mails_of(ANNA).await.len()], [14; 2]);
     assert!(!anna.get(&path).await.text.contains("stopped"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_keeps_back_every_waiting_letter() {
-    Box::pin(check_stop(Site::new().await)).await;
+    Box::pin(check_stop(PortalGateway::new().await)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs PostgreSQL"]
 async fn a_stop_works_alike_on_postgresql() {
     let server = postgres::Server::start();
-    Box::pin(check_stop(Site::with(&format!("database = '{}'", server.database("stop").await)).await)).await;
+    Box::pin(check_stop(
+        PortalGateway::with_settings(&format!("database = '{}'", server.database("stop").await)).await,
+    ))
+    .await;
 }
 
 #[tokio::test]
 async fn rows_wait_while_the_relay_is_down() {
-    let site = Site::new().await;
+    let portal = PortalGateway::new().await;
     let (relay, _heard) = serve(|_| None).await;
-    let cut_off = site.second(|config| config.relay.address = relay).await;
-    let path = start(&site.user(ANNA).await, &[BEN; 7], &[]).await;
+    let cut_off = portal.open_second(|config| config.relay.address = relay).await;
+    let path = start(&portal.log_in(ANNA).await, &[BEN; 7], &[]).await;
     invite(&cut_off, &send(&cut_off, &path, [1]).await[0]).await.unwrap_err();
     assert_eq!(send(&cut_off, &path, 2..=7).await.len(), 5);
 
     let after = async |minutes: u64| {
-        delays::report_delays(&site.gateway, fairpost::now().plus(Span::from_seconds(minutes * 60)))
+        delays::report_delays(&portal.gateway, fairpost::now().plus(Span::from_seconds(minutes * 60)))
             .await
             .unwrap();
-        site.mailboxes.mails_to(ANNA).len()
+        portal.mailboxes.mails_to(ANNA).len()
     };
     assert_eq!([after(55).await, after(61).await, after(200).await], [0, 1, 1]);
-    site.mail_to(ANNA, "New rent: 7 letters").await;
+    portal.await_mail(ANNA, "New rent: 7 letters").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deferred_recipients_hold_up_no_row() {
-    let site = Site::new().await;
+    let portal = PortalGateway::new().await;
     let script = |command: &str| match command.starts_with("RCPT TO:<ben@") {
         true => Some("451 4.2.0 Try again later\r\n"),
         false => accept_all(command).filter(|_| command != "QUIT"),
     };
     let (relay, mut heard) = serve(script).await;
-    let gateway = site.second(|config| (config.relay.address, config.relay.connections) = (relay, 1)).await;
-    start(&site.user(ANNA).await, &[&[BEN; 7][..], &["ida@example.net"]].concat(), &[]).await;
+    let gateway =
+        portal.open_second(|config| (config.relay.address, config.relay.connections) = (relay, 1)).await;
+    start(&portal.log_in(ANNA).await, &[&[BEN; 7][..], &["ida@example.net"]].concat(), &[]).await;
     let worker = tokio::spawn(queue::work(Arc::clone(&gateway), || ()));
     let invitation = SmtpEvent::Command("RCPT TO:<ida@example.net>".to_owned());
     let waiting = async { while heard.recv().await.unwrap() != invitation {} };
@@ -108,36 +112,36 @@ async fn deferred_recipients_hold_up_no_row() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_withdrawal_ends_the_mailing() {
-    let mut site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN; 4], &[]).await;
-    site.end(&send(&site.gateway, &path, 1..=2).await[0], Stage::Sent).await;
+    portal.set_stage(&send(&portal.gateway, &path, 1..=2).await[0], Stage::Sent).await;
     anna.post(&format!("{path}/stop"), &[]).await.expect(200, "Send 3 letters");
-    let store = site.gateway.store.clone();
+    let store = portal.gateway.store.clone();
     let started = store.mailing(id(&path)).await.unwrap().unwrap().started_at;
-    site.user(MANAGER).await.post(&format!("{path}/withdraw"), &[("reason", "Mixed <up>")]).await;
+    portal.log_in(MANAGER).await.post(&format!("{path}/withdraw"), &[("reason", "Mixed <up>")]).await;
     assert!(!store.resume_mailing(id(&path), started).await.unwrap());
     let page = anna.post(&format!("{path}/stop"), &[]).await;
     page.expect(200, "manager@example.org withdrew").expect(200, "Reason: Mixed &lt;up&gt;");
     assert!(
-        !page.text.contains("<button class=\"second\">Send") && site.stored_draft_files() == 0,
+        !page.text.contains("<button class=\"second\">Send") && portal.stored_draft_files() == 0,
         "{page:?}"
     );
-    let summary = watch(&site, &path, ANNA, 0).await;
+    let summary = watch(&portal, &path, ANNA, 0).await;
     assert!(summary.starts_with("Mailing withdrawn") && summary.contains("Mixed <up>"), "{summary}");
-    site.start_queue();
-    site.mail_to(ANNA, "Mailing finished").await;
+    portal.start_queue();
+    portal.await_mail(ANNA, "Mailing finished").await;
     let rows = store.mailing_progress(id(&path)).await.unwrap();
     assert_eq!(count(&rows, |state| state == RowState::Sent(Stage::Withdrawn)), 2);
-    assert!(site.mailboxes.mails_to(BEN).is_empty());
+    assert!(portal.mailboxes.mails_to(BEN).is_empty());
 }
 
 #[tokio::test]
 async fn a_held_letter_is_withdrawn_at_half_time() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN], &[]).await;
-    let mail = send(&site.gateway, &path, [1]).await.remove(0);
+    let mail = send(&portal.gateway, &path, [1]).await.remove(0);
     anna.post(&format!("{path}/stop"), &[])
         .await
         .expect(200, "it will be withdrawn on")
@@ -145,54 +149,54 @@ async fn a_held_letter_is_withdrawn_at_half_time() {
     let lifetime = mail.expires.distance(mail.created).millis();
     for (age, is_withdrawn) in [(lifetime * 9 / 10, false), (lifetime * 11 / 10, true)] {
         let created = fairpost::Timestamp::from_millis(mail.created.millis() - age).unwrap();
-        invite(&site.gateway, &Mail { created, ..mail.clone() }).await.unwrap();
+        invite(&portal.gateway, &Mail { created, ..mail.clone() }).await.unwrap();
         let withdrawal = Task::Withdraw { mail: mail.id.clone() };
-        assert_eq!(site.gateway.store.has_task(&withdrawal).await.unwrap(), is_withdrawn);
+        assert_eq!(portal.gateway.store.has_task(&withdrawal).await.unwrap(), is_withdrawn);
     }
-    assert!(site.mailboxes.all_mails().is_empty());
+    assert!(portal.mailboxes.all_mails().is_empty());
 }
 
 #[tokio::test]
 async fn at_most_five_invitations_are_offered() {
-    let site = Site::new().await;
-    let path = start(&site.user(ANNA).await, &[BEN; 6], &[]).await;
-    let (mails, store) = (send(&site.gateway, &path, 1..=6).await, &site.gateway.store);
+    let portal = PortalGateway::new().await;
+    let path = start(&portal.log_in(ANNA).await, &[BEN; 6], &[]).await;
+    let (mails, store) = (send(&portal.gateway, &path, 1..=6).await, &portal.gateway.store);
     let place = |row: usize| mails[row].options.mailing.as_ref().unwrap();
     for row in 0..5 {
         assert!(store.acquire_send_slot(place(row)).await.unwrap());
     }
-    assert!(matches!(invite(&site.gateway, &mails[5]).await.unwrap(), TaskOutcome::Again(_)));
+    assert!(matches!(invite(&portal.gateway, &mails[5]).await.unwrap(), TaskOutcome::Again(_)));
     // After a crash, a row takes its own place again.
     for row in [0, 5] {
-        assert!(matches!(invite(&site.gateway, &mails[row]).await.unwrap(), TaskOutcome::Reached { .. }));
+        assert!(matches!(invite(&portal.gateway, &mails[row]).await.unwrap(), TaskOutcome::Reached { .. }));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_overtaken_invitation_gets_its_notice() {
-    let mut site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN], &[]).await;
-    let (mail, store) = (send(&site.gateway, &path, [1]).await.remove(0), site.gateway.store.clone());
-    let answer = invite(&site.gateway, &mail).await.unwrap();
+    let (mail, store) = (send(&portal.gateway, &path, [1]).await.remove(0), portal.gateway.store.clone());
+    let answer = invite(&portal.gateway, &mail).await.unwrap();
     anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
-    site.start_queue();
-    site.mail_to(ANNA, "Mailing finished").await;
+    portal.start_queue();
+    portal.await_mail(ANNA, "Mailing finished").await;
     while store.has_task(&Task::NotifyWithdrawal { mail: mail.id.clone() }).await.unwrap() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     store.complete(&Task::Deliver { mail: mail.id }, &answer).await.unwrap();
-    site.mail_to(BEN, "Wrong sum").await;
+    portal.await_mail(BEN, "Wrong sum").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_withdraws_stopped_letters_and_sends_none() {
     for (is_rejected, has_time) in [(false, false), (false, true), (true, false)] {
-        let site = Site::new().await;
-        let anna = site.user(ANNA).await;
+        let portal = PortalGateway::new().await;
+        let anna = portal.log_in(ANNA).await;
         let path = start(&anna, &[BEN; 2], &[]).await;
-        let (mails, store) = (send(&site.gateway, &path, 1..=2).await, &site.gateway.store);
-        site.end(&mails[0], Stage::Sent).await;
+        let (mails, store) = (send(&portal.gateway, &path, 1..=2).await, &portal.gateway.store);
+        portal.set_stage(&mails[0], Stage::Sent).await;
         anna.post(&format!("{path}/stop"), &[]).await;
         let closing = store.preview_closing("example.org").await.unwrap();
         assert_eq!([closing.open_mails, closing.unsent_letters], [1, 1]);
@@ -203,58 +207,58 @@ async fn closing_withdraws_stopped_letters_and_sends_none() {
                 is_withdrawn
             );
         }
-        *site.world.without_epoch.lock().unwrap() = if is_rejected { 4 } else { 0 };
-        assert_eq!(invite(&site.gateway, &mails[1]).await.unwrap() == TaskOutcome::Done, !is_rejected);
-        assert!(site.mailboxes.all_mails().is_empty());
+        *portal.cluster.without_epoch.lock().unwrap() = if is_rejected { 4 } else { 0 };
+        assert_eq!(invite(&portal.gateway, &mails[1]).await.unwrap() == TaskOutcome::Done, !is_rejected);
+        assert!(portal.mailboxes.all_mails().is_empty());
         assert_eq!(store.readable_deliveries(&address(BEN), fairpost::now(), 9).await.unwrap().len(), 1);
     }
 }
 
 #[tokio::test]
 async fn erasing_the_author_holds_signed_letters() {
-    let site = Site::new().await;
-    let path = start(&site.user(CLERK).await, &[BEN], &[("from", PARTNER)]).await;
-    let mail = send(&site.gateway, &path, [1]).await.remove(0);
-    site.gateway.store.erase(&address(CLERK)).await.unwrap();
-    assert!(matches!(invite(&site.gateway, &mail).await.unwrap(), TaskOutcome::Again(_)));
+    let portal = PortalGateway::new().await;
+    let path = start(&portal.log_in(CLERK).await, &[BEN], &[("from", PARTNER)]).await;
+    let mail = send(&portal.gateway, &path, [1]).await.remove(0);
+    portal.gateway.store.erase(&address(CLERK)).await.unwrap();
+    assert!(matches!(invite(&portal.gateway, &mail).await.unwrap(), TaskOutcome::Again(_)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_holds_signed_letters() {
-    let mut site = Site::new().await;
-    let path = start(&site.user(ANNA).await, &[BEN], &[]).await;
-    let (mail, store) = (send(&site.gateway, &path, [1]).await.remove(0), site.gateway.store.clone());
+    let mut portal = PortalGateway::new().await;
+    let path = start(&portal.log_in(ANNA).await, &[BEN], &[]).await;
+    let (mail, store) = (send(&portal.gateway, &path, [1]).await.remove(0), portal.gateway.store.clone());
     store.database().prepare_after_restore(None, None, fairpost::now()).await.unwrap();
     // Not even after half its time is it withdrawn, since it may have left.
-    invite(&site.gateway, &Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() }).await.unwrap();
+    invite(&portal.gateway, &Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() }).await.unwrap();
     assert!(
-        site.mailboxes.all_mails().is_empty()
+        portal.mailboxes.all_mails().is_empty()
             && !store.has_task(&Task::Withdraw { mail: mail.id }).await.unwrap()
     );
-    assert!(watch(&site, &path, ANNA, 0).await.contains(BEN));
+    assert!(watch(&portal, &path, ANNA, 0).await.contains(BEN));
 
-    let anna = site.user(ANNA).await;
+    let anna = portal.log_in(ANNA).await;
     anna.get(&path).await.expect(200, "1 letter was not sent. Our data was restored");
     let wait = sqlx::query("UPDATE tasks SET due = due + 86400000");
     wait.execute(&*store.database().pool()).await.unwrap();
     resume(&anna, &path).await;
     assert_eq!(store.mailing_progress(id(&path)).await.unwrap()[0].reported_obstacles, 0);
-    site.start_queue();
-    site.mail_to(BEN, "/m/").await;
+    portal.start_queue();
+    portal.await_mail(BEN, "/m/").await;
 }
 
 #[tokio::test]
 async fn an_expired_hold_needs_no_paper() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN; 2], &[]).await;
-    let mails = send(&site.gateway, &path, 1..=2).await;
-    site.end(&mails[0], Stage::Sent).await;
+    let mails = send(&portal.gateway, &path, 1..=2).await;
+    portal.set_stage(&mails[0], Stage::Sent).await;
     anna.post(&format!("{path}/stop"), &[]).await;
     for mail in &mails {
-        site.end(mail, Stage::Expired).await;
+        portal.set_stage(mail, Stage::Expired).await;
     }
-    let rows = site.gateway.store.mailing_progress(id(&path)).await.unwrap();
+    let rows = portal.gateway.store.mailing_progress(id(&path)).await.unwrap();
     assert!(rows[0].awaits_paper_letter() && !rows[1].awaits_paper_letter() && !rows[1].state.is_resumable());
     anna.get(&path).await.expect(200, "no record of an invitation");
 }

@@ -1,12 +1,12 @@
 //! What a new draft takes over from a mailing, and how a recipient tells its letters apart.
 
-use super::super::site::{ANNA, BEN, LETTER, Site};
+use super::super::fixture::{ANNA, BEN, LETTER, PortalGateway};
 use super::{send, start};
 
 #[tokio::test]
 async fn a_copy_has_only_text_and_settings() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let last_day =
         jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC).date().tomorrow().unwrap();
     let last_day = last_day.tomorrow().unwrap().to_string();
@@ -15,7 +15,7 @@ async fn a_copy_has_only_text_and_settings() {
     let path = start(&anna, &[BEN], &settings).await;
     let mut mails = Vec::new();
     for rows in [&[][..], &[1]] {
-        mails = send(&site.gateway, &path, rows.iter().copied()).await;
+        mails = send(&portal.gateway, &path, rows.iter().copied()).await;
         let copy = anna.post(&format!("{path}/copy"), &[]).await;
         for words in [
             "Table of recipients",
@@ -30,15 +30,15 @@ async fn a_copy_has_only_text_and_settings() {
             assert!(!copy.text.contains(words), "{words}: {copy:?}");
         }
     }
-    site.gateway.store.files().remove(&mails[0].opening_file()).await.unwrap();
+    portal.gateway.store.files().remove(&mails[0].opening_file()).await.unwrap();
     anna.post(&format!("{path}/copy"), &[]).await.expect(422, "no longer keep");
 }
 
 #[tokio::test]
 async fn a_copied_letter_never_becomes_a_mailing() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
-    let mail = send(&site.gateway, &start(&anna, &[BEN], &[]).await, [1]).await.remove(0);
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
+    let mail = send(&portal.gateway, &start(&anna, &[BEN], &[]).await, [1]).await.remove(0);
     let draft = anna.post(&format!("/mails/{}/again", mail.exchange), &[]).await;
     assert!(!draft.expect(200, "1.pdf").text.contains("mailing=1"));
     for (to, is_warned) in
@@ -55,26 +55,26 @@ async fn a_copied_letter_never_becomes_a_mailing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_mail_to_a_recipient_names_its_letter() {
-    let mut site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN, "ida@example.net", BEN], &[]).await;
-    let mails = send(&site.gateway, &path, 1..=3).await;
-    site.start_queue();
+    let mails = send(&portal.gateway, &path, 1..=3).await;
+    portal.start_queue();
     for (place, mail) in [(1, &mails[0]), (2, &mails[2])] {
         let invitation =
-            site.mail_to(BEN, &format!("Letter {place} of 2. Each is accepted separately.")).await;
+            portal.await_mail(BEN, &format!("Letter {place} of 2. Each is accepted separately.")).await;
         assert!(invitation.subject().unwrap().ends_with(&mail.exchange[..16]));
     }
-    assert!(!site.mail_to("ida@example.net", "/m/").await.body_text(0).unwrap().contains("separately"));
-    site.mail_to(ANNA, "Mailing sent").await;
-    site.accept(BEN).await;
-    site.mail_to(BEN, "You have accepted").await;
+    assert!(!portal.await_mail("ida@example.net", "/m/").await.body_text(0).unwrap().contains("separately"));
+    portal.await_mail(ANNA, "Mailing sent").await;
+    portal.accept(BEN).await;
+    portal.await_mail(BEN, "You have accepted").await;
     anna.post(&format!("{path}/remind"), &[]).await;
-    site.mail_to(BEN, "Reminder").await;
+    portal.await_mail(BEN, "Reminder").await;
     anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
-    site.mail_to(BEN, "Wrong sum").await;
-    assert_eq!(site.mailboxes.mails_to(BEN).len(), 6);
-    for (_, stored) in site.mailboxes.mails_to(BEN) {
+    portal.await_mail(BEN, "Wrong sum").await;
+    assert_eq!(portal.mailboxes.mails_to(BEN).len(), 6);
+    for (_, stored) in portal.mailboxes.mails_to(BEN) {
         let mail = mail_parser::MessageParser::new().parse(&stored.mail[..]).unwrap();
         let number = mail.subject().unwrap().rsplit(' ').next().unwrap();
         assert!(mails.iter().any(|one| one.exchange[..16] == *number), "{:?}", mail.subject());

@@ -1,13 +1,13 @@
 //! Each question and warning of the review, with a table that needs none.
 
-use super::super::site::{ANNA, BEN, CLERK, PARTNER, Site};
+use super::super::fixture::{ANNA, BEN, CLERK, PARTNER, PortalGateway};
 use super::{press_send, send, start, submit, watch, write};
 use crate::model::Stage;
 
 #[tokio::test]
 async fn the_clerk_chooses_between_addresses_and_numbers() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let table = "Owner;E-mail;Mobile caretaker;Mobile\no@example.net;a@example.net;+41790000000;+41791111111\n\
                  p@example.net;b@example.net;+41790000000;+41792222222";
     let review =
@@ -27,8 +27,8 @@ async fn the_clerk_chooses_between_addresses_and_numbers() {
 
 #[tokio::test]
 async fn mixed_up_and_equal_files_get_a_warning() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     for (names, contents, doubt) in [
         (["Berg 00400.pdf", "Roth_00401.pdf"], ["A", "B"], None),
         (["Berg 2026.pdf", "Roth 400.pdf"], ["A", "B"], None),
@@ -56,13 +56,13 @@ async fn mixed_up_and_equal_files_get_a_warning() {
 
 #[tokio::test]
 async fn a_colleagues_letters_and_bounces_are_named() {
-    let site = Site::new().await;
+    let portal = PortalGateway::new().await;
     let (recipients, from) =
         ([BEN, "ida@example.net", "urs@example.net", "eva@example.net"], [("from", PARTNER)]);
-    let partner = site.user(PARTNER).await;
+    let partner = portal.log_in(PARTNER).await;
     assert!(!write(&partner, &recipients, &from).await.text.contains("class=\"warning\""));
-    let path = start(&site.user(CLERK).await, &recipients[..3], &from).await;
-    site.end(&send(&site.gateway, &path, 1..=2).await[1], Stage::Undeliverable).await;
+    let path = start(&portal.log_in(CLERK).await, &recipients[..3], &from).await;
+    portal.set_stage(&send(&portal.gateway, &path, 1..=2).await[1], Stage::Undeliverable).await;
     let review = write(&partner, &recipients, &from).await;
     review.expect(200, "2 of these letters are already").expect(200, "A colleague already started");
     assert_eq!(review.expect(200, "The last mail to ida@").text.matches("The last mail to").count(), 1);
@@ -70,8 +70,8 @@ async fn a_colleagues_letters_and_bounces_are_named() {
 
 #[tokio::test]
 async fn placeholders_and_shared_spreadsheets_get_a_warning() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let table = ("table", "E-mail;Name;New rent\nben@example.net;Ben;900");
     for (field, text, file, warning) in [
         ("text", "Name and new rent [1] are «final» {} (Name).", "all.txt", ""),
@@ -92,18 +92,18 @@ async fn placeholders_and_shared_spreadsheets_get_a_warning() {
 
 #[tokio::test]
 async fn unreadable_files_are_named_before_and_after() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let files = [("1.pdf", "%PDF-"), ("2.pdf", "<html>Error"), ("3.rpmsg", "a"), ("4.xlsx", "b")];
     let table = files.map(|(name, _)| format!("{BEN};{name}\n")).concat();
     let review = submit(&anna, &anna.get("/new").await.path, &[("table", &table)], &files).await;
     assert_eq!(review.text.matches("class=\"warning\"").count(), 2, "{review:?}");
     let path = press_send(&anna, &review).await.path;
-    for mail in send(&site.gateway, &path, 1..=4).await {
-        site.end(&mail, Stage::Sent).await;
+    for mail in send(&portal.gateway, &path, 1..=4).await {
+        portal.set_stage(&mail, Stage::Sent).await;
     }
     let list = anna.get(&format!("{path}/list.csv")).await;
-    for text in [review.text, anna.get(&path).await.text, list.text, watch(&site, &path, ANNA, 0).await] {
+    for text in [review.text, anna.get(&path).await.text, list.text, watch(&portal, &path, ANNA, 0).await] {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains("open them: 2.pdf") && text.contains("rights-protected"), "{text}");
     }

@@ -15,7 +15,7 @@ mod table_file;
 use fairpost::Span;
 use mail_parser::MessageParser;
 
-use super::site::{Browser, MULTIPART, Page, Site, multipart};
+use super::fixture::{Browser, MULTIPART, Page, PortalGateway, multipart};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::mailing::{send_row, summarize};
 use crate::model::{Mail, TaskOutcome};
@@ -86,13 +86,13 @@ async fn resume(browser: &Browser, path: &str) {
 }
 
 /// Runs the mailing's watcher so many minutes from now, and returns what it has mailed to this address.
-async fn watch(site: &Site, path: &str, to: &str, minutes: u64) -> String {
+async fn watch(portal: &PortalGateway, path: &str, to: &str, minutes: u64) -> String {
     let query = sqlx::query_scalar("SELECT watcher FROM mailings WHERE id = $1").bind(id(path));
-    let watcher: i64 = query.fetch_one(&*site.gateway.store.database().pool()).await.unwrap();
+    let watcher: i64 = query.fetch_one(&*portal.gateway.store.database().pool()).await.unwrap();
     let then = fairpost::now().plus(Span::from_seconds(minutes * 60));
-    let before = site.mailboxes.mails_to(to).len();
+    let before = portal.mailboxes.mails_to(to).len();
     if watcher > 0
-        && let TaskOutcome::Again(next) = summarize(&site.gateway, id(path), watcher, then).await.unwrap()
+        && let TaskOutcome::Again(next) = summarize(&portal.gateway, id(path), watcher, then).await.unwrap()
     {
         assert!(next <= then.plus(Span::from_seconds(15 * 60)));
     }
@@ -100,7 +100,7 @@ async fn watch(site: &Site, path: &str, to: &str, minutes: u64) -> String {
         let mail = MessageParser::new().parse(bytes).unwrap();
         format!("{}\n{}", mail.subject().unwrap(), mail.body_text(0).unwrap())
     };
-    site.mailboxes.mails_to(to)[before..].iter().map(|(_, stored)| text(&stored.mail)).collect()
+    portal.mailboxes.mails_to(to)[before..].iter().map(|(_, stored)| text(&stored.mail)).collect()
 }
 
 /// What the attachments of a certified mail say.

@@ -1,6 +1,6 @@
 use fairpost::Span;
 
-use super::super::site::{ANNA, BEN, CLERK, Site};
+use super::super::fixture::{ANNA, BEN, CLERK, PortalGateway};
 use super::{id, send, start, watch};
 use crate::delivery::mailing::defer_report;
 use crate::delivery::queue::cleanup;
@@ -10,104 +10,105 @@ use crate::testing::unpack_zip;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn summaries_replace_the_notifications() {
-    let mut site = Site::new().await;
-    site.start_queue();
-    let store = &site.gateway.store;
-    let anna = site.user(ANNA).await;
+    let mut portal = PortalGateway::new().await;
+    portal.start_queue();
+    let store = &portal.gateway.store;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN, "ida@example.net"], &[]).await;
-    site.mail_to(ANNA, "Mailing sent: New rent").await;
-    assert_eq!(site.accept(BEN).await.1.attachment(0).unwrap().contents(), b"%PDF-Rent 1");
-    let mails = send(&site.gateway, &path, []).await;
+    portal.await_mail(ANNA, "Mailing sent: New rent").await;
+    assert_eq!(portal.accept(BEN).await.1.attachment(0).unwrap().contents(), b"%PDF-Rent 1");
+    let mails = send(&portal.gateway, &path, []).await;
     assert_eq!(mails[1].options.recipient_name, "Ida Berg");
     store.add_report(&mails[1].id, &DeliveryReport::Delayed("451 later".to_owned()), None).await.unwrap();
     store.add_report(&mails[1].id, &DeliveryReport::AutoReply, Some(b"Subject: Away\r\n\r\n")).await.unwrap();
-    site.mail_to(ANNA, "Automatic reply").await;
+    portal.await_mail(ANNA, "Automatic reply").await;
     while store.mailing_progress(id(&path)).await.unwrap()[1].report_count == 0 {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
-    site.mail_to("ida@example.net", "Wrong sum").await;
-    let last = site.mail_to(ANNA, "Mailing finished").await.body_text(0).unwrap().into_owned();
-    let end = site.gateway.config.content_kept_until(&mails[0]);
-    let until = site.gateway.texts.get("en").last_whole_day(fairpost::now(), end);
+    portal.await_mail("ida@example.net", "Wrong sum").await;
+    let last = portal.await_mail(ANNA, "Mailing finished").await.body_text(0).unwrap().into_owned();
+    let end = portal.gateway.config.content_kept_until(&mails[0]);
+    let until = portal.gateway.texts.get("en").last_whole_day(fairpost::now(), end);
     for words in ["Accepted: 1", "Withdrawn: 1", "Row 2, ida@example.net", &until, &path] {
         assert!(last.contains(words), "{words}: {last}");
     }
-    assert_eq!(site.mailboxes.mails_to(ANNA).len(), 3);
+    assert_eq!(portal.mailboxes.mails_to(ANNA).len(), 3);
 
     // On the last day that the summary has named.
-    Box::pin(cleanup::remove_old(&site.gateway, end)).await.unwrap();
-    let files = unpack_zip(&site.user(ANNA).await.get(&format!("{path}/certificates.zip")).await.bytes, 0);
+    Box::pin(cleanup::remove_old(&portal.gateway, end)).await.unwrap();
+    let files =
+        unpack_zip(&portal.log_in(ANNA).await.get(&format!("{path}/certificates.zip")).await.bytes, 0);
     for start in
         ["Flat-1_certificate", "Flat-2_certificate", "confidential-discloses-letters/Flat-2_", "mailing.csv"]
     {
         assert!(files.keys().any(|name| name.starts_with(start)), "{start}: {:?}", files.keys());
     }
-    assert_eq!(site.stored_draft_files(), 0);
+    assert_eq!(portal.stored_draft_files(), 0);
 }
 
 #[tokio::test]
 async fn obstacles_are_told_once_within_an_hour() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN; 3], &[("language", "it")]).await;
-    let mails = send(&site.gateway, &path, 1..=3).await;
-    let summary = async |minutes| watch(&site, &path, ANNA, minutes).await;
+    let mails = send(&portal.gateway, &path, 1..=3).await;
+    let summary = async |minutes| watch(&portal, &path, ANNA, minutes).await;
     let rows = |text: String| [1, 2, 3].map(|row| text.contains(&format!("Row {row}")));
     let report = DeliveryReport::Delayed("451".to_owned());
     for mail in &mails {
         assert_eq!(summary(0).await, "");
-        site.end(mail, Stage::Sent).await;
+        portal.set_stage(mail, Stage::Sent).await;
     }
     assert!(summary(0).await.starts_with("Mailing sent"));
-    site.end(&mails[0], Stage::Undeliverable).await;
+    portal.set_stage(&mails[0], Stage::Undeliverable).await;
     assert_eq!(summary(1).await, "");
-    defer_report(&site.gateway, &mails[1], &report).await.unwrap();
+    defer_report(&portal.gateway, &mails[1], &report).await.unwrap();
     assert_eq!(rows(summary(45).await), [true, true, false]);
     assert_eq!(summary(5000).await, "");
-    site.end(&mails[1], Stage::Expired).await;
-    site.end(&mails[2], Stage::Expired).await;
+    portal.set_stage(&mails[1], Stage::Expired).await;
+    portal.set_stage(&mails[2], Stage::Expired).await;
     assert!(summary(5001).await.starts_with("Mailing finished"));
-    defer_report(&site.gateway, &mails[2], &report).await.unwrap();
+    defer_report(&portal.gateway, &mails[2], &report).await.unwrap();
     assert_eq!(summary(5002).await, "");
     assert_eq!(rows(summary(5046).await), [false, false, true]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_summary_names_the_providers_withdrawal() {
-    let mut site = Site::new().await;
-    let path = start(&site.user(ANNA).await, &[BEN], &[]).await;
-    let mail = send(&site.gateway, &path, [1]).await.remove(0);
-    crate::delivery::support::withdraw(&site.gateway.store, &mail.id).await.unwrap();
-    site.start_queue();
-    while site.gateway.store.mailing_progress(super::id(&path)).await.unwrap()[0].obstacle_count() == 0 {
+    let mut portal = PortalGateway::new().await;
+    let path = start(&portal.log_in(ANNA).await, &[BEN], &[]).await;
+    let mail = send(&portal.gateway, &path, [1]).await.remove(0);
+    crate::delivery::support::withdraw(&portal.gateway.store, &mail.id).await.unwrap();
+    portal.start_queue();
+    while portal.gateway.store.mailing_progress(super::id(&path)).await.unwrap()[0].obstacle_count() == 0 {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    watch(&site, &path, ANNA, 45).await;
-    site.mail_to(ANNA, "Withdrawal requested by the provider").await;
+    watch(&portal, &path, ANNA, 45).await;
+    portal.await_mail(ANNA, "Withdrawal requested by the provider").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_kept_openings_each_mail_notifies() {
-    let mut site = Site::with("evidence.opening_days = 0").await;
-    let path = start(&site.user(ANNA).await, &[BEN], &[]).await;
-    let mail = send(&site.gateway, &path, [1]).await.remove(0);
+    let mut portal = PortalGateway::with_settings("evidence.opening_days = 0").await;
+    let path = start(&portal.log_in(ANNA).await, &[BEN], &[]).await;
+    let mail = send(&portal.gateway, &path, [1]).await.remove(0);
     assert_eq!(mail.options.opening.days, Some(0));
-    site.end(&mail, Stage::Sent).await;
-    assert_eq!(watch(&site, &path, ANNA, 0).await, "");
-    site.start_queue();
-    assert!(site.mail_to(ANNA, "Sent: New rent").await.attachment(0).is_some());
+    portal.set_stage(&mail, Stage::Sent).await;
+    assert_eq!(watch(&portal, &path, ANNA, 0).await, "");
+    portal.start_queue();
+    assert!(portal.await_mail(ANNA, "Sent: New rent").await.attachment(0).is_some());
 }
 
 #[tokio::test]
 async fn only_failed_letters_are_printed() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN; 8], &[]).await;
-    let mails = send(&site.gateway, &path, 1..=7).await;
+    let mails = send(&portal.gateway, &path, 1..=7).await;
     for (mail, stage) in mails.iter().zip(Stage::ALL).skip(1) {
-        site.end(mail, Stage::Sent).await;
-        site.end(mail, stage).await;
+        portal.set_stage(mail, Stage::Sent).await;
+        portal.set_stage(mail, stage).await;
     }
     anna.get(&path).await.expect(200, "Sent: 6 of 8").expect(200, "Update the list");
     let letter = anna.get(&format!("/mails/{}", mails[1].exchange)).await;
@@ -122,9 +123,9 @@ async fn only_failed_letters_are_printed() {
     );
     anna.post(&format!("{path}/dismiss?seen=2"), &[]).await.expect(200, "3 letters were not accepted");
     let later = mails[0].expires.plus(Span::from_seconds(40 * 86_400));
-    Box::pin(cleanup::remove_old(&site.gateway, later)).await.unwrap();
+    Box::pin(cleanup::remove_old(&portal.gateway, later)).await.unwrap();
 
-    let anna = site.user(ANNA).await;
+    let anna = portal.log_in(ANNA).await;
     let download = async || unpack_zip(&anna.get(&format!("{path}/paper.zip")).await.bytes, 0);
     let files = download().await;
     let text = |name: &str| String::from_utf8_lossy(&files[name]);
@@ -136,16 +137,17 @@ async fn only_failed_letters_are_printed() {
     let index = text("index.csv");
     assert_eq!(index.lines().skip(1).map(|line| &line[..1]).collect::<String>(), "1245678");
     assert!(index.matches("Not included").count() == 4 && index.contains("Sending was stopped"), "{index}");
-    site.gateway.store.files().remove(&mails[3].opening_file()).await.unwrap();
+    portal.gateway.store.files().remove(&mails[3].opening_file()).await.unwrap();
     assert!(download().await.contains_key("INCOMPLETE.txt"));
     // One more fails after the download, and a late report comes for a letter that has been posted.
-    site.end(&mails[1], Stage::Expired).await;
+    portal.set_stage(&mails[1], Stage::Expired).await;
     let button = anna.get(&path).await.between("/dismiss", "\"").replace("&amp;", "&");
     for answer in ["Others have failed since", "out of date"] {
         anna.post(&format!("{path}/dismiss{button}"), &[]).await.expect(200, answer);
     }
-    assert_eq!(site.gateway.store.needing_attention(&mails).await.unwrap(), [mails[1].id.clone()]);
-    site.gateway
+    assert_eq!(portal.gateway.store.needing_attention(&mails).await.unwrap(), [mails[1].id.clone()]);
+    portal
+        .gateway
         .store
         .add_report(&mails[4].id, &DeliveryReport::FailedLate("550".to_owned()), None)
         .await
@@ -158,7 +160,7 @@ async fn only_failed_letters_are_printed() {
     }
     for reason in UnsentReason::ALL {
         assert_ne!(
-            site.gateway.texts.get("en").format(&reason.text_id(), &[("reason", "")]),
+            portal.gateway.texts.get("en").format(&reason.text_id(), &[("reason", "")]),
             reason.text_id()
         );
     }
@@ -166,12 +168,12 @@ async fn only_failed_letters_are_printed() {
 
 #[tokio::test]
 async fn only_downloaded_letters_are_marked_as_handled() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN; 2], &[]).await;
-    let mails = send(&site.gateway, &path, 1..=2).await;
+    let mails = send(&portal.gateway, &path, 1..=2).await;
     for mail in &mails {
-        site.end(mail, Stage::Expired).await;
+        portal.set_stage(mail, Stage::Expired).await;
     }
     assert!(anna.get(&path).await.between("by post", "Mark as handled").contains("/paper.zip"));
     let (download, dismiss) = (format!("{path}/paper.zip"), format!("{path}/dismiss?seen=2"));
@@ -181,7 +183,7 @@ async fn only_downloaded_letters_are_marked_as_handled() {
         .await
         .expect(200, "Nothing was marked")
         .expect(200, "2 letters were not accepted");
-    site.gateway.store.files().remove(&mails[1].opening_file()).await.unwrap();
+    portal.gateway.store.files().remove(&mails[1].opening_file()).await.unwrap();
     assert!(unpack_zip(&anna.get(&download).await.bytes, 0).contains_key("0001-1_1.pdf"));
     anna.post(&dismiss, &[]).await.expect(200, "1 letter was not accepted");
     anna.post(&format!("/mails/{}/dismiss", mails[1].exchange), &[]).await;
@@ -190,16 +192,19 @@ async fn only_downloaded_letters_are_marked_as_handled() {
 
 #[tokio::test]
 async fn an_empty_sender_name_is_the_firms() {
-    let site = Site::with("provider.name = 'Post'\ndomains.'example.org'.name = 'Harbour Estates'").await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::with_settings(
+        "provider.name = 'Post'\ndomains.'example.org'.name = 'Harbour Estates'",
+    )
+    .await;
+    let anna = portal.log_in(ANNA).await;
     for (typed, name) in [(" ", "Harbour Estates"), ("Anna", "Anna")] {
         let fields = [("sender_name", typed)];
-        let single = site.mail_at(&anna.send(&fields, &[]).await.mail_path()).await;
-        let row = send(&site.gateway, &start(&anna, &[BEN], &fields).await, [1]).await.remove(0);
+        let single = portal.mail_at(&anna.send(&fields, &[]).await.mail_path()).await;
+        let row = send(&portal.gateway, &start(&anna, &[BEN], &fields).await, [1]).await.remove(0);
         assert_eq!([single.options.sender_name, row.options.sender_name], [name; 2]);
     }
     let by_smtp =
-        crate::testing::submit(&site.gateway, ANNA, BEN, &format!("From: {ANNA}\r\n\r\nText\r\n")).await;
-    let of_unnamed_firm = site.mail_at(&site.user(CLERK).await.send(&[], &[]).await.mail_path()).await;
+        crate::testing::submit(&portal.gateway, ANNA, BEN, &format!("From: {ANNA}\r\n\r\nText\r\n")).await;
+    let of_unnamed_firm = portal.mail_at(&portal.log_in(CLERK).await.send(&[], &[]).await.mail_path()).await;
     assert_eq!([by_smtp.unwrap().options.sender_name, of_unnamed_firm.options.sender_name], [""; 2]);
 }

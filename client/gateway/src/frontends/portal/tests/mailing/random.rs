@@ -5,7 +5,7 @@ use std::task::Poll;
 
 use rand::Rng as _;
 
-use super::super::site::{ANNA, BEN, Site};
+use super::super::fixture::{ANNA, BEN, PortalGateway};
 use super::{attachments, id, press_send, resume, run_row, write};
 use crate::delivery::queue;
 use crate::model::mailing::{RowState, count};
@@ -23,11 +23,11 @@ async fn cut_off(mut waits: u32, work: impl Future) {
     .await;
 }
 
-async fn check_exactly_once(mut site: Site) {
+async fn check_exactly_once(mut portal: PortalGateway) {
     let mut random = seeded_rng();
-    let second = site.second(|_| ()).await;
-    let anna = site.user(ANNA).await;
-    let other_tab = anna.at(&second);
+    let second = portal.open_second(|_| ()).await;
+    let anna = portal.log_in(ANNA).await;
+    let other_tab = anna.via(&second);
     let review = write(&anna, &[BEN; ROWS as usize], &[]).await;
     let (one, other) = tokio::join!(press_send(&anna, &review), press_send(&other_tab, &review));
     assert_eq!(one.path, other.path);
@@ -46,27 +46,27 @@ async fn check_exactly_once(mut site: Site) {
                 second.store.database().ping().await.unwrap();
             }
             anna.post(&stop, &[]).await.expect(200, "");
-            Some(site.mails_of(ANNA).await.len())
+            Some(portal.mails_of(ANNA).await.len())
         };
         let (at_stop, (), ()) = tokio::join!(
             click,
-            cut_off(first_waits, run_row(&site.gateway, &path, row)),
+            cut_off(first_waits, run_row(&portal.gateway, &path, row)),
             cut_off(second_waits, run_row(&second, &path, row)),
         );
         if let Some(mails) = at_stop {
-            assert_eq!(site.mails_of(ANNA).await.len(), mails, "a mail was sent after the stop");
+            assert_eq!(portal.mails_of(ANNA).await.len(), mails, "a mail was sent after the stop");
             tokio::join!(resume(&anna, &path), resume(&other_tab, &path));
         }
     }
     assert_eq!(press_send(&anna, &review).await.path, path);
-    site.start_queue();
+    portal.start_queue();
     let worker = tokio::spawn(queue::work(Arc::clone(&second), || ()));
-    site.mail_to(ANNA, "Mailing sent").await;
+    portal.await_mail(ANNA, "Mailing sent").await;
     worker.abort();
-    let mails = site.mails_of(ANNA).await;
+    let mails = portal.mails_of(ANNA).await;
     let rows = second.store.mailing_progress(id(&path)).await.unwrap();
     assert_eq!(
-        [mails.len(), count(&rows, RowState::is_open), site.mailboxes.mails_to(BEN).len()],
+        [mails.len(), count(&rows, RowState::is_open), portal.mailboxes.mails_to(BEN).len()],
         [ROWS as usize; 3]
     );
     for row in rows {
@@ -78,7 +78,7 @@ async fn check_exactly_once(mut site: Site) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_row_is_sent_exactly_once() {
-    Box::pin(check_exactly_once(Site::new().await)).await;
+    Box::pin(check_exactly_once(PortalGateway::new().await)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,7 +86,7 @@ async fn each_row_is_sent_exactly_once() {
 async fn each_row_is_sent_once_on_postgresql() {
     let server = postgres::Server::start();
     Box::pin(check_exactly_once(
-        Site::with(&format!("database = '{}'", server.database("rows").await)).await,
+        PortalGateway::with_settings(&format!("database = '{}'", server.database("rows").await)).await,
     ))
     .await;
 }

@@ -1,6 +1,6 @@
 //! Letters that were sent again, and so need no paper.
 
-use super::super::site::{ANNA, BEN, Browser, MANAGER, Site, address};
+use super::super::fixture::{ANNA, BEN, Browser, MANAGER, PortalGateway, address};
 use super::{Pairs, send, start};
 use crate::model::{Mail, Stage};
 use crate::testing::{postgres, unpack_zip};
@@ -9,7 +9,7 @@ const OLA: &str = "ola@example.net";
 
 /// Sends a copy to Ola. Returns it, and whether the preview proposed it as a replacement.
 async fn send_again(
-    site: &Site,
+    portal: &PortalGateway,
     user: &Browser,
     mail: &Mail,
     changes: Pairs<'_>,
@@ -24,28 +24,28 @@ async fn send_again(
     let mut form = preview.revision().to_vec();
     form.extend(choice.unwrap_or(is_proposed).then_some(("replaces", "yes")));
     let sent = user.post(&format!("{draft}/send"), &form).await;
-    let stored = site.gateway.store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
+    let stored = portal.gateway.store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
     assert!(stored.progress.original.is_none());
-    (site.mail_at(&sent.mail_path()).await, is_proposed)
+    (portal.mail_at(&sent.mail_path()).await, is_proposed)
 }
 
 async fn is_printed(user: &Browser, path: &str) -> bool {
     unpack_zip(&user.get(&format!("{path}/paper.zip")).await.bytes, 0).contains_key("0001-1_1.pdf")
 }
 
-async fn check_replacement(site: Site) {
-    let anna = site.user(ANNA).await;
+async fn check_replacement(portal: PortalGateway) {
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN], &[]).await;
-    let first = send(&site.gateway, &path, [1]).await.remove(0);
-    site.end(&first, Stage::Undeliverable).await;
+    let first = send(&portal.gateway, &path, [1]).await.remove(0);
+    portal.set_stage(&first, Stage::Undeliverable).await;
     anna.copy(&first).await;
     assert!(is_printed(&anna, &path).await);
-    let (second, _) = send_again(&site, &anna, &first, &[], None).await;
-    site.end(&second, Stage::Withdrawn).await;
-    let marked = site.gateway.store.needing_attention(&[first.clone(), second.clone()]).await.unwrap();
+    let (second, _) = send_again(&portal, &anna, &first, &[], None).await;
+    portal.set_stage(&second, Stage::Withdrawn).await;
+    let marked = portal.gateway.store.needing_attention(&[first.clone(), second.clone()]).await.unwrap();
     assert_eq!(marked, [second.id.as_str()]);
-    let (third, _) = send_again(&site, &anna, &second, &[], None).await;
-    site.end(&third, Stage::Accepted).await;
+    let (third, _) = send_again(&portal, &anna, &second, &[], None).await;
+    portal.set_stage(&third, Stage::Accepted).await;
     assert!(!is_printed(&anna, &path).await);
 
     let remark = format!("Sent again to {OLA}, mail number {:.16} (Accepted)", third.exchange);
@@ -64,7 +64,7 @@ async fn check_replacement(site: Site) {
 
 #[tokio::test]
 async fn a_replaced_letter_names_its_copies() {
-    Box::pin(check_replacement(Site::new().await)).await;
+    Box::pin(check_replacement(PortalGateway::new().await)).await;
 }
 
 #[tokio::test]
@@ -72,15 +72,15 @@ async fn a_replaced_letter_names_its_copies() {
 async fn a_letter_is_replaced_on_postgresql() {
     let server = postgres::Server::start();
     Box::pin(check_replacement(
-        Site::with(&format!("database = '{}'", server.database("copies").await)).await,
+        PortalGateway::with_settings(&format!("database = '{}'", server.database("copies").await)).await,
     ))
     .await;
 }
 
 #[tokio::test]
 async fn a_template_still_needs_paper() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let cases: [(Stage, Pairs<'_>, Option<bool>, bool); 8] = [
         (Stage::Undeliverable, &[("text", "Dear Ola")], None, false),
         (Stage::Undeliverable, &[("reference", "Flat 2")], None, false),
@@ -94,10 +94,10 @@ async fn a_template_still_needs_paper() {
     ];
     for case @ (stage, changes, choice, is_proposed) in cases {
         let path = start(&anna, &[BEN], &[]).await;
-        let mail = send(&site.gateway, &path, [1]).await.remove(0);
-        site.end(&mail, stage).await;
-        assert_eq!(send_again(&site, &anna, &mail, changes, choice).await.1, is_proposed, "{case:?}");
-        site.end(&mail, Stage::Refused).await;
+        let mail = send(&portal.gateway, &path, [1]).await.remove(0);
+        portal.set_stage(&mail, stage).await;
+        assert_eq!(send_again(&portal, &anna, &mail, changes, choice).await.1, is_proposed, "{case:?}");
+        portal.set_stage(&mail, Stage::Refused).await;
         let is_replaced = choice.unwrap_or(is_proposed);
         assert_eq!(is_printed(&anna, &path).await, !is_replaced, "{case:?}");
     }
@@ -105,15 +105,15 @@ async fn a_template_still_needs_paper() {
 
 #[tokio::test]
 async fn a_partial_copy_counts_for_the_same_recipient() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let fail = "CREATE TRIGGER fail BEFORE INSERT ON mails WHEN NEW.recipient = 'zoe@example.net' \
                 BEGIN SELECT RAISE(ABORT, ''); END";
-    sqlx::query(fail).execute(&*site.gateway.store.database().pool()).await.unwrap();
+    sqlx::query(fail).execute(&*portal.gateway.store.database().pool()).await.unwrap();
     for (first, choice, is_replaced) in [(BEN, "yes", true), (BEN, "", false), (OLA, "yes", false)] {
         let path = start(&anna, &[BEN], &[]).await;
-        let mail = send(&site.gateway, &path, [1]).await.remove(0);
-        site.end(&mail, Stage::Refused).await;
+        let mail = send(&portal.gateway, &path, [1]).await.remove(0);
+        portal.set_stage(&mail, Stage::Refused).await;
         let draft = anna.copy(&mail).await;
         let to = format!("{first}; zoe@example.net");
         let preview = anna.edit(&draft, &[("to", to.as_str()), ("subject", "Rent"), ("text", "Again")]).await;
@@ -128,33 +128,33 @@ async fn a_partial_copy_counts_for_the_same_recipient() {
 
 #[tokio::test]
 async fn hidden_and_erased_copies_are_not_named() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
-    let manager = site.user(MANAGER).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
+    let manager = portal.log_in(MANAGER).await;
     let path = start(&anna, &[BEN], &[]).await;
-    let mail = send(&site.gateway, &path, [1]).await.remove(0);
-    site.end(&mail, Stage::Undeliverable).await;
-    send_again(&site, &manager, &mail, &[], None).await;
+    let mail = send(&portal.gateway, &path, [1]).await.remove(0);
+    portal.set_stage(&mail, Stage::Undeliverable).await;
+    send_again(&portal, &manager, &mail, &[], None).await;
     manager.get(&path).await.expect(200, OLA);
     assert!(!anna.get(&path).await.expect(200, "Handled").text.contains(OLA));
-    site.gateway.store.erase(&address(MANAGER)).await.unwrap();
-    assert!(!site.user(MANAGER).await.get(&path).await.expect(200, "Handled").text.contains(OLA));
+    portal.gateway.store.erase(&address(MANAGER)).await.unwrap();
+    assert!(!portal.log_in(MANAGER).await.get(&path).await.expect(200, "Handled").text.contains(OLA));
 }
 
 #[tokio::test]
 async fn a_form_letter_replaces_only_a_bounced_one() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     for (stage, is_replaced) in
         [(Stage::Expired, false), (Stage::Refused, false), (Stage::Undeliverable, true)]
     {
-        let mail = site.mail_at(&anna.send(&[("text", "The rent rises.")], &[]).await.mail_path()).await;
-        site.end(&mail, stage).await;
-        let (copy, is_proposed) = send_again(&site, &anna, &mail, &[], None).await;
+        let mail = portal.mail_at(&anna.send(&[("text", "The rent rises.")], &[]).await.mail_path()).await;
+        portal.set_stage(&mail, stage).await;
+        let (copy, is_proposed) = send_again(&portal, &anna, &mail, &[], None).await;
         assert_eq!(is_proposed, is_replaced);
         // Either way, one of the two still needs attention.
-        site.end(&copy, Stage::Withdrawn).await;
-        let marked = site.gateway.store.needing_attention(&[mail.clone(), copy.clone()]).await.unwrap();
+        portal.set_stage(&copy, Stage::Withdrawn).await;
+        let marked = portal.gateway.store.needing_attention(&[mail.clone(), copy.clone()]).await.unwrap();
         assert_eq!(marked, [if is_replaced { copy.id } else { mail.id }]);
     }
 }

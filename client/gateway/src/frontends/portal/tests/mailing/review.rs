@@ -1,13 +1,13 @@
 use axum::body::Body;
 
-use super::super::site::{ANNA, BEN, MAX_BYTES, MULTIPART, Site, multipart};
+use super::super::fixture::{ANNA, BEN, MAX_BYTES, MULTIPART, PortalGateway, multipart};
 use super::{attachments, press_send, resume, send, start, submit, write};
 use crate::model::SecondFactor;
 
 #[tokio::test]
 async fn one_page_lists_every_problem() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let table = "Tenants <img src=x>\nE-mail;File\na@example.net;a.pdf\n;b.pdf\nc@example;c.pdf\nd@example.net;d.pdf\n\
                  e@example.net;e.pdf\nf@example.net;E.pdf\ng@example.net;g.pdf\nh@example.net;all.pdf\n\
                  i@example.net;\nj@example.net;j.pdf\nk@example.net;k.pdf";
@@ -47,14 +47,14 @@ async fn one_page_lists_every_problem() {
     let preview = anna.get(&format!("{}/1", review.path)).await;
     assert_eq!(anna.get(&format!("{draft}/files/{}", preview.between("/files/", "\""))).await.text, "a.pdf");
     submit(&anna, &format!("{draft}?remove=personal"), &[], &[]).await;
-    assert_eq!(site.stored_draft_files(), 1);
+    assert_eq!(portal.stored_draft_files(), 1);
     submit(&anna, &draft, &[], &[("x.pdf", &format!("{large}x"))]).await.expect(422, "x.pdf exceeds");
 }
 
 #[tokio::test]
 async fn only_what_the_review_showed_is_sent() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let old = write(&anna, &["owner@example.net\tben@example.net"], &[]).await;
     let old = anna.post(&old.path, &[old.revision()[0], ("address", "0"), ("file", "4")]).await;
     old.expect(200, "Column B also has").expect(200, "<b>owner@example.net");
@@ -62,16 +62,16 @@ async fn only_what_the_review_showed_is_sent() {
         anna.post(&old.path, &[old.revision()[0], ("address", "1"), ("file", "4"), ("send", "1")]).await;
     new.expect(200, "so it was not sent").expect(200, "<b>ben@example.net");
     press_send(&anna, &old).await.expect(200, "so it was not sent");
-    let mails = send(&site.gateway, &press_send(&anna, &new).await.path, [1]).await;
+    let mails = send(&portal.gateway, &press_send(&anna, &new).await.path, [1]).await;
     assert_eq!(mails[0].recipient.as_str(), BEN);
-    assert_eq!(attachments(&site.gateway, &mails[0]).await, ["Rent 1", "Rules"]);
+    assert_eq!(attachments(&portal.gateway, &mails[0]).await, ["Rent 1", "Rules"]);
     write(&anna, &[BEN], &[]).await.expect(200, "already started a mailing");
 }
 
 #[tokio::test]
 async fn files_without_a_column_are_reported() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let draft = anna.get("/new").await.path;
     let table = [("table", "a@example.net\nb@example.net")];
     submit(&anna, &draft, &table, &[("all-a", "A"), ("all-b", "B")])
@@ -83,8 +83,8 @@ async fn files_without_a_column_are_reported() {
 #[tokio::test]
 #[ignore = "needs much CPU time"]
 async fn limits_apply_to_the_whole_mailing() {
-    let site = Site::with("provider.quota_bytes = 3_000_000").await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::with_settings("provider.quota_bytes = 3_000_000").await;
+    let anna = portal.log_in(ANNA).await;
     let draft = anna.get("/new").await.path;
     let text = "x".repeat(1_900_000);
     let table = |rows| (0..rows).map(|row| format!("t{row}@example.net")).collect::<Vec<_>>().join("\n");
@@ -104,10 +104,10 @@ async fn limits_apply_to_the_whole_mailing() {
 
 #[tokio::test]
 async fn no_two_rows_share_a_second_factor() {
-    let site = Site::new().await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::new().await;
+    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN, BEN], &[("factor", "passphrase"), ("passphrase", "one for all")]).await;
-    let mails = send(&site.gateway, &path, 1..=2).await;
+    let mails = send(&portal.gateway, &path, 1..=2).await;
     assert_ne!(mails[0].options.factor, mails[1].options.factor);
     let list = anna.get(&format!("{path}/passphrases.csv")).await.text;
     assert_eq!(list.lines().count(), 3);
@@ -124,7 +124,7 @@ async fn no_two_rows_share_a_second_factor() {
     let sms = [("factor", "sms"), ("phone", "+41790000000")];
     let rows = ["a@example.net\t+41 79 111 11 11", "b@example.net\t0041792222222", "c@example.net\t"];
     write(&anna, &rows, &sms).await.expect(422, "<b>Row 3</b><div><div>Enter the recipient's mobile");
-    let mails = send(&site.gateway, &start(&anna, &rows[..2], &sms).await, 1..=2).await;
+    let mails = send(&portal.gateway, &start(&anna, &rows[..2], &sms).await, 1..=2).await;
     let numbers =
         ["+41791111111", "+41792222222"].map(|number| Some(SecondFactor::Sms { number: number.into() }));
     assert_eq!(Vec::from_iter(mails.into_iter().map(|mail| mail.options.factor)), numbers);
@@ -138,27 +138,27 @@ async fn no_two_rows_share_a_second_factor() {
 
 #[tokio::test]
 async fn rows_beyond_the_daily_limit_stay_unsent() {
-    let site = Site::with("provider.mails_per_day = 1").await;
-    let anna = site.user(ANNA).await;
+    let portal = PortalGateway::with_settings("provider.mails_per_day = 1").await;
+    let anna = portal.log_in(ANNA).await;
     assert!(!write(&anna, &[BEN], &[]).await.text.contains("daily limit"));
     let path =
         press_send(&anna, write(&anna, &[BEN; 3], &[]).await.expect(200, "daily limit of 1")).await.path;
-    send(&site.gateway, &path, 1..=3).await;
+    send(&portal.gateway, &path, 1..=3).await;
     anna.get(&path).await.expect(200, "has reached its daily limit");
     resume(&anna, &path).await;
-    let raised = site.second(|config| config.provider.mails_per_day = Some(3)).await;
+    let raised = portal.open_second(|config| config.provider.mails_per_day = Some(3)).await;
     assert_eq!(send(&raised, &path, 1..=3).await.len(), 3);
 }
 
 #[tokio::test]
 async fn uploads_are_read_no_faster_than_stored() {
-    let site = std::sync::Arc::new(Site::new().await);
-    let anna = site.user(ANNA).await;
+    let portal = std::sync::Arc::new(PortalGateway::new().await);
+    let anna = portal.log_in(ANNA).await;
     let names: Vec<_> = (0..60).map(|number| format!("{number:02}.pdf")).collect();
     let files: Vec<_> = names.iter().map(|name| (name.as_str(), "Rent")).collect();
     let form = multipart(&[("mailing", "1")], &files).replace("\"files\"", "\"personal\"");
     let chunks: Vec<_> = form.as_bytes().chunks(form.len().div_ceil(6)).map(<[u8]>::to_vec).collect();
-    let observed = std::sync::Arc::clone(&site);
+    let observed = std::sync::Arc::clone(&portal);
     let chunks = chunks.into_iter().enumerate().map(move |(taken, chunk)| {
         assert!(observed.stored_draft_files() + 25 >= taken * 10, "chunk {taken} was read too early");
         std::io::Result::Ok(chunk)

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use axum::http::StatusCode;
 
-use super::{Page, World};
+use super::{Page, PickupGateway};
 use crate::common::i18n::Catalog;
 pub(super) use crate::testing::mime::{base64_part, multipart, part};
 
 /// Returns the English text `read-{id}` of the page that shows an opened mail.
-pub(super) fn read(id: &str) -> &'static str {
+pub(super) fn page_text(id: &str) -> &'static str {
     Catalog::open(None, "en").unwrap().get("en").get(&format!("read-{id}")).leak()
 }
 
@@ -18,15 +18,15 @@ pub(super) const PDF: &[u8] = b"%PDF-1.4\n% lease\n";
 pub(super) const GIF: &[u8] =
     b"GIF89a\x01\0\x01\0\x80\0\0\0\0\0\xff\xff\xff,\0\0\0\0\x01\0\x01\0\0\x02\x02D\x01\0;";
 
-pub(super) struct Shown {
+pub(super) struct OpenedMail {
     pub(super) page: String,
     pub(super) frame: Page,
     /// The files that the page links to, in page order.
     pub(super) files: Vec<(String, Vec<u8>)>,
 }
 
-impl World {
-    pub(super) async fn show(&self, mail: impl AsRef<[u8]>) -> Shown {
+impl PickupGateway {
+    pub(super) async fn open_mail(&self, mail: impl AsRef<[u8]>) -> OpenedMail {
         let delivery = self.deliver(mail).await;
         let mut browser = self.accept(&delivery).await;
         let address = format!("/m/{}/mail", delivery.link);
@@ -39,11 +39,15 @@ impl World {
             assert_eq!(file.status, StatusCode::OK);
             files.push((fields[2].to_owned(), file.bytes.to_vec()));
         }
-        Shown { page: page.text().to_owned(), frame: browser.get(&format!("{address}/text")).await, files }
+        OpenedMail {
+            page: page.text().to_owned(),
+            frame: browser.get(&format!("{address}/text")).await,
+            files,
+        }
     }
 }
 
-impl Shown {
+impl OpenedMail {
     /// Returns the body of the page, without the frame's content.
     pub(super) fn text(&self) -> &str {
         self.page.split_once("<body").unwrap().1
@@ -60,7 +64,7 @@ impl Shown {
 
     /// Returns the omissions that the page lists next to the download link.
     pub(super) fn omissions(&self) -> Vec<&str> {
-        let Some((_, note)) = self.page.split_once(read("incomplete")) else { return Vec::new() };
+        let Some((_, note)) = self.page.split_once(page_text("incomplete")) else { return Vec::new() };
         let (note, _) = note.split_once("</div>").unwrap();
         assert!(note.contains("/mail/whole"), "{note}");
         note.split("<li>").skip(1).map(|item| item.split_once("</li>").unwrap().0).collect()
@@ -77,7 +81,7 @@ impl Shown {
 }
 
 /// Reads a sample mail from `client/mime/samples`.
-pub(super) fn input(name: &str) -> Vec<u8> {
+pub(super) fn sample_mail(name: &str) -> Vec<u8> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../mime/samples");
     std::fs::read(directory.join(format!("{name}.eml"))).unwrap()
 }

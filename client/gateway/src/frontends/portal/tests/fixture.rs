@@ -1,12 +1,10 @@
 //! A gateway with a portal, an in-process cluster and mailboxes, and a client that keeps cookies.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use age::secrecy::ExposeSecret as _;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request};
@@ -23,6 +21,7 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue;
 use crate::frontends::{api, pickup_pages, portal};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
+use crate::testing::GatewayBuilder;
 
 pub(super) const ANNA: &str = "anna@example.org";
 pub(super) const BEN: &str = "ben@example.net";
@@ -34,38 +33,35 @@ pub(super) const LETTER: [(&str, &str); 3] =
 pub(super) const MULTIPART: (&str, &str) = ("content-type", "multipart/form-data; boundary=next");
 pub(super) const MAX_BYTES: usize = 300_000;
 
-pub(super) struct Site {
+const CUSTOMERS: [&str; 3] = ["example.org", "law.example", "bank.example"];
+
+pub(super) struct PortalGateway {
     pub(super) gateway: Arc<Gateway>,
     pub(super) mailboxes: Arc<Mailboxes>,
     pub(super) directory: PathBuf,
     pub(super) api: String,
     servers: JoinSet<()>,
-    pub(super) world: Arc<World>,
+    pub(super) cluster: Arc<World>,
 }
 
 pub(super) fn address(text: &str) -> Address {
     Address::parse(text).unwrap()
 }
 
-impl Site {
+impl PortalGateway {
     pub(super) async fn new() -> Self {
-        Box::pin(Self::with("")).await
+        Box::pin(Self::with_settings("")).await
     }
 
-    /// `keys` are the first lines of the configuration.
-    pub(super) async fn with(keys: &str) -> Self {
-        let world = World::new();
-        let (mut servers, directory) = (world.serve([Behaviour::Honest; 4]), world.write_files());
+    /// `settings` are top-level or dotted keys of `gateway.toml`.
+    pub(super) async fn with_settings(settings: &str) -> Self {
+        let cluster = World::new();
+        let (mut servers, directory) = (cluster.serve([Behaviour::Honest; 4]), cluster.write_files());
         let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
         let listeners = [listen().await, listen().await, listen().await];
         let [smtp, pickup, api] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
-        let key = directory.join("gateway.key");
-        std::fs::write(&key, age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
-        std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
-        let text = format!(
-            "{keys}
-            domain = 'certified.example.org'
-            clusters = [{{ name = 'one', trust = 'cluster.trust' }}]
+        let settings = format!(
+            "{settings}
             relay.address = '{smtp}'
             cards.ask_providers = false
             pickup = {{ listen = '{pickup}', url = 'http://{pickup}', authority = 'ca' }}
@@ -83,14 +79,13 @@ impl Site {
             domains.'law.example' = {{ code = true, mailboxes.'{PARTNER}' = ['{CLERK}'] }}",
             include_str!("inputs/domains.toml")
         );
-        std::fs::write(directory.join("gateway.toml"), text).unwrap();
-        let gateway = Gateway::open(Config::read(&directory.join("gateway.toml")).unwrap()).await.unwrap();
+        let gateway = GatewayBuilder::new(&directory).customers(&CUSTOMERS).open(&settings).await;
         let (mailboxes, [smtp, pickup, api_listener]) = (Arc::new(Mailboxes::new()), listeners);
         servers.spawn(Arc::clone(&mailboxes).serve(smtp));
         let pages = Box::pin(pickup_pages::serve(Arc::clone(&gateway), pickup));
         let calls = Box::pin(api::serve(Arc::clone(&gateway), api_listener));
         servers.spawn(async { _ = tokio::try_join!(pages, calls).unwrap() });
-        Self { gateway, mailboxes, directory, api: format!("http://{api}/v1"), servers, world }
+        Self { gateway, mailboxes, directory, api: format!("http://{api}/v1"), servers, cluster }
     }
 
     pub(super) fn start_queue(&mut self) {
@@ -98,25 +93,26 @@ impl Site {
     }
 
     /// Another gateway on the same database.
-    pub(super) async fn second(&self, change: impl FnOnce(&mut Config)) -> Arc<Gateway> {
+    pub(super) async fn open_second(&self, change: impl FnOnce(&mut Config)) -> Arc<Gateway> {
         let mut config = self.gateway.config.as_ref().clone();
         change(&mut config);
         Box::pin(Gateway::open(config)).await.unwrap()
     }
 
-    pub(super) fn stranger(&self) -> Browser {
+    pub(super) fn browser(&self) -> Browser {
         Browser { router: portal::router(Arc::clone(&self.gateway)).unwrap(), cookies: Mutex::default() }
     }
 
-    pub(super) async fn user(&self, user: &str) -> Browser {
-        let browser = self.stranger();
+    pub(super) async fn log_in(&self, user: &str) -> Browser {
+        let browser = self.browser();
         self.sign_in(&browser, user).await;
         browser
     }
 
     pub(super) async fn sign_in(&self, browser: &Browser, user: &str) {
         let settings = self.gateway.config.portal.as_ref().unwrap();
-        browser.keep(&portal::open_for_demo(&self.gateway.store, settings, address(user)).await.unwrap());
+        browser
+            .set_cookie(&portal::open_for_demo(&self.gateway.store, settings, address(user)).await.unwrap());
     }
 
     /// The newest first.
@@ -130,13 +126,13 @@ impl Site {
     }
 
     /// Ends a mail without the cluster, and so without a proof.
-    pub(super) async fn end(&self, mail: &Mail, stage: Stage) {
+    pub(super) async fn set_stage(&self, mail: &Mail, stage: Stage) {
         let task = Task::Follow { mail: mail.id.clone() };
         self.gateway.store.complete(&task, &TaskOutcome::Reached { stage, at: None }).await.unwrap();
     }
 
     /// Waits for a mail whose subject or text has these words.
-    pub(super) async fn mail_to(&self, recipient: &str, words: &str) -> Message<'static> {
+    pub(super) async fn await_mail(&self, recipient: &str, words: &str) -> Message<'static> {
         let find = |bytes: &[u8]| {
             let mail = MessageParser::new().parse(bytes)?.into_owned();
             (mail.subject()?.contains(words) || mail.body_text(0)?.contains(words)).then_some(mail)
@@ -149,10 +145,10 @@ impl Site {
     /// Accepts the recipient's mail on the pickup pages. Returns the session's cookie, and the mail.
     pub(super) async fn accept(&self, recipient: &str) -> (String, Message<'static>) {
         let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();
-        let invitation = self.mail_to(recipient, "/m/").await.body_text(0).unwrap().into_owned();
+        let invitation = self.await_mail(recipient, "/m/").await.body_text(0).unwrap().into_owned();
         let link = invitation.split_whitespace().find(|word| word.contains("/m/")).unwrap();
         client.post(format!("{link}/code")).send().await.unwrap();
-        let code = code_in(&self.mail_to(recipient, "Your code").await);
+        let code = code_in(&self.await_mail(recipient, "Your code").await);
         let accepted = client.post(format!("{link}/accept")).form(&[("code", code)]).send().await.unwrap();
         let cookie = accepted.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned();
         let whole = client.get(format!("{link}/mail/whole")).header("cookie", &cookie).send().await.unwrap();
@@ -218,12 +214,12 @@ impl Page {
 
 impl Browser {
     /// A copy that talks to this gateway.
-    pub(super) fn at(&self, gateway: &Arc<Gateway>) -> Self {
+    pub(super) fn via(&self, gateway: &Arc<Gateway>) -> Self {
         let cookies = Mutex::new(self.cookies.lock().unwrap().clone());
         Self { router: portal::router(Arc::clone(gateway)).unwrap(), cookies }
     }
 
-    pub(super) fn keep(&self, cookie: &str) {
+    pub(super) fn set_cookie(&self, cookie: &str) {
         let (name, value) = cookie.split(';').next().unwrap().split_once('=').unwrap();
         self.cookies.lock().unwrap().insert(name.to_owned(), value.to_owned());
     }
@@ -250,7 +246,11 @@ impl Browser {
                 headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
             let (parts, body) =
                 self.router.clone().oneshot(request.body(body).unwrap()).await.unwrap().into_parts();
-            parts.headers.get_all("set-cookie").iter().for_each(|cookie| self.keep(cookie.to_str().unwrap()));
+            parts
+                .headers
+                .get_all("set-cookie")
+                .iter()
+                .for_each(|cookie| self.set_cookie(cookie.to_str().unwrap()));
             if let Some(location) = parts.headers.get("location") {
                 path = location.to_str().unwrap().to_owned();
             } else if parts.headers.contains_key("refresh") {
@@ -274,7 +274,7 @@ impl Browser {
     }
 
     /// Submits a new draft of [`LETTER`] with these changes. Returns its path, and the preview or the errors.
-    pub(super) async fn write(&self, changes: &[(&str, &str)], files: &[(&str, &str)]) -> (String, Page) {
+    pub(super) async fn compose(&self, changes: &[(&str, &str)], files: &[(&str, &str)]) -> (String, Page) {
         let (draft, body) = (self.get("/new").await.path, multipart(&[&LETTER, changes].concat(), files));
         let page = self.request("POST", &draft, &[MULTIPART], body.into()).await;
         (draft, page)
@@ -292,7 +292,7 @@ impl Browser {
     }
 
     pub(super) async fn send(&self, changes: &[(&str, &str)], files: &[(&str, &str)]) -> Page {
-        let (draft, preview) = self.write(changes, files).await;
+        let (draft, preview) = self.compose(changes, files).await;
         self.post(&format!("{draft}/send"), &preview.revision()).await
     }
 }

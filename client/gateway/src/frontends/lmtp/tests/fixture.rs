@@ -17,12 +17,12 @@ use crate::model::{Task, TaskOutcome};
 /// Only a guard against a hang.
 const HANG: Duration = Duration::from_secs(90);
 
-pub(super) struct Office {
+pub(super) struct GatewayStack {
     pub(super) gateway: Arc<Gateway>,
-    pub(super) postfix: Postfix,
+    pub(super) postfix: LmtpClient,
     pub(super) provider: Provider,
     heard: UnboundedReceiver<SmtpEvent>,
-    unread: Vec<Letter>,
+    unread: Vec<SentMail>,
     webhook: UnboundedReceiver<Value>,
     client: reqwest::Client,
     api: String,
@@ -31,7 +31,7 @@ pub(super) struct Office {
 
 /// A mail that the gateway has sent.
 #[derive(Debug)]
-pub(super) struct Letter {
+pub(super) struct SentMail {
     pub(super) return_path: String,
     /// Its commands MAIL and RCPT.
     pub(super) envelope: String,
@@ -67,7 +67,7 @@ async fn resolver() -> SocketAddr {
     address
 }
 
-impl Office {
+impl GatewayStack {
     pub(super) async fn new(tables: &str) -> Self {
         Self::with_relay(tables, accept_all).await
     }
@@ -89,16 +89,16 @@ impl Office {
             TcpListener::bind("127.0.0.1:0").await.unwrap(),
             TcpListener::bind("127.0.0.1:0").await.unwrap(),
         );
-        let config = provider.config(&format!(
+        let settings = format!(
             "evidence.posting = false\nsubmission.listen = '127.0.0.1:0'\n\
              relay = {{ address = '{relay}', connections = 1, resolver = '{}' }}\n\
              api = {{ listen = '127.0.0.1:0', internal_webhooks = ['{hook}'] }}\n\
              pickup = {{ listen = '127.0.0.1:0', url = 'http://{}', authority = 'ca' }}\n{tables}",
             resolver().await,
             pages.local_addr().unwrap()
-        ));
-        let (gateway, url) =
-            (Gateway::open(config).await.unwrap(), format!("http://{}/v1", api.local_addr().unwrap()));
+        );
+        let gateway = provider.gateway_with(&settings).await;
+        let url = format!("http://{}/v1", api.local_addr().unwrap());
         tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
         tokio::spawn(pickup_pages::serve(Arc::clone(&gateway), pages));
         tokio::spawn(api::serve(Arc::clone(&gateway), api));
@@ -106,12 +106,12 @@ impl Office {
             .await
             .unwrap()
             .1;
-        let postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+        let postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
-        let office =
+        let stack =
             Self { gateway, postfix, provider, heard, unread: Vec::new(), webhook, client, api: url, key };
-        office.post("/webhooks", &json!({"url": hook})).await;
-        office
+        stack.post("/webhooks", &json!({"url": hook})).await;
+        stack
     }
 
     pub(super) async fn post(&self, path: &str, body: &Value) -> Value {
@@ -143,14 +143,14 @@ impl Office {
     }
 
     /// Like `submit`, and waits for the invitation.
-    pub(super) async fn invite(&mut self, fields: Value) -> (Mail, Letter) {
+    pub(super) async fn invite(&mut self, fields: Value) -> (Mail, SentMail) {
         let mail = self.submit(fields).await;
-        self.event("mail.sent").await;
-        (mail, self.letter("/m/").await)
+        self.await_event("mail.sent").await;
+        (mail, self.await_mail("/m/").await)
     }
 
     /// Waits for a mail with these words.
-    pub(super) async fn letter(&mut self, words: &str) -> Letter {
+    pub(super) async fn await_mail(&mut self, words: &str) -> SentMail {
         let mut envelope = String::new();
         loop {
             if let Some(place) = self.unread.iter().position(|letter| letter.text.contains(words)) {
@@ -171,7 +171,7 @@ impl Office {
                 SmtpEvent::Connection => {}
                 SmtpEvent::Mail(raw) => {
                     let parsed = MessageParser::new().parse(&raw).unwrap();
-                    self.unread.push(Letter {
+                    self.unread.push(SentMail {
                         return_path: envelope.split(['<', '>']).nth(1).unwrap().to_owned(),
                         envelope: envelope.clone(),
                         text: parsed.body_text(0).unwrap().into_owned(),
@@ -187,7 +187,7 @@ impl Office {
     }
 
     /// Waits for a webhook call with this type of event or of report, and skips others.
-    pub(super) async fn event(&mut self, kind: &str) -> Value {
+    pub(super) async fn await_event(&mut self, kind: &str) -> Value {
         loop {
             let event = tokio::time::timeout(HANG, self.webhook.recv()).await.expect(kind).unwrap();
             if event["type"] == kind || event["report"]["type"] == kind {
@@ -197,30 +197,30 @@ impl Office {
     }
 
     /// Delivers a report about this mail. Returns whether the gateway acted on it.
-    pub(super) async fn report(&mut self, letter: &Letter, report: &str) -> bool {
+    pub(super) async fn deliver_report(&mut self, letter: &SentMail, report: &str) -> bool {
         let answers = self.postfix.send("", &[&letter.return_path], report).await;
         assert!(answers[0].starts_with("250 "), "{answers:?}");
         answers[0].ends_with("noted")
     }
 
-    pub(super) async fn shown(&self, mail: &Mail) -> Value {
+    pub(super) async fn mail_json(&self, mail: &Mail) -> Value {
         self.json(&format!("/mails/{}", mail.id)).await
     }
 
     /// Submits a form on the mail's page.
-    pub(super) async fn press(&self, mail: &Mail, action: &str, form: &[(&str, &str)]) -> String {
+    pub(super) async fn submit_form(&self, mail: &Mail, action: &str, form: &[(&str, &str)]) -> String {
         let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
         let page = crate::services::smtp::page(&self.gateway.config, &link).unwrap();
         self.client.post(format!("{page}/{action}")).form(form).send().await.unwrap().text().await.unwrap()
     }
 
     /// Ends the mail as the cluster's verdict would.
-    pub(super) async fn end(&self, mail: &Mail, stage: Stage) {
+    pub(super) async fn set_stage(&self, mail: &Mail, stage: Stage) {
         let outcome = TaskOutcome::Reached { stage, at: Some(fairpost::now()) };
         self.gateway.store.complete(&Task::Follow { mail: mail.id.clone() }, &outcome).await.unwrap();
     }
 
-    pub(super) async fn finished(&self, task: Task) {
+    pub(super) async fn await_task(&self, task: Task) {
         let mut changes = self.gateway.store.watch_tasks();
         while self.gateway.store.has_task(&task).await.unwrap() {
             changes.changed().await.unwrap();

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Method, Request};
-use fairpost::{Address, Protocol, Span, Timestamp};
+use fairpost::{Address, Span};
 use serde_json::Value;
 use tower::ServiceExt as _;
 
@@ -15,19 +15,19 @@ use crate::frontends::api;
 use crate::frontends::api::error_response::{self, Problem};
 use crate::frontends::api::{keys, openapi};
 use crate::model::{Mail, Stage};
-use crate::testing::Provider;
+use crate::testing::{Provider, stored_mail};
 
-/// The description with which all answers are compared.
+/// The description with which all responses are compared.
 static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::document);
 
 /// A gateway that serves `example.org` and `example.com`.
-pub(super) struct Site {
+pub(super) struct ApiGateway {
     pub(super) gateway: Arc<Gateway>,
     pub(super) router: Router,
     /// The secret of an API key for `example.org`.
     pub(super) key: String,
     pub(super) provider: Arc<Provider>,
-    /// What the configuration says besides the provider's own lines.
+    /// The end of its `gateway.toml`, for a second gateway.
     settings: String,
 }
 
@@ -38,44 +38,44 @@ pub(super) struct ApiResponse {
     pub(super) body: Vec<u8>,
 }
 
-impl Site {
+impl ApiGateway {
     pub(super) async fn new() -> Self {
-        Self::with("").await
+        Self::with_settings("").await
     }
 
-    /// Creates a site with additional lines in the `[api]` table.
-    pub(super) async fn with(settings: &str) -> Self {
-        Self::on("", settings).await
+    /// Opens a gateway with additional lines in the `[api]` table.
+    pub(super) async fn with_settings(settings: &str) -> Self {
+        Self::with_database("", settings).await
     }
 
-    /// Like [`Self::with`], with the configuration line `database` to select the database.
-    pub(super) async fn on(database: &str, settings: &str) -> Self {
+    /// Like [`Self::with_settings`], with the configuration line `database` to select the database.
+    pub(super) async fn with_database(database: &str, settings: &str) -> Self {
         let cards = "[cards]\nask_providers = false";
         let more = format!("{database}\n{cards}\n[api]\nlisten = '127.0.0.1:0'\n{settings}");
-        let mut site = Self::open(Arc::new(Provider::new()), more).await;
-        site.key = site.key_for("example.org").await;
-        site
+        let mut api = Self::open(Arc::new(Provider::new()), more).await;
+        api.key = api.create_key("example.org").await;
+        api
     }
 
     /// Opens a second gateway that shares this one's database and files.
-    pub(super) async fn second(&self) -> Self {
+    pub(super) async fn open_second(&self) -> Self {
         Self { key: self.key.clone(), ..Self::open(Arc::clone(&self.provider), self.settings.clone()).await }
     }
 
-    /// Like [`Self::second`], with additional lines in the `[api]` table.
-    pub(super) async fn second_with(&self, settings: &str) -> Self {
+    /// Like [`Self::open_second`], with additional lines in the `[api]` table.
+    pub(super) async fn open_second_with(&self, settings: &str) -> Self {
         let settings = format!("{}\n{settings}", self.settings);
         Self { key: self.key.clone(), ..Self::open(Arc::clone(&self.provider), settings).await }
     }
 
     async fn open(provider: Arc<Provider>, settings: String) -> Self {
-        let gateway = Gateway::open(provider.config(&settings)).await.unwrap();
+        let gateway = provider.gateway_with(&settings).await;
         let router = api::router(Arc::clone(&gateway)).unwrap();
         Self { gateway, router, key: String::new(), provider, settings }
     }
 
     /// Creates an API key for `owner` and returns its secret.
-    pub(super) async fn key_for(&self, owner: &str) -> String {
+    pub(super) async fn create_key(&self, owner: &str) -> String {
         let database = self.gateway.store.database();
         keys::add(database, &self.gateway.config, owner, "Invoices").await.unwrap().1
     }
@@ -89,15 +89,15 @@ impl Site {
     }
 
     pub(super) async fn get(&self, path: &str) -> ApiResponse {
-        self.ask(Method::GET, path, &[], "").await
+        self.request(Method::GET, path, &[], "").await
     }
 
     pub(super) async fn post(&self, path: &str, body: &Value) -> ApiResponse {
-        self.ask(Method::POST, path, &[("content-type", "application/json")], body.to_string()).await
+        self.request(Method::POST, path, &[("content-type", "application/json")], body.to_string()).await
     }
 
-    /// Sends a request with the site's own API key, unless `headers` contains another one.
-    pub(super) async fn ask(
+    /// Sends a request with the fixture's API key, unless `headers` contains another one.
+    pub(super) async fn request(
         &self,
         method: Method,
         path: &str,
@@ -122,30 +122,10 @@ impl Site {
 
     /// Stores a mail at `stage`, sealed `second` seconds after a fixed base time.
     pub(super) async fn add_mail(&self, sender: &str, stage: Stage, second: u64) -> Mail {
-        let created = Timestamp::from_seconds(1_772_443_800 + second).unwrap();
-        let id = hex::encode(rand::random::<[u8; 16]>());
-        let mail = Mail {
-            fingerprint: id.clone(),
-            sender: Address::parse(sender).unwrap(),
-            recipient: Address::parse("ben@example.net").unwrap(),
-            subject: "Notice".to_owned(),
-            message_id: String::new(),
-            language: "en".to_owned(),
-            cluster: "one".to_owned(),
-            exchange: id.repeat(2),
-            protocol: Protocol::Cmp1,
-            created,
-            expires: created.plus(Span::from_seconds(86_400)),
-            stage,
-            decided: None,
-            detail: String::new(),
-            posted: None,
-            is_archived: false,
-            undecidable: None,
-            is_link_disabled: false,
-            options: crate::model::MailOptions::default(),
-            id,
-        };
+        let base = stored_mail(&hex::encode(rand::random::<[u8; 16]>()));
+        let [created, expires] =
+            [base.created, base.expires].map(|time| time.plus(Span::from_seconds(second)));
+        let mail = Mail { sender: Address::parse(sender).unwrap(), created, expires, stage, ..base };
         assert!(self.gateway.store.add_mail(&mail, &[]).await.unwrap());
         mail
     }

@@ -1,0 +1,140 @@
+//! Test fixture: a gateway with an in-process cluster and relay.
+
+use std::io::Cursor;
+use std::sync::Arc;
+
+use fairpost::spool::Spool;
+use fairpost::{Span, seal};
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::task::JoinSet;
+
+use crate::delivery::gateway::Gateway;
+use crate::model::{Mail, Stage};
+use crate::testing::{GatewayBuilder, stored_mail};
+
+/// A mail as the test's mail server received it.
+pub(super) struct RelayedMail {
+    pub(super) from: String,
+    pub(super) to: String,
+    pub(super) mail: Vec<u8>,
+}
+
+/// A gateway whose tasks the test runs itself, with an in-process cluster, a relay, and one pending mail.
+pub(super) struct QueueGateway {
+    pub(super) cluster: Arc<World>,
+    pub(super) gateway: Arc<Gateway>,
+    /// The end of its `gateway.toml`, whose last table is `[relay]`.
+    pub(super) settings: String,
+    pub(super) mail: Mail,
+    pub(super) sealed: Vec<u8>,
+    pub(super) inbox: UnboundedReceiver<RelayedMail>,
+    _servers: JoinSet<()>,
+}
+
+impl QueueGateway {
+    pub(super) async fn new() -> Self {
+        Self::with_limits([Honest; 4], 86_400, usize::MAX).await
+    }
+
+    /// `lifetime` is the pending mail's, in seconds. `max_bytes` is the relay's size limit.
+    pub(super) async fn with_limits(behaviours: [Behaviour; 4], lifetime: u64, max_bytes: usize) -> Self {
+        Box::pin(Self::with_cluster(World::new(), behaviours, lifetime, max_bytes)).await
+    }
+
+    pub(super) async fn with_cluster(
+        cluster: Arc<World>,
+        behaviours: [Behaviour; 4],
+        lifetime: u64,
+        max_bytes: usize,
+    ) -> Self {
+        let mut servers = cluster.serve(behaviours);
+        cluster.write_files();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let settings = format!("[relay]\naddress = '{}'\n", listener.local_addr().unwrap());
+        let (taken, inbox) = unbounded_channel();
+        servers.spawn(serve_mail(listener, taken, max_bytes));
+        let gateway = open_gateway(&cluster, &settings).await;
+
+        let sender = fairpost::Address::parse("anna@example.org").unwrap();
+        let identity = gateway.customers.identity(&sender).await.unwrap();
+        let options = seal::Options { lifetime: Span::from_seconds(lifetime), ..seal::Options::default() };
+        let mut sealed = Vec::new();
+        let content = Cursor::new(MAIL);
+        let made =
+            seal::seal(&identity, &cluster.card(), &cluster.trust, options, content, &mut sealed).unwrap();
+        let mail = Mail {
+            recipient: made.terms.recipient.address.clone(),
+            subject: "Kündigung".to_owned(),
+            message_id: "<one@example.org>".to_owned(),
+            language: "de".to_owned(),
+            exchange: made.exchange.to_string(),
+            protocol: made.terms.protocol,
+            created: made.terms.created,
+            expires: made.terms.expires,
+            stage: Stage::Sent,
+            ..stored_mail(&"0a".repeat(16))
+        };
+        let part = Spool::of(sealed.as_slice()).unwrap();
+        gateway.store.files().put(&mail.sealed_file(), part).await.unwrap();
+        assert!(gateway.store.add_mail(&mail, &[]).await.unwrap());
+        Self { cluster, gateway, settings, mail, sealed, inbox, _servers: servers }
+    }
+}
+
+pub(super) async fn open_gateway(cluster: &World, settings: &str) -> Arc<Gateway> {
+    GatewayBuilder::new(cluster.folder.path()).customers(&["example.org"]).open(settings).await
+}
+
+/// A relay that accepts mails of up to `max_bytes`, on any number of connections.
+async fn serve_mail(listener: TcpListener, taken: UnboundedSender<RelayedMail>, max_bytes: usize) {
+    let mut connections = JoinSet::new();
+    while let Ok((connection, _)) = listener.accept().await {
+        connections.spawn(take_mails(connection, taken.clone(), max_bytes));
+    }
+}
+
+async fn take_mails(
+    connection: TcpStream,
+    taken: UnboundedSender<RelayedMail>,
+    max_bytes: usize,
+) -> Option<()> {
+    let mut connection = BufReader::new(connection);
+    connection.write_all(b"220 mail.example.org\r\n").await.ok()?;
+    let (mut from, mut to) = (String::new(), String::new());
+    loop {
+        let mut line = String::new();
+        connection.read_line(&mut line).await.ok().filter(|length| *length > 0)?;
+        let path =
+            |line: &str| line.split_whitespace().find_map(|word| Some(word.split_once(':')?.1.to_owned()));
+        let answer = match line.get(..4)?.to_ascii_uppercase().as_str() {
+            "DATA" => {
+                connection.write_all(b"354 go on\r\n").await.ok()?;
+                let mut mail = Vec::new();
+                while !mail.ends_with(b"\r\n.\r\n") {
+                    connection.read_until(b'\n', &mut mail).await.ok().filter(|length| *length > 0)?;
+                }
+                if mail.len() > max_bytes {
+                    "552 5.3.4 too large"
+                } else {
+                    taken.send(RelayedMail { from: from.clone(), to: to.clone(), mail }).ok()?;
+                    "250 taken"
+                }
+            }
+            "MAIL" => {
+                from = path(&line)?;
+                "250 fine"
+            }
+            "RCPT" => {
+                to = path(&line)?;
+                "250 fine"
+            }
+            "QUIT" => "221 bye",
+            _ => "250 fine",
+        };
+        connection.write_all(format!("{answer}\r\n").as_bytes()).await.ok()?;
+    }
+}
