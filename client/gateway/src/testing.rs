@@ -19,8 +19,9 @@ use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::threshold_signing::{KeyShare, Message, Token};
 
 use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
-use crate::model::{Mail, MailOptions, Stage};
+use crate::model::{Mail, MailForPickup, MailOptions, Stage};
 use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::store::Store;
 use crate::{Config, Gateway};
 
 pub(crate) const PNG: &[u8] = include_bytes!("admin/demo/logo.png");
@@ -137,6 +138,28 @@ impl Provider {
     pub(crate) fn token(&self, message: &Message) -> Token {
         token_of(&self.shares, message)
     }
+}
+
+impl Store {
+    pub(crate) async fn execute_sql(&self, statements: &str) {
+        sqlx::Executor::execute(&*self.database().pool(), statements).await.unwrap();
+    }
+
+    pub(crate) async fn expect_mail(&self, id: &str) -> Mail {
+        self.mail(id).await.unwrap().expect("the mail is stored")
+    }
+
+    pub(crate) async fn expect_delivery(&self, exchange: &str) -> MailForPickup {
+        self.delivery_by_exchange(exchange).await.unwrap().expect("the delivery is stored")
+    }
+}
+
+/// Serves `router` on a free port, and returns its URL.
+pub(crate) async fn serve_http(router: axum::Router) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, router).into_future());
+    url
 }
 
 /// Returns a storage cipher with a new key.

@@ -76,8 +76,6 @@ pub(crate) fn accept_all(command: &str) -> Option<&'static str> {
 
 /// Starts an empty card directory and returns the `[cards]` table for it, so that no other directory is queried.
 pub(crate) async fn no_cards() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move { axum::serve(listener, axum::Router::new()).await });
-    format!("[cards]\ndirectories = {{ 'example.net' = 'http://{address}' }}\n")
+    let url = super::serve_http(axum::Router::new()).await;
+    format!("[cards]\ndirectories = {{ 'example.net' = '{url}' }}\n")
 }

@@ -267,7 +267,7 @@ mod tests {
         )
         .await;
         let recovered = Gateway::open(Config { keys: setup.recovery_key.clone(), ..config }).await.unwrap();
-        assert_eq!(recovered.store.mail(&mail.id).await.unwrap().unwrap().subject, "Notice");
+        assert_eq!(recovered.store.expect_mail(&mail.id).await.subject, "Notice");
         assert!(run(&setup).unwrap_err().to_string().contains("exists already"));
     }
 

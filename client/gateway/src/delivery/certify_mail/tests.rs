@@ -42,7 +42,7 @@ async fn header_overrides_domain_overrides_provider() {
             reminders
         );
         let sms = from.ends_with(".com").then(|| SecondFactor::Sms { number: "+41791234567".to_owned() });
-        assert_eq!(gateway.store.mail(&mail.id).await.unwrap().unwrap().options.factor, sms);
+        assert_eq!(gateway.store.expect_mail(&mail.id).await.options.factor, sms);
     }
 }
 

@@ -94,7 +94,7 @@ async fn a_postgresql_standby_is_unhealthy() {
     let standby = provider.gateway_with(&read_only).await;
     assert!(!is_healthy(&standby).await && standby.store.database().expect_primary().await.is_err());
 
-    let link = gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+    let link = gateway.store.expect_delivery(&mail.exchange).await.link;
     standby.health.record_failed_visit(&standby.store, (link, false), fairpost::now()).await;
     standby.health.flush_failed_visits(&gateway.store).await.unwrap();
     gateway.store.record_service_up(Service::Gateway, mail.expires).await.unwrap();
@@ -145,7 +145,7 @@ async fn an_empty_mount_point_is_never_adopted() {
     for (statements, new_mails) in [("SELECT 1", 8), ("DELETE FROM mails", 0), (archive, 0)] {
         let provider = Provider::new();
         let (gateway, _) = with_mail(&provider, "").await;
-        sqlx::Executor::execute(&*gateway.store.database().pool(), statements).await.unwrap();
+        gateway.store.execute_sql(statements).await;
         let (files, away) = (gateway.config.files(), provider.folder.path().join("away"));
         fs::rename(&files, &away).unwrap();
         fs::create_dir(&files).unwrap();
@@ -181,9 +181,7 @@ async fn the_probe_rewrites_no_file_for_ever() {
     let [marker, old] =
         ["store", "store-probe-0"].map(|name| format!("{}/sealed/{name}", gateway.config.files()));
     fs::write(&marker, "first").and(fs::write(&old, "")).unwrap();
-    sqlx::Executor::execute(&*gateway.store.database().pool(), "UPDATE file_store SET probed = 0")
-        .await
-        .unwrap();
+    gateway.store.execute_sql("UPDATE file_store SET probed = 0").await;
     assert!(is_healthy(&gateway).await && !fs::exists(old).unwrap());
     assert_eq!(fs::read(marker).unwrap(), b"first");
     assert!(gateway.store.orphans().await.unwrap().is_empty());

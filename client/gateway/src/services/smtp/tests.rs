@@ -156,7 +156,7 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
     let mut sent = certify(&gateway, original).await.unwrap();
     while !is_done(&sent) {
         tokio::task::yield_now().await;
-        sent = gateway.store.mail(&sent.id).await.unwrap().unwrap();
+        sent = gateway.store.expect_mail(&sent.id).await;
     }
     working.abort();
     (provider, gateway, sent)
@@ -166,7 +166,7 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
 async fn a_sealed_mail_leads_to_its_page() {
     let (address, mut heard) = serve(accept_all).await;
     let (_provider, gateway, sent) = deliver(address, |mail| mail.stage == Stage::Sent).await;
-    let link = gateway.store.delivery_by_exchange(&sent.exchange).await.unwrap().unwrap().link;
+    let link = gateway.store.expect_delivery(&sent.exchange).await.link;
     let (mut from, mut text) = (String::new(), String::new());
     while let Ok(event) = heard.try_recv() {
         match event {

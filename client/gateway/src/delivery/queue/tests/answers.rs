@@ -21,7 +21,7 @@ impl QueueGateway {
     }
 
     pub(super) async fn sql(&self, statements: &str) {
-        sqlx::Executor::execute(&*self.gateway.store.database().pool(), statements).await.unwrap();
+        self.gateway.store.execute_sql(statements).await;
     }
 
     pub(super) async fn timeline(&self, mail: &Mail) -> Vec<&'static str> {
@@ -36,7 +36,7 @@ impl QueueGateway {
     }
 
     pub(super) async fn delivery(&self, mail: &Mail) -> MailForPickup {
-        self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap()
+        self.gateway.store.expect_delivery(&mail.exchange).await
     }
 
     /// Requests a code, accepts, and returns the last page.

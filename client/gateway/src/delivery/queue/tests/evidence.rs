@@ -55,7 +55,7 @@ impl QueueGateway {
     }
 
     pub(super) async fn reload(&self, mail: &Mail) -> Mail {
-        self.gateway.store.mail(&mail.id).await.unwrap().unwrap()
+        self.gateway.store.expect_mail(&mail.id).await
     }
 
     /// The mails for this address since the last call. Others are dropped.

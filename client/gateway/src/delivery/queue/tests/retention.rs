@@ -12,10 +12,6 @@ use crate::testing::{Provider, postgres, send};
 const LONG: &str = "keep_days = 200\nevidence = { keep_days = 3653, keep_references = true }";
 const SHORT: &str = "evidence.keep_days = 365";
 
-async fn sql(gateway: &Gateway, statements: &str) {
-    sqlx::Executor::execute(&*gateway.store.database().pool(), statements).await.unwrap();
-}
-
 /// Starts a gateway so many days from now, and runs its cleanup.
 async fn start(provider: &Provider, keys: &str, day: u64) -> Arc<Gateway> {
     let gateway = provider.gateway_with(keys).await;
@@ -26,7 +22,10 @@ async fn start(provider: &Provider, keys: &str, day: u64) -> Arc<Gateway> {
 /// Adds an archived mail whose deadline was about 500 days ago, and returns its id.
 async fn archive(gateway: &Gateway) -> String {
     let mail = send(gateway, "anna@example.org", "ben@example.net", "Lease").await;
-    sql(gateway, "UPDATE mails SET stage = 'expired', archived = 1, expires = expires - 43200000000").await;
+    gateway
+        .store
+        .execute_sql("UPDATE mails SET stage = 'expired', archived = 1, expires = expires - 43200000000")
+        .await;
     mail.id
 }
 
@@ -92,7 +91,9 @@ async fn a_released_archive_waits_for_its_period() {
     let old = provider.gateway().await;
     let id = archive(&old).await;
     let migration = include_str!("../../../storage/store/migrations/13_retention.sql");
-    sql(&old, &format!("DROP TABLE retention; {}", migration.split_once("\n\n").unwrap().0)).await;
+    old.store
+        .execute_sql(&format!("DROP TABLE retention; {}", migration.split_once("\n\n").unwrap().0))
+        .await;
     for (keys, days, words) in [("", None, "no period"), (SHORT, None, "1 mails"), (LONG, Some(3653), "")] {
         let gateway = start(&provider, keys, 0).await;
         assert!(
@@ -112,7 +113,10 @@ async fn a_prolonged_opening_outlasts_its_setting() {
         let provider = Provider::new();
         let first = provider.gateway().await;
         let mail = send(&first, "anna@example.org", "ben@example.net", "Lease").await;
-        sql(&first, "UPDATE mails SET stage = 'withdrawn', decided = created, opening_unmailed = 0").await;
+        first
+            .store
+            .execute_sql("UPDATE mails SET stage = 'withdrawn', decided = created, opening_unmailed = 0")
+            .await;
         start(&provider, keys, 0).await;
         start(&provider, "", 20).await;
         assert_eq!(first.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept, "{keys}");
@@ -126,11 +130,11 @@ async fn a_clock_ahead_of_postgresql_destroys_nothing() {
     let keys = format!("database = '{}?options[search_path]=public,pg_catalog'", server.address("postgres"));
     let gateway = provider.gateway_with(&keys).await;
     let id = archive(&gateway).await;
-    let mail = gateway.store.mail(&id).await.unwrap().unwrap();
+    let mail = gateway.store.expect_mail(&id).await;
     gateway.store.files().put(&mail.proof_file(), Vec::new()).await.unwrap();
     for (behind, is_kept) in [(500, true), (0, false)] {
         let clock = "CREATE OR REPLACE FUNCTION statement_timestamp() RETURNS timestamptz";
-        sql(&gateway, &format!("{clock} RETURN now() - interval '{behind} days'")).await;
+        gateway.store.execute_sql(&format!("{clock} RETURN now() - interval '{behind} days'")).await;
         if is_kept {
             Box::pin(crate::delivery::health::probe(&gateway, false)).await;
             assert!(gateway.store.last_heartbeat().await.unwrap().unwrap() < mail.created);
@@ -166,7 +170,7 @@ async fn a_new_owner_prolongs_no_former_opening() {
     let own = send(&gateway, "anna@example.org", "ben@example.net", "Rent").await;
     let gateway = start(&provider, "domains.'example.org'.keep_content = true", 0).await;
     for (mail, is_kept) in [(former, false), (own, true)] {
-        let mail = gateway.store.mail(&mail.id).await.unwrap().unwrap();
+        let mail = gateway.store.expect_mail(&mail.id).await;
         assert_eq!(
             [mail.options.opening.days.is_none(), gateway.config.keeps_content_of(&mail)],
             [is_kept; 2]

@@ -22,7 +22,7 @@ impl QueueGateway {
     async fn complete(&mut self, progress: TaskOutcome) -> Stage {
         let task = Task::Follow { mail: self.mail.id.clone() };
         self.gateway.store.complete(&task, &progress).await.unwrap();
-        self.mail = self.gateway.store.mail(&self.mail.id).await.unwrap().unwrap();
+        self.mail = self.gateway.store.expect_mail(&self.mail.id).await;
         self.mail.stage
     }
 
@@ -161,7 +161,7 @@ async fn refused_large_receipts_are_sent_smaller() {
 async fn an_unreachable_cluster_is_polled_again() {
     let queue = QueueGateway::with_limits([Dead; 4], 86_400, usize::MAX).await;
     assert!(poll(&queue.gateway, queue.mail.clone()).await.is_err());
-    assert_eq!(queue.gateway.store.mail(&queue.mail.id).await.unwrap().unwrap().stage, Stage::Sent);
+    assert_eq!(queue.gateway.store.expect_mail(&queue.mail.id).await.stage, Stage::Sent);
     assert!(queue.file(&queue.mail.proof_file()).await.is_none());
 }
 

@@ -28,8 +28,7 @@ async fn check_limits(database: &str) {
     assert_eq!(answers.iter().filter(|answer| answer.status == 201).count(), 2);
     assert_eq!(send(&api, "first", &sms).await.status, 201, "a retry sends nothing");
     crate::testing::send(&api.gateway, "carl@example.com", "ben@example.net", "Another domain").await;
-    let database = api.gateway.store.database().pool();
-    sqlx::query("UPDATE daily_counts SET day = day - 1").execute(&*database).await.unwrap();
+    api.gateway.store.execute_sql("UPDATE daily_counts SET day = day - 1").await;
     assert_eq!(api.post("/v1/batches", &batch).await.status, 201);
 }
 

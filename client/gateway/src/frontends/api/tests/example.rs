@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use fairpost::spool::Spool;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpListener;
 use tokio::process::Command;
 
 use super::ApiGateway;
 use super::webhooks::Receiver;
 use crate::delivery::gateway::Gateway;
 use crate::model::{Stage, Task, TaskOutcome};
+use crate::testing::serve_http;
 
 const CERTIFICATE: &[u8] = b"%PDF-1.7 certificate";
 
@@ -22,7 +22,7 @@ async fn work(gateway: Arc<Gateway>) {
     loop {
         let now = fairpost::now();
         for taken in gateway.store.take_tasks(now, 10).await.unwrap() {
-            let mail = gateway.store.mail(taken.task.mail()).await.unwrap().unwrap();
+            let mail = gateway.store.expect_mail(taken.task.mail()).await;
             let reached = |stage| TaskOutcome::Reached { stage, at: Some(now) };
             let progress = match &taken.task {
                 Task::Deliver { .. } => TaskOutcome::Reached { stage: Stage::Sent, at: None },
@@ -75,10 +75,7 @@ async fn run(
 async fn the_manuals_examples_work() {
     let receiver = Receiver::new().await;
     let api = ApiGateway::with_settings(&format!("internal_webhooks = ['{}']", receiver.url)).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let api_url = format!("http://{}", listener.local_addr().unwrap());
-    let router = api.router.clone();
-    tokio::spawn(async move { axum::serve(listener, router).await });
+    let api_url = serve_http(api.router.clone()).await;
     tokio::spawn(work(Arc::clone(&api.gateway)));
 
     let folder = tempfile::tempdir().unwrap();

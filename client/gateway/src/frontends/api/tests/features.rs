@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::ApiGateway;
 use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::testing::serve_http;
 
 pub(super) fn mail(more: Value) -> Value {
     let mut mail =
@@ -119,11 +120,7 @@ async fn webhooks_are_tested_rolled_and_resent() {
     let (calls, mut called) = tokio::sync::mpsc::unbounded_channel();
     let endpoint =
         async move |headers: axum::http::HeaderMap, body: String| calls.send((headers, body)).unwrap();
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(
-        axum::serve(listener, axum::Router::new().route("/", axum::routing::post(endpoint))).into_future(),
-    );
+    let url = serve_http(axum::Router::new().route("/", axum::routing::post(endpoint))).await;
     let api = ApiGateway::with_settings(&format!("internal_webhooks = ['{url}']")).await;
     let added = api.post("/v1/webhooks", &json!({"url": url})).await;
     let post =
@@ -179,7 +176,7 @@ async fn posting_and_opening_are_the_senders_alone() {
     let id = api.post("/v1/mails", &mail(json!({}))).await.text("id");
     let path = |file: &str| format!("/v1/mails/{id}/{file}");
     assert_eq!(api.get(&path("posting")).await.problem().1, "not_ready");
-    let stored = api.gateway.store.mail(&id).await.unwrap().unwrap();
+    let stored = api.gateway.store.expect_mail(&id).await;
     api.gateway.store.add_posting_proof(&stored, stored.created, b"proof").await.unwrap();
     assert_eq!(api.get(&path("posting")).await.body, b"proof");
     assert!(String::from_utf8_lossy(&api.get(&path("opening")).await.body).contains("June."));
@@ -197,9 +194,7 @@ async fn bulk_example_survives_a_kill() {
     use tokio::io::AsyncBufReadExt as _;
 
     let (api, directory) = (ApiGateway::new().await, tempfile::tempdir().unwrap());
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, api.router.clone()).into_future());
+    let url = serve_http(api.router.clone()).await;
     let rows: String =
         (0..30).map(|number| format!("\"Müller; {number}\";ben{number}@example.net\r\n")).collect();
     let rows = format!("Last name;E-Mail\r\n{rows};\r\n");

@@ -80,6 +80,6 @@ async fn answers_are_kept_for_a_day() {
     let api = ApiGateway::new().await;
     let first = send(&api, "a", &new_mail()).await;
     let query = "UPDATE api_requests SET created = created - 86400001";
-    sqlx::query(query).execute(&*api.gateway.store.database().pool()).await.unwrap();
+    api.gateway.store.execute_sql(query).await;
     assert_ne!(send(&api, "a", &new_mail()).await.text("id"), first.text("id"));
 }

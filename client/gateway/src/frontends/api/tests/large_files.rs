@@ -46,7 +46,7 @@ async fn uploaded_files_arrive_unchanged() {
         mail(json!({"attachments": [{"content": BASE64_STANDARD.encode(&file), "name": "Pläne.zip"}]}));
     let batch = upload(&api, "1", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.json();
     for sent in [&api.post("/v1/mails", &json).await.json(), &batch["mails"][1]] {
-        let stored = api.gateway.store.mail(sent["id"].as_str().unwrap()).await.unwrap().unwrap();
+        let stored = api.gateway.store.expect_mail(sent["id"].as_str().unwrap()).await;
         let [listed] = &stored.options.attachments.files[..] else { panic!("one file") };
         assert_eq!(
             (listed.name.as_deref(), Digest::new(listed.sha256)),
@@ -98,7 +98,7 @@ async fn check_quota(database: &str) {
     assert_eq!(api.post("/v1/mails", &mail(json!({}))).await.status, 201);
     assert_eq!(store.stored_bytes("example.com").await.unwrap(), 0);
 
-    store.archive(&store.mail(&first).await.unwrap().unwrap(), false).await.unwrap();
+    store.archive(&store.expect_mail(&first).await, false).await.unwrap();
     assert_eq!(store.stored_bytes("example.org").await.unwrap(), 0);
     let (one, other) = tokio::join!(upload(&api, "3", json!({}), &file), upload(&api, "4", json!({}), &file));
     assert!(

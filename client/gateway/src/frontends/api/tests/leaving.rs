@@ -17,7 +17,7 @@ const DOMAIN: &str = "example.org";
 
 /// Sends a mail, always with the same idempotency key.
 async fn sent(api: &ApiGateway) -> Mail {
-    api.gateway.store.mail(&send(api, "1", &new_mail()).await.text("id")).await.unwrap().unwrap()
+    api.gateway.store.expect_mail(&send(api, "1", &new_mail()).await.text("id")).await
 }
 
 async fn check_new_owner(database: &str) {
@@ -49,7 +49,7 @@ async fn check_new_owner(database: &str) {
 
     api.key = api.create_key(DOMAIN).await;
     add(&api, &new_hook, json!([])).await;
-    let (old, new) = (store.mail(&old.id).await.unwrap().unwrap(), sent(&api).await);
+    let (old, new) = (store.expect_mail(&old.id).await, sent(&api).await);
     for mail in [&old, &new] {
         let reached = TaskOutcome::Reached { stage: Stage::Sent, at: None };
         store.complete(&Task::Deliver { mail: mail.id.clone() }, &reached).await.unwrap();

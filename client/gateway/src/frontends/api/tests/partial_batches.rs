@@ -18,10 +18,6 @@ async fn send_batch(api: &ApiGateway, key: &str, count: usize) -> ApiResponse {
     api.request(Method::POST, "/v1/batches", &headers, mail(json!({"to": to})).to_string()).await
 }
 
-async fn execute(api: &ApiGateway, statement: &str) {
-    sqlx::raw_sql(statement).execute(&*api.gateway.store.database().pool()).await.unwrap();
-}
-
 fn ids(batch: &ApiResponse) -> Vec<Value> {
     batch.json()["mails"].as_array().unwrap().iter().map(|mail| mail["id"].clone()).collect()
 }
@@ -29,7 +25,7 @@ fn ids(batch: &ApiResponse) -> Vec<Value> {
 /// `trigger` lets each stored mail use up two more of the day's, as concurrent requests would.
 async fn check_limit_within_a_batch(database: &str, trigger: &str) {
     let api = ApiGateway::with_database(database, DAILY_LIMIT).await;
-    execute(&api, trigger).await;
+    api.gateway.store.execute_sql(trigger).await;
     let stopped = send_batch(&api, "a", 4).await;
     assert_eq!((stopped.problem().1, stopped.text("daily_limit")), ("mail_refused".into(), "mails".into()));
     let sent_ids = stopped.json()["mails"].as_array().unwrap().clone();
@@ -41,11 +37,11 @@ async fn check_limit_within_a_batch(database: &str, trigger: &str) {
     let unsent = send_batch(&api, "b", 4).await;
     assert_eq!((unsent.status, &unsent.json()["mails"]), (422, &Value::Null));
 
-    execute(&api, "DELETE FROM daily_counts").await;
+    api.gateway.store.execute_sql("DELETE FROM daily_counts").await;
     let completed = send_batch(&api.open_second().await, "a", 4).await;
     assert_eq!((ids(&completed)[..2].to_vec(), completed.header("idempotent-replayed")), (sent_ids, None));
     assert_eq!(values(&api, "/v1/mails", "mails", "to").await.len(), 4);
-    execute(&api, "DELETE FROM daily_counts").await;
+    api.gateway.store.execute_sql("DELETE FROM daily_counts").await;
     assert_eq!(send_batch(&api, "b", 1).await.status, 201, "a key that has sent nothing is free");
 }
 
@@ -77,7 +73,9 @@ async fn a_refused_retry_after_a_crash_keeps_its_key() {
     };
     let (batch, raw) = (ids(&send_batch(&api, "a", 3).await), send_raw(&api).await.text("id"));
     lose_answers(&api, Timestamp::EPOCH).await;
-    execute(&api, "UPDATE mails SET fingerprint = id, message_id = '' WHERE recipient = 'a2@example.net'")
+    api.gateway
+        .store
+        .execute_sql("UPDATE mails SET fingerprint = id, message_id = '' WHERE recipient = 'a2@example.net'")
         .await;
     // The first refuses the mail, and the second the request before it is read.
     for settings in ["[domains.'example.org']\nsenders = ['carl@example.org']", "max_bytes = 10"] {
@@ -98,7 +96,7 @@ async fn a_retry_finds_mails_with_other_bytes() {
     let (single, batch) = (send(&api, "a", &new_mail()).await, send_batch(&api, "b", 2).await);
     lose_answers(&api, Timestamp::EPOCH).await;
     // As if another release had written them.
-    execute(&api, "UPDATE mails SET fingerprint = id").await;
+    api.gateway.store.execute_sql("UPDATE mails SET fingerprint = id").await;
     assert_eq!(send(&api, "a", &new_mail()).await.json(), single.json());
     assert_eq!(send_batch(&api, "b", 2).await.json(), batch.json());
 }

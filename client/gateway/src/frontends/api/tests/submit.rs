@@ -167,7 +167,7 @@ async fn a_query_beside_json_counts_or_conflicts() {
     }
     mail.as_object_mut().unwrap().remove("days");
     let id = api.post("/v1/mails?days=9&language=it&to=ben@example.net", &mail).await.text("id");
-    let sent = api.gateway.store.mail(&id).await.unwrap().unwrap();
+    let sent = api.gateway.store.expect_mail(&id).await;
     assert_eq!((sent.expires.seconds() - sent.created.seconds(), sent.language.as_str()), (9 * 86_400, "it"));
 }
 
@@ -238,7 +238,7 @@ async fn no_setting_turns_on_the_demo() {
     let mut mail = new_mail();
     mail["to"] = "expire@example.net".into();
     let id = api.post("/v1/mails", &mail).await.text("id");
-    let stored = api.gateway.store.mail(&id).await.unwrap().unwrap();
+    let stored = api.gateway.store.expect_mail(&id).await;
     assert_eq!(stored.expires.seconds() - stored.created.seconds(), 7 * 86_400);
     assert_eq!(api.post(&format!("/mails/{id}/accept"), &json!({})).await.status, 404);
     let path = api.gateway.config.path();

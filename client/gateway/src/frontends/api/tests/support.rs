@@ -33,8 +33,7 @@ async fn support_finds_and_resends_but_cannot_send() {
         found[0]["exchange"] == exchange && found[1]["stage"] == "expired" && found[2].is_null(),
         "{found}"
     );
-    let (found, link) =
-        (found.to_string(), store.delivery_by_exchange(&exchange).await.unwrap().unwrap().link);
+    let (found, link) = (found.to_string(), store.expect_delivery(&exchange).await.link);
     assert!(found.contains("451 greylisted") && !found.contains("Notice") && !found.contains(&link));
     assert_eq!([resend(&api, &exchange).await, resend(&api, &ended.exchange).await], [202, 409]);
     assert!(store.has_task(&Task::Resend { mail: id.clone() }).await.unwrap());

@@ -14,13 +14,13 @@ use base64::prelude::BASE64_STANDARD;
 use fairpost::{Span, Timestamp};
 use hmac::Mac as _;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::sleep;
 
 use super::{ApiGateway, conformance};
 use crate::frontends::api::openapi;
 use crate::model::{Mail, Stage, TaskOutcome};
+use crate::testing::serve_http;
 
 /// An HTTP server that receives webhook calls.
 pub(super) struct Receiver {
@@ -46,14 +46,11 @@ async fn take(State(door): State<Arc<Door>>, headers: HeaderMap, body: Bytes) ->
 
 impl Receiver {
     pub(super) async fn new() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
         let ((to_calls, calls), (answers, to_answers)) =
             (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let door = Arc::new(Door { calls: to_calls, answers: Mutex::new(to_answers) });
         let router = Router::new().route("/hook", post(take)).with_state(door);
-        tokio::spawn(async move { axum::serve(listener, router).await });
-        Self { url, calls: Mutex::new(calls), answers }
+        Self { url: serve_http(router).await, calls: Mutex::new(calls), answers }
     }
 
     pub(super) async fn call(&self) -> (HeaderMap, Bytes) {

@@ -232,8 +232,7 @@ impl GatewayStack {
     /// The days count from an outcome right after the submission.
     async fn has_opening_after(&self, mail: &Mail, days: u64) -> bool {
         self.await_task(Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await;
-        let end = sqlx::query("UPDATE mails SET stage = 'withdrawn', decided = created");
-        end.execute(&*self.gateway.store.database().pool()).await.unwrap();
+        self.gateway.store.execute_sql("UPDATE mails SET stage = 'withdrawn', decided = created").await;
         cleanup::remove_old(&self.gateway, fairpost::now().plus(Span::from_seconds(days * 86_400)))
             .await
             .unwrap();

@@ -13,6 +13,7 @@ use super::*;
 use crate::delivery::queue;
 use crate::frontends::{api, pickup_pages};
 use crate::model::{Task, TaskOutcome};
+use crate::testing::serve_http;
 
 /// Only a guard against a hang.
 const HANG: Duration = Duration::from_secs(90);
@@ -43,13 +44,6 @@ pub(super) struct SentMail {
 pub(super) fn input(name: &str) -> String {
     let path = format!("{}/src/frontends/lmtp/tests/inputs/{name}.eml", env!("CARGO_MANIFEST_DIR"));
     std::fs::read_to_string(path).unwrap().lines().flat_map(|line| [line, "\r\n"]).collect()
-}
-
-pub(super) async fn serve_http(router: Router) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, router).into_future());
-    url
 }
 
 /// Answers that every domain's mail goes to mx.example.net.
@@ -134,12 +128,7 @@ impl GatewayStack {
         let mut mail =
             json!({"from": ANNA, "to": "ben@example.net", "subject": "Notice", "text": "The lease ends."});
         mail.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-        self.gateway
-            .store
-            .mail(self.post("/mails", &mail).await["id"].as_str().unwrap())
-            .await
-            .unwrap()
-            .unwrap()
+        self.gateway.store.expect_mail(self.post("/mails", &mail).await["id"].as_str().unwrap()).await
     }
 
     /// Like `submit`, and waits for the invitation.
@@ -209,7 +198,7 @@ impl GatewayStack {
 
     /// Submits a form on the mail's page.
     pub(super) async fn submit_form(&self, mail: &Mail, action: &str, form: &[(&str, &str)]) -> String {
-        let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+        let link = self.gateway.store.expect_delivery(&mail.exchange).await.link;
         let page = crate::services::smtp::page(&self.gateway.config, &link).unwrap();
         self.client.post(format!("{page}/{action}")).form(form).send().await.unwrap().text().await.unwrap()
     }

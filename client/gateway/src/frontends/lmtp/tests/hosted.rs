@@ -3,8 +3,9 @@
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use super::fixture::{GatewayStack, input, serve_http};
+use super::fixture::{GatewayStack, input};
 use super::*;
+use crate::testing::serve_http;
 
 const BEN: [&str; 1] = ["ben@example.net"];
 const TAGGED: [&str; 3] =

@@ -91,7 +91,7 @@ impl LmtpClient {
         let answers = self.send(ANNA, &[to], mail).await;
         let id = answers[0].strip_prefix("250 2.0.0 certified as ").unwrap_or_else(|| panic!("{answers:?}"));
         let id = id.trim_end_matches(" earlier");
-        gateway.store.mail(id).await.unwrap().unwrap()
+        gateway.store.expect_mail(id).await
     }
 }
 
@@ -123,7 +123,7 @@ async fn gateway_with_relay(provider: &Provider, address: SocketAddr, more: &str
 async fn content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String {
     let part = gateway.store.files().get(&mail.sealed_file()).await.unwrap().unwrap();
     let mut sealed = SealedMail::read(part).unwrap();
-    let reader = match gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().identity {
+    let reader = match gateway.store.expect_delivery(&mail.exchange).await.identity {
         Some(own) => {
             let text = gateway.vault.decrypt(&own).unwrap();
             fairpost::Identity::from_secret_text(std::str::from_utf8(&text).unwrap()).unwrap()
@@ -410,7 +410,7 @@ async fn sealed_mails_for_customers_get_a_link() {
         );
         arrived.push(next().await);
     }
-    let delivery = gateway.store.delivery_by_exchange(&exchange.to_string()).await.unwrap().unwrap();
+    let delivery = gateway.store.expect_delivery(&exchange.to_string()).await;
     assert_eq!((delivery.sender.as_str(), delivery.protocol), ("eve@example.net", Protocol::Cmp2));
     assert!(
         arrived[0].contains(&format!("https://pickup.example.org/m/{}", delivery.link)),

@@ -6,8 +6,9 @@ use axum::{Json, Router};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::unbounded_channel;
 
-use super::fixture::{GatewayStack, SentMail, input, serve_http};
+use super::fixture::{GatewayStack, SentMail, input};
 use super::*;
+use crate::testing::serve_http;
 
 fn code_in(text: &str) -> String {
     let is_code = |word: &&str| word.len() == 6 && word.bytes().all(|byte| byte.is_ascii_digit());

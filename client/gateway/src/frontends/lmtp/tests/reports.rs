@@ -46,7 +46,7 @@ impl Sent {
     }
 
     async fn now(&self) -> Mail {
-        self.gateway.store.mail(&self.mail.id).await.unwrap().unwrap()
+        self.gateway.store.expect_mail(&self.mail.id).await
     }
 
     /// Ends the mail as the cluster's verdict would, and returns the notification.

@@ -28,7 +28,7 @@ impl PickupGateway {
     pub(super) async fn recipient(&self, field: &str) -> Recipient {
         let mail = format!("From: anna@example.org\r\n{field}\r\nSubject: Notice\r\n\r\nThe lease ends.\r\n");
         let mail = submit(&self.gateway, "anna@example.org", RECIPIENT, &mail).await.unwrap();
-        let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+        let link = self.gateway.store.expect_delivery(&mail.exchange).await.link;
         let mut browser = self.browser().await;
         browser.post(&format!("/m/{link}/code"), "").await;
         Recipient { browser, link, code: self.last_code() }

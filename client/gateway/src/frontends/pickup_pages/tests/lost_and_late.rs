@@ -71,7 +71,7 @@ async fn domains_are_shown_as_owners_write_them() {
     )
     .await;
     assert_eq!(sender_label(&mail.sender, &mail.options), "kanzlei@müller.example");
-    let link = pickup.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+    let link = pickup.gateway.store.expect_delivery(&mail.exchange).await.link;
     let page = pickup.browser().await.get(&format!("/m/{link}")).await;
     assert!(page.text().contains("ben@bücher.example") && !page.text().contains("xn--"), "{}", page.text());
 }

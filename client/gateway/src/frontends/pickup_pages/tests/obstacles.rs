@@ -12,7 +12,7 @@ use crate::testing::send;
 /// A mail that a customer sends to another address of the provider.
 async fn from_customer(pickup: &PickupGateway, to: &str) -> (Mail, MailForPickup) {
     let mail = send(&pickup.gateway, "anna@example.org", to, "Lease").await;
-    let delivery = pickup.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap();
+    let delivery = pickup.gateway.store.expect_delivery(&mail.exchange).await;
     (mail, delivery)
 }
 

@@ -162,7 +162,7 @@ async fn the_reference_reaches_the_sender_alone() {
             (Box::pin(evidence::recipient_certificate(&portal.gateway, &mail)), Vec::new());
         certificate.await.unwrap().unwrap().read_to_end(&mut pdf).unwrap();
         received.push(pdf_text(&pdf));
-        let link = portal.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+        let link = portal.gateway.store.expect_delivery(&mail.exchange).await.link;
         for page in ["", "/mail", "/mail/whole", "/certificate"] {
             let url = format!("{}/m/{link}{page}", portal.gateway.config.pickup_url().unwrap());
             let response = reqwest::Client::new().get(url).header("cookie", &cookie).send().await.unwrap();

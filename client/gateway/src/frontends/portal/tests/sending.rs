@@ -36,10 +36,7 @@ async fn sending_again_after_a_crash_repeats_nothing() {
 
     // As if the gateway had died between storing the second mail and noting that.
     draft.progress.mails = vec![store.draft(id).await.unwrap().unwrap().progress.mails.remove(0)];
-    sqlx::query("UPDATE portal_drafts SET sent = 0, lease = 1")
-        .execute(&*store.database().pool())
-        .await
-        .unwrap();
+    store.execute_sql("UPDATE portal_drafts SET sent = 0, lease = 1").await;
     store.save_draft(&draft, 1).await.unwrap();
     store.save_draft_progress(&draft).await.unwrap();
     let again = anna.get(&preview).await;
@@ -80,7 +77,7 @@ async fn errors_name_their_field_and_lose_nothing() {
         }
     }
     let draft = anna.get("/new").await.path;
-    sqlx::query("DROP TABLE portal_drafts").execute(&*portal.gateway.store.database().pool()).await.unwrap();
+    portal.gateway.store.execute_sql("DROP TABLE portal_drafts").await;
     anna.post(&draft, &LETTER).await.expect(503, "The lease ends.");
 }
 

@@ -3,6 +3,7 @@ use axum::http::Method;
 use rusty_s3::Credentials;
 
 use super::*;
+use crate::testing::serve_http;
 
 /// Starts a server that accepts writes, and answers every read with this error. Returns its bucket.
 async fn bucket_answering(status: StatusCode, code: &'static str) -> Bucket {
@@ -10,9 +11,7 @@ async fn bucket_answering(status: StatusCode, code: &'static str) -> Bucket {
         let status = if method == Method::GET { status } else { StatusCode::OK };
         (status, format!("<Error><Code>{code}</Code></Error>"))
     });
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let place = format!("s3://mails?endpoint=http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move { axum::serve(listener, routes).await });
+    let place = format!("s3://mails?endpoint={}", serve_http(routes).await);
     Bucket::open(&place, CredentialSource::Static(Credentials::new("key", "secret"))).await.unwrap()
 }
 

@@ -10,6 +10,7 @@ use fairpost_fixtures::seaweed;
 use rusty_s3::Credentials;
 
 use super::*;
+use crate::testing::serve_http;
 
 fn spool(content: &[u8]) -> Spool {
     let mut spool = Spool::new().unwrap();
@@ -88,10 +89,7 @@ struct Server {
 impl Server {
     async fn start(self) -> String {
         let routes = Router::new().fallback(answer).layer(DefaultBodyLimit::disable()).with_state(self);
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        tokio::spawn(async move { axum::serve(listener, routes).await });
-        format!("http://{address}")
+        serve_http(routes).await
     }
 }
 

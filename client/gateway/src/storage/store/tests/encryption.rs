@@ -17,7 +17,7 @@ async fn new_mails_are_unreadable_on_disk() {
     let provider = Provider::new();
     let gateway = provider.gateway().await;
     let mail = send(&gateway, "anna@example.org", "ben@example.net", "Termination").await;
-    let link = gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+    let link = gateway.store.expect_delivery(&mail.exchange).await.link;
     gateway.store.keep_verdict(&link, 1, b"the cluster's token").await.unwrap();
     gateway.store.files().put(&mail.certificate_file(), b"%PDF-1.7".to_vec()).await.unwrap();
 
@@ -25,7 +25,7 @@ async fn new_mails_are_unreadable_on_disk() {
     for secret in [&b"Termination"[..], b"the cluster's token", b"%PDF-1.7", &sealed[sealed.len() - 20..]] {
         assert_eq!(files_containing(&gateway.config.data, secret), [""; 0].map(std::path::PathBuf::from));
     }
-    assert_eq!(gateway.store.mail(&mail.id).await.unwrap().unwrap().subject, "Termination");
+    assert_eq!(gateway.store.expect_mail(&mail.id).await.subject, "Termination");
 }
 
 #[tokio::test]
@@ -94,7 +94,7 @@ async fn migrate_and_compare(config: Config) {
     for is_encrypted in [false, true] {
         let on_disk = |secret: &[u8]| !files_containing(&gateway.config.data, secret).is_empty();
         for (id, subject) in &subjects {
-            assert_eq!(&gateway.store.mail(id).await.unwrap().unwrap().subject, subject);
+            assert_eq!(&gateway.store.expect_mail(id).await.subject, subject);
             assert!(!(is_encrypted && on_disk(subject.as_bytes())), "{subject}");
         }
         for (link, token) in &tokens {

@@ -26,7 +26,7 @@ async fn predicates_agree_with_their_sql() {
         .execute(&*pool)
         .await
         .unwrap();
-        let mail = gateway.store.mail(&id).await.unwrap().unwrap();
+        let mail = gateway.store.expect_mail(&id).await;
         for now in [mail.created, mail.expires, mail.expires.plus(Span::from_millis(1))] {
             let time = now.millis().to_string();
             for (expected, condition) in [

@@ -32,7 +32,7 @@ impl Gateways {
     }
 
     async fn stage(&self, id: &str) -> Stage {
-        self.two.mail(id).await.unwrap().unwrap().stage
+        self.two.expect_mail(id).await.stage
     }
 
     /// The names of the tasks that are due, which are taken by that.
@@ -115,11 +115,11 @@ async fn a_mail_has_one_end(gateways: &Gateways) {
         store.complete(&task, &reached(end)).await
     });
     try_join_all(told).await.unwrap();
-    let end = gateways.two.mail(id).await.unwrap().unwrap();
+    let end = gateways.two.expect_mail(id).await;
     assert!(ends.contains(&end.stage) && end.decided == Timestamp::from_seconds(1_772_450_000), "{end:?}");
     for later in [Stage::Sent, Stage::Refused] {
         gateways.one.complete(&task, &reached(later)).await.unwrap();
-        assert_eq!(gateways.one.mail(id).await.unwrap().unwrap(), end);
+        assert_eq!(gateways.one.expect_mail(id).await, end);
     }
     assert!(!gateways.one.mark_undeliverable(id, "mailbox full").await.unwrap());
     assert_eq!(gateways.stage(id).await, end.stage);
@@ -222,7 +222,7 @@ async fn what_is_stored_comes_back(gateways: &Gateways) {
     let backlog = gateways.two.database.backlog(now).await.unwrap();
     assert_eq!((backlog.all, backlog.overdue, backlog.failing), (1, 1, 0));
     gateways.two.mark_undeliverable("stored", "mailbox full").await.unwrap();
-    assert_eq!(gateways.one.mail("stored").await.unwrap().unwrap().detail, "mailbox full");
+    assert_eq!(gateways.one.expect_mail("stored").await.detail, "mailbox full");
 
     let mut delivery = delivery(&sent, "0123456789abcdef");
     assert!(gateways.one.add_delivery(&delivery).await.unwrap());

@@ -46,10 +46,8 @@ async fn check_stop(mut portal: PortalGateway) {
     store.erase(&address(MANAGER)).await.unwrap();
     anna.get(&path).await.expect(200, "A former user stopped");
 
-    let wait = sqlx::query("UPDATE tasks SET due = due + 86400000 WHERE name LIKE 'deliver:%'");
-    wait.execute(&*store.database().pool()).await.unwrap();
-    let age = sqlx::query("UPDATE mails SET created = created - 4000000");
-    age.execute(&*store.database().pool()).await.unwrap();
+    store.execute_sql("UPDATE tasks SET due = due + 86400000 WHERE name LIKE 'deliver:%'").await;
+    store.execute_sql("UPDATE mails SET created = created - 4000000").await;
     resume(&anna, &path).await;
     assert!(store.newly_delayed(now, now).await.unwrap().is_empty(), "her own stop is no delay");
     portal.start_queue();
@@ -239,8 +237,7 @@ async fn a_restore_holds_signed_letters() {
 
     let anna = portal.log_in(ANNA).await;
     anna.get(&path).await.expect(200, "1 letter was not sent. Our data was restored");
-    let wait = sqlx::query("UPDATE tasks SET due = due + 86400000");
-    wait.execute(&*store.database().pool()).await.unwrap();
+    store.execute_sql("UPDATE tasks SET due = due + 86400000").await;
     resume(&anna, &path).await;
     assert_eq!(store.mailing_progress(id(&path)).await.unwrap()[0].reported_obstacles, 0);
     portal.start_queue();

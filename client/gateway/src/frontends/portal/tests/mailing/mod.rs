@@ -69,8 +69,7 @@ async fn run_row(gateway: &Gateway, path: &str, number: u32) -> anyhow::Result<T
 async fn send(gateway: &Gateway, path: &str, numbers: impl IntoIterator<Item = u32>) -> Vec<Mail> {
     for number in numbers {
         run_row(gateway, path, number).await.unwrap();
-        let defer = sqlx::query("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'");
-        defer.execute(&*gateway.store.database().pool()).await.unwrap();
+        gateway.store.execute_sql("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'").await;
     }
     let mut mails = Vec::new();
     for row in gateway.store.mailing_progress(id(path)).await.unwrap() {

@@ -35,8 +35,7 @@ async fn check_exactly_once(mut portal: PortalGateway) {
     let stop = format!("{path}/stop");
     for _ in 0..ROWS {
         // As if the relay had deferred them, so that the next row need not wait.
-        let defer = sqlx::query("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'");
-        defer.execute(&*second.store.database().pool()).await.unwrap();
+        second.store.execute_sql("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'").await;
         let row = random.gen_range(1..=ROWS);
         let [first_waits, second_waits, delay] = [150, 150, 12].map(|most| random.gen_range(1..most));
         let stops = random.gen_bool(0.4);

@@ -109,7 +109,7 @@ async fn a_partial_copy_counts_for_the_same_recipient() {
     let anna = portal.log_in(ANNA).await;
     let fail = "CREATE TRIGGER fail BEFORE INSERT ON mails WHEN NEW.recipient = 'zoe@example.net' \
                 BEGIN SELECT RAISE(ABORT, ''); END";
-    sqlx::query(fail).execute(&*portal.gateway.store.database().pool()).await.unwrap();
+    portal.gateway.store.execute_sql(fail).await;
     for (first, choice, is_replaced) in [(BEN, "yes", true), (BEN, "", false), (OLA, "yes", false)] {
         let path = start(&anna, &[BEN], &[]).await;
         let mail = send(&portal.gateway, &path, [1]).await.remove(0);
