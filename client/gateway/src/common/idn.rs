@@ -27,16 +27,16 @@ mod tests {
 
     #[test]
     fn only_unmistakable_domains_are_decoded() {
-        let shown = |typed| display_address(fairpost::address::read(typed).unwrap().as_str());
+        let display = |typed| display_address(fairpost::address::read(typed).unwrap().as_str());
         for typed in
             ["a@müller-2.example", "a@straße.example", "a@kjær.example", "a@пример.рф", "a@例え.example"]
         {
-            assert_eq!(shown(typed), typed);
+            assert_eq!(display(typed), typed);
         }
         for typed in
             ["a@p\u{430}ypäl.example", "a@\u{441}\u{43e}\u{43e}\u{440}.example", "a@ma\u{131}l.example"]
         {
-            assert!(shown(typed).starts_with("a@xn--"), "{typed}");
+            assert!(display(typed).starts_with("a@xn--"), "{typed}");
         }
     }
 }

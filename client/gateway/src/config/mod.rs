@@ -444,14 +444,14 @@ mod tests {
 
     use super::*;
 
-    const LEAST: &str = "domain = 'certified.example.org'\ncustomers = ['Example.org']\nclusters = [{ name = 'one', trust = 'one.trust' }]\n";
+    const MINIMAL: &str = "domain = 'certified.example.org'\ncustomers = ['Example.org']\nclusters = [{ name = 'one', trust = 'one.trust' }]\n";
 
     fn read(text: &[u8]) -> Result<Config, String> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("gateway.toml");
         std::fs::write(&path, text).unwrap();
         let config = Config::read(&path).map_err(|error| error.to_string());
-        // All paths lie below the file's own folder, which each test has anew.
+        // Make the paths relative, since each call has another temporary directory.
         config.map(|mut config| {
             let own = |path: &Path| path.strip_prefix(folder.path()).map_or(path.to_owned(), Path::to_owned);
             for path in [&mut config.data, &mut config.keys, &mut config.authority, &mut config.cards.folder]
@@ -464,7 +464,7 @@ mod tests {
 
     #[test]
     fn a_minimal_configuration_is_valid() {
-        let config = read(LEAST.as_bytes()).unwrap();
+        let config = read(MINIMAL.as_bytes()).unwrap();
         let paths = [&config.data, &config.keys, &config.authority, &config.cards.folder];
         assert_eq!(paths, ["data", "gateway.key", "ca", "cards"].map(Path::new));
         assert_eq!(config.database(), "sqlite://data/gateway.db?mode=rwc");
@@ -473,15 +473,15 @@ mod tests {
         let is_customer = |address| config.is_customer(&Address::parse(address).unwrap());
         assert!(is_customer("anna@example.org"));
         assert!(!is_customer("anna@mail.example.org") && !is_customer("anna@example.org.example.net"));
-        let elsewhere = read(format!("data = '/var/lib/x'\n{LEAST}").as_bytes()).unwrap();
+        let elsewhere = read(format!("data = '/var/lib/x'\n{MINIMAL}").as_bytes()).unwrap();
         assert_eq!(elsewhere.data, Path::new("/var/lib/x"));
     }
 
     #[test]
     fn a_file_from_any_editor_is_read() {
-        let lines = LEAST.replace('\n', "\r\n");
-        let wide: Vec<u8> = format!("\u{feff}{lines}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for saved in [lines.as_bytes(), format!("\u{feff}{lines}").as_bytes(), &wide] {
+        let lines = MINIMAL.replace('\n', "\r\n");
+        let utf16: Vec<u8> = format!("\u{feff}{lines}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [lines.as_bytes(), format!("\u{feff}{lines}").as_bytes(), &utf16] {
             assert_eq!(read(saved).unwrap().domain, "certified.example.org");
         }
     }
@@ -500,13 +500,13 @@ mod tests {
             ("[evidence]\nkeep_days = 10", "less than keep_days"),
             ("metrics_listen = '0.0.0.0:9000'", "metrics_listen is 0.0.0.0:9000"),
         ] {
-            let error = read(format!("{LEAST}{line}").as_bytes()).unwrap_err();
+            let error = read(format!("{MINIMAL}{line}").as_bytes()).unwrap_err();
             assert!(error.contains(words) && error.contains("gateway.toml"), "{error}");
         }
         for (text, words) in [
-            (LEAST.replace("'Example.org'", ""), "`customers` in the configuration is empty"),
-            (LEAST.replace(" }]", ", weight = 0 }]"), "no cluster has a weight above 0"),
-            (format!("{LEAST}# {}", "x".repeat(100_000)), "the limit is 65536"),
+            (MINIMAL.replace("'Example.org'", ""), "`customers` in the configuration is empty"),
+            (MINIMAL.replace(" }]", ", weight = 0 }]"), "no cluster has a weight above 0"),
+            (format!("{MINIMAL}# {}", "x".repeat(100_000)), "the limit is 65536"),
         ] {
             let error = read(text.as_bytes()).unwrap_err();
             assert!(error.contains(words), "{error}");
@@ -515,22 +515,22 @@ mod tests {
         assert!(missing.contains("nowhere/gateway.toml can't be read"), "{missing}");
     }
 
-    /// Starts itself again with variables set: they are the whole process's.
+    /// Runs itself in a child process, since environment variables would affect other tests.
     #[test]
     fn the_environment_overrides_the_file() {
         if std::env::var_os("FAIRPOST_GATEWAY_DOMAIN").is_some() {
-            let config = read(LEAST.as_bytes()).unwrap();
+            let config = read(MINIMAL.as_bytes()).unwrap();
             assert_eq!((config.domain.as_str(), config.relay.timeout_seconds), ("other.example.org", 7));
             return;
         }
-        let again = Command::new(std::env::current_exe().unwrap())
+        let output = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "config::tests::the_environment_overrides_the_file"])
             .env("FAIRPOST_GATEWAY_DOMAIN", "other.example.org")
             .env("FAIRPOST_GATEWAY_RELAY__TIMEOUT_SECONDS", "7")
             .env("FAIRPOST_GATEWAY_LOG", "debug")
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&again.stdout);
-        assert!(again.status.success() && said.contains("1 passed"), "{said}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
     }
 }

@@ -267,12 +267,12 @@ mod tests {
     fn no_stray_key_shortens_an_address() {
         let address = "paul.weber@mail.example.net";
         for form in ["_", "Paul <_>", "Paul (_)", "Paul\t_\tBern", "a@example.net, _; B <b@example.net>"] {
-            for place in 1..address.len() - 1 {
+            for index in 1..address.len() - 1 {
                 for key in " ,;:<>()[]\"\\\n".chars() {
-                    // Added, and in place of another key.
-                    for rest in [place, place + 1] {
+                    // The character is inserted, and then replaces another.
+                    for rest in [index, index + 1] {
                         let text =
-                            form.replace('_', &format!("{}{key}{}", &address[..place], &address[rest..]));
+                            form.replace('_', &format!("{}{key}{}", &address[..index], &address[rest..]));
                         assert!(read_address_list(&text, 9).is_err(), "{text:?}");
                     }
                 }

@@ -255,11 +255,11 @@ mod tests {
         let open = |clusters: &[Settings]| ClusterPool::open(clusters, data.path());
         let clusters = open(&[cluster("a", 1), cluster("drained", 0), cluster("b", 3)]).unwrap();
         let chosen: Vec<_> = (0..5)
-            .map(|place| clusters.at_weight_offset(place).map(|cluster| cluster.name.as_str()))
+            .map(|offset| clusters.at_weight_offset(offset).map(|cluster| cluster.name.as_str()))
             .collect();
         assert_eq!(chosen, [Some("a"), Some("b"), Some("b"), Some("b"), None]);
         assert!(["a", "b"].contains(&clusters.choose().unwrap().name.as_str()));
-        // What it has reaches its end.
+        // A drained cluster stays available for its open mails.
         assert_eq!(clusters.get("drained").unwrap().name, "drained");
         assert!(clusters.get("gone").err().unwrap().to_string().contains("weight = 0"));
 

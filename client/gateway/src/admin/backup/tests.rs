@@ -27,7 +27,7 @@ async fn a_backup_under_load_is_consistent() {
         assert_eq!(
             (saved.files, saved.missing_files.len()),
             (2 * saved.mails, 0),
-            "each has its sealed part and its opening"
+            "each mail has its sealed part and its opening"
         );
         assert!(files_containing(&directory, "Termination").is_empty());
         assert!(!directory.join("gateway.db.partial-wal").exists());

@@ -136,14 +136,14 @@ mod tests {
             let file = tempfile::NamedTempFile::new().unwrap();
             fs::write(file.path(), "[check-test]\naws_access_key_id = a\naws_secret_access_key = b\n")
                 .unwrap();
-            let again = std::process::Command::new(std::env::current_exe().unwrap())
+            let output = std::process::Command::new(std::env::current_exe().unwrap())
                 .arg("bucket_without_list_permission_is_found")
                 .env_remove("AWS_ACCESS_KEY_ID")
                 .env("AWS_PROFILE", "check-test")
                 .env("AWS_SHARED_CREDENTIALS_FILE", file.path())
                 .output()
                 .unwrap();
-            assert!(String::from_utf8_lossy(&again.stdout).contains("ok. 1 passed"), "{again:?}");
+            assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
             return;
         }
         let routes = Router::new().fallback(async |method: Method, uri: Uri| {

@@ -33,8 +33,8 @@ mod tests {
     #[tokio::test]
     #[ignore = "needs ClamAV"]
     async fn a_scanner_that_detects_nothing_or_does_not_answer_fails() {
-        let (provider, patience) = (Provider::new(), Duration::from_secs(600));
-        assert!(check_scanner(&provider.config(""), patience).await.is_none());
+        let (provider, timeout) = (Provider::new(), Duration::from_secs(600));
+        assert!(check_scanner(&provider.config(""), timeout).await.is_none());
         for (settings, level, words) in [
             ("AlertExceedsMax yes\nMaxFileSize 9M\nMaxScanSize 9M", Severity::Ok, "it finds"),
             ("AlertExceedsMax yes\nMaxFileSize 2M\nMaxScanSize 9M", Severity::Failure, "answers OK"),
@@ -43,10 +43,10 @@ mod tests {
         ] {
             let mut clamd = Clamd::start(settings);
             let config = provider.config(&format!("scanner.address = '{}'", clamd.socket().display()));
-            let finding = check_scanner(&config, patience).await.unwrap();
+            let finding = check_scanner(&config, timeout).await.unwrap();
             assert!(finding.level == level && finding.found.contains(words), "{finding:?}");
             clamd.kill();
-            assert_eq!(check_scanner(&config, patience).await.unwrap().level, Severity::Failure);
+            assert_eq!(check_scanner(&config, timeout).await.unwrap().level, Severity::Failure);
         }
     }
 }

@@ -10,14 +10,14 @@ use crate::testing::Provider;
 
 const SUBMISSION: &str = "[submission]\nlisten = '127.0.0.1:10025'\n";
 const INBOUND: &str = "inbound_listen = '127.0.0.1:10027'\n";
-const LIMIT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What Postfix would else find out about this machine, which takes seconds.
-const MACHINE: &str = "compatibility_level = 3.6\nmyhostname = mail.example.org\ninet_interfaces = loopback-only\ninet_protocols = ipv4\n";
+/// Without these settings, Postfix takes seconds to look them up.
+const HOST_SETTINGS: &str = "compatibility_level = 3.6\nmyhostname = mail.example.org\ninet_interfaces = loopback-only\ninet_protocols = ipv4\n";
 
-/// Postfix's files as they ship, with these instead of those.
+/// Postfix's files as they ship, with each `(from, to)` of `changes` replaced.
 async fn shipped_postfix(changes: &[(&str, &str)]) -> (Postfix, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ops/postfix");
     let read = |name| std::fs::read_to_string(shipped.join(name)).unwrap();
     // The options for port 25 ship as a comment.
@@ -28,19 +28,22 @@ async fn shipped_postfix(changes: &[(&str, &str)]) -> (Postfix, tempfile::TempDi
         assert!(main.contains(from) || master.contains(from), "{from:?} does not ship");
         (main, master) = (main.replace(from, to), master.replace(from, to));
     }
-    std::fs::write(folder.path().join("main.cf"), format!("{MACHINE}{main}")).unwrap();
-    std::fs::write(folder.path().join("master.cf"), master).unwrap();
+    std::fs::write(directory.path().join("main.cf"), format!("{HOST_SETTINGS}{main}")).unwrap();
+    std::fs::write(directory.path().join("master.cf"), master).unwrap();
     // Postfix's tools wait for a file that has just been modified.
     for name in ["main.cf", "master.cf"] {
-        std::fs::File::open(folder.path().join(name)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        std::fs::File::open(directory.path().join(name))
+            .unwrap()
+            .set_modified(std::time::UNIX_EPOCH)
+            .unwrap();
     }
-    (Postfix::read(Some(folder.path())).await.unwrap(), folder)
+    (Postfix::read(Some(directory.path())).await.unwrap(), directory)
 }
 
-/// What is found in them.
-async fn found_in_postfix(config: &Config, changes: &[(&str, &str)]) -> Vec<Finding> {
+/// The findings other than `Ok` for the shipped files with these changes.
+async fn postfix_findings(config: &Config, changes: &[(&str, &str)]) -> Vec<Finding> {
     let (postfix, _directory) = shipped_postfix(changes).await;
-    let mut found = postfix.check_configuration(config, "127.0.0.1:10025".parse().unwrap(), LIMIT).await;
+    let mut found = postfix.check_configuration(config, "127.0.0.1:10025".parse().unwrap(), TIMEOUT).await;
     found.retain(|finding| finding.level > Severity::Ok);
     found
 }
@@ -49,17 +52,17 @@ async fn found_in_postfix(config: &Config, changes: &[(&str, &str)]) -> Vec<Find
 #[ignore = "needs Postfix"]
 async fn nothing_is_wrong_with_postfix_as_shipped() {
     let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
-    assert_eq!(found_in_postfix(&config, &[]).await, []);
+    assert_eq!(postfix_findings(&config, &[]).await, []);
 }
 
 /// Asserts that each change to the shipped files causes exactly one finding, with this subject, level and text.
 async fn assert_found(subject: &str, faults: &[(&str, &str, Severity, &str)]) {
     let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
     for (from, to, level, words) in faults {
-        let found = found_in_postfix(&config, &[(from, to)]).await;
-        let is_it =
+        let found = postfix_findings(&config, &[(from, to)]).await;
+        let is_expected =
             |one: &Finding| one.subject == subject && one.level == *level && one.found.contains(words);
-        assert!(matches!(found.as_slice(), [one] if is_it(one)), "{from:?} -> {to:?}: {found:#?}");
+        assert!(matches!(found.as_slice(), [one] if is_expected(one)), "{from:?} -> {to:?}: {found:#?}");
     }
 }
 
@@ -122,7 +125,7 @@ async fn unsigned_mail_fails_unless_signed_later() {
     let (postfix, _directory) = shipped_postfix(&[("inet:127.0.0.1:8891", "")]).await;
     for (setting, expected) in [("", Severity::Failure), ("relay.signs_later = true", Severity::Note)] {
         assert_eq!(
-            level(&dkim::check_dkim(&postfix, &Provider::new().config(setting), LIMIT).await, "DKIM"),
+            level(&dkim::check_dkim(&postfix, &Provider::new().config(setting), TIMEOUT).await, "DKIM"),
             expected
         );
     }
@@ -147,7 +150,7 @@ async fn tables_are_searched_for_the_domain() {
     ];
     assert_found("relay_domains", &faults).await;
     let table = [(literal, "relay_domains = inline:{ certified.example.org=OK }")];
-    assert_eq!(found_in_postfix(&Provider::new().config(SUBMISSION), &table).await, []);
+    assert_eq!(postfix_findings(&Provider::new().config(SUBMISSION), &table).await, []);
 }
 
 #[tokio::test]
@@ -156,7 +159,7 @@ async fn milter_that_fails_open_is_found() {
     let config = Provider::new().config(SUBMISSION);
     let action = async |changes: &[(&str, &str)]| {
         let changes = [&[("inet:127.0.0.1:8891", "unix:signer")], changes].concat();
-        let found = milters::check_milters(&shipped_postfix(&changes).await.0, &config, LIMIT).await;
+        let found = milters::check_milters(&shipped_postfix(&changes).await.0, &config, TIMEOUT).await;
         found.into_iter().find(|finding| finding.subject == "milter_default_action").unwrap().level
     };
     let global = ("\nrelay_domains =", "\nmilter_default_action = accept\nrelay_domains =");
@@ -214,7 +217,7 @@ async fn relay_that_refuses_this_machine_is_found() {
             }
             verbs
         };
-        let (found, verbs) = tokio::join!(envelope::check_envelope(&config, LIMIT), server);
+        let (found, verbs) = tokio::join!(envelope::check_envelope(&config, TIMEOUT), server);
         assert_eq!(verbs, ["EHLO", "MAIL", "RCPT", "QUIT"]);
         assert!(matches!(found.as_slice(), [one] if one.level == level), "{found:#?}");
     }
@@ -257,11 +260,11 @@ async fn each_fault_of_postfix_is_found() {
     ];
     let config = Provider::new().config(SUBMISSION);
     for (from, to, level, subject) in faults {
-        let found = found_in_postfix(&config, &[(from, to)]).await;
-        let is_it = |finding: &Finding| {
+        let found = postfix_findings(&config, &[(from, to)]).await;
+        let is_expected = |finding: &Finding| {
             finding.level == level && finding.subject == subject && !finding.advice.is_empty()
         };
-        assert!(found.iter().any(is_it), "{from:?} -> {to:?}: {found:#?}");
+        assert!(found.iter().any(is_expected), "{from:?} -> {to:?}: {found:#?}");
     }
 }
 
@@ -271,22 +274,25 @@ async fn silent_and_misplaced_milters_are_found() {
     let signer = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("inet:{}", signer.local_addr().unwrap());
     let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
-    let look = async |from: &str, to: &str| {
+    let run_check = async |from: &str, to: &str| {
         let (postfix, _) = shipped_postfix(&[("inet:127.0.0.1:8891", &address), (from, to)]).await;
-        let mut found = milters::check_milters(&postfix, &config, LIMIT).await;
+        let mut found = milters::check_milters(&postfix, &config, TIMEOUT).await;
         found.retain(|finding| finding.subject != "milter_default_action");
         found.into_iter().map(|finding| finding.level).collect::<Vec<_>>()
     };
-    assert_eq!(look("", "").await, [Severity::Ok, Severity::Ok]);
-    assert_eq!(look(&address, "").await, [Severity::Ok]);
+    assert_eq!(run_check("", "").await, [Severity::Ok, Severity::Ok]);
+    assert_eq!(run_check(&address, "").await, [Severity::Ok]);
     let signed = format!("\n  -o smtpd_milters={address}\n");
-    assert_eq!(look(",no_milters\n", &signed).await, [Severity::Ok, Severity::Failure]);
-    assert_eq!(look("127.0.0.1:10028 inet", "127.0.0.1:10029 inet").await, [Severity::Ok, Severity::Failure]);
+    assert_eq!(run_check(",no_milters\n", &signed).await, [Severity::Ok, Severity::Failure]);
+    assert_eq!(
+        run_check("127.0.0.1:10028 inet", "127.0.0.1:10029 inet").await,
+        [Severity::Ok, Severity::Failure]
+    );
     drop(signer);
-    assert_eq!(look("", "").await, [Severity::Failure, Severity::Ok]);
+    assert_eq!(run_check("", "").await, [Severity::Failure, Severity::Ok]);
 }
 
-/// The worst that is found of each thing with this name.
+/// The highest severity among the findings of this check.
 fn level(checks: &[Finding], check: &str) -> Severity {
     checks.iter().filter(|finding| finding.check == check).map(|finding| finding.level).max().unwrap()
 }
@@ -294,9 +300,9 @@ fn level(checks: &[Finding], check: &str) -> Severity {
 #[tokio::test]
 async fn missing_and_exposed_files_are_found() {
     let provider = Provider::new();
-    let look = async || files::check_files(&provider.config("")).await;
+    let run_check = async || files::check_files(&provider.config("")).await;
     let (key, authority) = (provider.folder.path().join("gateway.key"), provider.folder.path().join("ca"));
-    let checks = look().await;
+    let checks = run_check().await;
     assert_eq!([level(&checks, "keys"), level(&checks, "authority")], [Severity::Ok; 2], "{checks:#?}");
     assert_eq!(
         [level(&checks, "recovery"), level(&checks, "data")],
@@ -306,18 +312,18 @@ async fn missing_and_exposed_files_are_found() {
 
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
     std::fs::remove_file(authority.join(ca::KEY)).unwrap();
-    let checks = look().await;
+    let checks = run_check().await;
     assert_eq!([level(&checks, "keys"), level(&checks, "authority")], [Severity::Failure; 2], "{checks:#?}");
 }
 
 #[tokio::test]
 async fn an_authority_that_no_cluster_knows_is_found() {
     let provider = Provider::new();
-    // Nobody runs this cluster.
-    let look =
+    // No server of this cluster runs.
+    let run_check =
         async || cluster_connectivity::check_clusters(&provider.config(""), Duration::from_millis(100)).await;
     let name = "authority in the cluster's view";
-    let checks = look().await;
+    let checks = run_check().await;
     assert_eq!(
         [level(&checks, "cluster"), level(&checks, name)],
         [Severity::Failure, Severity::Note],
@@ -326,7 +332,7 @@ async fn an_authority_that_no_cluster_knows_is_found() {
     let authority = provider.folder.path().join("ca");
     std::fs::remove_dir_all(&authority).unwrap();
     ca::init(&authority, "Another CA", fairpost::now()).unwrap();
-    let checks = look().await;
+    let checks = run_check().await;
     assert_eq!(level(&checks, name), Severity::Failure, "{checks:#?}");
 }
 
@@ -357,11 +363,11 @@ async fn listening_ports_and_the_relay_are_checked() {
             relay.accept().await.unwrap().0.write_all(greeting.as_bytes()).await.unwrap();
         }
     });
-    let patience = Duration::from_secs(60);
-    let checks = ports::check_ports(&config, patience).await;
+    let timeout = Duration::from_secs(60);
+    let checks = ports::check_ports(&config, timeout).await;
     assert_eq!([level(&checks, "port"), level(&checks, "Postfix")], [Severity::Ok; 2], "{checks:#?}");
     drop(own);
-    let checks = ports::check_ports(&config, patience).await;
+    let checks = ports::check_ports(&config, timeout).await;
     assert_eq!(
         [level(&checks, "port"), level(&checks, "Postfix")],
         [Severity::Note, Severity::Failure],
@@ -383,12 +389,12 @@ fn a_report_says_what_to_do() {
     assert_eq!(render(&Report::new(vec![check.ok("fine")]), false), "all 1 checks are ok\n");
 }
 
-/// The keys of a table and of those in it, each with the names of its tables.
-fn keys(value: &serde_json::Value, above: &str, found: &mut Vec<String>) {
+/// Collects the dotted keys of a table and of its nested tables.
+fn collect_keys(value: &serde_json::Value, prefix: &str, found: &mut Vec<String>) {
     for (key, value) in value.as_object().into_iter().flatten() {
-        let key = if above.is_empty() { key.clone() } else { format!("{above}.{key}") };
+        let key = if prefix.is_empty() { key.clone() } else { format!("{prefix}.{key}") };
         match value {
-            serde_json::Value::Object(table) if !table.is_empty() => keys(value, &key, found),
+            serde_json::Value::Object(table) if !table.is_empty() => collect_keys(value, &key, found),
             _ => found.push(key),
         }
     }
@@ -401,7 +407,7 @@ fn the_manual_names_every_key() {
         "[submission]\n{port}[directory]\n{port}[api]\n{port}[pickup]\n{port}url = 'https://p.example.org'\nauthority = 'ca'\n"
     );
     let mut all = Vec::new();
-    keys(&serde_json::to_value(Provider::new().config(&tables)).unwrap(), "", &mut all);
+    collect_keys(&serde_json::to_value(Provider::new().config(&tables)).unwrap(), "", &mut all);
     let manual = std::fs::read_to_string(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/gateway-configuration.md"),
     )

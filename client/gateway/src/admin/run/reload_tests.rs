@@ -5,15 +5,15 @@ use fairpost::Address;
 use super::*;
 use crate::testing::{Provider, send};
 
-const MAIN: &str = "customer_directory = 'customers'\ncards.ask_providers = false\napi.listen = '127.0.0.1:0'\n\
+const SETTINGS: &str = "customer_directory = 'customers'\ncards.ask_providers = false\napi.listen = '127.0.0.1:0'\n\
                     portal.listen = '127.0.0.1:0'\nportal.url = 'https://send.example.org'\n";
 
 async fn open(provider: &Provider) -> Arc<Gateway> {
     fs::create_dir(provider.folder.path().join("customers")).unwrap();
-    provider.gateway_with(MAIN).await
+    provider.gateway_with(SETTINGS).await
 }
 
-fn write(provider: &Provider, name: &str, text: impl AsRef<[u8]>) {
+fn write_customer(provider: &Provider, name: &str, text: impl AsRef<[u8]>) {
     fs::write(provider.folder.path().join("customers").join(name), text).unwrap();
 }
 
@@ -22,13 +22,13 @@ async fn a_file_adds_and_removes_a_customer() {
     let (provider, clerk) = (Provider::new(), Address::parse("clerk@xn--bcher-kva.example").unwrap());
     let (gateway, text) =
         (open(&provider).await, "\u{feff}name = 'Bücher'\r\ndays = 9\r\n[portal]\r\ncode = true\r\n");
-    write(
+    write_customer(
         &provider,
         "Bücher.example.toml",
         text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>(),
     );
     for ignored in [".#firm.example.toml", "firm.example.toml~", "logo.png"] {
-        write(&provider, ignored, "?");
+        write_customer(&provider, ignored, "?");
     }
     assert_eq!(gateway.reload().unwrap(), [""; 0]);
     let current = gateway.current();
@@ -42,14 +42,14 @@ async fn a_file_adds_and_removes_a_customer() {
     gateway.reload().unwrap();
     let customers = &current.current().customers;
     assert!(customers.identity(&clerk).await.is_err());
-    assert!(customers.with_key(&clerk, key).await.unwrap().is_some(), "her open mails can still end");
+    assert!(customers.with_key(&clerk, key).await.unwrap().is_some(), "the key stays for open mails");
 }
 
 #[tokio::test]
 async fn wrong_files_are_named_with_their_line() {
     let provider = Provider::new();
     let gateway = open(&provider).await;
-    write(&provider, "good.example.toml", "");
+    write_customer(&provider, "good.example.toml", "");
     let oidc = "[portal.oidc]\nissuer = 'https://id.example'\nlabel = 'ID'\nclient_id = 'x'\n\
                 client_secret_file = 'none'";
     for (text, line) in [
@@ -66,25 +66,25 @@ async fn wrong_files_are_named_with_their_line() {
         ("[portal]\ncode = true\nmailboxes.'office@example.com' = [\n'a@example.com',\n'b@example.net']", 6),
         (oidc, 6),
     ] {
-        let refused = |file: &str, line: usize| {
+        let expect_refusal = |file: &str, line: usize| {
             let error = format!("{:#}", gateway.reload().unwrap_err());
             assert!(error.contains(file) && error.contains(&format!("line {line}")), "{text}: {error}");
             assert!(Arc::ptr_eq(&gateway, &gateway.current()));
         };
         let main = provider.folder.path().join("gateway.toml");
-        provider.config(MAIN);
-        write(
+        provider.config(SETTINGS);
+        write_customer(
             &provider,
             "firm.example.toml",
             format!("name = 'Firm'\n{}", text.replace("example.com", "firm.example")),
         );
-        refused("firm.example.toml", line);
+        expect_refusal("firm.example.toml", line);
 
-        write(&provider, "firm.example.toml", "");
+        write_customer(&provider, "firm.example.toml", "");
         let start = fs::read_to_string(&main).unwrap();
         let tables = text.replace("[portal", "[portal.domains.'example.com'");
         fs::write(&main, format!("{start}[domains.'Example.com']\n{tables}")).unwrap();
-        refused("gateway.toml", start.lines().count() + line);
+        expect_refusal("gateway.toml", start.lines().count() + line);
     }
 }
 
@@ -97,7 +97,7 @@ async fn doubtful_customers_are_refused() {
         ("firm.toml", "after its domain"),
         ("firm.example.toml", "cannot certify"),
     ] {
-        write(&provider, name, "");
+        write_customer(&provider, name, "");
         let error = format!("{:#}", gateway.reload().unwrap_err());
         assert!(error.contains(name) && error.contains(words), "{error}");
         fs::remove_file(directory.join(name)).unwrap();
@@ -111,14 +111,14 @@ async fn settings_that_need_a_restart_are_reported() {
     let provider = Provider::new();
     let gateway = open(&provider).await;
     provider.config(&format!(
-        "{MAIN}keep_days = 1\nrelay.connections = 2\nprovider.days = 5\nsms.url = 'https://sms.example'"
+        "{SETTINGS}keep_days = 1\nrelay.connections = 2\nprovider.days = 5\nsms.url = 'https://sms.example'"
     ));
     for _ in 0..2 {
         assert_eq!(gateway.reload().unwrap(), ["keep_days", "relay.connections", "sms"]);
     }
     let config = &gateway.current().config;
     assert_eq!((config.keep_days, config.provider.days), (90, Some(5)));
-    write(&provider, "firm.example.toml", "factor = 'sms'");
+    write_customer(&provider, "firm.example.toml", "factor = 'sms'");
     assert!(gateway.reload().unwrap_err().to_string().ends_with("sms needs a restart"));
 }
 
@@ -128,7 +128,7 @@ async fn the_digest_follows_settings_but_no_paths() {
     for text in ["days = 4", "# Four.\r\ndays=4\r\n", "days = 5", "days = 4\n[portal]\ncode = true"] {
         let provider = Provider::new();
         let gateway = open(&provider).await;
-        write(&provider, "firm.example.toml", text);
+        write_customer(&provider, "firm.example.toml", text);
         gateway.reload().unwrap();
         digests.push(gateway.current().config.customers_digest());
         assert!(!digests.contains(&gateway.config.customers_digest()));

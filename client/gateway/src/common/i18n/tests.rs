@@ -39,8 +39,8 @@ fn every_id_in_the_sources_has_a_text() {
             Err(_) => String::new(),
         }
     }
-    let known: BTreeSet<&str> = message_ids(ENGLISH).collect();
-    let groups: BTreeSet<&str> = known.iter().filter_map(|id| Some(id.split_once('-')?.0)).collect();
+    let known_ids: BTreeSet<&str> = message_ids(ENGLISH).collect();
+    let groups: BTreeSet<&str> = known_ids.iter().filter_map(|id| Some(id.split_once('-')?.0)).collect();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let sources = [
         "common/i18n",
@@ -60,16 +60,16 @@ fn every_id_in_the_sources_has_a_text() {
             && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
     };
     let used: BTreeSet<&str> = sources.split('"').filter(is_id).collect();
-    let unknown: Vec<_> = used.difference(&known).collect();
+    let unknown: Vec<_> = used.difference(&known_ids).collect();
     assert!(used.len() > 100 && unknown.is_empty(), "{unknown:?}");
 }
 
 #[test]
 fn providers_override_texts_and_add_languages() {
-    let wide: Vec<u8> =
+    let utf16: Vec<u8> =
         "\u{feff}look-title = Post für Sie\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     let dutch = b"\xef\xbb\xbflanguage-name = Nederlands\r\ninvitation-subject = Aangetekend\r\n  van { $sender }\r\n";
-    let catalog = open(&[("DE.ftl", &wide), ("nl.ftl", dutch), ("notes.txt", b"{")]).unwrap();
+    let catalog = open(&[("DE.ftl", &utf16), ("nl.ftl", dutch), ("notes.txt", b"{")]).unwrap();
     let (german, dutch) = (catalog.get("unknown"), catalog.get("nl-BE"));
     assert_eq!([german.get("look-title"), german.get("label-from")], ["Post für Sie", "Von"]);
     assert_eq!(dutch.format("invitation-subject", &[("sender", "{ $x }")]), "Aangetekend van { $x }");

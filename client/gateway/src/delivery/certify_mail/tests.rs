@@ -10,7 +10,7 @@ const SETTINGS: &str = "[cards]\nask_providers = false\n[relay]\npickup_url = 'h
                         [sms]\nurl = 'http://127.0.0.1:1'\n[provider]\ndays = 10\nreminders = ['7d', '2d']\n\
                         [domains.'example.com']\ndays = 5\nfactor = 'sms'\n";
 
-async fn site() -> (Provider, Arc<Gateway>) {
+async fn open_gateway() -> (Provider, Arc<Gateway>) {
     let provider = Provider::new();
     let gateway = provider.gateway_with(SETTINGS).await;
     (provider, gateway)
@@ -23,7 +23,7 @@ async fn send(gateway: &Gateway, from: &str, to: &str, fields: &str) -> Result<M
 
 #[tokio::test]
 async fn header_overrides_domain_overrides_provider() {
-    let (_provider, gateway) = site().await;
+    let (_provider, gateway) = open_gateway().await;
     for (from, fields, days, reminders) in [
         ("anna@example.org", "", 10, &["2d", "7d"][..]),
         ("anna@example.com", "Fairpost-SMS: 0041 (0)79 123-45-67\r\n", 5, &["2d"]),
@@ -48,7 +48,7 @@ async fn header_overrides_domain_overrides_provider() {
 
 #[tokio::test]
 async fn bad_options_are_refused_without_quoting_secrets() {
-    let (_provider, gateway) = site().await;
+    let (_provider, gateway) = open_gateway().await;
     for (fields, expected) in [
         ("Fairpost-Days: 91", "Fairpost-Days: the deadline for accepting the mail must be 1 to 90 days"),
         ("Fairpost-Days: soon", "a number of days"),
@@ -76,7 +76,7 @@ async fn bad_options_are_refused_without_quoting_secrets() {
 
 #[tokio::test]
 async fn passphrases_stay_out_of_mail_and_disk() {
-    let (provider, gateway) = site().await;
+    let (provider, gateway) = open_gateway().await;
     let fields = "X-Fairpost-Passphrase: =?utf-8?q?gr=C3=BCner_s3cret?=\r\n";
     let mail = send(&gateway, "anna@example.org", "ben@example.net", fields).await.unwrap();
     assert_eq!(
@@ -97,7 +97,7 @@ async fn passphrases_stay_out_of_mail_and_disk() {
 
 #[tokio::test]
 async fn card_and_factor_need_a_waiver() {
-    let (_provider, gateway) = site().await;
+    let (_provider, gateway) = open_gateway().await;
     let own_key =
         gateway.customers.identity(&Address::parse("bea@example.org").unwrap()).await.unwrap().key_id();
     let send = async |waiver: &str| {

@@ -9,8 +9,8 @@ async fn is_healthy(gateway: &Gateway) -> bool {
     !gateway.health.is_unhealthy.load(Relaxed)
 }
 
-async fn with_mail(provider: &Provider, more: &str) -> (Arc<Gateway>, crate::model::Mail) {
-    let gateway = provider.gateway_with(more).await;
+async fn open_with_mail(provider: &Provider, settings: &str) -> (Arc<Gateway>, crate::model::Mail) {
+    let gateway = provider.gateway_with(settings).await;
     let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
     assert!(is_healthy(&gateway).await);
     (gateway, mail)
@@ -19,16 +19,16 @@ async fn with_mail(provider: &Provider, more: &str) -> (Arc<Gateway>, crate::mod
 #[tokio::test]
 async fn an_unmounted_share_is_unhealthy_until_mounted() {
     let provider = Provider::new();
-    let (gateway, mail) = with_mail(&provider, "").await;
-    let (files, away) = (gateway.config.files(), provider.folder.path().join("away"));
-    let beat = gateway.store.last_heartbeat().await.unwrap().unwrap();
-    fs::rename(&files, &away).unwrap();
+    let (gateway, mail) = open_with_mail(&provider, "").await;
+    let (files, moved) = (gateway.config.files(), provider.folder.path().join("away"));
+    let heartbeat = gateway.store.last_heartbeat().await.unwrap().unwrap();
+    fs::rename(&files, &moved).unwrap();
     assert!(!is_healthy(&gateway).await && gateway.health.leaves_tasks_to_others.load(Relaxed));
-    assert_eq!(gateway.store.last_heartbeat().await.unwrap(), Some(beat));
+    assert_eq!(gateway.store.last_heartbeat().await.unwrap(), Some(heartbeat));
     let text = "From: anna@example.org\r\n\r\nIt would be lost.\r\n";
     assert!(submit(&gateway, "anna@example.org", "ben@example.net", text).await.unwrap_err().is_temporary());
 
-    fs::rename(&away, &files).unwrap();
+    fs::rename(&moved, &files).unwrap();
     assert!(is_healthy(&gateway).await && !gateway.health.leaves_tasks_to_others.load(Relaxed));
     fs::write(format!("{files}/{}", mail.sealed_file()), crate::storage::encryption_at_rest::MAGIC).unwrap();
     assert!(is_healthy(&*provider.gateway().await).await, "one damaged file");
@@ -39,7 +39,7 @@ async fn an_unmounted_share_is_unhealthy_until_mounted() {
 #[tokio::test]
 async fn the_marker_accepts_files_as_lost() {
     let provider = Provider::new();
-    let (gateway, _) = with_mail(&provider, "").await;
+    let (gateway, _) = open_with_mail(&provider, "").await;
     fs::remove_dir_all(gateway.config.files()).unwrap();
     let advice = gateway.store.identify_file_store().await.unwrap_err().to_string();
     let marker = advice.split(' ').find(|word| word.starts_with("sealed/")).unwrap();
@@ -51,11 +51,11 @@ async fn the_marker_accepts_files_as_lost() {
 async fn a_missing_key_is_unhealthy() {
     let (provider, other) = (Provider::new(), Provider::new());
     let pickup = "pickup = { listen = '127.0.0.1:0', url = 'http://localhost', authority = 'ca' }";
-    let (gateway, _) = with_mail(&provider, pickup).await;
-    let (key, away) = (provider.folder.path().join("ca/ca.key"), provider.folder.path().join("away"));
-    fs::rename(&key, &away).unwrap();
+    let (gateway, _) = open_with_mail(&provider, pickup).await;
+    let (key, moved) = (provider.folder.path().join("ca/ca.key"), provider.folder.path().join("away"));
+    fs::rename(&key, &moved).unwrap();
     assert!(!is_healthy(&gateway).await);
-    fs::rename(&away, &key).unwrap();
+    fs::rename(&moved, &key).unwrap();
     assert!(is_healthy(&gateway).await);
 
     let keys = other.config("").keys;
@@ -69,8 +69,8 @@ async fn a_missing_key_is_unhealthy() {
 #[tokio::test]
 async fn relay_and_cluster_fail_without_harming_health() {
     let provider = Provider::new();
-    let (relay, _heard) = crate::testing::smtp::serve(|_| None).await;
-    let (gateway, mail) = with_mail(&provider, &format!("relay.address = '{relay}'")).await;
+    let (relay, _events) = crate::testing::smtp::serve(|_| None).await;
+    let (gateway, mail) = open_with_mail(&provider, &format!("relay.address = '{relay}'")).await;
     Box::pin(probe_relay(&gateway, &mut Instant::now())).await;
     Box::pin(probe_clusters(&gateway)).await;
     assert!(is_healthy(&gateway).await);
@@ -89,7 +89,7 @@ async fn relay_and_cluster_fail_without_harming_health() {
 async fn a_postgresql_standby_is_unhealthy() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let address = server.database("standby").await;
-    let (gateway, mail) = with_mail(&provider, &format!("database = '{address}'")).await;
+    let (gateway, mail) = open_with_mail(&provider, &format!("database = '{address}'")).await;
     let read_only = format!("database = '{address}?options=-c%20default_transaction_read_only%3Don'");
     let standby = provider.gateway_with(&read_only).await;
     assert!(!is_healthy(&standby).await && standby.store.database().expect_primary().await.is_err());
@@ -125,8 +125,8 @@ async fn a_crash_loop_is_one_outage() {
 #[tokio::test]
 async fn an_unusable_customer_ca_is_no_outage() {
     let provider = Provider::new();
-    let (gateway, _) = with_mail(&provider, "api.listen = '127.0.0.1:0'").await;
-    let beat = gateway.store.last_heartbeat().await.unwrap().unwrap();
+    let (gateway, _) = open_with_mail(&provider, "api.listen = '127.0.0.1:0'").await;
+    let heartbeat = gateway.store.last_heartbeat().await.unwrap().unwrap();
     fs::remove_file(provider.folder.path().join("ca/ca.key")).unwrap();
     // Other tests' gateways set the same gauge in the global recorder.
     let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
@@ -136,7 +136,7 @@ async fn an_unusable_customer_ca_is_no_outage() {
         is_healthy(&gateway).await
             && recorder.handle().render().contains("\nfairpost_gateway_customer_ca_failing 1")
     );
-    assert!(gateway.store.last_heartbeat().await.unwrap() > Some(beat));
+    assert!(gateway.store.last_heartbeat().await.unwrap() > Some(heartbeat));
 }
 
 #[tokio::test]
@@ -144,17 +144,17 @@ async fn an_empty_mount_point_is_never_adopted() {
     let archive = "UPDATE mails SET archived = 1; DELETE FROM deliveries";
     for (statements, new_mails) in [("SELECT 1", 8), ("DELETE FROM mails", 0), (archive, 0)] {
         let provider = Provider::new();
-        let (gateway, _) = with_mail(&provider, "").await;
+        let (gateway, _) = open_with_mail(&provider, "").await;
         gateway.store.execute_sql(statements).await;
-        let (files, away) = (gateway.config.files(), provider.folder.path().join("away"));
-        fs::rename(&files, &away).unwrap();
+        let (files, moved) = (gateway.config.files(), provider.folder.path().join("away"));
+        fs::rename(&files, &moved).unwrap();
         fs::create_dir(&files).unwrap();
         for number in 0..new_mails {
             send(&gateway, "anna@example.org", "ben@example.net", &format!("Batch {number}")).await;
         }
         assert!(!is_healthy(&gateway).await, "{statements}");
         fs::remove_dir_all(&files).unwrap();
-        fs::rename(&away, &files).unwrap();
+        fs::rename(&moved, &files).unwrap();
         assert!(is_healthy(&gateway).await, "{statements}");
     }
 }
@@ -162,10 +162,10 @@ async fn an_empty_mount_point_is_never_adopted() {
 #[tokio::test]
 async fn a_gateway_that_reads_nothing_is_unhealthy() {
     let provider = Provider::new();
-    let (gateway, first) = with_mail(&provider, "").await;
+    let (gateway, first) = open_with_mail(&provider, "").await;
     let second = send(&gateway, "anna@example.org", "ben@example.net", "Two").await;
     for (mail, expected) in [(second, true), (first, false)] {
-        // No mode keeps root from reading.
+        // A symlink loop makes the file unreadable even for root.
         let path = format!("{}/{}", gateway.config.files(), mail.sealed_file());
         fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink(&path, &path).unwrap();

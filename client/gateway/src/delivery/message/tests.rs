@@ -7,7 +7,7 @@ use crate::testing::{PNG, Provider};
 
 const HOSTILE: &str = "x\r\nBcc: all@example.org\r\n\r\n<script>alert(1)</script>\u{202e}\u{1b}[2J";
 
-fn written(message: Message, gateway: &Gateway, sender: &str) -> Vec<u8> {
+fn render(message: Message, gateway: &Gateway, sender: &str) -> Vec<u8> {
     let (brand, texts) = gateway.brand_and_texts(Some(&Address::parse(sender).unwrap()), "en");
     let mut bytes = Vec::new();
     message.write(&brand, &texts).unwrap().read_to_end(&mut bytes).unwrap();
@@ -44,7 +44,7 @@ async fn invitations_show_customer_provider_and_address() {
         reply_to: Some("claims@example.com".to_owned()),
         ..MailOptions::default()
     };
-    let bytes = written(invitation(&gateway, "anna@example.com", &options), &gateway, "anna@example.com");
+    let bytes = render(invitation(&gateway, "anna@example.com", &options), &gateway, "anna@example.com");
     let mail = MessageParser::new().parse(&bytes).unwrap();
     assert_eq!(
         mail.subject(),
@@ -73,7 +73,7 @@ async fn invitations_show_customer_provider_and_address() {
     fairpost::mail::find(bytes.as_slice(), &mut sealed).unwrap();
     assert!(sealed == [fairpost::mail::MAGIC, &[7; 100_000]].concat());
 
-    let other = written(invitation(&gateway, "anna@example.org", &options), &gateway, "anna@example.org");
+    let other = render(invitation(&gateway, "anna@example.org", &options), &gateway, "anna@example.org");
     let html = MessageParser::new().parse(&other).unwrap().body_html(0).unwrap().into_owned();
     assert!(!html.contains("Bank") && !html.contains("<img") && html.contains("14:05 UTC"), "{html}");
 }
@@ -86,7 +86,7 @@ async fn hostile_text_adds_no_header_or_element() {
         (HOSTILE.to_owned(), HOSTILE.to_owned(), HOSTILE.to_owned());
     message.blocks.push(TextBlock::Paragraph(HOSTILE.to_owned()));
     message.in_reply_to("<a@b>\r\nBcc: <all@example.org>");
-    let bytes = written(message, &gateway, "anna@example.org");
+    let bytes = render(message, &gateway, "anna@example.org");
     let mail = MessageParser::new().parse(&bytes).unwrap();
     assert!(mail.bcc().is_none() && mail.in_reply_to().as_text().is_none());
     assert_eq!(mail.subject(), Some("x Bcc: all@example.org <script>alert(1)</script> [2J"));
@@ -130,7 +130,7 @@ async fn long_ascii_subjects_are_folded_not_encoded() {
         [("A long subject. ".repeat(9) + "End", false), ("=?utf-8?q?a?=".to_owned(), true)]
     {
         let message = invitation(&gateway, "anna@example.org", &MailOptions::default());
-        let bytes = written(Message { subject: subject.clone(), ..message }, &gateway, "anna@example.org");
+        let bytes = render(Message { subject: subject.clone(), ..message }, &gateway, "anna@example.org");
         let mail = MessageParser::new().parse(&bytes).unwrap();
         let raw_subject = mail.header_raw("Subject").unwrap();
         assert_eq!((mail.subject(), raw_subject.contains("=?")), (Some(&*subject), is_encoded));

@@ -186,7 +186,7 @@ mod tests {
     fn a_withdrawal_after_a_bounce_is_undeliverable() {
         assert_eq!(final_stage(Verdict::Withdrawn, false), Stage::Withdrawn);
         assert_eq!(final_stage(Verdict::Withdrawn, true), Stage::Undeliverable);
-        // Who has accepted has the mail, whatever a mail server says.
+        // An acceptance outweighs a bounce.
         assert_eq!(final_stage(Verdict::Released, true), Stage::Accepted);
     }
 }

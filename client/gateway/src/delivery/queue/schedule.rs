@@ -58,17 +58,17 @@ mod tests {
         let created = Timestamp::from_seconds(1_800_000_000).unwrap();
         let (expires, grace) = (created.plus(Span::from_seconds(3 * 86_400)), Span::from_seconds(60));
         let end = expires.plus(grace);
-        for (pace, most) in [(PollSchedule::FREQUENT, 150), (PollSchedule::INFREQUENT, 25)] {
+        for (pace, max_polls) in [(PollSchedule::FREQUENT, 150), (PollSchedule::INFREQUENT, 25)] {
             let next = |now| next_poll_at(pace, now, created, expires, grace);
-            let mut asked = vec![created];
-            while *asked.last().unwrap() < end {
-                asked.push(next(*asked.last().unwrap()));
+            let mut polls = vec![created];
+            while *polls.last().unwrap() < end {
+                polls.push(next(*polls.last().unwrap()));
             }
-            assert!(asked.contains(&expires) && asked.last() == Some(&end), "{asked:?}");
-            assert!(asked.len() < most, "{}", asked.len());
+            assert!(polls.contains(&expires) && polls.last() == Some(&end), "{polls:?}");
+            assert!(polls.len() < max_polls, "{}", polls.len());
             assert_eq!(next(end), end.plus(Span::from_seconds(10)));
         }
-        // Who accepts elsewhere after an hour is not kept waiting for more than a few minutes.
+        // After an hour, an acceptance at another provider is still noticed within minutes.
         let hour = created.plus(Span::from_seconds(3600));
         let later = next_poll_at(PollSchedule::FREQUENT, hour, created, expires, grace);
         assert!(later <= hour.plus(Span::from_seconds(360)));

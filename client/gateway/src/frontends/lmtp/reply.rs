@@ -58,14 +58,14 @@ mod tests {
 
     #[test]
     fn a_text_cannot_inject_another_reply() {
-        let answer = Reply::new(550, "5.7.1", "no\r\n250 2.0.0 ok für \u{1b}[1mall");
-        assert_eq!(answer.to_bytes(), b"550 5.7.1 no 250 2.0.0 ok f?r [1mall\r\n");
+        let reply = Reply::new(550, "5.7.1", "no\r\n250 2.0.0 ok für \u{1b}[1mall");
+        assert_eq!(reply.to_bytes(), b"550 5.7.1 no 250 2.0.0 ok f?r [1mall\r\n");
     }
 
     #[test]
     fn long_texts_come_in_short_lines() {
-        let answer = Reply::new(451, "4.3.0", "word ".repeat(300));
-        let text = String::from_utf8(answer.to_bytes()).unwrap();
+        let reply = Reply::new(451, "4.3.0", "word ".repeat(300));
+        let text = String::from_utf8(reply.to_bytes()).unwrap();
         let lines: Vec<&str> = text.split_terminator("\r\n").collect();
         assert_eq!(lines.len(), 4);
         assert!(lines.iter().all(|line| line.len() <= 510));

@@ -5,19 +5,19 @@ use super::*;
 use crate::common::metrics::*;
 use crate::testing::Provider;
 
-/// Whatever can be counted, once.
+/// Records each metric once, so that the recorder lists it.
 fn count_everything() {
-    let took = Duration::from_millis(3);
+    let duration = Duration::from_millis(3);
     submission_answered(250);
-    TASK_KINDS.into_iter().for_each(|task| task_done(task, took, true));
-    cluster_answered(took);
+    TASK_KINDS.into_iter().for_each(|task| task_done(task, duration, true));
+    cluster_answered(duration);
     RecipientPageEvent::ALL.into_iter().for_each(picked_up);
     set_service_up("relay".to_owned(), true);
     record_retention("keep_days", false, None);
     code_sent();
     code_wrong();
     webhook_called(true);
-    relayed(took, false);
+    relayed(duration, false);
 }
 
 #[tokio::test]

@@ -222,7 +222,7 @@ mod tests {
         Timestamp::from_seconds(1_800_000_000 + seconds).unwrap()
     }
 
-    fn fresh() -> Record {
+    fn empty_record() -> Record {
         let never = Timestamp::EPOCH;
         Record {
             code: vec![],
@@ -236,33 +236,33 @@ mod tests {
         }
     }
 
-    fn typed(record: &mut Record, now: Timestamp, code: &[u8]) -> CodeCheck {
+    fn check(record: &mut Record, now: Timestamp, code: &[u8]) -> CodeCheck {
         record.check(now, code)
     }
 
     #[test]
     fn a_code_is_good_for_fifteen_minutes() {
-        let mut record = fresh();
-        assert_eq!(typed(&mut record, at(0), b""), CodeCheck::Expired);
+        let mut record = empty_record();
+        assert_eq!(check(&mut record, at(0), b""), CodeCheck::Expired);
         record.issue(at(0), b"one").unwrap();
-        assert_eq!(typed(&mut record, at(899), b"one"), CodeCheck::Correct);
-        assert_eq!(typed(&mut record, at(900), b"one"), CodeCheck::Expired);
+        assert_eq!(check(&mut record, at(899), b"one"), CodeCheck::Correct);
+        assert_eq!(check(&mut record, at(900), b"one"), CodeCheck::Expired);
     }
 
     #[test]
     fn a_code_is_replaced_only_after_use() {
-        let mut record = fresh();
+        let mut record = empty_record();
         record.issue(at(0), b"one").unwrap();
         record.issue(at(1200), b"two").unwrap();
-        assert_eq!(typed(&mut record, at(1201), b"one"), CodeCheck::Correct);
+        assert_eq!(check(&mut record, at(1201), b"one"), CodeCheck::Correct);
         record.issue(at(1202), b"three").unwrap();
-        assert_eq!(typed(&mut record, at(1203), b"one"), CodeCheck::Wrong(9));
-        assert_eq!(typed(&mut record, at(1203), b"three"), CodeCheck::Correct);
+        assert_eq!(check(&mut record, at(1203), b"one"), CodeCheck::Wrong(9));
+        assert_eq!(check(&mut record, at(1203), b"three"), CodeCheck::Correct);
     }
 
     #[test]
     fn five_codes_are_sent_in_an_hour() {
-        let mut record = fresh();
+        let mut record = empty_record();
         for second in 0..5 {
             record.issue(at(second), b"one").unwrap();
         }
@@ -272,17 +272,17 @@ mod tests {
 
     #[test]
     fn ten_wrong_codes_cause_a_lockout_of_an_hour() {
-        let mut record = fresh();
+        let mut record = empty_record();
         record.issue(at(0), b"one").unwrap();
-        for left in (1..10).rev() {
-            assert_eq!(typed(&mut record, at(1), b"two"), CodeCheck::Wrong(left));
+        for remaining in (1..10).rev() {
+            assert_eq!(check(&mut record, at(1), b"two"), CodeCheck::Wrong(remaining));
         }
         // A new code gives no new tries.
         record.issue(at(2), b"one").unwrap();
-        assert_eq!(typed(&mut record, at(3), b"two"), CodeCheck::LockedOut(at(3603)));
-        assert_eq!(typed(&mut record, at(4), b"one"), CodeCheck::LockedOut(at(3603)));
+        assert_eq!(check(&mut record, at(3), b"two"), CodeCheck::LockedOut(at(3603)));
+        assert_eq!(check(&mut record, at(4), b"one"), CodeCheck::LockedOut(at(3603)));
         assert_eq!(record.issue(at(3602), b"one"), Err(IssueResult::LockedOut(at(3603))));
         record.issue(at(3603), b"three").unwrap();
-        assert_eq!(typed(&mut record, at(3604), b"three"), CodeCheck::Correct);
+        assert_eq!(check(&mut record, at(3604), b"three"), CodeCheck::Correct);
     }
 }

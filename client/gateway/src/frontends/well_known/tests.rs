@@ -18,16 +18,16 @@ fn address(text: &str) -> Address {
 }
 
 /// A gateway that asks at this address for the cards of `example.net`.
-async fn asking(provider: &Provider, listener: &TcpListener) -> Arc<Gateway> {
-    let place = listener.local_addr().unwrap();
-    let line = format!("cards.directories = {{ 'Example.net' = 'http://{place}' }}");
+async fn with_directory_at(provider: &Provider, listener: &TcpListener) -> Arc<Gateway> {
+    let directory_address = listener.local_addr().unwrap();
+    let line = format!("cards.directories = {{ 'Example.net' = 'http://{directory_address}' }}");
     provider.gateway_with(&line).await
 }
 
-/// The same, where these answers are given.
-async fn answered(provider: &Provider, routes: Router) -> Arc<Gateway> {
+/// Like [`with_directory_at`], and serves `routes` there.
+async fn with_directory(provider: &Provider, routes: Router) -> Arc<Gateway> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let gateway = asking(provider, &listener).await;
+    let gateway = with_directory_at(provider, &listener).await;
     tokio::spawn(async move { axum::serve(listener, routes).await });
     gateway
 }
@@ -40,16 +40,16 @@ async fn providers_find_each_others_cards() {
     let other = Gateway::open(config).await.unwrap();
     let ben = other.customers.identity(&address("ben@example.net")).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let gateway = asking(&provider, &listener).await;
+    let gateway = with_directory_at(&provider, &listener).await;
     let server = tokio::spawn(serve(Arc::clone(&other), listener));
 
-    for written in ["ben@example.net", "Ben@example.net"] {
-        let card = find_card(&gateway, &address(written)).await.unwrap().unwrap();
+    for spelling in ["ben@example.net", "Ben@example.net"] {
+        let card = find_card(&gateway, &address(spelling)).await.unwrap().unwrap();
         assert_eq!((card.address(), card.key_id()), (ben.address(), ben.key_id()));
     }
     assert!(find_card(&gateway, &address("carol@example.net")).await.unwrap().is_none());
 
-    // What was answered counts for a while; a new question waits until the directory is back.
+    // Cached responses outlive the directory, but a new lookup fails.
     other.stop();
     server.await.unwrap().unwrap();
     assert!(find_card(&gateway, &address("ben@example.net")).await.unwrap().is_some());
@@ -95,7 +95,7 @@ async fn a_card_from_an_untrusted_ca_is_ignored() {
     let (provider, stranger) = (Provider::new(), Provider::new());
     let card = stranger.certified_identity("ben@example.net").card(fairpost::now()).unwrap();
     let routes = Router::new().fallback(get(move || async move { card }));
-    let gateway = answered(&provider, routes).await;
+    let gateway = with_directory(&provider, routes).await;
     assert!(find_card(&gateway, &address("ben@example.net")).await.unwrap().is_none());
 }
 
@@ -120,7 +120,7 @@ async fn an_invalid_directory_response_is_rejected() {
             "303",
         ),
     ] {
-        let gateway = answered(&provider, routes).await;
+        let gateway = with_directory(&provider, routes).await;
         for _ in 0..2 {
             let error = find_card(&gateway, &address("ben@example.net")).await.unwrap_err().to_string();
             assert!(error.contains(words), "{error}");
@@ -133,20 +133,20 @@ async fn the_directory_has_customers_with_identities() {
     let provider = Provider::new();
     let gateway = provider.gateway().await;
     let anna = gateway.customers.identity(&address("anna@example.org")).await.unwrap();
-    let ask = |address: &str, question: &str| {
-        let uri = format!("{PATH}/{}{question}", address_hash(&Address::parse(address).unwrap()));
+    let look_up = |address: &str, query: &str| {
+        let uri = format!("{PATH}/{}{query}", address_hash(&Address::parse(address).unwrap()));
         let request = Request::builder().uri(uri).body(axum::body::Body::empty()).unwrap();
         router(Arc::clone(&gateway)).oneshot(request)
     };
-    for question in ["?l=anna", "?l=Anna", "", "?l=anna&later=1"] {
-        let answer = ask("Anna@example.org", question).await.unwrap();
-        assert_eq!(answer.status(), StatusCode::OK);
-        assert_eq!(answer.headers()["cache-control"], "public, max-age=3600");
-        let text = axum::body::to_bytes(answer.into_body(), usize::MAX).await.unwrap();
+    for query in ["?l=anna", "?l=Anna", "", "?l=anna&later=1"] {
+        let response = look_up("Anna@example.org", query).await.unwrap();
+        assert_eq!(response.status(), StatusCode::OK);
+        assert_eq!(response.headers()["cache-control"], "public, max-age=3600");
+        let text = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
         assert_eq!(Card::parse(std::str::from_utf8(&text).unwrap()).unwrap().key_id(), anna.key_id());
     }
-    assert_eq!(ask("ben@example.org", "?l=ben").await.unwrap().status(), StatusCode::NOT_FOUND);
-    // Nobody outside has identities made.
+    assert_eq!(look_up("ben@example.org", "?l=ben").await.unwrap().status(), StatusCode::NOT_FOUND);
+    // A lookup creates no identity.
     assert_eq!(gateway.customers.list().await.unwrap().len(), 1);
 }
 
@@ -163,8 +163,8 @@ async fn a_mailbox_has_a_card_when_asked_for() {
         let local = address.as_str().split('@').next().unwrap();
         let uri = format!("{PATH}/{}?l={local}", address_hash(&address));
         let request = Request::builder().uri(uri).body(axum::body::Body::empty()).unwrap();
-        let answer = router(Arc::clone(&gateway)).oneshot(request).await.unwrap();
-        assert_eq!(answer.status(), status, "{address}");
+        let response = router(Arc::clone(&gateway)).oneshot(request).await.unwrap();
+        assert_eq!(response.status(), status, "{address}");
     }
     let customers = gateway.customers.list().await.unwrap();
     assert_eq!(

@@ -13,15 +13,15 @@ async fn concurrent_requests_get_one_identity() {
     let provider = Provider::new();
     let (one, two) = (provider.gateway().await, provider.gateway().await);
     let anna = anna();
-    let asked = (0..20).map(|number| {
+    let requests = (0..20).map(|number| {
         let gateway = if number % 2 == 0 { &one } else { &two };
         gateway.customers.identity(&anna)
     });
-    let identities = try_join_all(asked).await.unwrap();
+    let identities = try_join_all(requests).await.unwrap();
     let key = identities[0].key_id();
     assert!(identities.iter().all(|identity| identity.key_id() == key));
     assert_eq!(one.customers.list().await.unwrap().len(), 1);
-    // A later start finds it.
+    // A gateway that starts later loads the same identity.
     assert_eq!(provider.gateway().await.customers.identity(&anna).await.unwrap().key_id(), key);
 
     let card = Card::parse(&identities[0].card(fairpost::now()).unwrap()).unwrap();
@@ -40,17 +40,17 @@ async fn a_certificate_is_renewed_ahead_of_its_expiry() {
         let first = gateway.customers.identity_at(&anna, now).await.unwrap();
         (first.key_id(), first.sealing_key().public())
     };
-    let mut ends = Vec::new();
+    let mut expiries = Vec::new();
     for _ in 0..20 {
         let identity = gateway.customers.identity_at(&anna, now).await.unwrap();
         let chain = identity.chain().unwrap();
         chain.verify(provider.trust.view().anchors(), anna.as_str(), now.plus(longest)).unwrap();
         assert!(identity.key_id() == key && identity.sealing_key().public() == sealing_key);
-        ends.push(chain.not_after());
+        expiries.push(chain.not_after());
         now = now.plus(Span::from_seconds(100 * 86_400));
     }
-    ends.dedup();
-    assert!((3..10).contains(&ends.len()), "renewed now and then, and not each time: {ends:?}");
+    expiries.dedup();
+    assert!((3..10).contains(&expiries.len()), "renewed now and then, and not each time: {expiries:?}");
 }
 
 #[tokio::test]
@@ -67,8 +67,8 @@ async fn a_customers_address_is_case_insensitive() {
     let provider = Provider::new();
     let gateway = provider.gateway().await;
     let first = gateway.customers.identity(&anna()).await.unwrap();
-    let shouted = gateway.customers.identity(&Address::parse("ANNA@example.org").unwrap()).await.unwrap();
-    assert_eq!((shouted.address(), shouted.key_id()), (&anna(), first.key_id()));
+    let uppercase = gateway.customers.identity(&Address::parse("ANNA@example.org").unwrap()).await.unwrap();
+    assert_eq!((uppercase.address(), uppercase.key_id()), (&anna(), first.key_id()));
     assert_eq!(gateway.customers.list().await.unwrap().len(), 1);
 }
 

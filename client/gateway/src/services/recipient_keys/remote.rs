@@ -173,18 +173,18 @@ mod tests {
         let provider = Provider::new();
         let gateway = provider.gateway().await;
         let directories = RemoteKeyDirectories::new(&Sources::default(), &gateway.store).unwrap();
-        let silent = |domain| directories.defer_or_downgrade(domain, "timed out");
-        assert!(silent("example.net").await.unwrap().is_none());
-        // That there is no card is no proof of a directory: any web server says so.
+        let on_timeout = |domain| directories.defer_or_downgrade(domain, "timed out");
+        assert!(on_timeout("example.net").await.unwrap().is_none());
+        // A 404 does not prove that a directory exists: any web server returns one.
         gateway.store.record_directory_response("example.net", false, fairpost::now()).await.unwrap();
-        assert!(silent("example.net").await.unwrap().is_none());
+        assert!(on_timeout("example.net").await.unwrap().is_none());
         gateway.store.record_directory_response("example.net", true, fairpost::now()).await.unwrap();
-        let error = silent("example.net").await.unwrap_err().to_string();
+        let error = on_timeout("example.net").await.unwrap_err().to_string();
         assert!(error.contains("example.net") && error.contains("timed out"), "{error}");
-        assert!(silent("example.com").await.unwrap().is_none());
+        assert!(on_timeout("example.com").await.unwrap().is_none());
 
         let long_ago = fairpost::Timestamp::from_seconds(fairpost::now().seconds() - 31 * 86_400).unwrap();
         gateway.store.record_directory_response("example.net", true, long_ago).await.unwrap();
-        assert!(silent("example.net").await.unwrap().is_none());
+        assert!(on_timeout("example.net").await.unwrap().is_none());
     }
 }

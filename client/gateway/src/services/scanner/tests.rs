@@ -17,8 +17,8 @@ use crate::{Config, Gateway};
 
 const LIMITS: &str = "MaxFileSize 1M\nMaxScanSize 4M\nStreamMaxLength 3M\n";
 
-fn config(provider: &Provider, clamd: &Clamd, more: &str) -> Config {
-    provider.config(&format!("[scanner]\naddress = '{}'\n{more}", clamd.socket().display()))
+fn config(provider: &Provider, clamd: &Clamd, settings: &str) -> Config {
+    provider.config(&format!("[scanner]\naddress = '{}'\n{settings}", clamd.socket().display()))
 }
 
 /// With an attachment in base64, which the scanner has to decode.
@@ -32,7 +32,7 @@ async fn send(gateway: &Gateway, padding: usize, end: &str) -> Result<(), Submis
     submit(gateway, "anna@example.org", "ben@example.net", &mail).await.map(drop)
 }
 
-async fn mails(gateway: &Gateway) -> usize {
+async fn mail_count(gateway: &Gateway) -> usize {
     sqlx::query("SELECT id FROM mails").fetch_all(&*gateway.store.database().pool()).await.unwrap().len()
 }
 
@@ -58,7 +58,7 @@ async fn nothing_beyond_a_limit_counts_as_clean() {
             );
             send(&lenient, padding, "clean").await.unwrap();
         }
-        assert_eq!(mails(&gateway).await, 4);
+        assert_eq!(mail_count(&gateway).await, 4);
     }
 }
 
@@ -67,9 +67,10 @@ async fn nothing_beyond_a_limit_counts_as_clean() {
 async fn a_failing_scanner_defers_only_new_mails() {
     let (provider, mut clamd) = (Provider::new(), Clamd::start(""));
     let gateway = Gateway::open(config(&provider, &clamd, "timeout_seconds = 3600")).await.unwrap();
-    let (scanner, patience) = (gateway.scanner.clone().unwrap(), Duration::from_secs(600));
-    let known = "From: anna@example.org\r\nMessage-ID: <1@example.org>\r\n\r\nText\r\n";
-    let repeat = async || submit(&gateway, "anna@example.org", "ben@example.net", known).await.unwrap().id;
+    let (scanner, timeout) = (gateway.scanner.clone().unwrap(), Duration::from_secs(600));
+    let repeated_mail = "From: anna@example.org\r\nMessage-ID: <1@example.org>\r\n\r\nText\r\n";
+    let repeat =
+        async || submit(&gateway, "anna@example.org", "ben@example.net", repeated_mail).await.unwrap().id;
     let first = repeat().await;
 
     clamd.freeze(true);
@@ -78,13 +79,13 @@ async fn a_failing_scanner_defers_only_new_mails() {
     assert!(waiting.unwrap_err().is_temporary() && probed.is_err());
     assert_eq!(repeat().await, first);
     clamd.kill();
-    scanner.probe(patience).await.unwrap_err();
+    scanner.probe(timeout).await.unwrap_err();
     assert!(send(&gateway, 0, "clean").await.unwrap_err().is_temporary());
 
     clamd.launch();
-    scanner.probe(patience).await.unwrap();
+    scanner.probe(timeout).await.unwrap();
     send(&gateway, 0, "clean").await.unwrap();
-    assert_eq!(mails(&gateway).await, 2);
+    assert_eq!(mail_count(&gateway).await, 2);
 }
 
 /// The lines for `clamd.conf` in the manual, except the directory.
@@ -171,7 +172,7 @@ async fn files_are_found_however_they_are_wrapped() {
             send_entity(&gateway, &harmless).await.unwrap();
         }
     }
-    assert_eq!(mails(&gateway).await, 30);
+    assert_eq!(mail_count(&gateway).await, 30);
     let metrics = recorder.handle().render();
     for result in ["found", "passed"] {
         assert!(metrics.contains(&format!("scans_total{{result=\"{result}\"}} 30\n")), "{metrics}");
@@ -234,7 +235,7 @@ async fn a_running_gateway_logs_a_faulty_setup() {
     // With a single dispatcher, tracing disables a log line forever if another test's thread reaches it first.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     let _logging = tracing::subscriber::set_default(subscriber.with_writer(log.reopen().unwrap()).finish());
-    let logs = async |text: &str| {
+    let await_log = async |text: &str| {
         while !fs::read_to_string(log.path()).unwrap().contains(text) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -242,17 +243,17 @@ async fn a_running_gateway_logs_a_faulty_setup() {
     let (provider, mut clamd) = (Provider::new(), Clamd::start(""));
     let gateway = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
     let repair = async {
-        logs("it answers OK for what exceeds its limits").await;
+        await_log("it answers OK for what exceeds its limits").await;
         send(&gateway, 0, "clean").await.unwrap();
         clamd.kill();
         gateway.scanner.as_ref().unwrap().probe(RETEST_INTERVAL).await.unwrap_err();
         let path = clamd.socket().with_file_name("clamd.conf");
         fs::write(&path, fs::read_to_string(&path).unwrap() + &manual_settings() + "\n").unwrap();
         clamd.launch();
-        logs("has passed its tests").await;
+        await_log("has passed its tests").await;
     };
     tokio::select! {
         never = Box::pin(health::watch(&gateway)) => match never {},
-        repaired = timeout(RETEST_INTERVAL / 2, Box::pin(repair)) => repaired.unwrap(),
+        repaired = timeout(RETEST_INTERVAL / 2, Box::pin(repair)) => repaired.expect("the fault and its repair are logged in time"),
     }
 }

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     /// Offers as many mails as the pace allows for five minutes, of the customers that `busy` names at each time.
-    /// Returns how many of each one's were offered, and how many taken.
+    /// Returns how many of each one's were offered, and how many accepted.
     fn simulate(
         rate: u32,
         busy: impl Fn(Duration) -> &'static [&'static str],
@@ -177,21 +177,21 @@ mod tests {
             (RelayRateLimiter::new(rate.try_into().ok(), start), BTreeMap::<_, (u32, u32)>::new());
         for elapsed in (0..3000).map(|tick| Duration::from_millis(100 * tick)) {
             let (now, customers) = (start + elapsed, busy(elapsed).iter().copied());
-            let (allowance, slowed) = (pace.sendable_count(now) as usize, pace.throttled_customers());
+            let (allowance, throttled) = (pace.sendable_count(now) as usize, pace.throttled_customers());
             let (slow, free): (Vec<_>, Vec<_>) =
-                customers.partition(|one| slowed.contains(&(*one).to_owned()));
+                customers.partition(|one| throttled.contains(&(*one).to_owned()));
             let mut leased: Vec<_> = free.into_iter().cycle().take(allowance.min(16)).collect();
-            let room = allowance - leased.len();
-            leased.extend(slow.into_iter().filter(|one| pace.try_acquire_send_slot(one, now)).take(room));
+            let capacity = allowance - leased.len();
+            leased.extend(slow.into_iter().filter(|one| pace.try_acquire_send_slot(one, now)).take(capacity));
             for customer in leased {
-                let ((offered, taken), end) =
+                let ((offered, accepted), end) =
                     (counts.entry(customer).or_default(), now + Duration::from_millis(5));
                 *offered += 1;
                 match relay(elapsed, customer) {
                     Some(kind) => pace.record_throttled(kind, Some(customer), &offered.to_string(), now, end),
                     None => {
                         pace.record_accepted(Some(customer), end);
-                        *taken += 1;
+                        *accepted += 1;
                     }
                 }
             }
@@ -216,8 +216,11 @@ mod tests {
                 free = if is_busy { free } else { now + Duration::from_secs(2) };
                 is_busy.then_some(kind)
             };
-            let (offered, taken) = simulate(0, |_| &["a"], relay)["a"];
-            assert!((75..150).contains(&taken) && offered < 2 * taken, "{kind:?}: {taken} of {offered}");
+            let (offered, accepted) = simulate(0, |_| &["a"], relay)["a"];
+            assert!(
+                (75..150).contains(&accepted) && offered < 2 * accepted,
+                "{kind:?}: {accepted} of {offered}"
+            );
             let (offered, _) = simulate(0, |_| &["a"], |now, _| (now.as_secs() < 60).then_some(kind))["a"];
             assert!(offered > 16 * 1700, "{kind:?} recovers in about a minute: {offered}");
         }

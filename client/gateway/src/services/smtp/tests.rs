@@ -17,8 +17,8 @@ use crate::testing::smtp::{SmtpEvent, accept_all, no_cards, serve};
 async fn server(
     script: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
 ) -> (Relay, UnboundedReceiver<SmtpEvent>) {
-    let (address, hearing) = serve(script).await;
-    (hosted_relay(address), hearing)
+    let (address, events) = serve(script).await;
+    (hosted_relay(address), events)
 }
 
 /// Unlike a connection to Postfix, one to a hosted relay outlasts any test.
@@ -37,17 +37,17 @@ fn ben() -> Address {
 
 #[tokio::test]
 async fn a_probe_ends_with_quit() {
-    let (relay, mut heard) = server(|command| accept_all(command).filter(|_| command != "QUIT")).await;
+    let (relay, mut events) = server(|command| accept_all(command).filter(|_| command != "QUIT")).await;
     relay.check(Duration::from_secs(600)).await.unwrap();
     assert_eq!(
-        std::iter::from_fn(|| heard.try_recv().ok()).last(),
+        std::iter::from_fn(|| events.try_recv().ok()).last(),
         Some(SmtpEvent::Command("QUIT".to_owned()))
     );
 }
 
 #[tokio::test]
 async fn mails_arrive_line_by_line() {
-    let (relay, mut heard) = server(accept_all).await;
+    let (relay, mut events) = server(accept_all).await;
     let text = "Subject: dots\n\n.\r\n..\nno\rend\n.last \u{fc}";
     relay.send(Some("bounce+1@certified.example.org"), &ben(), mail(text)).await.unwrap();
     // The second mail takes the same connection.
@@ -63,7 +63,7 @@ async fn mails_arrive_line_by_line() {
         command("RCPT TO:<ben@example.net>"),
         SmtpEvent::Mail("..\r\n.\r\n".to_owned()),
     ] {
-        assert_eq!(heard.recv().await.unwrap(), expected);
+        assert_eq!(events.recv().await.unwrap(), expected);
     }
 }
 
@@ -76,7 +76,7 @@ async fn refusals_quote_the_servers_reply() {
         "DATA" => Some("554 5.5.1 Error: no valid recipients\r\n"),
         other => accept_all(other),
     };
-    let (relay, _heard) = server(full).await;
+    let (relay, _events) = server(full).await;
     let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
     assert!(
         matches!(&error, Error::Permanent(words) if words.starts_with("550 5.1.1 <ben@example.net>: nobody")),
@@ -86,19 +86,19 @@ async fn refusals_quote_the_servers_reply() {
 
 #[tokio::test]
 async fn server_failures_are_temporary() {
-    for (command, answer) in [
+    for (command, reply) in [
         ("", "421 4.3.2 busy\r\n"),
         ("MAIL", "530 5.7.0 Must issue a STARTTLS command first\r\n"),
         ("RCPT", "450 4.2.0 greylisted\r\n"),
         (".", "452 4.3.1 Insufficient system storage\r\n"),
     ] {
-        let (relay, _heard) = server(move |heard| {
-            let is_meant = if command.is_empty() { heard.is_empty() } else { heard.starts_with(command) };
-            if is_meant { Some(answer) } else { accept_all(heard) }
+        let (relay, _events) = server(move |line| {
+            let is_match = if command.is_empty() { line.is_empty() } else { line.starts_with(command) };
+            if is_match { Some(reply) } else { accept_all(line) }
         })
         .await;
         let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
-        assert!(matches!(&error, Error::Temporary(words) if words.contains(answer.trim_end())), "{error}");
+        assert!(matches!(&error, Error::Temporary(words) if words.contains(reply.trim_end())), "{error}");
     }
     let nobody = Settings { address: "127.0.0.1:1".parse().unwrap(), ..Settings::default() };
     let error = Relay::new(&nobody).send(None, &ben(), mail("a\n")).await.unwrap_err();
@@ -107,7 +107,7 @@ async fn server_failures_are_temporary() {
 
 #[tokio::test]
 async fn a_closed_connection_is_replaced_once() {
-    let (relay, mut heard) = server(|command| match command {
+    let (relay, mut events) = server(|command| match command {
         command if command.starts_with("MAIL FROM:<again") => None,
         other => accept_all(other),
     })
@@ -117,7 +117,7 @@ async fn a_closed_connection_is_replaced_once() {
     assert!(matches!(error, Error::Temporary(_)), "{error}");
     drop(relay);
     let mut connections = 0;
-    while let Ok(event) = heard.try_recv() {
+    while let Ok(event) = events.try_recv() {
         connections += usize::from(event == SmtpEvent::Connection);
     }
     assert_eq!(connections, 2);
@@ -125,25 +125,25 @@ async fn a_closed_connection_is_replaced_once() {
 
 #[tokio::test]
 async fn a_lost_last_answer_sends_nothing_twice() {
-    let (relay, mut heard) = server(|command| if command == "." { None } else { accept_all(command) }).await;
+    let (relay, mut events) = server(|command| if command == "." { None } else { accept_all(command) }).await;
     let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
     assert!(matches!(error, Error::Temporary(_)), "{error}");
     let mut mails = 0;
-    while let Ok(event) = heard.try_recv() {
+    while let Ok(event) = events.try_recv() {
         mails += usize::from(matches!(event, SmtpEvent::Mail(_)));
     }
     assert_eq!(mails, 1);
 }
 
-/// Has Anna's mail to Ben certified, and does what is to be done, until it stands as it is wanted.
+/// Certifies a mail from Anna to Ben, and runs the queue until `is_done` holds for the stored mail.
 async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provider, Arc<Gateway>, Mail) {
     let provider = Provider::new();
-    let more = format!(
+    let settings = format!(
         "{}[relay]\naddress = '{address}'\npickup_url = 'https://pickup.example.org/'\n[submission]\nlisten = '127.0.0.1:0'",
         no_cards().await
     );
-    let gateway = provider.gateway_with(&more).await;
-    let working = tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
+    let gateway = provider.gateway_with(&settings).await;
+    let worker = tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
     let original = SubmittedMail {
         sender: Address::parse("anna@example.org").unwrap(),
         recipient: ben(),
@@ -158,17 +158,17 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
         tokio::task::yield_now().await;
         sent = gateway.store.expect_mail(&sent.id).await;
     }
-    working.abort();
+    worker.abort();
     (provider, gateway, sent)
 }
 
 #[tokio::test]
 async fn a_sealed_mail_leads_to_its_page() {
-    let (address, mut heard) = serve(accept_all).await;
+    let (address, mut events) = serve(accept_all).await;
     let (_provider, gateway, sent) = deliver(address, |mail| mail.stage == Stage::Sent).await;
     let link = gateway.store.expect_delivery(&sent.exchange).await.link;
     let (mut from, mut text) = (String::new(), String::new());
-    while let Ok(event) = heard.try_recv() {
+    while let Ok(event) = events.try_recv() {
         match event {
             SmtpEvent::Command(command) if command.starts_with("MAIL") => from = command,
             SmtpEvent::Command(command) if command.starts_with("EHLO") => {
@@ -195,7 +195,7 @@ async fn a_sealed_mail_leads_to_its_page() {
 
 #[tokio::test]
 async fn a_permanent_refusal_is_recorded_with_the_mail() {
-    let (address, _heard) = serve(|command| match command {
+    let (address, _events) = serve(|command| match command {
         "." => Some("550 5.1.3 Bad address syntax\r\n"),
         other => accept_all(other),
     })
@@ -206,7 +206,7 @@ async fn a_permanent_refusal_is_recorded_with_the_mail() {
 
 #[tokio::test]
 async fn refusals_of_the_gateway_are_temporary() {
-    for (command, answer, is_permanent) in [
+    for (command, reply, is_permanent) in [
         ("MAIL", "554 5.7.1 Client host rejected\r\n", false),
         ("MAIL", "553 sender not allowed\r\n", false),
         ("MAIL", "552 5.3.4 Message size exceeds fixed limit\r\n", true),
@@ -221,9 +221,8 @@ async fn refusals_of_the_gateway_are_temporary() {
         ("DATA", "554 5.7.1 Data command rejected\r\n", false),
         (".", "550 5.7.1 message content rejected\r\n", true),
     ] {
-        let (relay, _heard) =
-            server(move |heard| if heard.starts_with(command) { Some(answer) } else { accept_all(heard) })
-                .await;
+        let (relay, _events) =
+            server(move |line| if line.starts_with(command) { Some(reply) } else { accept_all(line) }).await;
         let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
         assert_eq!(matches!(error, Error::Permanent(_)), is_permanent, "{command}: {error}");
     }
@@ -231,8 +230,8 @@ async fn refusals_of_the_gateway_are_temporary() {
 
 #[tokio::test]
 async fn a_filters_rejection_of_incoming_mail_is_final() {
-    let (inbound_address, _heard) =
-        serve(|heard| if heard == "." { Some("550 5.7.1 Command rejected\r\n") } else { accept_all(heard) })
+    let (inbound_address, _events) =
+        serve(|line| if line == "." { Some("550 5.7.1 Command rejected\r\n") } else { accept_all(line) })
             .await;
     let relay = Relay::for_inbound(&Settings { inbound_address, ..Settings::default() });
     assert!(matches!(relay.send(None, &ben(), mail("a\n")).await, Err(Error::Permanent(_))));
@@ -251,57 +250,57 @@ fn bounces_are_recognized_by_their_return_path() {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[tokio::test]
 async fn probes_share_the_connection_of_the_mails() {
-    let (relay, mut heard) = server(accept_all).await;
-    let mut news = || std::iter::from_fn(|| heard.try_recv().ok()).collect::<Vec<_>>();
+    let (relay, mut events) = server(accept_all).await;
+    let mut drain_events = || std::iter::from_fn(|| events.try_recv().ok()).collect::<Vec<_>>();
     relay.send(None, &ben(), mail("a")).await.unwrap();
-    news();
+    drain_events();
     for expected in [vec![], ["MAIL FROM:<>", "RSET"].map(|line| SmtpEvent::Command(line.to_owned())).into()]
     {
-        relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
-        assert_eq!(news(), expected);
+        relay.probe(&mut Instant::now(), TIMEOUT).await.unwrap().unwrap();
+        assert_eq!(drain_events(), expected);
     }
-    assert!(relay.probe(&mut (Instant::now() + PATIENCE), PATIENCE).await.is_none());
+    assert!(relay.probe(&mut (Instant::now() + TIMEOUT), TIMEOUT).await.is_none());
     let _busy = relay.pool.permits.acquire_many(relay.pool.permits.available_permits() as u32).await;
     relay.probe(&mut Instant::now(), Duration::from_millis(50)).await.unwrap().unwrap_err();
-    assert_eq!(news(), []);
+    assert_eq!(drain_events(), []);
 }
 
 #[tokio::test]
 async fn a_probe_replaces_a_dead_connection() {
     let senders = std::sync::atomic::AtomicU32::new(0);
     let is_second = move || senders.fetch_add(1, Ordering::Relaxed) == 1;
-    let (relay, mut heard) =
+    let (relay, mut events) =
         server(move |command| accept_all(command).filter(|_| !command.starts_with("MAIL") || !is_second()))
             .await;
     for _ in 0..2 {
-        relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
-        assert!(std::iter::from_fn(|| heard.try_recv().ok()).any(|event| event == SmtpEvent::Connection));
-        while heard.try_recv().is_ok() {}
+        relay.probe(&mut Instant::now(), TIMEOUT).await.unwrap().unwrap();
+        assert!(std::iter::from_fn(|| events.try_recv().ok()).any(|event| event == SmtpEvent::Connection));
+        while events.try_recv().is_ok() {}
     }
 }
 
 #[tokio::test]
 async fn mails_and_probes_replace_an_old_connection() {
-    let (relay, mut heard) = server(accept_all).await;
+    let (relay, mut events) = server(accept_all).await;
     let began = Instant::now();
     relay.send(None, &ben(), mail("a")).await.unwrap();
     let opened_at = relay.pool.lock_idle_connections()[0].0.reusable_until - Duration::from_secs(300);
     assert!((began..=Instant::now()).contains(&opened_at));
     for is_probe in [false, true] {
-        while heard.try_recv().is_ok() {}
+        while events.try_recv().is_ok() {}
         relay.pool.lock_idle_connections()[0].0.reusable_until = Instant::now();
         if is_probe {
             relay.has_accepted_mail.store(false, Ordering::Relaxed);
-            relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
+            relay.probe(&mut Instant::now(), TIMEOUT).await.unwrap().unwrap();
         } else {
             relay.send(None, &ben(), mail("b")).await.unwrap();
         }
         for expected in [SmtpEvent::Command("QUIT".to_owned()), SmtpEvent::Connection] {
-            assert_eq!(heard.try_recv().unwrap(), expected);
+            assert_eq!(events.try_recv().unwrap(), expected);
         }
     }
 }
@@ -309,36 +308,36 @@ async fn mails_and_probes_replace_an_old_connection() {
 #[tokio::test]
 async fn a_relay_that_refuses_every_sender_is_down() {
     static HAS_MILTER: AtomicBool = AtomicBool::new(true);
-    let (relay, _heard) = server(|command| match HAS_MILTER.load(Ordering::Relaxed) {
+    let (relay, _events) = server(|command| match HAS_MILTER.load(Ordering::Relaxed) {
         false if command.starts_with("MAIL") => Some("451 4.7.1 Service unavailable - try again later\r\n"),
         _ => accept_all(command),
     })
     .await;
     for has_milter in [true, false, true] {
         HAS_MILTER.store(has_milter, Ordering::Relaxed);
-        assert_eq!(relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().is_ok(), has_milter);
+        assert_eq!(relay.probe(&mut Instant::now(), TIMEOUT).await.unwrap().is_ok(), has_milter);
     }
 }
 
 #[tokio::test]
 async fn only_old_spare_connections_are_quit() {
-    let ((relay, mut heard), (other, _)) = (server(accept_all).await, server(accept_all).await);
+    let ((relay, mut events), (other, _)) = (server(accept_all).await, server(accept_all).await);
     let began = Instant::now();
     for each in [&relay, &other] {
         each.send(None, &ben(), mail("a")).await.unwrap();
     }
     relay.pool.lock_idle_connections().append(&mut other.pool.lock_idle_connections());
-    for (now, left) in [(began, 2), (began + PATIENCE, 1)] {
+    for (now, remaining) in [(began, 2), (began + TIMEOUT, 1)] {
         relay.close_spare_connections(now).await;
-        assert_eq!(relay.pool.lock_idle_connections().len(), left);
+        assert_eq!(relay.pool.lock_idle_connections().len(), remaining);
     }
-    while heard.recv().await.unwrap() != SmtpEvent::Command("QUIT".to_owned()) {}
+    while events.recv().await.unwrap() != SmtpEvent::Command("QUIT".to_owned()) {}
 }
 
 #[tokio::test]
 async fn a_refused_login_pauses_only_the_probe() {
     let logins = std::sync::atomic::AtomicU32::new(0);
-    let (mut relay, _heard) = server(move |command| match command.get(..4) {
+    let (mut relay, _events) = server(move |command| match command.get(..4) {
         Some("EHLO") => Some("250-mx\r\n250 AUTH PLAIN\r\n"),
         Some("AUTH") if logins.fetch_add(1, Ordering::Relaxed) < 2 => Some("454 4.7.0 too many logins\r\n"),
         Some("AUTH") => Some("235 welcome\r\n"),
@@ -350,27 +349,27 @@ async fn a_refused_login_pauses_only_the_probe() {
     let mut due = began;
     for seconds in [100, 300] {
         due = began;
-        relay.probe(&mut due, PATIENCE).await.unwrap().unwrap_err();
+        relay.probe(&mut due, TIMEOUT).await.unwrap().unwrap_err();
         assert!((began..=Instant::now()).contains(&(due - Duration::from_secs(seconds))));
     }
     relay.send(None, &ben(), mail("code")).await.unwrap();
-    relay.probe(&mut due, PATIENCE).await.unwrap().unwrap();
+    relay.probe(&mut due, TIMEOUT).await.unwrap().unwrap();
 }
 
 #[tokio::test]
 async fn connections_to_postfix_end_by_themselves() {
-    let (address, mut heard) = serve(accept_all).await;
+    let (address, mut events) = serve(accept_all).await;
     let settings = Settings { address, inbound_address: address, ..Settings::default() };
     for (relay, is_probe) in [(Relay::new(&settings), true), (Relay::for_inbound(&settings), false)] {
         if is_probe {
-            relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
+            relay.probe(&mut Instant::now(), TIMEOUT).await.unwrap().unwrap();
         } else {
             relay.send(None, &ben(), mail("a")).await.unwrap();
         }
         let latest_end = Instant::now() + Duration::from_secs(2);
         assert!(relay.pool.lock_idle_connections().iter().all(|(idle, _)| idle.reusable_until <= latest_end));
-        let quit = async { while heard.recv().await.unwrap() != SmtpEvent::Command("QUIT".to_owned()) {} };
-        tokio::time::timeout(PATIENCE / 10, quit).await.expect("the idle connection is closed");
+        let quit = async { while events.recv().await.unwrap() != SmtpEvent::Command("QUIT".to_owned()) {} };
+        tokio::time::timeout(TIMEOUT / 10, quit).await.expect("the idle connection is closed");
     }
 }
 
@@ -380,7 +379,7 @@ async fn a_restarted_milter_costs_no_attempt() {
         // As in Postfix, only a new connection reaches the milter again.
         let has_milter = Arc::new(AtomicBool::new(true));
         let is_connected = Arc::clone(&has_milter);
-        let (address, _heard) = serve(move |command| {
+        let (address, _events) = serve(move |command| {
             is_connected.fetch_or(command.is_empty(), Ordering::Relaxed);
             match command.get(..4).filter(|_| !is_connected.load(Ordering::Relaxed)) {
                 Some("MAIL") => Some("451 4.7.1 Service unavailable - try again later\r\n"),

@@ -12,12 +12,12 @@ use crate::testing::smtp::{SmtpEvent, accept_all, serve};
 async fn relay(
     step: &'static str,
     reply: &'static str,
-    occasions: std::ops::Range<u32>,
+    refused_range: std::ops::Range<u32>,
 ) -> (Relay, UnboundedReceiver<SmtpEvent>) {
-    let (seen, is_refused) = (AtomicU32::new(0), AtomicBool::new(false));
+    let (count, is_refused) = (AtomicU32::new(0), AtomicBool::new(false));
     let script = move |command: &str| {
         let is_step = command.starts_with(step) && command.is_empty() == step.is_empty();
-        if is_step && occasions.contains(&seen.fetch_add(1, Ordering::Relaxed)) {
+        if is_step && refused_range.contains(&count.fetch_add(1, Ordering::Relaxed)) {
             is_refused.store(step != ".", Ordering::Relaxed);
             return Some(reply);
         }
@@ -32,18 +32,18 @@ async fn relay(
             }
         }
     };
-    let (address, heard) = serve(script).await;
+    let (address, events) = serve(script).await;
     let mut relay = super::tests::hosted_relay(address);
     relay.server.login = Some(("gateway".to_owned(), "secret".to_owned().into()));
-    (relay, heard)
+    (relay, events)
 }
 
 fn ben() -> Address {
     Address::parse("ben@example.net").unwrap()
 }
 
-fn connections(heard: &mut UnboundedReceiver<SmtpEvent>) -> usize {
-    std::iter::from_fn(|| heard.try_recv().ok()).filter(|event| *event == SmtpEvent::Connection).count()
+fn connections(events: &mut UnboundedReceiver<SmtpEvent>) -> usize {
+    std::iter::from_fn(|| events.try_recv().ok()).filter(|event| *event == SmtpEvent::Connection).count()
 }
 
 const REPLIES: [(&str, &str, Option<ThrottlingScope>); 13] = [
@@ -73,7 +73,7 @@ const REPLIES: [(&str, &str, Option<ThrottlingScope>); 13] = [
 #[tokio::test]
 async fn replies_are_judged_by_step_and_words() {
     let trials = REPLIES.map(async |(step, reply, expected)| {
-        let (relay, _heard) = relay(step, reply, 0..2).await;
+        let (relay, _events) = relay(step, reply, 0..2).await;
         let mut letter = outgoing_mail(None, &ben(), b"a".to_vec().into());
         let refusal = relay.submit(relay.reserve_connection().await.unwrap(), &mut letter).await.unwrap_err();
         assert_eq!(refusal.throttling_scope("ben@example.net"), expected, "{reply}");
@@ -91,11 +91,11 @@ async fn replies_are_judged_by_step_and_words() {
 #[tokio::test]
 async fn an_idle_timeout_reply_costs_no_attempt() {
     for reply in ["451 4.4.2 Timeout waiting for data from client.\r\n", "421 4.4.2 timeout exceeded\r\n"] {
-        let (relay, mut heard) = relay("MAIL", reply, 1..2).await;
+        let (relay, mut events) = relay("MAIL", reply, 1..2).await;
         for _ in 0..3 {
             relay.send(None, &ben(), b"a".to_vec()).await.unwrap();
         }
-        assert!(connections(&mut heard) == 2 && relay.rate_limiter().interval(Instant::now()).is_zero());
+        assert!(connections(&mut events) == 2 && relay.rate_limiter().interval(Instant::now()).is_zero());
     }
 }
 
@@ -103,10 +103,10 @@ async fn an_idle_timeout_reply_costs_no_attempt() {
 async fn a_deferral_keeps_the_connection() {
     // Postfix would slow down a connection with more errors.
     for (step, deferrals, expected) in [("MAIL", 6, 1), ("RCPT", 7, 1), (".", 8, 1), ("MAIL", 7, 2)] {
-        let (relay, mut heard) = relay(step, "450 4.7.1 too much mail\r\n", 0..deferrals).await;
+        let (relay, mut events) = relay(step, "450 4.7.1 too much mail\r\n", 0..deferrals).await;
         for number in 0..deferrals + 2 {
             assert_eq!(relay.send(None, &ben(), b"a".to_vec()).await.is_ok(), number >= deferrals, "{step}");
         }
-        assert_eq!(connections(&mut heard), expected, "{step}");
+        assert_eq!(connections(&mut events), expected, "{step}");
     }
 }

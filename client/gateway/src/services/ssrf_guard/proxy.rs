@@ -160,9 +160,9 @@ mod tests {
         let request = reqwest::Client::new().post(format!("https://{target}/hook?a=b")).body("event");
         let response = send_over(stream, request.build().unwrap()).await.unwrap();
         assert_eq!(response.text().await.unwrap(), "thanks");
-        let seen = task.await.unwrap().unwrap();
-        assert!(seen.starts_with(&format!("CONNECT 127.0.0.1:{} ", target.port())), "{seen}");
-        assert!(seen.contains(&format!("POST /hook?a=b HTTP/1.1\r\nhost: {target}\r\n")), "{seen}");
+        let requests = task.await.unwrap().unwrap();
+        assert!(requests.starts_with(&format!("CONNECT 127.0.0.1:{} ", target.port())), "{requests}");
+        assert!(requests.contains(&format!("POST /hook?a=b HTTP/1.1\r\nhost: {target}\r\n")), "{requests}");
     }
 
     /// Runs itself in a second process, which has the variables.

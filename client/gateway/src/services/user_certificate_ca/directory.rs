@@ -218,12 +218,12 @@ mod tests {
         super::super::end(&config, &folder, fairpost::now()).unwrap();
         assert_eq!(last_use(), None, "the expiry needs no HSM");
 
-        let somebody = Identity::generate(Address::parse("anna@example.org").unwrap());
-        issue(&folder, &somebody, Role::User, 1, fairpost::now()).unwrap_err();
+        let identity = Identity::generate(Address::parse("anna@example.org").unwrap());
+        issue(&folder, &identity, Role::User, 1, fairpost::now()).unwrap_err();
         let used = last_use().unwrap();
-        for (now, is_asked) in [(used, false), (used + HSM_PROBE_INTERVAL, true)] {
+        for (now, is_probed) in [(used, false), (used + HSM_PROBE_INTERVAL, true)] {
             assert!(probe(&folder, now).unwrap_err().to_string().contains("missing.so"));
-            assert_eq!(last_use() != Some(used), is_asked);
+            assert_eq!(last_use() != Some(used), is_probed);
         }
     }
 }

@@ -72,10 +72,10 @@ mod tests {
         let encrypted = age::encrypt(&keys, b"secret").unwrap();
         keys.identities.clear();
         assert_eq!(age::decrypt(&keys, &encrypted).unwrap(), b"secret");
-        for place in 0..encrypted.len() {
+        for index in 0..encrypted.len() {
             let mut damaged = encrypted.clone();
-            damaged[place] ^= 1;
-            assert!(age::decrypt(&keys, &damaged).is_err(), "{place}");
+            damaged[index] ^= 1;
+            assert!(age::decrypt(&keys, &damaged).is_err(), "{index}");
         }
     }
 }

@@ -213,8 +213,8 @@ mod tests {
         let bytes: Vec<u8> = (0..200_000_u32).flat_map(u32::to_le_bytes).collect();
         for length in [0, 1, MAX_IN_MEMORY_BYTES, MAX_IN_MEMORY_BYTES + 1, bytes.len()] {
             let mut content = SpooledBuffer::new();
-            for piece in bytes[..length].chunks(70_001) {
-                content.write_all(piece).unwrap();
+            for chunk in bytes[..length].chunks(70_001) {
+                content.write_all(chunk).unwrap();
             }
             assert_eq!(matches!(content.0, Backing::Memory(_)), length <= MAX_IN_MEMORY_BYTES);
             for _ in 0..2 {

@@ -137,10 +137,10 @@ mod tests {
     use crate::storage::store::{Database, tasks, time};
 
     async fn store() -> (Database, tempfile::TempDir) {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().display();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().display();
         let store = Database::open(&format!("sqlite://{path}/gateway.db?mode=rwc")).await;
-        (store.unwrap(), folder)
+        (store.unwrap(), directory)
     }
 
     async fn add(store: &Database, mail: &str) -> sqlx::Result<()> {
@@ -157,7 +157,7 @@ mod tests {
 
     #[tokio::test]
     async fn changes_that_wait_share_a_commit() {
-        let (store, _folder) = store().await;
+        let (store, _directory) = store().await;
         let (begun, has_begun) = oneshot::channel();
         let (go, may_go) = oneshot::channel::<()>();
         let slow = store.transact(|_| {
@@ -175,13 +175,13 @@ mod tests {
         };
         let (slow, (one, two, committed, ())) = tokio::join!(slow, others);
         slow.and(one).and(two).unwrap();
-        assert_eq!(committed.unwrap(), 0, "each of them had a commit of its own");
+        assert_eq!(committed.unwrap(), 0, "the waiting changes share one commit");
         assert_eq!(count(&store.pool()).await.unwrap(), 2);
     }
 
     #[tokio::test]
     async fn the_write_after_a_full_disk_succeeds() {
-        let (store, _folder) = store().await;
+        let (store, _directory) = store().await;
         let fill = "PRAGMA max_page_count = 1; INSERT INTO postings VALUES ('large', zeroblob(4000000))";
         for statement in [fill, "ROLLBACK"] {
             let failed = store.transact(move |connection| sqlx::Executor::execute(connection, statement));
@@ -193,7 +193,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_change_that_fails_undoes_no_other() {
-        let (store, _folder) = store().await;
+        let (store, _directory) = store().await;
         let fail = || {
             store.transact(|connection| {
                 Box::pin(async move {
@@ -205,7 +205,7 @@ mod tests {
         let (one, broken, two) = tokio::join!(add(&store, "1"), fail(), add(&store, "2"));
         one.and(two).unwrap();
         assert!(broken.unwrap_err().to_string().contains("nowhere"));
-        // Alone, it has no savepoint.
+        // A change that is alone in its commit has no savepoint.
         fail().await.unwrap_err();
         assert_eq!(count(&store.pool()).await.unwrap(), 2);
     }

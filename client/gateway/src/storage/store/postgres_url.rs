@@ -112,9 +112,9 @@ mod tests {
             ("db.example.org/g?sslmod=verify-full", &["sslmode=prefer", "\"sslmod\""]),
             ("localhost/g?channel_binding=require&passwd=secret", &["channel_binding", "passwd"]),
         ] {
-            let doubts = PostgresUrl::parse(&format!("postgres://user:secret@{url}")).unwrap().warnings();
-            assert_eq!(doubts.len(), expected.len(), "{url}");
-            for ((found, _), words) in doubts.iter().zip(expected) {
+            let warnings = PostgresUrl::parse(&format!("postgres://user:secret@{url}")).unwrap().warnings();
+            assert_eq!(warnings.len(), expected.len(), "{url}");
+            for ((found, _), words) in warnings.iter().zip(expected) {
                 assert!(found.contains(words) && !found.contains("secret"), "{found}");
             }
         }

@@ -1,4 +1,4 @@
-//! Tests that a recipient learns what became of his answer, with real pages and an in-process cluster.
+//! Tests that a recipient learns the outcome of his answer, with real pages and an in-process cluster.
 
 use tokio::net::TcpListener;
 
@@ -11,7 +11,7 @@ pub(super) const PICKUP: &str =
     "[pickup]\nlisten = '127.0.0.1:0'\nurl = 'https://pickup.example.org'\nauthority = 'ca'\n";
 
 impl QueueGateway {
-    /// A provider with pages, and a mail whose invitation and first notification have been read.
+    /// Enables the pickup pages and sends a mail. Discards its invitation and first notification.
     pub(super) async fn with_sent_mail(tables: &str, fields: &str) -> (Self, Mail) {
         let mut queue = Self::new().await;
         let mail = queue.submit(&format!("{PICKUP}{tables}"), fields).await;
@@ -61,7 +61,7 @@ impl QueueGateway {
         response.text().await.unwrap()
     }
 
-    /// Runs the tasks of the next minutes, without adding any.
+    /// Brings all tasks forward by so many minutes, and runs those that are then due.
     pub(super) async fn advance_minutes(&self, minutes: u64) {
         self.sql(&format!("UPDATE tasks SET due = due - {minutes} * 60000")).await;
         self.run_due().await;
@@ -82,7 +82,7 @@ async fn an_unseen_acceptance_is_noticed_and_mailed() {
         if is_inbound {
             queue.sql("DELETE FROM mails").await;
         }
-        // The receipt counts, and the page does not get to store that.
+        // The cluster accepts the receipt, but the gateway fails to store the verdict.
         queue.sql(
             "CREATE TRIGGER crash BEFORE UPDATE OF verdict ON deliveries BEGIN SELECT RAISE(ABORT, ''); END",
         )
@@ -118,17 +118,17 @@ async fn a_failure_to_show_reaches_the_certificate() {
     let first = stored_file(&queue.gateway, &mail.certificate_file()).await.unwrap();
     let sealed = stored_file(&queue.gateway, &mail.sealed_file()).await.unwrap();
     queue.gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
-    let mut added = queue.gateway.store.watch_tasks();
+    let mut task_changes = queue.gateway.store.watch_tasks();
     assert!(queue.accept(&mail).await.contains("Your link is correct"));
     while !queue.timeline(&mail).await.contains(&"display_failed") {
-        added.changed().await.unwrap();
+        task_changes.changed().await.unwrap();
     }
     queue.run_due().await;
     assert!(queue.mails_for("anna@")[0].text.contains("kept us from showing"));
     let second = stored_file(&queue.gateway, &mail.certificate_file()).await.unwrap();
     assert!(
         second != first && super::evidence::contents(&second).sealed.as_ref() == Some(&sealed),
-        "the last copy"
+        "the reissued certificate keeps the last copy of the sealed mail"
     );
 
     queue.gateway.store.files().put(&mail.sealed_file(), sealed).await.unwrap();

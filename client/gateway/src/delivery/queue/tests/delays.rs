@@ -1,4 +1,4 @@
-//! What a relay's limits do to other customers, and what a sender hears of them.
+//! What a relay's limits do to other customers, and how a sender is notified of them.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -13,38 +13,38 @@ use crate::testing::{Provider, send};
 const ANNA: &str = "anna@example.org";
 
 /// The subjects and texts of the mails that the relay has got since the last call.
-fn news(heard: &mut UnboundedReceiver<SmtpEvent>) -> Vec<String> {
+fn drain_mails(events: &mut UnboundedReceiver<SmtpEvent>) -> Vec<String> {
     let read = |event| {
         let SmtpEvent::Mail(text) = event else { return None };
         let mail = mail_parser::MessageParser::new().parse(&text)?;
         Some(format!("{}\n{}", mail.subject()?, mail.body_text(0)?))
     };
-    std::iter::from_fn(|| heard.try_recv().ok()).filter_map(read).collect()
+    std::iter::from_fn(|| events.try_recv().ok()).filter_map(read).collect()
 }
 
 #[tokio::test]
 async fn delays_are_reported_once_and_at_most_hourly() {
-    let (provider, (relay, mut heard)) = (Provider::new(), serve(accept_all).await);
+    let (provider, (relay, mut events)) = (Provider::new(), serve(accept_all).await);
     let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
-    let mut after = async |minutes: u64| {
+    let mut report_after = async |minutes: u64| {
         delays::report_delays(&gateway, fairpost::now().plus(Span::from_seconds(minutes * 60)))
             .await
             .unwrap();
-        news(&mut heard)
+        drain_mails(&mut events)
     };
     let mut mails = Vec::new();
     for number in 0..24 {
         mails.push(send(&gateway, ANNA, "ben@example.net", &format!("Bill {number}")).await);
     }
-    // One may have left, and one is being withdrawn.
+    // One mail may have reached the relay, and one is being withdrawn.
     let (store, purpose) = (&gateway.store, Purpose::Invitation(Attempt::default()));
     store.record_relay_submission(&mails[0].id, &mails[0], purpose, Some(fairpost::now())).await.unwrap();
     store.hurry(&Task::Withdraw { mail: mails[1].id.clone() }).await.unwrap();
-    assert!(after(58).await.is_empty());
-    let told = after(61).await;
+    assert!(report_after(58).await.is_empty());
+    let notices = report_after(61).await;
     assert!(
-        matches!(&told[..], [one] if one.contains("not yet sent (22)") && one.contains("mails: 2.")),
-        "{told:?}"
+        matches!(&notices[..], [one] if one.contains("not yet sent (22)") && one.contains("mails: 2.")),
+        "{notices:?}"
     );
     for (mail, is_delayed) in mails.iter().zip([false, false, true]) {
         let timeline = store.timeline(&mail.exchange).await.unwrap();
@@ -53,11 +53,11 @@ async fn delays_are_reported_once_and_at_most_hourly() {
 
     send(&gateway, ANNA, "ida@example.net", "Later").await;
     send(&gateway, "carl@example.com", "ida@example.net", "Other").await;
-    let told = after(120).await;
-    assert!(matches!(&told[..], [one] if one.starts_with("Delayed: Other")), "{told:?}");
-    let told = after(122).await;
-    assert!(matches!(&told[..], [one] if one.starts_with("Delayed: Later")), "{told:?}");
-    assert!(after(600).await.is_empty());
+    let notices = report_after(120).await;
+    assert!(matches!(&notices[..], [one] if one.starts_with("Delayed: Other")), "{notices:?}");
+    let notices = report_after(122).await;
+    assert!(matches!(&notices[..], [one] if one.starts_with("Delayed: Later")), "{notices:?}");
+    assert!(report_after(600).await.is_empty());
 }
 
 #[tokio::test]
@@ -73,7 +73,7 @@ async fn a_throttled_customer_does_not_block_others() {
             _ => accept_all(command),
         }
     };
-    let (provider, (relay, _heard)) = (Provider::new(), serve(script).await);
+    let (provider, (relay, _events)) = (Provider::new(), serve(script).await);
     let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
     for number in 0..12 {
         let mail = send(&gateway, ANNA, &format!("tenant{number}@example.net"), "Rent").await;
@@ -83,9 +83,9 @@ async fn a_throttled_customer_does_not_block_others() {
         send(&gateway, "desk@example.com", "ida@example.net", &number.to_string()).await;
     }
     assert_eq!(gateway.relay.rate_limiter().sendable_count(Instant::now()), u32::MAX);
-    let taken = lease_with_mails(&gateway, Capacity { background: 0, ..16.into() }).await;
-    let of = |domain| {
-        taken.iter().filter(|(_, mail)| mail.as_ref().unwrap().sender.as_str().ends_with(domain)).count()
+    let leased = lease_with_mails(&gateway, Capacity { background: 0, ..16.into() }).await;
+    let count_of = |domain| {
+        leased.iter().filter(|(_, mail)| mail.as_ref().unwrap().sender.as_str().ends_with(domain)).count()
     };
-    assert_eq!([of("example.org"), of("example.com")], [1, 4]);
+    assert_eq!([count_of("example.org"), count_of("example.com")], [1, 4]);
 }

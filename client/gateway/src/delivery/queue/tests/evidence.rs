@@ -42,10 +42,10 @@ impl QueueGateway {
             .unwrap()
     }
 
-    /// Does all tasks that are due, and those that follow from them at once.
+    /// Runs all due tasks, including those that they add.
     pub(super) async fn run_due(&self) {
-        while let Some((taken, mail)) = lease_with_mails(&self.gateway, 1).await.pop() {
-            run_task(Arc::clone(&self.gateway), taken, mail).await;
+        while let Some((leased, mail)) = lease_with_mails(&self.gateway, 1).await.pop() {
+            run_task(Arc::clone(&self.gateway), leased, mail).await;
         }
     }
 
@@ -75,7 +75,7 @@ impl QueueGateway {
         all.filter(|received| received.to.contains(address)).map(|received| show(&received.mail)).collect()
     }
 
-    /// What a proof of posting and an opening show that was written.
+    /// Verifies a proof of posting and its opening, and returns the content that they prove.
     fn proven_content(&self, posting: &[u8], opening: &[u8]) -> String {
         let trust = &self.cluster.trust;
         let (posted, mut mail) =
@@ -105,16 +105,16 @@ async fn first_notification_proves_posting_and_content() {
             (first.subject.as_str(), first.files[0].0.as_str()),
             ("Sent: =1+1;@SUM(A1)", "posting.pdf")
         );
-        let inside = contents(&first.files[0].1);
-        assert_eq!(queue.proven_content(&inside.proof, &inside.opening.unwrap()), MAIL);
+        let embedded = contents(&first.files[0].1);
+        assert_eq!(queue.proven_content(&embedded.proof, &embedded.opening.unwrap()), MAIL);
         assert!(first.text.contains("We keep a copy for you while the mail is open"));
 
         queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
         let last = contents(&queue.mails_for("anna@")[0].files[0].1);
         assert!(last.posting.is_some() && last.opening.is_some() == keeps_content);
         let mut copy = Vec::new();
-        let ended = queue.reload(&mail).await;
-        evidence::recipient_certificate(&queue.gateway, &ended)
+        let decided_mail = queue.reload(&mail).await;
+        evidence::recipient_certificate(&queue.gateway, &decided_mail)
             .await
             .unwrap()
             .unwrap()
@@ -219,12 +219,12 @@ async fn reminders_go_once_and_not_after_verdicts() {
     });
     let due = mail.created.plus(Span::from_seconds(86_400));
     let (one, two) = tokio::join!(queue.gateway.store.take_tasks(due, 9), second.store.take_tasks(due, 9));
-    let taken: Vec<_> = [one.unwrap(), two.unwrap()]
+    let leased: Vec<_> = [one.unwrap(), two.unwrap()]
         .concat()
         .into_iter()
-        .filter(|taken| taken.task.kind() == "remind")
+        .filter(|leased| leased.task.kind() == "remind")
         .collect();
-    assert_eq!(taken.iter().map(|taken| &taken.task).collect::<Vec<_>>(), [&remind(0)]);
+    assert_eq!(leased.iter().map(|leased| &leased.task).collect::<Vec<_>>(), [&remind(0)]);
     // The second run is that of a gateway which has taken the task over from one that died.
     for gateway in [&queue.gateway, &second] {
         perform(gateway, &remind(0), Some(queue.reload(&mail).await)).await.unwrap();
@@ -234,7 +234,7 @@ async fn reminders_go_once_and_not_after_verdicts() {
         reminder.subject.starts_with("Reminder: ") && reminder.text.contains("https://pickup.example.org/m/")
     );
 
-    // A verdict that the gateway has not heard of.
+    // The cluster decides the mail without the gateway noticing.
     let sealed =
         SealedMail::read(stored_file(&second, &mail.sealed_file()).await.unwrap().as_slice()).unwrap();
     let sender = second.customers.identity(&mail.sender).await.unwrap();
@@ -301,11 +301,11 @@ async fn evidence_outlasts_content_and_is_exported() {
     let config = Config { data: out.path().join("restored"), ..gateway.config.as_ref().clone() };
     assert!(backup::restore(&config, &out.path().join("backup")).await.unwrap().missing_files.is_empty());
     let restored = Gateway::open(config).await.unwrap();
-    let (subject, files, inside) = export(&restored, "old").await;
+    let (subject, files, embedded) = export(&restored, "old").await;
     assert_eq!((subject.as_str(), files.as_str()), ("", "posting.cbor certificate.pdf proof.cbor"));
-    assert!(inside.posting.is_some() && inside.sealed.is_none() && inside.opening.is_none());
+    assert!(embedded.posting.is_some() && embedded.sealed.is_none() && embedded.opening.is_none());
     assert_eq!(
-        verify::verify(&Proof::parse(&inside.proof).unwrap(), &queue.cluster.trust).unwrap().verdict,
+        verify::verify(&Proof::parse(&embedded.proof).unwrap(), &queue.cluster.trust).unwrap().verdict,
         Verdict::Withdrawn
     );
 
@@ -343,15 +343,15 @@ async fn evidence_outlives_its_cluster() {
 
         assert!(evidence::posting_certificate(&gateway, &mail, false).await.unwrap().is_some());
         assert_eq!(cleanup::remove_old(&gateway, days_later(100)).await.unwrap(), 1);
-        let inside = contents(&stored_file(&gateway, &mail.evidence_file()).await.unwrap());
-        assert!(inside.posting.is_some());
+        let embedded = contents(&stored_file(&gateway, &mail.evidence_file()).await.unwrap());
+        assert!(embedded.posting.is_some());
         let (owner, out) = (AddressOrDomain::Domain("example.org".to_owned()), tempfile::tempdir().unwrap());
         let exported = Box::pin(export::export(&gateway, &owner, &MailFilter::default(), false, out.path()))
             .await
             .unwrap();
         assert_eq!((exported.files, exported.missing_files), (3, vec![]));
         let trust = trust::load(&trust::kept(out.path(), old)).unwrap();
-        verify::verify(&Proof::parse(&inside.proof).unwrap(), &trust).unwrap();
+        verify::verify(&Proof::parse(&embedded.proof).unwrap(), &trust).unwrap();
 
         // The verification page gets the files that a running gateway has saved.
         trust::keep(&config.data, old).unwrap();

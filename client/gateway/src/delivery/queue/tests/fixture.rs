@@ -16,7 +16,7 @@ use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, Stage};
 use crate::testing::{GatewayBuilder, stored_mail};
 
-/// A mail as the test's mail server received it.
+/// A mail as the relay received it.
 pub(super) struct RelayedMail {
     pub(super) from: String,
     pub(super) to: String,
@@ -55,8 +55,8 @@ impl QueueGateway {
         cluster.write_files();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let settings = format!("[relay]\naddress = '{}'\n", listener.local_addr().unwrap());
-        let (taken, inbox) = unbounded_channel();
-        servers.spawn(serve_mail(listener, taken, max_bytes));
+        let (inbox_sender, inbox) = unbounded_channel();
+        servers.spawn(serve_relay(listener, inbox_sender, max_bytes));
         let gateway = open_gateway(&cluster, &settings).await;
 
         let sender = fairpost::Address::parse("anna@example.org").unwrap();
@@ -64,17 +64,17 @@ impl QueueGateway {
         let options = seal::Options { lifetime: Span::from_seconds(lifetime), ..seal::Options::default() };
         let mut sealed = Vec::new();
         let content = Cursor::new(MAIL);
-        let made =
+        let envelope =
             seal::seal(&identity, &cluster.card(), &cluster.trust, options, content, &mut sealed).unwrap();
         let mail = Mail {
-            recipient: made.terms.recipient.address.clone(),
+            recipient: envelope.terms.recipient.address.clone(),
             subject: "Kündigung".to_owned(),
             message_id: "<one@example.org>".to_owned(),
             language: "de".to_owned(),
-            exchange: made.exchange.to_string(),
-            protocol: made.terms.protocol,
-            created: made.terms.created,
-            expires: made.terms.expires,
+            exchange: envelope.exchange.to_string(),
+            protocol: envelope.terms.protocol,
+            created: envelope.terms.created,
+            expires: envelope.terms.expires,
             stage: Stage::Sent,
             ..stored_mail(&"0a".repeat(16))
         };
@@ -90,16 +90,16 @@ pub(super) async fn open_gateway(cluster: &World, settings: &str) -> Arc<Gateway
 }
 
 /// A relay that accepts mails of up to `max_bytes`, on any number of connections.
-async fn serve_mail(listener: TcpListener, taken: UnboundedSender<RelayedMail>, max_bytes: usize) {
+async fn serve_relay(listener: TcpListener, inbox_sender: UnboundedSender<RelayedMail>, max_bytes: usize) {
     let mut connections = JoinSet::new();
     while let Ok((connection, _)) = listener.accept().await {
-        connections.spawn(take_mails(connection, taken.clone(), max_bytes));
+        connections.spawn(serve_connection(connection, inbox_sender.clone(), max_bytes));
     }
 }
 
-async fn take_mails(
+async fn serve_connection(
     connection: TcpStream,
-    taken: UnboundedSender<RelayedMail>,
+    inbox_sender: UnboundedSender<RelayedMail>,
     max_bytes: usize,
 ) -> Option<()> {
     let mut connection = BufReader::new(connection);
@@ -110,7 +110,7 @@ async fn take_mails(
         connection.read_line(&mut line).await.ok().filter(|length| *length > 0)?;
         let path =
             |line: &str| line.split_whitespace().find_map(|word| Some(word.split_once(':')?.1.to_owned()));
-        let answer = match line.get(..4)?.to_ascii_uppercase().as_str() {
+        let reply = match line.get(..4)?.to_ascii_uppercase().as_str() {
             "DATA" => {
                 connection.write_all(b"354 go on\r\n").await.ok()?;
                 let mut mail = Vec::new();
@@ -120,7 +120,7 @@ async fn take_mails(
                 if mail.len() > max_bytes {
                     "552 5.3.4 too large"
                 } else {
-                    taken.send(RelayedMail { from: from.clone(), to: to.clone(), mail }).ok()?;
+                    inbox_sender.send(RelayedMail { from: from.clone(), to: to.clone(), mail }).ok()?;
                     "250 taken"
                 }
             }
@@ -135,6 +135,6 @@ async fn take_mails(
             "QUIT" => "221 bye",
             _ => "250 fine",
         };
-        connection.write_all(format!("{answer}\r\n").as_bytes()).await.ok()?;
+        connection.write_all(format!("{reply}\r\n").as_bytes()).await.ok()?;
     }
 }

@@ -62,7 +62,7 @@ async fn periodic_work_on_postgresql_ignores_the_archive() {
     for count in [6000, 54_000] {
         queue.fill_archive(count).await;
         queue.sql("DELETE FROM tasks; ANALYZE").await;
-        // Everything is new once.
+        // The first cleanup visits every new row, so it is not measured.
         cleanup::run_cleanup(gateway).await.unwrap();
         queue.sql("VACUUM ANALYZE").await;
         let mut jobs = vec![
@@ -106,10 +106,10 @@ async fn polls_on_postgresql_share_their_statements() {
     queue.run_due().await;
     queue.sql("UPDATE tasks SET due = 0").await;
     let polls = async {
-        let taken = lease_with_mails(&queue.gateway, 16).await.into_iter();
-        join_all(taken.map(|(taken, mail)| run_task(Arc::clone(&queue.gateway), taken, mail))).await
+        let leased = lease_with_mails(&queue.gateway, 16).await.into_iter();
+        join_all(leased.map(|(leased, mail)| run_task(Arc::clone(&queue.gateway), leased, mail))).await
     };
-    // How many writes are shared depends on when the cluster answers.
+    // How many writes share a commit depends on when the cluster responds.
     assert!(queue.cost(polls).await.0 <= 4 + 16);
     assert_eq!(queue.query_i64("SELECT COUNT(*) FROM tasks WHERE due > 0 AND tries = 0").await, 16);
 }

@@ -1,4 +1,4 @@
-//! Tests of files that are missing or damaged, and of files whose rows are.
+//! Tests of files that are missing or damaged, and of files whose rows are missing.
 
 use std::fs;
 
@@ -9,7 +9,7 @@ use crate::delivery::queue::{cleanup, perform};
 use crate::model::{Mail, Stage, Task};
 use crate::testing::{send, stored_file};
 
-/// Removes these files, or else cuts so many bytes off them.
+/// Truncates these files by `cut` bytes. `None` removes them.
 fn damage(queue: &QueueGateway, names: &[String], cut: Option<usize>) {
     for path in names.iter().map(|name| format!("{}/{name}", queue.gateway.config.files())) {
         match (fs::read(&path), cut) {
@@ -40,9 +40,9 @@ async fn lost_proofs_and_certificates_come_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mail_without_files_still_ends() {
     // A mail of an earlier version has only its proof of posting.
-    for (cut, lacking) in [(None, "postings"), (Some(20), "sealed_headers")] {
+    for (cut, emptied_table) in [(None, "postings"), (Some(20), "sealed_headers")] {
         let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
-        queue.sql(&format!("DELETE FROM {lacking}")).await;
+        queue.sql(&format!("DELETE FROM {emptied_table}")).await;
         damage(&queue, &mail.files(), cut);
         queue.advance_minutes(2).await;
         assert!(queue.mails_for("anna@")[0].text.contains("please send it again"));
@@ -50,8 +50,11 @@ async fn a_mail_without_files_still_ends() {
         queue.advance_minutes(2).await;
         assert_eq!(queue.reload(&mail).await.stage, Stage::Sent);
         queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
-        let last =
-            queue.mails_for("anna@").into_iter().find(|told| told.subject.starts_with("Withdrawn")).unwrap();
+        let last = queue
+            .mails_for("anna@")
+            .into_iter()
+            .find(|notice| notice.subject.starts_with("Withdrawn"))
+            .unwrap();
         assert!(last.files[0].0 == "certificate.pdf" && last.text.contains("could not read our copy"));
     }
 }
@@ -89,11 +92,11 @@ async fn files_without_rows_are_kept_and_attributed() {
     cleanup::remove_old(&queue.gateway, days_later(400)).await.unwrap();
     assert_eq!(store.orphans().await.unwrap()[0].to_string(), "anna@example.org -> ben@example.net");
     assert!(store.orphaned_files_of(&mail.recipient, |_| true).await.unwrap().is_empty());
-    // Each kind of file tells its sender.
-    for left in (1..=4).rev() {
+    // Each kind of file is enough to identify the sender.
+    for remaining in (1..=4).rev() {
         let files = store.orphaned_files_of(&mail.sender, |_| true).await.unwrap();
-        assert_eq!(files.len(), left);
-        store.files().remove(&files[left - 1]).await.unwrap();
+        assert_eq!(files.len(), remaining);
+        store.files().remove(&files[remaining - 1]).await.unwrap();
     }
 }
 
@@ -101,12 +104,12 @@ async fn files_without_rows_are_kept_and_attributed() {
 async fn run_without_files(queue: &QueueGateway) {
     queue.gateway.store.probe().await.unwrap();
     let files = queue.gateway.config.files();
-    let away = format!("{files}.away");
-    fs::rename(&files, &away).unwrap();
+    let moved = format!("{files}.away");
+    fs::rename(&files, &moved).unwrap();
     fs::create_dir(&files).unwrap();
     queue.advance_minutes(1).await;
     fs::remove_dir_all(&files).unwrap();
-    fs::rename(&away, &files).unwrap();
+    fs::rename(&moved, &files).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,7 +136,7 @@ async fn an_opening_that_missed_its_notification_stays() {
     let sent = crate::model::TaskOutcome::Reached { stage: Stage::Sent, at: None };
     queue.gateway.store.complete(&Task::Deliver { mail: mail.id.clone() }, &sent).await.unwrap();
     run_without_files(&queue).await;
-    assert!(queue.mails_for("anna@").iter().any(|told| told.text.contains("Please download it")));
+    assert!(queue.mails_for("anna@").iter().any(|notice| notice.text.contains("Please download it")));
     cleanup::remove_old(&queue.gateway, days_later(1)).await.unwrap();
     assert!(stored_file(&queue.gateway, &mail.opening_file()).await.is_some());
 }

@@ -28,10 +28,10 @@ async fn later_settings_delete_no_only_copy() {
         config.evidence.opening_days = later_days;
         let gateway = Gateway::open(config).await.unwrap();
         cleanup::remove_old(&gateway, days_later(day)).await.unwrap();
-        let promised = gateway.config.opening_kept_until(&queue.reload(&mail).await);
-        let found = stored_file(&gateway, &mail.opening_file()).await.is_some();
+        let kept_until = gateway.config.opening_kept_until(&queue.reload(&mail).await);
+        let exists = stored_file(&gateway, &mail.opening_file()).await.is_some();
         assert_eq!(
-            [found, promised.is_none_or(|until| days_later(day) < until)],
+            [exists, kept_until.is_none_or(|until| days_later(day) < until)],
             [is_kept; 2],
             "{later_days} {day}"
         );

@@ -30,11 +30,11 @@ async fn an_outage_is_stated_once_the_mail_ends() {
         queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
         store.record_service_up(Service::Gateway, fairpost::now()).await.unwrap();
         queue.run_due().await;
-        let [told] = &queue.mails_for("")[..] else { panic!("one notification") };
+        let [notice] = &queue.mails_for("")[..] else { panic!("one notification") };
         assert!(
-            told.subject.starts_with("Withdrawn") && told.text.contains("had an outage"),
+            notice.subject.starts_with("Withdrawn") && notice.text.contains("had an outage"),
             "{}",
-            told.text
+            notice.text
         );
     }
 }
@@ -79,9 +79,13 @@ async fn a_declared_outage_reissues_certificates() {
         }
         queue.run_due().await;
         assert!(stored_file(&queue.gateway, &mail.certificate_file()).await != before);
-        let told = queue.mails_for("");
-        assert_eq!(told.len(), usize::from(!is_accepted));
-        assert!(told.iter().all(|told| told.text.contains("DNS") && told.files[0].0 == "certificate.pdf"));
+        let notices = queue.mails_for("");
+        assert_eq!(notices.len(), usize::from(!is_accepted));
+        assert!(
+            notices
+                .iter()
+                .all(|notice| notice.text.contains("DNS") && notice.files[0].0 == "certificate.pdf")
+        );
     }
 }
 
@@ -96,7 +100,7 @@ async fn a_late_invitation_is_reported() {
         let script = move |command: &str| {
             if is_deferred && command == "." { Some("451 later\r\n") } else { accept_all(command) }
         };
-        let (provider, (relay, _heard)) = (Provider::new(), serve_relay(script).await);
+        let (provider, (relay, _events)) = (Provider::new(), serve_relay(script).await);
         let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
         let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
         let (task, old) =
@@ -131,9 +135,11 @@ async fn a_correction_is_visible_and_removes_nothing() {
     assert_eq!(kinds, [OutageKind::Outage, OutageKind::Corrected]);
     assert_eq!(queue.timeline(&mail).await, ["outage_corrected", "invited"]);
     queue.run_due().await;
-    let [told] = &queue.mails_for("")[..] else { panic!("one notification") };
+    let [notice] = &queue.mails_for("")[..] else { panic!("one notification") };
     assert!(
-        told.text.contains("We have corrected") && told.text.contains("wrong day") && told.files.len() == 1
+        notice.text.contains("We have corrected")
+            && notice.text.contains("wrong day")
+            && notice.files.len() == 1
     );
 
     store.declare_outage(&outage).await.unwrap_err();
@@ -148,10 +154,10 @@ async fn a_restore_invents_no_outage() {
     use OutageKind::{Outage, RecordsLost};
     let provider = Provider::new();
     let gateway = provider.gateway().await;
-    let (alive, failed) = (minutes_ago(600), minutes_ago(30));
-    let [stopped, taken] = [4, 60].map(|seconds| alive.plus(Span::from_seconds(seconds)));
-    gateway.store.record_service_up(Service::Gateway, alive).await.unwrap();
-    gateway.store.record_service_down(Service::Relay, alive).await.unwrap();
+    let (last_heartbeat, failed) = (minutes_ago(600), minutes_ago(30));
+    let [stopped, backup_time] = [4, 60].map(|seconds| last_heartbeat.plus(Span::from_seconds(seconds)));
+    gateway.store.record_service_up(Service::Gateway, last_heartbeat).await.unwrap();
+    gateway.store.record_service_down(Service::Relay, last_heartbeat).await.unwrap();
     let directory = provider.folder.path().join("backup");
     Box::pin(backup::save(&gateway.config, &directory)).await.unwrap();
     let config = provider.config("data = 'restored'");
@@ -159,15 +165,15 @@ async fn a_restore_invents_no_outage() {
     for impossible in [minutes_ago(700), super::evidence::days_later(1)] {
         restore(Some(impossible)).await.unwrap_err();
     }
-    for (time, told, expected) in [
-        (taken.to_string(), None, vec![(RecordsLost, taken)]),
-        (taken.to_string(), Some(failed), vec![(RecordsLost, taken), (Outage, failed)]),
+    for (time, failed_at, expected) in [
+        (backup_time.to_string(), None, vec![(RecordsLost, backup_time)]),
+        (backup_time.to_string(), Some(failed), vec![(RecordsLost, backup_time), (Outage, failed)]),
         // A planned move loses nothing, but only the backup's time shows that.
-        (taken.to_string(), Some(stopped), vec![(Outage, stopped)]),
-        (String::new(), Some(stopped), vec![(RecordsLost, alive), (Outage, stopped)]),
+        (backup_time.to_string(), Some(stopped), vec![(Outage, stopped)]),
+        (String::new(), Some(stopped), vec![(RecordsLost, last_heartbeat), (Outage, stopped)]),
     ] {
         std::fs::write(directory.join("taken"), time).unwrap();
-        restore(told).await.unwrap();
+        restore(failed_at).await.unwrap();
         let records = Gateway::open(config.clone()).await.unwrap().store.outage_records().await.unwrap();
         assert_eq!(
             records.iter().map(|record| (record.kind, record.outage.began)).collect::<Vec<_>>(),

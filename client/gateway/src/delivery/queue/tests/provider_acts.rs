@@ -18,9 +18,9 @@ async fn an_erased_recipient_does_not_look_silent() {
     }
     assert_eq!(queue.timeline(&mail).await, ["invited", "link_disabled"]);
     queue.run_due().await;
-    let [told] = &queue.mails_for("")[..] else { panic!("one notification") };
-    assert!(told.text.contains("We have disabled the link"), "{}", told.text);
-    assert!(!told.text.contains("stays open") && !told.text.contains("eras"), "{}", told.text);
+    let [notice] = &queue.mails_for("")[..] else { panic!("one notification") };
+    assert!(notice.text.contains("We have disabled the link"), "{}", notice.text);
+    assert!(!notice.text.contains("stays open") && !notice.text.contains("eras"), "{}", notice.text);
 
     let current = queue.reload(&mail).await;
     assert!(matches!(support::resend(&store, &mail.id).await, Err(support::Refusal::LinkDisabled)));
@@ -47,7 +47,7 @@ async fn an_erased_recipient_is_not_invited() {
     assert!(queue.mails_for("ben@").is_empty());
     assert!(
         queue.gateway.store.has_task(&Task::Follow { mail: mail.id }).await.unwrap(),
-        "it must still end"
+        "the mail is still polled until its verdict"
     );
 }
 
@@ -71,10 +71,10 @@ async fn a_closed_account_is_not_told() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sender_learns_who_withdrew() {
-    for who in ["sender", "support", "provider"] {
+    for actor in ["sender", "support", "provider"] {
         let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
         let (store, sender) = (&queue.gateway.store, AddressOrDomain::Address(mail.sender.clone()));
-        match who {
+        match actor {
             "support" => support::withdraw(store, &mail.id).await.unwrap(),
             "provider" => _ = store.withdraw_all(&sender, Timestamp::EPOCH, false).await.unwrap(),
             _ => requests::withdraw(store, &mail, None).await.unwrap(),
@@ -82,8 +82,9 @@ async fn the_sender_learns_who_withdrew() {
         // As if the gateway's clock were ahead of the cluster's.
         queue.sql("UPDATE timeline SET happened = happened + 600000").await;
         queue.run_due().await;
-        let is_told = queue.mails_for("anna@").iter().any(|told| told.text.contains("We, as your provider"));
+        let is_notified =
+            queue.mails_for("anna@").iter().any(|notice| notice.text.contains("We, as your provider"));
         let is_stated = queue.timeline(&mail).await.contains(&"provider_withdrew");
-        assert_eq!([is_told, is_stated], [who != "sender"; 2], "{who}");
+        assert_eq!([is_notified, is_stated], [actor != "sender"; 2], "{actor}");
     }
 }

@@ -1,4 +1,4 @@
-//! Tests that an invitation without a record is not taken for one that never left.
+//! Tests that an invitation without a record is not assumed to be unsent.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -36,7 +36,7 @@ impl QueueGateway {
     }
 }
 
-async fn unsent() -> (QueueGateway, Mail) {
+async fn with_unsent_mail() -> (QueueGateway, Mail) {
     let mut queue = QueueGateway::new().await;
     let mail = queue.submit(PICKUP, "").await;
     (queue, mail)
@@ -52,7 +52,7 @@ async fn invite_after(gateway: &Gateway, mail: &Mail, hours: u64) -> anyhow::Res
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_mail_is_invited_unless_decided() {
     for expected in [Stage::Sent, Stage::Withdrawn, Stage::Accepted] {
-        let (mut queue, mail) = unsent().await;
+        let (mut queue, mail) = with_unsent_mail().await;
         queue
             .restore_after(async |queue| match expected {
                 Stage::Withdrawn => {
@@ -97,13 +97,13 @@ async fn an_act_after_a_lost_verdict_is_not_stated() {
         Box::pin(perform(&queue.gateway, &task, Some(queue.reload(&mail).await))).await.unwrap();
         support::withdraw(&queue.gateway.store, &mail.id).await.unwrap();
         queue.run_due().await;
-        let (told, steps) = (queue.mails_for("anna@"), queue.timeline(&mail).await);
-        let is_told = |words| told.iter().any(|told| told.text.contains(words));
+        let (notices, steps) = (queue.mails_for("anna@"), queue.timeline(&mail).await);
+        let is_notified = |words| notices.iter().any(|notice| notice.text.contains(words));
         let stated = [
             steps.contains(&"link_disabled"),
             steps.contains(&"provider_withdrew"),
-            is_told("We have disabled the link"),
-            is_told("We, as your provider"),
+            is_notified("We have disabled the link"),
+            is_notified("We, as your provider"),
         ];
         assert_eq!(stated, [verdict.is_none(); 4], "{verdict:?}");
         assert_eq!(queue.reload(&mail).await.stage, verdict.unwrap_or(Stage::Withdrawn));
@@ -113,7 +113,7 @@ async fn an_act_after_a_lost_verdict_is_not_stated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restored_invitation_is_neither_late_nor_unsent() {
     for hours in [12, 25] {
-        let (mut queue, mail) = unsent().await;
+        let (mut queue, mail) = with_unsent_mail().await;
         queue.restore_after(async |queue| queue.run_due().await).await;
         invite_after(&queue.gateway, &mail, hours).await.unwrap();
         assert_eq!(queue.mails_for("ben@").len(), usize::from(hours < 24));
@@ -127,7 +127,7 @@ async fn a_restored_invitation_is_neither_late_nor_unsent() {
 async fn a_repeated_invitations_bounce_withdraws_nothing() {
     for (cause, step, retries) in [(Cause::MailboxFull, "reminder_bounced", 0), (Cause::Size, "filtered", 1)]
     {
-        let (mut queue, mail) = unsent().await;
+        let (mut queue, mail) = with_unsent_mail().await;
         queue.restore_after(async |queue| queue.run_due().await).await;
         queue.run_due().await;
         queue.mails_for("");
@@ -143,7 +143,7 @@ async fn a_repeated_invitations_bounce_withdraws_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ordinary_sending_asks_for_no_verdict() {
-    let (mut queue, mail) = unsent().await;
+    let (mut queue, mail) = with_unsent_mail().await;
     queue.run_due().await;
     assert_eq!(queue.mails_for("ben@").len(), 1);
     assert!(!queue.has_called(Method::Status));
@@ -159,21 +159,22 @@ async fn ordinary_sending_asks_for_no_verdict() {
 
 #[tokio::test]
 async fn only_a_submission_without_response_is_uncertain() {
-    for (first_answer, hours, expected) in [
+    for (first_reply, hours, expected) in [
         (Some("451 later\r\n"), 12, "invitation_late"),
         (Some("451 later\r\n"), 25, "bounced"),
         (None, 12, "records_lost"),
         (None, 25, "records_lost"),
     ] {
-        let offers = AtomicU32::new(0);
-        let script =
-            move |command: &str| match (command == ".").then(|| offers.fetch_add(1, Ordering::Relaxed)) {
-                Some(0) => first_answer,
-                // A clear answer to a later offer removes no doubt.
-                Some(1) => Some("451 later\r\n"),
-                _ => accept_all(command),
-            };
-        let (provider, (relay, _heard)) = (Provider::new(), serve_relay(script).await);
+        let submissions = AtomicU32::new(0);
+        let script = move |command: &str| match (command == ".")
+            .then(|| submissions.fetch_add(1, Ordering::Relaxed))
+        {
+            Some(0) => first_reply,
+            // A deferral of the second submission leaves the fate of the first unknown.
+            Some(1) => Some("451 later\r\n"),
+            _ => accept_all(command),
+        };
+        let (provider, (relay, _events)) = (Provider::new(), serve_relay(script).await);
         let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
         let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
         for _ in 0..2 {
@@ -219,7 +220,7 @@ async fn an_invitation_precedes_its_effects() {
     for (is_repeated, expected) in
         [(false, &["invited", "relayed"][..]), (true, &["invited", "relayed", "invited"])]
     {
-        let (queue, mail) = unsent().await;
+        let (queue, mail) = with_unsent_mail().await;
         let (store, task) = (&queue.gateway.store, Task::Deliver { mail: mail.id.clone() });
         let outcome = Box::pin(perform(&queue.gateway, &task, Some(mail.clone()))).await.unwrap();
         store.add_timeline_entry(&mail.exchange, TimelineEventKind::Relayed, "").await.unwrap();

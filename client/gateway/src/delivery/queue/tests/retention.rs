@@ -13,14 +13,14 @@ const LONG: &str = "keep_days = 200\nevidence = { keep_days = 3653, keep_referen
 const SHORT: &str = "evidence.keep_days = 365";
 
 /// Starts a gateway so many days from now, and runs its cleanup.
-async fn start(provider: &Provider, keys: &str, day: u64) -> Arc<Gateway> {
-    let gateway = provider.gateway_with(keys).await;
+async fn clean_up_on_day(provider: &Provider, settings: &str, day: u64) -> Arc<Gateway> {
+    let gateway = provider.gateway_with(settings).await;
     Box::pin(cleanup::remove_old(&gateway, days_later(day))).await.unwrap();
     gateway
 }
 
 /// Adds an archived mail whose deadline was about 500 days ago, and returns its id.
-async fn archive(gateway: &Gateway) -> String {
+async fn add_archived_mail(gateway: &Gateway) -> String {
     let mail = send(gateway, "anna@example.org", "ben@example.net", "Lease").await;
     gateway
         .store
@@ -36,8 +36,8 @@ async fn warning(gateway: &Gateway, day: u64) -> String {
 
 async fn check_periods(database: &str) {
     let provider = Provider::new();
-    let id = archive(&*start(&provider, &format!("{database}\n{LONG}"), 0).await).await;
-    for (keys, day, in_force, words) in [
+    let id = add_archived_mail(&*clean_up_on_day(&provider, &format!("{database}\n{LONG}"), 0).await).await;
+    for (settings, day, in_force, words) in [
         ("", 0, 3653, "stays at 3653"),
         ("", 8, 3653, "stays at 3653"),
         (SHORT, 10, 3653, "evidence of 1 mails"),
@@ -46,15 +46,15 @@ async fn check_periods(database: &str) {
         (SHORT, 24, 3653, "evidence of 1 mails"),
         (SHORT, 25, 365, ""),
     ] {
-        let gateway = start(&provider, &format!("{database}\n{keys}"), day).await;
+        let gateway = clean_up_on_day(&provider, &format!("{database}\n{settings}"), day).await;
         assert_eq!(
             Setting::ALL.map(|setting| gateway.config.retention_in_force(setting)),
             [200, in_force, 1],
             "{day}"
         );
         assert_eq!(gateway.store.mail(&id).await.unwrap().is_some(), in_force == 3653, "{day}");
-        let said = warning(&gateway, day).await;
-        assert!(said.contains(words) && said.is_empty() == words.is_empty(), "{day}: {said}");
+        let message = warning(&gateway, day).await;
+        assert!(message.contains(words) && message.is_empty() == words.is_empty(), "{day}: {message}");
     }
 }
 
@@ -73,10 +73,10 @@ async fn retention_is_remembered_alike_in_postgresql() {
 #[tokio::test]
 async fn a_default_counts_only_when_written_out() {
     let provider = Provider::new();
-    send(&*start(&provider, LONG, 0).await, "anna@example.org", "ben@example.net", "Lease").await;
-    let written = "keep_days = 90\nevidence.keep_references = false";
-    for (keys, day, days, references) in [("", 0, 200, 1), (written, 8, 200, 1), (written, 15, 90, 0)] {
-        start(&provider, keys, day).await;
+    send(&*clean_up_on_day(&provider, LONG, 0).await, "anna@example.org", "ben@example.net", "Lease").await;
+    let explicit = "keep_days = 90\nevidence.keep_references = false";
+    for (settings, day, days, references) in [("", 0, 200, 1), (explicit, 8, 200, 1), (explicit, 15, 90, 0)] {
+        clean_up_on_day(&provider, settings, day).await;
         let config = &provider.gateway().await.config;
         assert_eq!(
             [Setting::ContentDays, Setting::KeepReferences].map(|setting| config.retention_in_force(setting)),
@@ -89,13 +89,14 @@ async fn a_default_counts_only_when_written_out() {
 async fn a_released_archive_waits_for_its_period() {
     let provider = Provider::new();
     let old = provider.gateway().await;
-    let id = archive(&old).await;
+    let id = add_archived_mail(&old).await;
     let migration = include_str!("../../../storage/store/migrations/13_retention.sql");
     old.store
         .execute_sql(&format!("DROP TABLE retention; {}", migration.split_once("\n\n").unwrap().0))
         .await;
-    for (keys, days, words) in [("", None, "no period"), (SHORT, None, "1 mails"), (LONG, Some(3653), "")] {
-        let gateway = start(&provider, keys, 0).await;
+    for (settings, days, words) in [("", None, "no period"), (SHORT, None, "1 mails"), (LONG, Some(3653), "")]
+    {
+        let gateway = clean_up_on_day(&provider, settings, 0).await;
         assert!(
             gateway.store.mail(&id).await.unwrap().is_some() && warning(&gateway, 0).await.contains(words)
         );
@@ -105,7 +106,7 @@ async fn a_released_archive_waits_for_its_period() {
 
 #[tokio::test]
 async fn a_prolonged_opening_outlasts_its_setting() {
-    for (keys, is_kept) in [
+    for (settings, is_kept) in [
         ("", false),
         ("evidence.opening_days = 30", true),
         ("domains.'example.org'.keep_content = true", true),
@@ -117,9 +118,9 @@ async fn a_prolonged_opening_outlasts_its_setting() {
             .store
             .execute_sql("UPDATE mails SET stage = 'withdrawn', decided = created, opening_unmailed = 0")
             .await;
-        start(&provider, keys, 0).await;
-        start(&provider, "", 20).await;
-        assert_eq!(first.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept, "{keys}");
+        clean_up_on_day(&provider, settings, 0).await;
+        clean_up_on_day(&provider, "", 20).await;
+        assert_eq!(first.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept, "{settings}");
     }
 }
 
@@ -127,9 +128,10 @@ async fn a_prolonged_opening_outlasts_its_setting() {
 #[ignore = "needs PostgreSQL"]
 async fn a_clock_ahead_of_postgresql_destroys_nothing() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
-    let keys = format!("database = '{}?options[search_path]=public,pg_catalog'", server.address("postgres"));
-    let gateway = provider.gateway_with(&keys).await;
-    let id = archive(&gateway).await;
+    let settings =
+        format!("database = '{}?options[search_path]=public,pg_catalog'", server.address("postgres"));
+    let gateway = provider.gateway_with(&settings).await;
+    let id = add_archived_mail(&gateway).await;
     let mail = gateway.store.expect_mail(&id).await;
     gateway.store.files().put(&mail.proof_file(), Vec::new()).await.unwrap();
     for (behind, is_kept) in [(500, true), (0, false)] {
@@ -148,17 +150,21 @@ async fn a_clock_ahead_of_postgresql_destroys_nothing() {
 #[tokio::test]
 async fn an_announced_period_shortens_new_promises() {
     let provider = Provider::new();
-    let mail =
-        send(&*start(&provider, "keep_days = 90", 0).await, "anna@example.org", "ben@example.net", "Lease")
-            .await;
+    let mail = send(
+        &*clean_up_on_day(&provider, "keep_days = 90", 0).await,
+        "anna@example.org",
+        "ben@example.net",
+        "Lease",
+    )
+    .await;
     let days = |gateway: Arc<Gateway>| gateway.config.content_days(&mail);
     assert_eq!(days(provider.gateway().await), 90);
     assert_eq!(days(provider.gateway_with("keep_days = 30").await), 30, "before it is announced");
-    assert_eq!(days(start(&provider, "keep_days = 30", 0).await), 30);
+    assert_eq!(days(clean_up_on_day(&provider, "keep_days = 30", 0).await), 30);
     assert_eq!(days(provider.gateway().await), 30, "on another gateway");
-    let until = start(&provider, "keep_days = 1", 0).await.config.content_kept_until(&mail);
+    let until = clean_up_on_day(&provider, "keep_days = 1", 0).await.config.content_kept_until(&mail);
     assert!((days_later(6)..=days_later(7)).contains(&until), "nothing is erased during the week of notice");
-    assert_eq!(days(start(&provider, "keep_days = 90", 0).await), 90);
+    assert_eq!(days(clean_up_on_day(&provider, "keep_days = 90", 0).await), 90);
 }
 
 #[tokio::test]
@@ -168,7 +174,7 @@ async fn a_new_owner_prolongs_no_former_opening() {
     let former = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
     gateway.store.close_account("example.org").await.unwrap();
     let own = send(&gateway, "anna@example.org", "ben@example.net", "Rent").await;
-    let gateway = start(&provider, "domains.'example.org'.keep_content = true", 0).await;
+    let gateway = clean_up_on_day(&provider, "domains.'example.org'.keep_content = true", 0).await;
     for (mail, is_kept) in [(former, false), (own, true)] {
         let mail = gateway.store.expect_mail(&mail.id).await;
         assert_eq!(

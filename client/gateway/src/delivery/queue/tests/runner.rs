@@ -5,9 +5,9 @@ use crate::testing::Provider;
 
 #[test]
 fn backoff_grows_up_to_an_hour() {
-    let pause = |tries| next_retry_at(Timestamp::EPOCH, tries).seconds();
-    assert_eq!([1, 2, 3, 10].map(pause), [5, 10, 20, 2560]);
-    assert_eq!([11, 64, 65, u32::MAX].map(pause), [3600; 4]);
+    let backoff = |tries| next_retry_at(Timestamp::EPOCH, tries).seconds();
+    assert_eq!([1, 2, 3, 10].map(backoff), [5, 10, 20, 2560]);
+    assert_eq!([11, 64, 65, u32::MAX].map(backoff), [3600; 4]);
 }
 
 #[tokio::test]
@@ -16,10 +16,10 @@ async fn a_running_task_keeps_its_lease() {
     let store = provider.gateway().await.store.clone();
     store.hurry(&Task::Follow { mail: "1".to_owned() }).await.unwrap();
     let later = fairpost::now().plus(LEASE);
-    let taken = store.take_tasks(fairpost::now(), 9).await.unwrap();
-    store.renew(&taken[0], later).await.unwrap();
+    let leased = store.take_tasks(fairpost::now(), 9).await.unwrap();
+    store.renew(&leased[0], later).await.unwrap();
     assert_eq!(store.take_tasks(later.plus(Span::from_seconds(1)), 9).await.unwrap(), []);
-    // Its gateway has died.
+    // The lease expires, as if its gateway had crashed.
     assert_eq!(store.take_tasks(later.plus(LEASE), 9).await.unwrap().len(), 1);
 }
 
@@ -33,9 +33,9 @@ async fn a_clock_step_repeats_no_running_task() {
             store.hurry(&task).await.unwrap();
         }
         let now = fairpost::now().plus(Span::from_seconds(days * 86_400));
-        let taken = store.take_tasks(now, 9).await.unwrap();
+        let leased = store.take_tasks(now, 9).await.unwrap();
         attempts.forget_finished();
-        attempts.start(&taken[0], || running.spawn(std::future::pending()));
+        attempts.start(&leased[0], || running.spawn(std::future::pending()));
         assert_eq!(running.len(), expected);
     }
     running.shutdown().await;
@@ -51,21 +51,21 @@ async fn a_task_hurried_while_running_runs_again() {
     let task = Task::Follow { mail: "1".to_owned() };
     store.hurry(&task).await.unwrap();
     let later = now.plus(MAX_BACKOFF);
-    for (is_hurried, comes) in [(true, 1), (false, 0)] {
-        let taken = store.take_tasks(fairpost::now(), 9).await.unwrap();
+    for (is_hurried, expected_count) in [(true, 1), (false, 0)] {
+        let leased = store.take_tasks(fairpost::now(), 9).await.unwrap();
         if is_hurried {
             store.hurry(&task).await.unwrap();
         }
-        store.put_back(&taken[0], later, false).await.unwrap();
+        store.put_back(&leased[0], later, false).await.unwrap();
         let again = store.take_tasks(fairpost::now(), 9).await.unwrap();
-        assert_eq!(again.len(), comes);
+        assert_eq!(again.len(), expected_count);
         store.hurry(&task).await.unwrap();
     }
-    // Only failures in a row make the pauses grow.
+    // Only consecutive failures increase the backoff.
     for (is_failed, tries) in [(true, 1), (true, 2), (false, 3), (true, 1)] {
-        let taken = store.take_tasks(fairpost::now(), 9).await.unwrap();
-        assert_eq!(taken[0].tries, tries);
-        store.put_back(&taken[0], now, is_failed).await.unwrap();
+        let leased = store.take_tasks(fairpost::now(), 9).await.unwrap();
+        assert_eq!(leased[0].tries, tries);
+        store.put_back(&leased[0], now, is_failed).await.unwrap();
     }
 }
 
@@ -91,9 +91,9 @@ async fn the_relays_rate_delays_only_bulk_mails() {
             .await;
     }
     queue.accept(&first).await;
-    let working = tokio::spawn(work(Arc::clone(&queue.gateway), || {}));
+    let worker = tokio::spawn(work(Arc::clone(&queue.gateway), || {}));
     while !queue.inbox.recv().await.unwrap().to.contains("ben@") {}
     queue.gateway.stop();
-    working.await.unwrap();
+    worker.await.unwrap();
     assert!(queue.query_i64("SELECT COUNT(*) FROM mails WHERE stage = 'sealed'").await > 0);
 }

@@ -19,13 +19,19 @@ async fn each_sender_of_an_undecidable_mail_is_notified_once() {
     queue.sql("UPDATE tasks SET due = due + 6 * 3600000").await;
     assert!(queue.accept(&mail).await.contains("not your doing"));
     queue.run_due().await;
-    let told = queue.mails_for("");
-    assert!(told.len() == 2 && told.iter().all(|told| told.subject.starts_with("Must be sent again")));
+    let notices = queue.mails_for("");
+    assert!(
+        notices.len() == 2 && notices.iter().all(|notice| notice.subject.starts_with("Must be sent again"))
+    );
     let date = queue.gateway.texts.get("en").date(queue.gateway.config.content_kept_until(&mail));
-    assert!(told.iter().any(|told| told.text.contains(&format!("deleted on {date}"))));
-    assert!(told.iter().all(|told| !told.text.contains("stays open") && told.text.contains("Please save")));
-    let shown = serde_json::to_value(MailObject::new(&queue.reload(&other).await)).unwrap();
-    assert!(shown["stage"] == "sent" && shown["undecidable_since"].is_string());
+    assert!(notices.iter().any(|notice| notice.text.contains(&format!("deleted on {date}"))));
+    assert!(
+        notices
+            .iter()
+            .all(|notice| !notice.text.contains("stays open") && notice.text.contains("Please save"))
+    );
+    let json = serde_json::to_value(MailObject::new(&queue.reload(&other).await)).unwrap();
+    assert!(json["stage"] == "sent" && json["undecidable_since"].is_string());
 
     queue.advance_minutes(3000).await;
     assert!(queue.mails_for("").is_empty(), "no reminder, and no request to finish the answer");

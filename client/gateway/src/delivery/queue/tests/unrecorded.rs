@@ -48,7 +48,7 @@ async fn a_proof_opens_without_cluster_and_ca() {
         queue.restore_after(async |queue| _ = queue.accept(&mail).await).await;
         queue.run_due().await;
         if !opens {
-            // The second factor becomes one that nobody knows.
+            // Unreadable options make the second factor impossible to pass.
             queue.sql("UPDATE mails SET options = x'00'").await;
         }
         *queue.cluster.without_epoch.lock().unwrap() = 4;

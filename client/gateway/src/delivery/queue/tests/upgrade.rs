@@ -17,13 +17,13 @@ use crate::storage::store::schema::{CURRENT, NewerSchema, apply_next};
 use crate::testing::{Provider, postgres, send};
 use crate::{Config, Gateway};
 
-const NEXT: &str = "ALTER TABLE mails ADD COLUMN paper BIGINT NOT NULL DEFAULT 0; \
+const NEXT_MIGRATION: &str = "ALTER TABLE mails ADD COLUMN paper BIGINT NOT NULL DEFAULT 0; \
     ALTER TABLE deliveries ADD COLUMN paper TEXT; ALTER TABLE timeline ADD COLUMN paper TEXT; \
     ALTER TABLE customers ADD COLUMN paper TEXT; ALTER TABLE pickup_codes ADD COLUMN paper TEXT; \
     ALTER TABLE tasks ADD COLUMN paper TEXT; INSERT INTO tasks (name, due, tries) VALUES ('print:1', 0, 0)";
 
 impl QueueGateway {
-    /// A provider with pages on this server, and a mail that it has yet to send.
+    /// Enables the pickup pages, uses this database server, and submits a mail without running its tasks.
     pub(super) async fn on_postgresql(server: &postgres::Server) -> (Self, Mail) {
         let mut queue = Self::new().await;
         queue.settings.insert_str(0, &format!("database = '{}'\n", server.address("postgres")));
@@ -37,9 +37,9 @@ impl QueueGateway {
 }
 
 /// A gateway with all its loops and its own connections.
-struct Running(oneshot::Sender<()>, JoinHandle<anyhow::Result<()>>);
+struct RunningGateway(oneshot::Sender<()>, JoinHandle<anyhow::Result<()>>);
 
-impl Running {
+impl RunningGateway {
     async fn start(config: &Arc<Config>) -> Self {
         let ((stop, stopped), (ready, is_ready)) = (oneshot::channel(), oneshot::channel());
         let (config, runtime) = (Config::clone(config), tokio::runtime::Handle::current());
@@ -62,8 +62,8 @@ async fn gateways_on_postgresql_upgrade_in_turn() {
     let server = postgres::Server::start();
     let (mut queue, first) = QueueGateway::on_postgresql(&server).await;
     let (config, address) = (Arc::clone(&queue.gateway.config), server.address("postgres"));
-    let gateways = [Running::start(&config).await, Running::start(&config).await];
-    let (count, mut counted) = tokio::sync::watch::channel(0);
+    let gateways = [RunningGateway::start(&config).await, RunningGateway::start(&config).await];
+    let (count, mut count_changes) = tokio::sync::watch::channel(0);
     let sending = async {
         while !count.is_closed() {
             let to = format!("{}@example.net", *count.borrow());
@@ -77,13 +77,13 @@ async fn gateways_on_postgresql_upgrade_in_turn() {
     };
     let upgrading = async {
         let mut more_mails = async move || {
-            let target = *counted.borrow() + 12;
-            counted.wait_for(|count| *count >= target).await.unwrap();
+            let target = *count_changes.borrow() + 12;
+            count_changes.wait_for(|count| *count >= target).await.unwrap();
         };
         more_mails().await;
-        let refusal = apply_next(&address, NEXT, CURRENT + 1).await.unwrap_err();
+        let refusal = apply_next(&address, NEXT_MIGRATION, CURRENT + 1).await.unwrap_err();
         assert!(refusal.to_string().contains("Stop all gateways"), "{refusal:#}");
-        // Mails go on while the migration waits for a backup.
+        // Mails are still sent while the migration waits for a backup.
         let mut backup = queue.gateway.store.database().pool().begin().await.unwrap();
         backup
             .execute("SET LOCAL idle_in_transaction_session_timeout = 0; SELECT 1 FROM mails")
@@ -93,12 +93,12 @@ async fn gateways_on_postgresql_upgrade_in_turn() {
             more_mails().await;
             backup.rollback().await.unwrap();
         };
-        tokio::join!(apply_next(&address, NEXT, CURRENT), release).0.unwrap();
+        tokio::join!(apply_next(&address, NEXT_MIGRATION, CURRENT), release).0.unwrap();
         let mut restarted = Vec::new();
         for gateway in gateways {
             more_mails().await;
             gateway.stop().await;
-            restarted.push(Running::start(&config).await);
+            restarted.push(RunningGateway::start(&config).await);
         }
         more_mails().await;
         restarted
@@ -134,7 +134,7 @@ async fn a_newer_schema_loses_nothing_to_maintenance() {
     backup::save(&config, &saved).await.unwrap();
     let empty = provider.config("");
     for config in [&config, &empty] {
-        apply_next(&config.database(), NEXT, CURRENT).await.unwrap();
+        apply_next(&config.database(), NEXT_MIGRATION, CURRENT).await.unwrap();
     }
     let gateway = Gateway::open(config.clone()).await.unwrap();
     for refusal in [

@@ -13,7 +13,7 @@ use crate::testing::send;
 
 const TEXT: &str = "The lease ends.";
 
-async fn unsent(behaviour: Behaviour) -> (QueueGateway, Mail) {
+async fn with_unsent_mail(behaviour: Behaviour) -> (QueueGateway, Mail) {
     let mut queue = QueueGateway::with_limits([behaviour; 4], 86_400, usize::MAX).await;
     let mail = queue.submit(PICKUP, "").await;
     (queue, mail)
@@ -25,18 +25,18 @@ fn has_receipt(queue: &QueueGateway) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queued_withdrawal_precedes_the_receipt() {
-    for who in ["sender", "support", "provider", "sender after a bounce"] {
+    for actor in ["sender", "support", "provider", "sender after a bounce"] {
         let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
         let (store, sender) = (&queue.gateway.store, AddressOrDomain::Address(mail.sender.clone()));
-        if who.ends_with("bounce") {
+        if actor.ends_with("bounce") {
             store.mark_undeliverable(&mail.id, "550 unknown").await.unwrap();
         }
-        match who {
+        match actor {
             "support" => support::withdraw(store, &mail.id).await.unwrap(),
             "provider" => assert_eq!(store.withdraw_all(&sender, Timestamp::EPOCH, false).await.unwrap(), 2),
             _ => requests::withdraw(store, &mail, None).await.unwrap(),
         }
-        assert!(!queue.accept(&mail).await.contains(TEXT) && !has_receipt(&queue), "{who}");
+        assert!(!queue.accept(&mail).await.contains(TEXT) && !has_receipt(&queue), "{actor}");
         queue.run_due().await;
         assert!(matches!(queue.reload(&mail).await.stage, Stage::Withdrawn | Stage::Undeliverable));
     }
@@ -52,7 +52,7 @@ async fn a_bounce_holds_up_no_answer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_final_rejection_admits_the_receipt() {
     for (reason, is_final) in [("INVALID", true), ("CREATED_LATER", false)] {
-        let (mut queue, mail) = unsent(NoWithdrawals(reason)).await;
+        let (mut queue, mail) = with_unsent_mail(NoWithdrawals(reason)).await;
         queue.run_due().await;
         requests::withdraw(&queue.gateway.store, &mail, None).await.unwrap();
         assert_eq!(
@@ -68,7 +68,7 @@ async fn a_queued_withdrawal_precedes_the_invitation() {
     for (cluster, invitations) in
         [(Honest, 0), (NoWithdrawals("CERTIFICATE"), 0), (NoWithdrawals("INVALID"), 1)]
     {
-        let (mut queue, mail) = unsent(cluster).await;
+        let (mut queue, mail) = with_unsent_mail(cluster).await;
         requests::withdraw(&queue.gateway.store, &mail, None).await.unwrap();
         // The second time, a worker has read the mail before the withdrawal's task ran.
         for _ in 0..2 {
@@ -84,7 +84,7 @@ async fn a_queued_withdrawal_precedes_the_invitation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abused_account_is_withdrawn_alone() {
-    let (mut queue, earlier) = unsent(Honest).await;
+    let (mut queue, earlier) = with_unsent_mail(Honest).await;
     queue.sql("UPDATE mails SET created = created - 1000").await;
     let stolen = send(&queue.gateway, "anna@example.org", "ida@example.net", "Prize").await;
     let other = send(&queue.gateway, "carl@example.org", "urs@example.net", "Rent").await;
@@ -108,5 +108,5 @@ async fn a_closed_accounts_recipient_can_still_accept() {
     assert!(page.contains(TEXT) && !page.contains("New Owner"));
     queue.advance_minutes(1).await;
     assert_eq!(queue.reload(&mail).await.stage, Stage::Accepted);
-    assert!(queue.mails_for("anna@").is_empty(), "her mailbox may be somebody else's");
+    assert!(queue.mails_for("anna@").is_empty(), "a closed account gets no notification");
 }

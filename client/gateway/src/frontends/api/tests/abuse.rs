@@ -24,8 +24,8 @@ async fn check_limits(database: &str) {
     assert_eq!(api.post("/v1/batches", &batch).await.problem().1, "mail_refused");
 
     let plain = mail(json!("ben@example.net"), Value::Null);
-    let answers = join_all((0..6).map(|_| api.post("/v1/mails", &plain))).await;
-    assert_eq!(answers.iter().filter(|answer| answer.status == 201).count(), 2);
+    let responses = join_all((0..6).map(|_| api.post("/v1/mails", &plain))).await;
+    assert_eq!(responses.iter().filter(|response| response.status == 201).count(), 2);
     assert_eq!(send(&api, "first", &sms).await.status, 201, "a retry sends nothing");
     crate::testing::send(&api.gateway, "carl@example.com", "ben@example.net", "Another domain").await;
     api.gateway.store.execute_sql("UPDATE daily_counts SET day = day - 1").await;
@@ -48,15 +48,15 @@ async fn daily_limits_hold_on_postgresql() {
 async fn batches_hold_up_no_single_mail() {
     let api = ApiGateway::new().await;
     let batch = mail((0..25).map(|number| format!("{number}@example.net")).collect(), Value::Null);
-    let mut stored = api.gateway.store.watch_tasks();
+    let mut task_changes = api.gateway.store.watch_tasks();
     let single = async {
-        stored.changed().await.unwrap();
+        task_changes.changed().await.unwrap();
         api.post("/v1/mails", &mail(json!("ben@example.net"), Value::Null)).await
     };
     tokio::select! {
         _ = futures::future::select_all((0..8).map(|_| Box::pin(api.post("/v1/batches", &batch)))) => {
-            panic!("the mail has waited for a whole batch")
+            panic!("the single mail must finish before any batch")
         }
-        answer = single => assert_eq!(answer.status, 201),
+        response = single => assert_eq!(response.status, 201),
     }
 }

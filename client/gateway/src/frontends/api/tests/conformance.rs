@@ -24,8 +24,8 @@ fn operations(document: &Value) -> Vec<(String, String, &Value)> {
 }
 
 /// Asserts that the OpenAPI document describes the response's status and body for this route.
-pub(super) fn expect_described(document: &Value, method: &Method, path: &str, answer: &ApiResponse) {
-    let is_at = |template: &str| {
+pub(super) fn expect_described(document: &Value, method: &Method, path: &str, response: &ApiResponse) {
+    let matches_path = |template: &str| {
         let words: Vec<&str> = path.split('?').next().unwrap().split('/').collect();
         let template: Vec<&str> = template.split('/').collect();
         words.len() == template.len()
@@ -34,29 +34,29 @@ pub(super) fn expect_described(document: &Value, method: &Method, path: &str, an
     let method = method.as_str().to_ascii_lowercase();
     let operations = operations(document);
     let Some((_, template, operation)) =
-        operations.iter().find(|(known, path, _)| *known == method && is_at(path))
+        operations.iter().find(|(known, path, _)| *known == method && matches_path(path))
     else {
-        assert!([404, 405].contains(&answer.status), "{method} {path} is not described: {answer:?}");
+        assert!([404, 405].contains(&response.status), "{method} {path} is not described: {response:?}");
         return;
     };
-    let response = &operation["responses"][answer.status.to_string()];
+    let documented = &operation["responses"][response.status.to_string()];
     assert!(
-        response.is_object(),
-        "{method} {template} does not say that it answers {}: {answer:?}",
-        answer.status
+        documented.is_object(),
+        "{method} {template} must describe the status {}: {response:?}",
+        response.status
     );
-    let Some(media_type) = answer.header("content-type") else { return };
-    let content = &response["content"][media_type];
-    assert!(content.is_object(), "{method} {template} does not say that it answers {media_type}");
+    let Some(media_type) = response.header("content-type") else { return };
+    let content = &documented["content"][media_type];
+    assert!(content.is_object(), "{method} {template} must describe the media type {media_type}");
     if media_type == error_response::MEDIA_TYPE {
-        let code = format!("`{}`", answer.text("code"));
+        let code = format!("`{}`", response.text("code"));
         assert!(
-            response["description"].as_str().unwrap().contains(&code),
+            documented["description"].as_str().unwrap().contains(&code),
             "{method} {template} does not name {code}"
         );
     }
     if media_type.ends_with("json") {
-        expect_fits(document, &content["schema"], &answer.json(), template);
+        expect_conforms(document, &content["schema"], &response.json(), template);
     } else {
         assert_eq!(
             [&content["schema"]["type"], &content["schema"]["format"]],
@@ -67,11 +67,11 @@ pub(super) fn expect_described(document: &Value, method: &Method, path: &str, an
 }
 
 /// Asserts that `value` has the fields and types that `schema` specifies, and no others.
-pub(super) fn expect_fits(document: &Value, schema: &Value, value: &Value, place: &str) {
+pub(super) fn expect_conforms(document: &Value, schema: &Value, value: &Value, location: &str) {
     if let Some(name) = schema["$ref"].as_str() {
         let schema =
             document.pointer(name.trim_start_matches('#')).unwrap_or_else(|| panic!("{name} is missing"));
-        return expect_fits(document, schema, value, place);
+        return expect_conforms(document, schema, value, location);
     }
     let kind = match value {
         Value::Null => "null",
@@ -85,20 +85,20 @@ pub(super) fn expect_fits(document: &Value, schema: &Value, value: &Value, place
         Value::Array(kinds) => kinds.clone(),
         kind => vec![kind.clone()],
     };
-    assert!(kinds.iter().any(|known| known == kind), "{place} is {value}, and described as {schema}");
+    assert!(kinds.iter().any(|known| known == kind), "{location} is {value}, and described as {schema}");
     if let (Some(values), false) = (schema["enum"].as_array(), value.is_null()) {
-        assert!(values.contains(value), "{place}: {value} is none of {values:?}");
+        assert!(values.contains(value), "{location}: {value} is none of {values:?}");
     }
     if let Some(items) = value.as_array() {
-        items.iter().for_each(|item| expect_fits(document, &schema["items"], item, place));
+        items.iter().for_each(|item| expect_conforms(document, &schema["items"], item, location));
     }
     let (Some(fields), Some(known)) = (value.as_object(), schema["properties"].as_object()) else { return };
     for name in schema["required"].as_array().into_iter().flatten() {
-        assert!(fields.contains_key(name.as_str().unwrap()), "{place}.{name} is missing in {value}");
+        assert!(fields.contains_key(name.as_str().unwrap()), "{location}.{name} is missing in {value}");
     }
     for (name, value) in fields {
-        assert!(known.contains_key(name), "{place}.{name} is not described");
-        expect_fits(document, &known[name], value, &format!("{place}.{name}"));
+        assert!(known.contains_key(name), "{location}.{name} is not described");
+        expect_conforms(document, &known[name], value, &format!("{location}.{name}"));
     }
 }
 
@@ -113,7 +113,7 @@ fn all_routes_are_described() {
     assert!(described.iter().all(|(method, _)| METHODS.contains(&method.as_str())));
 }
 
-/// An alternative to another field has none, because tools put all examples into one request.
+/// A field that replaces another needs no example, because tools put all examples into one request.
 fn has_example(field: &Value) -> bool {
     !field["example"].is_null() || field["description"].to_string().to_lowercase().contains("in place of")
 }
@@ -121,7 +121,7 @@ fn has_example(field: &Value) -> bool {
 #[test]
 fn all_that_is_described_is_explained() {
     let document = openapi::document();
-    // Generated clients name their functions so.
+    // Generated clients name their functions after `operationId`, so it must be unique.
     let mut names = BTreeSet::new();
     for (method, path, operation) in operations(&document) {
         assert!(names.insert(operation["operationId"].as_str().unwrap()), "{method} {path}");
@@ -132,7 +132,7 @@ fn all_that_is_described_is_explained() {
     }
     for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
         for (field, schema) in schema["properties"].as_object().into_iter().flatten() {
-            // What refers to another schema has that one's examples.
+            // A `$ref` takes its examples from the schema that it refers to.
             let is_explained = has_example(schema) || schema.to_string().contains("$ref");
             assert!(schema["description"].is_string() && is_explained, "{name}.{field}: {schema}");
         }
@@ -145,7 +145,7 @@ fn all_that_is_described_is_explained() {
 fn each_problem_code_belongs_to_a_route() {
     let all = openapi::document()["paths"].to_string();
     for code in Code::ALL {
-        // That a path takes other methods is said of no method that it takes.
+        // A 405 belongs to no operation, so the document cannot list it.
         assert!(
             code == Code::MethodNotAllowed || all.contains(&format!("`{}`", code.name())),
             "{}",
@@ -162,8 +162,8 @@ async fn description_and_codes_need_no_key() {
     assert_eq!((description.status, description.text("openapi").as_str()), (200, "3.1.0"));
     for code in Code::ALL {
         let path = format!("/v1/problems/{}", code.name());
-        let answer = api.request(Method::GET, &path, &open, "").await;
-        assert_eq!((answer.status, answer.text("code").as_str()), (200, code.name()));
+        let response = api.request(Method::GET, &path, &open, "").await;
+        assert_eq!((response.status, response.text("code").as_str()), (200, code.name()));
     }
     assert_eq!(api.request(Method::GET, "/v1/problems/none", &open, "").await.problem().0, 404);
 }
@@ -208,14 +208,18 @@ fn the_manual_has_the_current_description() {
     assert!(std::fs::read_to_string(path).unwrap() == current, "run this test with FAIRPOST_UPDATE=1");
 }
 
-/// What a tool makes of the examples of a schema's fields.
-fn assembled(document: &Value, schema: &Value) -> Value {
+/// The request that a tool builds from the examples of a schema's fields.
+fn example_from_fields(document: &Value, schema: &Value) -> Value {
     let schema = document.pointer(&schema["$ref"].as_str().unwrap()[1..]).unwrap();
     let fields = schema["properties"].as_object().unwrap().iter().map(|(name, field)| {
         let inner = &field["oneOf"][0];
         (
             name.clone(),
-            if inner["$ref"].is_string() { assembled(document, inner) } else { field["example"].clone() },
+            if inner["$ref"].is_string() {
+                example_from_fields(document, inner)
+            } else {
+                field["example"].clone()
+            },
         )
     });
     fields.filter(|(_, value)| !value.is_null()).collect()
@@ -232,10 +236,11 @@ async fn every_example_of_a_request_succeeds() {
         let in_query = operation["parameters"].as_array().unwrap().iter().filter(|one| one["in"] == "query");
         let query = in_query.filter_map(|one| Some(format!("{}={}", one["name"], one.get("example")?)));
         let path = format!("{}?{}", path.replace("{id}", &mail.id), query.collect::<Vec<_>>().join("&"));
-        let from_fields = media["schema"].get("$ref").map(|_| assembled(&document, &media["schema"]));
+        let from_fields =
+            media["schema"].get("$ref").map(|_| example_from_fields(&document, &media["schema"]));
         for body in from_fields.iter().chain([media.get("example").unwrap()]) {
-            let answer = api.post(&path.replace('"', ""), body).await;
-            assert!(answer.status < 300, "{path} {body}: {}", answer.json());
+            let response = api.post(&path.replace('"', ""), body).await;
+            assert!(response.status < 300, "{path} {body}: {}", response.json());
             count += 1;
         }
     }

@@ -18,13 +18,13 @@ async fn files_come_whole_with_their_types() {
         let path = format!("/v1/mails/{}/{part}", mail.id);
         assert_eq!(api.get(&path).await.problem(), (404, "not_ready".to_owned()));
         api.gateway.store.files().put(&name, Spool::of(content.as_slice()).unwrap()).await.unwrap();
-        let answer = api.get(&path).await;
-        assert_eq!((answer.status, answer.header("content-type")), (200, Some(media_type)));
-        assert_eq!(answer.header("content-length"), Some("800000"));
+        let response = api.get(&path).await;
+        assert_eq!((response.status, response.header("content-type")), (200, Some(media_type)));
+        assert_eq!(response.header("content-length"), Some("800000"));
         assert!(
-            answer.header("content-disposition").unwrap().ends_with(&format!("{}.{extension}\"", mail.id))
+            response.header("content-disposition").unwrap().ends_with(&format!("{}.{extension}\"", mail.id))
         );
-        assert!(answer.body == content, "{part}");
+        assert!(response.body == content, "{part}");
     }
 }
 
@@ -32,7 +32,7 @@ async fn files_come_whole_with_their_types() {
 async fn undecided_mails_have_no_certificate() {
     let api = ApiGateway::new().await;
     let mail = api.add_mail("anna@example.org", Stage::Sent, 0).await;
-    let answer = api.get(&format!("/v1/mails/{}/certificate", mail.id)).await;
-    assert_eq!(answer.problem(), (404, "not_ready".to_owned()));
-    assert!(answer.text("detail").contains("sent"));
+    let response = api.get(&format!("/v1/mails/{}/certificate", mail.id)).await;
+    assert_eq!(response.problem(), (404, "not_ready".to_owned()));
+    assert!(response.text("detail").contains("sent"));
 }

@@ -7,16 +7,16 @@ use super::ApiGateway;
 use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::testing::serve_http;
 
-pub(super) fn mail(more: Value) -> Value {
+pub(super) fn mail(overrides: Value) -> Value {
     let mut mail =
         json!({"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "June."});
-    mail.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    mail.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
     mail
 }
 
 pub(super) async fn values(api: &ApiGateway, path: &str, list: &str, field: &str) -> Vec<String> {
-    let answer = api.get(path).await.json();
-    let items = answer[list].as_array().unwrap_or_else(|| panic!("{answer}")).iter();
+    let response = api.get(path).await.json();
+    let items = response[list].as_array().unwrap_or_else(|| panic!("{response}")).iter();
     items.map(|item| item[field].as_str().unwrap().to_owned()).collect()
 }
 
@@ -66,7 +66,7 @@ async fn mails_are_filtered_by_recipient_date_reference() {
 #[tokio::test]
 async fn each_validation_error_names_its_field() {
     let api = ApiGateway::new().await;
-    for (more, field) in [
+    for (overrides, field) in [
         (json!({"days": "7"}), "days"),
         (json!({"days": 91}), "days"),
         (json!({"subjekt": "x"}), "subjekt"),
@@ -78,9 +78,9 @@ async fn each_validation_error_names_its_field() {
         (json!({"factor": {}}), "factor"),
         (json!({"factor": {"sms": "+41791234567"}}), "factor.sms"),
     ] {
-        let answer = api.post("/v1/mails", &mail(more)).await;
-        assert_eq!(answer.text("field"), field);
-        assert!(answer.header("request-id").unwrap().starts_with("req_"));
+        let response = api.post("/v1/mails", &mail(overrides)).await;
+        assert_eq!(response.text("field"), field);
+        assert!(response.header("request-id").unwrap().starts_with("req_"));
     }
     for (path, field) in [
         ("mails?limit=x", "limit"),
@@ -117,17 +117,18 @@ async fn events_are_listed_for_their_owner() {
 
 #[tokio::test]
 async fn webhooks_are_tested_rolled_and_resent() {
-    let (calls, mut called) = tokio::sync::mpsc::unbounded_channel();
+    let (calls, mut received_calls) = tokio::sync::mpsc::unbounded_channel();
     let endpoint =
         async move |headers: axum::http::HeaderMap, body: String| calls.send((headers, body)).unwrap();
     let url = serve_http(axum::Router::new().route("/", axum::routing::post(endpoint))).await;
     let api = ApiGateway::with_settings(&format!("internal_webhooks = ['{url}']")).await;
     let added = api.post("/v1/webhooks", &json!({"url": url})).await;
-    let post =
-        async |below: &str| api.post(&format!("/v1/webhooks/{}/{below}", added.text("id")), &json!({})).await;
+    let post = async |action: &str| {
+        api.post(&format!("/v1/webhooks/{}/{action}", added.text("id")), &json!({})).await
+    };
     let secrets = [post("roll-secret").await.text("secret"), added.text("secret")];
     assert_eq!(post("test").await.json(), json!({"delivered": true, "failure": null}));
-    let (headers, body) = called.recv().await.unwrap();
+    let (headers, body) = received_calls.recv().await.unwrap();
     let header = |name: &str| headers[name].to_str().unwrap();
     let sign = |secret: String| {
         crate::services::webhooks::signature::sign(
@@ -155,7 +156,7 @@ async fn webhooks_are_tested_rolled_and_resent() {
     assert_eq!(post(&format!("events/{event}/resend")).await.status, 202);
     assert!(store.has_task(&call).await.unwrap());
     api.gateway.webhooks.deliver_event(&mail, Stage::Sent, fairpost::now()).await.unwrap();
-    assert_eq!(called.recv().await.unwrap().0["webhook-id"], event);
+    assert_eq!(received_calls.recv().await.unwrap().0["webhook-id"], event);
 }
 
 #[tokio::test]
@@ -199,8 +200,8 @@ async fn bulk_example_survives_a_kill() {
         (0..30).map(|number| format!("\"Müller; {number}\";ben{number}@example.net\r\n")).collect();
     let rows = format!("Last name;E-Mail\r\n{rows};\r\n");
     std::fs::write(directory.path().join("letter.txt"), "Dear ${last_name}").unwrap();
-    let start = |saved: &[u8]| {
-        std::fs::write(directory.path().join("rows.csv"), saved).unwrap();
+    let start = |csv: &[u8]| {
+        std::fs::write(directory.path().join("rows.csv"), csv).unwrap();
         let mut command = tokio::process::Command::new("python3");
         command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bulk.py")).current_dir(&directory);
         command.args([
@@ -229,15 +230,15 @@ async fn bulk_example_survives_a_kill() {
 async fn a_deadline_can_be_a_date() {
     let api = ApiGateway::with_settings("[provider]\ntime_zone = 'Asia/Tokyo'").await;
     let day = &fairpost::now().plus(fairpost::Span::from_seconds(20 * 86_400)).to_string()[..10];
-    let whole = format!("From: anna@example.org\nFairpost-Last-Day: {day}\n\nJune.");
+    let message = format!("From: anna@example.org\nFairpost-Last-Day: {day}\n\nJune.");
     let by_header = api
-        .request(Method::POST, "/v1/mails?to=ben@example.net", &[("content-type", "message/rfc822")], whole)
+        .request(Method::POST, "/v1/mails?to=ben@example.net", &[("content-type", "message/rfc822")], message)
         .await;
-    for answer in [by_header, api.post("/v1/mails", &mail(json!({"last_day": day}))).await] {
-        assert_eq!(answer.text("expires"), format!("{day}T15:00:00Z"));
+    for response in [by_header, api.post("/v1/mails", &mail(json!({"last_day": day}))).await] {
+        assert_eq!(response.text("expires"), format!("{day}T15:00:00Z"));
     }
-    for more in [json!({"last_day": day, "days": 3}), json!({"last_day": "2020-01-01"})] {
-        assert_eq!(api.post("/v1/mails", &mail(more)).await.text("field"), "last_day");
+    for overrides in [json!({"last_day": day, "days": 3}), json!({"last_day": "2020-01-01"})] {
+        assert_eq!(api.post("/v1/mails", &mail(overrides)).await.text("field"), "last_day");
     }
     let (texts, time) =
         (api.gateway.brand_and_texts(None, "en").1, |text| crate::model::parse_time(text).unwrap());

@@ -114,10 +114,10 @@ impl ApiGateway {
         let response = self.router.clone().oneshot(request.body(body.into()).unwrap()).await.unwrap();
         let (parts, body) = response.into_parts();
         let body = to_bytes(body, usize::MAX).await.unwrap().to_vec();
-        let answer = ApiResponse { status: parts.status.as_u16(), headers: parts.headers, body };
-        conformance::expect_described(&DOCUMENT, &method, path, &answer);
-        super::retries::expect_right_advice(&answer);
-        answer
+        let response = ApiResponse { status: parts.status.as_u16(), headers: parts.headers, body };
+        conformance::expect_described(&DOCUMENT, &method, path, &response);
+        super::retries::expect_right_advice(&response);
+        response
     }
 
     /// Stores a mail at `stage`, sealed `second` seconds after a fixed base time.

@@ -18,7 +18,7 @@ pub(super) async fn send(api: &ApiGateway, key: &str, mail: &Value) -> ApiRespon
 }
 
 /// Erases the stored responses, as if the gateway had crashed before recording them. Their leases expire at `lease`.
-pub(super) async fn lose_answers(api: &ApiGateway, lease: Timestamp) {
+pub(super) async fn lose_responses(api: &ApiGateway, lease: Timestamp) {
     let query = "UPDATE api_requests SET answer = NULL, lease = $1";
     sqlx::query(query).bind(millis(lease)).execute(&*api.gateway.store.database().pool()).await.unwrap();
 }
@@ -55,12 +55,12 @@ async fn another_request_with_the_key_is_refused() {
 async fn a_request_under_way_is_not_repeated() {
     let api = ApiGateway::new().await;
     let first = send(&api, "a", &new_mail()).await;
-    lose_answers(&api, Timestamp::MAX).await;
+    lose_responses(&api, Timestamp::MAX).await;
     let refused = send(&api, "a", &new_mail()).await;
     assert_eq!(refused.problem(), (409, "request_under_way".to_owned()));
     assert!(refused.header("retry-after").is_some());
-    // Its gateway has died: another one finishes the work, and finds that the mail was sealed.
-    lose_answers(&api, Timestamp::EPOCH).await;
+    // The lease expires. Another gateway repeats the request, and finds the mail already sealed.
+    lose_responses(&api, Timestamp::EPOCH).await;
     let again = send(&api.open_second().await, "a", &new_mail()).await;
     assert_eq!(again.json(), first.json());
     assert_eq!(api.get("/v1/mails").await.json()["mails"].as_array().unwrap().len(), 1);

@@ -20,17 +20,20 @@ fn content(size: usize) -> Vec<u8> {
     b"\r\n--\0\xff\r".repeat(size / 7)
 }
 
-fn form(boundary: &str, more: Value, file: &[u8]) -> Vec<u8> {
+fn form(boundary: &str, overrides: Value, file: &[u8]) -> Vec<u8> {
     let part = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
-    let start =
-        format!("{part}\"mail\"\r\n\r\n{}\r\n{part}\"file\"; filename=\"Pläne.zip\"\r\n\r\n", mail(more));
+    let start = format!(
+        "{part}\"mail\"\r\n\r\n{}\r\n{part}\"file\"; filename=\"Pläne.zip\"\r\n\r\n",
+        mail(overrides)
+    );
     [start.as_bytes(), file, format!("\r\n--{boundary}--\r\n").as_bytes()].concat()
 }
 
-async fn upload(api: &ApiGateway, key: &str, more: Value, file: &[u8]) -> ApiResponse {
+async fn upload(api: &ApiGateway, key: &str, overrides: Value, file: &[u8]) -> ApiResponse {
     let (path, boundary) =
-        (if more["to"].is_array() { "/v1/batches" } else { "/v1/mails" }, crate::model::random_id());
-    let (kind, body) = (format!("multipart/form-data; boundary={boundary}"), form(&boundary, more, file));
+        (if overrides["to"].is_array() { "/v1/batches" } else { "/v1/mails" }, crate::model::random_id());
+    let (kind, body) =
+        (format!("multipart/form-data; boundary={boundary}"), form(&boundary, overrides, file));
     let headers = [
         ("content-type", kind.as_str()),
         ("idempotency-key", key),
@@ -64,11 +67,11 @@ async fn refusal_reaches_clients_that_write_first() {
         .await,
         vec![b' '; 26_700_000],
     );
-    let room = max_attachment_bytes(200_000);
+    let capacity = max_attachment_bytes(200_000);
     for (key, expected) in
-        [(api.key.as_str(), format!("Attachments may have {room} bytes")), ("fp_wrong", "401".to_owned())]
+        [(api.key.as_str(), format!("Attachments may have {capacity} bytes")), ("fp_wrong", "401".to_owned())]
     {
-        let (mut stream, mut answer) =
+        let (mut stream, mut response) =
             (tokio::net::TcpStream::connect(api.listen().await).await.unwrap(), String::new());
         let head = format!(
             "POST /v1/mails HTTP/1.1\r\nHost: api\r\nConnection: close\r\nAuthorization: Bearer {key}\r\n\
@@ -76,25 +79,26 @@ async fn refusal_reaches_clients_that_write_first() {
             body.len()
         );
         stream.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
-        stream.read_to_string(&mut answer).await.unwrap();
-        assert!(answer.contains(&expected), "{answer}");
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(response.contains(&expected), "{response}");
     }
-    assert_eq!(upload(&api, "1", json!({}), &vec![0; room as usize]).await.status, 201);
+    assert_eq!(upload(&api, "1", json!({}), &vec![0; capacity as usize]).await.status, 201);
 }
 
 async fn check_quota(database: &str) {
     let api = ApiGateway::with_database(database, "[provider]\nquota_bytes = 2000000").await;
-    let (store, file, full) = (&api.gateway.store, content(1_010_000), (413, "quota_exceeded".to_owned()));
+    let (store, file, quota_exceeded) =
+        (&api.gateway.store, content(1_010_000), (413, "quota_exceeded".to_owned()));
     assert_eq!(
         upload(&api, "0", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.problem(),
-        full
+        quota_exceeded
     );
     let first = upload(&api, "1", json!({}), &file).await.text("id");
     assert_eq!(upload(&api, "1", json!({}), &file).await.text("id"), first);
-    assert_eq!(upload(&api, "2", json!({}), &file[..800_000]).await.problem(), full);
+    assert_eq!(upload(&api, "2", json!({}), &file[..800_000]).await.problem(), quota_exceeded);
     let never_sent = Body::from_stream(futures::stream::pending::<std::io::Result<Vec<u8>>>());
     let headers = [("content-type", "message/rfc822"), ("content-length", "5000000")];
-    assert_eq!(api.request(Method::POST, "/v1/mails", &headers, never_sent).await.problem(), full);
+    assert_eq!(api.request(Method::POST, "/v1/mails", &headers, never_sent).await.problem(), quota_exceeded);
     assert_eq!(api.post("/v1/mails", &mail(json!({}))).await.status, 201);
     assert_eq!(store.stored_bytes("example.com").await.unwrap(), 0);
 
@@ -133,9 +137,9 @@ async fn broken_submissions_leave_nothing() {
     }
     assert_eq!(std::fs::read_dir(api.gateway.config.files()).unwrap().count(), 0);
 
-    // As a gateway leaves it that is killed before it records the mail.
-    let kept = api.add_mail("anna@example.org", Stage::Sent, 0).await;
-    for exchange in ["killed", &kept.exchange] {
+    // A gateway that is killed before it records a mail leaves its size and its file behind.
+    let recorded = api.add_mail("anna@example.org", Stage::Sent, 0).await;
+    for exchange in ["killed", &recorded.exchange] {
         store.count_mail_size(exchange, "example.org", 7).await.unwrap();
         store.files().put(&sealed_file(exchange), vec![0]).await.unwrap();
     }
@@ -148,7 +152,7 @@ async fn broken_submissions_leave_nothing() {
     }
     assert!(
         stored_file(&api.gateway, "sealed/killed").await.is_some()
-            && stored_file(&api.gateway, &kept.sealed_file()).await.is_some()
+            && stored_file(&api.gateway, &recorded.sealed_file()).await.is_some()
     );
 }
 

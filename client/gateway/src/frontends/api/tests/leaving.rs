@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::ApiGateway;
 use super::idempotency::{new_mail, send};
-use super::webhooks::{Receiver, add, tell};
+use super::webhooks::{Receiver, add_webhook, deliver_event};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
 use crate::storage::store::closed_accounts::Closing;
 use crate::storage::store::paginated_queries::MailFilter;
@@ -16,7 +16,7 @@ use crate::testing::postgres::Server;
 const DOMAIN: &str = "example.org";
 
 /// Sends a mail, always with the same idempotency key.
-async fn sent(api: &ApiGateway) -> Mail {
+async fn send_mail(api: &ApiGateway) -> Mail {
     api.gateway.store.expect_mail(&send(api, "1", &new_mail()).await.text("id")).await
 }
 
@@ -29,10 +29,10 @@ async fn check_new_owner(database: &str) {
     .await;
     let gateway = api.gateway.clone();
     let (store, owner) = (&gateway.store, AddressOrDomain::Domain(DOMAIN.to_owned()));
-    add(&api, &old_hook, json!([])).await;
+    add_webhook(&api, &old_hook, json!([])).await;
     api.create_key("anna@example.org").await;
     api.create_key("example.com").await;
-    let old = sent(&api).await;
+    let old = send_mail(&api).await;
     let neighbour = crate::testing::send(&gateway, "carl@example.com", "anna@example.org", "Rent").await;
     let old_key = gateway.customers.identity(&old.sender).await.unwrap().key_id();
     let untouched = store.preview_closing("example.com").await.unwrap();
@@ -48,21 +48,21 @@ async fn check_new_owner(database: &str) {
     let former = store.choose_tenure(DOMAIN, false, None).await.unwrap();
 
     api.key = api.create_key(DOMAIN).await;
-    add(&api, &new_hook, json!([])).await;
-    let (old, new) = (store.expect_mail(&old.id).await, sent(&api).await);
+    add_webhook(&api, &new_hook, json!([])).await;
+    let (old, new) = (store.expect_mail(&old.id).await, send_mail(&api).await);
     for mail in [&old, &new] {
         let reached = TaskOutcome::Reached { stage: Stage::Sent, at: None };
         store.complete(&Task::Deliver { mail: mail.id.clone() }, &reached).await.unwrap();
-        tell(&api, mail, Stage::Sent, now()).await;
+        deliver_event(&api, mail, Stage::Sent, now()).await;
     }
-    assert!(String::from_utf8_lossy(&new_hook.call().await.1).contains(&new.id));
+    assert!(String::from_utf8_lossy(&new_hook.next_call().await.1).contains(&new.id));
     assert!(old_hook.is_quiet().await && new_hook.is_quiet().await);
     for list in ["/v1/mails", "/v1/events"] {
         let text = api.get(list).await.json().to_string();
         assert!(text.contains(&new.id) && !text.contains(&old.id), "{text}");
     }
-    for (method, below) in [(Method::GET, ""), (Method::GET, "/opening"), (Method::POST, "/withdraw")] {
-        assert_eq!(api.request(method, &format!("/v1/mails/{}{below}", old.id), &[], "").await.status, 404);
+    for (method, suffix) in [(Method::GET, ""), (Method::GET, "/opening"), (Method::POST, "/withdraw")] {
+        assert_eq!(api.request(method, &format!("/v1/mails/{}{suffix}", old.id), &[], "").await.status, 404);
     }
     assert_eq!(api.get("/v1/usage").await.json()["usage"][0]["mails"], 1);
     assert_ne!(gateway.customers.identity(&old.sender).await.unwrap().key_id(), old_key);
@@ -71,13 +71,15 @@ async fn check_new_owner(database: &str) {
     store.erase(&new.sender).await.unwrap();
     let filter = MailFilter { tenure: Some(former), ..MailFilter::default() };
     let new = crate::testing::send(&gateway, "anna@example.org", "ben@example.net", "Later").await;
-    let [kept] = store.mails_of(&owner, &filter, None, 9).await.unwrap().try_into().unwrap();
-    assert!(kept.id == old.id && gateway.customers.with_key(&old.sender, old_key).await.unwrap().is_some());
+    let [former_mail] = store.mails_of(&owner, &filter, None, 9).await.unwrap().try_into().unwrap();
+    assert!(
+        former_mail.id == old.id && gateway.customers.with_key(&old.sender, old_key).await.unwrap().is_some()
+    );
     assert_eq!(store.choose_tenure(DOMAIN, false, None).await.unwrap().closed, None);
     assert_eq!(store.choose_tenure(DOMAIN, true, Some(1)).await.unwrap(), former);
     store.erase_in(&owner, former).await.unwrap();
-    let left = PersonalData { mails_of_others: 1, ..PersonalData::default() };
-    assert_eq!(store.personal_data_in(&owner, former).await.unwrap(), left);
+    let remaining = PersonalData { mails_of_others: 1, ..PersonalData::default() };
+    assert_eq!(store.personal_data_in(&owner, former).await.unwrap(), remaining);
     assert!(gateway.customers.with_key(&old.sender, old_key).await.unwrap().is_none());
     for (mail, is_kept) in [(old, false), (new, true), (neighbour, true)] {
         assert_eq!(store.files().exists(&mail.sealed_file()).await.unwrap(), is_kept);
@@ -101,14 +103,14 @@ async fn a_domains_owners_share_nothing_on_postgresql() {
 #[tokio::test]
 async fn a_removed_customer_only_reads_and_withdraws() {
     let api = ApiGateway::new().await;
-    let (mail, path) = (sent(&api).await, api.gateway.config.path());
+    let (mail, path) = (send_mail(&api).await, api.gateway.config.path());
     std::fs::write(path, std::fs::read_to_string(path).unwrap().replace("'example.org', ", "")).unwrap();
     api.gateway.reload().unwrap();
-    for (method, below, status) in
+    for (method, suffix, status) in
         [(Method::GET, "", 200), (Method::POST, "/remind", 403), (Method::POST, "/withdraw", 202)]
     {
         assert_eq!(
-            api.request(method, &format!("/v1/mails/{}{below}", mail.id), &[], "").await.status,
+            api.request(method, &format!("/v1/mails/{}{suffix}", mail.id), &[], "").await.status,
             status
         );
     }
@@ -118,10 +120,10 @@ async fn a_removed_customer_only_reads_and_withdraws() {
 async fn the_provider_removes_a_thiefs_webhook() {
     let thief = Receiver::new().await;
     let api = ApiGateway::with_settings(&format!("internal_webhooks = {:?}", [&thief.url])).await;
-    let (database, (id, _)) = (api.gateway.store.database(), add(&api, &thief, json!([])).await);
+    let (database, (id, _)) = (api.gateway.store.database(), add_webhook(&api, &thief, json!([])).await);
     assert_eq!(database.webhooks().await.unwrap()[0].id, id);
     assert!(database.remove_webhook(&id).await.unwrap() && !database.remove_webhook(&id).await.unwrap());
-    tell(&api, &sent(&api).await, Stage::Sent, now()).await;
+    deliver_event(&api, &send_mail(&api).await, Stage::Sent, now()).await;
     assert!(thief.is_quiet().await);
 }
 

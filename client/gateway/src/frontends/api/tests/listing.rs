@@ -60,13 +60,13 @@ async fn others_mails_are_not_found() {
     let unknown = api.get("/v1/mails/0123456789abcdef0123456789abcdef").await;
     assert_eq!(unknown.problem(), (404, "not_found".to_owned()));
     for part in ["", "/certificate", "/proof", "/sealed"] {
-        let answer = api.get(&format!("/v1/mails/{}{part}", mail.id)).await;
-        assert_eq!(answer.problem(), unknown.problem(), "{part}");
-        let said = answer.text("detail").replace(&mail.id, "0123456789abcdef0123456789abcdef");
-        assert_eq!(said, unknown.text("detail"));
+        let response = api.get(&format!("/v1/mails/{}{part}", mail.id)).await;
+        assert_eq!(response.problem(), unknown.problem(), "{part}");
+        let detail = response.text("detail").replace(&mail.id, "0123456789abcdef0123456789abcdef");
+        assert_eq!(detail, unknown.text("detail"));
     }
-    let answer = api.request(Method::POST, &format!("/v1/mails/{}/withdraw", mail.id), &[], "").await;
-    assert_eq!(answer.problem(), unknown.problem());
+    let response = api.request(Method::POST, &format!("/v1/mails/{}/withdraw", mail.id), &[], "").await;
+    assert_eq!(response.problem(), unknown.problem());
 }
 
 #[tokio::test]
@@ -114,9 +114,9 @@ async fn only_a_hash_of_a_key_is_stored() {
     let api = ApiGateway::new().await;
     api.get("/v1/mails").await;
     let secret = api.key.trim_start_matches("fp_").as_bytes();
-    let folder = &api.gateway.config.data;
+    let directory = &api.gateway.config.data;
     for file in
-        std::fs::read_dir(folder).unwrap().map(|file| file.unwrap().path()).filter(|path| path.is_file())
+        std::fs::read_dir(directory).unwrap().map(|file| file.unwrap().path()).filter(|path| path.is_file())
     {
         let bytes = std::fs::read(&file).unwrap();
         assert!(!bytes.windows(secret.len()).any(|found| found == secret), "{}", file.display());

@@ -5,7 +5,7 @@ use fairpost::Timestamp;
 use serde_json::{Value, json};
 
 use super::features::{mail, values};
-use super::idempotency::{lose_answers, new_mail, send};
+use super::idempotency::{lose_responses, new_mail, send};
 use super::{ApiGateway, ApiResponse};
 use crate::frontends::api::idempotency::renew_lease;
 use crate::testing::postgres::Server;
@@ -22,7 +22,7 @@ fn ids(batch: &ApiResponse) -> Vec<Value> {
     batch.json()["mails"].as_array().unwrap().iter().map(|mail| mail["id"].clone()).collect()
 }
 
-/// `trigger` lets each stored mail use up two more of the day's, as concurrent requests would.
+/// `trigger` lets each stored mail use up two more of the daily limit, as concurrent requests would.
 async fn check_limit_within_a_batch(database: &str, trigger: &str) {
     let api = ApiGateway::with_database(database, DAILY_LIMIT).await;
     api.gateway.store.execute_sql(trigger).await;
@@ -72,12 +72,12 @@ async fn a_refused_retry_after_a_crash_keeps_its_key() {
         api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await
     };
     let (batch, raw) = (ids(&send_batch(&api, "a", 3).await), send_raw(&api).await.text("id"));
-    lose_answers(&api, Timestamp::EPOCH).await;
+    lose_responses(&api, Timestamp::EPOCH).await;
     api.gateway
         .store
         .execute_sql("UPDATE mails SET fingerprint = id, message_id = '' WHERE recipient = 'a2@example.net'")
         .await;
-    // The first refuses the mail, and the second the request before it is read.
+    // The first setting refuses the mail. The second refuses the request before its body is read.
     for settings in ["[domains.'example.org']\nsenders = ['carl@example.org']", "max_bytes = 10"] {
         let stricter = api.open_second_with(settings).await;
         let refused = send_batch(&stricter, "a", 3).await;
@@ -94,7 +94,7 @@ async fn a_refused_retry_after_a_crash_keeps_its_key() {
 async fn a_retry_finds_mails_with_other_bytes() {
     let api = ApiGateway::new().await;
     let (single, batch) = (send(&api, "a", &new_mail()).await, send_batch(&api, "b", 2).await);
-    lose_answers(&api, Timestamp::EPOCH).await;
+    lose_responses(&api, Timestamp::EPOCH).await;
     // As if another release had written them.
     api.gateway.store.execute_sql("UPDATE mails SET fingerprint = id").await;
     assert_eq!(send(&api, "a", &new_mail()).await.json(), single.json());

@@ -5,8 +5,8 @@ use fairpost::{Span, Timestamp};
 use serde_json::{Value, json};
 
 use super::ApiGateway;
-use super::idempotency::{lose_answers, new_mail, send};
-use super::webhooks::{Receiver, add, tell};
+use super::idempotency::{lose_responses, new_mail, send};
+use super::webhooks::{Receiver, add_webhook, deliver_event};
 
 use crate::model::Stage;
 use crate::model::TaskOutcome;
@@ -23,7 +23,7 @@ async fn postgresql_serves_as_sqlite_does() {
     let first = send(&api, "a", &new_mail()).await;
     assert_eq!(first.status, 201, "{first:?}");
     assert_eq!(send(&api.open_second().await, "a", &new_mail()).await.json(), first.json());
-    lose_answers(&api, Timestamp::EPOCH).await;
+    lose_responses(&api, Timestamp::EPOCH).await;
     assert_eq!(send(&api, "a", &new_mail()).await.json(), first.json());
     assert_eq!(send(&api, "b", &json!({"from": "anna"})).await.status, 400);
 
@@ -36,16 +36,16 @@ async fn postgresql_serves_as_sqlite_does() {
     let next = format!("/v1/mails?stage=accepted&cursor={}", page["next"].as_str().unwrap());
     assert_eq!(api.get(&next).await.json()["mails"].as_array().unwrap().len(), 1);
 
-    let (id, _) = add(&api, &receiver, json!(["mail.accepted"])).await;
+    let (id, _) = add_webhook(&api, &receiver, json!(["mail.accepted"])).await;
     let (mail, start) = (api.add_mail("anna@example.org", Stage::Accepted, 9).await, fairpost::now());
-    receiver.answers.send(Some(StatusCode::BAD_GATEWAY)).unwrap();
-    let TaskOutcome::Again(due) = tell(&api, &mail, Stage::Accepted, start).await else {
-        panic!("it has failed")
+    receiver.statuses.send(Some(StatusCode::BAD_GATEWAY)).unwrap();
+    let TaskOutcome::Again(due) = deliver_event(&api, &mail, Stage::Accepted, start).await else {
+        panic!("a failed call is retried")
     };
-    assert_eq!(tell(&api, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
-    receiver.answers.send(Some(StatusCode::GONE)).unwrap();
+    assert_eq!(deliver_event(&api, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
+    receiver.statuses.send(Some(StatusCode::GONE)).unwrap();
     let later = due.plus(Span::from_seconds(1));
-    assert_eq!(tell(&api, &mail, Stage::Accepted, later).await, TaskOutcome::Done);
+    assert_eq!(deliver_event(&api, &mail, Stage::Accepted, later).await, TaskOutcome::Done);
     assert!(api.get(&format!("/v1/webhooks/{id}")).await.json()["disabled"].is_string());
     let enabled = api.request(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
     assert_eq!(enabled.json()["disabled"], Value::Null);

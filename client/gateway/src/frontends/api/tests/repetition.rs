@@ -5,7 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use super::idempotency::{lose_answers, new_mail, send};
+use super::idempotency::{lose_responses, new_mail, send};
 use super::{ApiGateway, ApiResponse};
 
 pub(super) const PICKUP: &str =
@@ -26,7 +26,7 @@ async fn with_key(api: &ApiGateway, path: &str, media_type: &str, body: String) 
 #[track_caller]
 fn expect_replay(again: &ApiResponse, first: &ApiResponse, warnings: &[&str]) {
     assert_eq!((again.status, again.text("id")), (201, first.text("id")));
-    assert_eq!([first, again].map(|answer| answer.header("idempotent-replayed")), [None, Some("true")]);
+    assert_eq!([first, again].map(|response| response.header("idempotent-replayed")), [None, Some("true")]);
     assert_eq!(again.json()["warnings"], json!(warnings));
 }
 
@@ -121,7 +121,7 @@ async fn a_reused_key_names_the_batchs_mails() {
         post(&both[..1]).await.json()["mails"],
         json!([first["mails"][0]["id"], first["mails"][1]["id"]])
     );
-    lose_answers(&api, fairpost::Timestamp::EPOCH).await;
+    lose_responses(&api, fairpost::Timestamp::EPOCH).await;
     assert!(post(&both[..1]).await.text("detail").contains("may have sent mail"));
     assert_eq!(post(&both).await.header("idempotent-replayed"), Some("true"));
 }

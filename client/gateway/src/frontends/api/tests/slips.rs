@@ -53,13 +53,13 @@ async fn only_missing_pictures_get_a_warning() {
         ("<img src=\"CID:Plan%40example.org\"><img src=cid:Plan@example.org>", false),
         ("<p>Formic acid: 5 ml (cid:12)</p>", false),
     ] {
-        let whole = format!(
+        let message = format!(
             "From: anna@example.org\r\nSubject: Plan\r\nContent-Type: multipart/related; boundary=b\r\n\r\n\
              --b\r\nContent-Type: text/html\r\n\r\n{html}\r\n\
              --b\r\nContent-Type: image/png\r\nContent-ID: <Plan@example.org>\r\n\r\nPNG\r\n--b--\r\n"
         );
         let headers = [("content-type", "message/rfc822")];
-        let sent = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, whole).await.json();
+        let sent = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await.json();
         let expected = if is_warned { json!(["missing_picture"]) } else { json!([]) };
         assert_eq!(sent["warnings"], expected, "{html}: {sent}");
     }
@@ -93,8 +93,8 @@ async fn null_means_absent() {
         ("/v1/webhooks", "NewWebhook", json!({"url": "https://example.org/hook"})),
         (withdraw.as_str(), "Withdrawal", json!({})),
     ] {
-        let answer = api.post(path, &with_nulls(schema, body)).await;
-        assert!(answer.status < 300, "{schema}: {}", answer.json());
+        let response = api.post(path, &with_nulls(schema, body)).await;
+        assert!(response.status < 300, "{schema}: {}", response.json());
     }
 }
 
@@ -112,8 +112,8 @@ async fn a_type_error_names_its_field() {
         (withdraw.as_str(), json!({"notify_recipient": "yes"}), "notify_recipient"),
         (withdraw.as_str(), json!({"options": {"notify_recipient": true}}), "notify_recipient"),
     ] {
-        let answer = api.post(path, &body).await;
-        assert_eq!((answer.status, answer.text("field").as_str()), (400, field));
-        assert!(answer.text("detail").starts_with(&format!("`{field}`")), "{}", answer.json());
+        let response = api.post(path, &body).await;
+        assert_eq!((response.status, response.text("field").as_str()), (400, field));
+        assert!(response.text("detail").starts_with(&format!("`{field}`")), "{}", response.json());
     }
 }

@@ -4,7 +4,7 @@ use super::ApiGateway;
 use super::features::values;
 
 /// Whether it succeeded, and all that it printed.
-async fn bulk(api: &ApiGateway, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool, String) {
+async fn run_bulk(api: &ApiGateway, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, rows).unwrap();
     let output = tokio::process::Command::new("python3")
@@ -25,7 +25,7 @@ async fn bulk(api: &ApiGateway, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool
 #[tokio::test]
 async fn one_bad_row_stops_all_letters() {
     let api = ApiGateway::new().await;
-    for (rows, named) in [
+    for (rows, expected) in [
         (include_str!("inputs/first.csv"), "row 3: column `email`"),
         (include_str!("inputs/gaps.csv"), "row 2: column `amount` is empty"),
         (include_str!("inputs/gaps.csv"), "row 3: column `amount` has #N/A"),
@@ -33,11 +33,11 @@ async fn one_bad_row_stops_all_letters() {
         ("Name;Email;Amount\nBen;ben@example.net;5\nTotal;;5", "row 3: column `email`"),
         ("Name,Email,Amount\nBen,ben@example.net,\"5\nIda,ida@example.net,6", "row 2 has a misplaced"),
     ] {
-        let (is_done, printed) = bulk(&api, rows, &[]).await;
-        assert!(!is_done && printed.contains(named), "{printed}");
+        let (is_ok, output) = run_bulk(&api, rows, &[]).await;
+        assert!(!is_ok && output.contains(expected), "{output}");
     }
-    let (is_done, printed) = bulk(&api, include_str!("inputs/second.csv"), &["--dry-run"]).await;
-    assert!(is_done && printed.contains("Dear Ida Holm, please pay 980.00 EUR."), "{printed}");
+    let (is_ok, output) = run_bulk(&api, include_str!("inputs/second.csv"), &["--dry-run"]).await;
+    assert!(is_ok && output.contains("Dear Ida Holm, please pay 980.00 EUR."), "{output}");
     assert!(values(&api, "/v1/mails", "mails", "to").await.is_empty());
 }
 
@@ -52,8 +52,8 @@ async fn edited_spreadsheets_send_each_letter_once() {
         (&saved_again, 2),
         (b"sep=;\nName;Email;Amount\nIda Holm;ida@example.net;98\nIda Holm;ida@example.net;98", 3),
     ] {
-        let (is_done, printed) = bulk(&api, rows, &[]).await;
-        assert!(is_done && values(&api, "/v1/mails", "mails", "to").await.len() == total, "{printed}");
+        let (is_ok, output) = run_bulk(&api, rows, &[]).await;
+        assert!(is_ok && values(&api, "/v1/mails", "mails", "to").await.len() == total, "{output}");
     }
 }
 
@@ -68,8 +68,10 @@ async fn a_readable_reference_identifies_no_letter() {
     api.post("/v1/mails", &old).await;
     let rows =
         "Name,Email,Amount,Flat\nBen,ben@example.net,5,1\nIda,ida@example.net,6,2\nIda,ida@example.net,7,3";
-    assert!(bulk(&api, rows, &[]).await.0);
-    assert!(bulk(&api, format!("{rows}\nIda,ida@example.net,8,4"), &["--reference", "flat $flat"]).await.0);
+    assert!(run_bulk(&api, rows, &[]).await.0);
+    assert!(
+        run_bulk(&api, format!("{rows}\nIda,ida@example.net,8,4"), &["--reference", "flat $flat"]).await.0
+    );
     let mut references = values(&api, "/v1/mails", "mails", "reference").await;
     references.sort();
     assert_eq!(references, [digest, "flat 4", "rent", "rent"]);

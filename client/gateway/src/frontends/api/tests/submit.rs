@@ -8,7 +8,7 @@ use super::ApiGateway;
 use crate::model::Stage;
 
 const RAW: (&str, &str) = ("content-type", "message/rfc822");
-const WHOLE: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: Notice\r\nMessage-ID: <1@example.org>\r\n\r\nJune.\r\n";
+const MESSAGE: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: Notice\r\nMessage-ID: <1@example.org>\r\n\r\nJune.\r\n";
 
 fn new_mail() -> Value {
     json!({"from": "Anna Muster <anna@example.org>", "to": "ben@example.net", "subject": "Notice", "text": "June.", "days": 7})
@@ -17,15 +17,15 @@ fn new_mail() -> Value {
 #[tokio::test]
 async fn fields_become_a_sealed_mail() {
     let api = ApiGateway::new().await;
-    let answer = api.post("/v1/mails", &new_mail()).await;
-    assert_eq!(answer.status, 201, "{answer:?}");
-    let fields = ["stage", "from", "to", "subject", "protocol"].map(|field| answer.text(field));
+    let response = api.post("/v1/mails", &new_mail()).await;
+    assert_eq!(response.status, 201, "{response:?}");
+    let fields = ["stage", "from", "to", "subject", "protocol"].map(|field| response.text(field));
     assert_eq!(fields, ["sealed", "anna@example.org", "ben@example.net", "Notice", "CMP1"]);
-    let place = answer.header("location").unwrap();
-    assert_eq!(api.get(place).await.json(), answer.json());
-    let sealed = api.get(&format!("{place}/sealed")).await;
+    let location = response.header("location").unwrap();
+    assert_eq!(api.get(location).await.json(), response.json());
+    let sealed = api.get(&format!("{location}/sealed")).await;
     let sealed = SealedMail::read(sealed.body.as_slice()).unwrap();
-    assert_eq!(sealed.terms().exchange().to_string(), answer.text("exchange"));
+    assert_eq!(sealed.terms().exchange().to_string(), response.text("exchange"));
     let lifetime = sealed.terms().expires.seconds() - sealed.terms().created.seconds();
     assert_eq!(lifetime, 7 * 86_400);
 }
@@ -33,17 +33,17 @@ async fn fields_become_a_sealed_mail() {
 #[tokio::test]
 async fn a_raw_message_is_certified_once() {
     let api = ApiGateway::new().await;
-    let hand_in =
-        async |to: &str| api.request(Method::POST, &format!("/v1/mails?to={to}"), &[RAW], WHOLE).await;
-    let first = hand_in("ben@example.net").await;
+    let submit =
+        async |to: &str| api.request(Method::POST, &format!("/v1/mails?to={to}"), &[RAW], MESSAGE).await;
+    let first = submit("ben@example.net").await;
     assert_eq!((first.status, first.text("message_id").as_str()), (201, "<1@example.org>"));
-    assert_eq!(hand_in("ben@example.net").await.text("id"), first.text("id"));
-    assert_ne!(hand_in("carla@example.net").await.text("id"), first.text("id"));
+    assert_eq!(submit("ben@example.net").await.text("id"), first.text("id"));
+    assert_ne!(submit("carla@example.net").await.text("id"), first.text("id"));
 
     let [anna, ben] =
         ["anna@example.org", "ben@example.net"].map(|text| fairpost::Address::parse(text).unwrap());
     let dated = crate::storage::files::SpooledBuffer::of(
-        format!("Date: 1 Jan 2030 00:00 +0000\r\n{WHOLE}").as_bytes(),
+        format!("Date: 1 Jan 2030 00:00 +0000\r\n{MESSAGE}").as_bytes(),
     )
     .unwrap();
     let mut later = crate::delivery::certify_mail::SubmittedMail::new(anna, ben, dated);
@@ -76,8 +76,8 @@ async fn a_key_sends_for_its_owner_alone() {
     }
     let key = format!("Bearer {other}");
     let headers = [("authorization", key.as_str()), RAW];
-    let answer = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, WHOLE).await;
-    assert_eq!(answer.problem(), (403, "sender_not_allowed".to_owned()));
+    let response = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, MESSAGE).await;
+    assert_eq!(response.problem(), (403, "sender_not_allowed".to_owned()));
 }
 
 #[tokio::test]
@@ -101,15 +101,15 @@ async fn bad_requests_are_refused_with_reasons() {
         ("/v1/mails", &json, with("\"days\":7", "\"days\":91"), "invalid_field"),
         ("/v1/mails", &json, with("\"days\":7", "\"days\":4000000000"), "invalid_field"),
         ("/v1/mails", &json, with("June", &long), "too_large"),
-        ("/v1/mails", &[RAW], WHOLE.to_owned(), "invalid_field"),
-        ("/v1/mails?to=ben", &[RAW], WHOLE.to_owned(), "invalid_field"),
-        ("/v1/mails?too=ben@example.net", &[RAW], WHOLE.to_owned(), "invalid_request"),
-        ("/v1/mails?to=ben@example.net&language=xx", &[RAW], WHOLE.to_owned(), "invalid_field"),
+        ("/v1/mails", &[RAW], MESSAGE.to_owned(), "invalid_field"),
+        ("/v1/mails?to=ben", &[RAW], MESSAGE.to_owned(), "invalid_field"),
+        ("/v1/mails?too=ben@example.net", &[RAW], MESSAGE.to_owned(), "invalid_request"),
+        ("/v1/mails?to=ben@example.net&language=xx", &[RAW], MESSAGE.to_owned(), "invalid_field"),
         (to_ben, &[RAW], "From: anna@example.org\r\n\r\n".to_owned(), "mail_refused"),
-        (to_ben, &[RAW], format!("{WHOLE}{long}"), "too_large"),
+        (to_ben, &[RAW], format!("{MESSAGE}{long}"), "too_large"),
     ] {
-        let answer = api.request(Method::POST, path, headers, body.clone()).await;
-        assert_eq!(answer.problem().1, code, "{path} {headers:?} {body:.200}");
+        let response = api.request(Method::POST, path, headers, body.clone()).await;
+        assert_eq!(response.problem().1, code, "{path} {headers:?} {body:.200}");
     }
     assert_eq!(api.get("/v1/mails").await.json()["mails"], json!([]));
 }
@@ -118,8 +118,8 @@ async fn bad_requests_are_refused_with_reasons() {
 async fn json_with_a_byte_order_mark_is_read() {
     let api = ApiGateway::new().await;
     let headers = [("content-type", "application/json")];
-    let answer = api.request(Method::POST, "/v1/mails", &headers, format!("\u{feff}{}", new_mail())).await;
-    assert_eq!(answer.status, 201, "{answer:?}");
+    let response = api.request(Method::POST, "/v1/mails", &headers, format!("\u{feff}{}", new_mail())).await;
+    assert_eq!(response.status, 201, "{response:?}");
 }
 
 #[tokio::test]
@@ -133,11 +133,11 @@ async fn only_undecided_mails_are_withdrawn() {
         (Stage::Expired, 409),
     ] {
         let mail = api.add_mail("anna@example.org", stage, 0).await;
-        let answer = api.request(Method::POST, &format!("/v1/mails/{}/withdraw", mail.id), &[], "").await;
-        assert_eq!(answer.status, status, "{answer:?}");
+        let response = api.request(Method::POST, &format!("/v1/mails/{}/withdraw", mail.id), &[], "").await;
+        assert_eq!(response.status, status, "{response:?}");
     }
     let tasks = api.gateway.store.take_tasks(fairpost::now(), 10).await.unwrap();
-    assert_eq!(tasks.iter().map(|taken| taken.task.kind()).collect::<Vec<_>>(), ["withdraw"; 2]);
+    assert_eq!(tasks.iter().map(|leased| leased.task.kind()).collect::<Vec<_>>(), ["withdraw"; 2]);
 }
 
 #[tokio::test]
@@ -150,11 +150,11 @@ async fn several_addresses_are_refused() {
     ] {
         let mut mail = new_mail();
         mail[field] = list.into();
-        let answer = api.post("/v1/mails", &mail).await;
-        assert_eq!((answer.status, answer.text("field").as_str()), (422, field), "{list}");
+        let response = api.post("/v1/mails", &mail).await;
+        assert_eq!((response.status, response.text("field").as_str()), (422, field), "{list}");
     }
     let path = "/v1/mails?to=a@example.net,%3Cb@example.net%3E";
-    assert_eq!(api.request(Method::POST, path, &[RAW], WHOLE).await.status, 422);
+    assert_eq!(api.request(Method::POST, path, &[RAW], MESSAGE).await.status, 422);
 }
 
 #[tokio::test]
@@ -162,8 +162,8 @@ async fn a_query_beside_json_counts_or_conflicts() {
     let api = ApiGateway::new().await;
     let mut mail = new_mail();
     for (query, field) in [("days=8", "days"), ("to=carla@example.net", "to"), ("language=xx", "language")] {
-        let answer = api.post(&format!("/v1/mails?{query}"), &mail).await;
-        assert_eq!((answer.status, answer.text("field").as_str()), (422, field));
+        let response = api.post(&format!("/v1/mails?{query}"), &mail).await;
+        assert_eq!((response.status, response.text("field").as_str()), (422, field));
     }
     mail.as_object_mut().unwrap().remove("days");
     let id = api.post("/v1/mails?days=9&language=it&to=ben@example.net", &mail).await.text("id");
@@ -217,8 +217,8 @@ async fn mails_that_earlier_versions_sent_are_sent() {
     ] {
         let mut mail = new_mail();
         mail[field] = value.into();
-        let answer = api.post("/v1/mails?language=de", &mail).await;
-        assert_eq!([answer.text("from"), answer.text("to")], ["anna@example.org", "ben@example.net"]);
+        let response = api.post("/v1/mails?language=de", &mail).await;
+        assert_eq!([response.text("from"), response.text("to")], ["anna@example.org", "ben@example.net"]);
     }
 }
 
@@ -228,7 +228,7 @@ async fn the_apis_own_size_limit_counts() {
         "max_bytes = 30000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 1000",
     )
     .await;
-    let mail = format!("{WHOLE}{}", "June.\r\n".repeat(3000));
+    let mail = format!("{MESSAGE}{}", "June.\r\n".repeat(3000));
     assert_eq!(api.request(Method::POST, "/v1/mails?to=ben@example.net", &[RAW], mail).await.status, 201);
 }
 

@@ -77,7 +77,7 @@ async fn only_our_postfix_can_report_an_acceptance() {
         ] {
             assert!(!stack.deliver_report(&invitation, &forged).await, "{forged}");
         }
-        // The sender gets replies attached.
+        // A reply is attached to the sender's notification, which must not reveal the secret.
         stack.deliver_report(&invitation, &format!("From: ben@example.net\r\n\r\nAbout {secret}\r\n")).await;
         assert!(!stack.await_mail("out-of-office").await.raw.contains(secret));
 
@@ -101,7 +101,7 @@ async fn a_refused_attachment_is_followed_by_a_link() {
         );
         let second = stack.await_mail("has no attachment").await;
         assert!(second.files.is_empty() && second.text.contains("/m/"));
-        assert!(!stack.deliver_report(&first, &bounce).await, "a duplicate ends nothing");
+        assert!(!stack.deliver_report(&first, &bounce).await, "a duplicate bounce is ignored");
         stack
             .await_task(Task::Retry {
                 mail: mail.id.clone(),
@@ -282,9 +282,10 @@ async fn lose_notification(database: &str) {
         stack.await_event("notification_bounced").await,
         stack.json("/events?type=mail.report").await["events"][0]
     );
-    let (second, shown) = (stack.await_mail("An earlier notification").await, stack.mail_json(&mail).await);
-    assert!(second.files.is_empty() && second.return_path.is_empty() && shown["detail"].is_null());
-    assert!(second.text.contains(shown["generated_passphrase"].as_str().unwrap()));
+    let (second, mail_json) =
+        (stack.await_mail("An earlier notification").await, stack.mail_json(&mail).await);
+    assert!(second.files.is_empty() && second.return_path.is_empty() && mail_json["detail"].is_null());
+    assert!(second.text.contains(mail_json["generated_passphrase"].as_str().unwrap()));
     assert!(stack.has_opening_after(&mail, 30).await);
 
     stack.gateway.store.erase(&mail.sender).await.unwrap();

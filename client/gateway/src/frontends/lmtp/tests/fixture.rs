@@ -1,4 +1,4 @@
-//! Test fixture: a gateway at work with its API and pages, a scripted relay, a resolver and a webhook endpoint.
+//! Test fixture: a gateway with its queue, API and pickup pages, a scripted relay, a resolver and a webhook endpoint.
 
 use axum::routing::post;
 use axum::{Json, Router};
@@ -15,14 +15,14 @@ use crate::frontends::{api, pickup_pages};
 use crate::model::{Task, TaskOutcome};
 use crate::testing::serve_http;
 
-/// Only a guard against a hang.
-const HANG: Duration = Duration::from_secs(90);
+/// How long to wait for a mail or a webhook call. It only guards against a hang.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(super) struct GatewayStack {
     pub(super) gateway: Arc<Gateway>,
     pub(super) postfix: LmtpClient,
     pub(super) provider: Provider,
-    heard: UnboundedReceiver<SmtpEvent>,
+    events: UnboundedReceiver<SmtpEvent>,
     unread: Vec<SentMail>,
     webhook: UnboundedReceiver<Value>,
     client: reqwest::Client,
@@ -73,9 +73,9 @@ impl GatewayStack {
         let script = move |command: &str| {
             if command.starts_with("EHLO") { Some("250-mx\r\n250 DSN\r\n") } else { script(command) }
         };
-        let (provider, (relay, heard), (calls, webhook)) =
+        let (provider, (relay, events), (calls, webhook)) =
             (Provider::new(), serve_relay(script).await, unbounded_channel());
-        let hook = serve_http(
+        let webhook_url = serve_http(
             Router::new().route("/", post(async move |Json(event): Json<Value>| drop(calls.send(event)))),
         )
         .await;
@@ -86,7 +86,7 @@ impl GatewayStack {
         let settings = format!(
             "evidence.posting = false\nsubmission.listen = '127.0.0.1:0'\n\
              relay = {{ address = '{relay}', connections = 1, resolver = '{}' }}\n\
-             api = {{ listen = '127.0.0.1:0', internal_webhooks = ['{hook}'] }}\n\
+             api = {{ listen = '127.0.0.1:0', internal_webhooks = ['{webhook_url}'] }}\n\
              pickup = {{ listen = '127.0.0.1:0', url = 'http://{}', authority = 'ca' }}\n{tables}",
             resolver().await,
             pages.local_addr().unwrap()
@@ -103,8 +103,8 @@ impl GatewayStack {
         let postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         let stack =
-            Self { gateway, postfix, provider, heard, unread: Vec::new(), webhook, client, api: url, key };
-        stack.post("/webhooks", &json!({"url": hook})).await;
+            Self { gateway, postfix, provider, events, unread: Vec::new(), webhook, client, api: url, key };
+        stack.post("/webhooks", &json!({"url": webhook_url})).await;
         stack
     }
 
@@ -142,14 +142,14 @@ impl GatewayStack {
     pub(super) async fn await_mail(&mut self, words: &str) -> SentMail {
         let mut envelope = String::new();
         loop {
-            if let Some(place) = self.unread.iter().position(|letter| letter.text.contains(words)) {
-                return self.unread.remove(place);
+            if let Some(index) = self.unread.iter().position(|letter| letter.text.contains(words)) {
+                return self.unread.remove(index);
             }
-            let heard = tokio::time::timeout(HANG, self.heard.recv()).await;
-            match heard
+            let event = tokio::time::timeout(EVENT_TIMEOUT, self.events.recv()).await;
+            match event
                 .unwrap_or_else(|_| {
                     panic!(
-                        "no {words:?} in {:?}",
+                        "timed out awaiting a mail with {words:?}, got {:?}",
                         self.unread.iter().map(|one| &one.text).collect::<Vec<_>>()
                     )
                 })
@@ -178,7 +178,8 @@ impl GatewayStack {
     /// Waits for a webhook call with this type of event or of report, and skips others.
     pub(super) async fn await_event(&mut self, kind: &str) -> Value {
         loop {
-            let event = tokio::time::timeout(HANG, self.webhook.recv()).await.expect(kind).unwrap();
+            let event = tokio::time::timeout(EVENT_TIMEOUT, self.webhook.recv()).await;
+            let event = event.unwrap_or_else(|_| panic!("timed out awaiting the event {kind}")).unwrap();
             if event["type"] == kind || event["report"]["type"] == kind {
                 return event;
             }
@@ -187,9 +188,9 @@ impl GatewayStack {
 
     /// Delivers a report about this mail. Returns whether the gateway acted on it.
     pub(super) async fn deliver_report(&mut self, letter: &SentMail, report: &str) -> bool {
-        let answers = self.postfix.send("", &[&letter.return_path], report).await;
-        assert!(answers[0].starts_with("250 "), "{answers:?}");
-        answers[0].ends_with("noted")
+        let replies = self.postfix.send("", &[&letter.return_path], report).await;
+        assert!(replies[0].starts_with("250 "), "{replies:?}");
+        replies[0].ends_with("noted")
     }
 
     pub(super) async fn mail_json(&self, mail: &Mail) -> Value {
@@ -209,6 +210,7 @@ impl GatewayStack {
         self.gateway.store.complete(&Task::Follow { mail: mail.id.clone() }, &outcome).await.unwrap();
     }
 
+    /// Waits until the task is done.
     pub(super) async fn await_task(&self, task: Task) {
         let mut changes = self.gateway.store.watch_tasks();
         while self.gateway.store.has_task(&task).await.unwrap() {

@@ -55,7 +55,7 @@ async fn tagged_return_paths_work_but_authenticate_nobody() {
 async fn the_connector_needs_secret_signature_and_tls() {
     let ((mut stack, mut port), mail) =
         (connector("").await, format!("{ORIGIN}{}", input("rewritten-envelope-mail")));
-    for (genuine, changed, reply) in [
+    for (genuine, changed, expected) in [
         ("first-secret", "guess", "550 "),
         ("first-secret", "second-secret", "not certified"),
         ("X-Fairpost-Connector", "X-Other", "550 "),
@@ -74,14 +74,14 @@ async fn the_connector_needs_secret_signature_and_tls() {
         ("ESMTPS", "ESMTP", "TLS"),
         ("Subject:", "Auto-Submitted: auto-replied\r\nSubject:", "dropped"),
     ] {
-        let answer = port.send(ANNA, &BEN, &mail.replace(genuine, changed)).await.remove(0);
-        assert!(answer.contains(reply), "{changed}: {answer}");
+        let reply = port.send(ANNA, &BEN, &mail.replace(genuine, changed)).await.remove(0);
+        assert!(reply.contains(expected), "{changed}: {reply}");
     }
     assert_eq!(stack.json("/mails").await["mails"], json!([]));
     assert!(!stack.await_mail("enable DKIM").await.raw.contains("first-secret"));
 
     let sent = port.certify(&stack.gateway, BEN[0], &mail).await;
-    assert!(!content(&stack.provider, &stack.gateway, &sent).await.contains("first-secret"));
+    assert!(!released_content(&stack.provider, &stack.gateway, &sent).await.contains("first-secret"));
     stack.await_mail(&stack.gateway.config.portal_mail_url(&sent).unwrap()).await;
 }
 
@@ -132,11 +132,12 @@ async fn a_number_in_the_subject_is_never_ignored() {
 #[tokio::test]
 async fn fields_count_as_google_writes_them() {
     let (stack, mut port) = connector("").await;
-    let more = "X-Fairpost-Connector: second-secret\r\nX-X-Fairpost-Passphrase: third-secret\r\n";
-    let mail = format!("{}{more}{}", ORIGIN.replace("X-F", "X-X-F"), input("rewritten-envelope-mail"));
+    let extra_fields = "X-Fairpost-Connector: second-secret\r\nX-X-Fairpost-Passphrase: third-secret\r\n";
+    let mail =
+        format!("{}{extra_fields}{}", ORIGIN.replace("X-F", "X-X-F"), input("rewritten-envelope-mail"));
     let sent = port.certify(&stack.gateway, BEN[0], &mail).await;
     assert!(sent.options.factor.is_some());
-    assert!(!content(&stack.provider, &stack.gateway, &sent).await.contains("-secret"));
+    assert!(!released_content(&stack.provider, &stack.gateway, &sent).await.contains("-secret"));
 }
 
 #[tokio::test]
@@ -144,7 +145,7 @@ async fn no_bounce_returns_a_known_secret() {
     let ((mut stack, mut port), mail) =
         (connector("").await, format!("{ORIGIN}{}", input("rewritten-envelope-mail")));
     let from = |author: &str| mail.replace("From: anna@example.org", &format!("From: {author}"));
-    for (mail, to, told, words) in [
+    for (mail, to, notified, words) in [
         (from("anna@tax.example.org"), BEN[0], "anna@tax.example.org", "not set up"),
         (from("stranger@example.net"), BEN[0], ANNA, "not set up"),
         (mail.replace("DKIM-Signature", "X-Other"), "carla@example.org", ANNA, "does not sign"),
@@ -153,7 +154,7 @@ async fn no_bounce_returns_a_known_secret() {
         let reply = port.send(ANNA, &[to], &mail).await.remove(0);
         assert!(reply.starts_with("250") && reply.contains("not certified"), "{reply}");
         let letter = stack.await_mail(words).await;
-        assert!(letter.envelope.contains(told) && !letter.raw.contains("first-secret"), "{letter:?}");
+        assert!(letter.envelope.contains(notified) && !letter.raw.contains("first-secret"), "{letter:?}");
     }
 }
 

@@ -29,30 +29,30 @@ const MAIL: &str = "Received: from laptop by mx.example.org id 4abc; Mon, 21 Dec
     X-Original-To: lawyer@example.com\r\nFrom: Anna <anna@example.org>\r\nTo: ben@example.net\r\nBcc: lawyer@example.com\r\n\
     Subject: =?utf-8?q?K=C3=BCndigung?=\r\nMessage-ID: <one@example.org>\r\nContent-Language: de-AT\r\n\r\nzum 31. M\u{e4}rz\r\n";
 
-/// A connection as Postfix has one.
+/// An LMTP connection to the gateway, in Postfix's role.
 struct LmtpClient {
     stream: BufReader<TcpStream>,
 }
 
 impl LmtpClient {
-    async fn connect(gateway: &Arc<Gateway>, door: ListenerKind) -> Self {
+    async fn connect(gateway: &Arc<Gateway>, kind: ListenerKind) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(accept_connections(Arc::clone(gateway), listener, door));
+        tokio::spawn(accept_connections(Arc::clone(gateway), listener, kind));
         let mut postfix = Self { stream: BufReader::new(TcpStream::connect(address).await.unwrap()) };
         assert_eq!(postfix.read_reply().await, "220 certified.example.org LMTP Fairpost");
         assert!(postfix.command("LHLO mx.example.org\r\n").await.contains("250-PIPELINING\n"));
         postfix
     }
 
-    /// One answer, with all its lines.
+    /// Reads one reply, with all its lines.
     async fn read_reply(&mut self) -> String {
-        let mut answer = String::new();
+        let mut reply = String::new();
         loop {
-            let start = answer.len();
-            self.stream.read_line(&mut answer).await.unwrap();
-            if answer.as_bytes()[start..].get(3) != Some(&b'-') {
-                return answer.replace("\r\n", "\n").trim_end().to_owned();
+            let start = reply.len();
+            self.stream.read_line(&mut reply).await.unwrap();
+            if reply.as_bytes()[start..].get(3) != Some(&b'-') {
+                return reply.replace("\r\n", "\n").trim_end().to_owned();
             }
         }
     }
@@ -62,34 +62,33 @@ impl LmtpClient {
         self.read_reply().await
     }
 
-    /// Hands a mail over at once, as pipelining allows; gives the answers to recipients, and to the mail for each that
-    /// was taken.
+    /// Sends a mail with pipelining. Returns the refusals of RCPT, then the reply to DATA for each accepted recipient.
     async fn send(&mut self, from: &str, to: &[&str], mail: &str) -> Vec<String> {
         let recipients: String = to.iter().map(|to| format!("RCPT TO:<{to}>\r\n")).collect();
         let start = self.command(&format!("MAIL FROM:<{from}> BODY=8BITMIME\r\n{recipients}DATA\r\n")).await;
         assert_eq!(start, "250 2.1.0 ok");
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for _ in to {
-            answers.push(self.read_reply().await);
+            replies.push(self.read_reply().await);
         }
-        let taken = answers.iter().filter(|answer| answer.starts_with("250")).count();
+        let accepted = replies.iter().filter(|reply| reply.starts_with("250")).count();
         if self.read_reply().await.starts_with("354") {
             self.stream
                 .write_all(format!("{}.\r\n", mail.replace("\r\n.", "\r\n..")).as_bytes())
                 .await
                 .unwrap();
-            for _ in 0..taken {
-                answers.push(self.read_reply().await);
+            for _ in 0..accepted {
+                replies.push(self.read_reply().await);
             }
         }
-        answers.retain(|answer| answer != "250 2.1.5 ok");
-        answers
+        replies.retain(|reply| reply != "250 2.1.5 ok");
+        replies
     }
 
-    /// Has a mail certified; gives it as it is stored.
+    /// Submits a mail from Anna, and returns it as it is stored.
     async fn certify(&mut self, gateway: &Gateway, to: &str, mail: &str) -> Mail {
-        let answers = self.send(ANNA, &[to], mail).await;
-        let id = answers[0].strip_prefix("250 2.0.0 certified as ").unwrap_or_else(|| panic!("{answers:?}"));
+        let replies = self.send(ANNA, &[to], mail).await;
+        let id = replies[0].strip_prefix("250 2.0.0 certified as ").unwrap_or_else(|| panic!("{replies:?}"));
         let id = id.trim_end_matches(" earlier");
         gateway.store.expect_mail(id).await
     }
@@ -109,23 +108,23 @@ async fn connect_to_submission() -> (Provider, Arc<Gateway>, LmtpClient) {
     (provider, gateway, postfix)
 }
 
-/// A gateway that hands mails on to this server, with further settings.
-async fn gateway_with_relay(provider: &Provider, address: SocketAddr, more: &str) -> Arc<Gateway> {
+/// A gateway that relays mails to this server, with further settings.
+async fn gateway_with_relay(provider: &Provider, address: SocketAddr, settings: &str) -> Arc<Gateway> {
     let config = format!(
         "{}[relay]\naddress = '{address}'\ninbound_address = '{address}'\npickup_url = 'https://pickup.example.org'\n[submission]\nlisten = '127.0.0.1:0'\n\
-         max_bytes = 200000\nrecipients = 3\nconnections = 2\n{more}",
+         max_bytes = 200000\nrecipients = 3\nconnections = 2\n{settings}",
         no_cards().await
     );
     provider.gateway_with(&config).await
 }
 
 /// What the recipient of a mail reads once it is released.
-async fn content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String {
+async fn released_content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String {
     let part = gateway.store.files().get(&mail.sealed_file()).await.unwrap().unwrap();
     let mut sealed = SealedMail::read(part).unwrap();
     let reader = match gateway.store.expect_delivery(&mail.exchange).await.identity {
-        Some(own) => {
-            let text = gateway.vault.decrypt(&own).unwrap();
+        Some(encrypted) => {
+            let text = gateway.vault.decrypt(&encrypted).unwrap();
             fairpost::Identity::from_secret_text(std::str::from_utf8(&text).unwrap()).unwrap()
         }
         None => provider.certified_identity(mail.recipient.as_str()),
@@ -133,18 +132,18 @@ async fn content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String 
     let lock = sealed.lock_for(reader.sealing_key()).unwrap();
     let (cluster, verdict, exchange) = (provider.trust.cluster(), Verdict::Released, sealed.exchange());
     let token = provider.token(&Message::Verdict { cluster, verdict, exchange });
-    let mut content = Vec::new();
-    sealed.unlock(&lock, &token, &mut content).unwrap();
-    String::from_utf8(content).unwrap()
+    let mut released_content = Vec::new();
+    sealed.unlock(&lock, &token, &mut released_content).unwrap();
+    String::from_utf8(released_content).unwrap()
 }
 
 #[tokio::test]
 async fn each_recipient_gets_a_separate_reply() {
     let (_provider, gateway, mut postfix) = connect_to_submission().await;
-    let answers =
+    let replies =
         postfix.send(ANNA, &["ben@example.net", "gr\u{fc}n@example.net", "bea@example.com"], MAIL).await;
-    assert!(answers[0].starts_with("553 5.1.3 the recipient's address"), "{answers:?}");
-    assert!(answers[1..].iter().all(|answer| answer.starts_with("250 2.0.0 certified as ")), "{answers:?}");
+    assert!(replies[0].starts_with("553 5.1.3 the recipient's address"), "{replies:?}");
+    assert!(replies[1..].iter().all(|reply| reply.starts_with("250 2.0.0 certified as ")), "{replies:?}");
     let mails = gateway
         .store
         .mails_of(&AddressOrDomain::Domain("example.org".to_owned()), &Default::default(), None, 9)
@@ -171,7 +170,7 @@ async fn recipients_read_nothing_of_the_others() {
         let mail = postfix.certify(&gateway, to, MAIL).await;
         let expected = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: =?utf-8?q?K=C3=BCndigung?=\r\n\
             Message-ID: <one@example.org>\r\nContent-Language: de-AT\r\n\r\nzum 31. März\r\n";
-        assert_eq!(content(&provider, &gateway, &mail).await, expected);
+        assert_eq!(released_content(&provider, &gateway, &mail).await, expected);
     }
 }
 
@@ -179,9 +178,9 @@ async fn recipients_read_nothing_of_the_others() {
 async fn refusals_say_what_is_wrong() {
     let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let from = |from: &str| MAIL.replace("Anna <anna@example.org>", from);
-    let above = |line: &str| format!("{line}\r\n{MAIL}");
+    let with_field = |line: &str| format!("{line}\r\n{MAIL}");
     let large = format!("{MAIL}{}", "large\r\n".repeat(40_000));
-    for (sender, mail, answer) in [
+    for (sender, mail, expected) in [
         (
             ANNA,
             from("Boss <boss@example.org>"),
@@ -194,7 +193,7 @@ async fn refusals_say_what_is_wrong() {
         ),
         (
             ANNA,
-            above("From: boss@example.org"),
+            with_field("From: boss@example.org"),
             "550 5.7.1 the From address of this mail is boss@example.org, Anna",
         ),
         (ANNA, from(""), "550 5.7.1 the From address of this mail is nobody"),
@@ -208,16 +207,18 @@ async fn refusals_say_what_is_wrong() {
         (ANNA, "From: anna@example.org\r\nSubject:\r\n\r\n\r\n".to_owned(), "554 5.6.0 this mail is empty"),
         (
             ANNA,
-            above("Fairpost-Gateway: certified.example.org"),
+            with_field("Fairpost-Gateway: certified.example.org"),
             "554 5.4.6 mail loop: this mail was already certified here",
         ),
         (ANNA, large, "552 5.3.4 this mail has 0.2 MB, and the limit for certified mail is"),
     ] {
-        let answers = postfix.send(sender, &["ben@example.net"], &mail).await;
-        assert!(answers.len() == 1 && answers[0].starts_with(answer), "{answer}: {answers:?}");
+        let replies = postfix.send(sender, &["ben@example.net"], &mail).await;
+        assert!(replies.len() == 1 && replies[0].starts_with(expected), "{expected}: {replies:?}");
     }
-    // Another gateway's mark is none of ours, and capital letters make no other sender.
-    postfix.certify(&gateway, "ben@example.net", &above("Fairpost-Gateway: certified.example.net")).await;
+    // Another gateway's marker is no loop, and the sender's address is case-insensitive.
+    postfix
+        .certify(&gateway, "ben@example.net", &with_field("Fairpost-Gateway: certified.example.net"))
+        .await;
     postfix.certify(&gateway, "ben@example.net", &from("ANNA@EXAMPLE.ORG")).await;
 }
 
@@ -229,12 +230,12 @@ async fn a_repeated_mail_is_the_same_one() {
     for (to, mail, number) in [
         ("ben@example.net", MAIL.to_owned(), 1),
         ("ben@example.net", MAIL.to_owned(), 1),
-        // Postfix took it into its queue again (`postsuper -r`), and has put a line above.
+        // Postfix has requeued the mail (`postsuper -r`), and added a `Received` field.
         ("ben@example.net", format!("Received: by mx.example.org id 4abd\r\n{MAIL}"), 1),
         ("bea@example.net", MAIL.to_owned(), 2),
         ("ben@example.net", MAIL.replace("<one@", "<two@"), 3),
         ("ben@example.net", MAIL.replace("31.", "30."), 4),
-        // Without a Message-ID, each that Postfix received is one.
+        // Without a Message-ID, Postfix's queue ID tells mails apart.
         ("ben@example.net", nameless.clone(), 5),
         ("ben@example.net", nameless.clone(), 5),
         ("ben@example.net", nameless.replace("id 4abc", "id 4abe"), 6),
@@ -292,13 +293,13 @@ async fn past_a_limit_the_next_mail_is_taken() {
     assert!(large.starts_with("552 5.3.4 this mail has 25.0 MB"), "{large}");
     assert!(postfix.command("DATA\r\n").await.starts_with("503"));
     let all = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
-    let answers = postfix.send(ANNA, &all, MAIL).await;
-    assert!(answers[0].starts_with("452 4.5.3 too many recipients, the limit is 3"), "{answers:?}");
-    assert_eq!(answers.len(), 4);
+    let replies = postfix.send(ANNA, &all, MAIL).await;
+    assert!(replies[0].starts_with("452 4.5.3 too many recipients, the limit is 3"), "{replies:?}");
+    assert_eq!(replies.len(), 4);
 
     let address = postfix.stream.get_ref().peer_addr().unwrap();
     let mut second = BufReader::new(TcpStream::connect(address).await.unwrap());
-    // Once it is greeted, it counts.
+    // A connection counts towards the limit once it has its greeting.
     second.read_line(&mut String::new()).await.unwrap();
     let mut third = String::new();
     TcpStream::connect(address).await.unwrap().read_to_string(&mut third).await.unwrap();
@@ -312,23 +313,23 @@ async fn only_a_dot_between_two_crlf_ends_a_mail() {
     let hidden =
         "\n.\r\nMAIL FROM:<boss@example.org>\r\nRCPT TO:<ben@example.net>\r\nDATA\r\n\r.\r\n.\n..x\r\n";
     let mail = postfix.certify(&gateway, "ben@example.net", &format!("{MAIL}{hidden}")).await;
-    assert!(content(&provider, &gateway, &mail).await.ends_with(hidden));
-    // One with nothing at all ends as well.
-    let answers = postfix.send(ANNA, &["ben@example.net"], "").await;
-    assert!(answers[0].starts_with("550 5.7.1 the From address of this mail is nobody"), "{answers:?}");
+    assert!(released_content(&provider, &gateway, &mail).await.ends_with(hidden));
+    // The dot also ends an empty mail.
+    let replies = postfix.send(ANNA, &["ben@example.net"], "").await;
+    assert!(replies[0].starts_with("550 5.7.1 the From address of this mail is nobody"), "{replies:?}");
     assert_eq!(postfix.command("QUIT\r\n").await, "221 2.0.0 bye");
 }
 
 #[tokio::test]
 async fn idle_timeout_and_shutdown_get_a_reply() {
     let provider = Provider::new();
-    let patient = gateway_without_relay(&provider).await;
-    let mut postfix = LmtpClient::connect(&patient, ListenerKind::Submission).await;
-    patient.stop();
+    let default_gateway = gateway_without_relay(&provider).await;
+    let mut postfix = LmtpClient::connect(&default_gateway, ListenerKind::Submission).await;
+    default_gateway.stop();
     assert_eq!(postfix.read_reply().await, "421 4.3.2 the gateway is shutting down: try again");
-    let hasty =
+    let short_timeout_gateway =
         gateway_with_relay(&provider, SocketAddr::from(([127, 0, 0, 1], 1)), "idle_seconds = 1").await;
-    let mut postfix = LmtpClient::connect(&hasty, ListenerKind::Submission).await;
+    let mut postfix = LmtpClient::connect(&short_timeout_gateway, ListenerKind::Submission).await;
     assert_eq!(postfix.read_reply().await, "421 4.4.2 timeout: no input for 1 seconds");
 }
 
@@ -361,7 +362,7 @@ async fn typos_and_capitals_get_no_identity() {
 }
 
 /// A sealed mail from another provider's customer to Bea, who is one of this provider.
-async fn from_elsewhere(provider: &Provider, gateway: &Gateway) -> String {
+async fn foreign_sealed_mail(provider: &Provider, gateway: &Gateway) -> String {
     let (eve, bea) =
         (provider.certified_identity("eve@example.net"), Address::parse("bea@example.com").unwrap());
     let bea = gateway.customers.identity(&bea).await.unwrap();
@@ -389,45 +390,45 @@ async fn from_elsewhere(provider: &Provider, gateway: &Gateway) -> String {
 #[tokio::test]
 async fn sealed_mails_for_customers_get_a_link() {
     let provider = Provider::new();
-    let (address, mut heard) = serve_relay(accept_all).await;
+    let (address, mut events) = serve_relay(accept_all).await;
     let gateway = gateway_with_relay(&provider, address, "").await;
     let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
     let mut next = async || {
         loop {
-            if let SmtpEvent::Mail(mail) = heard.recv().await.unwrap() {
+            if let SmtpEvent::Mail(mail) = events.recv().await.unwrap() {
                 return mail.strip_suffix(".\r\n").unwrap().replace("\r\n..", "\r\n.");
             }
         }
     };
-    let sealed = from_elsewhere(&provider, &gateway).await;
+    let sealed = foreign_sealed_mail(&provider, &gateway).await;
     let exchange = SealedMail::read(sealed.as_bytes()).unwrap().exchange();
-    // Postfix may hand it over twice; its link stays the same.
-    let mut arrived = Vec::new();
+    // Postfix may deliver the mail twice. Its link stays the same.
+    let mut forwarded = Vec::new();
     for _ in 0..2 {
         assert_eq!(
             postfix.send("eve@example.net", &["bea@example.com"], &sealed).await,
             ["250 2.0.0 forwarded"]
         );
-        arrived.push(next().await);
+        forwarded.push(next().await);
     }
     let delivery = gateway.store.expect_delivery(&exchange.to_string()).await;
     assert_eq!((delivery.sender.as_str(), delivery.protocol), ("eve@example.net", Protocol::Cmp2));
     assert!(
-        arrived[0].contains(&format!("https://pickup.example.org/m/{}", delivery.link)),
+        forwarded[0].contains(&format!("https://pickup.example.org/m/{}", delivery.link)),
         "{}",
-        arrived[0]
+        forwarded[0]
     );
     assert!(
-        arrived[0].starts_with("Received: from elsewhere\r\n")
-            && arrived[0].contains("<elsewhere@certified.example.net>")
+        forwarded[0].starts_with("Received: from elsewhere\r\n")
+            && forwarded[0].contains("<elsewhere@certified.example.net>")
     );
-    assert_eq!(SealedMail::read(arrived[0].as_bytes()).unwrap().exchange(), exchange);
-    assert_eq!(arrived[0], arrived[1]);
+    assert_eq!(SealedMail::read(forwarded[0].as_bytes()).unwrap().exchange(), exchange);
+    assert_eq!(forwarded[0], forwarded[1]);
 
-    // Everything else goes on as it came, also that mail if it comes by once more, or to somebody else.
+    // Forwarded unchanged: an ordinary mail, one that has its link, and sealed mails for other recipients.
     for (to, mail) in [
         ("bea@example.com", MAIL),
-        ("bea@example.com", arrived[0].as_str()),
+        ("bea@example.com", forwarded[0].as_str()),
         ("eve@example.org", sealed.as_str()),
         ("ben@example.net", sealed.as_str()),
     ] {
@@ -439,7 +440,7 @@ async fn sealed_mails_for_customers_get_a_link() {
 #[tokio::test]
 async fn customers_mails_wait_while_postfix_refuses() {
     let provider = Provider::new();
-    let (address, _heard) = serve_relay(|command| match command {
+    let (address, _events) = serve_relay(|command| match command {
         command if command.starts_with("RCPT TO:<bea@") => Some("550 5.1.1 nobody of this name\r\n"),
         command if command.starts_with("RCPT") => Some("450 4.2.0 later\r\n"),
         other => accept_all(other),
@@ -447,14 +448,14 @@ async fn customers_mails_wait_while_postfix_refuses() {
     .await;
     let gateway = gateway_with_relay(&provider, address, "").await;
     let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
-    let answers = postfix.send("eve@example.net", &["bea@example.com", "anna@example.org"], MAIL).await;
-    assert_eq!(answers, ["550 5.1.1 nobody of this name", "450 4.2.0 later"]);
+    let replies = postfix.send("eve@example.net", &["bea@example.com", "anna@example.org"], MAIL).await;
+    assert_eq!(replies, ["550 5.1.1 nobody of this name", "450 4.2.0 later"]);
 }
 
 #[tokio::test]
 async fn incoming_envelopes_go_back_as_they_came() {
     let provider = Provider::new();
-    let (address, mut heard) = serve_relay(accept_all).await;
+    let (address, mut events) = serve_relay(accept_all).await;
     let gateway = gateway_with_relay(&provider, address, "").await;
     let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
     let long = format!("{}@example.net", "a".repeat(1000));
@@ -468,11 +469,11 @@ async fn incoming_envelopes_go_back_as_they_came() {
         "ü@ü.example",
     ] {
         assert_eq!(postfix.send(path, &[path], MAIL).await, ["250 2.0.0 forwarded"], "{path}");
-        let events: Vec<_> = std::iter::from_fn(|| heard.try_recv().ok()).collect();
+        let received: Vec<_> = std::iter::from_fn(|| events.try_recv().ok()).collect();
         for start in [format!("MAIL FROM:<{path}> SIZE="), format!("RCPT TO:<{path}>")] {
             let is_expected =
                 |event: &SmtpEvent| matches!(event, SmtpEvent::Command(line) if line.starts_with(&start));
-            assert!(events.iter().any(is_expected), "{start}: {events:?}");
+            assert!(received.iter().any(is_expected), "{start}: {received:?}");
         }
     }
     assert!(postfix.command("MAIL FROM:<a> AUTH=<> SIZE=100000001\r\n").await.starts_with("552 "));

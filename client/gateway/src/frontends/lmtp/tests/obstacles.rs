@@ -52,7 +52,7 @@ async fn a_bounced_code_reaches_the_sender() {
 
 #[tokio::test]
 async fn sms_failures_reach_the_sender_and_keep_codes() {
-    for (answer, page, reason, is_valid) in [
+    for (response, page, reason, is_valid) in [
         (Some((400, "unknown number +447700900123")), "check your mobile number", "unknown number +…", false),
         (
             Some((200, r#"{"messages": [{"error-text": "barred"}]}"#)),
@@ -66,7 +66,7 @@ async fn sms_failures_reach_the_sender_and_keep_codes() {
         let (sent, mut texts) = unbounded_channel();
         let service = async move |Json(sms): Json<Value>| {
             sent.send(code_in(sms["text"].as_str().unwrap())).unwrap();
-            let Some((status, body)) = answer else { return std::future::pending().await };
+            let Some((status, body)) = response else { return std::future::pending().await };
             (StatusCode::from_u16(status).unwrap(), body)
         };
         let url = serve_http(Router::new().route("/", post(service))).await;

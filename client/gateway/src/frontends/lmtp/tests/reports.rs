@@ -8,8 +8,8 @@ use crate::delivery::queue;
 use crate::model::{Task, TaskOutcome};
 use crate::services::smtp::ReturnPath;
 
-/// A mail from Anna to Ben whose invitation is on its way, and a gateway at work.
-struct Sent {
+/// A mail from Anna to Ben whose invitation the relay has accepted, and a gateway that runs its queue.
+struct SentInvitation {
     gateway: Arc<Gateway>,
     postfix: LmtpClient,
     mail: Mail,
@@ -18,7 +18,7 @@ struct Sent {
     _provider: Provider,
 }
 
-impl Sent {
+impl SentInvitation {
     async fn new(has_unsigned_port: bool) -> Self {
         let provider = Provider::new();
         let ((address, mut signed), (other, unsigned)) =
@@ -37,22 +37,22 @@ impl Sent {
         Self { gateway, postfix, mail, signed, unsigned, _provider: provider }
     }
 
-    /// Returns whether the gateway acted on it.
+    /// Delivers a mail to the invitation's return path. Returns whether the gateway acted on it.
     async fn receive(&mut self, from: &str, report: &str) -> bool {
         let to = ReturnPath::Invitation(self.mail.id.clone()).address(&self.gateway.config);
-        let answers = self.postfix.send(from, &[&to], report).await;
-        assert!(answers[0].starts_with("250 2.0.0"), "{answers:?}");
-        answers[0].ends_with("noted")
+        let replies = self.postfix.send(from, &[&to], report).await;
+        assert!(replies[0].starts_with("250 2.0.0"), "{replies:?}");
+        replies[0].ends_with("noted")
     }
 
-    async fn now(&self) -> Mail {
+    async fn stored_mail(&self) -> Mail {
         self.gateway.store.expect_mail(&self.mail.id).await
     }
 
     /// Ends the mail as the cluster's verdict would, and returns the notification.
     async fn expire(&mut self) -> String {
-        let progress = TaskOutcome::Reached { stage: Stage::Expired, at: Some(fairpost::now()) };
-        self.gateway.store.complete(&Task::Follow { mail: self.mail.id.clone() }, &progress).await.unwrap();
+        let outcome = TaskOutcome::Reached { stage: Stage::Expired, at: Some(fairpost::now()) };
+        self.gateway.store.complete(&Task::Follow { mail: self.mail.id.clone() }, &outcome).await.unwrap();
         self.notification().await
     }
 
@@ -61,9 +61,9 @@ impl Sent {
     }
 }
 
-async fn next_mail(heard: &mut UnboundedReceiver<SmtpEvent>) -> String {
+async fn next_mail(events: &mut UnboundedReceiver<SmtpEvent>) -> String {
     loop {
-        if let SmtpEvent::Mail(mail) = heard.recv().await.unwrap() {
+        if let SmtpEvent::Mail(mail) = events.recv().await.unwrap() {
             return mail;
         }
     }
@@ -87,40 +87,53 @@ fn report(recipient: &str, action: &str, reason: &str) -> String {
 
 #[tokio::test]
 async fn a_failure_has_the_mail_withdrawn() {
-    let mut sent = Sent::new(false).await;
+    let mut sent = SentInvitation::new(false).await;
     assert!(!sent.receive("", &report("ben@example.net", "relayed", "250 2.0.0 ok")).await);
     assert!(sent.receive("", &report("ben@example.net", "failed", "552 5.2.2 Quota exceeded")).await);
-    assert_eq!(sent.now().await.detail, "552 5.2.2 Quota exceeded");
+    assert_eq!(sent.stored_mail().await.detail, "552 5.2.2 Quota exceeded");
     // The cluster may find that the deadline came first.
-    let told = sent.expire().await;
-    assert!(told.contains("The invitation did not arrive.") && told.contains("replied: 552 5.2.2"), "{told}");
+    let notification = sent.expire().await;
+    assert!(
+        notification.contains("The invitation did not arrive.")
+            && notification.contains("replied: 552 5.2.2"),
+        "{notification}"
+    );
 }
 
 #[tokio::test]
 async fn a_failed_alias_branch_ends_nothing() {
-    let mut sent = Sent::new(false).await;
+    let mut sent = SentInvitation::new(false).await;
     assert!(sent.receive("", &report("gone@example.net", "failed", "550 5.1.1 user unknown")).await);
-    let told = sent.notification().await;
+    let notification = sent.notification().await;
     for words in ["gone@example.net", "550 5.1.1 user unknown", "stays open"] {
-        assert!(told.contains(words), "{told}");
+        assert!(notification.contains(words), "{notification}");
     }
-    assert_eq!(sent.now().await.detail, "");
+    assert_eq!(sent.stored_mail().await.detail, "");
 }
 
 #[tokio::test]
 async fn delays_and_late_failures_reach_the_sender() {
-    let mut sent = Sent::new(false).await;
+    let mut sent = SentInvitation::new(false).await;
     let delay = report("ben@example.net", "delayed", "451 4.4.1 connection timed out");
     assert_eq!([sent.receive("", &delay).await, sent.receive("", &delay).await], [true, false]);
-    let told = sent.notification().await;
-    assert!(told.contains("is delayed") && told.contains("connection timed out"), "{told}");
-    let told = sent.expire().await;
-    assert!(told.contains("may never have arrived") && told.contains("connection timed out"), "{told}");
+    let notification = sent.notification().await;
+    assert!(
+        notification.contains("is delayed") && notification.contains("connection timed out"),
+        "{notification}"
+    );
+    let notification = sent.expire().await;
+    assert!(
+        notification.contains("may never have arrived") && notification.contains("connection timed out"),
+        "{notification}"
+    );
 
     assert!(sent.receive("", &report("ben@example.net", "failed", "451 4.4.7 retry time exceeded")).await);
-    let told = sent.notification().await;
-    assert!(told.contains("did not arrive") && told.contains("retry time exceeded"), "{told}");
-    assert!(!told.contains("stays open"), "{told}");
+    let notification = sent.notification().await;
+    assert!(
+        notification.contains("did not arrive") && notification.contains("retry time exceeded"),
+        "{notification}"
+    );
+    assert!(!notification.contains("stays open"), "{notification}");
 }
 
 #[tokio::test]
@@ -129,28 +142,28 @@ async fn outsiders_mails_are_wrapped_and_unsigned() {
     let unknown = "From: MAILER-DAEMON@mx.example.net\r\nContent-Type: multipart/report; boundary=B\r\n\r\n\
                    --B\r\n\r\nZustand f\u{fc}nf\r\n--B--\r\n";
     for has_unsigned_port in [true, false] {
-        let mut sent = Sent::new(has_unsigned_port).await;
+        let mut sent = SentInvitation::new(has_unsigned_port).await;
         for (from, original, words) in
             [("eve@example.net", forged, "a reply"), ("", unknown, "could not interpret")]
         {
             assert!(sent.receive(from, original).await);
             let raw = next_mail(if has_unsigned_port { &mut sent.unsigned } else { &mut sent.signed }).await;
-            let told = MessageParser::new().parse(&raw).unwrap();
+            let notification = MessageParser::new().parse(&raw).unwrap();
             assert_eq!(
-                told.from().unwrap().first().unwrap().address(),
+                notification.from().unwrap().first().unwrap().address(),
                 Some("receipts@certified.example.org")
             );
             assert!(text(&raw).contains(words) && raw.is_ascii(), "{raw}");
-            let attached = String::from_utf8_lossy(told.attachment(0).unwrap().contents());
+            let attached = String::from_utf8_lossy(notification.attachment(0).unwrap().contents());
             assert_eq!(attached.trim_end(), original.trim_end());
         }
-        assert_eq!(sent.now().await.detail, "");
+        assert_eq!(sent.stored_mail().await.detail, "");
     }
 }
 
 #[tokio::test]
 async fn only_the_newest_codes_bounce_counts() {
-    let mut sent = Sent::new(false).await;
+    let mut sent = SentInvitation::new(false).await;
     let (store, newest) = (sent.gateway.store.clone(), "1".repeat(32));
     let id = newest.clone();
     let issue = store.change_code_record("link", |record| {
@@ -169,7 +182,7 @@ async fn only_the_newest_codes_bounce_counts() {
 
 #[tokio::test]
 async fn other_addresses_of_the_gateway_are_refused() {
-    let (mut sent, own) = (Sent::new(false).await, "certified@certified.example.org");
+    let (mut sent, own) = (SentInvitation::new(false).await, "certified@certified.example.org");
     assert_eq!(sent.postfix.send("", &[own], MAIL).await, ["250 2.0.0 accepted, no action needed"]);
     assert!(
         sent.postfix.send("ben@example.net", &[own], MAIL).await[0].starts_with("550 5.1.1 nobody reads")
@@ -178,11 +191,11 @@ async fn other_addresses_of_the_gateway_are_refused() {
 
 #[tokio::test]
 async fn a_former_domain_still_takes_its_bounces() {
-    let mut sent = Sent::new(false).await;
+    let mut sent = SentInvitation::new(false).await;
     let reply =
         "From: ben@example.net\r\nAuto-Submitted: auto-replied\r\nSubject: Away\r\n\r\nBack in May.\r\n";
-    for (id, answer) in [("0".repeat(32), "5"), (sent.mail.id.clone(), "250 2.0.0 noted")] {
-        let answers = sent.postfix.send("", &[&format!("bounce+{id}@former.example")], reply).await;
-        assert!(answers[0].starts_with(answer), "{answers:?}");
+    for (id, expected) in [("0".repeat(32), "5"), (sent.mail.id.clone(), "250 2.0.0 noted")] {
+        let replies = sent.postfix.send("", &[&format!("bounce+{id}@former.example")], reply).await;
+        assert!(replies[0].starts_with(expected), "{replies:?}");
     }
 }

@@ -17,7 +17,7 @@ async fn looking_signs_nothing_and_shows_no_content() {
     let pickup = PickupGateway::new().await;
     let delivery = pickup.deliver(MAIL).await;
     let mut browser = pickup.browser().await;
-    for below in [
+    for suffix in [
         "",
         "/code",
         "/accept",
@@ -30,8 +30,8 @@ async fn looking_signs_nothing_and_shows_no_content() {
         "/leave",
     ] {
         for method in [Method::GET, Method::HEAD] {
-            let page = browser.request(method, &format!("/m/{}{below}", delivery.link), "").await;
-            assert!(!page.text().contains("June") && !page.text().contains("Notice"), "{below}");
+            let page = browser.request(method, &format!("/m/{}{suffix}", delivery.link), "").await;
+            assert!(!page.text().contains("June") && !page.text().contains("Notice"), "{suffix}");
         }
     }
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
@@ -44,8 +44,8 @@ async fn looking_signs_nothing_and_shows_no_content() {
     assert!(pickup.signed_requests().is_empty() && pickup.backend.mails.lock().unwrap().is_empty());
 }
 
-/// Addresses in a page, and forms with what is filled in: what programs find that open and press everything.
-fn everything(page: &str) -> Vec<(Method, String, String)> {
+/// The requests that a link scanner would make: a page's links, and its forms with their fields filled in.
+fn links_and_forms(page: &str) -> Vec<(Method, String, String)> {
     let attribute = |tag: &str, name: &str| {
         let value = tag.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0;
         Some(value.replace("&amp;", "&"))
@@ -77,18 +77,18 @@ async fn no_button_signs_anything_without_the_code() {
     let pickup = PickupGateway::new().await;
     let delivery = pickup.deliver(MAIL).await;
     let mut browser = pickup.browser().await;
-    let mut known = HashSet::new();
-    let mut left = vec![(Method::GET, format!("/m/{}", delivery.link), String::new())];
-    while let Some((method, path, form)) = left.pop() {
-        if path.starts_with("/m/") && known.insert((method.clone(), path.clone(), form.clone())) {
+    let mut visited = HashSet::new();
+    let mut pending = vec![(Method::GET, format!("/m/{}", delivery.link), String::new())];
+    while let Some((method, path, form)) = pending.pop() {
+        if path.starts_with("/m/") && visited.insert((method.clone(), path.clone(), form.clone())) {
             let page = browser.request(method, &path, &form).await;
-            left.extend(everything(&String::from_utf8_lossy(&page.bytes)));
+            pending.extend(links_and_forms(&String::from_utf8_lossy(&page.bytes)));
             let next =
                 browser.get(page.headers.get("location").map_or(&path, |next| next.to_str().unwrap())).await;
-            left.extend(everything(&String::from_utf8_lossy(&next.bytes)));
+            pending.extend(links_and_forms(&String::from_utf8_lossy(&next.bytes)));
         }
     }
-    assert!(known.iter().any(|(_, path, _)| path.contains("/accept")), "{known:?}");
+    assert!(visited.iter().any(|(_, path, _)| path.contains("/accept")), "{visited:?}");
     assert!(pickup.signed_requests().is_empty());
 }
 
@@ -104,8 +104,8 @@ async fn the_mailed_code_accepts_and_opens() {
     assert!(page.text().contains("The flat &lt;b&gt;ends&lt;/b&gt; in June."), "{}", page.text());
     let first = browser.get(&format!("/m/{}", delivery.link)).await;
     assert_eq!(first.header("location"), format!("/m/{}/mail", delivery.link));
-    let kept = pickup.gateway.store.delivery(&delivery.link).await.unwrap().unwrap();
-    assert_eq!(kept.verdict, Some(Verdict::Released.code()));
+    let stored = pickup.gateway.store.delivery(&delivery.link).await.unwrap().unwrap();
+    assert_eq!(stored.verdict, Some(Verdict::Released.code()));
 }
 
 #[tokio::test]
@@ -175,13 +175,13 @@ async fn a_lost_answer_leads_to_the_same_receipt() {
     let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     for state in [BackendState::Unreachable, BackendState::LosesResponses] {
-        // The code's own mail has come.
+        // The mail with the code has already arrived.
         pickup.set_backend(state);
         let page = browser.post(&accept, &format!("code={}", pickup.last_code())).await;
         assert_eq!(page.status, StatusCode::SERVICE_UNAVAILABLE);
         assert!(page.text().contains("only be counted once"), "{}", page.text());
         let (_, action, form) =
-            everything(page.text()).into_iter().find(|(method, ..)| *method == Method::POST).unwrap();
+            links_and_forms(page.text()).into_iter().find(|(method, ..)| *method == Method::POST).unwrap();
         assert_eq!((action, form), (accept.clone(), format!("code={}&", pickup.last_code())));
     }
     pickup.set_backend(BackendState::Healthy);
@@ -221,16 +221,16 @@ async fn an_answer_counts_after_the_browser_left() {
     pickup.set_backend(BackendState::Blocked);
     let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", pickup.last_code()));
     tokio::select! {
-        _ = browser.post(&accept, &form) => panic!("it was answered before the cluster"),
+        _ = browser.post(&accept, &form) => panic!("the page must wait for the cluster"),
         () = pickup.backend.arrived.notified() => {}
     }
     pickup.backend.unblocked.notify_one();
-    let kept = async {
+    let stored = async {
         while pickup.gateway.store.delivery(&delivery.link).await.unwrap().unwrap().token.is_none() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(60), kept).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(60), stored).await.expect("the token is stored in time");
 }
 
 #[tokio::test]
@@ -241,8 +241,10 @@ async fn declining_takes_the_code_and_two_steps() {
     let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     let form = format!("code={}", pickup.last_code());
-    let asked = browser.post(&refuse, &form).await;
-    assert!(asked.text().contains("Decline this mail permanently?") && pickup.signed_requests().is_empty());
+    let response = browser.post(&refuse, &form).await;
+    assert!(
+        response.text().contains("Decline this mail permanently?") && pickup.signed_requests().is_empty()
+    );
     assert_eq!(browser.post(&refuse, "sure=yes&code=1").await.status, StatusCode::UNPROCESSABLE_ENTITY);
     let declined = browser.post(&refuse, &format!("{form}&sure=yes")).await;
     assert_eq!(declined.header("location"), format!("/m/{}", delivery.link));
@@ -283,12 +285,12 @@ async fn after_the_deadline_nothing_is_signed() {
     let pickup = PickupGateway::new().await;
     let (lifetime, now) = (Span::from_seconds(1200), fairpost::now());
     let earlier = fairpost::Timestamp::from_seconds(now.seconds() - 1800).unwrap();
-    // Nobody ever answered: there is nothing to find out.
+    // Without a stored identity no receipt was signed, so the mail has certainly expired.
     let delivery = pickup.deliver_with(MAIL, lifetime, earlier).await;
     let mut browser = pickup.browser().await;
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     assert!(page.text().contains("was not accepted") && !page.text().contains("<form"), "{}", page.text());
-    // Somebody may have, and the answer was lost.
+    // With a stored identity, a receipt may have been signed and the cluster's response lost.
     let identity =
         certified(&pickup.provider.folder.path().join("pickup-ca"), RECIPIENT, 365, fairpost::now());
     let secret = pickup.gateway.vault.encrypt(identity.to_secret_text().unwrap().as_bytes()).unwrap();
@@ -296,9 +298,9 @@ async fn after_the_deadline_nothing_is_signed() {
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     assert!(page.text().contains("If you accepted the mail in time"), "{}", page.text());
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    let asked =
+    let response =
         browser.post(&format!("/m/{}/accept", delivery.link), &format!("code={}", pickup.last_code())).await;
-    assert_eq!(asked.status, StatusCode::ACCEPTED);
+    assert_eq!(response.status, StatusCode::ACCEPTED);
     assert!(pickup.signed_requests().is_empty());
 }
 
@@ -330,7 +332,7 @@ async fn the_sender_is_told_soon() {
     pickup.accept(&delivery).await;
     let soon = fairpost::now().plus(Span::from_seconds(1));
     let tasks = pickup.gateway.store.take_tasks(soon, 10).await.unwrap();
-    let tasks: Vec<Task> = tasks.into_iter().map(|taken| taken.task).collect();
+    let tasks: Vec<Task> = tasks.into_iter().map(|leased| leased.task).collect();
     assert_eq!(tasks, [Task::Follow { mail: mail.id }]);
 }
 

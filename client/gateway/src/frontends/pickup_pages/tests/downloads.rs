@@ -14,7 +14,8 @@ async fn downloads_resume_without_decrypting_again() {
     let mail =
         multipart("mixed", &[part("text/plain", "June."), base64_part("application/zip; name=a.zip", &file)]);
     let (delivery, mut stranger) = (pickup.deliver(&mail).await, pickup.browser().await);
-    let (path, files) = (|below: &str| format!("/m/{}{below}", delivery.link), pickup.gateway.store.files());
+    let (path, files) =
+        (|suffix: &str| format!("/m/{}{suffix}", delivery.link), pickup.gateway.store.files());
     assert!(stranger.get(&path("")).await.text().contains(&path("/sealed")));
     assert!(
         stranger.get(&path("/sealed")).await.bytes
@@ -26,15 +27,18 @@ async fn downloads_resume_without_decrypting_again() {
     files.remove(&delivery.sealed_file()).await.unwrap();
     files.put(&delivery.certificate_file(), file.clone()).await.unwrap();
     browser.headers.push(("range", "bytes=3000000-"));
-    for (below, whole) in
+    for (suffix, expected) in
         [("/mail/files/1", &file[..]), ("/mail/whole", mail.as_bytes()), ("/certificate", &file)]
     {
-        let rest = browser.get(&path(below)).await;
-        assert!(rest.status == StatusCode::PARTIAL_CONTENT && rest.bytes == whole[3_000_000..], "{below}");
+        let rest = browser.get(&path(suffix)).await;
+        assert!(
+            rest.status == StatusCode::PARTIAL_CONTENT && rest.bytes == expected[3_000_000..],
+            "{suffix}"
+        );
         assert!(rest.header("etag").len() > 60);
     }
     browser.cookie = None;
-    for below in ["/mail/files/1", "/sealed"] {
-        assert_eq!(browser.get(&path(below)).await.status, StatusCode::FORBIDDEN);
+    for suffix in ["/mail/files/1", "/sealed"] {
+        assert_eq!(browser.get(&path(suffix)).await.status, StatusCode::FORBIDDEN);
     }
 }

@@ -36,8 +36,8 @@ impl PickupGateway {
 }
 
 impl Recipient {
-    pub(super) async fn accept(&mut self, more: &str) -> Page {
-        self.browser.post(&format!("/m/{}/accept", self.link), &format!("code={}&{more}", self.code)).await
+    pub(super) async fn accept(&mut self, fields: &str) -> Page {
+        self.browser.post(&format!("/m/{}/accept", self.link), &format!("code={}&{fields}", self.code)).await
     }
 
     pub(super) async fn can_read(&mut self) -> bool {
@@ -193,7 +193,7 @@ async fn only_the_named_persons_fresh_login_counts() {
     ] {
         let (page, _) = login(&mut ben, key, changes).await;
         assert!(page.status == StatusCode::FORBIDDEN && page.text().contains(expected), "{}", page.text());
-        // A state is no ticket.
+        // The login's `state` does not count as a ticket.
         ben.accept(&format!("factor={}", between(page.text(), "state=", '&'))).await;
     }
     let (page, callback) = login(&mut ben, &key, json!({})).await;

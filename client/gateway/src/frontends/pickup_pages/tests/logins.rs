@@ -179,10 +179,10 @@ async fn broken_registration_is_the_services_fault() {
             "{entry}"
         );
     }
-    let counted = recorder.handle().render();
+    let metrics = recorder.handle().render();
     assert!(
-        counted.contains("\"oidc\",result=\"failed\"} 2") && counted.contains("\"oidc\",result=\"taken\"} 1"),
-        "{counted}"
+        metrics.contains("\"oidc\",result=\"failed\"} 2") && metrics.contains("\"oidc\",result=\"taken\"} 1"),
+        "{metrics}"
     );
     let error = deployment.pickup.gateway.oidc["eid"].check().await.unwrap_err().to_string();
     assert!(error.contains("invalid_client: the client secret has expired"), "{error}");
@@ -225,7 +225,7 @@ mod system {
 
     /// Follows the provider's redirects. Returns the callback's path, and whether the provider asked for a login.
     async fn browse(mut url: String, cookies: &Path) -> (String, bool) {
-        let mut was_asked = false;
+        let mut was_prompted = false;
         while url.starts_with("http://127.0.0.1") {
             let mut curl = Command::new("curl");
             curl.args(["-s", "--noproxy", "*", "-o", "/dev/null", "-w", "%{redirect_url}", &url])
@@ -235,11 +235,11 @@ mod system {
                 .arg(cookies);
             if url.contains("/interaction/") {
                 curl.args(["-d", "login=ben"]);
-                was_asked = true;
+                was_prompted = true;
             }
             url = String::from_utf8(curl.output().await.unwrap().stdout).unwrap();
         }
-        (url.strip_prefix("https://pickup.example.org").unwrap().to_owned(), was_asked)
+        (url.strip_prefix("https://pickup.example.org").unwrap().to_owned(), was_prompted)
     }
 
     #[tokio::test]
@@ -263,11 +263,11 @@ mod system {
             let mut ben = pickup.recipient("Fairpost-OIDC: eid").await;
             let url =
                 between(ben.accept("").await.text(), "class=\"button\" href=\"", '"').replace("&amp;", "&");
-            let (callback, was_asked) =
+            let (callback, was_prompted) =
                 browse(url.replace(removed, ""), &pickup.provider.folder.path().join("cookies")).await;
             let page = ben.browser.get(&callback).await;
             assert_eq!(
-                [was_asked, accepts_from(&mut ben, &page).await],
+                [was_prompted, accepts_from(&mut ben, &page).await],
                 [is_fresh; 2],
                 "{removed}: {}",
                 page.text()

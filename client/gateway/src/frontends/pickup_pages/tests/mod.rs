@@ -76,20 +76,20 @@ pub(super) struct FakeBackend {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BackendState {
     Healthy,
-    /// Nothing arrives.
+    /// Neither the cluster nor Postfix can be reached.
     Unreachable,
-    /// Requests are recorded, and answers are lost.
+    /// The cluster decides, but its responses are lost.
     LosesResponses,
-    /// Requests wait until they may go on.
+    /// Requests wait for `unblocked`.
     Blocked,
-    /// Receipts come too late to be counted now.
+    /// Receipts arrive after the deadline, and the cluster has no verdict yet.
     TooLate,
 }
 
 impl FakeBackend {
     fn decide(&self, request: RecipientRequest, identity: &Identity, mail: &SealedMail) -> Option<Outcome> {
         let terms = mail.terms();
-        // A cluster believes an authority of its view, now and until the verdict.
+        // A real cluster requires a certificate from one of its trust anchors, valid until the verdict.
         for at in [fairpost::now(), terms.expires.plus(Span::from_seconds(86_400))] {
             let chain = identity.chain().unwrap();
             chain.verify(self.provider.trust.view().anchors(), terms.recipient.address.as_str(), at).unwrap();
@@ -120,9 +120,9 @@ impl ClusterAndSmtpClient for Arc<FakeBackend> {
         Box::pin(async move {
             assert_eq!(cluster, "one");
             let state = *self.state.lock().unwrap();
-            let lost = || ClusterRequestError::Client(client::Error::NotReached { failures: vec![] });
+            let not_reached = || ClusterRequestError::Client(client::Error::NotReached { failures: vec![] });
             match state {
-                BackendState::Unreachable => return Err(lost()),
+                BackendState::Unreachable => return Err(not_reached()),
                 BackendState::TooLate => return Ok(None),
                 BackendState::Blocked => {
                     self.arrived.notify_one();
@@ -131,7 +131,7 @@ impl ClusterAndSmtpClient for Arc<FakeBackend> {
                 BackendState::Healthy | BackendState::LosesResponses => {}
             }
             let outcome = self.decide(request, identity, mail);
-            if state == BackendState::LosesResponses { Err(lost()) } else { Ok(outcome) }
+            if state == BackendState::LosesResponses { Err(not_reached()) } else { Ok(outcome) }
         })
     }
 
@@ -150,7 +150,7 @@ impl ClusterAndSmtpClient for Arc<FakeBackend> {
         _identity: &'a Identity,
         _mail: &'a SealedMail,
     ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>> {
-        unreachable!("no sender deceives anybody here")
+        unreachable!("no test here seals a fraudulent mail")
     }
 
     fn send<'a>(
@@ -232,7 +232,7 @@ impl PickupGateway {
     ) -> MailForPickup {
         let options = seal::Options { protocol: Protocol::Cmp1, lifetime, now: Some(now) };
         let (mut sealed, recipient) = (Vec::new(), address(RECIPIENT));
-        let made = seal_to_address(
+        let envelope = seal_to_address(
             &self.sender,
             &recipient,
             &self.provider.trust,
@@ -240,7 +240,7 @@ impl PickupGateway {
             Cursor::new(mail),
             &mut sealed,
         );
-        self.store_for_pickup(made.unwrap(), &sealed).await
+        self.store_for_pickup(envelope.unwrap(), &sealed).await
     }
 
     /// Like [`Self::deliver`], for a mail that is sealed to a customer's own keys.
@@ -248,7 +248,7 @@ impl PickupGateway {
         let customer = self.gateway.customers.identity(&address(CUSTOMER)).await.unwrap();
         let card = fairpost::Card::parse(&customer.card(fairpost::now()).unwrap()).unwrap();
         let mut sealed = Vec::new();
-        let made = seal::seal(
+        let envelope = seal::seal(
             &self.sender,
             &card,
             &self.provider.trust,
@@ -256,21 +256,21 @@ impl PickupGateway {
             Cursor::new(mail),
             &mut sealed,
         );
-        self.store_for_pickup(made.unwrap(), &sealed).await
+        self.store_for_pickup(envelope.unwrap(), &sealed).await
     }
 
-    async fn store_for_pickup(&self, made: seal::Sealed, sealed: &[u8]) -> MailForPickup {
-        let exchange = made.exchange.to_string();
+    async fn store_for_pickup(&self, envelope: seal::Sealed, sealed: &[u8]) -> MailForPickup {
+        let exchange = envelope.exchange.to_string();
         let delivery = MailForPickup {
             link: exchange.chars().rev().take(32).collect(),
             exchange,
             cluster: "one".to_owned(),
-            sender: made.terms.sender.address.clone(),
-            recipient: made.terms.recipient.address.clone(),
+            sender: envelope.terms.sender.address.clone(),
+            recipient: envelope.terms.recipient.address.clone(),
             language: "de".to_owned(),
-            protocol: made.terms.protocol,
-            created: made.terms.created,
-            expires: made.terms.expires,
+            protocol: envelope.terms.protocol,
+            created: envelope.terms.created,
+            expires: envelope.terms.expires,
             identity: None,
             verdict: None,
             token: None,

@@ -27,7 +27,7 @@ async fn the_page_says_when_a_code_bounced() {
     let words = format!("could not be delivered to {RECIPIENT}");
     browser.post(&format!("{link}/code"), "").await;
     let ReinjectionRoute::DkimSigned(ReturnPath::Code(id)) = last_route(&pickup) else {
-        panic!("it has no return path")
+        panic!("the code is sent with its own return path")
     };
     assert!(!browser.get(&link).await.text().contains(&words));
 

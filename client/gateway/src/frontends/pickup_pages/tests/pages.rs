@@ -23,8 +23,8 @@ async fn every_answer_has_its_security_headers() {
         (Method::GET, "/m/%FF".to_owned()),
     ];
     for (method, path) in requests {
-        let answer = browser.request(method.clone(), &path, "").await;
-        let policy = answer.header("content-security-policy");
+        let response = browser.request(method.clone(), &path, "").await;
+        let policy = response.header("content-security-policy");
         assert!(
             policy.contains("default-src 'none'") && !policy.contains("script-src"),
             "{method} {path}: {policy}"
@@ -35,14 +35,14 @@ async fn every_answer_has_its_security_headers() {
             ("strict-transport-security", "max-age=31536000"),
             ("x-robots-tag", "noindex, nofollow"),
         ] {
-            assert_eq!(answer.header(name), value, "{method} {path}");
+            assert_eq!(response.header(name), value, "{method} {path}");
         }
         assert!(
-            ["same-origin", "no-referrer"].contains(&answer.header("referrer-policy")),
+            ["same-origin", "no-referrer"].contains(&response.header("referrer-policy")),
             "{method} {path}"
         );
-        let is_page = answer.header("content-type").starts_with("text/html");
-        assert!(!is_page || !answer.text().contains("<script"), "{method} {path}");
+        let is_page = response.header("content-type").starts_with("text/html");
+        assert!(!is_page || !response.text().contains("<script"), "{method} {path}");
     }
 }
 
@@ -70,11 +70,11 @@ async fn every_wrong_link_gets_the_same_answer() {
             page.status
         );
     }
-    for below in ["code", "accept", "refuse", "deliver", "leave"] {
-        let page = browser.post(&format!("/m/{}/{below}", "0".repeat(32)), "code=123456").await;
+    for suffix in ["code", "accept", "refuse", "deliver", "leave"] {
+        let page = browser.post(&format!("/m/{}/{suffix}", "0".repeat(32)), "code=123456").await;
         assert!(
             page.status == StatusCode::NOT_FOUND && page.bytes == expected.bytes,
-            "{below}: {}",
+            "{suffix}: {}",
             page.status
         );
     }
@@ -159,7 +159,7 @@ async fn pages_are_served_under_the_public_urls_path() {
         let link = format!("{base}/m/{}", delivery.link);
         let page = browser.get(&link).await;
         assert!(page.text().contains(&format!("action=\"{link}/code\"")), "{}", page.text());
-        // A proxy may take the path off.
+        // A reverse proxy may strip the path prefix.
         assert_eq!(browser.post(&format!("/m/{}/code", delivery.link), "").await.header("location"), link);
         let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", pickup.last_code())).await;
         let cookie = accepted.header("set-cookie");
@@ -196,7 +196,7 @@ async fn pages_suit_keyboards_and_screen_readers() {
         );
         let fields = text.matches("<input").count() - text.matches("type=\"hidden\"").count();
         assert_eq!(fields, text.matches("<label for=\"code\">").count(), "{text}");
-        // What the sender wrote is text.
+        // The sender's markup is escaped.
         assert!(!text.contains("<script>") && !text.contains("Anna <b>"), "{text}");
     }
 }

@@ -115,9 +115,9 @@ async fn a_session_ends_after_an_hour_or_on_leaving() {
     // The mail can be read again with a new code, and is accepted once.
     let mut browser = pickup.accept(&delivery).await;
     assert_eq!((browser.get(&mail).await.status, pickup.signed_requests().len()), (StatusCode::OK, 1));
-    let hour_ago = Timestamp::from_seconds(fairpost::now().seconds()).unwrap();
+    let now = Timestamp::from_seconds(fairpost::now().seconds()).unwrap();
     let pool = &*pickup.gateway.store.database().pool();
-    sqlx::query("UPDATE pickup_sessions SET ends = $1").bind(millis(hour_ago)).execute(pool).await.unwrap();
+    sqlx::query("UPDATE pickup_sessions SET ends = $1").bind(millis(now)).execute(pool).await.unwrap();
     let page = browser.get(&mail).await;
     assert!(
         page.status == StatusCode::FORBIDDEN && page.text().contains("Send me the code"),

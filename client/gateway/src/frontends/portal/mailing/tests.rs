@@ -21,10 +21,12 @@ fn plan(table: &str, files: &[StoredFile]) -> Result<Plan, TooLarge> {
     Plan::new(&Fields([("table".to_owned(), table.to_owned())].into()), files, &[], 100)
 }
 
-fn faults(table: &str, names: &[&str]) -> Vec<(u32, RowError)> {
+fn row_errors(table: &str, names: &[&str]) -> Vec<(u32, RowError)> {
     let files: Vec<_> = names.iter().map(|name| file(name, name)).collect();
-    let faults = plan(table, &files).unwrap().row_errors.into_iter();
-    faults.flat_map(|(row, faults)| faults.into_iter().map(move |fault| (row, fault))).collect()
+    let row_errors = plan(table, &files).unwrap().row_errors.into_iter();
+    row_errors
+        .flat_map(|(row, row_errors)| row_errors.into_iter().map(move |row_error| (row, row_error)))
+        .collect()
 }
 
 #[test]
@@ -40,13 +42,13 @@ fn similar_file_names_do_not_match() {
         ("1².pdf", "12.pdf"),
     ] {
         let table = format!("a@example.net\ta.pdf\nb@example.net\t{cell}");
-        assert_eq!(faults(&table, &["a.pdf", name]), [(2, RowError::MissingFile(cell.to_owned()))]);
+        assert_eq!(row_errors(&table, &["a.pdf", name]), [(2, RowError::MissingFile(cell.to_owned()))]);
     }
 }
 
 #[test]
 fn no_recipient_disappears_among_headings_or_quotes() {
-    for (table, fault) in [
+    for (table, row_error) in [
         ("Ida\t\ti.pdf\nBen\tb@example.net\tb.pdf", (1, RowError::NoAddress)),
         ("Name;E-Mail\nIda;\nBen;b@example.net", (2, RowError::NoAddress)),
         ("Tenant;Tenant e-mail;Flat\nIda;;1\nBen;b@example.net;2", (2, RowError::NoAddress)),
@@ -68,7 +70,7 @@ fn no_recipient_disappears_among_headings_or_quotes() {
         ("b@example.net\nB@example.net", (2, RowError::DuplicateOfRow(1))),
     ] {
         let files: Vec<_> = ["i.pdf", "b.pdf"].into_iter().filter(|name| table.contains(name)).collect();
-        assert_eq!(faults(table, &files), [fault], "{table}");
+        assert_eq!(row_errors(table, &files), [row_error], "{table}");
     }
 }
 
@@ -109,7 +111,7 @@ fn exact_headings_win_and_fragments_begin_words() {
 #[test]
 fn no_guess_decides_between_two_addresses() {
     let file = [file("1", "b@example.net.pdf")];
-    for (table, is_asked) in [
+    for (table, is_ambiguous) in [
         ("Owner;Tenant\no@example.net;a@example.net", true),
         ("a@example.net;\nb@example.net;\nc@example.net;o@example.net", true),
         ("Owner\tE-mail\no@example.net\t", true),
@@ -119,13 +121,13 @@ fn no_guess_decides_between_two_addresses() {
         ("b@example.net;b@example.net.pdf", false),
     ] {
         let plan = plan(table, &file).unwrap();
-        assert_eq!([!plan.ambiguous_roles.is_empty(), plan.rows.is_empty()], [is_asked; 2], "{table}");
+        assert_eq!([!plan.ambiguous_roles.is_empty(), plan.rows.is_empty()], [is_ambiguous; 2], "{table}");
     }
 }
 
 #[test]
 fn no_guess_decides_between_two_numbers() {
-    for (headings, number, is_asked) in [
+    for (headings, number, is_ambiguous) in [
         ("Caretaker;Tenant phone", "079 555 10 20", true),
         ("Mobile caretaker;Tenant phone", "41795551020", true),
         ("Caretaker;Mobile", "", true),
@@ -135,7 +137,7 @@ fn no_guess_decides_between_two_numbers() {
         let table = format!("E-mail;{headings}\na@example.net;+41790000000;{number}");
         let fields = [("table", &*table), ("factor", "sms")].map(|(name, value)| (name.into(), value.into()));
         let plan = Plan::new(&Fields(fields.into()), &[], &[], 100).unwrap();
-        assert_eq!([!plan.ambiguous_roles.is_empty(), plan.rows.is_empty()], [is_asked; 2], "{table}");
+        assert_eq!([!plan.ambiguous_roles.is_empty(), plan.rows.is_empty()], [is_ambiguous; 2], "{table}");
     }
 }
 
@@ -192,33 +194,33 @@ fn random_tables_give_each_row_its_file() {
     let names = ["Meier, Ben", "Ida \"Idi\" Berg", "Roth; Urs", "Zoë\nKeller", "O'Neil"];
     for _ in 0..400 {
         let stem = *["", "Müller, é; ", "οδός "].choose(random).unwrap();
-        // Names of which each is a part of the next.
+        // Each name is a prefix of the next, apart from its extension.
         let name = |row: usize| format!("{stem}{}.pdf", "1".repeat(row + 1));
         let mut rows = Vec::new();
         let mut files = vec![file("spare", &name(20))];
-        let mut spoiled = BTreeSet::new();
+        let mut invalid_rows = BTreeSet::new();
         let count = random.gen_range(1..12);
         for row in 0..count {
             let mut address = format!("t{}@example.net", random.gen_range(0..5));
             let mut cell = respell(random, &name(row));
             files.push(file(&row.to_string(), &respell(random, &name(row))));
-            spoiled.insert(row);
+            invalid_rows.insert(row);
             match random.gen_range(0..20) {
                 0 => _ = files.pop(),
                 1 => files.push(file("twin", &respell(random, &name(row)))),
                 2 if row + 1 < count => address.clear(),
                 3 if row > 0 => {
                     cell = respell(random, &name(0));
-                    spoiled.insert(0);
+                    invalid_rows.insert(0);
                 }
-                _ => _ = spoiled.remove(&row),
+                _ => _ = invalid_rows.remove(&row),
             }
             rows.push([address, names.choose(random).unwrap().to_string(), format!("00{row}/7"), cell]);
         }
         files.shuffle(random);
         let (text, numbers) = export(random, &rows);
         let plan = plan(&text, &files).unwrap();
-        let faulty: Vec<_> = spoiled.iter().map(|row| numbers[*row]).collect();
+        let faulty: Vec<_> = invalid_rows.iter().map(|row| numbers[*row]).collect();
         assert_eq!(
             Vec::from_iter(plan.row_errors.keys().copied()),
             faulty,
@@ -227,7 +229,7 @@ fn random_tables_give_each_row_its_file() {
         );
         let mut expected = BTreeMap::new();
         for (row, [address, name, reference, _]) in rows.into_iter().enumerate() {
-            if !spoiled.contains(&row) {
+            if !invalid_rows.contains(&row) {
                 expected.insert(numbers[row], [address, name.replace('\n', " "), reference, row.to_string()]);
             }
         }

@@ -1,4 +1,4 @@
-//! What is said before a mail is sent.
+//! Errors and warnings before a mail is sent.
 
 use fairpost::Span;
 
@@ -9,19 +9,19 @@ use crate::testing::submit;
 #[tokio::test]
 async fn every_address_field_refuses_a_typo() {
     let portal = PortalGateway::new().await;
-    let (anna, slip) = (portal.log_in(ANNA).await, "paul,weber@example.net");
+    let (anna, typo) = (portal.log_in(ANNA).await, "paul,weber@example.net");
     for field in ["to", "copy_to"] {
-        anna.compose(&[(field, slip)], &[]).await.1.expect(422, &format!("“{slip}”"));
+        anna.compose(&[(field, typo)], &[]).await.1.expect(422, &format!("“{typo}”"));
         let list = "Dora <d@example.net>, Carl Roth, Emil <e@example.net>";
         anna.compose(&[(field, list)], &[]).await.1.expect(200, "separate recipient: Carl Roth");
     }
     for field in ["to", "copy_to", "reply_to"] {
         let mut mail = serde_json::json!({"from": ANNA, "to": BEN, "subject": "a", "text": "b"});
-        mail[field] = slip.into();
-        assert_eq!(super::notices::call(&portal, "/mails", &mail).await.1["field"], field);
+        mail[field] = typo.into();
+        assert_eq!(super::notices::post_to_api(&portal, "/mails", &mail).await.1["field"], field);
     }
-    let mail = format!("From: {ANNA}\r\nFairpost-Copy: {slip}\r\n\r\nText\r\n");
-    assert!(submit(&portal.gateway, ANNA, BEN, &mail).await.unwrap_err().to_string().contains(slip));
+    let mail = format!("From: {ANNA}\r\nFairpost-Copy: {typo}\r\n\r\nText\r\n");
+    assert!(submit(&portal.gateway, ANNA, BEN, &mail).await.unwrap_err().to_string().contains(typo));
     portal
         .browser()
         .post("/sign-in", &[("address", "paul,anna@example.org")])
@@ -60,7 +60,7 @@ async fn the_preview_warns_of_what_is_doubtful() {
 
 #[tokio::test]
 async fn the_default_deadline_counts_from_the_sending() {
-    // Where it is about noon, so that the day does not end during the test.
+    // A time zone in which it is about noon, so that the day does not end during the test.
     let hour = i64::try_from(fairpost::now().seconds() / 3600 % 24).unwrap();
     let portal =
         PortalGateway::with_settings(&format!("provider.time_zone = 'Etc/GMT{:+}'", hour - 12)).await;

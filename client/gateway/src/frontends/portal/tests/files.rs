@@ -12,7 +12,7 @@ use crate::storage::store::personal_data_erasure::PersonalData;
 use crate::testing::{files_containing, postgres};
 
 /// The start of a form, up to this many bytes of its file.
-fn start(bytes: usize) -> io::Result<String> {
+fn truncated_form(bytes: usize) -> io::Result<String> {
     Ok(multipart(&LETTER, &[("big.bin", &"x".repeat(bytes))]).replace("\r\n--next--\r\n", ""))
 }
 
@@ -24,7 +24,7 @@ async fn too_large_files_are_refused_before_their_end() {
     for (headers, sent) in
         [(&[MULTIPART, ("content-length", "2000000000")][..], 100), (&[MULTIPART], MAX_BYTES + 100)]
     {
-        let endless = Body::from_stream(stream::iter([start(sent)]).chain(stream::pending()));
+        let endless = Body::from_stream(stream::iter([truncated_form(sent)]).chain(stream::pending()));
         anna.request("POST", &draft, headers, endless)
             .await
             .expect(422, "exceed 300 kB")
@@ -63,7 +63,7 @@ async fn a_broken_upload_leaves_only_the_text() {
     for end in [Err(io::ErrorKind::ConnectionReset.into()), Ok(String::new())] {
         let (draft, body) = (
             anna.get("/new").await.path,
-            Body::from_stream(stream::iter([start(SpooledBuffer::ON_DISK), end])),
+            Body::from_stream(stream::iter([truncated_form(SpooledBuffer::ON_DISK), end])),
         );
         anna.request("POST", &draft, &[MULTIPART], body).await.expect(400, "not completed");
         assert!(!anna.get(&draft).await.expect(200, "The lease ends.").text.contains("big.bin"));

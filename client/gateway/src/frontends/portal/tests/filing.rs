@@ -12,11 +12,11 @@ use crate::model::{AddressOrDomain, Mail, Stage};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{files_containing, new_storage_cipher, postgres, unpack_zip};
 
-pub(super) const KEPT: &str = "evidence = { keep_days = 3653, keep_references = true }";
+pub(super) const KEEP_EVIDENCE: &str = "evidence = { keep_days = 3653, keep_references = true }";
 const REFERENCE: &str = "KP-2026/114 Müller";
 
 /// Runs the cleanup so many days after the mail's deadline, and returns what is left of the mail. All sessions end.
-pub(super) async fn after(gateway: &Gateway, mail: &Mail, days: u64) -> Option<Mail> {
+pub(super) async fn clean_up_after(gateway: &Gateway, mail: &Mail, days: u64) -> Option<Mail> {
     let then = mail.expires.plus(Span::from_seconds(days * 86_400));
     Box::pin(crate::delivery::queue::cleanup::remove_old(gateway, then)).await.unwrap();
     gateway.store.mail(&mail.id).await.unwrap()
@@ -40,7 +40,7 @@ async fn check_references(portal: PortalGateway) {
         }
         search("kp-2026/114").await.expect(200, &path);
         portal.set_stage(&mail, Stage::Expired).await;
-        let archived = after(gateway, &mail, 500).await.unwrap();
+        let archived = clean_up_after(gateway, &mail, 500).await.unwrap();
         assert!(archived.is_archived && archived.subject.is_empty() && archived.options.factor.is_none());
 
         for words in ["KP-2026/114", "+kp+2026+/+114++MUELLER", "m%C3%BCller"] {
@@ -55,9 +55,9 @@ async fn check_references(portal: PortalGateway) {
             assert_eq!(store.mails_of(&owner, &exact, None, 9).await.unwrap().len(), usize::from(is_found));
         }
         // As after the loss of the key for which the secret was encrypted.
-        let lose = sqlx::query("UPDATE secrets SET secret = $1")
+        let replace_secret = sqlx::query("UPDATE secrets SET secret = $1")
             .bind(new_storage_cipher().encrypt(b"lost").unwrap());
-        lose.execute(&*store.database().pool()).await.unwrap();
+        replace_secret.execute(&*store.database().pool()).await.unwrap();
         assert_eq!(search("2026/114").await.expect(200, "").text.contains(&path), is_kept);
         let exact = MailFilter { reference: Some(REFERENCE.to_owned()), ..MailFilter::default() };
         assert_eq!(store.mails_of(&owner, &exact, None, 9).await.unwrap().len(), usize::from(is_kept));
@@ -65,53 +65,55 @@ async fn check_references(portal: PortalGateway) {
         assert_eq!(
             count("SELECT id FROM mails WHERE length(reference_hash) = 64").await,
             0,
-            "it can be guessed"
+            "no unkeyed hash of a reference is stored"
         );
         assert_eq!(count("SELECT term FROM reference_terms").await > 0, is_kept);
-        // With the year for which a pending notification holds a mail.
-        assert!(after(gateway, &mail, 3654 + 365).await.is_none());
+        // A pending notification keeps the mail for another year.
+        assert!(clean_up_after(gateway, &mail, 3654 + 365).await.is_none());
         assert_eq!(count("SELECT term FROM reference_terms UNION SELECT step FROM timeline").await, 0);
     }
 }
 
 #[tokio::test]
 async fn references_outlast_the_content_only_on_request() {
-    Box::pin(check_references(PortalGateway::with_settings(KEPT).await)).await;
+    Box::pin(check_references(PortalGateway::with_settings(KEEP_EVIDENCE).await)).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn references_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
-    let portal =
-        PortalGateway::with_settings(&format!("{KEPT}\ndatabase = '{}'", server.database("filing").await))
-            .await;
+    let portal = PortalGateway::with_settings(&format!(
+        "{KEEP_EVIDENCE}\ndatabase = '{}'",
+        server.database("filing").await
+    ))
+    .await;
     Box::pin(check_references(portal)).await;
 }
 
 #[tokio::test]
 async fn no_later_configuration_shortens_a_domains_period() {
-    for keys in ["", KEPT] {
-        let portal = PortalGateway::with_settings(keys).await;
+    for settings in ["", KEEP_EVIDENCE] {
+        let portal = PortalGateway::with_settings(settings).await;
         let longer = portal.open_second(|config| {
             config.domains.entry("example.org".to_owned()).or_default().keep_days = Some(730)
         });
         let longer = longer.await;
-        let held = crate::testing::send(&longer, ANNA, BEN, "Held").await;
+        let retained = crate::testing::send(&longer, ANNA, BEN, "Held").await;
         let other = crate::testing::send(&longer, CLERK, BEN, "Other").await;
-        for mail in [&held, &other] {
+        for mail in [&retained, &other] {
             portal.set_stage(mail, Stage::Accepted).await;
         }
         let until = portal
             .gateway
             .texts
             .get("en")
-            .last_whole_day(held.created, held.expires.plus(Span::from_seconds(730 * 86_400)));
-        let page = portal.log_in(ANNA).await.get(&format!("/mails/{}", held.exchange)).await;
+            .last_whole_day(retained.created, retained.expires.plus(Span::from_seconds(730 * 86_400)));
+        let page = portal.log_in(ANNA).await.get(&format!("/mails/{}", retained.exchange)).await;
         page.expect(200, &format!("Content kept until</dt><dd>{until}"));
-        for (mail, days, is_kept) in [(&other, 500, false), (&held, 729, true), (&held, 731, false)] {
+        for (mail, days, is_kept) in [(&other, 500, false), (&retained, 729, true), (&retained, 731, false)] {
             assert_eq!(
-                after(&portal.gateway, mail, days).await.is_some_and(|mail| !mail.is_archived),
+                clean_up_after(&portal.gateway, mail, days).await.is_some_and(|mail| !mail.is_archived),
                 is_kept
             );
             assert_eq!(
@@ -133,7 +135,7 @@ fn pdf_text(pdf: &[u8]) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn the_reference_reaches_the_sender_alone() {
-    let mut portal = PortalGateway::with_settings(KEPT).await;
+    let mut portal = PortalGateway::with_settings(KEEP_EVIDENCE).await;
     portal.start_queue();
     let (anna, other) = (portal.log_in(ANNA).await, "carl@example.net");
     anna.send(&[("reference", REFERENCE)], &[]).await;
@@ -176,7 +178,7 @@ async fn the_reference_reaches_the_sender_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_zip_file_accounts_for_every_mail() {
-    let mut portal = PortalGateway::with_settings(KEPT).await;
+    let mut portal = PortalGateway::with_settings(KEEP_EVIDENCE).await;
     portal.start_queue();
     let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
     let fields = [("reference", "../=A,=B 7")];
@@ -185,7 +187,7 @@ async fn the_zip_file_accounts_for_every_mail() {
     page.expect(200, &format!("Withdrawal requested by {MANAGER}"));
     let notification = portal.await_mail(ANNA, "Withdrawn:").await;
     assert_eq!(notification.attachment(0).unwrap().attachment_name(), Some("A-B-7_certificate.pdf"));
-    let mut mail = after(&portal.gateway, &portal.mails_of(ANNA).await[0], 500).await.unwrap();
+    let mut mail = clean_up_after(&portal.gateway, &portal.mails_of(ANNA).await[0], 500).await.unwrap();
     let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
     let open = anna.send(&fields, &[]).await.mail_path();
     portal.await_mail(ANNA, &open).await;

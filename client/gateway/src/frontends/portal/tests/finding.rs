@@ -1,6 +1,6 @@
 //! Finding a mail by the words of its reference, by its number, and by its recipient's name.
 
-use super::filing::{KEPT, after};
+use super::filing::{KEEP_EVIDENCE, clean_up_after};
 use super::fixture::{ANNA, BEN, PortalGateway};
 use crate::frontends::portal::visit::link;
 use crate::model::{Mail, Stage};
@@ -94,7 +94,7 @@ async fn check_names(portal: &PortalGateway, is_kept: bool) {
         }
         portal.set_stage(mail, Stage::Expired).await;
         assert_eq!(
-            after(&portal.gateway, mail, 500).await.unwrap().options.recipient_name.is_empty(),
+            clean_up_after(&portal.gateway, mail, 500).await.unwrap().options.recipient_name.is_empty(),
             !is_kept
         );
         assert_eq!(finds(portal, "to", "Ida", mail).await, is_kept);
@@ -113,8 +113,8 @@ async fn old_references_are_indexed_in_the_background() {
 
 #[tokio::test]
 async fn names_are_kept_and_found_like_references() {
-    for (keys, is_kept) in [(KEPT, true), ("evidence.keep_days = 3653", false)] {
-        Box::pin(check_names(&PortalGateway::with_settings(keys).await, is_kept)).await;
+    for (settings, is_kept) in [(KEEP_EVIDENCE, true), ("evidence.keep_days = 3653", false)] {
+        Box::pin(check_names(&PortalGateway::with_settings(settings).await, is_kept)).await;
     }
 }
 
@@ -122,9 +122,11 @@ async fn names_are_kept_and_found_like_references() {
 #[ignore = "needs PostgreSQL"]
 async fn mails_are_found_alike_in_postgresql() {
     let server = postgres::Server::start();
-    let portal =
-        PortalGateway::with_settings(&format!("{KEPT}\ndatabase = '{}'", server.database("finding").await))
-            .await;
+    let portal = PortalGateway::with_settings(&format!(
+        "{KEEP_EVIDENCE}\ndatabase = '{}'",
+        server.database("finding").await
+    ))
+    .await;
     Box::pin(check_words(&portal)).await;
     Box::pin(check_reindexing(&portal)).await;
     Box::pin(check_names(&portal, true)).await;

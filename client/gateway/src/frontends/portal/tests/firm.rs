@@ -27,9 +27,10 @@ async fn a_manager_handles_mail_under_her_name() {
     let mail = portal.mails_of(ANNA).await.remove(0);
     assert!(
         portal.gateway.store.timeline(&mail.exchange).await.unwrap().is_empty(),
-        "certificates show these"
+        "a request adds no entry to the timeline, which certificates show"
     );
-    super::notices::call(&portal, &format!("/mails/{}/withdraw", mail.id), &serde_json::json!({})).await;
+    super::notices::post_to_api(&portal, &format!("/mails/{}/withdraw", mail.id), &serde_json::json!({}))
+        .await;
     crate::delivery::support::withdraw(&portal.gateway.store, &mail.id).await.unwrap();
     portal.set_stage(&mail, Stage::Withdrawn).await;
     anna.get(&path)
@@ -91,7 +92,7 @@ async fn metadata_cannot_name_who_sent_a_mail() {
     let portal = PortalGateway::new().await;
     let mut mail = serde_json::json!({"from": ANNA, "to": BEN, "subject": "a", "text": "b"});
     mail["metadata"] = serde_json::json!({"sent_by": MANAGER});
-    assert_eq!(super::notices::call(&portal, "/mails", &mail).await.0, 201);
+    assert_eq!(super::notices::post_to_api(&portal, "/mails", &mail).await.0, 201);
     let (anna, mail) = (portal.log_in(ANNA).await, portal.mails_of(ANNA).await.remove(0));
     for (path, count) in [(format!("/mails/{}", mail.exchange), 2), ("/export.csv".to_owned(), 1)] {
         let page = anna.get(&path).await;

@@ -83,8 +83,8 @@ impl PortalGateway {
         let (mailboxes, [smtp, pickup, api_listener]) = (Arc::new(Mailboxes::new()), listeners);
         servers.spawn(Arc::clone(&mailboxes).serve(smtp));
         let pages = Box::pin(pickup_pages::serve(Arc::clone(&gateway), pickup));
-        let calls = Box::pin(api::serve(Arc::clone(&gateway), api_listener));
-        servers.spawn(async { _ = tokio::try_join!(pages, calls).unwrap() });
+        let api_server = Box::pin(api::serve(Arc::clone(&gateway), api_listener));
+        servers.spawn(async { _ = tokio::try_join!(pages, api_server).unwrap() });
         Self { gateway, mailboxes, directory, api: format!("http://{api}/v1"), servers, cluster }
     }
 
@@ -99,6 +99,7 @@ impl PortalGateway {
         Box::pin(Gateway::open(config)).await.unwrap()
     }
 
+    /// A browser without a session.
     pub(super) fn browser(&self) -> Browser {
         Browser { router: portal::router(Arc::clone(&self.gateway)).unwrap(), cookies: Mutex::default() }
     }
@@ -115,7 +116,7 @@ impl PortalGateway {
             .set_cookie(&portal::open_for_demo(&self.gateway.store, settings, address(user)).await.unwrap());
     }
 
-    /// The newest first.
+    /// The sender's mails, the newest first.
     pub(super) async fn mails_of(&self, sender: &str) -> Vec<Mail> {
         let owner = AddressOrDomain::Address(address(sender));
         self.gateway.store.mails_of(&owner, &Default::default(), None, 1000).await.unwrap()
@@ -125,7 +126,7 @@ impl PortalGateway {
         self.gateway.store.mail_by_exchange(&path["/mails/".len()..]).await.unwrap().unwrap()
     }
 
-    /// Ends a mail without the cluster, and so without a proof.
+    /// Moves a mail to this stage without the cluster, and so without a proof.
     pub(super) async fn set_stage(&self, mail: &Mail, stage: Stage) {
         let task = Task::Follow { mail: mail.id.clone() };
         self.gateway.store.complete(&task, &TaskOutcome::Reached { stage, at: None }).await.unwrap();
@@ -137,9 +138,9 @@ impl PortalGateway {
             let mail = MessageParser::new().parse(bytes)?.into_owned();
             (mail.subject()?.contains(words) || mail.body_text(0)?.contains(words)).then_some(mail)
         };
-        tokio::time::timeout(Duration::from_secs(120), self.mailboxes.wait_for_mail(recipient, 0, find))
-            .await
-            .expect(words)
+        let mail =
+            tokio::time::timeout(Duration::from_secs(120), self.mailboxes.wait_for_mail(recipient, 0, find));
+        mail.await.unwrap_or_else(|_| panic!("timed out awaiting a mail to {recipient} with {words:?}"))
     }
 
     /// Accepts the recipient's mail on the pickup pages. Returns the session's cookie, and the mail.
@@ -151,8 +152,9 @@ impl PortalGateway {
         let code = code_in(&self.await_mail(recipient, "Your code").await);
         let accepted = client.post(format!("{link}/accept")).form(&[("code", code)]).send().await.unwrap();
         let cookie = accepted.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned();
-        let whole = client.get(format!("{link}/mail/whole")).header("cookie", &cookie).send().await.unwrap();
-        (cookie, MessageParser::new().parse(&whole.bytes().await.unwrap()[..]).unwrap().into_owned())
+        let download =
+            client.get(format!("{link}/mail/whole")).header("cookie", &cookie).send().await.unwrap();
+        (cookie, MessageParser::new().parse(&download.bytes().await.unwrap()[..]).unwrap().into_owned())
     }
 
     pub(super) fn stored_draft_files(&self) -> usize {
@@ -174,7 +176,7 @@ pub(super) struct Page {
     /// After all redirects.
     pub(super) path: String,
     pub(super) headers: HeaderMap,
-    /// Without a page's head.
+    /// The body as text, without the HTML `<head>`.
     pub(super) text: String,
     pub(super) bytes: Vec<u8>,
 }
@@ -213,7 +215,7 @@ impl Page {
 }
 
 impl Browser {
-    /// A copy that talks to this gateway.
+    /// A browser with the same cookies, whose requests go to this gateway.
     pub(super) fn via(&self, gateway: &Arc<Gateway>) -> Self {
         let cookies = Mutex::new(self.cookies.lock().unwrap().clone());
         Self { router: portal::router(Arc::clone(gateway)).unwrap(), cookies }
@@ -231,9 +233,9 @@ impl Browser {
         headers: &[(&str, &str)],
         body: Body,
     ) -> Page {
-        let (mut path, mut first) = (path.to_owned(), Some((method, headers, body)));
+        let (mut path, mut first_request) = (path.to_owned(), Some((method, headers, body)));
         loop {
-            let (method, headers, body) = first.take().unwrap_or(("GET", &[], Body::empty()));
+            let (method, headers, body) = first_request.take().unwrap_or(("GET", &[], Body::empty()));
             let cookies: String = self
                 .cookies
                 .lock()

@@ -11,7 +11,7 @@ use crate::testing::submit;
 
 const COUNSEL: &str = "counsel@example.com";
 
-pub(super) async fn call(portal: &PortalGateway, path: &str, body: &Value) -> (u16, Value) {
+pub(super) async fn post_to_api(portal: &PortalGateway, path: &str, body: &Value) -> (u16, Value) {
     let key = keys::add(portal.gateway.store.database(), &portal.gateway.config, "example.org", "test")
         .await
         .unwrap()
@@ -80,16 +80,16 @@ async fn the_api_notifies_the_recipient_only_on_request() {
     portal.start_queue();
     let mut new: Value = serde_json::from_str(include_str!("inputs/mail.json")).unwrap();
     new["cc"] = json!(["nobody"]);
-    assert_eq!(call(&portal, "/mails", &new).await.1["field"], "copy_to");
+    assert_eq!(post_to_api(&portal, "/mails", &new).await.1["field"], "copy_to");
     for (copy, body) in [
         ("first@example.com", json!({"reason": "Internal remark"})),
         (COUNSEL, json!({"notify_recipient": true, "reason": "A correction follows."})),
     ] {
         new["cc"] = json!(copy);
-        let (_, mail) = call(&portal, "/mails", &new).await;
+        let (_, mail) = post_to_api(&portal, "/mails", &new).await;
         let id = mail["id"].as_str().unwrap();
         portal.await_mail(ANNA, mail["exchange"].as_str().unwrap()).await;
-        assert_eq!(call(&portal, &format!("/mails/{id}/withdraw"), &body).await.0, 202);
+        assert_eq!(post_to_api(&portal, &format!("/mails/{id}/withdraw"), &body).await.0, 202);
         portal.await_mail(copy, "Withdrawn:").await;
         let is_queued =
             portal.gateway.store.has_task(&Task::NotifyWithdrawal { mail: id.to_owned() }).await.unwrap();

@@ -72,8 +72,8 @@ async fn errors_name_their_field_and_lose_nothing() {
     ] {
         let (_, page) =
             anna.compose(&[("factor", "passphrase"), (name, value)], &[("lease.pdf", "%PDF")]).await;
-        for kept in [&format!("href=\"#{name}\""), value, "The lease ends.", "lease.pdf"] {
-            page.expect(422, kept);
+        for expected in [&format!("href=\"#{name}\""), value, "The lease ends.", "lease.pdf"] {
+            page.expect(422, expected);
         }
     }
     let draft = anna.get("/new").await.path;

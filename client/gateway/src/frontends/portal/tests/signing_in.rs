@@ -15,8 +15,8 @@ async fn a_code_works_once_in_its_browser() {
     let portal = PortalGateway::new().await;
     let browser = portal.browser();
     browser.post("/sign-in", &[("address", BEN)]).await.expect(422, "cannot sign in");
-    let asked = browser.post("/sign-in", &[("address", " Anna@Example.org")]).await;
-    assert!(asked.headers["set-cookie"].to_str().unwrap().ends_with("HttpOnly; SameSite=Lax; Secure"));
+    let response = browser.post("/sign-in", &[("address", " Anna@Example.org")]).await;
+    assert!(response.headers["set-cookie"].to_str().unwrap().ends_with("HttpOnly; SameSite=Lax; Secure"));
     let code = code_in(&portal.await_mail(ANNA, "sign-in code").await);
     let form = [("address", ANNA), ("code", &code), ("next", "/drafts")];
     let stranger = portal.browser();

@@ -32,12 +32,12 @@ async fn one_of_two_simultaneous_edits_is_refused() {
     let portal = PortalGateway::new().await;
     let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
     let (draft, _) = anna.compose(&[], &[]).await;
-    let read = store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
+    let stale_draft = store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
     let (tab, path) = (anna.get(&draft).await, format!("{draft}?script=1"));
     let [one, other] = ["One", "Other"].map(|text| [tab.revision()[0], ("text", text)]);
     let (one, other) = tokio::join!(anna.post(&path, &one), anna.post(&path, &other));
     assert_eq!((one.status.min(other.status), one.status.max(other.status)), (200, 409));
-    assert!(!store.save_draft(&read, 9).await.unwrap());
+    assert!(!store.save_draft(&stale_draft, 9).await.unwrap());
 }
 
 #[tokio::test]
@@ -52,8 +52,8 @@ async fn an_old_mail_page_hides_no_news() {
     store.add_report(&mail.id, &DeliveryReport::Delayed("451 busy".to_owned()), None).await.unwrap();
     let mut page = anna.get(&path).await;
     portal.set_stage(&mail, Stage::Expired).await;
-    for answer in ["out of date", "Marked as handled by anna@"] {
+    for expected in ["out of date", "Marked as handled by anna@"] {
         page = anna.post(&format!("{path}/dismiss{}", page.between("/dismiss", "\"")), &[]).await;
-        page.expect(200, answer);
+        page.expect(200, expected);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fairpost::{PostingProof, content_proof, delivery_certificate};
 
-use super::filing::after;
+use super::filing::clean_up_after;
 use super::fixture::{ANNA, BEN, MANAGER, PortalGateway};
 use crate::model::retention::days;
 use crate::model::{Stage, Task, TaskOutcome};
@@ -38,7 +38,7 @@ async fn a_letter_outlasts_a_long_deadline() {
     page.expect(200, "<dt>Deadline").expect(200, &format!("{until}</dd>"));
 
     for (day, status) in [(1, 200), (7, 200), (8, 404)] {
-        after(&portal.gateway, &mail, day).await;
+        clean_up_after(&portal.gateway, &mail, day).await;
         let manager = portal.log_in(MANAGER).await;
         for task in ["letter", "letter.eml", "letter/0", "evidence/opening"] {
             assert_eq!(manager.get(&format!("{path}/{task}")).await.status, status, "{task} on day {day}");

@@ -11,8 +11,8 @@ async fn bucket_answering(status: StatusCode, code: &'static str) -> Bucket {
         let status = if method == Method::GET { status } else { StatusCode::OK };
         (status, format!("<Error><Code>{code}</Code></Error>"))
     });
-    let place = format!("s3://mails?endpoint={}", serve_http(routes).await);
-    Bucket::open(&place, CredentialSource::Static(Credentials::new("key", "secret"))).await.unwrap()
+    let url = format!("s3://mails?endpoint={}", serve_http(routes).await);
+    Bucket::open(&url, CredentialSource::Static(Credentials::new("key", "secret"))).await.unwrap()
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use crate::testing::serve_http;
 
 fn spool(content: &[u8]) -> Spool {
     let mut spool = Spool::new().unwrap();
-    // Whoever wrote it need not go back to its start.
+    // The spool is not rewound: `put` must do that.
     spool.write_all(content).unwrap();
     spool
 }
@@ -25,8 +25,8 @@ async fn content(files: &Files, name: &str) -> Option<Vec<u8>> {
     Some(content)
 }
 
-/// What holds for every place.
-async fn check_place(files: &Files) {
+/// Checks what every backend guarantees.
+async fn check_backend(files: &Files) {
     let (small, large) = (b"sealed".to_vec(), b"0123456789abcde".repeat(100_000));
     for stored in [&small, &large, &Vec::new()] {
         files.put("sealed/1a", spool(stored)).await.unwrap();
@@ -41,33 +41,33 @@ async fn check_place(files: &Files) {
 
 #[tokio::test]
 async fn a_directory_stores_files() {
-    let folder = tempfile::tempdir().unwrap();
-    let place = folder.path().join("data/files");
-    check_place(&Files::open(place.to_str().unwrap()).await.unwrap()).await;
-    let taken = folder.path().join("taken");
-    std::fs::write(&taken, "").unwrap();
-    assert!(Files::open(taken.to_str().unwrap()).await.unwrap_err().to_string().contains("taken"));
+    let directory = tempfile::tempdir().unwrap();
+    let location = directory.path().join("data/files");
+    check_backend(&Files::open(location.to_str().unwrap()).await.unwrap()).await;
+    let occupied = directory.path().join("taken");
+    std::fs::write(&occupied, "").unwrap();
+    assert!(Files::open(occupied.to_str().unwrap()).await.unwrap_err().to_string().contains("taken"));
 }
 
 #[tokio::test]
 async fn a_file_is_written_atomically() {
-    let folder = tempfile::tempdir().unwrap();
-    let files = Files::open(folder.path().to_str().unwrap()).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let files = Files::open(directory.path().to_str().unwrap()).await.unwrap();
     files.put("sealed/1a", spool(b"one")).await.unwrap();
-    let before = std::fs::File::open(folder.path().join("sealed/1a")).unwrap();
+    let before = std::fs::File::open(directory.path().join("sealed/1a")).unwrap();
     files.put("sealed/1a", spool(b"two")).await.unwrap();
-    // Another file took its place: whoever reads the first one sees no part of the second.
+    // The file was replaced by a rename, so a reader of the first sees nothing of the second.
     assert_eq!(std::io::read_to_string(before).unwrap(), "one");
-    let names = std::fs::read_dir(folder.path().join("sealed")).unwrap();
+    let names = std::fs::read_dir(directory.path().join("sealed")).unwrap();
     let names: Vec<_> = names.map(|entry| entry.unwrap().file_name()).collect();
-    assert_eq!(names, ["1a"], "nothing else may stay behind");
+    assert_eq!(names, ["1a"], "no temporary file stays behind");
 }
 
 #[tokio::test]
 async fn names_cannot_escape_the_root() {
-    let folder = tempfile::tempdir().unwrap();
-    let files = Files::open(folder.path().join("files").to_str().unwrap()).await.unwrap();
-    std::fs::write(folder.path().join("outside"), "").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let files = Files::open(directory.path().join("files").to_str().unwrap()).await.unwrap();
+    std::fs::write(directory.path().join("outside"), "").unwrap();
     for name in
         ["../outside", "/etc/hostname", "sealed/../../outside", "", "a//b", ".", "a/", "a b", "ä", "a\0"]
     {
@@ -75,25 +75,26 @@ async fn names_cannot_escape_the_root() {
         assert!(files.put(name, spool(b"x")).await.is_err(), "{name:?}");
         assert!(files.remove(name).await.is_err(), "{name:?}");
     }
-    assert!(folder.path().join("outside").exists());
+    assert!(directory.path().join("outside").exists());
 }
 
-/// An S3 server's part of the conversation, as Amazon's reference has it: it does not check signatures.
+/// A mock S3 server that follows Amazon's reference, but does not verify signatures.
 #[derive(Clone, Default)]
 struct Server {
     objects: Arc<Mutex<HashMap<String, Bytes>>>,
-    /// How many requests it still refuses, since it has too much to do.
+    /// How many more requests get `SlowDown`.
     refusals: Arc<Mutex<usize>>,
 }
 
 impl Server {
     async fn start(self) -> String {
-        let routes = Router::new().fallback(answer).layer(DefaultBodyLimit::disable()).with_state(self);
+        let routes =
+            Router::new().fallback(handle_request).layer(DefaultBodyLimit::disable()).with_state(self);
         serve_http(routes).await
     }
 }
 
-async fn answer(
+async fn handle_request(
     State(server): State<Server>,
     method: Method,
     uri: Uri,
@@ -139,9 +140,9 @@ fn credentials() -> Credentials {
     Credentials::new("key", "secret")
 }
 
-async fn open_bucket(place: &str) -> anyhow::Result<Files> {
+async fn open_bucket(location: &str) -> anyhow::Result<Files> {
     let keys = CredentialSource::Static(credentials());
-    Ok(Files(Arc::new(Backend::Bucket(Box::new(Bucket::open(place, keys).await?)))))
+    Ok(Files(Arc::new(Backend::Bucket(Box::new(Bucket::open(location, keys).await?)))))
 }
 
 #[tokio::test]
@@ -149,26 +150,26 @@ async fn a_bucket_keeps_files() {
     let server = Server::default();
     let endpoint = server.clone().start().await;
     let files = open_bucket(&format!("s3://mails/gateway?endpoint={endpoint}&region=eu-1")).await.unwrap();
-    check_place(&files).await;
+    check_backend(&files).await;
 
     // A busy server is asked again.
     *server.refusals.lock().unwrap() = 2;
     files.put("sealed/1a", spool(b"sealed")).await.unwrap();
-    let kept: Vec<String> = server.objects.lock().unwrap().keys().cloned().collect();
-    assert_eq!(kept, ["gateway/sealed/1a"]);
+    let keys: Vec<String> = server.objects.lock().unwrap().keys().cloned().collect();
+    assert_eq!(keys, ["gateway/sealed/1a"]);
 }
 
 #[tokio::test]
 async fn a_bucket_that_cannot_be_used_is_named() {
     let endpoint = Server::default().start().await;
-    for (place, words) in [
+    for (location, words) in [
         (format!("s3://other?endpoint={endpoint}"), "NoSuchBucket"),
         (format!("s3://mails?endpoint={endpoint}&key=x"), "\"key\" is unknown"),
         ("s3://mails?endpoint=ftp://x".to_owned(), "invalid bucket location"),
         ("s3:".to_owned(), "the bucket's name is missing"),
     ] {
-        let error = format!("{:#}", open_bucket(&place).await.unwrap_err());
-        assert!(error.contains(words) && error.contains(&place), "{error}");
+        let error = format!("{:#}", open_bucket(&location).await.unwrap_err());
+        assert!(error.contains(words) && error.contains(&location), "{error}");
     }
 }
 
@@ -176,9 +177,9 @@ async fn a_bucket_that_cannot_be_used_is_named() {
 #[ignore = "needs SeaweedFS"]
 async fn a_real_s3_server_keeps_files() {
     let server = seaweed::Server::start("mails", "key", "secret");
-    let place = |bucket: &str| format!("s3://{bucket}?endpoint={}", server.endpoint);
-    let files = open_bucket(&place("mails")).await.unwrap();
-    check_place(&files).await;
+    let location = |bucket: &str| format!("s3://{bucket}?endpoint={}", server.endpoint);
+    let files = open_bucket(&location("mails")).await.unwrap();
+    check_backend(&files).await;
     let names: Vec<_> = (0..1001).map(|number| format!("{number:04}")).collect();
     for name in &names {
         files.put(&format!("listed/{name}"), vec![0]).await.unwrap();
@@ -196,6 +197,6 @@ async fn a_real_s3_server_keeps_files() {
     });
     assert_eq!(end.await.unwrap().unwrap(), "cde");
     let stranger = CredentialSource::Static(Credentials::new("key", "wrong"));
-    let refused = format!("{:#}", Bucket::open(&place("mails"), stranger).await.unwrap_err());
+    let refused = format!("{:#}", Bucket::open(&location("mails"), stranger).await.unwrap_err());
     assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
 }

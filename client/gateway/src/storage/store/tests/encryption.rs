@@ -34,7 +34,7 @@ async fn long_files_can_be_read_anywhere() {
     let plain = Files::open(directory.path().to_str().unwrap()).await.unwrap();
     let files = EncryptedFiles::new(plain.clone(), new_storage_cipher());
     for length in [0, 65_536, 131_072, 1_000_001] {
-        let bytes: Vec<u8> = (0..length).map(|place| (place % 251) as u8).collect();
+        let bytes: Vec<u8> = (0..length).map(|index| (index % 251) as u8).collect();
         files.put("long", bytes.clone()).await.unwrap();
         let mut file = files.read("long").await.unwrap().unwrap();
         assert_eq!(file.size().unwrap(), length as u64);

@@ -39,19 +39,19 @@ async fn other_customers_keep_their_evidence() {
         gateway.customers.replace(&anna).await.unwrap();
         let to_anna = send(&gateway, "bea@example.org", ANNA, "To Anna").await;
         keys::add(gateway.store.database(), &gateway.config, "example.org", "for all").await.unwrap();
-        let left = PersonalData { mails_of_others: 1, ..PersonalData::default() };
+        let remaining = PersonalData { mails_of_others: 1, ..PersonalData::default() };
         let before = PersonalData {
             identities: 2,
             sent_mails: 1,
             open_mails: 1,
             received_mails: 1,
             open_received_mails: 1,
-            ..left
+            ..remaining
         };
         assert_eq!(gateway.store.personal_data(&anna).await.unwrap(), before);
 
         gateway.store.erase(&anna).await.unwrap();
-        assert_eq!(gateway.store.personal_data(&anna).await.unwrap(), left);
+        assert_eq!(gateway.store.personal_data(&anna).await.unwrap(), remaining);
         assert!(stored_file(&gateway, &to_anna.sealed_file()).await.is_some());
         assert_eq!(
             gateway.store.mail(&to_anna.id).await.unwrap(),

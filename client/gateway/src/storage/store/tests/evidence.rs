@@ -22,7 +22,7 @@ async fn evidence_is_kept_alike_in_both_databases() {
                 .await
         };
         let is_notified = async || {
-            store.take_tasks(now(), 9).await.unwrap().iter().any(|taken| taken.task.kind() == "notify")
+            store.take_tasks(now(), 9).await.unwrap().iter().any(|leased| leased.task.kind() == "notify")
         };
 
         reach(Stage::Sent).await.unwrap();
@@ -33,7 +33,7 @@ async fn evidence_is_kept_alike_in_both_databases() {
         assert!(is_notified().await);
         assert_eq!(store.posting_proof(&mail.exchange).await.unwrap().unwrap(), b"first");
 
-        // Entries of the same millisecond are one, so this goes on until the oldest has been dropped.
+        // Entries of the same millisecond are merged, so add more until the oldest has been dropped.
         store.add_timeline_entry(&mail.exchange, TimelineEventKind::CodeSent, "oldest").await.unwrap();
         while store.timeline(&mail.exchange).await.unwrap().iter().any(|entry| entry.detail == "oldest") {
             store.add_timeline_entry(&mail.exchange, TimelineEventKind::CodeSent, "").await.unwrap();

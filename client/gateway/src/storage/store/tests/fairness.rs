@@ -16,7 +16,7 @@ use crate::testing::{Provider, postgres, send};
 const BULK: [&str; 7] = ["deliver", "post", "follow", "reissue", "report", "call-report", "withdraw"];
 
 /// A mail of each customer, and an empty queue.
-async fn customers(provider: &Provider, database: &str) -> (Store, [Mail; 2]) {
+async fn store_with_mails(provider: &Provider, database: &str) -> (Store, [Mail; 2]) {
     let gateway = provider.gateway_with(database).await;
     let utility = send(&gateway, "bills@example.org", "ben@example.net", "Bill").await;
     let clinic = send(&gateway, "desk@example.com", "ida@example.net", "Result").await;
@@ -29,10 +29,10 @@ async fn sql(store: &Store, statement: &str) -> u64 {
 }
 
 /// Adds tasks that have long been due.
-async fn flood(store: &Store, word: &str, mail: &Mail, count: u32) {
+async fn add_tasks(store: &Store, kind: &str, mail: &Mail, count: u32) {
     let insert = format!(
         "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count}) \
-         INSERT INTO tasks (name, due, tries) SELECT '{word}:{}:{}' || n, 0, 0 FROM numbers",
+         INSERT INTO tasks (name, due, tries) SELECT '{kind}:{}:{}' || n, 0, 0 FROM numbers",
         mail.id,
         rand::random::<u32>()
     );
@@ -40,16 +40,16 @@ async fn flood(store: &Store, word: &str, mail: &Mail, count: u32) {
 }
 
 async fn lease(store: &Store, capacity: impl Into<Capacity>) -> Vec<Task> {
-    let taken = store.lease_tasks(now(), capacity.into()).await.unwrap();
+    let leased = store.lease_tasks(now(), capacity.into()).await.unwrap();
     sql(store, "DELETE FROM tasks WHERE class IS NULL AND due > 0 AND tries > 0").await;
-    taken.into_iter().map(|taken| taken.task).collect()
+    leased.into_iter().map(|leased| leased.task).collect()
 }
 
 async fn check_turns(database: &str, sizes: [u32; 2]) {
     let provider = Provider::new();
-    let (store, [utility, clinic]) = customers(&provider, database).await;
+    let (store, [utility, clinic]) = store_with_mails(&provider, database).await;
     for size in sizes {
-        flood(&store, "deliver", &utility, size).await;
+        add_tasks(&store, "deliver", &utility, size).await;
         let letter = Task::Deliver { mail: clinic.id.clone() };
         for _ in 0..2 {
             store.add_task_at(letter.clone(), now()).await.unwrap();
@@ -57,15 +57,15 @@ async fn check_turns(database: &str, sizes: [u32; 2]) {
             assert_eq!(lease(&store, 16).await.len(), 16, "a mailing alone gets all workers");
         }
     }
-    let (slowed, mails_only) = (["example.org".to_owned()], Capacity { background: 0, ..8.into() });
-    flood(&store, "deliver", &clinic, 3).await;
-    let taken = store.lease_except_throttled(now(), mails_only, &slowed).await.unwrap();
-    assert!(taken.len() == 3 && taken.iter().all(|taken| taken.task.mail() == clinic.id));
+    let (throttled, mails_only) = (["example.org".to_owned()], Capacity { background: 0, ..8.into() });
+    add_tasks(&store, "deliver", &clinic, 3).await;
+    let leased = store.lease_except_throttled(now(), mails_only, &throttled).await.unwrap();
+    assert!(leased.len() == 3 && leased.iter().all(|leased| leased.task.mail() == clinic.id));
     for (domain, count) in [("example.org", 1), ("example.com", 0)] {
         assert_eq!(store.lease_mail_of(now(), domain).await.unwrap().len(), count);
     }
-    for word in BULK {
-        flood(&store, word, &utility, 100).await;
+    for kind in BULK {
+        add_tasks(&store, kind, &utility, 100).await;
     }
     let mail = || utility.id.clone();
     let notice = Task::Notify { mail: mail(), stage: Stage::Accepted };
@@ -97,18 +97,18 @@ async fn customers_take_turns_on_postgresql() {
 async fn random_floods_starve_no_lane() {
     let seed = std::env::var("FAIRPOST_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     let (provider, mut random) = (Provider::new(), StdRng::seed_from_u64(seed));
-    let (store, mails) = customers(&provider, "").await;
+    let (store, mails) = store_with_mails(&provider, "").await;
     // For each lane, how many tasks it has, and the last round in which it was served or empty.
     let mut lanes = BTreeMap::<String, (u32, u32)>::new();
     for round in 0..150 {
-        let word = ["resend", "deliver", "report", "post", "follow", "reissue"].choose(&mut random).unwrap();
+        let kind = ["resend", "deliver", "report", "post", "follow", "reissue"].choose(&mut random).unwrap();
         let (mail, count) = (mails.choose(&mut random).unwrap(), *[1, 5, 100].choose(&mut random).unwrap());
-        flood(&store, word, mail, count).await;
-        lanes.entry(format!("{word}:{}", mail.id)).or_insert((0, round)).0 += count;
+        add_tasks(&store, kind, mail, count).await;
+        lanes.entry(format!("{kind}:{}", mail.id)).or_insert((0, round)).0 += count;
         let (limit, due) = (random.gen_range(8..=16), lanes.values().map(|lane| lane.0).sum::<u32>());
-        let taken = lease(&store, limit).await;
-        assert_eq!(taken.len() as u32, due.min(limit), "seed {seed}");
-        for task in taken {
+        let leased = lease(&store, limit).await;
+        assert_eq!(leased.len() as u32, due.min(limit), "seed {seed}");
+        for task in leased {
             let (_, lane) = lanes.iter_mut().find(|(name, _)| task.name().starts_with(*name)).unwrap();
             *lane = (lane.0 - 1, round);
         }
@@ -120,10 +120,10 @@ async fn random_floods_starve_no_lane() {
 #[tokio::test]
 async fn a_newer_versions_tasks_are_left_alone() {
     let provider = Provider::new();
-    let (store, [mail, _]) = customers(&provider, "").await;
-    flood(&store, "print", &mail, 20).await;
+    let (store, [mail, _]) = store_with_mails(&provider, "").await;
+    add_tasks(&store, "print", &mail, 20).await;
     sql(&store, "UPDATE tasks SET class = 1, lane = '11example.org', turn = 0").await;
-    flood(&store, "print", &mail, 1100).await;
+    add_tasks(&store, "print", &mail, 1100).await;
     let letter = Task::Deliver { mail: mail.id };
     store.add_task_at(letter.clone(), now()).await.unwrap();
     assert_eq!(store.take_tasks(now(), 8).await.unwrap().len(), 1);
@@ -134,9 +134,9 @@ async fn a_newer_versions_tasks_are_left_alone() {
 #[tokio::test]
 async fn every_family_of_tasks_is_leased() {
     let provider = Provider::new();
-    let (store, [mail, _]) = customers(&provider, "").await;
+    let (store, [mail, _]) = store_with_mails(&provider, "").await;
     for family in crate::model::task::family::ALL {
-        flood(&store, family.word(), &mail, 1).await;
+        add_tasks(&store, family.word(), &mail, 1).await;
     }
     store.take_tasks(now(), 64).await.unwrap();
     assert_eq!(sql(&store, "DELETE FROM tasks WHERE tries = 0").await, 0);

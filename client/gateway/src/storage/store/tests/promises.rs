@@ -35,10 +35,10 @@ impl Gateways {
         self.two.expect_mail(id).await.stage
     }
 
-    /// The names of the tasks that are due, which are taken by that.
-    async fn due(&self, now: Timestamp) -> Vec<String> {
-        let taken = self.two.take_tasks(now, 100).await.unwrap();
-        let mut names: Vec<String> = taken.iter().map(|taken| taken.task.name()).collect();
+    /// Leases the due tasks, and returns their sorted names.
+    async fn lease_due(&self, now: Timestamp) -> Vec<String> {
+        let leased = self.two.take_tasks(now, 100).await.unwrap();
+        let mut names: Vec<String> = leased.iter().map(|leased| leased.task.name()).collect();
         names.sort();
         names
     }
@@ -80,7 +80,7 @@ fn reached(stage: Stage) -> TaskOutcome {
     TaskOutcome::Reached { stage, at }
 }
 
-/// A mail that is handed in again, also at the same time and at another gateway, is stored once.
+/// A mail that is submitted again, even concurrently at another gateway, is stored once.
 async fn the_same_mail_is_stored_once(gateways: &Gateways) {
     let mail = mail("same");
     let repeats: Vec<Mail> =
@@ -95,13 +95,13 @@ async fn the_same_mail_is_stored_once(gateways: &Gateways) {
     let stored = gateways.two.mail_by_fingerprint(&mail.fingerprint).await.unwrap().unwrap();
     assert_eq!(stored, Mail { id: stored.id.clone(), ..mail });
     assert_eq!(
-        gateways.due(fairpost::now()).await,
+        gateways.lease_due(fairpost::now()).await,
         [deliver(&stored.id).name()],
         "only what was stored is sent"
     );
 }
 
-/// Its stage goes forward only, and it has one end, with one notice.
+/// A mail's stage only advances, and it gets one final stage with one notification.
 async fn a_mail_has_one_end(gateways: &Gateways) {
     let (id, now) = ("end", fairpost::now());
     gateways.add(id).await;
@@ -109,14 +109,17 @@ async fn a_mail_has_one_end(gateways: &Gateways) {
     gateways.one.complete(&task, &reached(Stage::Sent)).await.unwrap();
     assert_eq!(gateways.stage(id).await, Stage::Sent);
 
-    let ends = [Stage::Accepted, Stage::Expired, Stage::Withdrawn, Stage::Undeliverable];
-    let told = ends.map(|end| async move {
+    let final_stages = [Stage::Accepted, Stage::Expired, Stage::Withdrawn, Stage::Undeliverable];
+    let completions = final_stages.map(|end| async move {
         let (store, task) = (if end == Stage::Expired { &gateways.two } else { &gateways.one }, deliver(id));
         store.complete(&task, &reached(end)).await
     });
-    try_join_all(told).await.unwrap();
+    try_join_all(completions).await.unwrap();
     let end = gateways.two.expect_mail(id).await;
-    assert!(ends.contains(&end.stage) && end.decided == Timestamp::from_seconds(1_772_450_000), "{end:?}");
+    assert!(
+        final_stages.contains(&end.stage) && end.decided == Timestamp::from_seconds(1_772_450_000),
+        "{end:?}"
+    );
     for later in [Stage::Sent, Stage::Refused] {
         gateways.one.complete(&task, &reached(later)).await.unwrap();
         assert_eq!(gateways.one.expect_mail(id).await, end);
@@ -126,12 +129,13 @@ async fn a_mail_has_one_end(gateways: &Gateways) {
 
     let name = end.stage.name();
     // The sender has no webhook to call.
-    let follow = [format!("notify:end:{name}"), "notify:end:sent".to_owned()];
-    let due: HashSet<String> = gateways.due(now.plus(Span::from_seconds(60))).await.into_iter().collect();
-    assert_eq!(due, follow.into_iter().collect());
+    let expected = [format!("notify:end:{name}"), "notify:end:sent".to_owned()];
+    let due: HashSet<String> =
+        gateways.lease_due(now.plus(Span::from_seconds(60))).await.into_iter().collect();
+    assert_eq!(due, expected.into_iter().collect());
 }
 
-/// What follows from a stage is stored with it: there is no moment at which a kill could part them.
+/// A stage and its tasks are stored in one transaction, so a crash cannot separate them.
 async fn a_stage_and_its_tasks_come_together(gateways: &Gateways) {
     let id = "together";
     gateways.add(id).await;
@@ -139,7 +143,7 @@ async fn a_stage_and_its_tasks_come_together(gateways: &Gateways) {
         let statement = format!("ALTER TABLE tasks RENAME COLUMN {from} TO {to}");
         sqlx::query(&statement).execute(&*gateways.one.database.pool()).await.unwrap();
     };
-    // Stages can be written now, and no tasks.
+    // With the column renamed, writing a stage works but adding a task fails.
     rename("tries", "attempts").await;
     assert!(gateways.one.complete(&deliver(id), &reached(Stage::Sent)).await.is_err());
     assert!(gateways.one.add_mail(&mail("never"), &[deliver("never")]).await.is_err());
@@ -153,36 +157,36 @@ async fn a_stage_and_its_tasks_come_together(gateways: &Gateways) {
     database.execute(sqlx::query(webhook).bind(id)).await.unwrap();
     gateways.one.complete(&deliver(id), &reached(Stage::Sent)).await.unwrap();
     database.execute(sqlx::query("DELETE FROM api_webhooks WHERE id = $1").bind(id)).await.unwrap();
-    let due = gateways.due(fairpost::now().plus(Span::from_seconds(10))).await;
+    let due = gateways.lease_due(fairpost::now().plus(Span::from_seconds(10))).await;
     assert_eq!(due, ["call:together:sent", "follow:together", "notify:together:sent"]);
 }
 
-/// A task is one gateway's until its lease is over. Then it is there for the others.
+/// Only one gateway gets a task until its lease expires.
 async fn nobody_takes_a_task_twice(gateways: &Gateways) {
     let ids: Vec<String> = (0..40).map(|number| format!("task{number}")).collect();
     for id in &ids {
         gateways.add(id).await;
     }
     let now = fairpost::now();
-    let takers = (0..8).map(|number| if number % 2 == 0 { &gateways.one } else { &gateways.two });
-    let taken = join_all(takers.map(|store| store.take_tasks(now, 100))).await;
-    let taken: Vec<_> = taken.into_iter().flat_map(Result::unwrap).collect();
-    let tasks: HashSet<String> = taken.iter().map(|taken| taken.task.name()).collect();
-    assert_eq!((taken.len(), tasks.len()), (ids.len(), ids.len()));
-    assert!(taken.iter().all(|taken| taken.tries == 1));
+    let stores = (0..8).map(|number| if number % 2 == 0 { &gateways.one } else { &gateways.two });
+    let leased = join_all(stores.map(|store| store.take_tasks(now, 100))).await;
+    let leased: Vec<_> = leased.into_iter().flat_map(Result::unwrap).collect();
+    let tasks: HashSet<String> = leased.iter().map(|leased| leased.task.name()).collect();
+    assert_eq!((leased.len(), tasks.len()), (ids.len(), ids.len()));
+    assert!(leased.iter().all(|leased| leased.tries == 1));
 
     let lease_ends = now.plus(LEASE);
     let just_before = Timestamp::from_millis(lease_ends.millis() - 1).unwrap();
-    assert_eq!(gateways.due(just_before).await, [""; 0]);
+    assert_eq!(gateways.lease_due(just_before).await, [""; 0]);
     let again = gateways.one.take_tasks(lease_ends, 100).await.unwrap();
-    assert_eq!(again.len(), ids.len(), "whoever took them may be dead");
-    assert!(again.iter().all(|taken| taken.tries == 2));
+    assert_eq!(again.len(), ids.len(), "expired leases are granted again");
+    assert!(again.iter().all(|leased| leased.tries == 2));
 
     gateways.one.hurry(&deliver("task0")).await.unwrap();
-    assert_eq!(gateways.due(fairpost::now()).await, ["deliver:task0"]);
+    assert_eq!(gateways.lease_due(fairpost::now()).await, ["deliver:task0"]);
 }
 
-/// Notices wait while there are mails to be sent, and not for ever.
+/// Invitations go before notifications, but do not starve them.
 async fn mails_go_before_notices(gateways: &Gateways) {
     let earlier = Timestamp::from_seconds(fairpost::now().seconds() - 60).unwrap();
     for number in 0..8 {
@@ -193,14 +197,14 @@ async fn mails_go_before_notices(gateways: &Gateways) {
     }
     let mut mails = Vec::new();
     for _ in 0..4 {
-        let taken = gateways.two.take_tasks(fairpost::now(), 4).await.unwrap();
-        assert_eq!(taken.len(), 4);
-        mails.push(taken.iter().filter(|taken| taken.task.kind() == "deliver").count());
+        let leased = gateways.two.take_tasks(fairpost::now(), 4).await.unwrap();
+        assert_eq!(leased.len(), 4);
+        mails.push(leased.iter().filter(|leased| leased.task.kind() == "deliver").count());
     }
     assert_eq!(mails, [3, 3, 2, 0]);
 }
 
-/// All else that is written comes back as it was.
+/// Mails and deliveries are read back as they were written.
 async fn what_is_stored_comes_back(gateways: &Gateways) {
     let sent = gateways.add("stored").await;
     for found in [
@@ -230,7 +234,7 @@ async fn what_is_stored_comes_back(gateways: &Gateways) {
     assert!(!gateways.two.add_delivery(&repeated).await.unwrap());
     assert_eq!(gateways.two.delivery(&delivery.link).await.unwrap().as_ref(), Some(&delivery));
 
-    // Two gateways make an identity for the recipient: one counts.
+    // Two gateways create an identity for the recipient at once, and both get the same one.
     let (one, two) = tokio::join!(
         gateways.one.keep_identity(&delivery.link, None, b"\0one"),
         gateways.two.keep_identity(&delivery.link, None, b"\0two")
@@ -242,9 +246,9 @@ async fn what_is_stored_comes_back(gateways: &Gateways) {
     assert_eq!(gateways.one.delivery_by_exchange(&delivery.exchange).await.unwrap(), Some(delivery));
 }
 
-/// What is long over is removed with its files; what is not at its end stays.
+/// Old mails with a verdict are removed with their files. Open mails stay.
 async fn old_mails_are_removed_with_files(gateways: &Gateways) {
-    let (files, mut kept) = (gateways.one.files(), Vec::new());
+    let (files, mut cases) = (gateways.one.files(), Vec::new());
     for (id, end) in [("over", Some(Stage::Accepted)), ("open", None)] {
         let mail = gateways.add(id).await;
         let link = format!("link of {id}");
@@ -256,20 +260,20 @@ async fn old_mails_are_removed_with_files(gateways: &Gateways) {
         if let Some(end) = end {
             gateways.one.complete(&deliver(id), &reached(end)).await.unwrap();
         }
-        kept.push((mail, link, stored, end.is_none()));
+        cases.push((mail, link, stored, end.is_none()));
     }
     let incoming = mail("incoming");
     gateways.one.add_delivery(&delivery(&incoming, "link of another provider")).await.unwrap();
 
-    let deadline = kept[0].0.expires;
+    let deadline = cases[0].0.expires;
     assert_eq!(gateways.two.remove_old(deadline).await.unwrap(), 0);
     let later = deadline.plus(Span::from_millis(1));
-    assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1, "its sender has not been told yet");
+    assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1, "a mail with a pending notification stays");
     let notify = Task::Notify { mail: "over".to_owned(), stage: Stage::Accepted };
     gateways.one.complete(&notify, &TaskOutcome::Done).await.unwrap();
     assert_eq!(gateways.two.remove_old(later).await.unwrap(), 1);
     assert!(gateways.one.delivery("link of another provider").await.unwrap().is_none());
-    for (mail, link, stored, is_kept) in kept {
+    for (mail, link, stored, is_kept) in cases {
         assert_eq!(gateways.one.mail(&mail.id).await.unwrap().is_some(), is_kept);
         assert_eq!(gateways.one.delivery(&link).await.unwrap().is_some(), is_kept);
         for name in stored {
@@ -294,7 +298,7 @@ async fn reports_are_kept_once_and_limited(gateways: &Gateways) {
     let id = DeliveryReport::AutoReply.id(Some(&[3]));
     assert_eq!(store.report("1", &id).await.unwrap(), Some((DeliveryReport::AutoReply, Some(vec![3]))));
     // A notification for each report, and no webhook to call.
-    assert_eq!(gateways.due(fairpost::now()).await.len(), 21);
+    assert_eq!(gateways.lease_due(fairpost::now()).await.len(), 21);
 }
 
 /// The tests, each on an SQLite database of its own, and all of them on PostgreSQL.
@@ -304,8 +308,8 @@ macro_rules! promises {
             $(
                 #[tokio::test(flavor = "multi_thread")]
                 async fn $promise() {
-                    let folder = tempfile::tempdir().unwrap();
-                    let path = folder.path().display();
+                    let directory = tempfile::tempdir().unwrap();
+                    let path = directory.path().display();
                     let database = format!("sqlite://{path}/gateway.db?mode=rwc");
                     super::$promise(&super::Gateways::open(&database, &format!("{path}/files")).await).await;
                 }
@@ -316,8 +320,8 @@ macro_rules! promises {
         #[ignore = "needs PostgreSQL"]
         async fn postgresql_keeps_the_same_promises() {
             let server = postgres::Server::start();
-            let folder = tempfile::tempdir().unwrap();
-            let files = folder.path().display().to_string();
+            let directory = tempfile::tempdir().unwrap();
+            let files = directory.path().display().to_string();
             $(
                 let database = server.database(stringify!($promise)).await;
                 $promise(&Gateways::open(&database, &files).await).await;

@@ -81,5 +81,5 @@ async fn a_transaction_completes_after_its_caller_is_dropped() {
     let (begun, has_begun) = tokio::sync::oneshot::channel();
     let change = database.transact(|_| Box::pin(async move { Ok(begun.send(())) }));
     assert!(futures::FutureExt::now_or_never(change).is_none());
-    has_begun.await.expect("it was cancelled before BEGIN had its answer");
+    has_begun.await.expect("the transaction runs although its caller is gone");
 }

@@ -12,7 +12,7 @@ const PORTS: &str = "[submission]\nlisten = '127.0.0.1:10025'\ninbound_listen = 
 const SMTP: &str = "smtp inet n - n - - smtpd";
 const AMAVIS: &str = "amavis unix - - n - 2 smtp\n127.0.0.1:10035 inet n - n - - smtpd -o content_filter=";
 const FILTER: &str = "content_filter=amavis:[127.0.0.1]:10024";
-/// What the manual of 0.5.0 did.
+/// The command from the manual of 0.5.0, which drops the content filter.
 const LOSE_FILTER: &str = "postconf -P 127.0.0.1:10028/inet/content_filter=";
 
 /// Runs the script, in which `add` is `add-port.sh`. Returns what is wrong with the result.
@@ -68,9 +68,9 @@ async fn customers_checks_are_preserved_or_their_loss_reported() {
     let both = "add submission; add connector";
     assert_eq!(problems(main, SMTP, both).await, "");
     assert_eq!(problems(main, submission, both).await, "");
-    let as_before = "postconf -P 10587/inet/smtpd_milters= 10587/inet/smtpd_recipient_restrictions= \
+    let remove_checks = "postconf -P 10587/inet/smtpd_milters= 10587/inet/smtpd_recipient_restrictions= \
                      10588/inet/smtpd_milters=inet:127.0.0.1:8891 fairpost-connector-cleanup/unix/mime_header_checks=";
-    let found = problems(main, submission, &format!("{both}; {as_before} 2> /dev/null")).await;
+    let found = problems(main, submission, &format!("{both}; {remove_checks} 2> /dev/null")).await;
     for words in [
         "10587/inet bypasses the milter unix:rspamd",
         "10588/inet bypasses the milter",
@@ -82,7 +82,7 @@ async fn customers_checks_are_preserved_or_their_loss_reported() {
     // Neither a signer nor a check that customers never reach is missed.
     let signer = "smtpd_milters = inet:localhost:8891\n\
                   smtpd_recipient_restrictions = permit_sasl_authenticated, check_policy_service unix:greylist";
-    assert_eq!(problems(signer, SMTP, &format!("{both}; {as_before}")).await, "");
+    assert_eq!(problems(signer, SMTP, &format!("{both}; {remove_checks}")).await, "");
 }
 
 #[tokio::test]

@@ -87,7 +87,8 @@ impl Frames {
         let dom = run_chromium(&["--dump-dom", &format!("http://{address}/")]).await;
         server.abort();
         let result = dom.rsplit_once("RESULT ").and_then(|(_, rest)| rest.split_once(" END")).unwrap().0;
-        serde_json::from_str(&percent_decode_str(result).decode_utf8().unwrap()).expect("the script failed")
+        serde_json::from_str(&percent_decode_str(result).decode_utf8().unwrap())
+            .expect("the script reports JSON")
     }
 }
 
@@ -111,8 +112,9 @@ async fn run_chromium(arguments: &[&str]) -> String {
         .env("HOME", profile.path())
         .stdin(Stdio::null())
         .kill_on_drop(true);
-    let output =
-        tokio::time::timeout(Duration::from_secs(300), chromium.output()).await.expect("Chromium hangs");
+    let output = tokio::time::timeout(Duration::from_secs(300), chromium.output())
+        .await
+        .expect("Chromium exits in time");
     let output = output.expect("chromium is missing: run `tools/setup test` first");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()

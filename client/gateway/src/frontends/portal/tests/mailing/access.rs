@@ -1,5 +1,5 @@
 use super::super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address};
-use super::{id, resume, send, start, watch, write};
+use super::{id, resume, review_mailing, run_watcher, send, start};
 use crate::frontends::portal::private_routes;
 use crate::model::mailing::RowState;
 use crate::model::{AddressOrDomain, Stage, Task};
@@ -15,7 +15,7 @@ async fn others_reach_nothing_of_a_mailing() {
     let portal = PortalGateway::new().await;
     let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &["carla@example.org", BEN], &[]).await;
-    let review = write(&anna, &[BEN], &[]).await;
+    let review = review_mailing(&anna, &[BEN], &[]).await;
     let paths = [routes(&path), vec![review.path.clone(), format!("{}/1", review.path)]].concat();
     for user in ["carla@example.org", "anna@law.example", "manager@bank.example"] {
         let other = portal.log_in(user).await;
@@ -64,8 +64,10 @@ async fn a_manager_handles_all_rows_but_hers() {
     manager.post(&format!("{path}/resume?seen={started}"), &[]).await;
     let rows = store.mailing_progress(id(&path)).await.unwrap();
     assert!(rows[2].state == RowState::Waiting && rows[4].state.is_unsent());
-    write(&anna, &[MANAGER, BEN], &[]).await.expect(200, "can open the other letters");
-    assert!(!write(&manager, &[MANAGER, ANNA], &[]).await.text.contains("can open the other letters"));
+    review_mailing(&anna, &[MANAGER, BEN], &[]).await.expect(200, "can open the other letters");
+    assert!(
+        !review_mailing(&manager, &[MANAGER, ANNA], &[]).await.text.contains("can open the other letters")
+    );
     portal.set_stage(&mails[0], Stage::Accepted).await;
     manager.get(&path).await.expect(200, "Flat 1");
     assert_eq!(manager.get(&start(&anna, &[MANAGER], &[]).await).await.status, 404);
@@ -92,7 +94,7 @@ async fn sending_ends_with_the_senders_rights() {
     let page = clerk.get(&path).await;
     assert_eq!(page.expect(200, "Your provider stopped").text.matches("no longer permitted").count(), 2);
     portal.set_stage(&mails[0], Stage::Sent).await;
-    let summary = watch(&portal, &path, PARTNER, 0).await;
+    let summary = run_watcher(&portal, &path, PARTNER, 0).await;
     assert!(
         summary.starts_with("Mailing incomplete") && summary.contains("no longer permitted"),
         "{summary}"
@@ -107,7 +109,7 @@ async fn no_summary_reaches_a_recipients_mailbox() {
     let path = start(&portal.log_in(CLERK).await, &[PARTNER], &[("from", PARTNER), ("waive", "card")]).await;
     portal.set_stage(&send(&portal.gateway, &path, [1]).await[0], Stage::Sent).await;
     // The domain requires passphrases.
-    assert!(watch(&portal, &path, CLERK, 0).await.contains("personal passphrase"));
+    assert!(run_watcher(&portal, &path, CLERK, 0).await.contains("personal passphrase"));
     assert!(portal.mailboxes.mails_to(PARTNER).is_empty());
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use fairpost::Span;
 
 use super::super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address};
-use super::{id, resume, run_row, send, start, watch};
+use super::{id, resume, run_row, run_watcher, send, start};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::deliver;
 use crate::delivery::queue::{self, delays};
@@ -42,14 +42,17 @@ async fn check_stop(mut portal: PortalGateway) {
     delays::report_delays(&portal.gateway, now.plus(Span::from_seconds(7200))).await.unwrap();
     assert!(portal.mailboxes.all_mails().is_empty());
     assert!(store.readable_deliveries(&address(BEN), now, 50).await.unwrap().is_empty());
-    assert!(watch(&portal, &path, ANNA, 0).await.contains("manager@example.org stopped"));
+    assert!(run_watcher(&portal, &path, ANNA, 0).await.contains("manager@example.org stopped"));
     store.erase(&address(MANAGER)).await.unwrap();
     anna.get(&path).await.expect(200, "A former user stopped");
 
     store.execute_sql("UPDATE tasks SET due = due + 86400000 WHERE name LIKE 'deliver:%'").await;
     store.execute_sql("UPDATE mails SET created = created - 4000000").await;
     resume(&anna, &path).await;
-    assert!(store.newly_delayed(now, now).await.unwrap().is_empty(), "her own stop is no delay");
+    assert!(
+        store.newly_delayed(now, now).await.unwrap().is_empty(),
+        "the sender's own stop is not reported as a delay"
+    );
     portal.start_queue();
     portal.await_mail(ANNA, "Mailing sent").await;
     assert_eq!([portal.mailboxes.mails_to(BEN).len(), portal.mails_of(ANNA).await.len()], [14; 2]);
@@ -74,19 +77,19 @@ async fn a_stop_works_alike_on_postgresql() {
 #[tokio::test]
 async fn rows_wait_while_the_relay_is_down() {
     let portal = PortalGateway::new().await;
-    let (relay, _heard) = serve(|_| None).await;
+    let (relay, _events) = serve(|_| None).await;
     let cut_off = portal.open_second(|config| config.relay.address = relay).await;
     let path = start(&portal.log_in(ANNA).await, &[BEN; 7], &[]).await;
     invite(&cut_off, &send(&cut_off, &path, [1]).await[0]).await.unwrap_err();
     assert_eq!(send(&cut_off, &path, 2..=7).await.len(), 5);
 
-    let after = async |minutes: u64| {
+    let notices_after = async |minutes: u64| {
         delays::report_delays(&portal.gateway, fairpost::now().plus(Span::from_seconds(minutes * 60)))
             .await
             .unwrap();
         portal.mailboxes.mails_to(ANNA).len()
     };
-    assert_eq!([after(55).await, after(61).await, after(200).await], [0, 1, 1]);
+    assert_eq!([notices_after(55).await, notices_after(61).await, notices_after(200).await], [0, 1, 1]);
     portal.await_mail(ANNA, "New rent: 7 letters").await;
 }
 
@@ -97,14 +100,16 @@ async fn deferred_recipients_hold_up_no_row() {
         true => Some("451 4.2.0 Try again later\r\n"),
         false => accept_all(command).filter(|_| command != "QUIT"),
     };
-    let (relay, mut heard) = serve(script).await;
+    let (relay, mut events) = serve(script).await;
     let gateway =
         portal.open_second(|config| (config.relay.address, config.relay.connections) = (relay, 1)).await;
     start(&portal.log_in(ANNA).await, &[&[BEN; 7][..], &["ida@example.net"]].concat(), &[]).await;
     let worker = tokio::spawn(queue::work(Arc::clone(&gateway), || ()));
     let invitation = SmtpEvent::Command("RCPT TO:<ida@example.net>".to_owned());
-    let waiting = async { while heard.recv().await.unwrap() != invitation {} };
-    tokio::time::timeout(std::time::Duration::from_secs(120), waiting).await.unwrap();
+    let waiting = async { while events.recv().await.unwrap() != invitation {} };
+    tokio::time::timeout(std::time::Duration::from_secs(120), waiting)
+        .await
+        .expect("Ida's invitation reaches the relay in time");
     worker.abort();
 }
 
@@ -125,7 +130,7 @@ async fn a_withdrawal_ends_the_mailing() {
         !page.text.contains("<button class=\"second\">Send") && portal.stored_draft_files() == 0,
         "{page:?}"
     );
-    let summary = watch(&portal, &path, ANNA, 0).await;
+    let summary = run_watcher(&portal, &path, ANNA, 0).await;
     assert!(summary.starts_with("Mailing withdrawn") && summary.contains("Mixed <up>"), "{summary}");
     portal.start_queue();
     portal.await_mail(ANNA, "Mailing finished").await;
@@ -159,12 +164,12 @@ async fn at_most_five_invitations_are_offered() {
     let portal = PortalGateway::new().await;
     let path = start(&portal.log_in(ANNA).await, &[BEN; 6], &[]).await;
     let (mails, store) = (send(&portal.gateway, &path, 1..=6).await, &portal.gateway.store);
-    let place = |row: usize| mails[row].options.mailing.as_ref().unwrap();
+    let mailing_row = |row: usize| mails[row].options.mailing.as_ref().unwrap();
     for row in 0..5 {
-        assert!(store.acquire_send_slot(place(row)).await.unwrap());
+        assert!(store.acquire_send_slot(mailing_row(row)).await.unwrap());
     }
     assert!(matches!(invite(&portal.gateway, &mails[5]).await.unwrap(), TaskOutcome::Again(_)));
-    // After a crash, a row takes its own place again.
+    // After a crash, a row gets its own send slot back.
     for row in [0, 5] {
         assert!(matches!(invite(&portal.gateway, &mails[row]).await.unwrap(), TaskOutcome::Reached { .. }));
     }
@@ -176,14 +181,14 @@ async fn an_overtaken_invitation_gets_its_notice() {
     let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN], &[]).await;
     let (mail, store) = (send(&portal.gateway, &path, [1]).await.remove(0), portal.gateway.store.clone());
-    let answer = invite(&portal.gateway, &mail).await.unwrap();
+    let outcome = invite(&portal.gateway, &mail).await.unwrap();
     anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
     portal.start_queue();
     portal.await_mail(ANNA, "Mailing finished").await;
     while store.has_task(&Task::NotifyWithdrawal { mail: mail.id.clone() }).await.unwrap() {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    store.complete(&Task::Deliver { mail: mail.id }, &answer).await.unwrap();
+    store.complete(&Task::Deliver { mail: mail.id }, &outcome).await.unwrap();
     portal.await_mail(BEN, "Wrong sum").await;
 }
 
@@ -227,13 +232,13 @@ async fn a_restore_holds_signed_letters() {
     let path = start(&portal.log_in(ANNA).await, &[BEN], &[]).await;
     let (mail, store) = (send(&portal.gateway, &path, [1]).await.remove(0), portal.gateway.store.clone());
     store.database().prepare_after_restore(None, None, fairpost::now()).await.unwrap();
-    // Not even after half its time is it withdrawn, since it may have left.
+    // The invitation may have been sent, so the mail is not withdrawn even after half its lifetime.
     invite(&portal.gateway, &Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() }).await.unwrap();
     assert!(
         portal.mailboxes.all_mails().is_empty()
             && !store.has_task(&Task::Withdraw { mail: mail.id }).await.unwrap()
     );
-    assert!(watch(&portal, &path, ANNA, 0).await.contains(BEN));
+    assert!(run_watcher(&portal, &path, ANNA, 0).await.contains(BEN));
 
     let anna = portal.log_in(ANNA).await;
     anna.get(&path).await.expect(200, "1 letter was not sent. Our data was restored");

@@ -60,9 +60,9 @@ async fn each_mail_to_a_recipient_names_its_letter() {
     let path = start(&anna, &[BEN, "ida@example.net", BEN], &[]).await;
     let mails = send(&portal.gateway, &path, 1..=3).await;
     portal.start_queue();
-    for (place, mail) in [(1, &mails[0]), (2, &mails[2])] {
+    for (position, mail) in [(1, &mails[0]), (2, &mails[2])] {
         let invitation =
-            portal.await_mail(BEN, &format!("Letter {place} of 2. Each is accepted separately.")).await;
+            portal.await_mail(BEN, &format!("Letter {position} of 2. Each is accepted separately.")).await;
         assert!(invitation.subject().unwrap().ends_with(&mail.exchange[..16]));
     }
     assert!(!portal.await_mail("ida@example.net", "/m/").await.body_text(0).unwrap().contains("separately"));

@@ -1,7 +1,7 @@
 //! Each question and warning of the review, with a table that needs none.
 
 use super::super::fixture::{ANNA, BEN, CLERK, PARTNER, PortalGateway};
-use super::{press_send, send, start, submit, watch, write};
+use super::{press_send, review_mailing, run_watcher, send, start, submit};
 use crate::model::Stage;
 
 #[tokio::test]
@@ -20,7 +20,7 @@ async fn the_clerk_chooses_between_addresses_and_numbers() {
     review.expect(200, "all their codes: 2, 3.");
     let review = anna.post(&review.path, &[review.revision()[0], ("address", "1"), ("phone", "3")]).await;
     assert!(!review.expect(200, "Send 2 letters").text.contains("all their codes"));
-    write(&anna, &["a@example.net\t41795551020"], &[("factor", "sms")])
+    review_mailing(&anna, &["a@example.net\t41795551020"], &[("factor", "sms")])
         .await
         .expect(422, "format the column as text");
 }
@@ -29,7 +29,7 @@ async fn the_clerk_chooses_between_addresses_and_numbers() {
 async fn mixed_up_and_equal_files_get_a_warning() {
     let portal = PortalGateway::new().await;
     let anna = portal.log_in(ANNA).await;
-    for (names, contents, doubt) in [
+    for (names, contents, warning) in [
         (["Berg 00400.pdf", "Roth_00401.pdf"], ["A", "B"], None),
         (["Berg 2026.pdf", "Roth 400.pdf"], ["A", "B"], None),
         (["Berg 00401.pdf", "Roth00400.pdf"], ["A", "B"], Some("not their own: 2, 3.")),
@@ -44,8 +44,8 @@ async fn mixed_up_and_equal_files_get_a_warning() {
         let draft = anna.get("/new").await.path;
         let review = submit(&anna, &draft, &[("table", &table)], &files).await;
         let warnings =
-            review.expect(200, doubt.unwrap_or_default()).text.matches("class=\"warning\"").count();
-        assert_eq!(warnings, usize::from(doubt.is_some()), "{review:?}");
+            review.expect(200, warning.unwrap_or_default()).text.matches("class=\"warning\"").count();
+        assert_eq!(warnings, usize::from(warning.is_some()), "{review:?}");
         let preview = anna.get(&format!("{}/2", review.path)).await;
         let file =
             anna.get(&format!("{draft}/files/{}", preview.between("/files/", "\" target=\"_blank\""))).await;
@@ -60,10 +60,10 @@ async fn a_colleagues_letters_and_bounces_are_named() {
     let (recipients, from) =
         ([BEN, "ida@example.net", "urs@example.net", "eva@example.net"], [("from", PARTNER)]);
     let partner = portal.log_in(PARTNER).await;
-    assert!(!write(&partner, &recipients, &from).await.text.contains("class=\"warning\""));
+    assert!(!review_mailing(&partner, &recipients, &from).await.text.contains("class=\"warning\""));
     let path = start(&portal.log_in(CLERK).await, &recipients[..3], &from).await;
     portal.set_stage(&send(&portal.gateway, &path, 1..=2).await[1], Stage::Undeliverable).await;
-    let review = write(&partner, &recipients, &from).await;
+    let review = review_mailing(&partner, &recipients, &from).await;
     review.expect(200, "2 of these letters are already").expect(200, "A colleague already started");
     assert_eq!(review.expect(200, "The last mail to ida@").text.matches("The last mail to").count(), 1);
 }
@@ -103,7 +103,9 @@ async fn unreadable_files_are_named_before_and_after() {
         portal.set_stage(&mail, Stage::Sent).await;
     }
     let list = anna.get(&format!("{path}/list.csv")).await;
-    for text in [review.text, anna.get(&path).await.text, list.text, watch(&portal, &path, ANNA, 0).await] {
+    for text in
+        [review.text, anna.get(&path).await.text, list.text, run_watcher(&portal, &path, ANNA, 0).await]
+    {
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(text.contains("open them: 2.pdf") && text.contains("rights-protected"), "{text}");
     }

@@ -35,7 +35,7 @@ async fn submit(browser: &Browser, draft: &str, fields: Pairs<'_>, files: Pairs<
 }
 
 /// Returns the review of a mailing whose row N has the reference `Flat N`, and a PDF that says `Rent N`.
-async fn write(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Page {
+async fn review_mailing(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Page {
     let rows = recipients.iter().zip(1..).map(|(to, row)| format!("{to}\tIda Berg\tFlat {row}\t{row}.pdf\n"));
     let table: String = rows.collect();
     let own: Vec<_> =
@@ -49,9 +49,9 @@ async fn press_send(browser: &Browser, review: &Page) -> Page {
     browser.post(&review.path, &[review.revision()[0], ("send", "1")]).await
 }
 
-/// Returns the path of its page.
+/// Starts a mailing, and returns the path of its page.
 async fn start(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> String {
-    let page = press_send(browser, &write(browser, recipients, fields).await).await;
+    let page = press_send(browser, &review_mailing(browser, recipients, fields).await).await;
     assert!(page.path.starts_with("/mailings/"), "{page:?}");
     page.path
 }
@@ -85,7 +85,7 @@ async fn resume(browser: &Browser, path: &str) {
 }
 
 /// Runs the mailing's watcher so many minutes from now, and returns what it has mailed to this address.
-async fn watch(portal: &PortalGateway, path: &str, to: &str, minutes: u64) -> String {
+async fn run_watcher(portal: &PortalGateway, path: &str, to: &str, minutes: u64) -> String {
     let query = sqlx::query_scalar("SELECT watcher FROM mailings WHERE id = $1").bind(id(path));
     let watcher: i64 = query.fetch_one(&*portal.gateway.store.database().pool()).await.unwrap();
     let then = fairpost::now().plus(Span::from_seconds(minutes * 60));
@@ -102,7 +102,7 @@ async fn watch(portal: &PortalGateway, path: &str, to: &str, minutes: u64) -> St
     portal.mailboxes.mails_to(to)[before..].iter().map(|(_, stored)| text(&stored.mail)).collect()
 }
 
-/// What the attachments of a certified mail say.
+/// The contents of a certified mail's attachments, without `%PDF-`.
 async fn attachments(gateway: &Gateway, mail: &Mail) -> Vec<String> {
     let opening = stored_file(gateway, &mail.opening_file()).await.unwrap();
     let letter = MessageParser::new().parse(&opening[fairpost::content_proof::HEADER_BYTES..]).unwrap();

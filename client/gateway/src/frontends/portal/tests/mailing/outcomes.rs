@@ -1,7 +1,7 @@
 use fairpost::Span;
 
 use super::super::fixture::{ANNA, BEN, CLERK, PortalGateway};
-use super::{id, send, start, watch};
+use super::{id, run_watcher, send, start};
 use crate::delivery::mailing::defer_report;
 use crate::delivery::queue::cleanup;
 use crate::model::mailing::UnsentReason;
@@ -53,7 +53,7 @@ async fn obstacles_are_told_once_within_an_hour() {
     let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN; 3], &[("language", "it")]).await;
     let mails = send(&portal.gateway, &path, 1..=3).await;
-    let summary = async |minutes| watch(&portal, &path, ANNA, minutes).await;
+    let summary = async |minutes| run_watcher(&portal, &path, ANNA, minutes).await;
     let rows = |text: String| [1, 2, 3].map(|row| text.contains(&format!("Row {row}")));
     let report = DeliveryReport::Delayed("451".to_owned());
     for mail in &mails {
@@ -84,7 +84,7 @@ async fn a_summary_names_the_providers_withdrawal() {
     while portal.gateway.store.mailing_progress(super::id(&path)).await.unwrap()[0].obstacle_count() == 0 {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    watch(&portal, &path, ANNA, 45).await;
+    run_watcher(&portal, &path, ANNA, 45).await;
     portal.await_mail(ANNA, "Withdrawal requested by the provider").await;
 }
 
@@ -95,7 +95,7 @@ async fn without_kept_openings_each_mail_notifies() {
     let mail = send(&portal.gateway, &path, [1]).await.remove(0);
     assert_eq!(mail.options.opening.days, Some(0));
     portal.set_stage(&mail, Stage::Sent).await;
-    assert_eq!(watch(&portal, &path, ANNA, 0).await, "");
+    assert_eq!(run_watcher(&portal, &path, ANNA, 0).await, "");
     portal.start_queue();
     assert!(portal.await_mail(ANNA, "Sent: New rent").await.attachment(0).is_some());
 }
@@ -142,8 +142,8 @@ async fn only_failed_letters_are_printed() {
     // One more fails after the download, and a late report comes for a letter that has been posted.
     portal.set_stage(&mails[1], Stage::Expired).await;
     let button = anna.get(&path).await.between("/dismiss", "\"").replace("&amp;", "&");
-    for answer in ["Others have failed since", "out of date"] {
-        anna.post(&format!("{path}/dismiss{button}"), &[]).await.expect(200, answer);
+    for expected in ["Others have failed since", "out of date"] {
+        anna.post(&format!("{path}/dismiss{button}"), &[]).await.expect(200, expected);
     }
     assert_eq!(portal.gateway.store.needing_attention(&mails).await.unwrap(), [mails[1].id.clone()]);
     portal

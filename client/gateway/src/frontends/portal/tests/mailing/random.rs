@@ -6,19 +6,19 @@ use std::task::Poll;
 use rand::Rng as _;
 
 use super::super::fixture::{ANNA, BEN, PortalGateway};
-use super::{attachments, id, press_send, resume, run_row, write};
+use super::{attachments, id, press_send, resume, review_mailing, run_row};
 use crate::delivery::queue;
 use crate::model::mailing::{RowState, count};
 use crate::testing::{postgres, seeded_rng};
 
 const ROWS: u32 = 12;
 
-/// Drops the work after so many of its waits, as a crash would.
-async fn cut_off(mut waits: u32, work: impl Future) {
+/// Drops the future after so many polls, as a crash would.
+async fn cancel_after(mut polls: u32, work: impl Future) {
     let mut work = Box::pin(work);
     std::future::poll_fn(|context| {
-        waits -= 1;
-        if waits == 0 { Poll::Ready(()) } else { work.as_mut().poll(context).map(drop) }
+        polls -= 1;
+        if polls == 0 { Poll::Ready(()) } else { work.as_mut().poll(context).map(drop) }
     })
     .await;
 }
@@ -28,7 +28,7 @@ async fn check_exactly_once(mut portal: PortalGateway) {
     let second = portal.open_second(|_| ()).await;
     let anna = portal.log_in(ANNA).await;
     let other_tab = anna.via(&second);
-    let review = write(&anna, &[BEN; ROWS as usize], &[]).await;
+    let review = review_mailing(&anna, &[BEN; ROWS as usize], &[]).await;
     let (one, other) = tokio::join!(press_send(&anna, &review), press_send(&other_tab, &review));
     assert_eq!(one.path, other.path);
     let path = one.path;
@@ -37,7 +37,7 @@ async fn check_exactly_once(mut portal: PortalGateway) {
         // As if the relay had deferred them, so that the next row need not wait.
         second.store.execute_sql("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'").await;
         let row = random.gen_range(1..=ROWS);
-        let [first_waits, second_waits, delay] = [150, 150, 12].map(|most| random.gen_range(1..most));
+        let [first_polls, second_polls, delay] = [150, 150, 12].map(|max| random.gen_range(1..max));
         let stops = random.gen_bool(0.4);
         let click = async {
             stops.then_some(())?;
@@ -49,11 +49,11 @@ async fn check_exactly_once(mut portal: PortalGateway) {
         };
         let (at_stop, (), ()) = tokio::join!(
             click,
-            cut_off(first_waits, run_row(&portal.gateway, &path, row)),
-            cut_off(second_waits, run_row(&second, &path, row)),
+            cancel_after(first_polls, run_row(&portal.gateway, &path, row)),
+            cancel_after(second_polls, run_row(&second, &path, row)),
         );
         if let Some(mails) = at_stop {
-            assert_eq!(portal.mails_of(ANNA).await.len(), mails, "a mail was sent after the stop");
+            assert_eq!(portal.mails_of(ANNA).await.len(), mails, "no mail is sent after the stop");
             tokio::join!(resume(&anna, &path), resume(&other_tab, &path));
         }
     }

@@ -1,7 +1,7 @@
 use axum::body::Body;
 
 use super::super::fixture::{ANNA, BEN, MAX_BYTES, MULTIPART, PortalGateway, multipart};
-use super::{attachments, press_send, resume, send, start, submit, write};
+use super::{attachments, press_send, resume, review_mailing, send, start, submit};
 use crate::model::SecondFactor;
 
 #[tokio::test]
@@ -42,8 +42,10 @@ async fn one_page_lists_every_problem() {
     // The same files again change nothing, and one of two with a name can be removed.
     let review =
         submit(&anna, &draft, &[("table", "a@example.net;a.pdf\ng@example.net;g.pdf")], &files[..7]).await;
-    let twin = review.expect(422, "1 problem ").between("name=\"remove\" value=\"", "\"");
-    anna.post(&review.path, &[review.revision()[0], ("remove", twin)]).await.expect(200, "Send 2 letters");
+    let duplicate = review.expect(422, "1 problem ").between("name=\"remove\" value=\"", "\"");
+    anna.post(&review.path, &[review.revision()[0], ("remove", duplicate)])
+        .await
+        .expect(200, "Send 2 letters");
     let preview = anna.get(&format!("{}/1", review.path)).await;
     assert_eq!(anna.get(&format!("{draft}/files/{}", preview.between("/files/", "\""))).await.text, "a.pdf");
     submit(&anna, &format!("{draft}?remove=personal"), &[], &[]).await;
@@ -55,7 +57,7 @@ async fn one_page_lists_every_problem() {
 async fn only_what_the_review_showed_is_sent() {
     let portal = PortalGateway::new().await;
     let anna = portal.log_in(ANNA).await;
-    let old = write(&anna, &["owner@example.net\tben@example.net"], &[]).await;
+    let old = review_mailing(&anna, &["owner@example.net\tben@example.net"], &[]).await;
     let old = anna.post(&old.path, &[old.revision()[0], ("address", "0"), ("file", "4")]).await;
     old.expect(200, "Column B also has").expect(200, "<b>owner@example.net");
     let new =
@@ -65,7 +67,7 @@ async fn only_what_the_review_showed_is_sent() {
     let mails = send(&portal.gateway, &press_send(&anna, &new).await.path, [1]).await;
     assert_eq!(mails[0].recipient.as_str(), BEN);
     assert_eq!(attachments(&portal.gateway, &mails[0]).await, ["Rent 1", "Rules"]);
-    write(&anna, &[BEN], &[]).await.expect(200, "already started a mailing");
+    review_mailing(&anna, &[BEN], &[]).await.expect(200, "already started a mailing");
 }
 
 #[tokio::test]
@@ -123,26 +125,31 @@ async fn no_two_rows_share_a_second_factor() {
 
     let sms = [("factor", "sms"), ("phone", "+41790000000")];
     let rows = ["a@example.net\t+41 79 111 11 11", "b@example.net\t0041792222222", "c@example.net\t"];
-    write(&anna, &rows, &sms).await.expect(422, "<b>Row 3</b><div><div>Enter the recipient's mobile");
+    review_mailing(&anna, &rows, &sms)
+        .await
+        .expect(422, "<b>Row 3</b><div><div>Enter the recipient's mobile");
     let mails = send(&portal.gateway, &start(&anna, &rows[..2], &sms).await, 1..=2).await;
     let numbers =
         ["+41791111111", "+41792222222"].map(|number| Some(SecondFactor::Sms { number: number.into() }));
     assert_eq!(Vec::from_iter(mails.into_iter().map(|mail| mail.options.factor)), numbers);
 
     // She has a key by now, with which she could accept without a passphrase.
-    let review = write(&anna, &[BEN, ANNA], &[("factor", "passphrase")]).await;
+    let review = review_mailing(&anna, &[BEN, ANNA], &[("factor", "passphrase")]).await;
     review.expect(422, "<b>Row 2</b>").expect(422, "?waive=1");
     anna.get(&review.path.replace("/mailing", "?waive=1")).await.expect(200, "Deliver on our web page");
-    write(&anna, &[BEN, ANNA], &[("factor", "passphrase"), ("waive", "card")]).await.expect(200, "Send 2");
+    review_mailing(&anna, &[BEN, ANNA], &[("factor", "passphrase"), ("waive", "card")])
+        .await
+        .expect(200, "Send 2");
 }
 
 #[tokio::test]
 async fn rows_beyond_the_daily_limit_stay_unsent() {
     let portal = PortalGateway::with_settings("provider.mails_per_day = 1").await;
     let anna = portal.log_in(ANNA).await;
-    assert!(!write(&anna, &[BEN], &[]).await.text.contains("daily limit"));
-    let path =
-        press_send(&anna, write(&anna, &[BEN; 3], &[]).await.expect(200, "daily limit of 1")).await.path;
+    assert!(!review_mailing(&anna, &[BEN], &[]).await.text.contains("daily limit"));
+    let path = press_send(&anna, review_mailing(&anna, &[BEN; 3], &[]).await.expect(200, "daily limit of 1"))
+        .await
+        .path;
     send(&portal.gateway, &path, 1..=3).await;
     anna.get(&path).await.expect(200, "has reached its daily limit");
     resume(&anna, &path).await;
@@ -159,8 +166,8 @@ async fn uploads_are_read_no_faster_than_stored() {
     let form = multipart(&[("mailing", "1")], &files).replace("\"files\"", "\"personal\"");
     let chunks: Vec<_> = form.as_bytes().chunks(form.len().div_ceil(6)).map(<[u8]>::to_vec).collect();
     let observed = std::sync::Arc::clone(&portal);
-    let chunks = chunks.into_iter().enumerate().map(move |(taken, chunk)| {
-        assert!(observed.stored_draft_files() + 25 >= taken * 10, "chunk {taken} was read too early");
+    let chunks = chunks.into_iter().enumerate().map(move |(index, chunk)| {
+        assert!(observed.stored_draft_files() + 25 >= index * 10, "chunk {index} was read too early");
         std::io::Result::Ok(chunk)
     });
     let draft = format!("{}?script=1", anna.get("/new").await.path);

@@ -11,7 +11,7 @@ use crate::storage::store::portal_drafts::draft_file_name;
 use crate::testing::{files_containing, postgres};
 
 /// The numbers of mailings, of their rows, and of their files.
-async fn stored(portal: &PortalGateway) -> [usize; 3] {
+async fn stored_counts(portal: &PortalGateway) -> [usize; 3] {
     let pool = portal.gateway.store.database().pool();
     let count = async |query: &str| sqlx::query(query).fetch_all(&*pool).await.unwrap().len();
     [
@@ -29,12 +29,12 @@ async fn check_deletion(portal: PortalGateway) {
         portal.set_stage(&mail, stage).await;
     }
     anna.post(&format!("{path}/stop"), &[]).await;
-    assert!(super::watch(&portal, &path, ANNA, 0).await.starts_with("Mailing finished"));
-    // The mail's pending notification holds it for a year. The mailing goes in the run after its last mail.
-    for (days, left) in [(29, [1, 2, 3]), (31, [1, 2, 0]), (600, [1, 1, 0]), (600, [0, 0, 0])] {
+    assert!(super::run_watcher(&portal, &path, ANNA, 0).await.starts_with("Mailing finished"));
+    // The mail's pending notification holds it for a year. The next cleanup then deletes the mailing.
+    for (days, remaining) in [(29, [1, 2, 3]), (31, [1, 2, 0]), (600, [1, 1, 0]), (600, [0, 0, 0])] {
         let then = fairpost::now().plus(Span::from_seconds(days * 86_400));
         Box::pin(cleanup::remove_old(&portal.gateway, then)).await.unwrap();
-        assert_eq!(stored(&portal).await, left, "{days}");
+        assert_eq!(stored_counts(&portal).await, remaining, "{days}");
     }
 
     let store = &portal.gateway.store;
@@ -46,7 +46,7 @@ async fn check_deletion(portal: PortalGateway) {
             store.erase(&address(user)).await.unwrap();
             assert_eq!(store.personal_data(&address(user)).await.unwrap(), Default::default());
             assert!(store.waiting_row(id(&path), 0).await.unwrap().is_none());
-            assert_eq!(stored(&portal).await, if *user == CLERK { [1, 2, 0] } else { [0; 3] });
+            assert_eq!(stored_counts(&portal).await, if *user == CLERK { [1, 2, 0] } else { [0; 3] });
         }
     }
 }
@@ -107,8 +107,8 @@ async fn a_failing_row_holds_up_no_other() {
     send(&portal.gateway, &path, [2]).await;
 
     // An unmounted share loses nothing, but a row does not wait for it forever.
-    let [files, away] = ["data/files", "away"].map(|name| portal.directory.join(name));
-    std::fs::rename(&files, &away).unwrap();
+    let [files, moved] = ["data/files", "away"].map(|name| portal.directory.join(name));
+    std::fs::rename(&files, &moved).unwrap();
     assert!(run_row(&portal.gateway, &path, 3).await.is_err());
     let start = store.mailing(id(&path)).await.unwrap().unwrap().started_at.millis();
     assert!(
@@ -116,7 +116,7 @@ async fn a_failing_row_holds_up_no_other() {
     );
     store.record_row_failure(id(&path), 4, fairpost::Timestamp::EPOCH).await.unwrap();
     send(&portal.gateway, &path, [4]).await;
-    std::fs::rename(&away, &files).unwrap();
+    std::fs::rename(&moved, &files).unwrap();
     assert_eq!(send(&portal.gateway, &path, 1..=5).await.len(), 3);
     anna.get(&path).await.expect(200, "file is no longer available").expect(200, "technical fault");
 }
