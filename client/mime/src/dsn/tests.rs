@@ -117,16 +117,16 @@ fn each_recipient_keeps_its_own_outcome() {
 
 #[test]
 fn damaged_mime_is_still_read() {
-    let whole = failure_of(BEN);
+    let intact = failure_of(BEN);
     let fields = format!("Final-Recipient: rfc822; {BEN}\n{UNKNOWN_USER}");
     let encoded = format!("Content-Transfer-Encoding: base64\n\n{}", STANDARD.encode(&fields));
     for mail in [
-        whole.replace("boundary=B", "boundary=other"),
-        whole.replace("multipart/report", "text/plain"),
-        whole.replace("message/delivery-status", "text/plain"),
-        whole.replace("message/delivery-status", "message/global-delivery-status"),
-        whole.replace(&format!("\nReporting-MTA: dns; mx.example.net\n\n{fields}"), &encoded),
-        whole.split("\n\n--B\nContent-Type: message/rfc822").next().unwrap().to_owned(),
+        intact.replace("boundary=B", "boundary=other"),
+        intact.replace("multipart/report", "text/plain"),
+        intact.replace("message/delivery-status", "text/plain"),
+        intact.replace("message/delivery-status", "message/global-delivery-status"),
+        intact.replace(&format!("\nReporting-MTA: dns; mx.example.net\n\n{fields}"), &encoded),
+        intact.split("\n\n--B\nContent-Type: message/rfc822").next().unwrap().to_owned(),
         plain(DAEMON, "Report", &fields),
     ] {
         assert_eq!(report(&mail), failed("550 no such user"), "{mail}");

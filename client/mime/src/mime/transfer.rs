@@ -223,7 +223,7 @@ mod tests {
     fn decoding_resumes_anywhere() {
         let text: String = (0..200_000).map(|number| format!("{number}x{number}\r\n")).collect();
         for encoding in [Encoding::Plain, Encoding::Base64, Encoding::QuotedPrintable] {
-            let (whole, index) =
+            let (expected, index) =
                 (decoded(text.as_bytes(), encoding), DecodingIndex::read(text.as_bytes(), encoding).unwrap());
             let (mut rest, mut skipped) = (Vec::new(), 0);
             let input = |offset| {
@@ -232,7 +232,7 @@ mod tests {
             };
             index.resume(1_500_001, input).unwrap().read_to_end(&mut rest).unwrap();
             assert!(
-                rest == whole[1_500_001..] && index.size == whole.len() as u64 && skipped > 1_000_000,
+                rest == expected[1_500_001..] && index.size == expected.len() as u64 && skipped > 1_000_000,
                 "{encoding:?}"
             );
         }

@@ -35,7 +35,7 @@ fn nothing_active_or_remote_is_left() {
         "<noscript><p title='</noscript><img src=x onerror=alert(1)>'>",
         "<img src='cid:unknown'>",
     ];
-    let more = [
+    let more_hostile = [
         "<html onclick=alert(1) manifest=//spy.example><body onload=alert(1) background=//spy.example>",
         "<style>p{background:u\\72l(//spy.example);list-style:URL('//spy.example')}</style>",
         "<style>p{--a:url(//spy.example);background:image-set('//spy.example' 1x)}</style>",
@@ -44,11 +44,15 @@ fn nothing_active_or_remote_is_left() {
         "<base href='javascript:alert(1)//'><a href=#x>x</a>",
         "<input type=image src=//spy.example><a ping=//spy.example>x</a>",
     ];
-    for html in hostile.into_iter().chain(more) {
-        let (shown, _) = sanitize(html);
-        let traces = "script alert spy.example <form <input <svg url( fixed cid: @import";
-        for trace in traces.split(' ') {
-            assert!(!shown.contains(trace), "{html}\n{shown}");
+    for html in hostile.into_iter().chain(more_hostile) {
+        // Most of these leave no text, so a harmless paragraph shows that the sanitizer does not drop everything.
+        let (after_text, _) = sanitize(&format!("<p>The lease ends.</p>{html}"));
+        assert!(after_text.contains("<p>The lease ends.</p>"), "{html}\n{after_text}");
+        // In the body, `<noscript>` becomes an inert element, whose name is no trace of a script.
+        for output in [sanitize(html).0, after_text.replace("mail-noscript", "")] {
+            for trace in "script alert spy.example <form <input <svg url( fixed cid: @import".split(' ') {
+                assert!(!output.contains(trace), "{html}\n{output}");
+            }
         }
     }
 }
@@ -64,9 +68,9 @@ fn text_and_styles_never_become_markup() {
         "<xmp></pre><img src=x></xmp><textarea><img src=x></textarea>",
         "<p title='\"><img src=x>' data-a\"b=1 style='content:\"><img src=x>\"'>",
     ] {
-        let (shown, _) = sanitize(html);
-        let dom = Dom::parse(&shown, &mut ParseBudget::default()).unwrap();
-        assert!(dom.find_elements(0, "img").next().is_none(), "{html}\n{shown}");
+        let (output, _) = sanitize(html);
+        let dom = Dom::parse(&output, &mut ParseBudget::default()).unwrap();
+        assert!(dom.find_elements(0, "img").next().is_none(), "{html}\n{output}");
     }
     assert!(!sanitize("<p style='background:url/**/(x)'>").0.contains("url("));
 }
@@ -121,8 +125,8 @@ fn pathological_html_falls_back_to_plain_text() {
         "<i><p>x</i>".repeat(50_000),
         format!("<p {attributes}>"),
     ] {
-        let (shown, omissions) = sanitize(&format!("start {html}"));
-        assert!(shown.contains("<div class=\"plain\" dir=\"auto\">start") && shown.len() <= html.len());
+        let (output, omissions) = sanitize(&format!("start {html}"));
+        assert!(output.contains("<div class=\"plain\" dir=\"auto\">start") && output.len() <= html.len());
         assert_eq!(omissions, [OmittedContent::Styles]);
     }
 }
@@ -130,15 +134,15 @@ fn pathological_html_falls_back_to_plain_text() {
 #[test]
 fn long_ms_word_comments_are_within_the_budget() {
     let comment = format!("<!--{}-->", "<w:LsdException Locked=\"false\" Name=\"heading 1\"/>\n".repeat(400));
-    let (shown, omissions) = sanitize(&format!("{comment}<s>800</s>").repeat(5));
-    assert!(shown.matches("<s>800</s>").count() == 5 && omissions.is_empty());
+    let (output, omissions) = sanitize(&format!("{comment}<s>800</s>").repeat(5));
+    assert!(output.matches("<s>800</s>").count() == 5 && omissions.is_empty());
 }
 
 #[test]
 fn deeply_nested_css_is_dropped() {
     for css in ["@media all{".repeat(40_000), format!("p{{width:{}", "calc(".repeat(80_000))] {
-        let (shown, omissions) = sanitize(&format!("<style>{css}</style>text"));
-        assert!(shown.len() < 2000 && shown.contains("text"), "{shown}");
+        let (output, omissions) = sanitize(&format!("<style>{css}</style>text"));
+        assert!(output.len() < 2000 && output.contains("text"), "{output}");
         assert_eq!(omissions, [OmittedContent::Styles]);
     }
 }
