@@ -19,12 +19,16 @@ use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::threshold_signing::{KeyShare, Message, Token};
 
 use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
-use crate::model::{Mail, MailForPickup, MailOptions, Stage};
+use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, TaskOutcome};
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::Store;
 use crate::{Config, Gateway};
 
 pub(crate) const PNG: &[u8] = include_bytes!("admin/demo/logo.png");
+
+pub(crate) fn address(text: &str) -> Address {
+    Address::parse(text).unwrap()
+}
 
 /// Writes a file that only its owner may read.
 pub(crate) fn write_secret(path: &Path, content: impl AsRef<[u8]>) {
@@ -113,6 +117,13 @@ impl Provider {
         provider
     }
 
+    /// Creates a provider, and opens its gateway with the default settings.
+    pub(crate) async fn with_gateway() -> (Self, Arc<Gateway>) {
+        let provider = Self::new();
+        let gateway = provider.gateway().await;
+        (provider, gateway)
+    }
+
     pub(crate) fn trust_file(&self) -> PathBuf {
         self.folder.path().join("cluster.trust")
     }
@@ -140,9 +151,29 @@ impl Provider {
     }
 }
 
+impl Gateway {
+    /// Like [`send`], from Anna to Ben.
+    pub(crate) async fn send_to_ben(&self, subject: &str) -> Mail {
+        send(self, "anna@example.org", "ben@example.net", subject).await
+    }
+}
+
 impl Store {
     pub(crate) async fn execute_sql(&self, statements: &str) {
         sqlx::Executor::execute(&*self.database().pool(), statements).await.unwrap();
+    }
+
+    /// Completes `task` as if it had moved its mail to `stage`.
+    pub(crate) async fn set_stage(&self, task: Task, stage: Stage) {
+        self.complete(&task, &TaskOutcome::Reached { stage, at: None }).await.unwrap();
+    }
+
+    pub(crate) async fn is_queued(&self, task: &Task) -> bool {
+        self.has_task(task).await.unwrap()
+    }
+
+    pub(crate) async fn timeline_names(&self, exchange: &str) -> Vec<&'static str> {
+        self.timeline(exchange).await.unwrap().iter().map(|entry| entry.step.name()).collect()
     }
 
     pub(crate) async fn expect_mail(&self, id: &str) -> Mail {
@@ -175,8 +206,8 @@ pub(crate) fn stored_mail(id: &str) -> Mail {
     Mail {
         id: id.to_owned(),
         fingerprint: format!("fingerprint of {id}"),
-        sender: Address::parse("anna@example.org").unwrap(),
-        recipient: Address::parse("ben@example.net").unwrap(),
+        sender: address("anna@example.org"),
+        recipient: address("ben@example.net"),
         subject: "Notice".to_owned(),
         message_id: String::new(),
         language: "en".to_owned(),
@@ -210,11 +241,7 @@ pub(crate) async fn submit(
     to: &str,
     mail: &str,
 ) -> Result<Mail, SubmissionRejection> {
-    let original = SubmittedMail::new(
-        Address::parse(from).unwrap(),
-        Address::parse(to).unwrap(),
-        mail.as_bytes().to_vec(),
-    );
+    let original = SubmittedMail::new(address(from), address(to), mail.as_bytes().to_vec());
     Box::pin(certify(gateway, original)).await
 }
 

@@ -444,7 +444,8 @@ mod tests {
 
     use super::*;
 
-    const MINIMAL: &str = "domain = 'certified.example.org'\ncustomers = ['Example.org']\nclusters = [{ name = 'one', trust = 'one.trust' }]\n";
+    const MINIMAL: &str = "domain = 'certified.example.org'\ncustomers = ['Example.org']\n\
+        clusters = [{ name = 'one', trust = 'one.trust' }]\n";
 
     fn read(text: &[u8]) -> Result<Config, String> {
         let folder = tempfile::tempdir().unwrap();

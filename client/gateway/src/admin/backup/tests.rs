@@ -1,8 +1,6 @@
 use super::*;
 use crate::delivery::gateway::Gateway;
-use crate::testing::{Provider, files_containing, postgres, released_gateway, send, stored_file};
-
-const NO_CARDS: &str = "cards.ask_providers = false";
+use crate::testing::{Provider, files_containing, postgres, released_gateway, stored_file};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs PostgreSQL"]
@@ -12,12 +10,12 @@ async fn a_backup_under_load_is_consistent() {
     for (name, from, to) in
         [("a", String::new(), postgresql("target").await), ("b", postgresql("source").await, String::new())]
     {
-        let gateway = provider.gateway_with(&format!("{from}\ndata = '{name}'\n{NO_CARDS}")).await;
-        let first = send(&gateway, "anna@example.org", "ben@example.net", "Termination").await;
+        let gateway = provider.gateway_with(&format!("{from}\ndata = '{name}'")).await;
+        let first = gateway.send_to_ben("Termination").await;
         let directory = provider.folder.path().join(format!("backup-{name}"));
         let load = async {
             for number in 0.. {
-                send(&gateway, "anna@example.org", "ben@example.net", &format!("Mail {number}")).await;
+                gateway.send_to_ben(&format!("Mail {number}")).await;
             }
         };
         let saved = tokio::select! {
@@ -32,7 +30,7 @@ async fn a_backup_under_load_is_consistent() {
         assert!(files_containing(&directory, "Termination").is_empty());
         assert!(!directory.join("gateway.db.partial-wal").exists());
 
-        let config = provider.config(&format!("{to}\ndata = 'restored-{name}'\n{NO_CARDS}"));
+        let config = provider.config(&format!("{to}\ndata = 'restored-{name}'"));
         assert_eq!(Box::pin(restore(&config, &directory)).await.unwrap(), saved);
         let restored = Gateway::open(config).await.unwrap();
         assert_eq!(restored.store.mail(&first.id).await.unwrap().as_ref(), Some(&first));
@@ -99,11 +97,11 @@ async fn a_damaged_database_is_reported_as_damaged() {
 #[tokio::test]
 async fn missing_files_are_reported_and_overwrites_refused() {
     let provider = Provider::new();
-    let (config, backup) = (provider.config(NO_CARDS), provider.folder.path().join("backup"));
+    let (config, backup) = (provider.config(""), provider.folder.path().join("backup"));
     let error = |result: anyhow::Result<BackupSummary>| result.unwrap_err().to_string();
     assert!(error(Box::pin(save(&config, &backup)).await).contains("no database"));
     let gateway = Gateway::open(config.clone()).await.unwrap();
-    let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lost").await;
+    let mail = gateway.send_to_ben("Lost").await;
     gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
 
     assert_eq!(Box::pin(save(&config, &backup)).await.unwrap().missing_files, [mail.sealed_file()]);

@@ -13,7 +13,8 @@ const INBOUND: &str = "inbound_listen = '127.0.0.1:10027'\n";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Without these settings, Postfix takes seconds to look them up.
-const HOST_SETTINGS: &str = "compatibility_level = 3.6\nmyhostname = mail.example.org\ninet_interfaces = loopback-only\ninet_protocols = ipv4\n";
+const HOST_SETTINGS: &str = "compatibility_level = 3.6\nmyhostname = mail.example.org\n\
+    inet_interfaces = loopback-only\ninet_protocols = ipv4\n";
 
 /// Postfix's files as they ship, with each `(from, to)` of `changes` replaced.
 async fn shipped_postfix(changes: &[(&str, &str)]) -> (Postfix, tempfile::TempDir) {

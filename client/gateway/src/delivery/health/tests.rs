@@ -2,7 +2,7 @@ use std::fs;
 
 use super::*;
 use crate::config::Config;
-use crate::testing::{Provider, postgres, send, submit};
+use crate::testing::{Provider, postgres, submit};
 
 async fn is_healthy(gateway: &Gateway) -> bool {
     Box::pin(probe(gateway, false)).await;
@@ -11,7 +11,7 @@ async fn is_healthy(gateway: &Gateway) -> bool {
 
 async fn open_with_mail(provider: &Provider, settings: &str) -> (Arc<Gateway>, crate::model::Mail) {
     let gateway = provider.gateway_with(settings).await;
-    let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+    let mail = gateway.send_to_ben("Lease").await;
     assert!(is_healthy(&gateway).await);
     (gateway, mail)
 }
@@ -62,7 +62,7 @@ async fn a_missing_key_is_unhealthy() {
     let both = [&keys, &gateway.config.keys].map(|path| fs::read_to_string(path).unwrap()).join("\n");
     fs::write(&keys, both).unwrap();
     let rotated = Gateway::open(Config { keys, ..provider.config(pickup) }).await.unwrap();
-    send(&rotated, "anna@example.org", "ben@example.net", "New").await;
+    rotated.send_to_ben("New").await;
     assert!(is_healthy(&rotated).await && !is_healthy(&gateway).await);
 }
 
@@ -98,14 +98,12 @@ async fn a_postgresql_standby_is_unhealthy() {
     standby.health.record_failed_visit(&standby.store, (link, false), fairpost::now()).await;
     standby.health.flush_failed_visits(&gateway.store).await.unwrap();
     gateway.store.record_service_up(Service::Gateway, mail.expires).await.unwrap();
-    let timeline = gateway.store.timeline(&mail.exchange).await.unwrap();
-    assert_eq!(timeline.iter().map(|entry| entry.step.name()).collect::<Vec<_>>(), ["outage", "page_failed"]);
+    assert_eq!(gateway.store.timeline_names(&mail.exchange).await, ["outage", "page_failed"]);
 }
 
 #[tokio::test]
 async fn a_crash_loop_is_one_outage() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let (_provider, gateway) = Provider::with_gateway().await;
     let (store, now) = (&gateway.store, fairpost::now());
     let ago = |seconds: u64| fairpost::Timestamp::from_seconds(now.seconds() - seconds).unwrap();
     for seconds in [600, 300] {
@@ -150,7 +148,7 @@ async fn an_empty_mount_point_is_never_adopted() {
         fs::rename(&files, &moved).unwrap();
         fs::create_dir(&files).unwrap();
         for number in 0..new_mails {
-            send(&gateway, "anna@example.org", "ben@example.net", &format!("Batch {number}")).await;
+            gateway.send_to_ben(&format!("Batch {number}")).await;
         }
         assert!(!is_healthy(&gateway).await, "{statements}");
         fs::remove_dir_all(&files).unwrap();
@@ -163,7 +161,7 @@ async fn an_empty_mount_point_is_never_adopted() {
 async fn a_gateway_that_reads_nothing_is_unhealthy() {
     let provider = Provider::new();
     let (gateway, first) = open_with_mail(&provider, "").await;
-    let second = send(&gateway, "anna@example.org", "ben@example.net", "Two").await;
+    let second = gateway.send_to_ben("Two").await;
     for (mail, expected) in [(second, true), (first, false)] {
         // A symlink loop makes the file unreadable even for root.
         let path = format!("{}/{}", gateway.config.files(), mail.sealed_file());
@@ -175,8 +173,7 @@ async fn a_gateway_that_reads_nothing_is_unhealthy() {
 
 #[tokio::test]
 async fn the_probe_rewrites_no_file_for_ever() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let (_provider, gateway) = Provider::with_gateway().await;
     assert!(is_healthy(&gateway).await);
     let [marker, old] =
         ["store", "store-probe-0"].map(|name| format!("{}/sealed/{name}", gateway.config.files()));

@@ -124,8 +124,7 @@ async fn unusable_identity_settings_are_named() {
 
 #[tokio::test]
 async fn long_ascii_subjects_are_folded_not_encoded() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let (_provider, gateway) = Provider::with_gateway().await;
     for (subject, is_encoded) in
         [("A long subject. ".repeat(9) + "End", false), ("=?utf-8?q?a?=".to_owned(), true)]
     {

@@ -11,11 +11,7 @@ use tower::ServiceExt as _;
 use super::*;
 use crate::config::Config;
 use crate::delivery::certify_mail::find_card;
-use crate::testing::Provider;
-
-fn address(text: &str) -> Address {
-    Address::parse(text).unwrap()
-}
+use crate::testing::{Provider, address};
 
 /// A gateway that asks at this address for the cards of `example.net`.
 async fn with_directory_at(provider: &Provider, listener: &TcpListener) -> Arc<Gateway> {
@@ -60,8 +56,7 @@ async fn providers_find_each_others_cards() {
 
 #[tokio::test]
 async fn customers_write_to_each_other_with_cards() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let (_provider, gateway) = Provider::with_gateway().await;
     let carol = address("carol@example.com");
     assert!(find_card(&gateway, &carol).await.unwrap().is_none());
     gateway.customers.identity(&carol).await.unwrap();
@@ -130,8 +125,7 @@ async fn an_invalid_directory_response_is_rejected() {
 
 #[tokio::test]
 async fn the_directory_has_customers_with_identities() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let (_provider, gateway) = Provider::with_gateway().await;
     let anna = gateway.customers.identity(&address("anna@example.org")).await.unwrap();
     let look_up = |address: &str, query: &str| {
         let uri = format!("{PATH}/{}{query}", address_hash(&Address::parse(address).unwrap()));

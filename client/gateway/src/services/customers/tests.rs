@@ -55,8 +55,7 @@ async fn a_certificate_is_renewed_ahead_of_its_expiry() {
 
 #[tokio::test]
 async fn non_customers_get_no_identity() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let (_provider, gateway) = Provider::with_gateway().await;
     let stranger = Address::parse("ben@example.net").unwrap();
     assert!(gateway.customers.identity(&stranger).await.unwrap_err().to_string().contains("ben@example.net"));
     assert!(gateway.customers.stored(&stranger).await.unwrap().is_none());
@@ -64,8 +63,7 @@ async fn non_customers_get_no_identity() {
 
 #[tokio::test]
 async fn a_customers_address_is_case_insensitive() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let (_provider, gateway) = Provider::with_gateway().await;
     let first = gateway.customers.identity(&anna()).await.unwrap();
     let uppercase = gateway.customers.identity(&Address::parse("ANNA@example.org").unwrap()).await.unwrap();
     assert_eq!((uppercase.address(), uppercase.key_id()), (&anna(), first.key_id()));

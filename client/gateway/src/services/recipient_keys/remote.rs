@@ -170,8 +170,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_domain_with_a_directory_is_waited_for() {
-        let provider = Provider::new();
-        let gateway = provider.gateway().await;
+        let (_provider, gateway) = Provider::with_gateway().await;
         let directories = RemoteKeyDirectories::new(&Sources::default(), &gateway.store).unwrap();
         let on_timeout = |domain| directories.defer_or_downgrade(domain, "timed out");
         assert!(on_timeout("example.net").await.unwrap().is_none());

@@ -254,6 +254,6 @@ async fn a_running_gateway_logs_a_faulty_setup() {
     };
     tokio::select! {
         never = Box::pin(health::watch(&gateway)) => match never {},
-        repaired = timeout(RETEST_INTERVAL / 2, Box::pin(repair)) => repaired.expect("the fault and its repair are logged in time"),
+        result = timeout(RETEST_INTERVAL / 2, Box::pin(repair)) => result.expect("fault and repair are logged in time"),
     }
 }

@@ -31,7 +31,7 @@ fn mail(text: &str) -> Spool {
     Spool::of(text.as_bytes()).unwrap()
 }
 
-fn ben() -> Address {
+pub(super) fn ben() -> Address {
     Address::parse("ben@example.net").unwrap()
 }
 

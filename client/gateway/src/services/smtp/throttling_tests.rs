@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU32;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::refusal::ThrottlingScope::{self, Customer, Gateway};
+use super::tests::{ben, hosted_relay};
 use super::*;
 use crate::testing::smtp::{SmtpEvent, accept_all, serve};
 
@@ -33,13 +34,9 @@ async fn relay(
         }
     };
     let (address, events) = serve(script).await;
-    let mut relay = super::tests::hosted_relay(address);
+    let mut relay = hosted_relay(address);
     relay.server.login = Some(("gateway".to_owned(), "secret".to_owned().into()));
     (relay, events)
-}
-
-fn ben() -> Address {
-    Address::parse("ben@example.net").unwrap()
 }
 
 fn connections(events: &mut UnboundedReceiver<SmtpEvent>) -> usize {

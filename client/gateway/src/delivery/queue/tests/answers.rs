@@ -25,14 +25,7 @@ impl QueueGateway {
     }
 
     pub(super) async fn timeline(&self, mail: &Mail) -> Vec<&'static str> {
-        self.gateway
-            .store
-            .timeline(&mail.exchange)
-            .await
-            .unwrap()
-            .iter()
-            .map(|entry| entry.step.name())
-            .collect()
+        self.gateway.store.timeline_names(&mail.exchange).await
     }
 
     pub(super) async fn delivery(&self, mail: &Mail) -> MailForPickup {

@@ -34,7 +34,7 @@ async fn delays_are_reported_once_and_at_most_hourly() {
     };
     let mut mails = Vec::new();
     for number in 0..24 {
-        mails.push(send(&gateway, ANNA, "ben@example.net", &format!("Bill {number}")).await);
+        mails.push(gateway.send_to_ben(&format!("Bill {number}")).await);
     }
     // One mail may have reached the relay, and one is being withdrawn.
     let (store, purpose) = (&gateway.store, Purpose::Invitation(Attempt::default()));

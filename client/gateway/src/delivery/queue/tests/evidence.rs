@@ -141,7 +141,7 @@ async fn without_quorum_the_posting_follows_later() {
         first.text
     );
     let follow_up = Task::NotifyPosted { mail: mail.id.clone() };
-    assert!(queue.gateway.store.has_task(&follow_up).await.unwrap());
+    assert!(queue.gateway.store.is_queued(&follow_up).await);
     assert!(matches!(perform(&queue.gateway, &follow_up, Some(mail)).await.unwrap(), TaskOutcome::Again(_)));
 }
 
@@ -192,7 +192,7 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     let tasks =
         [Task::NotifyPosted { mail: mail.id.clone() }, Task::NotifyCertificate { mail: mail.id.clone() }];
     for task in tasks {
-        assert!(queue.gateway.store.has_task(&task).await.unwrap());
+        assert!(queue.gateway.store.is_queued(&task).await);
         queue.gateway.store.hurry(&task).await.unwrap();
     }
     queue.run_due().await;

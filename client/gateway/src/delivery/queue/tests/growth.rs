@@ -9,7 +9,7 @@ use super::fixture::QueueGateway;
 use crate::delivery::health;
 use crate::delivery::queue::{cleanup, lease_with_mails, run_task};
 use crate::frontends::monitor;
-use crate::testing::{postgres, send};
+use crate::testing::postgres;
 
 impl QueueGateway {
     /// Adds ended mails of the last years. A tenth are large, and their domain keeps them.
@@ -101,7 +101,7 @@ async fn polls_on_postgresql_share_their_statements() {
     let server = postgres::Server::start();
     let (queue, _) = QueueGateway::on_postgresql(&server).await;
     for number in 1..16 {
-        send(&queue.gateway, "anna@example.org", "ben@example.net", &number.to_string()).await;
+        queue.gateway.send_to_ben(&number.to_string()).await;
     }
     queue.run_due().await;
     queue.sql("UPDATE tasks SET due = 0").await;

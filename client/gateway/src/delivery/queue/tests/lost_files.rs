@@ -7,7 +7,7 @@ use super::fixture::QueueGateway;
 use crate::delivery::evidence;
 use crate::delivery::queue::{cleanup, perform};
 use crate::model::{Mail, Stage, Task};
-use crate::testing::{send, stored_file};
+use crate::testing::stored_file;
 
 /// Truncates these files by `cut` bytes. `None` removes them.
 fn damage(queue: &QueueGateway, names: &[String], cut: Option<usize>) {
@@ -62,8 +62,7 @@ async fn a_mail_without_files_still_ends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unsent_mail_waits_for_its_file() {
     let (queue, _) = QueueGateway::with_sent_mail("", "").await;
-    let (mail, store) =
-        (send(&queue.gateway, "anna@example.org", "ben@example.net", "Two").await, &queue.gateway.store);
+    let (mail, store) = (queue.gateway.send_to_ben("Two").await, &queue.gateway.store);
     let sealed = stored_file(&queue.gateway, &mail.sealed_file()).await.unwrap();
     damage(&queue, &[mail.sealed_file()], None);
     queue.run_due().await;
@@ -73,7 +72,7 @@ async fn an_unsent_mail_waits_for_its_file() {
 
     perform(&queue.gateway, &task, Some(Mail { expires: mail.created, ..mail.clone() })).await.unwrap();
     assert!(queue.timeline(&mail).await.contains(&"invitation_unsent"));
-    assert!(store.has_task(&Task::Follow { mail: mail.id.clone() }).await.unwrap());
+    assert!(store.is_queued(&Task::Follow { mail: mail.id.clone() }).await);
     store.files().put(&mail.sealed_file(), sealed).await.unwrap();
     queue.advance_minutes(1).await;
     assert_eq!(queue.reload(&mail).await.stage, Stage::Sent);
@@ -132,7 +131,7 @@ async fn a_reissue_waits_for_an_unmounted_file_store() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_opening_that_missed_its_notification_stays() {
     let (mut queue, _) = QueueGateway::with_sent_mail("[evidence]\nopening_days = 0", "").await;
-    let mail = send(&queue.gateway, "anna@example.org", "ben@example.net", "Two").await;
+    let mail = queue.gateway.send_to_ben("Two").await;
     let sent = crate::model::TaskOutcome::Reached { stage: Stage::Sent, at: None };
     queue.gateway.store.complete(&Task::Deliver { mail: mail.id.clone() }, &sent).await.unwrap();
     run_without_files(&queue).await;

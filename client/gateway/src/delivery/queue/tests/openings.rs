@@ -41,7 +41,7 @@ async fn later_settings_delete_no_only_copy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unmailed_opening_outlasts_the_outcome() {
     let (mut queue, _) = QueueGateway::with_sent_mail("", "").await;
-    let mail = crate::testing::send(&queue.gateway, "anna@example.org", "ben@example.net", "Large").await;
+    let mail = queue.gateway.send_to_ben("Large").await;
     queue.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
     queue.run_due().await;
     queue.sql("UPDATE mails SET created = created - 30 * 86400000").await;

@@ -9,7 +9,7 @@ use crate::delivery::queue::perform;
 use crate::model::{Mail, Outage, OutageKind, Task};
 use crate::storage::store::heartbeats::Service;
 use crate::testing::smtp::{accept_all, serve as serve_relay};
-use crate::testing::{Provider, send, stored_file};
+use crate::testing::{Provider, stored_file};
 
 fn minutes_ago(minutes: u64) -> Timestamp {
     Timestamp::from_seconds(fairpost::now().seconds() - minutes * 60).unwrap()
@@ -41,10 +41,8 @@ async fn an_outage_is_stated_once_the_mail_ends() {
 
 #[tokio::test]
 async fn restarts_and_unrelated_outages_are_not_stated() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
-    let (mail, store) =
-        (send(&gateway, "anna@example.org", "ben@example.net", "Lease").await, &gateway.store);
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let (mail, store) = (gateway.send_to_ben("Lease").await, &gateway.store);
     for (service, began, seconds) in [
         (Service::Gateway, mail.created, 120),
         (Service::Relay, minutes_ago(60), 600),
@@ -102,7 +100,7 @@ async fn a_late_invitation_is_reported() {
         };
         let (provider, (relay, _events)) = (Provider::new(), serve_relay(script).await);
         let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
-        let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+        let mail = gateway.send_to_ben("Lease").await;
         let (task, old) =
             (Task::Deliver { mail: mail.id.clone() }, Mail { created: minutes_ago(minutes), ..mail.clone() });
         assert_eq!(perform(&gateway, &task, Some(old)).await.is_err(), is_deferred);
@@ -152,8 +150,7 @@ async fn a_correction_is_visible_and_removes_nothing() {
 #[tokio::test]
 async fn a_restore_invents_no_outage() {
     use OutageKind::{Outage, RecordsLost};
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
+    let (provider, gateway) = Provider::with_gateway().await;
     let (last_heartbeat, failed) = (minutes_ago(600), minutes_ago(30));
     let [stopped, backup_time] = [4, 60].map(|seconds| last_heartbeat.plus(Span::from_seconds(seconds)));
     gateway.store.record_service_up(Service::Gateway, last_heartbeat).await.unwrap();

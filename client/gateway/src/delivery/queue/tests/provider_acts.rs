@@ -46,7 +46,7 @@ async fn an_erased_recipient_is_not_invited() {
     queue.run_due().await;
     assert!(queue.mails_for("ben@").is_empty());
     assert!(
-        queue.gateway.store.has_task(&Task::Follow { mail: mail.id }).await.unwrap(),
+        queue.gateway.store.is_queued(&Task::Follow { mail: mail.id }).await,
         "the mail is still polled until its verdict"
     );
 }

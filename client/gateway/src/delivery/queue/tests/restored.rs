@@ -16,7 +16,7 @@ use crate::delivery::queue::{cleanup, deliver, perform, requests};
 use crate::delivery::support;
 use crate::model::{Attempt, DeliveryReport, Mail, Obstacle, Stage, Task, TimelineEventKind};
 use crate::testing::smtp::{accept_all, serve as serve_relay};
-use crate::testing::{Provider, postgres, send};
+use crate::testing::{Provider, postgres};
 
 impl QueueGateway {
     /// Takes a backup, runs `meanwhile`, and continues with the restored backup.
@@ -68,7 +68,7 @@ async fn a_restored_mail_is_invited_unless_decided() {
             .await;
         // Before the poll, which would end the mail first.
         let task = Task::Reinvite { mail: mail.id.clone(), attempt: Attempt::default() };
-        assert!(queue.gateway.store.has_task(&task).await.unwrap());
+        assert!(queue.gateway.store.is_queued(&task).await);
         let outcome = Box::pin(perform(&queue.gateway, &task, Some(mail.clone()))).await.unwrap();
         queue.gateway.store.complete(&task, &outcome).await.unwrap();
         assert_eq!(queue.mails_for("ben@").len(), usize::from(expected == Stage::Sent), "{expected:?}");
@@ -176,14 +176,13 @@ async fn only_a_submission_without_response_is_uncertain() {
         };
         let (provider, (relay, _events)) = (Provider::new(), serve_relay(script).await);
         let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
-        let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+        let mail = gateway.send_to_ben("Lease").await;
         for _ in 0..2 {
             invite_after(&gateway, &mail, 0).await.unwrap_err();
         }
         invite_after(&gateway, &mail, hours).await.unwrap();
-        let timeline = gateway.store.timeline(&mail.exchange).await.unwrap();
-        assert_eq!(timeline.iter().map(|entry| entry.step.name()).collect::<Vec<_>>(), [expected]);
-        let is_withdrawn = gateway.store.has_task(&Task::Withdraw { mail: mail.id }).await.unwrap();
+        assert_eq!(gateway.store.timeline_names(&mail.exchange).await, [expected]);
+        let is_withdrawn = gateway.store.is_queued(&Task::Withdraw { mail: mail.id }).await;
         assert_eq!(is_withdrawn, expected == "bounced");
     }
 }

@@ -7,13 +7,13 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::cleanup;
 use crate::delivery::retention::difference;
 use crate::model::retention::Setting;
-use crate::testing::{Provider, postgres, send};
+use crate::testing::{Provider, postgres};
 
 const LONG: &str = "keep_days = 200\nevidence = { keep_days = 3653, keep_references = true }";
 const SHORT: &str = "evidence.keep_days = 365";
 
 /// Starts a gateway so many days from now, and runs its cleanup.
-async fn clean_up_on_day(provider: &Provider, settings: &str, day: u64) -> Arc<Gateway> {
+async fn start_on_day(provider: &Provider, settings: &str, day: u64) -> Arc<Gateway> {
     let gateway = provider.gateway_with(settings).await;
     Box::pin(cleanup::remove_old(&gateway, days_later(day))).await.unwrap();
     gateway
@@ -21,11 +21,9 @@ async fn clean_up_on_day(provider: &Provider, settings: &str, day: u64) -> Arc<G
 
 /// Adds an archived mail whose deadline was about 500 days ago, and returns its id.
 async fn add_archived_mail(gateway: &Gateway) -> String {
-    let mail = send(gateway, "anna@example.org", "ben@example.net", "Lease").await;
-    gateway
-        .store
-        .execute_sql("UPDATE mails SET stage = 'expired', archived = 1, expires = expires - 43200000000")
-        .await;
+    let mail = gateway.send_to_ben("Lease").await;
+    let statement = "UPDATE mails SET stage = 'expired', archived = 1, expires = expires - 43200000000";
+    gateway.store.execute_sql(statement).await;
     mail.id
 }
 
@@ -36,7 +34,7 @@ async fn warning(gateway: &Gateway, day: u64) -> String {
 
 async fn check_periods(database: &str) {
     let provider = Provider::new();
-    let id = add_archived_mail(&*clean_up_on_day(&provider, &format!("{database}\n{LONG}"), 0).await).await;
+    let id = add_archived_mail(&*start_on_day(&provider, &format!("{database}\n{LONG}"), 0).await).await;
     for (settings, day, in_force, words) in [
         ("", 0, 3653, "stays at 3653"),
         ("", 8, 3653, "stays at 3653"),
@@ -46,7 +44,7 @@ async fn check_periods(database: &str) {
         (SHORT, 24, 3653, "evidence of 1 mails"),
         (SHORT, 25, 365, ""),
     ] {
-        let gateway = clean_up_on_day(&provider, &format!("{database}\n{settings}"), day).await;
+        let gateway = start_on_day(&provider, &format!("{database}\n{settings}"), day).await;
         assert_eq!(
             Setting::ALL.map(|setting| gateway.config.retention_in_force(setting)),
             [200, in_force, 1],
@@ -73,10 +71,10 @@ async fn retention_is_remembered_alike_in_postgresql() {
 #[tokio::test]
 async fn a_default_counts_only_when_written_out() {
     let provider = Provider::new();
-    send(&*clean_up_on_day(&provider, LONG, 0).await, "anna@example.org", "ben@example.net", "Lease").await;
+    start_on_day(&provider, LONG, 0).await.send_to_ben("Lease").await;
     let explicit = "keep_days = 90\nevidence.keep_references = false";
     for (settings, day, days, references) in [("", 0, 200, 1), (explicit, 8, 200, 1), (explicit, 15, 90, 0)] {
-        clean_up_on_day(&provider, settings, day).await;
+        start_on_day(&provider, settings, day).await;
         let config = &provider.gateway().await.config;
         assert_eq!(
             [Setting::ContentDays, Setting::KeepReferences].map(|setting| config.retention_in_force(setting)),
@@ -91,12 +89,11 @@ async fn a_released_archive_waits_for_its_period() {
     let old = provider.gateway().await;
     let id = add_archived_mail(&old).await;
     let migration = include_str!("../../../storage/store/migrations/13_retention.sql");
-    old.store
-        .execute_sql(&format!("DROP TABLE retention; {}", migration.split_once("\n\n").unwrap().0))
-        .await;
+    let statement = &format!("DROP TABLE retention; {}", migration.split_once("\n\n").unwrap().0);
+    old.store.execute_sql(statement).await;
     for (settings, days, words) in [("", None, "no period"), (SHORT, None, "1 mails"), (LONG, Some(3653), "")]
     {
-        let gateway = clean_up_on_day(&provider, settings, 0).await;
+        let gateway = start_on_day(&provider, settings, 0).await;
         assert!(
             gateway.store.mail(&id).await.unwrap().is_some() && warning(&gateway, 0).await.contains(words)
         );
@@ -113,13 +110,11 @@ async fn a_prolonged_opening_outlasts_its_setting() {
     ] {
         let provider = Provider::new();
         let first = provider.gateway().await;
-        let mail = send(&first, "anna@example.org", "ben@example.net", "Lease").await;
-        first
-            .store
-            .execute_sql("UPDATE mails SET stage = 'withdrawn', decided = created, opening_unmailed = 0")
-            .await;
-        clean_up_on_day(&provider, settings, 0).await;
-        clean_up_on_day(&provider, "", 20).await;
+        let mail = first.send_to_ben("Lease").await;
+        let statement = "UPDATE mails SET stage = 'withdrawn', decided = created, opening_unmailed = 0";
+        first.store.execute_sql(statement).await;
+        start_on_day(&provider, settings, 0).await;
+        start_on_day(&provider, "", 20).await;
         assert_eq!(first.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept, "{settings}");
     }
 }
@@ -150,31 +145,24 @@ async fn a_clock_ahead_of_postgresql_destroys_nothing() {
 #[tokio::test]
 async fn an_announced_period_shortens_new_promises() {
     let provider = Provider::new();
-    let mail = send(
-        &*clean_up_on_day(&provider, "keep_days = 90", 0).await,
-        "anna@example.org",
-        "ben@example.net",
-        "Lease",
-    )
-    .await;
+    let mail = start_on_day(&provider, "keep_days = 90", 0).await.send_to_ben("Lease").await;
     let days = |gateway: Arc<Gateway>| gateway.config.content_days(&mail);
     assert_eq!(days(provider.gateway().await), 90);
     assert_eq!(days(provider.gateway_with("keep_days = 30").await), 30, "before it is announced");
-    assert_eq!(days(clean_up_on_day(&provider, "keep_days = 30", 0).await), 30);
+    assert_eq!(days(start_on_day(&provider, "keep_days = 30", 0).await), 30);
     assert_eq!(days(provider.gateway().await), 30, "on another gateway");
-    let until = clean_up_on_day(&provider, "keep_days = 1", 0).await.config.content_kept_until(&mail);
+    let until = start_on_day(&provider, "keep_days = 1", 0).await.config.content_kept_until(&mail);
     assert!((days_later(6)..=days_later(7)).contains(&until), "nothing is erased during the week of notice");
-    assert_eq!(days(clean_up_on_day(&provider, "keep_days = 90", 0).await), 90);
+    assert_eq!(days(start_on_day(&provider, "keep_days = 90", 0).await), 90);
 }
 
 #[tokio::test]
 async fn a_new_owner_prolongs_no_former_opening() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
-    let former = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+    let (provider, gateway) = Provider::with_gateway().await;
+    let former = gateway.send_to_ben("Lease").await;
     gateway.store.close_account("example.org").await.unwrap();
-    let own = send(&gateway, "anna@example.org", "ben@example.net", "Rent").await;
-    let gateway = clean_up_on_day(&provider, "domains.'example.org'.keep_content = true", 0).await;
+    let own = gateway.send_to_ben("Rent").await;
+    let gateway = start_on_day(&provider, "domains.'example.org'.keep_content = true", 0).await;
     for (mail, is_kept) in [(former, false), (own, true)] {
         let mail = gateway.store.expect_mail(&mail.id).await;
         assert_eq!(

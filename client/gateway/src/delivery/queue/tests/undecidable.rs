@@ -92,5 +92,5 @@ async fn erasure_waits_for_mark_notice_and_week() {
     assert!(
         store.mail(&mail.id).await.unwrap().is_none() && store.reports(&mail.id).await.unwrap().is_empty()
     );
-    assert!(!store.has_task(&Task::Follow { mail: mail.id.clone() }).await.unwrap());
+    assert!(!store.is_queued(&Task::Follow { mail: mail.id.clone() }).await);
 }

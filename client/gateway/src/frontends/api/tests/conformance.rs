@@ -209,17 +209,13 @@ fn the_manual_has_the_current_description() {
 }
 
 /// The request that a tool builds from the examples of a schema's fields.
-fn example_from_fields(document: &Value, schema: &Value) -> Value {
+fn build_example(document: &Value, schema: &Value) -> Value {
     let schema = document.pointer(&schema["$ref"].as_str().unwrap()[1..]).unwrap();
     let fields = schema["properties"].as_object().unwrap().iter().map(|(name, field)| {
         let inner = &field["oneOf"][0];
         (
             name.clone(),
-            if inner["$ref"].is_string() {
-                example_from_fields(document, inner)
-            } else {
-                field["example"].clone()
-            },
+            if inner["$ref"].is_string() { build_example(document, inner) } else { field["example"].clone() },
         )
     });
     fields.filter(|(_, value)| !value.is_null()).collect()
@@ -227,7 +223,7 @@ fn example_from_fields(document: &Value, schema: &Value) -> Value {
 
 #[tokio::test]
 async fn every_example_of_a_request_succeeds() {
-    let api = ApiGateway::with_settings(super::repetition::PICKUP).await;
+    let api = ApiGateway::open(super::repetition::PICKUP).await;
     let document = openapi::document();
     let mail = api.add_mail("anna@example.org", crate::model::Stage::Sent, 0).await;
     let mut count = 0;
@@ -236,8 +232,7 @@ async fn every_example_of_a_request_succeeds() {
         let in_query = operation["parameters"].as_array().unwrap().iter().filter(|one| one["in"] == "query");
         let query = in_query.filter_map(|one| Some(format!("{}={}", one["name"], one.get("example")?)));
         let path = format!("{}?{}", path.replace("{id}", &mail.id), query.collect::<Vec<_>>().join("&"));
-        let from_fields =
-            media["schema"].get("$ref").map(|_| example_from_fields(&document, &media["schema"]));
+        let from_fields = media["schema"].get("$ref").map(|_| build_example(&document, &media["schema"]));
         for body in from_fields.iter().chain([media.get("example").unwrap()]) {
             let response = api.post(&path.replace('"', ""), body).await;
             assert!(response.status < 300, "{path} {body}: {}", response.json());

@@ -74,7 +74,7 @@ async fn run_script(
 #[ignore = "needs curl and jq"]
 async fn the_manuals_examples_work() {
     let receiver = Receiver::new().await;
-    let api = ApiGateway::with_settings(&format!("internal_webhooks = ['{}']", receiver.url)).await;
+    let api = ApiGateway::open(&format!("internal_webhooks = ['{}']", receiver.url)).await;
     let api_url = serve_http(api.router.clone()).await;
     tokio::spawn(fake_queue(Arc::clone(&api.gateway)));
 

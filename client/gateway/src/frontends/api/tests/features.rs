@@ -100,11 +100,7 @@ async fn events_are_listed_for_their_owner() {
         api.add_mail("bea@example.com", Stage::Sealed, 0).await,
     );
     for (mail, stage) in [(&own, Stage::Sent), (&other, Stage::Sent), (&own, Stage::Withdrawn)] {
-        api.gateway
-            .store
-            .complete(&Task::Follow { mail: mail.id.clone() }, &TaskOutcome::Reached { stage, at: None })
-            .await
-            .unwrap();
+        api.gateway.store.set_stage(Task::Follow { mail: mail.id.clone() }, stage).await;
     }
     let next = api.get("/v1/events?limit=1").await.text("next");
     assert_eq!(values(&api, "/v1/events", "events", "type").await, ["mail.withdrawn", "mail.sent"]);
@@ -121,7 +117,7 @@ async fn webhooks_are_tested_rolled_and_resent() {
     let endpoint =
         async move |headers: axum::http::HeaderMap, body: String| calls.send((headers, body)).unwrap();
     let url = serve_http(axum::Router::new().route("/", axum::routing::post(endpoint))).await;
-    let api = ApiGateway::with_settings(&format!("internal_webhooks = ['{url}']")).await;
+    let api = ApiGateway::open(&format!("internal_webhooks = ['{url}']")).await;
     let added = api.post("/v1/webhooks", &json!({"url": url})).await;
     let post = async |action: &str| {
         api.post(&format!("/v1/webhooks/{}/{action}", added.text("id")), &json!({})).await
@@ -145,16 +141,10 @@ async fn webhooks_are_tested_rolled_and_resent() {
     let (call, event) =
         (Task::Call { mail: mail.id.clone(), stage: Stage::Sent }, format!("evt_{}_sent", mail.id));
     assert_eq!(post(&format!("events/{event}/resend")).await.status, 404);
-    store
-        .complete(
-            &Task::Deliver { mail: mail.id.clone() },
-            &TaskOutcome::Reached { stage: Stage::Sent, at: None },
-        )
-        .await
-        .unwrap();
+    store.set_stage(Task::Deliver { mail: mail.id.clone() }, Stage::Sent).await;
     store.complete(&call, &TaskOutcome::Done).await.unwrap();
     assert_eq!(post(&format!("events/{event}/resend")).await.status, 202);
-    assert!(store.has_task(&call).await.unwrap());
+    assert!(store.is_queued(&call).await);
     api.gateway.webhooks.deliver_event(&mail, Stage::Sent, fairpost::now()).await.unwrap();
     assert_eq!(received_calls.recv().await.unwrap().0["webhook-id"], event);
 }
@@ -165,7 +155,7 @@ async fn reminders_on_request_are_limited() {
     let (sent, store) = (api.post("/v1/mails", &mail(json!({}))).await, &api.gateway.store);
     let remind = async |id: &str| api.post(&format!("/v1/mails/{id}/remind"), &json!({})).await;
     assert_eq!(remind(&sent.text("id")).await.status, 202);
-    assert!(store.has_task(&Task::Remind { mail: sent.text("id"), number: 5 }).await.unwrap());
+    assert!(store.is_queued(&Task::Remind { mail: sent.text("id"), number: 5 }).await);
     store.add_timeline_entry(&sent.text("exchange"), TimelineEventKind::Reminded, "5").await.unwrap();
     assert_eq!(remind(&sent.text("id")).await.problem().0, 429);
     assert_eq!(remind(&api.add_mail("anna@example.org", Stage::Accepted, 0).await.id).await.problem().0, 409);
@@ -228,12 +218,10 @@ async fn bulk_example_survives_a_kill() {
 
 #[tokio::test]
 async fn a_deadline_can_be_a_date() {
-    let api = ApiGateway::with_settings("[provider]\ntime_zone = 'Asia/Tokyo'").await;
+    let api = ApiGateway::open("[provider]\ntime_zone = 'Asia/Tokyo'").await;
     let day = &fairpost::now().plus(fairpost::Span::from_seconds(20 * 86_400)).to_string()[..10];
     let message = format!("From: anna@example.org\nFairpost-Last-Day: {day}\n\nJune.");
-    let by_header = api
-        .request(Method::POST, "/v1/mails?to=ben@example.net", &[("content-type", "message/rfc822")], message)
-        .await;
+    let by_header = api.post_raw(message).await;
     for response in [by_header, api.post("/v1/mails", &mail(json!({"last_day": day}))).await] {
         assert_eq!(response.text("expires"), format!("{day}T15:00:00Z"));
     }
@@ -248,7 +236,7 @@ async fn a_deadline_can_be_a_date() {
 
 #[tokio::test]
 async fn a_batch_shares_no_phone_number() {
-    let api = ApiGateway::with_settings(
+    let api = ApiGateway::open(
         "[relay]\npickup_url = 'https://pickup.example.org'\n[sms]\nurl = 'https://sms.example'",
     )
     .await;

@@ -40,35 +40,38 @@ pub(super) struct ApiResponse {
 
 impl ApiGateway {
     pub(super) async fn new() -> Self {
-        Self::with_settings("").await
+        Self::open("").await
     }
 
     /// Opens a gateway with additional lines in the `[api]` table.
-    pub(super) async fn with_settings(settings: &str) -> Self {
+    pub(super) async fn open(settings: &str) -> Self {
         Self::with_database("", settings).await
     }
 
-    /// Like [`Self::with_settings`], with the configuration line `database` to select the database.
+    /// Like [`Self::open`], with the configuration line `database` to select the database.
     pub(super) async fn with_database(database: &str, settings: &str) -> Self {
         let cards = "[cards]\nask_providers = false";
         let more = format!("{database}\n{cards}\n[api]\nlisten = '127.0.0.1:0'\n{settings}");
-        let mut api = Self::open(Arc::new(Provider::new()), more).await;
+        let mut api = Self::of_provider(Arc::new(Provider::new()), more).await;
         api.key = api.create_key("example.org").await;
         api
     }
 
     /// Opens a second gateway that shares this one's database and files.
     pub(super) async fn open_second(&self) -> Self {
-        Self { key: self.key.clone(), ..Self::open(Arc::clone(&self.provider), self.settings.clone()).await }
+        Self {
+            key: self.key.clone(),
+            ..Self::of_provider(Arc::clone(&self.provider), self.settings.clone()).await
+        }
     }
 
     /// Like [`Self::open_second`], with additional lines in the `[api]` table.
     pub(super) async fn open_second_with(&self, settings: &str) -> Self {
         let settings = format!("{}\n{settings}", self.settings);
-        Self { key: self.key.clone(), ..Self::open(Arc::clone(&self.provider), settings).await }
+        Self { key: self.key.clone(), ..Self::of_provider(Arc::clone(&self.provider), settings).await }
     }
 
-    async fn open(provider: Arc<Provider>, settings: String) -> Self {
+    async fn of_provider(provider: Arc<Provider>, settings: String) -> Self {
         let gateway = provider.gateway_with(&settings).await;
         let router = api::router(Arc::clone(&gateway)).unwrap();
         Self { gateway, router, key: String::new(), provider, settings }
@@ -94,6 +97,12 @@ impl ApiGateway {
 
     pub(super) async fn post(&self, path: &str, body: &Value) -> ApiResponse {
         self.request(Method::POST, path, &[("content-type", "application/json")], body.to_string()).await
+    }
+
+    /// Submits a raw message to Ben.
+    pub(super) async fn post_raw(&self, message: impl Into<Body>) -> ApiResponse {
+        let headers = [("content-type", "message/rfc822")];
+        self.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await
     }
 
     /// Sends a request with the fixture's API key, unless `headers` contains another one.

@@ -61,10 +61,8 @@ async fn uploaded_files_arrive_unchanged() {
 #[tokio::test]
 async fn refusal_reaches_clients_that_write_first() {
     let (api, body) = (
-        ApiGateway::with_settings(
-            "max_bytes = 200000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000",
-        )
-        .await,
+        ApiGateway::open("max_bytes = 200000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000")
+            .await,
         vec![b' '; 26_700_000],
     );
     let capacity = max_attachment_bytes(200_000);
@@ -158,10 +156,8 @@ async fn broken_submissions_leave_nothing() {
 
 #[tokio::test]
 async fn large_mail_for_another_provider_is_refused() {
-    let api = ApiGateway::with_settings(
-        "max_bytes = 100000000\n[relay]\npickup_url = 'https://pickup.example.org'",
-    )
-    .await;
+    let api =
+        ApiGateway::open("max_bytes = 100000000\n[relay]\npickup_url = 'https://pickup.example.org'").await;
     let cards = &api.gateway.config.cards.folder;
     std::fs::create_dir_all(cards).unwrap();
     std::fs::write(
@@ -172,13 +168,7 @@ async fn large_mail_for_another_provider_is_refused() {
     let (api, text) = (api.open_second().await, format!("{}\n", "a".repeat(999)).repeat(18_001));
     let send = async |field: &str| {
         let whole = format!("From: anna@example.org\n{field}\n{text}");
-        api.request(
-            Method::POST,
-            "/v1/mails?to=ben@example.net",
-            &[("content-type", "message/rfc822")],
-            whole,
-        )
-        .await
+        api.post_raw(whole).await
     };
     let refused = send("").await;
     assert!(refused.status == 413 && refused.text("detail").contains("waive to card"), "{}", refused.json());

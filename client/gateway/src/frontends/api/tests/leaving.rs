@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::ApiGateway;
 use super::idempotency::{new_mail, send};
-use super::webhooks::{Receiver, add_webhook, deliver_event};
+use super::webhooks::{Receiver, add_webhook, run_calls};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
 use crate::storage::store::closed_accounts::Closing;
 use crate::storage::store::paginated_queries::MailFilter;
@@ -53,7 +53,7 @@ async fn check_new_owner(database: &str) {
     for mail in [&old, &new] {
         let reached = TaskOutcome::Reached { stage: Stage::Sent, at: None };
         store.complete(&Task::Deliver { mail: mail.id.clone() }, &reached).await.unwrap();
-        deliver_event(&api, mail, Stage::Sent, now()).await;
+        run_calls(&api, mail, Stage::Sent, now()).await;
     }
     assert!(String::from_utf8_lossy(&new_hook.next_call().await.1).contains(&new.id));
     assert!(old_hook.is_quiet().await && new_hook.is_quiet().await);
@@ -70,7 +70,7 @@ async fn check_new_owner(database: &str) {
     // Neither owner's erasure touches the other's evidence.
     store.erase(&new.sender).await.unwrap();
     let filter = MailFilter { tenure: Some(former), ..MailFilter::default() };
-    let new = crate::testing::send(&gateway, "anna@example.org", "ben@example.net", "Later").await;
+    let new = gateway.send_to_ben("Later").await;
     let [former_mail] = store.mails_of(&owner, &filter, None, 9).await.unwrap().try_into().unwrap();
     assert!(
         former_mail.id == old.id && gateway.customers.with_key(&old.sender, old_key).await.unwrap().is_some()
@@ -119,11 +119,11 @@ async fn a_removed_customer_only_reads_and_withdraws() {
 #[tokio::test]
 async fn the_provider_removes_a_thiefs_webhook() {
     let thief = Receiver::new().await;
-    let api = ApiGateway::with_settings(&format!("internal_webhooks = {:?}", [&thief.url])).await;
+    let api = ApiGateway::open(&format!("internal_webhooks = {:?}", [&thief.url])).await;
     let (database, (id, _)) = (api.gateway.store.database(), add_webhook(&api, &thief, json!([])).await);
     assert_eq!(database.webhooks().await.unwrap()[0].id, id);
     assert!(database.remove_webhook(&id).await.unwrap() && !database.remove_webhook(&id).await.unwrap());
-    deliver_event(&api, &send_mail(&api).await, Stage::Sent, now()).await;
+    run_calls(&api, &send_mail(&api).await, Stage::Sent, now()).await;
     assert!(thief.is_quiet().await);
 }
 

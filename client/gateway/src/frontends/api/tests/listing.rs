@@ -125,7 +125,7 @@ async fn only_a_hash_of_a_key_is_stored() {
 
 #[tokio::test]
 async fn requests_over_the_rate_limit_are_told_to_wait() {
-    let api = ApiGateway::with_settings("requests_per_minute = 2").await;
+    let api = ApiGateway::open("requests_per_minute = 2").await;
     for _ in 0..2 {
         assert_eq!(api.get("/v1/mails").await.status, 200);
     }

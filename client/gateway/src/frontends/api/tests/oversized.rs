@@ -47,8 +47,7 @@ async fn too_many_values_or_long_options_are_refused() {
         ("a@b.c,\n ", 5000, 201),
     ] {
         let message = format!("From: anna@example.org\r\nTo: {}b@b.c\r\n\r\nJune.", item.repeat(count));
-        let headers = [("content-type", "message/rfc822")];
-        let response = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await;
+        let response = api.post_raw(message).await;
         assert_eq!(response.status, status, "{item}");
         assert!(status == 201 || response.text("detail").contains("lines and list items"), "{item}");
     }
@@ -56,7 +55,7 @@ async fn too_many_values_or_long_options_are_refused() {
 
 #[tokio::test]
 async fn the_largest_valid_requests_pass() {
-    let api = ApiGateway::with_settings(PICKUP).await;
+    let api = ApiGateway::open(PICKUP).await;
     let metadata: Value = (0..50).map(|index| (index.to_string(), "😀".repeat(500))).collect();
     let file = json!({"name": "ä".repeat(450), "type": "text/plain", "content": "QQ=="});
     let fields = json!({

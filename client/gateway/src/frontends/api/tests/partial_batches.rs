@@ -73,10 +73,8 @@ async fn a_refused_retry_after_a_crash_keeps_its_key() {
     };
     let (batch, raw) = (ids(&send_batch(&api, "a", 3).await), send_raw(&api).await.text("id"));
     lose_responses(&api, Timestamp::EPOCH).await;
-    api.gateway
-        .store
-        .execute_sql("UPDATE mails SET fingerprint = id, message_id = '' WHERE recipient = 'a2@example.net'")
-        .await;
+    let statement = "UPDATE mails SET fingerprint = id, message_id = '' WHERE recipient = 'a2@example.net'";
+    api.gateway.store.execute_sql(statement).await;
     // The first setting refuses the mail. The second refuses the request before its body is read.
     for settings in ["[domains.'example.org']\nsenders = ['carl@example.org']", "max_bytes = 10"] {
         let stricter = api.open_second_with(settings).await;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::ApiGateway;
 use super::idempotency::{lose_responses, new_mail, send};
-use super::webhooks::{Receiver, add_webhook, deliver_event};
+use super::webhooks::{Receiver, add_webhook, run_calls};
 
 use crate::model::Stage;
 use crate::model::TaskOutcome;
@@ -39,13 +39,13 @@ async fn postgresql_serves_as_sqlite_does() {
     let (id, _) = add_webhook(&api, &receiver, json!(["mail.accepted"])).await;
     let (mail, start) = (api.add_mail("anna@example.org", Stage::Accepted, 9).await, fairpost::now());
     receiver.statuses.send(Some(StatusCode::BAD_GATEWAY)).unwrap();
-    let TaskOutcome::Again(due) = deliver_event(&api, &mail, Stage::Accepted, start).await else {
+    let TaskOutcome::Again(due) = run_calls(&api, &mail, Stage::Accepted, start).await else {
         panic!("a failed call is retried")
     };
-    assert_eq!(deliver_event(&api, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
+    assert_eq!(run_calls(&api, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
     receiver.statuses.send(Some(StatusCode::GONE)).unwrap();
     let later = due.plus(Span::from_seconds(1));
-    assert_eq!(deliver_event(&api, &mail, Stage::Accepted, later).await, TaskOutcome::Done);
+    assert_eq!(run_calls(&api, &mail, Stage::Accepted, later).await, TaskOutcome::Done);
     assert!(api.get(&format!("/v1/webhooks/{id}")).await.json()["disabled"].is_string());
     let enabled = api.request(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
     assert_eq!(enabled.json()["disabled"], Value::Null);

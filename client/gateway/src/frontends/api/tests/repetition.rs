@@ -32,7 +32,7 @@ fn expect_replay(again: &ApiResponse, first: &ApiResponse, warnings: &[&str]) {
 
 #[tokio::test]
 async fn another_protection_needs_a_new_message_id() {
-    let api = ApiGateway::with_settings(PICKUP).await;
+    let api = ApiGateway::open(PICKUP).await;
     for (id, before, again, field) in [
         (1, "", PASSPHRASE, "factor"),
         (2, PASSPHRASE, "Fairpost-Passphrase: green harbour\r\n", "factor"),
@@ -50,7 +50,7 @@ async fn another_protection_needs_a_new_message_id() {
 
 #[tokio::test]
 async fn other_repetitions_are_marked_as_replays() {
-    let api = ApiGateway::with_settings(PICKUP).await;
+    let api = ApiGateway::open(PICKUP).await;
     let generate = "Fairpost-Passphrase: generate\r\n";
     for (id, before, again) in
         [(1, "", ""), (2, generate, generate), (3, PASSPHRASE, &PASSPHRASE.to_uppercase())]
@@ -66,7 +66,7 @@ async fn other_repetitions_are_marked_as_replays() {
 
 #[tokio::test]
 async fn requests_from_before_the_upgrade_are_replayed() {
-    let api = ApiGateway::with_settings(PICKUP).await;
+    let api = ApiGateway::open(PICKUP).await;
     let pool = api.gateway.store.database().pool();
     let first = post(&api, 1, "", "").await;
     sqlx::query("UPDATE mails SET options = NULL").execute(&*pool).await.unwrap();
@@ -140,7 +140,7 @@ async fn an_empty_attachment_only_warns() {
 
 #[tokio::test]
 async fn generate_gives_each_recipient_a_random_passphrase() {
-    let api = ApiGateway::with_settings(PICKUP).await;
+    let api = ApiGateway::open(PICKUP).await;
     let mut ids = vec![post(&api, 1, "Fairpost-Passphrase: Gene-rate\r\n", "").await.text("id")];
     for keyword in ["generate", " GENERATE "] {
         let mut batch = new_mail();
@@ -159,7 +159,7 @@ async fn generate_gives_each_recipient_a_random_passphrase() {
 
 #[tokio::test]
 async fn other_keywords_mean_the_same_or_are_refused() {
-    let api = ApiGateway::with_settings(PICKUP).await;
+    let api = ApiGateway::open(PICKUP).await;
     for (field, value, status) in [
         ("confirmer", json!("None"), 201),
         ("reminders", json!("none"), 400),

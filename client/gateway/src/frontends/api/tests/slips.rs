@@ -58,8 +58,7 @@ async fn only_missing_pictures_get_a_warning() {
              --b\r\nContent-Type: text/html\r\n\r\n{html}\r\n\
              --b\r\nContent-Type: image/png\r\nContent-ID: <Plan@example.org>\r\n\r\nPNG\r\n--b--\r\n"
         );
-        let headers = [("content-type", "message/rfc822")];
-        let sent = api.request(Method::POST, "/v1/mails?to=ben@example.net", &headers, message).await.json();
+        let sent = api.post_raw(message).await.json();
         let expected = if is_warned { json!(["missing_picture"]) } else { json!([]) };
         assert_eq!(sent["warnings"], expected, "{html}: {sent}");
     }
@@ -79,7 +78,7 @@ fn with_nulls(schema: &str, mut body: Value) -> Value {
 
 #[tokio::test]
 async fn null_means_absent() {
-    let api = ApiGateway::with_settings(super::repetition::PICKUP).await;
+    let api = ApiGateway::open(super::repetition::PICKUP).await;
     let nested = json!({
         "attachments": [with_nulls("Attachment", json!({"name": "a.txt", "content": "QQ=="}))],
         "factor": with_nulls("SecondFactorRequest", json!({"passphrase": "blue harbour"})),

@@ -8,7 +8,8 @@ use super::ApiGateway;
 use crate::model::Stage;
 
 const RAW: (&str, &str) = ("content-type", "message/rfc822");
-const MESSAGE: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: Notice\r\nMessage-ID: <1@example.org>\r\n\r\nJune.\r\n";
+const MESSAGE: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: Notice\r\n\
+    Message-ID: <1@example.org>\r\n\r\nJune.\r\n";
 
 fn new_mail() -> Value {
     json!({"from": "Anna Muster <anna@example.org>", "to": "ben@example.net", "subject": "Notice", "text": "June.", "days": 7})
@@ -82,7 +83,7 @@ async fn a_key_sends_for_its_owner_alone() {
 
 #[tokio::test]
 async fn bad_requests_are_refused_with_reasons() {
-    let api = ApiGateway::with_settings("max_bytes = 20000").await;
+    let api = ApiGateway::open("max_bytes = 20000").await;
     let json = [("content-type", "application/json; charset=utf-8")];
     let text = [("content-type", "text/plain")];
     let fields = new_mail().to_string();
@@ -204,7 +205,7 @@ async fn unread_input_is_refused_only_when_sending() {
 
 #[tokio::test]
 async fn mails_that_earlier_versions_sent_are_sent() {
-    let api = ApiGateway::with_settings("max_bytes = 20000").await;
+    let api = ApiGateway::open("max_bytes = 20000").await;
     for (field, value) in [
         ("from", "Claims @ Example <anna@example.org>"),
         ("from", "eve@example.com <anna@example.org>"),
@@ -224,12 +225,10 @@ async fn mails_that_earlier_versions_sent_are_sent() {
 
 #[tokio::test]
 async fn the_apis_own_size_limit_counts() {
-    let api = ApiGateway::with_settings(
-        "max_bytes = 30000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 1000",
-    )
-    .await;
+    let api =
+        ApiGateway::open("max_bytes = 30000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 1000").await;
     let mail = format!("{MESSAGE}{}", "June.\r\n".repeat(3000));
-    assert_eq!(api.request(Method::POST, "/v1/mails?to=ben@example.net", &[RAW], mail).await.status, 201);
+    assert_eq!(api.post_raw(mail).await.status, 201);
 }
 
 #[tokio::test]

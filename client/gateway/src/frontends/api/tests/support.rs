@@ -5,21 +5,18 @@ use serde_json::json;
 
 use super::ApiGateway;
 use super::features::mail;
-use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{Stage, Task, TimelineEventKind};
 
 #[tokio::test]
 async fn support_finds_and_resends_but_cannot_send() {
     let (file, token) = (tempfile::NamedTempFile::new().unwrap(), crate::model::random_id());
     std::fs::write(&file, format!("{token}\r\n")).unwrap();
-    let mut api = ApiGateway::with_settings(&format!("support_token_file = {:?}", file.path())).await;
+    let mut api = ApiGateway::open(&format!("support_token_file = {:?}", file.path())).await;
     let (sent, store) = (api.post("/v1/mails", &mail(json!({}))).await, api.gateway.store.clone());
     let (id, exchange) = (sent.text("id"), sent.text("exchange"));
-    store
-        .complete(&Task::Deliver { mail: id.clone() }, &TaskOutcome::Reached { stage: Stage::Sent, at: None })
-        .await
-        .unwrap();
+    store.set_stage(Task::Deliver { mail: id.clone() }, Stage::Sent).await;
     store.add_timeline_entry(&exchange, TimelineEventKind::Delayed, "451 greylisted").await.unwrap();
-    let ended = api.add_mail("bea@example.com", Stage::Expired, 0).await;
+    let expired = api.add_mail("bea@example.com", Stage::Expired, 0).await;
     api.post("/v1/mails", &mail(json!({"to": "carl@example.net"}))).await;
     let resend = async |api: &ApiGateway, exchange: &str| {
         api.request(Method::POST, &format!("/v1/support/mails/{exchange}/resend"), &[], "").await.status
@@ -35,8 +32,8 @@ async fn support_finds_and_resends_but_cannot_send() {
     );
     let (found, link) = (found.to_string(), store.expect_delivery(&exchange).await.link);
     assert!(found.contains("451 greylisted") && !found.contains("Notice") && !found.contains(&link));
-    assert_eq!([resend(&api, &exchange).await, resend(&api, &ended.exchange).await], [202, 409]);
-    assert!(store.has_task(&Task::Resend { mail: id.clone() }).await.unwrap());
+    assert_eq!([resend(&api, &exchange).await, resend(&api, &expired.exchange).await], [202, 409]);
+    assert!(store.is_queued(&Task::Resend { mail: id.clone() }).await);
     assert_eq!(api.post("/v1/mails", &mail(json!({}))).await.status, 401);
     assert_eq!(api.get(&format!("/v1/mails/{id}/opening")).await.status, 401);
 }

@@ -68,7 +68,7 @@ impl Receiver {
 
 async fn gateway_allowing(receivers: &[&Receiver]) -> ApiGateway {
     let allowed: Vec<&str> = receivers.iter().map(|receiver| receiver.url.as_str()).collect();
-    ApiGateway::with_settings(&format!("internal_webhooks = {allowed:?}")).await
+    ApiGateway::open(&format!("internal_webhooks = {allowed:?}")).await
 }
 
 /// Registers a webhook endpoint and returns its ID and secret.
@@ -79,12 +79,7 @@ pub(super) async fn add_webhook(api: &ApiGateway, receiver: &Receiver, events: V
     (response.text("id"), response.text("secret"))
 }
 
-pub(super) async fn deliver_event(
-    api: &ApiGateway,
-    mail: &Mail,
-    stage: Stage,
-    now: Timestamp,
-) -> TaskOutcome {
+pub(super) async fn run_calls(api: &ApiGateway, mail: &Mail, stage: Stage, now: Timestamp) -> TaskOutcome {
     let webhooks = &api.gateway.webhooks;
     if webhooks.deliver_event(mail, stage, now).await.unwrap() == TaskOutcome::Done {
         return TaskOutcome::Done;
@@ -103,7 +98,7 @@ async fn events_are_signed_and_come_once() {
     let (_, secret) = add_webhook(&api, &receiver, json!([])).await;
     let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     let now = fairpost::now();
-    assert_eq!(deliver_event(&api, &mail, Stage::Sent, now).await, TaskOutcome::Done);
+    assert_eq!(run_calls(&api, &mail, Stage::Sent, now).await, TaskOutcome::Done);
     let (headers, body) = receiver.next_call().await;
     let header = |name: &str| headers[name].to_str().unwrap().to_owned();
     let event: Value = serde_json::from_slice(&body).unwrap();
@@ -135,7 +130,7 @@ async fn an_event_is_retried_at_a_failing_endpoint() {
         failing.statuses.send(Some(response)).unwrap();
     }
     let start = fairpost::now();
-    let TaskOutcome::Again(due) = deliver_event(&api, &mail, Stage::Accepted, start).await else {
+    let TaskOutcome::Again(due) = run_calls(&api, &mail, Stage::Accepted, start).await else {
         panic!("a failed call is retried")
     };
     // The endpoint asked for two hours.
@@ -144,12 +139,12 @@ async fn an_event_is_retried_at_a_failing_endpoint() {
     healthy.next_call().await;
     assert!(api.get(&format!("/v1/webhooks/{id}")).await.text("failure").contains("500"));
 
-    assert_eq!(deliver_event(&api, &mail, Stage::Accepted, start).await, TaskOutcome::Again(due));
-    let TaskOutcome::Again(due) = deliver_event(&api, &mail, Stage::Accepted, due).await else {
+    assert_eq!(run_calls(&api, &mail, Stage::Accepted, start).await, TaskOutcome::Again(due));
+    let TaskOutcome::Again(due) = run_calls(&api, &mail, Stage::Accepted, due).await else {
         panic!("the second failure is retried")
     };
     assert!(api.get(&format!("/v1/webhooks/{id}")).await.text("failure").contains("redirects"));
-    assert_eq!(deliver_event(&api, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
+    assert_eq!(run_calls(&api, &mail, Stage::Accepted, due).await, TaskOutcome::Done);
     for again in [failing.next_call().await, failing.next_call().await] {
         assert_eq!((&again.0["webhook-id"], &again.1), (&first.0["webhook-id"], &first.1));
     }
@@ -188,7 +183,7 @@ async fn endpoints_that_fail_for_long_are_switched_off() {
     loop {
         receiver.statuses.send(Some(StatusCode::NOT_FOUND)).unwrap();
         tries += 1;
-        match deliver_event(&api, &mail, Stage::Accepted, now).await {
+        match run_calls(&api, &mail, Stage::Accepted, now).await {
             TaskOutcome::Again(due) => now = due,
             outcome => break assert_eq!(outcome, TaskOutcome::Done),
         }
@@ -198,11 +193,11 @@ async fn endpoints_that_fail_for_long_are_switched_off() {
     assert!(endpoint["disabled"].is_string() && endpoint["failing_since"].is_string(), "{endpoint}");
     while !receiver.is_quiet().await {}
 
-    assert_eq!(deliver_event(&api, &mail, Stage::Withdrawn, now).await, TaskOutcome::Done);
+    assert_eq!(run_calls(&api, &mail, Stage::Withdrawn, now).await, TaskOutcome::Done);
     assert!(receiver.is_quiet().await);
     let enabled = api.request(Method::POST, &format!("/v1/webhooks/{id}/enable"), &[], "").await;
     assert_eq!((enabled.status, &enabled.json()["disabled"]), (200, &Value::Null));
-    deliver_event(&api, &mail, Stage::Refused, now).await;
+    run_calls(&api, &mail, Stage::Refused, now).await;
     receiver.next_call().await;
 }
 
@@ -213,7 +208,7 @@ async fn an_endpoint_that_answers_410_is_disabled() {
     let (id, _) = add_webhook(&api, &receiver, json!([])).await;
     let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     receiver.statuses.send(Some(StatusCode::GONE)).unwrap();
-    assert_eq!(deliver_event(&api, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Done);
+    assert_eq!(run_calls(&api, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Done);
     assert!(api.get(&format!("/v1/webhooks/{id}")).await.json()["disabled"].is_string());
 }
 
@@ -225,14 +220,14 @@ async fn endpoints_get_only_their_own_events() {
     let now = fairpost::now();
     let own = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
     let other = api.add_mail("eve@example.com", Stage::Accepted, 0).await;
-    deliver_event(&api, &own, Stage::Sent, now).await;
-    deliver_event(&api, &other, Stage::Accepted, now).await;
+    run_calls(&api, &own, Stage::Sent, now).await;
+    run_calls(&api, &other, Stage::Accepted, now).await;
     assert!(receiver.is_quiet().await);
-    deliver_event(&api, &own, Stage::Accepted, now).await;
+    run_calls(&api, &own, Stage::Accepted, now).await;
     receiver.next_call().await;
     let removed = api.request(Method::DELETE, &format!("/v1/webhooks/{id}"), &[], "").await;
     assert_eq!(removed.status, 204);
-    deliver_event(&api, &own, Stage::Accepted, now).await;
+    run_calls(&api, &own, Stage::Accepted, now).await;
     assert!(receiver.is_quiet().await);
 }
 
@@ -240,7 +235,7 @@ async fn endpoints_get_only_their_own_events() {
 async fn a_name_of_this_machine_is_not_called() {
     let receiver = Receiver::new().await;
     // The configuration allows another port, but not the receiver's.
-    let api = ApiGateway::with_settings("internal_webhooks = ['http://127.0.0.1:1']").await;
+    let api = ApiGateway::open("internal_webhooks = ['http://127.0.0.1:1']").await;
     let port = receiver.url.rsplit(':').next().unwrap();
     for url in [
         format!("{}/hook", receiver.url),
@@ -256,10 +251,7 @@ async fn a_name_of_this_machine_is_not_called() {
     // A host name is resolved and checked only when the webhook is called.
     let response = api.post("/v1/webhooks", &json!({"url": format!("https://localhost:{port}/hook")})).await;
     let mail = api.add_mail("anna@example.org", Stage::Accepted, 0).await;
-    assert!(matches!(
-        deliver_event(&api, &mail, Stage::Accepted, fairpost::now()).await,
-        TaskOutcome::Again(_)
-    ));
+    assert!(matches!(run_calls(&api, &mail, Stage::Accepted, fairpost::now()).await, TaskOutcome::Again(_)));
     let failure = api.get(&format!("/v1/webhooks/{}", response.text("id"))).await.text("failure");
     assert!(failure.contains("no public IP address"), "{failure}");
     assert!(receiver.is_quiet().await);

@@ -23,13 +23,13 @@ async fn a_silent_senders_reports_reach_api_and_webhooks() {
         (delay, "delayed", json!("550 4.4.1 no such user")),
         (reply, "replied", json!(null)),
     ] {
-        assert!(stack.deliver_report(&invitation, &report).await);
+        assert!(stack.send_report(&invitation, &report).await);
         let event = stack.await_event(kind).await;
         assert_eq!([&event["type"], &event["data"]["stage"]], ["mail.report", "sent"]);
         assert_eq!(event["report"]["detail"], detail);
         assert_eq!(stack.json("/events?type=mail.report").await["events"][0], event);
         assert_eq!(
-            stack.mail_json(&mail).await["timeline"].as_array().unwrap().last(),
+            stack.get_mail(&mail).await["timeline"].as_array().unwrap().last(),
             Some(&event["report"])
         );
     }
@@ -40,21 +40,19 @@ async fn a_silent_senders_reports_reach_api_and_webhooks() {
 async fn a_subaddress_counts_as_its_mailbox() {
     let mut stack = GatewayStack::new("").await;
     let (mail, invitation) = stack.invite(json!({"to": "plus+law@example.net"})).await;
-    stack
-        .deliver_report(&invitation, &input("api-misses-bounces-bounce").replace("bek@mail.", "plus@"))
-        .await;
-    assert_eq!(stack.mail_json(&mail).await["detail"], "550 5.1.1 no such user");
+    stack.send_report(&invitation, &input("api-misses-bounces-bounce").replace("bek@mail.", "plus@")).await;
+    assert_eq!(stack.get_mail(&mail).await["detail"], "550 5.1.1 no such user");
 }
 
 #[tokio::test]
 async fn contradictory_reports_are_read_as_meant() {
     let mut stack = GatewayStack::new("").await;
     let (mail, invitation) = stack.invite(json!({})).await;
-    stack.deliver_report(&invitation, &input("bounce-misread-held")).await;
-    assert!(stack.mail_json(&mail).await["detail"].is_null());
+    stack.send_report(&invitation, &input("bounce-misread-held")).await;
+    assert!(stack.get_mail(&mail).await["detail"].is_null());
     stack.await_mail("held until the sender is approved").await;
-    stack.deliver_report(&invitation, &input("bounce-misread-warning")).await;
-    assert!(stack.mail_json(&mail).await["detail"].as_str().unwrap().contains("no such user"));
+    stack.send_report(&invitation, &input("bounce-misread-warning")).await;
+    assert!(stack.get_mail(&mail).await["detail"].as_str().unwrap().contains("no such user"));
 }
 
 #[tokio::test]
@@ -75,13 +73,13 @@ async fn only_our_postfix_can_report_an_acceptance() {
             format!("Received: from mx.example.net by mx.example.org\r\n{own}"),
             own.replace("(Postfix)", "(Postfix, from userid 1000)"),
         ] {
-            assert!(!stack.deliver_report(&invitation, &forged).await, "{forged}");
+            assert!(!stack.send_report(&invitation, &forged).await, "{forged}");
         }
         // A reply is attached to the sender's notification, which must not reveal the secret.
-        stack.deliver_report(&invitation, &format!("From: ben@example.net\r\n\r\nAbout {secret}\r\n")).await;
+        stack.send_report(&invitation, &format!("From: ben@example.net\r\n\r\nAbout {secret}\r\n")).await;
         assert!(!stack.await_mail("out-of-office").await.raw.contains(secret));
 
-        assert!(stack.deliver_report(&invitation, &own).await);
+        assert!(stack.send_report(&invitation, &own).await);
         let report = stack.await_event(kind).await["report"].take();
         assert_eq!([&report["host"], &report["detail"]], [host, "250 2.6.0 Queued as 7731"]);
     }
@@ -96,23 +94,20 @@ async fn a_refused_attachment_is_followed_by_a_link() {
     for (bounce, advice) in [(size, "divide the attachments"), (kind, "A mail filter refused")] {
         let (mail, first) = stack.invite(json!({})).await;
         assert_eq!(first.files, ["message.fairpost"]);
-        assert!(
-            stack.deliver_report(&first, &bounce).await && stack.mail_json(&mail).await["detail"].is_null()
-        );
+        assert!(stack.send_report(&first, &bounce).await && stack.get_mail(&mail).await["detail"].is_null());
         let second = stack.await_mail("has no attachment").await;
         assert!(second.files.is_empty() && second.text.contains("/m/"));
-        assert!(!stack.deliver_report(&first, &bounce).await, "a duplicate bounce is ignored");
+        assert!(!stack.send_report(&first, &bounce).await, "a duplicate bounce is ignored");
         stack
             .await_task(Task::Retry {
                 mail: mail.id.clone(),
                 attempt: Attempt { number: 1, is_link_only: true },
             })
             .await;
-        assert_eq!(stack.mail_json(&mail).await["timeline"][2]["type"], "link_sent");
+        assert_eq!(stack.get_mail(&mail).await["timeline"][2]["type"], "link_sent");
 
         assert!(
-            stack.deliver_report(&second, &bounce).await
-                && stack.mail_json(&mail).await["detail"].is_string()
+            stack.send_report(&second, &bounce).await && stack.get_mail(&mail).await["detail"].is_string()
         );
         stack.set_stage(&mail, Stage::Undeliverable).await;
         stack.await_mail(advice).await;
@@ -172,13 +167,13 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
     let (mail, mut invitation) = stack.invite(json!({})).await;
     for number in 1..3 {
         let before = refusals();
-        stack.deliver_report(&invitation, &input("smart-host-refuses-bounce")).await;
+        stack.send_report(&invitation, &input("smart-host-refuses-bounce")).await;
         let retry = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number, is_link_only: false } };
-        assert!(refusals() > before && stack.gateway.store.has_task(&retry).await.unwrap());
+        assert!(refusals() > before && stack.gateway.store.is_queued(&retry).await);
         stack.gateway.store.hurry(&retry).await.unwrap();
         invitation = stack.await_mail("/m/").await;
     }
-    assert!(stack.mail_json(&mail).await["detail"].is_null() && invitation.files == ["message.fairpost"]);
+    assert!(stack.get_mail(&mail).await["detail"].is_null() && invitation.files == ["message.fairpost"]);
     stack.await_mail("We will keep trying").await;
     let (late, last) = (
         Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() },
@@ -193,7 +188,7 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
     )
     .await
     .unwrap();
-    assert_eq!(stack.mail_json(&mail).await["detail"], "the mail could not be sent before its deadline: 530");
+    assert_eq!(stack.get_mail(&mail).await["detail"], "the mail could not be sent before its deadline: 530");
 
     let mut stack = GatewayStack::with_relay("", |command| match command {
         "." => Some("554 Message rejected: Email address is not verified\r\n"),
@@ -210,8 +205,8 @@ async fn a_repeated_invitations_bounce_ends_nothing() {
     let (mail, _) = stack.invite(json!({})).await;
     stack.gateway.store.hurry(&Task::Resend { mail: mail.id.clone() }).await.unwrap();
     let again = stack.await_mail("/m/").await;
-    stack.deliver_report(&again, &input("bounce-misread-warning")).await;
-    assert!(stack.mail_json(&mail).await["detail"].is_null());
+    stack.send_report(&again, &input("bounce-misread-warning")).await;
+    assert!(stack.get_mail(&mail).await["detail"].is_null());
     stack.await_event("reminder_bounced").await;
 }
 
@@ -223,7 +218,7 @@ async fn a_bounced_notice_of_acceptance_is_reported() {
     stack.gateway.store.add_timeline_entry(&mail.exchange, step, "").await.unwrap();
     stack.set_stage(&mail, Stage::Accepted).await;
     let notice = stack.await_mail("Your acceptance").await;
-    assert!(stack.deliver_report(&notice, &input("invitation-too-large-bounce")).await);
+    assert!(stack.send_report(&notice, &input("invitation-too-large-bounce")).await);
     stack.await_event("notice_failed").await;
     stack.await_mail("confirms the acceptance").await;
 }
@@ -275,7 +270,7 @@ async fn lose_notification(database: &str) {
     let first = stack.await_mail("We keep a copy for you while").await;
     assert!(
         stack
-            .deliver_report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA))
+            .send_report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA))
             .await
     );
     assert_eq!(
@@ -283,7 +278,7 @@ async fn lose_notification(database: &str) {
         stack.json("/events?type=mail.report").await["events"][0]
     );
     let (second, mail_json) =
-        (stack.await_mail("An earlier notification").await, stack.mail_json(&mail).await);
+        (stack.await_mail("An earlier notification").await, stack.get_mail(&mail).await);
     assert!(second.files.is_empty() && second.return_path.is_empty() && mail_json["detail"].is_null());
     assert!(second.text.contains(mail_json["generated_passphrase"].as_str().unwrap()));
     assert!(stack.has_opening_after(&mail, 30).await);

@@ -145,16 +145,11 @@ impl GatewayStack {
             if let Some(index) = self.unread.iter().position(|letter| letter.text.contains(words)) {
                 return self.unread.remove(index);
             }
-            let event = tokio::time::timeout(EVENT_TIMEOUT, self.events.recv()).await;
-            match event
-                .unwrap_or_else(|_| {
-                    panic!(
-                        "timed out awaiting a mail with {words:?}, got {:?}",
-                        self.unread.iter().map(|one| &one.text).collect::<Vec<_>>()
-                    )
-                })
-                .unwrap()
-            {
+            let Ok(event) = tokio::time::timeout(EVENT_TIMEOUT, self.events.recv()).await else {
+                let texts: Vec<_> = self.unread.iter().map(|mail| &mail.text).collect();
+                panic!("timed out awaiting a mail with {words:?}, got {texts:?}")
+            };
+            match event.unwrap() {
                 SmtpEvent::Command(command) if command.starts_with("MAIL") => envelope = command,
                 SmtpEvent::Command(command) => envelope += &format!(" {command}"),
                 SmtpEvent::Connection => {}
@@ -187,13 +182,13 @@ impl GatewayStack {
     }
 
     /// Delivers a report about this mail. Returns whether the gateway acted on it.
-    pub(super) async fn deliver_report(&mut self, letter: &SentMail, report: &str) -> bool {
+    pub(super) async fn send_report(&mut self, letter: &SentMail, report: &str) -> bool {
         let replies = self.postfix.send("", &[&letter.return_path], report).await;
         assert!(replies[0].starts_with("250 "), "{replies:?}");
         replies[0].ends_with("noted")
     }
 
-    pub(super) async fn mail_json(&self, mail: &Mail) -> Value {
+    pub(super) async fn get_mail(&self, mail: &Mail) -> Value {
         self.json(&format!("/mails/{}", mail.id)).await
     }
 
@@ -213,7 +208,7 @@ impl GatewayStack {
     /// Waits until the task is done.
     pub(super) async fn await_task(&self, task: Task) {
         let mut changes = self.gateway.store.watch_tasks();
-        while self.gateway.store.has_task(&task).await.unwrap() {
+        while self.gateway.store.is_queued(&task).await {
             changes.changed().await.unwrap();
         }
     }

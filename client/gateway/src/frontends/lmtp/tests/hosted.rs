@@ -179,7 +179,7 @@ async fn senders_are_warned_of_content_elsewhere() {
         ),
     ] {
         let mail = stack.postfix.certify(&stack.gateway, BEN[0], &mail).await;
-        assert_eq!(stack.mail_json(&mail).await["warnings"], warnings);
+        assert_eq!(stack.get_mail(&mail).await["warnings"], warnings);
         stack.await_mail(words).await;
     }
 }

@@ -132,9 +132,9 @@ async fn released_content(provider: &Provider, gateway: &Gateway, mail: &Mail) -
     let lock = sealed.lock_for(reader.sealing_key()).unwrap();
     let (cluster, verdict, exchange) = (provider.trust.cluster(), Verdict::Released, sealed.exchange());
     let token = provider.token(&Message::Verdict { cluster, verdict, exchange });
-    let mut released_content = Vec::new();
-    sealed.unlock(&lock, &token, &mut released_content).unwrap();
-    String::from_utf8(released_content).unwrap()
+    let mut content = Vec::new();
+    sealed.unlock(&lock, &token, &mut content).unwrap();
+    String::from_utf8(content).unwrap()
 }
 
 #[tokio::test]

@@ -31,10 +31,7 @@ async fn a_bounced_code_reaches_the_sender() {
     let quoting = format!("sender blocked ({})", code_in(&first.text));
     assert!(
         stack
-            .deliver_report(
-                &first,
-                &input("tried-and-blocked-code-bounce").replace("sender blocked", &quoting)
-            )
+            .send_report(&first, &input("tried-and-blocked-code-bounce").replace("sender blocked", &quoting))
             .await
     );
     assert_eq!(stack.await_event("code_failed").await["report"]["detail"], "550 5.7.1 sender blocked (…)");
@@ -43,7 +40,7 @@ async fn a_bounced_code_reaches_the_sender() {
     let second = stack.request_code(&mail).await;
     let failure = input("tried-and-blocked-code-bounce");
     for report in [failure.replace("failed", "delayed"), failure] {
-        stack.deliver_report(&second, &report).await;
+        stack.send_report(&second, &report).await;
         stack.await_event("code_failed").await;
     }
     stack.set_stage(&mail, Stage::Expired).await;

@@ -26,7 +26,7 @@ async fn a_relays_unclear_refusals_withdraw_nothing() {
         let mut stack = GatewayStack::with_relay("", script).await;
         let mail = stack.submit(json!({})).await;
         stack.await_event("provider_refused").await;
-        assert!(stack.mail_json(&mail).await["detail"].is_null(), "{reply}");
+        assert!(stack.get_mail(&mail).await["detail"].is_null(), "{reply}");
     }
 }
 
@@ -48,8 +48,8 @@ async fn only_the_recipients_server_reports_full_mailboxes() {
             .replace("530 5.7.57 Client not authenticated to send mail\r\n", reply)
             .replace("Status: 5.7.57", &format!("Status: 5.2.2\r\nRemote-MTA: dns; {host}"));
         let (mail, invitation) = stack.invite(json!({})).await;
-        assert!(stack.deliver_report(&invitation, &format!("{trace}{bounce}")).await);
-        assert_eq!(stack.mail_json(&mail).await["detail"].is_string(), is_final, "{host}, {command}");
+        assert!(stack.send_report(&invitation, &format!("{trace}{bounce}")).await);
+        assert_eq!(stack.get_mail(&mail).await["detail"].is_string(), is_final, "{host}, {command}");
     }
 }
 

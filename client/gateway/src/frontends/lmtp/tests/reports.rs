@@ -92,11 +92,10 @@ async fn a_failure_has_the_mail_withdrawn() {
     assert!(sent.receive("", &report("ben@example.net", "failed", "552 5.2.2 Quota exceeded")).await);
     assert_eq!(sent.stored_mail().await.detail, "552 5.2.2 Quota exceeded");
     // The cluster may find that the deadline came first.
-    let notification = sent.expire().await;
+    let notice = sent.expire().await;
     assert!(
-        notification.contains("The invitation did not arrive.")
-            && notification.contains("replied: 552 5.2.2"),
-        "{notification}"
+        notice.contains("The invitation did not arrive.") && notice.contains("replied: 552 5.2.2"),
+        "{notice}"
     );
 }
 
@@ -104,9 +103,9 @@ async fn a_failure_has_the_mail_withdrawn() {
 async fn a_failed_alias_branch_ends_nothing() {
     let mut sent = SentInvitation::new(false).await;
     assert!(sent.receive("", &report("gone@example.net", "failed", "550 5.1.1 user unknown")).await);
-    let notification = sent.notification().await;
+    let notice = sent.notification().await;
     for words in ["gone@example.net", "550 5.1.1 user unknown", "stays open"] {
-        assert!(notification.contains(words), "{notification}");
+        assert!(notice.contains(words), "{notice}");
     }
     assert_eq!(sent.stored_mail().await.detail, "");
 }
@@ -116,24 +115,15 @@ async fn delays_and_late_failures_reach_the_sender() {
     let mut sent = SentInvitation::new(false).await;
     let delay = report("ben@example.net", "delayed", "451 4.4.1 connection timed out");
     assert_eq!([sent.receive("", &delay).await, sent.receive("", &delay).await], [true, false]);
-    let notification = sent.notification().await;
-    assert!(
-        notification.contains("is delayed") && notification.contains("connection timed out"),
-        "{notification}"
-    );
-    let notification = sent.expire().await;
-    assert!(
-        notification.contains("may never have arrived") && notification.contains("connection timed out"),
-        "{notification}"
-    );
+    let notice = sent.notification().await;
+    assert!(notice.contains("is delayed") && notice.contains("connection timed out"), "{notice}");
+    let notice = sent.expire().await;
+    assert!(notice.contains("may never have arrived") && notice.contains("connection timed out"), "{notice}");
 
     assert!(sent.receive("", &report("ben@example.net", "failed", "451 4.4.7 retry time exceeded")).await);
-    let notification = sent.notification().await;
-    assert!(
-        notification.contains("did not arrive") && notification.contains("retry time exceeded"),
-        "{notification}"
-    );
-    assert!(!notification.contains("stays open"), "{notification}");
+    let notice = sent.notification().await;
+    assert!(notice.contains("did not arrive") && notice.contains("retry time exceeded"), "{notice}");
+    assert!(!notice.contains("stays open"), "{notice}");
 }
 
 #[tokio::test]
@@ -148,13 +138,13 @@ async fn outsiders_mails_are_wrapped_and_unsigned() {
         {
             assert!(sent.receive(from, original).await);
             let raw = next_mail(if has_unsigned_port { &mut sent.unsigned } else { &mut sent.signed }).await;
-            let notification = MessageParser::new().parse(&raw).unwrap();
+            let notice = MessageParser::new().parse(&raw).unwrap();
             assert_eq!(
-                notification.from().unwrap().first().unwrap().address(),
+                notice.from().unwrap().first().unwrap().address(),
                 Some("receipts@certified.example.org")
             );
             assert!(text(&raw).contains(words) && raw.is_ascii(), "{raw}");
-            let attached = String::from_utf8_lossy(notification.attachment(0).unwrap().contents());
+            let attached = String::from_utf8_lossy(notice.attachment(0).unwrap().contents());
             assert_eq!(attached.trim_end(), original.trim_end());
         }
         assert_eq!(sent.stored_mail().await.detail, "");

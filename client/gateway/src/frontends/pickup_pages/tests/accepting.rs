@@ -14,9 +14,7 @@ use crate::testing::stored_mail;
 
 #[tokio::test]
 async fn looking_signs_nothing_and_shows_no_content() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     for suffix in [
         "",
         "/code",
@@ -74,9 +72,7 @@ fn links_and_forms(page: &str) -> Vec<(Method, String, String)> {
 
 #[tokio::test]
 async fn no_button_signs_anything_without_the_code() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let mut visited = HashSet::new();
     let mut pending = vec![(Method::GET, format!("/m/{}", delivery.link), String::new())];
     while let Some((method, path, form)) = pending.pop() {
@@ -94,9 +90,7 @@ async fn no_button_signs_anything_without_the_code() {
 
 #[tokio::test]
 async fn the_mailed_code_accepts_and_opens() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.accept(&delivery).await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
     assert_eq!(pickup.signed_requests().len(), 1);
     let (to, _) = pickup.backend.mails.lock().unwrap()[0].clone();
     assert_eq!(to.as_str(), RECIPIENT);
@@ -153,9 +147,7 @@ async fn ten_wrong_codes_lock_out_on_all_gateways() {
 
 #[tokio::test]
 async fn codes_are_taken_as_people_type_them() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let accept = format!("/m/{}/accept", delivery.link);
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     for empty in ["", "code=", "code=12345", "code=hello"] {
@@ -169,10 +161,8 @@ async fn codes_are_taken_as_people_type_them() {
 
 #[tokio::test]
 async fn a_lost_answer_leads_to_the_same_receipt() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let accept = format!("/m/{}/accept", delivery.link);
-    let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     for state in [BackendState::Unreachable, BackendState::LosesResponses] {
         // The mail with the code has already arrived.
@@ -196,9 +186,7 @@ async fn a_lost_answer_leads_to_the_same_receipt() {
 
 #[tokio::test]
 async fn a_late_receipt_is_asked_for_again() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", pickup.last_code()));
     pickup.set_backend(BackendState::TooLate);
@@ -214,9 +202,7 @@ async fn a_late_receipt_is_asked_for_again() {
 
 #[tokio::test]
 async fn an_answer_counts_after_the_browser_left() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     pickup.set_backend(BackendState::Blocked);
     let (accept, form) = (format!("/m/{}/accept", delivery.link), format!("code={}", pickup.last_code()));
@@ -235,10 +221,8 @@ async fn an_answer_counts_after_the_browser_left() {
 
 #[tokio::test]
 async fn declining_takes_the_code_and_two_steps() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let refuse = format!("/m/{}/refuse", delivery.link);
-    let mut browser = pickup.browser().await;
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     let form = format!("code={}", pickup.last_code());
     let response = browser.post(&refuse, &form).await;

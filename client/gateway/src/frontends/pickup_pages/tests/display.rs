@@ -5,7 +5,7 @@ use super::opened_mail::{GIF, PDF, base64_part, multipart, page_text, part, samp
 
 #[tokio::test]
 async fn flowed_lines_are_joined() {
-    let opened = PickupGateway::new().await.open_mail(sample_mail("flowed")).await;
+    let opened = PickupGateway::new().await.view(sample_mail("flowed")).await;
     opened.assert_text(&[
         "the outstanding rent",
         "href=\"https://pay.example.org/invoice/2026-114\"",
@@ -16,10 +16,10 @@ async fn flowed_lines_are_joined() {
 #[tokio::test]
 async fn plain_parts_are_kept_apart() {
     let pickup = PickupGateway::new().await;
-    let opened = pickup.open_mail(sample_mail("apple-plain-nonl")).await;
+    let opened = pickup.view(sample_mail("apple-plain-nonl")).await;
     opened.assert_text(&["flat 12</div>", "<img src=\"data:image/png;base64,iVBOR", ">500 EUR are kept."]);
     assert_eq!(opened.names(), ["IMG_1.png"]);
-    let opened = pickup.open_mail(sample_mail("inline-txt")).await;
+    let opened = pickup.view(sample_mail("inline-txt")).await;
     opened.assert_text(&["attached.</div>", ">LIST CONTENT"]);
     assert_eq!(opened.file("list.txt"), b"LIST CONTENT");
 }
@@ -34,34 +34,34 @@ async fn legacy_charsets_are_decoded_everywhere() {
         ("ks_c_5601-1987", "계약은 유월에 끝납니다"),
         ("windows-874", "สัญญาสิ้นสุด"),
     ] {
-        let opened = pickup.open_mail(sample_mail(&format!("charset-{charset}"))).await;
+        let opened = pickup.view(sample_mail(&format!("charset-{charset}"))).await;
         opened.assert_text(&[&format!("{text}</h1>"), &format!("{text}</div>")]);
         assert_eq!(opened.file(&format!("{text}.pdf")), PDF);
     }
     let raw =
         b"From: \xe4\xc1 <a@example.org>\nContent-Type: text/plain; charset=koi8-r; name=\xe4\xc1.txt\n\nx";
-    pickup.open_mail(raw).await.assert_text(&["Да &lt;a@example.org&gt;", "Да.txt"]);
+    pickup.view(raw).await.assert_text(&["Да &lt;a@example.org&gt;", "Да.txt"]);
 }
 
 #[tokio::test]
 async fn undeclared_charsets_are_detected() {
     let pickup = PickupGateway::new().await;
     for name in ["charset-meta-only", "charset-undeclared"] {
-        pickup.open_mail(sample_mail(name)).await.assert_text(&["Kündigung: 900 €"]);
+        pickup.view(sample_mail(name)).await.assert_text(&["Kündigung: 900 €"]);
     }
 }
 
 #[tokio::test]
 async fn split_header_values_are_whole() {
     let pickup = PickupGateway::new().await;
-    pickup.open_mail(sample_mail("split-word")).await.assert_text(&["Kündigung</h1>"]);
-    let opened = pickup.open_mail(sample_mail("rfc2231")).await;
+    pickup.view(sample_mail("split-word")).await.assert_text(&["Kündigung</h1>"]);
+    let opened = pickup.view(sample_mail("rfc2231")).await;
     assert_eq!(opened.names(), ["Kündigung März.pdf", "Größe.pdf", "Gebühr.pdf", "Rechnung 12_2026.pdf"]);
 }
 
 #[tokio::test]
 async fn subject_and_plain_text_set_their_direction() {
-    let opened = PickupGateway::new().await.open_mail(sample_mail("rtl-plain")).await;
+    let opened = PickupGateway::new().await.view(sample_mail("rtl-plain")).await;
     opened.assert_text(&["<h1 dir=\"auto\">הודעה", "<div class=\"plain\" dir=\"auto\">החוזה"]);
 }
 
@@ -74,7 +74,7 @@ async fn no_picture_is_lost() {
         ("cid-prefix", &["damage.png", "Attachment 1.png"], 1),
         ("data-uri", &["Image 1.png"], 1),
     ] {
-        let opened = pickup.open_mail(sample_mail(mail)).await;
+        let opened = pickup.view(sample_mail(mail)).await;
         assert_eq!(opened.names(), names);
         assert!(opened.files.iter().all(|(_, content)| content.starts_with(b"\x89PNG")));
         assert_eq!(opened.frame.text().matches("data:image/png;base64,iVBOR").count(), drawn, "{mail}");
@@ -86,7 +86,7 @@ async fn no_picture_is_lost() {
 async fn escaped_data_urls_are_decoded() {
     let html = "<img src='DATA:image/gif;base64,R0lG\r\nODlh&#43;&#x2B;%2B/'>\
         <p style='background:url(&quot;data:image/gif;base64,R0lGODlh+++/&quot;)'>";
-    let opened = PickupGateway::new().await.open_mail(part("text/html", html)).await;
+    let opened = PickupGateway::new().await.view(part("text/html", html)).await;
     assert_eq!(
         opened.frame.text().matches("data:image/gif;base64,R0lGODlh+++/").count(),
         2,
@@ -109,7 +109,7 @@ async fn pictures_that_are_not_drawn_are_reported() {
             part("text/plain", "unused"),
         ],
     );
-    let opened = PickupGateway::new().await.open_mail(mail).await;
+    let opened = PickupGateway::new().await.view(mail).await;
     assert_eq!(opened.names(), ["Attachment 1.svg", "Attachment 4.txt", "Attachment 2.gif", "a.gif"]);
     assert_eq!(opened.text().matches("src=\"data:image/gif").count(), 2);
     assert_eq!(opened.omissions(), [page_text("remote-pictures"), page_text("pictures")]);
@@ -118,7 +118,7 @@ async fn pictures_that_are_not_drawn_are_reported() {
 #[tokio::test]
 async fn nameless_files_get_an_extension() {
     let pickup = PickupGateway::new().await;
-    assert_eq!(pickup.open_mail(sample_mail("unnamed-pdf")).await.file("Attachment 1.pdf"), PDF);
+    assert_eq!(pickup.view(sample_mail("unnamed-pdf")).await.file("Attachment 1.pdf"), PDF);
     let types = [
         "image/jpeg",
         "application/vnd.openxmlformats-officedocument.wordprocessingml.document",
@@ -128,7 +128,7 @@ async fn nameless_files_get_an_extension() {
     ];
     let mut parts = types.map(|media_type| part(media_type, "x")).to_vec();
     parts.push(base64_part("application/octet-stream", PDF));
-    let opened = pickup.open_mail(multipart("mixed", &parts)).await;
+    let opened = pickup.view(multipart("mixed", &parts)).await;
     let extensions: Vec<&str> = opened.names().iter().map(|name| name.split_once('.').unwrap().1).collect();
     assert_eq!(extensions, ["jpg", "docx", "csv", "html", "bin", "pdf"]);
 }
@@ -136,7 +136,7 @@ async fn nameless_files_get_an_extension() {
 #[tokio::test]
 async fn invitations_show_time_and_place() {
     let pickup = PickupGateway::new().await;
-    let opened = pickup.open_mail(sample_mail("calendar")).await;
+    let opened = pickup.view(sample_mail("calendar")).await;
     opened.assert_text(&["Flat inspection", "1 March 2027, 09:00 UTC", "Elm Street 4"]);
     assert!(
         !opened.page.contains("<iframe") && opened.file("Attachment 1.ics").starts_with(b"BEGIN:VCALENDAR")
@@ -147,7 +147,7 @@ async fn invitations_show_time_and_place() {
         LOCATION:Elm Str\n eet 4\\, <b>\nBEGIN:VALARM\nSUMMARY:Alarm\nEND:VALARM\nEND:VEVENT\n\
         BEGIN:VEVENT\nDTSTART;VALUE=DATE:20270401\nDTEND;VALUE=DATE:20270403\nEND:VEVENT\nEND:VCALENDAR";
     let parts = [part("text/calendar", calendar), part("application/ics; name=invite.ics", calendar)];
-    let opened = pickup.open_mail(multipart("mixed", &parts)).await;
+    let opened = pickup.view(multipart("mixed", &parts)).await;
     opened.assert_text(&[
         page_text("event-cancelled"),
         "1 March 2027, 23:30 (UTC+01:00) Berlin",
@@ -167,23 +167,22 @@ async fn all_alternatives_keep_their_attachments() {
         multipart("mixed", &[part("text/plain", "plain"), base64_part("application/pdf; name=a.pdf", PDF)]);
     let html =
         [part("text/html", "one"), base64_part("application/pdf; name=b.pdf", PDF), part("text/html", "two")];
-    let opened = pickup.open_mail(multipart("alternative", &[plain, multipart("mixed", &html)])).await;
+    let opened = pickup.view(multipart("alternative", &[plain, multipart("mixed", &html)])).await;
     opened.assert_text(&[">one<", ">two<", page_text("other-version"), ">plain<"]);
     assert_eq!(opened.names(), ["a.pdf", "b.pdf", "Other version.txt"]);
 
     let parts = [part("text/plain", "only here"), part("text/html", "<html><body> </body></html>")];
-    pickup.open_mail(multipart("alternative", &parts)).await.assert_text(&["only here"]);
-    pickup.open_mail(part("text/html", "<html><head><p>unclosed head")).await.assert_text(&["unclosed head"]);
+    pickup.view(multipart("alternative", &parts)).await.assert_text(&["only here"]);
+    pickup.view(part("text/html", "<html><head><p>unclosed head")).await.assert_text(&["unclosed head"]);
 }
 
 #[tokio::test]
 async fn unusable_structure_is_reported() {
     let pickup = PickupGateway::new().await;
-    let opened = pickup.open_mail(part("multipart/mixed; boundary=missing", "The lease ends.")).await;
+    let opened = pickup.view(part("multipart/mixed; boundary=missing", "The lease ends.")).await;
     opened.assert_text(&["The lease ends."]);
     assert_eq!(opened.omissions(), [page_text("wrapper")]);
-    let opened =
-        pickup.open_mail(part("application/pdf\r\nContent-Transfer-Encoding: x-unknown", "abc")).await;
+    let opened = pickup.view(part("application/pdf\r\nContent-Transfer-Encoding: x-unknown", "abc")).await;
     assert_eq!(
         (opened.omissions(), opened.file("Attachment 1.pdf")),
         (vec![page_text("wrapper")], &b"abc"[..])

@@ -24,7 +24,7 @@ async fn ordinary_letters_appear_once_without_a_notice() {
     for name in ["apple", "billing", "gmail", "outlook", "thunderbird"] {
         let path = format!("src/frontends/pickup_pages/tests/inputs/letters/{name}.eml");
         let opened =
-            pickup.open_mail(std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()).await;
+            pickup.view(std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).unwrap()).await;
         let text = letter(&opened);
         assert!(text.matches(" Roth,").count() == 1 && !text.contains("MIME"), "{name}: {text}");
         assert!(opened.omissions().is_empty() && opened.page.contains(page_text("design")), "{name}");
@@ -36,7 +36,7 @@ async fn styles_hide_no_digit() {
     let pickup = PickupGateway::new().await;
     for attribute in ["style=font-size:0", "style=color:#fff", "class=a", "hidden", "dir=rtl"] {
         let source = format!("<style>.a{{opacity:0}}</style>Please pay <span {attribute}>1</span>4,500 EUR");
-        let opened = pickup.open_mail(versions("Please pay 14,500 EUR", &source)).await;
+        let opened = pickup.view(versions("Please pay 14,500 EUR", &source)).await;
         assert!(letter(&opened).contains(">Please pay 14,500 EUR<"), "{}", letter(&opened));
         assert_eq!(opened.page.matches("4,500").count(), 1);
     }
@@ -89,15 +89,11 @@ async fn another_version_appears_if_its_words_differ() {
         ("| a | 1 |\n|---|---|\n|2|3|", "<table><tr><td>a<td>1<tr><td>2<td>3", false),
         ("契約は六月に\n終了します", "契約は六月に終了します", false),
     ] {
-        let opened = pickup.open_mail(versions(plain, source)).await;
+        let opened = pickup.view(versions(plain, source)).await;
         assert_eq!(letter(&opened).contains(page_text("other-version")), differs, "{plain}");
     }
     let hidden = multipart("alternative", &[html("<p hidden>The lease ends."), html("Best wishes")]);
-    pickup.open_mail(hidden).await.assert_text(&[
-        "Best wishes",
-        page_text("other-version"),
-        "The lease ends.",
-    ]);
+    pickup.view(hidden).await.assert_text(&["Best wishes", page_text("other-version"), "The lease ends."]);
 }
 
 #[tokio::test]
@@ -121,20 +117,16 @@ async fn texts_that_mail_programs_skip_are_shown() {
         html(&format!("{}{notice}", "<table><td>a<td>".repeat(120))),
         html(&format!("{}{notice}", "<b>".repeat(500))),
     ] {
-        assert!(letter(&pickup.open_mail(&mail).await).contains(notice), "{mail}");
+        assert!(letter(&pickup.view(&mail).await).contains(notice), "{mail}");
     }
     let usual_preamble = around("Dies ist eine mehrteilige Nachricht im MIME-Format.", "");
-    assert!(!letter(&pickup.open_mail(usual_preamble).await).contains("MIME"));
+    assert!(!letter(&pickup.view(usual_preamble).await).contains("MIME"));
 }
 
 #[tokio::test]
 async fn nested_clauses_keep_their_labels() {
     let source = "<style>ol ol{list-style-type:lower-alpha}</style><ol><li>Rent<ol><li>Flat<li>Garage";
-    PickupGateway::new()
-        .await
-        .open_mail(html(source))
-        .await
-        .assert_text(&["1. </span>Rent", "b. </span>Garage"]);
+    PickupGateway::new().await.view(html(source)).await.assert_text(&["1. </span>Rent", "b. </span>Garage"]);
 }
 
 #[tokio::test]
@@ -143,14 +135,13 @@ async fn no_word_is_pushed_out_of_sight() {
     let paddings =
         ["<br>", "<p>&nbsp;</p>", "&nbsp;&zwnj; ", "<hr>", "<li>", "<tr><td>&nbsp;", "<td colspan=999>"];
     for padding in paddings {
-        let opened = pickup.open_mail(html(&format!("<table><td>Hello{}end", padding.repeat(500)))).await;
+        let opened = pickup.view(html(&format!("<table><td>Hello{}end", padding.repeat(500)))).await;
         let text = letter(&opened);
         let count = |marks: &[&str]| marks.iter().map(|mark| text.matches(mark).count()).sum::<usize>();
         assert!(count(&["<br>", "<hr>", "•", "<tr>", "<td"]) < 9 && count(&["\u{a0}"]) < 40, "{text}");
     }
-    let opened = pickup
-        .open_mail(part("text/plain; charset=utf-8", &format!("Pay{}\u{202e}009", "\n".repeat(500))))
-        .await;
+    let opened =
+        pickup.view(part("text/plain; charset=utf-8", &format!("Pay{}\u{202e}009", "\n".repeat(500)))).await;
     opened.assert_text(&[&format!("Pay{}009", "\n".repeat(9))]);
 }
 
@@ -158,11 +149,8 @@ async fn no_word_is_pushed_out_of_sight() {
 async fn cells_neither_overlap_nor_leave_the_paper() {
     let pickup = PickupGateway::new().await;
     let overlapping = "<table><tr><td>a<td rowspan=2>b<tr><td colspan=2>c";
-    pickup
-        .open_mail(html(overlapping))
-        .await
-        .assert_text(&["<td rowspan=\"2\">b</td></tr><tr><td>c</td></tr>"]);
-    let opened = pickup.open_mail(html(&format!("<table>{}<td>last", "<td>cell".repeat(40)))).await;
+    pickup.view(html(overlapping)).await.assert_text(&["<td rowspan=\"2\">b</td></tr><tr><td>c</td></tr>"]);
+    let opened = pickup.view(html(&format!("<table>{}<td>last", "<td>cell".repeat(40)))).await;
     assert!(!letter(&opened).contains("<table") && letter(&opened).contains("[41] </small>last"));
 }
 
@@ -171,6 +159,6 @@ async fn files_have_the_exhibits_numbers() {
     let picture = "<img src='data:image/gif;base64,R0lGODlh'>";
     let forwarded = part("message/rfc822", &base64_part("application/pdf", PDF));
     let parts = [versions("", picture), forwarded, base64_part("image/gif", GIF)];
-    let opened = PickupGateway::new().await.open_mail(multipart("mixed", &parts)).await;
+    let opened = PickupGateway::new().await.view(multipart("mixed", &parts)).await;
     assert_eq!(opened.names(), ["Forwarded mail.eml", "Attachment 3.pdf", "Attachment 2.gif", "Image 1.gif"]);
 }

@@ -14,7 +14,7 @@ fn picture(size: usize) -> Vec<u8> {
 #[tokio::test]
 async fn many_long_texts_are_cut() {
     let text = part("text/html", &format!("<p>{}</p>\r\n", "word ".repeat(100)).repeat(1200));
-    let opened = PickupGateway::new().await.open_mail(multipart("mixed", &vec![text; 6])).await;
+    let opened = PickupGateway::new().await.view(multipart("mixed", &vec![text; 6])).await;
     assert!((1 << 20..3 << 20).contains(&opened.frame.bytes.len()));
     assert_eq!(opened.omissions(), [page_text("cut")]);
 }
@@ -24,7 +24,7 @@ async fn data_urls_do_not_count_as_text() {
     let (picture, pickup) = (picture(1 << 20), PickupGateway::new().await);
     let html =
         format!("<img src='data:image/gif;base64,{}'>\"data:a/b;base64,AAAA\"", STANDARD.encode(&picture));
-    let opened = pickup.open_mail(part("text/html", &html)).await;
+    let opened = pickup.view(part("text/html", &html)).await;
     opened.assert_text(&["<img src=\"data:image/gif;base64,R0lG", "data:a/b;base64,AAAA"]);
     assert!(opened.omissions().is_empty() && opened.file("Image 1.gif") == picture);
 }
@@ -35,7 +35,7 @@ async fn a_repeated_picture_does_not_fill_memory() {
         part("text/html", &"<img src=cid:a>".repeat(10_000)),
         base64_part("image/gif\r\nContent-ID: <a>", &picture(1 << 20)),
     ];
-    let opened = PickupGateway::new().await.open_mail(multipart("related", &parts)).await;
+    let opened = PickupGateway::new().await.view(multipart("related", &parts)).await;
     assert!(
         [opened.frame.bytes.len(), opened.page.len()].iter().all(|size| (1 << 20..9 << 20).contains(size))
     );
@@ -45,7 +45,7 @@ async fn a_repeated_picture_does_not_fill_memory() {
 #[tokio::test]
 async fn files_behind_cut_text_are_found() {
     let text = format!("{}begin 644 a.txt\n#86)C\nend\n", "A line of text.\n".repeat(30_000));
-    let opened = PickupGateway::new().await.open_mail(part("text/plain", &text)).await;
+    let opened = PickupGateway::new().await.view(part("text/plain", &text)).await;
     assert_eq!((opened.omissions(), opened.file("a.txt")), (vec![page_text("cut")], &b"abc"[..]));
 }
 
@@ -56,8 +56,7 @@ async fn nested_wrappers_end_at_a_limit() {
     let signed: fn(String) -> String =
         |inner| base64_part("application/pkcs7-mime", &cms(2, inner.as_bytes()));
     for wrap in [forwarded, signed] {
-        let opened =
-            pickup.open_mail((0..12).fold(part("text/plain", "innermost"), |inner, _| wrap(inner))).await;
+        let opened = pickup.view((0..12).fold(part("text/plain", "innermost"), |inner, _| wrap(inner))).await;
         assert_eq!((opened.omissions(), opened.files.len()), (vec![page_text("wrapper")], 6));
     }
 }

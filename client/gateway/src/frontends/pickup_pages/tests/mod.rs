@@ -42,7 +42,7 @@ use super::{Pickup, router};
 use crate::delivery::gateway::Gateway;
 use crate::model::MailForPickup;
 use crate::services::smtp;
-use crate::testing::{GatewayBuilder, Provider, write_secret};
+use crate::testing::{GatewayBuilder, Provider, address, write_secret};
 
 const URL: &str = "https://pickup.example.org";
 pub(super) const SENDER: &str = "o'neil&anna@example.org";
@@ -172,13 +172,24 @@ impl ClusterAndSmtpClient for Arc<FakeBackend> {
     }
 }
 
-fn address(text: &str) -> Address {
-    Address::parse(text).unwrap()
-}
-
 impl PickupGateway {
     pub(super) async fn new() -> Self {
         Self::with_url(URL).await
+    }
+
+    /// Also returns a delivery of [`MAIL`], and a browser without a session.
+    pub(super) async fn with_pending_mail() -> (Self, MailForPickup, Browser) {
+        let pickup = Self::new().await;
+        let (delivery, browser) = (pickup.deliver(MAIL).await, pickup.browser().await);
+        (pickup, delivery, browser)
+    }
+
+    /// Also returns a delivery of `mail`, and the browser that has accepted it.
+    pub(super) async fn with_accepted(mail: &str) -> (Self, MailForPickup, Browser) {
+        let pickup = Self::new().await;
+        let delivery = pickup.deliver(mail).await;
+        let browser = pickup.accept(&delivery).await;
+        (pickup, delivery, browser)
     }
 
     /// `url` is the public URL of the pages.

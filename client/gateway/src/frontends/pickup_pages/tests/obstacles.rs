@@ -51,9 +51,7 @@ async fn only_customers_opened_mails_are_signed() {
 
 #[tokio::test]
 async fn cookies_of_the_parent_domain_do_no_harm() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.accept(&delivery).await;
+    let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
     browser.cookie = browser.cookie.map(|own| format!("city=Zürich; fairpost-mail=other; {own}"));
     assert_eq!(browser.get(&format!("/m/{}/mail", delivery.link)).await.status, StatusCode::OK);
 }

@@ -26,7 +26,7 @@ pub(super) struct OpenedMail {
 }
 
 impl PickupGateway {
-    pub(super) async fn open_mail(&self, mail: impl AsRef<[u8]>) -> OpenedMail {
+    pub(super) async fn view(&self, mail: impl AsRef<[u8]>) -> OpenedMail {
         let delivery = self.deliver(mail).await;
         let mut browser = self.accept(&delivery).await;
         let address = format!("/m/{}/mail", delivery.link);

@@ -7,9 +7,7 @@ use crate::frontends::pickup_pages::middleware::LARGEST_FORM;
 
 #[tokio::test]
 async fn every_answer_has_its_security_headers() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.accept(&delivery).await;
+    let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
     let link = format!("/m/{}", delivery.link);
     let requests = [
         (Method::GET, link.clone()),
@@ -48,9 +46,7 @@ async fn every_answer_has_its_security_headers() {
 
 #[tokio::test]
 async fn every_wrong_link_gets_the_same_answer() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (_pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let expected = browser.get(&format!("/m/{}", "0".repeat(32))).await;
     assert_eq!(expected.status, StatusCode::NOT_FOUND);
     let shortened = &delivery.link[..31];
@@ -82,9 +78,7 @@ async fn every_wrong_link_gets_the_same_answer() {
 
 #[tokio::test]
 async fn the_language_is_the_readers() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let link = format!("/m/{}", delivery.link);
     let cases =
         [("nl", "", "de"), ("it-CH, en;q=0.5", "", "it"), ("it", "?lang=en", "en"), ("it", "?lang=nl", "it")];
@@ -113,9 +107,7 @@ async fn the_language_is_the_readers() {
 
 #[tokio::test]
 async fn cross_site_forms_are_refused() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let send = format!("/m/{}/code", delivery.link);
     for foreign in [
         ("sec-fetch-site", "cross-site"),
@@ -139,9 +131,7 @@ async fn cross_site_forms_are_refused() {
 
 #[tokio::test]
 async fn large_forms_are_not_read() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let (accept, filler) = (format!("/m/{}/accept", delivery.link), "x".repeat(LARGEST_FORM));
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     let refused = browser.post(&accept, &format!("code={}&more={filler}", pickup.last_code())).await;
@@ -170,9 +160,7 @@ async fn pages_are_served_under_the_public_urls_path() {
 
 #[tokio::test]
 async fn pages_suit_keyboards_and_screen_readers() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let link = format!("/m/{}", delivery.link);
     let mut pages = vec![browser.get(&link).await];
     browser.post(&format!("{link}/code"), "").await;

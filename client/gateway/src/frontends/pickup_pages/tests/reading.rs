@@ -22,9 +22,7 @@ const RICH: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubj
 
 #[tokio::test]
 async fn hostile_html_is_harmless_in_its_frame() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(RICH).await;
-    let mut browser = pickup.accept(&delivery).await;
+    let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(RICH).await;
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(
         page.text().contains(">Grüße</h1>") && page.text().contains("sandbox=\"allow-popups"),
@@ -48,9 +46,7 @@ async fn hostile_html_is_harmless_in_its_frame() {
 
 #[tokio::test]
 async fn attachments_are_saved_and_never_shown() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(RICH).await;
-    let mut browser = pickup.accept(&delivery).await;
+    let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(RICH).await;
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     // The picture in the text comes after the attachments.
     assert_eq!(page.text().matches("/mail/files/").count(), 3, "{}", page.text());
@@ -103,10 +99,8 @@ async fn the_whole_mail_leaves_byte_for_byte() {
 
 #[tokio::test]
 async fn a_session_ends_after_an_hour_or_on_leaving() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
     let mail = format!("/m/{}/mail", delivery.link);
-    let mut browser = pickup.accept(&delivery).await;
     let cookie = browser.cookie.clone();
     assert_eq!(browser.get(&mail).await.status, StatusCode::OK);
     browser.post(&format!("/m/{}/leave", delivery.link), "").await;
@@ -145,9 +139,7 @@ async fn content_that_is_not_a_mail_can_be_downloaded() {
 
 #[tokio::test]
 async fn a_missing_file_is_the_providers_fault() {
-    let pickup = PickupGateway::new().await;
-    let delivery = pickup.deliver(MAIL).await;
-    let mut browser = pickup.accept(&delivery).await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
     pickup.gateway.store.files().remove(&delivery.sealed_file()).await.unwrap();
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(page.status == StatusCode::INTERNAL_SERVER_ERROR && page.text().contains("fault in our service"));

@@ -33,7 +33,7 @@ async fn wrapped_inputs_are_opened() {
         ("uuencode", "Invoice below.", &["invoice.pdf"]),
         ("x-uuencode", "Invoice.", &["invoice.pdf"]),
     ] {
-        let opened = pickup.open_mail(sample_mail(mail)).await;
+        let opened = pickup.view(sample_mail(mail)).await;
         assert_eq!(opened.text().matches(text).count(), 1, "{mail}");
         assert_eq!((opened.names(), opened.file(names[0])), (names.to_vec(), PDF));
         assert!(opened.omissions().is_empty() && !opened.text().contains("begin 644"), "{mail}");
@@ -43,7 +43,7 @@ async fn wrapped_inputs_are_opened() {
 #[tokio::test]
 async fn text_that_only_resembles_uuencode_stays() {
     let text = "begin 100 days from now\nand pay by the\nend\nbegin 644 a.txt\n#86)C\n`\nend\nBye";
-    let opened = PickupGateway::new().await.open_mail(part("text/plain", text)).await;
+    let opened = PickupGateway::new().await.view(part("text/plain", text)).await;
     opened.assert_text(&["begin 100 days from now\nand pay by the\nend\nBye"]);
     assert_eq!(opened.files, [("a.txt".to_owned(), b"abc".to_vec())]);
 }
@@ -59,7 +59,7 @@ async fn tnef_has_html_pictures_and_long_names() {
         (0x6_9002, vec![0; 14]),
         (0x6_9005, properties(&[(0x3712_001e, b"logo\0"), (0x3701_0102, GIF)])),
     ]);
-    let opened = PickupGateway::new().await.open_mail(base64_part(TNEF, &container)).await;
+    let opened = PickupGateway::new().await.view(base64_part(TNEF, &container)).await;
     opened.assert_text(&["<s>800</s> 900 €<img src=\"data:image/gif"]);
     assert_eq!(opened.file("Kündigung März.pdf"), PDF);
     assert!(opened.omissions().is_empty());
@@ -70,7 +70,7 @@ async fn an_rtf_body_is_shown_and_listed() {
     let rtf = br"{\rtf1\ansi The rent is {\strike 800} 900.}";
     let stored = length_prefixed(&[&length_prefixed(rtf)[..4], b"MELA\0\0\0\0", rtf].concat());
     let container = tnef(&[(0x6_9003, properties(&[(0x1009_0102, &stored)]))]);
-    let opened = PickupGateway::new().await.open_mail(base64_part(TNEF, &container)).await;
+    let opened = PickupGateway::new().await.view(base64_part(TNEF, &container)).await;
     opened.assert_text(&["The rent is <s>800</s> 900."]);
     assert_eq!((opened.omissions(), opened.file("Other version.rtf")), (vec![page_text("styles")], &rtf[..]));
 }
@@ -82,11 +82,10 @@ async fn streamed_smime_and_signed_files_are_opened() {
         "mixed",
         &[part("text/html", "<b>signed</b>"), base64_part("application/pdf; name=a.pdf", PDF)],
     );
-    let opened = pickup.open_mail(base64_part(SMIME, &cms(2, inner.as_bytes()))).await;
+    let opened = pickup.view(base64_part(SMIME, &cms(2, inner.as_bytes()))).await;
     opened.assert_text(&["<b>signed</b>"]);
     assert_eq!(opened.file("a.pdf"), PDF);
-    let opened =
-        pickup.open_mail(base64_part("application/octet-stream; name=lease.pdf.p7m", &cms(2, PDF))).await;
+    let opened = pickup.view(base64_part("application/octet-stream; name=lease.pdf.p7m", &cms(2, PDF))).await;
     assert_eq!((opened.names(), opened.file("lease.pdf")), (vec!["lease.pdf.p7m", "lease.pdf"], PDF));
 }
 
@@ -101,7 +100,7 @@ async fn encrypted_content_is_reported() {
         (multipart("encrypted", &pgp), 2),
         (part("text/plain", armor), 0),
     ] {
-        let opened = pickup.open_mail(mail).await;
+        let opened = pickup.view(mail).await;
         assert_eq!((opened.omissions(), opened.files.len()), (vec![page_text("encrypted")], files));
         assert!(!opened.page.contains(page_text("empty")));
     }
@@ -122,7 +121,7 @@ async fn unopened_wrappers_are_reported_and_listed() {
         (SMIME, &signed[..signed.len() - 20]),
         (SMIME, b"\x30\x84\xff\xff\xff\xff\x06\x84\xff\xff\xff\xff"),
     ] {
-        let opened = pickup.open_mail(base64_part(content_type, content)).await;
+        let opened = pickup.view(base64_part(content_type, content)).await;
         assert_eq!((opened.omissions(), opened.files[0].1.as_slice()), (vec![page_text("wrapper")], content));
     }
 }
@@ -139,7 +138,7 @@ async fn forwarded_messages_are_shown_and_listed() {
         base64_part("message/rfc822", inner.as_bytes()),
         part("message/rfc822\r\nContent-Disposition: attachment", "\r\nnot shown"),
     ];
-    let opened = PickupGateway::new().await.open_mail(multipart("mixed", &parts)).await;
+    let opened = PickupGateway::new().await.view(multipart("mixed", &parts)).await;
     opened.assert_text(&[
         "See below.",
         page_text("forwarded"),

@@ -8,9 +8,8 @@ const EVIDENCE: [&str; 6] = ["certificate", "posting-certificate", "opening", "p
 
 #[tokio::test(flavor = "multi_thread")]
 async fn routes_serve_only_the_sender_and_her_managers() {
-    let mut portal = PortalGateway::new().await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     portal.start_queue();
-    let anna = portal.log_in(ANNA).await;
     anna.send(&[("reference", "114")], &[("a.txt", "Termination")]).await;
     let (cookie, _) = portal.accept(BEN).await;
     portal.await_mail(ANNA, "Accepted:").await;
@@ -120,8 +119,8 @@ async fn no_route_serves_a_recipient_before_acceptance() {
                 );
             }
         }
-        assert!(!gateway.store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await.unwrap());
-        assert!(!reader.compose(&fields[1..], &[]).await.1.expect(200, "").text.contains(&path));
+        assert!(!gateway.store.is_queued(&Task::Withdraw { mail: mail.id.clone() }).await);
+        assert!(!reader.preview(&fields[1..], &[]).await.expect(200, "").text.contains(&path));
         portal.log_in(other_manager).await.via(&gateway).get(&path).await.expect(200, "Termination");
         for stage in [Stage::Sent, Stage::Refused, Stage::Accepted] {
             let update = sqlx::query("UPDATE mails SET stage = $1, attention = 1 WHERE id = $2");
@@ -151,7 +150,7 @@ async fn no_route_serves_a_recipient_before_acceptance() {
 #[tokio::test]
 async fn hidden_mails_do_not_end_the_list() {
     let portal = PortalGateway::new().await;
-    crate::testing::send(&portal.gateway, ANNA, BEN, "Oldest").await;
+    portal.gateway.send_to_ben("Oldest").await;
     let mut hidden = crate::testing::send(&portal.gateway, ANNA, MANAGER, "Complaint").await;
     hidden.created = hidden.created.plus(fairpost::Span::from_seconds(1));
     for number in 0..60 {
@@ -165,7 +164,7 @@ async fn hidden_mails_do_not_end_the_list() {
 #[tokio::test]
 async fn own_draft_reaches_no_file_of_another() {
     let portal = PortalGateway::new().await;
-    let (_, annas) = portal.log_in(ANNA).await.compose(&[], &[("a.txt", "secret")]).await;
+    let annas = portal.log_in(ANNA).await.preview(&[], &[("a.txt", "secret")]).await;
     let (carla, file) = (portal.log_in("carla@example.org").await, annas.between("/files/", "\""));
     let (draft, _) = carla.compose(&[], &[]).await;
     assert_eq!(carla.get(&format!("{draft}/files/{file}")).await.status, 404);
@@ -181,7 +180,7 @@ async fn only_listed_users_use_a_shared_mailbox() {
     sent.expect(200, &format!("<dt>Sent by</dt><dd>{CLERK}"));
     portal.log_in(PARTNER).await.get("/").await.expect(200, "Termination");
     assert_eq!(other.get(&sent.path).await.status, 404);
-    other.compose(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted");
+    other.preview(&[("from", PARTNER)], &[]).await.expect(422, "not permitted");
 
     let (draft, preview) = clerk.compose(&[("from", PARTNER)], &[]).await;
     let unshared = portal.open_second(|config| {
@@ -201,15 +200,14 @@ async fn only_listed_users_use_a_shared_mailbox() {
 #[tokio::test(flavor = "multi_thread")]
 async fn users_text_stays_text() {
     const TEXT: &str = "=1+1\"></textarea><img src=x>\r\nX-Added: yes;@SUM(1)";
-    let mut portal = PortalGateway::new().await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     portal.start_queue();
-    let anna = portal.log_in(ANNA).await;
     let fields = ["sender_name", "subject", "text", "reference"].map(|name| (name, TEXT));
     let (draft, preview) = anna.compose(&fields, &[("<img src=x>.html", "<p>")]).await;
     for page in [
         anna.get(&draft).await,
         anna.get("/drafts").await,
-        anna.compose(&[("to", TEXT)], &[]).await.1,
+        anna.preview(&[("to", TEXT)], &[]).await,
         portal.browser().post(&draft, &fields).await,
         anna.post(&format!("{draft}/send"), &preview.revision()).await,
         anna.get("/").await,

@@ -1,6 +1,6 @@
 //! A mail as the template for another recipient's.
 
-use super::fixture::{ANNA, BEN, Page, PortalGateway};
+use super::fixture::{BEN, Page, PortalGateway};
 
 const NORA: &str = "nora@example.net";
 
@@ -15,8 +15,7 @@ fn details(preview: &Page) -> Vec<String> {
 
 #[tokio::test]
 async fn a_copy_names_each_remaining_personal_detail() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let neutral = [("subject", "Rent"), ("text", "It benefits all.")];
     for (personal, detail) in [
         (&[("reference", "H12 <1>")][..], "Reference: H12 &lt;1&gt;"),
@@ -39,8 +38,7 @@ async fn a_copy_names_each_remaining_personal_detail() {
 
 #[tokio::test]
 async fn copied_files_are_named_and_shown_first() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let store = &portal.gateway.store;
     let path = anna.send(&[], &[("Meier.pdf", "%PDF-")]).await.mail_path();
     let draft = anna.copy(&portal.mail_at(&path).await).await;

@@ -18,8 +18,7 @@ fn truncated_form(bytes: usize) -> io::Result<String> {
 
 #[tokio::test]
 async fn too_large_files_are_refused_before_their_end() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let draft = anna.get("/new").await.path;
     for (headers, sent) in
         [(&[MULTIPART, ("content-length", "2000000000")][..], 100), (&[MULTIPART], MAX_BYTES + 100)]
@@ -27,39 +26,27 @@ async fn too_large_files_are_refused_before_their_end() {
         let endless = Body::from_stream(stream::iter([truncated_form(sent)]).chain(stream::pending()));
         anna.request("POST", &draft, headers, endless)
             .await
-            .expect(422, "exceed 300 kB")
-            .expect(422, "The lease ends.");
+            .expect_all(422, &["exceed 300 kB", "The lease ends."]);
     }
     assert_eq!(portal.stored_draft_files(), 0);
-    anna.compose(&[], &[("all.bin", &"x".repeat(MAX_BYTES)), ("more.bin", "x")])
-        .await
-        .1
-        .expect(422, "all.bin");
+    anna.preview(&[], &[("all.bin", &"x".repeat(MAX_BYTES)), ("more.bin", "x")]).await.expect(422, "all.bin");
     assert_eq!(portal.stored_draft_files(), 1);
 }
 
 #[tokio::test]
 async fn drafts_count_towards_the_quota() {
-    let portal = PortalGateway::with_settings("provider.quota_bytes = 3_000_000").await;
+    let portal = PortalGateway::open("provider.quota_bytes = 3_000_000").await;
     let gateway = portal.open_second(|config| config.portal.as_mut().unwrap().max_bytes = 10_000_000).await;
     let (anna, content) = (portal.log_in(ANNA).await.via(&gateway), "x".repeat(1_200_000));
-    anna.compose(&[], &[("a.bin", &content)]).await.1.expect(200, "a.bin");
-    anna.compose(&[], &[("a.bin", &content)]).await.1.expect(422, "enough storage");
+    anna.preview(&[], &[("a.bin", &content)]).await.expect(200, "a.bin");
+    anna.preview(&[], &[("a.bin", &content)]).await.expect(422, "enough storage");
     assert_eq!(portal.stored_draft_files(), 1);
-    portal
-        .log_in(CLERK)
-        .await
-        .via(&gateway)
-        .compose(&[], &[("a.bin", &content)])
-        .await
-        .1
-        .expect(200, "a.bin");
+    portal.log_in(CLERK).await.via(&gateway).preview(&[], &[("a.bin", &content)]).await.expect(200, "a.bin");
 }
 
 #[tokio::test]
 async fn a_broken_upload_leaves_only_the_text() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     for end in [Err(io::ErrorKind::ConnectionReset.into()), Ok(String::new())] {
         let (draft, body) = (
             anna.get("/new").await.path,
@@ -130,7 +117,6 @@ async fn drafts_are_encrypted_saved_erased_and_expired() {
 #[ignore = "needs PostgreSQL"]
 async fn drafts_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
-    let portal =
-        PortalGateway::with_settings(&format!("database = '{}'", server.database("portal").await)).await;
+    let portal = PortalGateway::on_postgresql(&server, "portal").await;
     Box::pin(check_life_cycle(portal)).await;
 }

@@ -76,30 +76,28 @@ async fn check_references(portal: PortalGateway) {
 
 #[tokio::test]
 async fn references_outlast_the_content_only_on_request() {
-    Box::pin(check_references(PortalGateway::with_settings(KEEP_EVIDENCE).await)).await;
+    Box::pin(check_references(PortalGateway::open(KEEP_EVIDENCE).await)).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn references_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
-    let portal = PortalGateway::with_settings(&format!(
-        "{KEEP_EVIDENCE}\ndatabase = '{}'",
-        server.database("filing").await
-    ))
-    .await;
+    let portal =
+        PortalGateway::open(&format!("{KEEP_EVIDENCE}\ndatabase = '{}'", server.database("filing").await))
+            .await;
     Box::pin(check_references(portal)).await;
 }
 
 #[tokio::test]
 async fn no_later_configuration_shortens_a_domains_period() {
     for settings in ["", KEEP_EVIDENCE] {
-        let portal = PortalGateway::with_settings(settings).await;
+        let portal = PortalGateway::open(settings).await;
         let longer = portal.open_second(|config| {
             config.domains.entry("example.org".to_owned()).or_default().keep_days = Some(730)
         });
         let longer = longer.await;
-        let retained = crate::testing::send(&longer, ANNA, BEN, "Held").await;
+        let retained = longer.send_to_ben("Held").await;
         let other = crate::testing::send(&longer, CLERK, BEN, "Other").await;
         for mail in [&retained, &other] {
             portal.set_stage(mail, Stage::Accepted).await;
@@ -135,7 +133,7 @@ fn pdf_text(pdf: &[u8]) -> String {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn the_reference_reaches_the_sender_alone() {
-    let mut portal = PortalGateway::with_settings(KEEP_EVIDENCE).await;
+    let mut portal = PortalGateway::open(KEEP_EVIDENCE).await;
     portal.start_queue();
     let (anna, other) = (portal.log_in(ANNA).await, "carl@example.net");
     anna.send(&[("reference", REFERENCE)], &[]).await;
@@ -178,7 +176,7 @@ async fn the_reference_reaches_the_sender_alone() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_zip_file_accounts_for_every_mail() {
-    let mut portal = PortalGateway::with_settings(KEEP_EVIDENCE).await;
+    let mut portal = PortalGateway::open(KEEP_EVIDENCE).await;
     portal.start_queue();
     let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
     let fields = [("reference", "../=A,=B 7")];
@@ -218,8 +216,7 @@ async fn the_zip_file_accounts_for_every_mail() {
 #[tokio::test]
 async fn the_zip_file_has_large_accepted_mails() {
     let (portal, limit) = (PortalGateway::new().await, fairpost::delivery_certificate::MAX_SEALED);
-    let (files, mail) =
-        (portal.gateway.store.files(), crate::testing::send(&portal.gateway, ANNA, BEN, "Plans").await);
+    let (files, mail) = (portal.gateway.store.files(), portal.gateway.send_to_ben("Plans").await);
     portal.set_stage(&mail, Stage::Accepted).await;
     files.put(&mail.certificate_file(), b"%PDF-1.7".to_vec()).await.unwrap();
     let anna = portal.log_in(ANNA).await;

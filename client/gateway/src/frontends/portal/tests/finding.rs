@@ -1,10 +1,10 @@
 //! Finding a mail by the words of its reference, by its number, and by its recipient's name.
 
 use super::filing::{KEEP_EVIDENCE, clean_up_after};
-use super::fixture::{ANNA, BEN, PortalGateway};
+use super::fixture::{ANNA, PortalGateway};
 use crate::frontends::portal::visit::link;
 use crate::model::{Mail, Stage};
-use crate::testing::{files_containing, postgres, send, submit};
+use crate::testing::{files_containing, postgres, submit};
 
 async fn finds(portal: &PortalGateway, field: &str, typed: &str, mail: &Mail) -> bool {
     let page = portal.log_in(ANNA).await.get(&link("/", &[(field, typed)])).await;
@@ -48,7 +48,7 @@ async fn check_words(portal: &PortalGateway) {
 
 async fn check_reindexing(portal: &PortalGateway) {
     let store = &portal.gateway.store;
-    let mut mail = send(&portal.gateway, ANNA, BEN, "Old").await;
+    let mut mail = portal.gateway.send_to_ben("Old").await;
     for number in 0..130 {
         [mail.id, mail.fingerprint] = [number.to_string(), number.to_string()];
         mail.options.reference = Some(format!("old/{number}"));
@@ -114,7 +114,7 @@ async fn old_references_are_indexed_in_the_background() {
 #[tokio::test]
 async fn names_are_kept_and_found_like_references() {
     for (settings, is_kept) in [(KEEP_EVIDENCE, true), ("evidence.keep_days = 3653", false)] {
-        Box::pin(check_names(&PortalGateway::with_settings(settings).await, is_kept)).await;
+        Box::pin(check_names(&PortalGateway::open(settings).await, is_kept)).await;
     }
 }
 
@@ -122,11 +122,9 @@ async fn names_are_kept_and_found_like_references() {
 #[ignore = "needs PostgreSQL"]
 async fn mails_are_found_alike_in_postgresql() {
     let server = postgres::Server::start();
-    let portal = PortalGateway::with_settings(&format!(
-        "{KEEP_EVIDENCE}\ndatabase = '{}'",
-        server.database("finding").await
-    ))
-    .await;
+    let portal =
+        PortalGateway::open(&format!("{KEEP_EVIDENCE}\ndatabase = '{}'", server.database("finding").await))
+            .await;
     Box::pin(check_words(&portal)).await;
     Box::pin(check_reindexing(&portal)).await;
     Box::pin(check_names(&portal, true)).await;

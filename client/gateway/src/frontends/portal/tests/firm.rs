@@ -6,8 +6,8 @@ use crate::testing::submit;
 
 #[tokio::test]
 async fn a_manager_handles_mail_under_her_name() {
-    let portal = PortalGateway::new().await;
-    let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let manager = portal.log_in(MANAGER).await;
     let path = anna.send(&[("sender_name", "Anna Muster"), ("reference", "KP 114")], &[]).await.mail_path();
     for query in ["", "reference=kp114", "from=Anna@example.org&to=ben"] {
         for list in ["/", "/export.csv", "/certificates.zip"] {
@@ -15,7 +15,7 @@ async fn a_manager_handles_mail_under_her_name() {
         }
     }
     manager.get("/?from=carla@example.org").await.expect(200, "No mail matches");
-    manager.compose(&[("from", ANNA)], &[]).await.1.expect(422, "not permitted");
+    manager.preview(&[("from", ANNA)], &[]).await.expect(422, "not permitted");
     assert!(submit(&portal.gateway, MANAGER, BEN, &format!("From: {ANNA}\r\n\r\nText\r\n")).await.is_err());
     let copy = manager.post(&format!("{path}/again"), &[]).await;
     assert!(!copy.expect(200, "The lease ends.").text.to_lowercase().contains("anna"));
@@ -33,10 +33,7 @@ async fn a_manager_handles_mail_under_her_name() {
         .await;
     crate::delivery::support::withdraw(&portal.gateway.store, &mail.id).await.unwrap();
     portal.set_stage(&mail, Stage::Withdrawn).await;
-    anna.get(&path)
-        .await
-        .expect(200, "requested by API (key_")
-        .expect(200, "requested by certified.example.org");
+    anna.get(&path).await.expect_all(200, &["requested by API (key_", "requested by certified.example.org"]);
 
     let demoted = portal.open_second(|config| {
         config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap().managers = Default::default();
@@ -50,8 +47,8 @@ async fn a_manager_handles_mail_under_her_name() {
 
 #[tokio::test]
 async fn only_listed_senders_send_by_any_way() {
-    let portal = PortalGateway::new().await;
-    let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let manager = portal.log_in(MANAGER).await;
     let (path, (draft, preview)) = (anna.send(&[], &[]).await.mail_path(), manager.compose(&[], &[]).await);
     let limited = portal.open_second(|config| {
         for (domain, sender) in [("example.org", "Carla@example.org"), ("law.example", CLERK)] {
@@ -82,9 +79,9 @@ async fn the_start_page_covers_all_her_mailboxes() {
     let mail = submit(&portal.gateway, CLERK, BEN, include_str!("inputs/on-behalf.eml")).await.unwrap();
     assert!(!clerk.get("/").await.text.contains("class=\"mark\""));
     portal.set_stage(&mail, Stage::Undeliverable).await;
-    clerk.get("/").await.expect(200, &mail.exchange).expect(200, &format!("{PARTNER}<span class=\"mark\""));
+    clerk.get("/").await.expect_all(200, &[&mail.exchange, &format!("{PARTNER}<span class=\"mark\"")]);
     let page = portal.log_in(PARTNER).await.post(&format!("/mails/{}/dismiss", mail.exchange), &[]).await;
-    page.expect(200, &format!("Marked as handled by {PARTNER}")).expect(200, &format!("<bdi>{CLERK}"));
+    page.expect_all(200, &[&format!("Marked as handled by {PARTNER}"), &format!("<bdi>{CLERK}")]);
 }
 
 #[tokio::test]
@@ -125,14 +122,14 @@ async fn a_reload_changes_access_at_once() {
     reload(MANAGER, carla);
     browser.get(&path).await.expect(200, "Termination");
 
-    browser.compose(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted");
+    browser.preview(&[("from", PARTNER)], &[]).await.expect(422, "not permitted");
     reload(CLERK, carla);
     browser.send(&[("from", PARTNER)], &[]).await.expect(200, "on its way");
     // The mailbox's domain also limits users from other domains.
     reload("factor = ", "senders = []\nfactor = ");
-    browser.compose(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted to send from this address");
+    browser.preview(&[("from", PARTNER)], &[]).await.expect(422, "not permitted to send from this address");
     reload("senders = []", &format!("senders = ['{PARTNER}']"));
-    browser.compose(&[("from", PARTNER)], &[]).await.1.expect(200, "Send certified mail");
+    browser.preview(&[("from", PARTNER)], &[]).await.expect(200, "Send certified mail");
 
     portal.sign_in(&browser, newcomer).await;
     assert_eq!(browser.get("/").await.path, "/sign-in");

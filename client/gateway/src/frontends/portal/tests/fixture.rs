@@ -8,7 +8,6 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request};
-use fairpost::Address;
 use fairpost_fixtures::mock_cluster::{Behaviour, World};
 use mail_parser::{Message, MessageParser};
 use tokio::net::TcpListener;
@@ -21,7 +20,8 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue;
 use crate::frontends::{api, pickup_pages, portal};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
-use crate::testing::GatewayBuilder;
+pub(super) use crate::testing::address;
+use crate::testing::{GatewayBuilder, postgres};
 
 pub(super) const ANNA: &str = "anna@example.org";
 pub(super) const BEN: &str = "ben@example.net";
@@ -44,17 +44,24 @@ pub(super) struct PortalGateway {
     pub(super) cluster: Arc<World>,
 }
 
-pub(super) fn address(text: &str) -> Address {
-    Address::parse(text).unwrap()
-}
-
 impl PortalGateway {
     pub(super) async fn new() -> Self {
-        Box::pin(Self::with_settings("")).await
+        Box::pin(Self::open("")).await
+    }
+
+    /// Also returns a browser in which Anna is signed in.
+    pub(super) async fn with_anna() -> (Self, Browser) {
+        let portal = Self::new().await;
+        let anna = portal.log_in(ANNA).await;
+        (portal, anna)
+    }
+
+    pub(super) async fn on_postgresql(server: &postgres::Server, database: &str) -> Self {
+        Box::pin(Self::open(&format!("database = '{}'", server.database(database).await))).await
     }
 
     /// `settings` are top-level or dotted keys of `gateway.toml`.
-    pub(super) async fn with_settings(settings: &str) -> Self {
+    pub(super) async fn open(settings: &str) -> Self {
         let cluster = World::new();
         let (mut servers, directory) = (cluster.serve([Behaviour::Honest; 4]), cluster.write_files());
         let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -208,6 +215,14 @@ impl Page {
     }
 
     #[track_caller]
+    pub(super) fn expect_all(&self, status: u16, texts: &[&str]) -> &Self {
+        for words in texts {
+            self.expect(status, words);
+        }
+        self
+    }
+
+    #[track_caller]
     pub(super) fn expect(&self, status: u16, words: &str) -> &Self {
         assert!(self.status == status && self.text.contains(words), "expected {status}, {words:?}: {self:?}");
         self
@@ -280,6 +295,10 @@ impl Browser {
         let (draft, body) = (self.get("/new").await.path, multipart(&[&LETTER, changes].concat(), files));
         let page = self.request("POST", &draft, &[MULTIPART], body.into()).await;
         (draft, page)
+    }
+
+    pub(super) async fn preview(&self, changes: &[(&str, &str)], files: &[(&str, &str)]) -> Page {
+        self.compose(changes, files).await.1
     }
 
     /// Selects "Send again" on a mail. Returns the draft's path.

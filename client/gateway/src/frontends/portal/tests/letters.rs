@@ -7,8 +7,8 @@ use crate::testing::submit;
 
 #[tokio::test]
 async fn a_letter_is_sent_again_with_everything() {
-    let portal = PortalGateway::new().await;
-    let (anna, content) = (portal.log_in(ANNA).await, "Zeile ä\n".repeat(SpooledBuffer::ON_DISK / 9));
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let content = "Zeile ä\n".repeat(SpooledBuffer::ON_DISK / 9);
     let day = &fairpost::now().plus(fairpost::Span::from_seconds(2 * 86_400)).to_string()[..10];
     let fields = [
         ("text", "Grüße,\r\n\r\n  <b>Anna"),
@@ -24,7 +24,7 @@ async fn a_letter_is_sent_again_with_everything() {
     let sent = anna.send(&fields, &[("Kündigung.txt", &content), ("old.eml", "Subject: a\n\nb")]).await;
     let (path, first) = (sent.expect(200, "Send again").mail_path(), portal.mails_of(ANNA).await.remove(0));
     let text = ">Grüße,\r\n\r\n  &lt;b&gt;Anna<";
-    anna.get(&format!("{path}/letter")).await.expect(200, text).expect(200, "Kündigung.txt");
+    anna.get(&format!("{path}/letter")).await.expect_all(200, &[text, "Kündigung.txt"]);
     assert!(anna.get(&format!("{path}/letter/0")).await.text == content);
 
     let draft = anna.post(&format!("{path}/again"), &[]).await.path;
@@ -44,9 +44,8 @@ async fn a_letter_is_sent_again_with_everything() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_accepted_letter_outlasts_its_opening() {
-    let mut portal = PortalGateway::new().await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     portal.start_queue();
-    let anna = portal.log_in(ANNA).await;
     // Sealed to an address, and to a customer's key.
     for recipient in [BEN, CLERK] {
         let path = anna.send(&[("to", recipient), ("subject", recipient)], &[]).await.mail_path();
@@ -56,14 +55,13 @@ async fn an_accepted_letter_outlasts_its_opening() {
             assert_eq!(anna.get(&format!("{path}/letter.eml")).await.bytes, received.raw_message());
             portal.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
         }
-        anna.get(&path).await.expect(200, "Read the letter").expect(200, "certificate proves the content");
+        anna.get(&path).await.expect_all(200, &["Read the letter", "certificate proves the content"]);
     }
 }
 
 #[tokio::test]
 async fn a_copy_says_what_it_lacks() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let send = async |kind: &str, first: &str, second: &str| {
         let mail = format!(
             "From: {ANNA}\r\nSubject: a\r\nFairpost-SMS: +41791234567\r\nContent-Type: multipart/{kind}; \
@@ -76,7 +74,7 @@ async fn a_copy_says_what_it_lacks() {
     for plain in ["Pay now", ""] {
         let draft =
             without_sms.post(&send("alternative", plain, "text/html\r\n\r\n<p>Pay now").await, &[]).await;
-        draft.expect(200, "copied as plain text").expect(200, "could not be copied");
+        draft.expect_all(200, &["copied as plain text", "could not be copied"]);
         assert_eq!(draft.text.matches("Pay now").count(), 1);
     }
     let large = format!("application/pdf\r\n\r\n{}", "x\r\n".repeat(MAX_BYTES / 2));
@@ -98,8 +96,8 @@ async fn a_copy_says_what_it_lacks() {
 
 #[tokio::test]
 async fn an_unmailed_or_deleted_opening_is_announced() {
-    let portal = PortalGateway::new().await;
-    let (anna, request) = (portal.log_in(ANNA).await, "has not been delivered by e-mail. Download it");
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let request = "has not been delivered by e-mail. Download it";
     assert!(!anna.send(&[], &[]).await.expect(200, "Content kept until").text.contains(request));
     let (store, mail) = (&portal.gateway.store, portal.mails_of(ANNA).await.remove(0));
     let path = format!("/mails/{}", mail.exchange);
@@ -108,7 +106,7 @@ async fn an_unmailed_or_deleted_opening_is_announced() {
     // As when the relay takes only a notification without the opening.
     let notify = Task::Notify { mail: mail.id.clone(), stage: Stage::Sent };
     store.complete(&notify, &TaskOutcome::Done).await.unwrap();
-    anna.get(&path).await.expect(200, request).expect(200, "Available until");
+    anna.get(&path).await.expect_all(200, &[request, "Available until"]);
     store.mark_opening_mailed(&mail.id).await.unwrap();
     assert!(!anna.get(&path).await.text.contains(request));
 
@@ -126,7 +124,7 @@ async fn an_unmailed_or_deleted_opening_is_announced() {
 #[tokio::test]
 async fn the_timeline_words_an_outages_period() {
     let portal = PortalGateway::new().await;
-    let mail = crate::testing::send(&portal.gateway, ANNA, BEN, "Notice").await;
+    let mail = portal.gateway.send_to_ben("Notice").await;
     let outage = Outage { began: mail.created, ended: mail.expires, reason: "Power cut".to_owned() };
     portal
         .gateway
@@ -140,23 +138,21 @@ async fn the_timeline_words_an_outages_period() {
 
 #[tokio::test]
 async fn an_undecidable_mail_can_be_sent_again() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let sent = anna.send(&[("factor", "passphrase")], &[]).await;
     let mail = portal.mail_at(&sent.expect(200, "needs this passphrase").mail_path()).await;
     portal.gateway.store.mark_undecidable(&mail.exchange).await.unwrap();
     anna.get("/").await.expect(200, "Must be sent again");
     let page = anna.get(&format!("/mails/{}", mail.exchange)).await;
     assert!(page.text.contains("/again") && !page.text.contains("/remind"));
-    page.expect(200, "can no longer be accepted").expect(200, "<dt>Deadline");
+    page.expect_all(200, &["can no longer be accepted", "<dt>Deadline"]);
     assert!(!page.text.contains("needs this passphrase") && !page.text.contains("There is a report"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_comes_in_the_portals_language() {
-    let mut portal = PortalGateway::new().await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     portal.start_queue();
-    let anna = portal.log_in(ANNA).await;
     let path = anna.send(&[], &[]).await.mail_path();
     portal.accept(BEN).await;
     portal.await_mail(ANNA, "Accepted: ").await;

@@ -1,7 +1,7 @@
 use fairpost::Timestamp;
 
 use super::fixture::{ANNA, BEN, Page, PortalGateway, address};
-use crate::model::{DeliveryReport, Stage, Task, TaskOutcome};
+use crate::model::{DeliveryReport, Stage, Task};
 
 /// 1 January 2026, 23:30 UTC, which is the next day in Rome.
 const START: u64 = 1_767_310_200;
@@ -17,7 +17,7 @@ fn numbers(page: &Page) -> Vec<u64> {
 
 #[tokio::test]
 async fn the_list_pages_filters_and_puts_problems_first() {
-    let portal = PortalGateway::with_settings("provider.time_zone = 'Europe/Rome'").await;
+    let portal = PortalGateway::open("provider.time_zone = 'Europe/Rome'").await;
     let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
     let mut mail = crate::testing::send(&portal.gateway, "carla@example.org", BEN, "Of a colleague").await;
     for number in 0..COUNT {
@@ -33,10 +33,7 @@ async fn the_list_pages_filters_and_puts_problems_first() {
         store.add_report(id, &DeliveryReport::Delayed("451 mailbox busy".to_owned()), None).await.unwrap();
     }
     for (id, stage) in [("1", Stage::Expired), ("4", Stage::Accepted)] {
-        store
-            .complete(&Task::Follow { mail: id.to_owned() }, &TaskOutcome::Reached { stage, at: None })
-            .await
-            .unwrap();
+        store.set_stage(Task::Follow { mail: id.to_owned() }, stage).await;
     }
     assert_eq!(numbers(&anna.get("/").await)[..3], [3, 1, COUNT - 1]);
     for (query, expected) in [

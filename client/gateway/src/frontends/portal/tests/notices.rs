@@ -45,9 +45,8 @@ async fn a_copy_has_the_content_after_acceptance() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_portal_reminds_and_withdraws_with_a_notice() {
-    let mut portal = PortalGateway::new().await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     portal.start_queue();
-    let anna = portal.log_in(ANNA).await;
     let path = anna.send(&[("copy_to", COUNSEL), ("reference", "114")], &[]).await.mail_path();
     portal.await_mail(ANNA, &format!("https://send.example.org{path}")).await;
     anna.post(&format!("{path}/remind"), &[]).await.expect(200, "reminder is on its way");
@@ -68,10 +67,7 @@ async fn the_portal_reminds_and_withdraws_with_a_notice() {
     assert!(
         delivery_certificate::read(copy.attachment(0).unwrap().contents()).unwrap().unwrap().sealed.is_none()
     );
-    anna.post(&format!("{path}/remind"), &[])
-        .await
-        .expect(200, "no longer possible")
-        .expect(200, "Withdrawn");
+    anna.post(&format!("{path}/remind"), &[]).await.expect_all(200, &["no longer possible", "Withdrawn"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,8 +87,7 @@ async fn the_api_notifies_the_recipient_only_on_request() {
         portal.await_mail(ANNA, mail["exchange"].as_str().unwrap()).await;
         assert_eq!(post_to_api(&portal, &format!("/mails/{id}/withdraw"), &body).await.0, 202);
         portal.await_mail(copy, "Withdrawn:").await;
-        let is_queued =
-            portal.gateway.store.has_task(&Task::NotifyWithdrawal { mail: id.to_owned() }).await.unwrap();
+        let is_queued = portal.gateway.store.is_queued(&Task::NotifyWithdrawal { mail: id.to_owned() }).await;
         assert!(copy == COUNSEL || (!is_queued && portal.mailboxes.mails_to(BEN).len() == 1));
     }
     portal.await_mail(BEN, "A correction follows.").await;
@@ -100,9 +95,8 @@ async fn the_api_notifies_the_recipient_only_on_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn notifications_have_the_portals_language() {
-    let mut portal = PortalGateway::new().await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     portal.start_queue();
-    let anna = portal.log_in(ANNA).await;
     anna.get("/?lang=de").await;
     let path = anna.send(&[("language", "it"), ("copy_to", COUNSEL)], &[]).await.mail_path();
     assert_eq!(portal.await_mail(ANNA, "Termination").await.subject(), Some("Gesendet: Termination"));

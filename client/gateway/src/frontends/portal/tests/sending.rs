@@ -6,8 +6,7 @@ use crate::testing::submit;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn double_click_and_reload_send_once() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let elsewhere = anna.via(&portal.open_second(|_| ()).await);
     let (draft, preview) =
         anna.compose(&[("to", "Muster, Ben <ben@example.net>; c@example.net")], &[("a", "b")]).await;
@@ -15,7 +14,7 @@ async fn double_click_and_reload_send_once() {
     let (first, second) = tokio::join!(anna.post(&path, &form), elsewhere.post(&path, &form));
     anna.post(&draft, &LETTER).await.expect(422, "already been sent");
     for page in [first, second, anna.post(&path, &form).await] {
-        page.expect(200, BEN).expect(200, "c@example.net");
+        page.expect_all(200, &[BEN, "c@example.net"]);
     }
     assert_eq!(portal.mails_of(ANNA).await.len(), 2);
     anna.send(&[], &[("a", "b")]).await;
@@ -24,8 +23,8 @@ async fn double_click_and_reload_send_once() {
 
 #[tokio::test]
 async fn sending_again_after_a_crash_repeats_nothing() {
-    let portal = PortalGateway::new().await;
-    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let store = &portal.gateway.store;
     let (path, _) = anna.compose(&[("to", "a@example.net b@example.net")], &[]).await;
     let (id, preview, send) = (&path["/drafts/".len()..], format!("{path}/preview"), format!("{path}/send"));
     let mut draft = store.draft(id).await.unwrap().unwrap();
@@ -48,8 +47,7 @@ async fn sending_again_after_a_crash_repeats_nothing() {
 
 #[tokio::test]
 async fn only_the_previewed_revision_is_sent() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let (draft, preview) = anna.compose(&[("text", "First version")], &[]).await;
     anna.post(&draft, &[&LETTER[..], &anna.get(&draft).await.revision()].concat()).await;
     anna.post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "has changed");
@@ -58,8 +56,8 @@ async fn only_the_previewed_revision_is_sent() {
 
 #[tokio::test]
 async fn errors_name_their_field_and_lose_nothing() {
-    let portal = PortalGateway::new().await;
-    let (anna, long) = (portal.log_in(ANNA).await, "x".repeat(301));
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let long = "x".repeat(301);
     for (name, value) in [
         ("to", "ben@example.net; Muster, Carla"),
         ("to", ""),
@@ -70,8 +68,7 @@ async fn errors_name_their_field_and_lose_nothing() {
         ("passphrase", "abc"),
         ("copy_to", BEN),
     ] {
-        let (_, page) =
-            anna.compose(&[("factor", "passphrase"), (name, value)], &[("lease.pdf", "%PDF")]).await;
+        let page = anna.preview(&[("factor", "passphrase"), (name, value)], &[("lease.pdf", "%PDF")]).await;
         for expected in [&format!("href=\"#{name}\""), value, "The lease ends.", "lease.pdf"] {
             page.expect(422, expected);
         }
@@ -83,17 +80,11 @@ async fn errors_name_their_field_and_lose_nothing() {
 
 #[tokio::test]
 async fn options_reach_the_preview_and_the_mail() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let day = &fairpost::now().plus(Span::from_seconds(2 * 86_400)).to_string()[..10];
     let options = [("last_day", day), ("reminders", "12h, 1"), ("reference", "2026/17"), ("language", "de")];
-    anna.compose(&options, &[])
-        .await
-        .1
-        .expect(200, "Einschreiben von")
-        .expect(200, "24:00 UTC")
-        .expect(200, "The lease ends.");
-    anna.compose(&[("confirmer", "unknown")], &[]).await.1.expect(422, "cannot confirm");
+    anna.preview(&options, &[]).await.expect_all(200, &["Einschreiben von", "24:00 UTC", "The lease ends."]);
+    anna.preview(&[("confirmer", "unknown")], &[]).await.expect(422, "cannot confirm");
     anna.send(&options, &[]).await;
     let mail = portal.mails_of(ANNA).await.remove(0);
     assert_eq!(mail.expires, crate::model::parse_time(day).unwrap().plus(Span::from_seconds(86_400)));
@@ -108,7 +99,7 @@ async fn a_clerk_needs_no_header_fields() {
     let portal = PortalGateway::new().await;
     portal.log_in(ANNA).await.send(&[], &[]).await;
     let (clerk, desk) = (portal.log_in(CLERK).await, portal.log_in("desk@bank.example").await);
-    clerk.compose(&[("to", ANNA)], &[]).await.1.expect(422, "<select id=\"waive\"");
+    clerk.preview(&[("to", ANNA)], &[]).await.expect(422, "<select id=\"waive\"");
     let sent = clerk.send(&[("to", ANNA), ("waive", "card")], &[]).await;
     let Some(SecondFactor::Passphrase { passphrase, .. }) =
         portal.mails_of(CLERK).await.remove(0).options.factor
@@ -122,7 +113,7 @@ async fn a_clerk_needs_no_header_fields() {
             .await
             .is_err()
     );
-    desk.compose(&[], &[]).await.1.expect(422, "href=\"#phone\"");
+    desk.preview(&[], &[]).await.expect(422, "href=\"#phone\"");
     desk.send(&[("factor", "sms"), ("phone", "+41 79 123 45 67")], &[]).await.expect(200, "+41791234567");
 
     let mail = include_str!("inputs/to-customer.eml");

@@ -77,10 +77,7 @@ async fn sessions_end_by_time_command_and_configuration() {
     let draft = anna.get("/new").await.path;
     store.end_portal_sessions(&AddressOrDomain::Domain("example.org".to_owned())).await.unwrap();
     assert!(is_signed_in(&clerk).await);
-    anna.post(&draft, &LETTER)
-        .await
-        .expect(403, "name=\"text\" value=\"The lease ends.\"")
-        .expect(403, &draft);
+    anna.post(&draft, &LETTER).await.expect_all(403, &["name=\"text\" value=\"The lease ends.\"", &draft]);
 }
 
 #[test]

@@ -5,8 +5,7 @@ use crate::model::{DeliveryReport, Stage, TimelineEventKind};
 
 #[tokio::test]
 async fn an_older_form_overwrites_nothing() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (_portal, anna) = PortalGateway::with_anna().await;
     let (draft, preview) = anna.compose(&[("text", "Pay 1,000.")], &[("a.txt", "a")]).await;
     let (tab, list, stay) = (anna.get(&draft).await, anna.get("/drafts").await, format!("{draft}?stay=1"));
     let [old] = tab.revision();
@@ -16,12 +15,12 @@ async fn an_older_form_overwrites_nothing() {
     let remove = format!("{draft}?remove={}", preview.between("/files/", "\""));
     let refused =
         anna.request("POST", &remove, &[MULTIPART], multipart(&typed, &[("b.txt", "b")]).into()).await;
-    refused.expect(409, "has changed").expect(409, "typed later").expect(409, "attach the files");
+    refused.expect_all(409, &["has changed", "typed later", "attach the files"]);
     assert_eq!(refused.revision(), [old], "submitting that page again must not overwrite either");
     anna.post(&draft, &typed[1..]).await.expect(409, "has changed");
     let discard = format!("{draft}/discard{}", list.between("/discard", "\""));
     anna.post(&discard, &[]).await.expect(200, "out of date");
-    anna.get(&draft).await.expect(200, "Pay 10,000.").expect(200, "a.txt");
+    anna.get(&draft).await.expect_all(200, &["Pay 10,000.", "a.txt"]);
 
     let replace = ("replace", refused.between("name=\"replace\" value=\"", "\""));
     anna.post(&stay, &[old, replace, typed[2]]).await.expect(200, "typed later");
@@ -29,8 +28,8 @@ async fn an_older_form_overwrites_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_two_simultaneous_edits_is_refused() {
-    let portal = PortalGateway::new().await;
-    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let store = &portal.gateway.store;
     let (draft, _) = anna.compose(&[], &[]).await;
     let stale_draft = store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
     let (tab, path) = (anna.get(&draft).await, format!("{draft}?script=1"));
@@ -42,8 +41,8 @@ async fn one_of_two_simultaneous_edits_is_refused() {
 
 #[tokio::test]
 async fn an_old_mail_page_hides_no_news() {
-    let portal = PortalGateway::new().await;
-    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let store = &portal.gateway.store;
     let path = anna.send(&[], &[]).await.mail_path();
     let mail = portal.mails_of(ANNA).await.remove(0);
     store.add_timeline_entry(&mail.exchange, TimelineEventKind::Reminded, "5").await.unwrap();

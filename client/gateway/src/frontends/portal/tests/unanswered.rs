@@ -8,7 +8,7 @@ use super::filing::clean_up_after;
 use super::fixture::{ANNA, BEN, MANAGER, PortalGateway};
 use crate::model::retention::days;
 use crate::model::{Stage, Task, TaskOutcome};
-use crate::testing::{send, submit, unpack_zip};
+use crate::testing::{submit, unpack_zip};
 
 const FOLDER: &str = "confidential-discloses-letters/";
 
@@ -20,7 +20,7 @@ async fn download(portal: &PortalGateway) -> (String, BTreeMap<String, Vec<u8>>)
 
 #[tokio::test]
 async fn a_letter_outlasts_a_long_deadline() {
-    let portal = PortalGateway::with_settings("provider.days = 30").await;
+    let portal = PortalGateway::open("provider.days = 30").await;
     let store = &portal.gateway.store;
     let page = portal.log_in(ANNA).await.send(&[], &[("a.pdf", "Lease")]).await;
     let path = page.expect(200, "Can be accepted until").mail_path();
@@ -35,7 +35,7 @@ async fn a_letter_outlasts_a_long_deadline() {
         .await
         .unwrap();
     let page = portal.log_in(ANNA).await.get(&path).await;
-    page.expect(200, "<dt>Deadline").expect(200, &format!("{until}</dd>"));
+    page.expect_all(200, &["<dt>Deadline", &format!("{until}</dd>")]);
 
     for (day, status) in [(1, 200), (7, 200), (8, 404)] {
         clean_up_after(&portal.gateway, &mail, day).await;
@@ -50,9 +50,8 @@ async fn a_letter_outlasts_a_long_deadline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_zip_file_alone_proves_each_letter() {
-    let mut portal = PortalGateway::new().await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     portal.start_queue();
-    let anna = portal.log_in(ANNA).await;
     anna.send(&[], &[]).await;
     portal.accept(BEN).await;
     let mut mails = Vec::new();
@@ -102,9 +101,9 @@ async fn the_zip_file_alone_proves_each_letter() {
 #[tokio::test]
 async fn a_transient_fault_makes_the_zip_incomplete() {
     for has_posting in [true, false] {
-        let portal = PortalGateway::with_settings(&format!("evidence.posting = {has_posting}")).await;
+        let portal = PortalGateway::open(&format!("evidence.posting = {has_posting}")).await;
         portal.gateway.store.identify_file_store().await.unwrap();
-        send(&portal.gateway, ANNA, BEN, "Notice").await;
+        portal.gateway.send_to_ben("Notice").await;
         let (index, files) = download(&portal).await;
         assert!(index.contains(".opening") && files.contains_key("INCOMPLETE.txt") == has_posting, "{index}");
 

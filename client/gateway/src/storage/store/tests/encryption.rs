@@ -9,14 +9,13 @@ use crate::delivery::gateway::Gateway;
 use crate::storage::files::{EncryptedFiles, Files};
 use crate::storage::store::{Database, schema, snapshot};
 use crate::testing::{
-    Provider, files_containing, new_storage_cipher, postgres, released_gateway, send, stored_file,
+    Provider, files_containing, new_storage_cipher, postgres, released_gateway, stored_file,
 };
 
 #[tokio::test]
 async fn new_mails_are_unreadable_on_disk() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
-    let mail = send(&gateway, "anna@example.org", "ben@example.net", "Termination").await;
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let mail = gateway.send_to_ben("Termination").await;
     let link = gateway.store.expect_delivery(&mail.exchange).await.link;
     gateway.store.keep_verdict(&link, 1, b"the cluster's token").await.unwrap();
     gateway.store.files().put(&mail.certificate_file(), b"%PDF-1.7".to_vec()).await.unwrap();

@@ -11,9 +11,8 @@ const ANNA: &str = "anna@example.org";
 
 #[tokio::test]
 async fn no_file_names_an_erased_customer() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
-    let mail = send(&gateway, ANNA, "ben@example.net", "One").await;
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let mail = gateway.send_to_ben("One").await;
     gateway.store.add_report(&mail.id, &DeliveryReport::Unknown, Some(b"report")).await.unwrap();
     keys::add(gateway.store.database(), &gateway.config, ANNA, "billing").await.unwrap();
     let now = fairpost::now();

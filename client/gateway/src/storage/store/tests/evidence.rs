@@ -11,7 +11,7 @@ use crate::testing::{Provider, postgres, submit};
 async fn evidence_is_kept_alike_in_both_databases() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("evidence").await)] {
-        let gateway = provider.gateway_with(&format!("{database}\ncards.ask_providers = false")).await;
+        let gateway = provider.gateway_with(&database).await;
         let text = "From: anna@example.org\r\nFairpost-Reference: r1\r\nSubject: Notice\r\n\r\nJune.\r\n";
         let (mail, store) =
             (submit(&gateway, "anna@example.org", "ben@example.net", text).await.unwrap(), &gateway.store);

@@ -5,13 +5,12 @@ use fairpost::Span;
 use crate::model::mail_state::{HAS_VERDICT, IS_UNDECIDABLE, LACKS_VERDICT};
 use crate::model::task::family::{DELIVER, RETRY};
 use crate::model::{Attempt, Mail, Stage, Task};
-use crate::testing::{Provider, send};
+use crate::testing::Provider;
 
 #[tokio::test]
 async fn predicates_agree_with_their_sql() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
-    let id = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await.id;
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let id = gateway.send_to_ben("Lease").await.id;
     let pool = gateway.store.database().pool();
     let mut invitable = Vec::new();
     for (stage, flags) in Stage::ALL.into_iter().flat_map(|stage| (0..8).map(move |flags| (stage, flags))) {
@@ -50,9 +49,8 @@ async fn predicates_agree_with_their_sql() {
 
 #[tokio::test]
 async fn task_names_agree_with_their_sql() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
-    let id = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await.id;
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let id = gateway.send_to_ben("Lease").await.id;
     let attempt = Attempt { number: 12, is_link_only: true };
     let retry = Task::Retry { mail: id.clone(), attempt };
     gateway.store.hurry(&retry).await.unwrap();

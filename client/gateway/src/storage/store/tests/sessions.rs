@@ -63,11 +63,8 @@ async fn a_missing_replica_multiplies_no_postgresql_sessions() {
 async fn sessions_choose_their_isolation_level() {
     let server = postgres::Server::start();
     let admin = Database::open(&server.address("postgres")).await.unwrap();
-    admin
-        .pool()
-        .execute("ALTER ROLE gateway SET default_transaction_isolation = serializable")
-        .await
-        .unwrap();
+    let statement = "ALTER ROLE gateway SET default_transaction_isolation = serializable";
+    admin.pool().execute(statement).await.unwrap();
     let gateway = Database::open(&server.address("postgres")).await.unwrap();
     let level = gateway.pool().fetch_one("SHOW transaction_isolation").await.unwrap();
     assert_eq!(level.get::<String, _>(0), "read committed");

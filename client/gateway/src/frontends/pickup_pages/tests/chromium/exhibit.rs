@@ -64,7 +64,7 @@ async fn recipient_and_court_read_the_same_letter() {
     let letters: Vec<_> = sources.map(|source| part("text/html; charset=utf-8", &source)).collect();
     let (pickup, mut frames) = (PickupGateway::new().await, Frames::default());
     for (index, letter) in letters.iter().enumerate() {
-        frames.add(&pickup.open_mail(letter).await.page, [WIDE, NARROW][index % 2]);
+        frames.add(&pickup.view(letter).await.page, [WIDE, NARROW][index % 2]);
     }
     let sources = serde_json::to_string(&letters).unwrap().replace('<', "\\u003c");
     let report = format!("report((frame, index) => compare(frame, {sources}[index]))");
@@ -92,7 +92,7 @@ async fn recipient_and_court_read_the_same_letter() {
     }
 
     // One mail with all letters fills many sheets, and needs only one more run of Chromium.
-    let printout = printed_text(&pickup.open_mail(multipart("mixed", &letters)).await.page).await;
+    let printout = printed_text(&pickup.view(multipart("mixed", &letters)).await.page).await;
     let generated_words = comparisons.iter().flat_map(|comparison| &comparison.exhibit.places);
     let mut rest = printout.as_str();
     for (word, _) in generated_words.clone().filter_map(|place| place.split_once(':')) {

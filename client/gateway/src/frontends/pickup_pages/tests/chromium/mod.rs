@@ -58,7 +58,7 @@ impl Frames {
     }
 
     async fn add_mail(&mut self, pickup: &PickupGateway, mail: impl AsRef<[u8]>, width: u32) -> usize {
-        let frame = pickup.open_mail(mail).await.frame;
+        let frame = pickup.view(mail).await.frame;
         // The sandbox would keep the measuring script out, and changes nothing else.
         let policy = frame.header("content-security-policy");
         assert!(POLICY.split("; ").all(|directive| policy.contains(directive)), "{policy}");

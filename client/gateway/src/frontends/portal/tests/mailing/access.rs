@@ -1,5 +1,5 @@
 use super::super::fixture::{ANNA, BEN, CLERK, MANAGER, PARTNER, PortalGateway, address};
-use super::{id, resume, review_mailing, run_watcher, send, start};
+use super::{id, prepare, resume, run_watcher, send, start};
 use crate::frontends::portal::private_routes;
 use crate::model::mailing::RowState;
 use crate::model::{AddressOrDomain, Stage, Task};
@@ -12,10 +12,9 @@ fn routes(path: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn others_reach_nothing_of_a_mailing() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &["carla@example.org", BEN], &[]).await;
-    let review = review_mailing(&anna, &[BEN], &[]).await;
+    let review = prepare(&anna, &[BEN], &[]).await;
     let paths = [routes(&path), vec![review.path.clone(), format!("{}/1", review.path)]].concat();
     for user in ["carla@example.org", "anna@law.example", "manager@bank.example"] {
         let other = portal.log_in(user).await;
@@ -28,20 +27,13 @@ async fn others_reach_nothing_of_a_mailing() {
             );
         }
     }
-    portal
-        .log_in(MANAGER)
-        .await
-        .get("/mailings")
-        .await
-        .expect(200, &path)
-        .expect(200, "Waiting to be sent · 2");
+    portal.log_in(MANAGER).await.get("/mailings").await.expect_all(200, &[&path, "Waiting to be sent · 2"]);
 }
 
 #[tokio::test]
 async fn a_manager_handles_all_rows_but_hers() {
-    let portal = PortalGateway::new().await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let store = &portal.gateway.store;
-    let anna = portal.log_in(ANNA).await;
     let manager = portal.log_in(MANAGER).await;
     let path = start(&anna, &[MANAGER, MANAGER, MANAGER, BEN, BEN], &[("factor", "passphrase")]).await;
     let mails = send(&portal.gateway, &path, [1, 2, 4]).await;
@@ -57,17 +49,15 @@ async fn a_manager_handles_all_rows_but_hers() {
     for (mail, is_handled) in [(&mails[0], false), (&mails[2], true)] {
         let mail = || mail.id.clone();
         for task in [Task::Withdraw { mail: mail() }, Task::Remind { mail: mail(), number: 5 }] {
-            assert_eq!(store.has_task(&task).await.unwrap(), is_handled, "{task:?}");
+            assert_eq!(store.is_queued(&task).await, is_handled, "{task:?}");
         }
     }
     let started = store.mailing(id(&path)).await.unwrap().unwrap().started_at.millis();
     manager.post(&format!("{path}/resume?seen={started}"), &[]).await;
     let rows = store.mailing_progress(id(&path)).await.unwrap();
     assert!(rows[2].state == RowState::Waiting && rows[4].state.is_unsent());
-    review_mailing(&anna, &[MANAGER, BEN], &[]).await.expect(200, "can open the other letters");
-    assert!(
-        !review_mailing(&manager, &[MANAGER, ANNA], &[]).await.text.contains("can open the other letters")
-    );
+    prepare(&anna, &[MANAGER, BEN], &[]).await.expect(200, "can open the other letters");
+    assert!(!prepare(&manager, &[MANAGER, ANNA], &[]).await.text.contains("can open the other letters"));
     portal.set_stage(&mails[0], Stage::Accepted).await;
     manager.get(&path).await.expect(200, "Flat 1");
     assert_eq!(manager.get(&start(&anna, &[MANAGER], &[]).await).await.status, 404);
@@ -115,8 +105,8 @@ async fn no_summary_reaches_a_recipients_mailbox() {
 
 #[tokio::test]
 async fn a_new_owner_inherits_no_letter_or_mailing() {
-    let portal = PortalGateway::new().await;
-    let (anna, store) = (portal.log_in(ANNA).await, &portal.gateway.store);
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let store = &portal.gateway.store;
     let (single, (draft, _)) = (anna.send(&[], &[]).await.mail_path(), anna.compose(&[], &[]).await);
     let path = start(&anna, &[BEN; 2], &[]).await;
     send(&portal.gateway, &path, [1]).await;

@@ -34,7 +34,7 @@ async fn check_stop(mut portal: PortalGateway) {
     assert_eq!(certify(&portal.gateway, &path, 8..=14).await, 12);
     anna.get(&path).await.expect(200, "Stop sending");
     let page = portal.log_in(MANAGER).await.post(&format!("{path}/stop"), &[]).await;
-    page.expect(200, "manager@example.org stopped").expect(200, "14 letters were not sent");
+    page.expect_all(200, &["manager@example.org stopped", "14 letters were not sent"]);
     for mail in send(&portal.gateway, &path, 1..=14).await {
         assert!(matches!(invite(&portal.gateway, &mail).await.unwrap(), TaskOutcome::Again(_)));
     }
@@ -68,10 +68,7 @@ async fn a_stop_keeps_back_every_waiting_letter() {
 #[ignore = "needs PostgreSQL"]
 async fn a_stop_works_alike_on_postgresql() {
     let server = postgres::Server::start();
-    Box::pin(check_stop(
-        PortalGateway::with_settings(&format!("database = '{}'", server.database("stop").await)).await,
-    ))
-    .await;
+    Box::pin(check_stop(PortalGateway::on_postgresql(&server, "stop").await)).await;
 }
 
 #[tokio::test]
@@ -115,8 +112,7 @@ async fn deferred_recipients_hold_up_no_row() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_withdrawal_ends_the_mailing() {
-    let mut portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN; 4], &[]).await;
     portal.set_stage(&send(&portal.gateway, &path, 1..=2).await[0], Stage::Sent).await;
     anna.post(&format!("{path}/stop"), &[]).await.expect(200, "Send 3 letters");
@@ -125,7 +121,7 @@ async fn a_withdrawal_ends_the_mailing() {
     portal.log_in(MANAGER).await.post(&format!("{path}/withdraw"), &[("reason", "Mixed <up>")]).await;
     assert!(!store.resume_mailing(id(&path), started).await.unwrap());
     let page = anna.post(&format!("{path}/stop"), &[]).await;
-    page.expect(200, "manager@example.org withdrew").expect(200, "Reason: Mixed &lt;up&gt;");
+    page.expect_all(200, &["manager@example.org withdrew", "Reason: Mixed &lt;up&gt;"]);
     assert!(
         !page.text.contains("<button class=\"second\">Send") && portal.stored_draft_files() == 0,
         "{page:?}"
@@ -141,20 +137,18 @@ async fn a_withdrawal_ends_the_mailing() {
 
 #[tokio::test]
 async fn a_held_letter_is_withdrawn_at_half_time() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN], &[]).await;
     let mail = send(&portal.gateway, &path, [1]).await.remove(0);
     anna.post(&format!("{path}/stop"), &[])
         .await
-        .expect(200, "it will be withdrawn on")
-        .expect(200, "Send 1 letter");
+        .expect_all(200, &["it will be withdrawn on", "Send 1 letter"]);
     let lifetime = mail.expires.distance(mail.created).millis();
     for (age, is_withdrawn) in [(lifetime * 9 / 10, false), (lifetime * 11 / 10, true)] {
         let created = fairpost::Timestamp::from_millis(mail.created.millis() - age).unwrap();
         invite(&portal.gateway, &Mail { created, ..mail.clone() }).await.unwrap();
         let withdrawal = Task::Withdraw { mail: mail.id.clone() };
-        assert_eq!(portal.gateway.store.has_task(&withdrawal).await.unwrap(), is_withdrawn);
+        assert_eq!(portal.gateway.store.is_queued(&withdrawal).await, is_withdrawn);
     }
     assert!(portal.mailboxes.all_mails().is_empty());
 }
@@ -177,15 +171,14 @@ async fn at_most_five_invitations_are_offered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_overtaken_invitation_gets_its_notice() {
-    let mut portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN], &[]).await;
     let (mail, store) = (send(&portal.gateway, &path, [1]).await.remove(0), portal.gateway.store.clone());
     let outcome = invite(&portal.gateway, &mail).await.unwrap();
     anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
     portal.start_queue();
     portal.await_mail(ANNA, "Mailing finished").await;
-    while store.has_task(&Task::NotifyWithdrawal { mail: mail.id.clone() }).await.unwrap() {
+    while store.is_queued(&Task::NotifyWithdrawal { mail: mail.id.clone() }).await {
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     store.complete(&Task::Deliver { mail: mail.id }, &outcome).await.unwrap();
@@ -205,10 +198,7 @@ async fn closing_withdraws_stopped_letters_and_sends_none() {
         assert_eq!([closing.open_mails, closing.unsent_letters], [1, 1]);
         store.close_account_at("example.org", has_time.then(fairpost::now)).await.unwrap();
         for (mail, is_withdrawn) in mails.iter().zip([false, true]) {
-            assert_eq!(
-                store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await.unwrap(),
-                is_withdrawn
-            );
+            assert_eq!(store.is_queued(&Task::Withdraw { mail: mail.id.clone() }).await, is_withdrawn);
         }
         *portal.cluster.without_epoch.lock().unwrap() = if is_rejected { 4 } else { 0 };
         assert_eq!(invite(&portal.gateway, &mails[1]).await.unwrap() == TaskOutcome::Done, !is_rejected);
@@ -235,8 +225,7 @@ async fn a_restore_holds_signed_letters() {
     // The invitation may have been sent, so the mail is not withdrawn even after half its lifetime.
     invite(&portal.gateway, &Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() }).await.unwrap();
     assert!(
-        portal.mailboxes.all_mails().is_empty()
-            && !store.has_task(&Task::Withdraw { mail: mail.id }).await.unwrap()
+        portal.mailboxes.all_mails().is_empty() && !store.is_queued(&Task::Withdraw { mail: mail.id }).await
     );
     assert!(run_watcher(&portal, &path, ANNA, 0).await.contains(BEN));
 
@@ -251,8 +240,7 @@ async fn a_restore_holds_signed_letters() {
 
 #[tokio::test]
 async fn an_expired_hold_needs_no_paper() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN; 2], &[]).await;
     let mails = send(&portal.gateway, &path, 1..=2).await;
     portal.set_stage(&mails[0], Stage::Sent).await;

@@ -5,8 +5,7 @@ use super::{send, start};
 
 #[tokio::test]
 async fn a_copy_has_only_text_and_settings() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let last_day =
         jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC).date().tomorrow().unwrap();
     let last_day = last_day.tomorrow().unwrap().to_string();
@@ -36,8 +35,7 @@ async fn a_copy_has_only_text_and_settings() {
 
 #[tokio::test]
 async fn a_copied_letter_never_becomes_a_mailing() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let mail = send(&portal.gateway, &start(&anna, &[BEN], &[]).await, [1]).await.remove(0);
     let draft = anna.post(&format!("/mails/{}/again", mail.exchange), &[]).await;
     assert!(!draft.expect(200, "1.pdf").text.contains("mailing=1"));
@@ -55,8 +53,7 @@ async fn a_copied_letter_never_becomes_a_mailing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_mail_to_a_recipient_names_its_letter() {
-    let mut portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN, "ida@example.net", BEN], &[]).await;
     let mails = send(&portal.gateway, &path, 1..=3).await;
     portal.start_queue();

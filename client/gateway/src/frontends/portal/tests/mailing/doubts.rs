@@ -1,18 +1,17 @@
 //! Each question and warning of the review, with a table that needs none.
 
 use super::super::fixture::{ANNA, BEN, CLERK, PARTNER, PortalGateway};
-use super::{press_send, review_mailing, run_watcher, send, start, submit};
+use super::{prepare, press_send, run_watcher, send, start, submit};
 use crate::model::Stage;
 
 #[tokio::test]
 async fn the_clerk_chooses_between_addresses_and_numbers() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (_portal, anna) = PortalGateway::with_anna().await;
     let table = "Owner;E-mail;Mobile caretaker;Mobile\no@example.net;a@example.net;+41790000000;+41791111111\n\
                  p@example.net;b@example.net;+41790000000;+41792222222";
     let review =
         submit(&anna, &anna.get("/new").await.path, &[("table", table), ("factor", "sms")], &[]).await;
-    review.expect(422, "addresses: A, B.").expect(422, "numbers: C, D.");
+    review.expect_all(422, &["addresses: A, B.", "numbers: C, D."]);
     press_send(&anna, &review).await.expect(422, "2 problems");
     let review = anna.post(&review.path, &[review.revision()[0], ("address", "1"), ("phone", "")]).await;
     review.expect(422, "1 problem ");
@@ -20,15 +19,14 @@ async fn the_clerk_chooses_between_addresses_and_numbers() {
     review.expect(200, "all their codes: 2, 3.");
     let review = anna.post(&review.path, &[review.revision()[0], ("address", "1"), ("phone", "3")]).await;
     assert!(!review.expect(200, "Send 2 letters").text.contains("all their codes"));
-    review_mailing(&anna, &["a@example.net\t41795551020"], &[("factor", "sms")])
+    prepare(&anna, &["a@example.net\t41795551020"], &[("factor", "sms")])
         .await
         .expect(422, "format the column as text");
 }
 
 #[tokio::test]
 async fn mixed_up_and_equal_files_get_a_warning() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (_portal, anna) = PortalGateway::with_anna().await;
     for (names, contents, warning) in [
         (["Berg 00400.pdf", "Roth_00401.pdf"], ["A", "B"], None),
         (["Berg 2026.pdf", "Roth 400.pdf"], ["A", "B"], None),
@@ -60,18 +58,17 @@ async fn a_colleagues_letters_and_bounces_are_named() {
     let (recipients, from) =
         ([BEN, "ida@example.net", "urs@example.net", "eva@example.net"], [("from", PARTNER)]);
     let partner = portal.log_in(PARTNER).await;
-    assert!(!review_mailing(&partner, &recipients, &from).await.text.contains("class=\"warning\""));
+    assert!(!prepare(&partner, &recipients, &from).await.text.contains("class=\"warning\""));
     let path = start(&portal.log_in(CLERK).await, &recipients[..3], &from).await;
     portal.set_stage(&send(&portal.gateway, &path, 1..=2).await[1], Stage::Undeliverable).await;
-    let review = review_mailing(&partner, &recipients, &from).await;
-    review.expect(200, "2 of these letters are already").expect(200, "A colleague already started");
+    let review = prepare(&partner, &recipients, &from).await;
+    review.expect_all(200, &["2 of these letters are already", "A colleague already started"]);
     assert_eq!(review.expect(200, "The last mail to ida@").text.matches("The last mail to").count(), 1);
 }
 
 #[tokio::test]
 async fn placeholders_and_shared_spreadsheets_get_a_warning() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (_portal, anna) = PortalGateway::with_anna().await;
     let table = ("table", "E-mail;Name;New rent\nben@example.net;Ben;900");
     for (field, text, file, warning) in [
         ("text", "Name and new rent [1] are «final» {} (Name).", "all.txt", ""),
@@ -92,8 +89,7 @@ async fn placeholders_and_shared_spreadsheets_get_a_warning() {
 
 #[tokio::test]
 async fn unreadable_files_are_named_before_and_after() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let files = [("1.pdf", "%PDF-"), ("2.pdf", "<html>Error"), ("3.rpmsg", "a"), ("4.xlsx", "b")];
     let table = files.map(|(name, _)| format!("{BEN};{name}\n")).concat();
     let review = submit(&anna, &anna.get("/new").await.path, &[("table", &table)], &files).await;

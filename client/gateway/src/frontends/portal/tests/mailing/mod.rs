@@ -35,7 +35,7 @@ async fn submit(browser: &Browser, draft: &str, fields: Pairs<'_>, files: Pairs<
 }
 
 /// Returns the review of a mailing whose row N has the reference `Flat N`, and a PDF that says `Rent N`.
-async fn review_mailing(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Page {
+async fn prepare(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Page {
     let rows = recipients.iter().zip(1..).map(|(to, row)| format!("{to}\tIda Berg\tFlat {row}\t{row}.pdf\n"));
     let table: String = rows.collect();
     let own: Vec<_> =
@@ -51,7 +51,7 @@ async fn press_send(browser: &Browser, review: &Page) -> Page {
 
 /// Starts a mailing, and returns the path of its page.
 async fn start(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> String {
-    let page = press_send(browser, &review_mailing(browser, recipients, fields).await).await;
+    let page = press_send(browser, &prepare(browser, recipients, fields).await).await;
     assert!(page.path.starts_with("/mailings/"), "{page:?}");
     page.path
 }

@@ -10,10 +10,9 @@ use crate::testing::unpack_zip;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn summaries_replace_the_notifications() {
-    let mut portal = PortalGateway::new().await;
+    let (mut portal, anna) = PortalGateway::with_anna().await;
     portal.start_queue();
     let store = &portal.gateway.store;
-    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN, "ida@example.net"], &[]).await;
     portal.await_mail(ANNA, "Mailing sent: New rent").await;
     assert_eq!(portal.accept(BEN).await.1.attachment(0).unwrap().contents(), b"%PDF-Rent 1");
@@ -49,8 +48,7 @@ async fn summaries_replace_the_notifications() {
 
 #[tokio::test]
 async fn obstacles_are_told_once_within_an_hour() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN; 3], &[("language", "it")]).await;
     let mails = send(&portal.gateway, &path, 1..=3).await;
     let summary = async |minutes| run_watcher(&portal, &path, ANNA, minutes).await;
@@ -90,7 +88,7 @@ async fn a_summary_names_the_providers_withdrawal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_kept_openings_each_mail_notifies() {
-    let mut portal = PortalGateway::with_settings("evidence.opening_days = 0").await;
+    let mut portal = PortalGateway::open("evidence.opening_days = 0").await;
     let path = start(&portal.log_in(ANNA).await, &[BEN], &[]).await;
     let mail = send(&portal.gateway, &path, [1]).await.remove(0);
     assert_eq!(mail.options.opening.days, Some(0));
@@ -102,21 +100,19 @@ async fn without_kept_openings_each_mail_notifies() {
 
 #[tokio::test]
 async fn only_failed_letters_are_printed() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN; 8], &[]).await;
     let mails = send(&portal.gateway, &path, 1..=7).await;
     for (mail, stage) in mails.iter().zip(Stage::ALL).skip(1) {
         portal.set_stage(mail, Stage::Sent).await;
         portal.set_stage(mail, stage).await;
     }
-    anna.get(&path).await.expect(200, "Sent: 6 of 8").expect(200, "Update the list");
+    anna.get(&path).await.expect_all(200, &["Sent: 6 of 8", "Update the list"]);
     let letter = anna.get(&format!("/mails/{}", mails[1].exchange)).await;
     assert!(!letter.expect(200, "Available until").text.contains("class=\"warning\""));
     anna.post(&format!("{path}/stop"), &[])
         .await
-        .expect(200, "<b>2</b> Not sent")
-        .expect(200, "<b>1</b> Declined");
+        .expect_all(200, &["<b>2</b> Not sent", "<b>1</b> Declined"]);
     assert_eq!(
         anna.get(&format!("{path}?status=expired")).await.expect(200, "Flat 5").text.matches("Flat").count(),
         1
@@ -168,8 +164,7 @@ async fn only_failed_letters_are_printed() {
 
 #[tokio::test]
 async fn only_downloaded_letters_are_marked_as_handled() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN; 2], &[]).await;
     let mails = send(&portal.gateway, &path, 1..=2).await;
     for mail in &mails {
@@ -179,10 +174,7 @@ async fn only_downloaded_letters_are_marked_as_handled() {
     let (download, dismiss) = (format!("{path}/paper.zip"), format!("{path}/dismiss?seen=2"));
     // Like a download that breaks off.
     anna.request("HEAD", &download, &[], "".into()).await;
-    anna.post(&dismiss, &[])
-        .await
-        .expect(200, "Nothing was marked")
-        .expect(200, "2 letters were not accepted");
+    anna.post(&dismiss, &[]).await.expect_all(200, &["Nothing was marked", "2 letters were not accepted"]);
     portal.gateway.store.files().remove(&mails[1].opening_file()).await.unwrap();
     assert!(unpack_zip(&anna.get(&download).await.bytes, 0).contains_key("0001-1_1.pdf"));
     anna.post(&dismiss, &[]).await.expect(200, "1 letter was not accepted");
@@ -192,10 +184,8 @@ async fn only_downloaded_letters_are_marked_as_handled() {
 
 #[tokio::test]
 async fn an_empty_sender_name_is_the_firms() {
-    let portal = PortalGateway::with_settings(
-        "provider.name = 'Post'\ndomains.'example.org'.name = 'Harbour Estates'",
-    )
-    .await;
+    let portal =
+        PortalGateway::open("provider.name = 'Post'\ndomains.'example.org'.name = 'Harbour Estates'").await;
     let anna = portal.log_in(ANNA).await;
     for (typed, name) in [(" ", "Harbour Estates"), ("Anna", "Anna")] {
         let fields = [("sender_name", typed)];

@@ -6,7 +6,7 @@ use std::task::Poll;
 use rand::Rng as _;
 
 use super::super::fixture::{ANNA, BEN, PortalGateway};
-use super::{attachments, id, press_send, resume, review_mailing, run_row};
+use super::{attachments, id, prepare, press_send, resume, run_row};
 use crate::delivery::queue;
 use crate::model::mailing::{RowState, count};
 use crate::testing::{postgres, seeded_rng};
@@ -28,7 +28,7 @@ async fn check_exactly_once(mut portal: PortalGateway) {
     let second = portal.open_second(|_| ()).await;
     let anna = portal.log_in(ANNA).await;
     let other_tab = anna.via(&second);
-    let review = review_mailing(&anna, &[BEN; ROWS as usize], &[]).await;
+    let review = prepare(&anna, &[BEN; ROWS as usize], &[]).await;
     let (one, other) = tokio::join!(press_send(&anna, &review), press_send(&other_tab, &review));
     assert_eq!(one.path, other.path);
     let path = one.path;
@@ -84,8 +84,5 @@ async fn each_row_is_sent_exactly_once() {
 #[ignore = "needs PostgreSQL"]
 async fn each_row_is_sent_once_on_postgresql() {
     let server = postgres::Server::start();
-    Box::pin(check_exactly_once(
-        PortalGateway::with_settings(&format!("database = '{}'", server.database("rows").await)).await,
-    ))
-    .await;
+    Box::pin(check_exactly_once(PortalGateway::on_postgresql(&server, "rows").await)).await;
 }

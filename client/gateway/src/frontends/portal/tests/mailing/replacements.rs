@@ -52,7 +52,7 @@ async fn check_replacement(portal: PortalGateway) {
     for page in ["/", &path, &format!("{path}/list.csv"), &format!("/mails/{}", first.exchange)] {
         assert!(!anna.get(page).await.expect(200, &remark).text.contains("You may need"));
     }
-    anna.get("/export.csv").await.expect(200, ",Remark\r\n").expect(200, &format!(",\"{remark}\"\r\n"));
+    anna.get("/export.csv").await.expect_all(200, &[",Remark\r\n", &format!(",\"{remark}\"\r\n")]);
     for (zip, list, lines) in
         [("paper", "index.csv", 2), ("certificates", "mailing.csv", 2), ("certificates", "index.csv", 4)]
     {
@@ -71,16 +71,12 @@ async fn a_replaced_letter_names_its_copies() {
 #[ignore = "needs PostgreSQL"]
 async fn a_letter_is_replaced_on_postgresql() {
     let server = postgres::Server::start();
-    Box::pin(check_replacement(
-        PortalGateway::with_settings(&format!("database = '{}'", server.database("copies").await)).await,
-    ))
-    .await;
+    Box::pin(check_replacement(PortalGateway::on_postgresql(&server, "copies").await)).await;
 }
 
 #[tokio::test]
 async fn a_template_still_needs_paper() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let cases: [(Stage, Pairs<'_>, Option<bool>, bool); 8] = [
         (Stage::Undeliverable, &[("text", "Dear Ola")], None, false),
         (Stage::Undeliverable, &[("reference", "Flat 2")], None, false),
@@ -105,8 +101,7 @@ async fn a_template_still_needs_paper() {
 
 #[tokio::test]
 async fn a_partial_copy_counts_for_the_same_recipient() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let fail = "CREATE TRIGGER fail BEFORE INSERT ON mails WHEN NEW.recipient = 'zoe@example.net' \
                 BEGIN SELECT RAISE(ABORT, ''); END";
     portal.gateway.store.execute_sql(fail).await;
@@ -128,8 +123,7 @@ async fn a_partial_copy_counts_for_the_same_recipient() {
 
 #[tokio::test]
 async fn hidden_and_erased_copies_are_not_named() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let manager = portal.log_in(MANAGER).await;
     let path = start(&anna, &[BEN], &[]).await;
     let mail = send(&portal.gateway, &path, [1]).await.remove(0);
@@ -143,8 +137,7 @@ async fn hidden_and_erased_copies_are_not_named() {
 
 #[tokio::test]
 async fn a_form_letter_replaces_only_a_bounced_one() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     for (stage, is_replaced) in
         [(Stage::Expired, false), (Stage::Refused, false), (Stage::Undeliverable, true)]
     {

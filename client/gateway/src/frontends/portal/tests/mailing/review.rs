@@ -1,13 +1,12 @@
 use axum::body::Body;
 
 use super::super::fixture::{ANNA, BEN, MAX_BYTES, MULTIPART, PortalGateway, multipart};
-use super::{attachments, press_send, resume, review_mailing, send, start, submit};
+use super::{attachments, prepare, press_send, resume, send, start, submit};
 use crate::model::SecondFactor;
 
 #[tokio::test]
 async fn one_page_lists_every_problem() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let table = "Tenants <img src=x>\nE-mail;File\na@example.net;a.pdf\n;b.pdf\nc@example;c.pdf\nd@example.net;d.pdf\n\
                  e@example.net;e.pdf\nf@example.net;E.pdf\ng@example.net;g.pdf\nh@example.net;all.pdf\n\
                  i@example.net;\nj@example.net;j.pdf\nk@example.net;k.pdf";
@@ -17,7 +16,7 @@ async fn one_page_lists_every_problem() {
     files.extend([("j.pdf", ""), ("k.pdf", &large), ("all.pdf", "Rules")]);
     let draft = anna.get("/new").await.path;
     let review = submit(&anna, &draft, &[("table", table)], &files).await;
-    review.expect(422, "10 problems").expect(422, "<b>Row 1</b> Tenants &lt;img");
+    review.expect_all(422, &["10 problems", "<b>Row 1</b> Tenants &lt;img"]);
     let problems = [
         "address is missing",
         "not a valid",
@@ -55,25 +54,23 @@ async fn one_page_lists_every_problem() {
 
 #[tokio::test]
 async fn only_what_the_review_showed_is_sent() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
-    let old = review_mailing(&anna, &["owner@example.net\tben@example.net"], &[]).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
+    let old = prepare(&anna, &["owner@example.net\tben@example.net"], &[]).await;
     let old = anna.post(&old.path, &[old.revision()[0], ("address", "0"), ("file", "4")]).await;
-    old.expect(200, "Column B also has").expect(200, "<b>owner@example.net");
+    old.expect_all(200, &["Column B also has", "<b>owner@example.net"]);
     let new =
         anna.post(&old.path, &[old.revision()[0], ("address", "1"), ("file", "4"), ("send", "1")]).await;
-    new.expect(200, "so it was not sent").expect(200, "<b>ben@example.net");
+    new.expect_all(200, &["so it was not sent", "<b>ben@example.net"]);
     press_send(&anna, &old).await.expect(200, "so it was not sent");
     let mails = send(&portal.gateway, &press_send(&anna, &new).await.path, [1]).await;
     assert_eq!(mails[0].recipient.as_str(), BEN);
     assert_eq!(attachments(&portal.gateway, &mails[0]).await, ["Rent 1", "Rules"]);
-    review_mailing(&anna, &[BEN], &[]).await.expect(200, "already started a mailing");
+    prepare(&anna, &[BEN], &[]).await.expect(200, "already started a mailing");
 }
 
 #[tokio::test]
 async fn files_without_a_column_are_reported() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (_portal, anna) = PortalGateway::with_anna().await;
     let draft = anna.get("/new").await.path;
     let table = [("table", "a@example.net\nb@example.net")];
     submit(&anna, &draft, &table, &[("all-a", "A"), ("all-b", "B")])
@@ -85,7 +82,7 @@ async fn files_without_a_column_are_reported() {
 #[tokio::test]
 #[ignore = "needs much CPU time"]
 async fn limits_apply_to_the_whole_mailing() {
-    let portal = PortalGateway::with_settings("provider.quota_bytes = 3_000_000").await;
+    let portal = PortalGateway::open("provider.quota_bytes = 3_000_000").await;
     let anna = portal.log_in(ANNA).await;
     let draft = anna.get("/new").await.path;
     let text = "x".repeat(1_900_000);
@@ -106,8 +103,7 @@ async fn limits_apply_to_the_whole_mailing() {
 
 #[tokio::test]
 async fn no_two_rows_share_a_second_factor() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let path = start(&anna, &[BEN, BEN], &[("factor", "passphrase"), ("passphrase", "one for all")]).await;
     let mails = send(&portal.gateway, &path, 1..=2).await;
     assert_ne!(mails[0].options.factor, mails[1].options.factor);
@@ -125,31 +121,26 @@ async fn no_two_rows_share_a_second_factor() {
 
     let sms = [("factor", "sms"), ("phone", "+41790000000")];
     let rows = ["a@example.net\t+41 79 111 11 11", "b@example.net\t0041792222222", "c@example.net\t"];
-    review_mailing(&anna, &rows, &sms)
-        .await
-        .expect(422, "<b>Row 3</b><div><div>Enter the recipient's mobile");
+    prepare(&anna, &rows, &sms).await.expect(422, "<b>Row 3</b><div><div>Enter the recipient's mobile");
     let mails = send(&portal.gateway, &start(&anna, &rows[..2], &sms).await, 1..=2).await;
     let numbers =
         ["+41791111111", "+41792222222"].map(|number| Some(SecondFactor::Sms { number: number.into() }));
     assert_eq!(Vec::from_iter(mails.into_iter().map(|mail| mail.options.factor)), numbers);
 
     // She has a key by now, with which she could accept without a passphrase.
-    let review = review_mailing(&anna, &[BEN, ANNA], &[("factor", "passphrase")]).await;
-    review.expect(422, "<b>Row 2</b>").expect(422, "?waive=1");
+    let review = prepare(&anna, &[BEN, ANNA], &[("factor", "passphrase")]).await;
+    review.expect_all(422, &["<b>Row 2</b>", "?waive=1"]);
     anna.get(&review.path.replace("/mailing", "?waive=1")).await.expect(200, "Deliver on our web page");
-    review_mailing(&anna, &[BEN, ANNA], &[("factor", "passphrase"), ("waive", "card")])
-        .await
-        .expect(200, "Send 2");
+    prepare(&anna, &[BEN, ANNA], &[("factor", "passphrase"), ("waive", "card")]).await.expect(200, "Send 2");
 }
 
 #[tokio::test]
 async fn rows_beyond_the_daily_limit_stay_unsent() {
-    let portal = PortalGateway::with_settings("provider.mails_per_day = 1").await;
+    let portal = PortalGateway::open("provider.mails_per_day = 1").await;
     let anna = portal.log_in(ANNA).await;
-    assert!(!review_mailing(&anna, &[BEN], &[]).await.text.contains("daily limit"));
-    let path = press_send(&anna, review_mailing(&anna, &[BEN; 3], &[]).await.expect(200, "daily limit of 1"))
-        .await
-        .path;
+    assert!(!prepare(&anna, &[BEN], &[]).await.text.contains("daily limit"));
+    let path =
+        press_send(&anna, prepare(&anna, &[BEN; 3], &[]).await.expect(200, "daily limit of 1")).await.path;
     send(&portal.gateway, &path, 1..=3).await;
     anna.get(&path).await.expect(200, "has reached its daily limit");
     resume(&anna, &path).await;

@@ -60,10 +60,7 @@ async fn retention_and_erasure_leave_nothing() {
 #[ignore = "needs PostgreSQL"]
 async fn mailings_are_deleted_alike_on_postgresql() {
     let server = postgres::Server::start();
-    Box::pin(check_deletion(
-        PortalGateway::with_settings(&format!("database = '{}'", server.database("gone").await)).await,
-    ))
-    .await;
+    Box::pin(check_deletion(PortalGateway::on_postgresql(&server, "gone").await)).await;
 }
 
 #[tokio::test]
@@ -94,9 +91,8 @@ async fn a_restored_mailing_waits_for_its_author() {
 
 #[tokio::test]
 async fn a_failing_row_holds_up_no_other() {
-    let portal = PortalGateway::new().await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     let store = &portal.gateway.store;
-    let anna = portal.log_in(ANNA).await;
     let path = start(&anna, &[BEN; 5], &[]).await;
     send(&portal.gateway, &path, [1]).await;
     let lost = draft_file_name(&store.waiting_row(id(&path), 2).await.unwrap().unwrap().content.files[0].id);
@@ -111,12 +107,10 @@ async fn a_failing_row_holds_up_no_other() {
     std::fs::rename(&files, &moved).unwrap();
     assert!(run_row(&portal.gateway, &path, 3).await.is_err());
     let start = store.mailing(id(&path)).await.unwrap().unwrap().started_at.millis();
-    assert!(
-        store.has_task(&Task::SendRow { mailing: id(&path).to_owned(), start, number: 4 }).await.unwrap()
-    );
+    assert!(store.is_queued(&Task::SendRow { mailing: id(&path).to_owned(), start, number: 4 }).await);
     store.record_row_failure(id(&path), 4, fairpost::Timestamp::EPOCH).await.unwrap();
     send(&portal.gateway, &path, [4]).await;
     std::fs::rename(&moved, &files).unwrap();
     assert_eq!(send(&portal.gateway, &path, 1..=5).await.len(), 3);
-    anna.get(&path).await.expect(200, "file is no longer available").expect(200, "technical fault");
+    anna.get(&path).await.expect_all(200, &["file is no longer available", "technical fault"]);
 }

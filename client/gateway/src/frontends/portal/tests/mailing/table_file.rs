@@ -2,7 +2,7 @@
 
 use encoding_rs::{MACINTOSH, WINDOWS_1250, WINDOWS_1251, WINDOWS_1252};
 
-use super::super::fixture::{ANNA, Browser, MULTIPART, Page, PortalGateway, multipart};
+use super::super::fixture::{Browser, MULTIPART, Page, PortalGateway, multipart};
 use super::submit;
 
 /// Submits a new draft with this file and an earlier table.
@@ -21,8 +21,7 @@ fn letters(review: &Page) -> String {
 
 #[tokio::test]
 async fn a_file_gives_the_same_as_pasting() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     for (separator, end) in [(";", "\r\n"), (",", "\n"), ("\t", "\r")] {
         let text = "Tenants\n\nE-mail|Name|Référence\nben@example.net|\"Müller, Ben\"|90 €\nida@example.net|Muñoz|2\n";
         let text = text.replace('|', separator).replace('\n', end);
@@ -47,8 +46,7 @@ async fn a_file_gives_the_same_as_pasting() {
 
 #[tokio::test]
 async fn one_name_decides_between_old_encodings() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (_portal, anna) = PortalGateway::with_anna().await;
     let names = [
         (WINDOWS_1252, "Niccolò Lefèvre"),
         (WINDOWS_1252, "Šimon D’Amato"),
@@ -66,8 +64,7 @@ async fn one_name_decides_between_old_encodings() {
 
 #[tokio::test]
 async fn fractions_and_units_fit_windows_1252() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (_portal, anna) = PortalGateway::with_anna().await;
     let table =
         "E-mail;Name;Rooms\nzoe@example.net;Zoé Lefèvre;3½\nben@example.net;Ben;80 m³, 4×5 m, ¼ ± 2 µm";
     load(&anna, "a.csv", &WINDOWS_1252.encode(table).0).await.expect(200, "Zoé Lefèvre");
@@ -77,8 +74,7 @@ async fn fractions_and_units_fit_windows_1252() {
 
 #[tokio::test]
 async fn other_files_get_advice_and_change_nothing() {
-    let portal = PortalGateway::new().await;
-    let anna = portal.log_in(ANNA).await;
+    let (portal, anna) = PortalGateway::with_anna().await;
     for (name, content, advice) in [
         ("tenants.XLSX", &b"a"[..], "paste its cells"),
         ("renamed.csv", b"PK\x03\x04\x14\0\x06\0\x08", "paste its cells"),
@@ -87,7 +83,7 @@ async fn other_files_get_advice_and_change_nothing() {
         ("long.csv", &vec![b'a'; 1_000_001], "more than 1"),
         ("longer.csv", &vec![b'a'; 2_000_001], "more than 1"),
     ] {
-        load(&anna, name, content).await.expect(422, advice).expect(422, "old@example.net</textarea>");
+        load(&anna, name, content).await.expect_all(422, &[advice, "old@example.net</textarea>"]);
     }
     assert_eq!(portal.stored_draft_files(), 0);
 }
