@@ -1,4 +1,4 @@
-//! Test fixtures: a mail provider's files, and a cluster that has a known key but no running servers.
+//! Test fixtures: builders for a gateway and a stored mail, and a cluster with a known key but no running servers.
 #![allow(dead_code, reason = "each part's tests use what they need")]
 
 pub(crate) mod mime;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use age::secrecy::ExposeSecret as _;
-use fairpost::{Address, Identity, Trust, ca, trust};
+use fairpost::{Address, Identity, Protocol, Span, Timestamp, Trust, ca, trust};
 use fairpost_fixtures::cluster::{offline, token_of};
 use fairpost_fixtures::mock_cluster::certified;
 pub(crate) use fairpost_fixtures::postgres;
@@ -19,23 +19,72 @@ use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::threshold_signing::{KeyShare, Message, Token};
 
 use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
-use crate::model::Mail;
+use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, TaskOutcome};
 use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::store::Store;
 use crate::{Config, Gateway};
 
 pub(crate) const PNG: &[u8] = include_bytes!("admin/demo/logo.png");
+
+pub(crate) fn address(text: &str) -> Address {
+    Address::parse(text).unwrap()
+}
+
+/// Writes a file that only its owner may read.
+pub(crate) fn write_secret(path: &Path, content: impl AsRef<[u8]>) {
+    std::fs::write(path, content).unwrap();
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
+}
 
 /// Writes a seal's key and certificate into this directory, and returns the table `[seal]` for them.
 pub(crate) fn write_seal(directory: &Path, timestamp_url: &str) -> String {
     let seal = fairpost::pades::generate("Test Provider").unwrap();
     std::fs::write(directory.join("seal.crt"), &seal.chain_pem).unwrap();
-    std::fs::write(directory.join("seal.key"), &seal.key_pem).unwrap();
-    std::fs::set_permissions(directory.join("seal.key"), std::fs::Permissions::from_mode(0o600)).unwrap();
+    write_secret(&directory.join("seal.key"), &seal.key_pem);
     format!("[seal]\ncertificate = 'seal.crt'\nkey = 'seal.key'\ntimestamp_url = '{timestamp_url}'\n")
 }
 
-/// The provider of `example.org` and `example.com`. Its temporary directory contains `gateway.toml`, `gateway.key`,
-/// `ca` and `cluster.trust`.
+/// Configures and opens a gateway in a directory that has a `ca` and a `cluster.trust`. The cluster's name is `one`.
+pub(crate) struct GatewayBuilder<'a> {
+    directory: &'a Path,
+    customers: &'a [&'a str],
+}
+
+impl<'a> GatewayBuilder<'a> {
+    /// The customers are `example.org` and `example.com`.
+    pub(crate) fn new(directory: &'a Path) -> Self {
+        Self { directory, customers: &["example.org", "example.com"] }
+    }
+
+    pub(crate) fn customers(self, customers: &'a [&'a str]) -> Self {
+        Self { customers, ..self }
+    }
+
+    /// Writes and loads `gateway.toml`, which ends with `settings`. The first call also creates `gateway.key`.
+    pub(crate) fn config(&self, settings: &str) -> Config {
+        let [path, key] = ["gateway.toml", "gateway.key"].map(|name| self.directory.join(name));
+        if !key.exists() {
+            write_secret(&key, age::x25519::Identity::generate().to_string().expose_secret());
+        }
+        let text = format!(
+            "domain = 'certified.example.org'\ncustomers = ['{}']\n\
+             clusters = [{{ name = 'one', trust = 'cluster.trust' }}]\n{settings}\n",
+            self.customers.join("', '")
+        );
+        std::fs::write(&path, text).unwrap();
+        let mut config = Config::read(&path).unwrap();
+        // No test may depend on the Internet. Directories that the configuration names are still asked.
+        config.cards.ask_providers = false;
+        config
+    }
+
+    /// Gateways in one directory share their database and files, unless `settings` say otherwise.
+    pub(crate) async fn open(self, settings: &str) -> Arc<Gateway> {
+        Box::pin(Gateway::open(self.config(settings))).await.unwrap()
+    }
+}
+
+/// A temporary directory for a [`GatewayBuilder`], and the key shares of its cluster, which has no running servers.
 pub(crate) struct Provider {
     pub(crate) folder: tempfile::TempDir,
     /// The trust file of the cluster, which trusts the provider's CA.
@@ -50,40 +99,45 @@ impl Provider {
 
     /// Creates a provider whose CA is name-constrained to `domains`.
     pub(crate) fn constrained_to(domains: &[&str]) -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        Self::with_cas(&[("ca", "Test CA")], domains, Parameters::default())
+    }
+
+    /// Creates CAs with these directories and names, and a cluster that trusts all of them.
+    pub(crate) fn with_cas(cas: &[(&str, &str)], domains: &[&str], parameters: Parameters) -> Self {
+        let folder = tempfile::tempdir().unwrap();
         let domains: Vec<_> = domains.iter().map(ToString::to_string).collect();
-        let authority =
-            ca::init_for_domains(&directory.path().join("ca"), "Test CA", &domains, fairpost::now()).unwrap();
-        let (trust, shares) = offline(vec![Anchor::parse(authority).unwrap()], Parameters::default());
-        let provider = Self { folder: directory, trust, shares };
+        let anchors = cas.iter().map(|(directory, name)| {
+            let certificate =
+                ca::init_for_domains(&folder.path().join(directory), name, &domains, fairpost::now());
+            Anchor::parse(certificate.unwrap()).unwrap()
+        });
+        let (trust, shares) = offline(anchors.collect(), parameters);
+        let provider = Self { folder, trust, shares };
         trust::save(&provider.trust_file(), &provider.trust).unwrap();
-        let key = provider.folder.path().join("gateway.key");
-        std::fs::write(&key, age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
-        std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
         provider
+    }
+
+    /// Creates a provider, and opens its gateway with the default settings.
+    pub(crate) async fn with_gateway() -> (Self, Arc<Gateway>) {
+        let provider = Self::new();
+        let gateway = provider.gateway().await;
+        (provider, gateway)
     }
 
     pub(crate) fn trust_file(&self) -> PathBuf {
         self.folder.path().join("cluster.trust")
     }
 
-    /// Writes and loads the configuration, with `extra_toml` appended. `extra_toml` may start new TOML tables.
-    pub(crate) fn config(&self, extra_toml: &str) -> Config {
-        let path = self.folder.path().join("gateway.toml");
-        let text = format!(
-            "domain = 'certified.example.org'\ncustomers = ['example.org', 'example.com']\n\
-             clusters = [{{ name = 'one', trust = 'cluster.trust' }}]\n{extra_toml}\n"
-        );
-        std::fs::write(&path, text).unwrap();
-        let mut config = Config::read(&path).unwrap();
-        // No test may depend on the Internet. Directories that the configuration names are still asked.
-        config.cards.ask_providers = false;
-        config
+    pub(crate) fn config(&self, settings: &str) -> Config {
+        GatewayBuilder::new(self.folder.path()).config(settings)
     }
 
-    /// Opens a gateway. All gateways of one provider share their database and files.
     pub(crate) async fn gateway(&self) -> Arc<Gateway> {
-        Gateway::open(self.config("")).await.unwrap()
+        self.gateway_with("").await
+    }
+
+    pub(crate) async fn gateway_with(&self, settings: &str) -> Arc<Gateway> {
+        GatewayBuilder::new(self.folder.path()).open(settings).await
     }
 
     /// Creates an identity for `address`, with a certificate from the provider's CA.
@@ -97,11 +151,80 @@ impl Provider {
     }
 }
 
+impl Gateway {
+    /// Like [`send`], from Anna to Ben.
+    pub(crate) async fn send_to_ben(&self, subject: &str) -> Mail {
+        send(self, "anna@example.org", "ben@example.net", subject).await
+    }
+}
+
+impl Store {
+    pub(crate) async fn execute_sql(&self, statements: &str) {
+        sqlx::Executor::execute(&*self.database().pool(), statements).await.unwrap();
+    }
+
+    /// Completes `task` as if it had moved its mail to `stage`.
+    pub(crate) async fn set_stage(&self, task: Task, stage: Stage) {
+        self.complete(&task, &TaskOutcome::Reached { stage, at: None }).await.unwrap();
+    }
+
+    pub(crate) async fn is_queued(&self, task: &Task) -> bool {
+        self.has_task(task).await.unwrap()
+    }
+
+    pub(crate) async fn timeline_names(&self, exchange: &str) -> Vec<&'static str> {
+        self.timeline(exchange).await.unwrap().iter().map(|entry| entry.step.name()).collect()
+    }
+
+    pub(crate) async fn expect_mail(&self, id: &str) -> Mail {
+        self.mail(id).await.unwrap().expect("the mail is stored")
+    }
+
+    pub(crate) async fn expect_delivery(&self, exchange: &str) -> MailForPickup {
+        self.delivery_by_exchange(exchange).await.unwrap().expect("the delivery is stored")
+    }
+}
+
+/// Serves `router` on a free port, and returns its URL.
+pub(crate) async fn serve_http(router: axum::Router) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, router).into_future());
+    url
+}
+
 /// Returns a storage cipher with a new key.
 pub(crate) fn new_storage_cipher() -> StorageCipher {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
     StorageCipher::open(file.path(), &[]).unwrap()
+}
+
+/// A mail from Anna to Ben for `Store::add_mail`, without files. A test overrides the fields that matter to it.
+pub(crate) fn stored_mail(id: &str) -> Mail {
+    let created = Timestamp::from_seconds(1_772_443_800).unwrap();
+    Mail {
+        id: id.to_owned(),
+        fingerprint: format!("fingerprint of {id}"),
+        sender: address("anna@example.org"),
+        recipient: address("ben@example.net"),
+        subject: "Notice".to_owned(),
+        message_id: String::new(),
+        language: "en".to_owned(),
+        cluster: "one".to_owned(),
+        exchange: id.repeat(2),
+        protocol: Protocol::Cmp1,
+        created,
+        expires: created.plus(Span::from_seconds(86_400)),
+        stage: Stage::Sealed,
+        decided: None,
+        detail: String::new(),
+        posted: None,
+        is_archived: false,
+        undecidable: None,
+        is_link_disabled: false,
+        options: MailOptions::default(),
+    }
 }
 
 /// Certifies a mail with this subject and a body that starts with `Text of`.
@@ -118,11 +241,7 @@ pub(crate) async fn submit(
     to: &str,
     mail: &str,
 ) -> Result<Mail, SubmissionRejection> {
-    let original = SubmittedMail::new(
-        Address::parse(from).unwrap(),
-        Address::parse(to).unwrap(),
-        mail.as_bytes().to_vec(),
-    );
+    let original = SubmittedMail::new(address(from), address(to), mail.as_bytes().to_vec());
     Box::pin(certify(gateway, original)).await
 }
 

@@ -5,19 +5,19 @@ use super::*;
 use crate::common::metrics::*;
 use crate::testing::Provider;
 
-/// Whatever can be counted, once.
+/// Records each metric once, so that the recorder lists it.
 fn count_everything() {
-    let took = Duration::from_millis(3);
+    let duration = Duration::from_millis(3);
     submission_answered(250);
-    TASK_KINDS.into_iter().for_each(|task| task_done(task, took, true));
-    cluster_answered(took);
+    TASK_KINDS.into_iter().for_each(|task| task_done(task, duration, true));
+    cluster_answered(duration);
     RecipientPageEvent::ALL.into_iter().for_each(picked_up);
     set_service_up("relay".to_owned(), true);
     record_retention("keep_days", false, None);
     code_sent();
     code_wrong();
     webhook_called(true);
-    relayed(took, false);
+    relayed(duration, false);
 }
 
 #[tokio::test]
@@ -26,7 +26,7 @@ async fn the_manual_lists_what_is_counted() {
     count_everything();
     let provider = Provider::new();
     let seal = crate::testing::write_seal(provider.folder.path(), "http://127.0.0.1:1");
-    let gateway = Gateway::open(provider.config(&seal)).await.unwrap();
+    let gateway = provider.gateway_with(&seal).await;
     update_alert_gauges(&gateway).await.unwrap();
     count_open(gateway.store.database()).await.unwrap();
     gauge!("fairpost_gateway_healthy").set(1);

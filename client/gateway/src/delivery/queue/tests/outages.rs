@@ -2,14 +2,14 @@
 
 use fairpost::{Span, Timestamp};
 
-use super::verdicts::Post;
+use super::fixture::QueueGateway;
 use crate::admin::backup;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::perform;
 use crate::model::{Mail, Outage, OutageKind, Task};
 use crate::storage::store::heartbeats::Service;
 use crate::testing::smtp::{accept_all, serve as serve_relay};
-use crate::testing::{Provider, send, stored_file};
+use crate::testing::{Provider, stored_file};
 
 fn minutes_ago(minutes: u64) -> Timestamp {
     Timestamp::from_seconds(fairpost::now().seconds() - minutes * 60).unwrap()
@@ -18,33 +18,31 @@ fn minutes_ago(minutes: u64) -> Timestamp {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_is_stated_once_the_mail_ends() {
     for is_recorded_first in [true, false] {
-        let (mut post, mail) = Post::invited("", "").await;
-        let store = post.gateway.store.clone();
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+        let store = queue.gateway.store.clone();
         store.record_service_up(Service::Gateway, minutes_ago(60)).await.unwrap();
         if is_recorded_first {
             let tasks = store.database().backlog(fairpost::now()).await.unwrap().all;
             store.record_service_up(Service::Gateway, fairpost::now()).await.unwrap();
             assert_eq!(store.database().backlog(fairpost::now()).await.unwrap().all, tasks);
         }
-        assert_eq!(post.steps(&mail).await, ["outage", "invited"]);
-        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+        assert_eq!(queue.timeline(&mail).await, ["outage", "invited"]);
+        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
         store.record_service_up(Service::Gateway, fairpost::now()).await.unwrap();
-        post.run_due().await;
-        let [told] = &post.mails_for("")[..] else { panic!("one notification") };
+        queue.run_due().await;
+        let [notice] = &queue.mails_for("")[..] else { panic!("one notification") };
         assert!(
-            told.subject.starts_with("Withdrawn") && told.text.contains("had an outage"),
+            notice.subject.starts_with("Withdrawn") && notice.text.contains("had an outage"),
             "{}",
-            told.text
+            notice.text
         );
     }
 }
 
 #[tokio::test]
 async fn restarts_and_unrelated_outages_are_not_stated() {
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
-    let (mail, store) =
-        (send(&gateway, "anna@example.org", "ben@example.net", "Lease").await, &gateway.store);
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let (mail, store) = (gateway.send_to_ben("Lease").await, &gateway.store);
     for (service, began, seconds) in [
         (Service::Gateway, mail.created, 120),
         (Service::Relay, minutes_ago(60), 600),
@@ -63,25 +61,29 @@ async fn restarts_and_unrelated_outages_are_not_stated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_declared_outage_reissues_certificates() {
     for is_accepted in [false, true] {
-        let (mut post, mail) = Post::invited("", "").await;
+        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
         if is_accepted {
-            post.accept(&mail).await;
+            queue.accept(&mail).await;
         }
-        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-        post.mails_for("");
-        let before = stored_file(&post.gateway, &mail.certificate_file()).await;
+        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+        queue.mails_for("");
+        let before = stored_file(&queue.gateway, &mail.certificate_file()).await;
         let outage = Outage { began: minutes_ago(60), ended: fairpost::now(), reason: "DNS".to_owned() };
         for ended in [minutes_ago(61), mail.expires] {
-            post.gateway.store.declare_outage(&Outage { ended, ..outage.clone() }).await.unwrap_err();
+            queue.gateway.store.declare_outage(&Outage { ended, ..outage.clone() }).await.unwrap_err();
         }
         for reissued in [1, 0] {
-            assert_eq!(post.gateway.store.declare_outage(&outage).await.unwrap(), reissued);
+            assert_eq!(queue.gateway.store.declare_outage(&outage).await.unwrap(), reissued);
         }
-        post.run_due().await;
-        assert!(stored_file(&post.gateway, &mail.certificate_file()).await != before);
-        let told = post.mails_for("");
-        assert_eq!(told.len(), usize::from(!is_accepted));
-        assert!(told.iter().all(|told| told.text.contains("DNS") && told.files[0].0 == "certificate.pdf"));
+        queue.run_due().await;
+        assert!(stored_file(&queue.gateway, &mail.certificate_file()).await != before);
+        let notices = queue.mails_for("");
+        assert_eq!(notices.len(), usize::from(!is_accepted));
+        assert!(
+            notices
+                .iter()
+                .all(|notice| notice.text.contains("DNS") && notice.files[0].0 == "certificate.pdf")
+        );
     }
 }
 
@@ -96,9 +98,9 @@ async fn a_late_invitation_is_reported() {
         let script = move |command: &str| {
             if is_deferred && command == "." { Some("451 later\r\n") } else { accept_all(command) }
         };
-        let (provider, (relay, _heard)) = (Provider::new(), serve_relay(script).await);
-        let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
-        let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+        let (provider, (relay, _events)) = (Provider::new(), serve_relay(script).await);
+        let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
+        let mail = gateway.send_to_ben("Lease").await;
         let (task, old) =
             (Task::Deliver { mail: mail.id.clone() }, Mail { created: minutes_ago(minutes), ..mail.clone() });
         assert_eq!(perform(&gateway, &task, Some(old)).await.is_err(), is_deferred);
@@ -111,13 +113,13 @@ async fn a_late_invitation_is_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_correction_is_visible_and_removes_nothing() {
-    let (mut post, mail) = Post::invited("", "").await;
-    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
-    let store = post.gateway.store.clone();
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    let store = queue.gateway.store.clone();
     let outage = Outage { began: minutes_ago(6000), ended: fairpost::now(), reason: "DNS".to_owned() };
     assert_eq!(store.preview_outage(&outage).await.unwrap(), store.declare_outage(&outage).await.unwrap());
-    post.run_due().await;
-    post.mails_for("");
+    queue.run_due().await;
+    queue.mails_for("");
     let id = store.outage_records().await.unwrap()[0].id().unwrap();
     let real = Some((outage.began, minutes_ago(5990)));
     for (id, why) in [("0", "wrong day"), (&id, " ")] {
@@ -129,29 +131,30 @@ async fn a_correction_is_visible_and_removes_nothing() {
     store.correct_outage(&id, None, "again", false).await.unwrap_err();
     let kinds: Vec<_> = store.outage_records().await.unwrap().iter().map(|record| record.kind).collect();
     assert_eq!(kinds, [OutageKind::Outage, OutageKind::Corrected]);
-    assert_eq!(post.steps(&mail).await, ["outage_corrected", "invited"]);
-    post.run_due().await;
-    let [told] = &post.mails_for("")[..] else { panic!("one notification") };
+    assert_eq!(queue.timeline(&mail).await, ["outage_corrected", "invited"]);
+    queue.run_due().await;
+    let [notice] = &queue.mails_for("")[..] else { panic!("one notification") };
     assert!(
-        told.text.contains("We have corrected") && told.text.contains("wrong day") && told.files.len() == 1
+        notice.text.contains("We have corrected")
+            && notice.text.contains("wrong day")
+            && notice.files.len() == 1
     );
 
     store.declare_outage(&outage).await.unwrap_err();
     for minutes in [30, 20] {
         store.declare_outage(&Outage { began: minutes_ago(minutes), ..outage.clone() }).await.unwrap();
     }
-    assert_eq!(post.steps(&mail).await, ["outage_corrected", "outage", "invited"], "overlaps are merged");
+    assert_eq!(queue.timeline(&mail).await, ["outage_corrected", "outage", "invited"], "overlaps are merged");
 }
 
 #[tokio::test]
 async fn a_restore_invents_no_outage() {
     use OutageKind::{Outage, RecordsLost};
-    let provider = Provider::new();
-    let gateway = provider.gateway().await;
-    let (alive, failed) = (minutes_ago(600), minutes_ago(30));
-    let [stopped, taken] = [4, 60].map(|seconds| alive.plus(Span::from_seconds(seconds)));
-    gateway.store.record_service_up(Service::Gateway, alive).await.unwrap();
-    gateway.store.record_service_down(Service::Relay, alive).await.unwrap();
+    let (provider, gateway) = Provider::with_gateway().await;
+    let (last_heartbeat, failed) = (minutes_ago(600), minutes_ago(30));
+    let [stopped, backup_time] = [4, 60].map(|seconds| last_heartbeat.plus(Span::from_seconds(seconds)));
+    gateway.store.record_service_up(Service::Gateway, last_heartbeat).await.unwrap();
+    gateway.store.record_service_down(Service::Relay, last_heartbeat).await.unwrap();
     let directory = provider.folder.path().join("backup");
     Box::pin(backup::save(&gateway.config, &directory)).await.unwrap();
     let config = provider.config("data = 'restored'");
@@ -159,15 +162,15 @@ async fn a_restore_invents_no_outage() {
     for impossible in [minutes_ago(700), super::evidence::days_later(1)] {
         restore(Some(impossible)).await.unwrap_err();
     }
-    for (time, told, expected) in [
-        (taken.to_string(), None, vec![(RecordsLost, taken)]),
-        (taken.to_string(), Some(failed), vec![(RecordsLost, taken), (Outage, failed)]),
+    for (time, failed_at, expected) in [
+        (backup_time.to_string(), None, vec![(RecordsLost, backup_time)]),
+        (backup_time.to_string(), Some(failed), vec![(RecordsLost, backup_time), (Outage, failed)]),
         // A planned move loses nothing, but only the backup's time shows that.
-        (taken.to_string(), Some(stopped), vec![(Outage, stopped)]),
-        (String::new(), Some(stopped), vec![(RecordsLost, alive), (Outage, stopped)]),
+        (backup_time.to_string(), Some(stopped), vec![(Outage, stopped)]),
+        (String::new(), Some(stopped), vec![(RecordsLost, last_heartbeat), (Outage, stopped)]),
     ] {
         std::fs::write(directory.join("taken"), time).unwrap();
-        restore(told).await.unwrap();
+        restore(failed_at).await.unwrap();
         let records = Gateway::open(config.clone()).await.unwrap().store.outage_records().await.unwrap();
         assert_eq!(
             records.iter().map(|record| (record.kind, record.outage.began)).collect::<Vec<_>>(),

@@ -1,9 +1,9 @@
 //! Tests of the LMTP server's replies to Postfix, with a real store, a real CA, and a known cluster key.
 
 mod delivery;
+mod fixture;
 pub(super) mod hosted;
 mod obstacles;
-mod office;
 mod relay_account;
 mod reports;
 
@@ -29,95 +29,102 @@ const MAIL: &str = "Received: from laptop by mx.example.org id 4abc; Mon, 21 Dec
     X-Original-To: lawyer@example.com\r\nFrom: Anna <anna@example.org>\r\nTo: ben@example.net\r\nBcc: lawyer@example.com\r\n\
     Subject: =?utf-8?q?K=C3=BCndigung?=\r\nMessage-ID: <one@example.org>\r\nContent-Language: de-AT\r\n\r\nzum 31. M\u{e4}rz\r\n";
 
-/// A connection as Postfix has one.
-struct Postfix {
+/// An LMTP connection to the gateway, in Postfix's role.
+struct LmtpClient {
     stream: BufReader<TcpStream>,
 }
 
-impl Postfix {
-    async fn connect(gateway: &Arc<Gateway>, door: ListenerKind) -> Self {
+impl LmtpClient {
+    async fn connect(gateway: &Arc<Gateway>, kind: ListenerKind) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        tokio::spawn(accept_connections(Arc::clone(gateway), listener, door));
+        tokio::spawn(accept_connections(Arc::clone(gateway), listener, kind));
         let mut postfix = Self { stream: BufReader::new(TcpStream::connect(address).await.unwrap()) };
-        assert_eq!(postfix.hear().await, "220 certified.example.org LMTP Fairpost");
-        assert!(postfix.say("LHLO mx.example.org\r\n").await.contains("250-PIPELINING\n"));
+        assert_eq!(postfix.read_reply().await, "220 certified.example.org LMTP Fairpost");
+        assert!(postfix.command("LHLO mx.example.org\r\n").await.contains("250-PIPELINING\n"));
         postfix
     }
 
-    /// One answer, with all its lines.
-    async fn hear(&mut self) -> String {
-        let mut answer = String::new();
+    /// Reads one reply, with all its lines.
+    async fn read_reply(&mut self) -> String {
+        let mut reply = String::new();
         loop {
-            let start = answer.len();
-            self.stream.read_line(&mut answer).await.unwrap();
-            if answer.as_bytes()[start..].get(3) != Some(&b'-') {
-                return answer.replace("\r\n", "\n").trim_end().to_owned();
+            let start = reply.len();
+            self.stream.read_line(&mut reply).await.unwrap();
+            if reply.as_bytes()[start..].get(3) != Some(&b'-') {
+                return reply.replace("\r\n", "\n").trim_end().to_owned();
             }
         }
     }
 
-    async fn say(&mut self, text: &str) -> String {
+    async fn command(&mut self, text: &str) -> String {
         self.stream.write_all(text.as_bytes()).await.unwrap();
-        self.hear().await
+        self.read_reply().await
     }
 
-    /// Hands a mail over at once, as pipelining allows; gives the answers to recipients, and to the mail for each that
-    /// was taken.
+    /// Sends a mail with pipelining. Returns the refusals of RCPT, then the reply to DATA for each accepted recipient.
     async fn send(&mut self, from: &str, to: &[&str], mail: &str) -> Vec<String> {
         let recipients: String = to.iter().map(|to| format!("RCPT TO:<{to}>\r\n")).collect();
-        let start = self.say(&format!("MAIL FROM:<{from}> BODY=8BITMIME\r\n{recipients}DATA\r\n")).await;
+        let start = self.command(&format!("MAIL FROM:<{from}> BODY=8BITMIME\r\n{recipients}DATA\r\n")).await;
         assert_eq!(start, "250 2.1.0 ok");
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for _ in to {
-            answers.push(self.hear().await);
+            replies.push(self.read_reply().await);
         }
-        let taken = answers.iter().filter(|answer| answer.starts_with("250")).count();
-        if self.hear().await.starts_with("354") {
+        let accepted = replies.iter().filter(|reply| reply.starts_with("250")).count();
+        if self.read_reply().await.starts_with("354") {
             self.stream
                 .write_all(format!("{}.\r\n", mail.replace("\r\n.", "\r\n..")).as_bytes())
                 .await
                 .unwrap();
-            for _ in 0..taken {
-                answers.push(self.hear().await);
+            for _ in 0..accepted {
+                replies.push(self.read_reply().await);
             }
         }
-        answers.retain(|answer| answer != "250 2.1.5 ok");
-        answers
+        replies.retain(|reply| reply != "250 2.1.5 ok");
+        replies
     }
 
-    /// Has a mail certified; gives it as it is stored.
+    /// Submits a mail from Anna, and returns it as it is stored.
     async fn certify(&mut self, gateway: &Gateway, to: &str, mail: &str) -> Mail {
-        let answers = self.send(ANNA, &[to], mail).await;
-        let id = answers[0].strip_prefix("250 2.0.0 certified as ").unwrap_or_else(|| panic!("{answers:?}"));
+        let replies = self.send(ANNA, &[to], mail).await;
+        let id = replies[0].strip_prefix("250 2.0.0 certified as ").unwrap_or_else(|| panic!("{replies:?}"));
         let id = id.trim_end_matches(" earlier");
-        gateway.store.mail(id).await.unwrap().unwrap()
+        gateway.store.expect_mail(id).await
     }
 }
 
 /// A gateway that relays nothing.
-async fn gateway(provider: &Provider) -> Arc<Gateway> {
+async fn gateway_without_relay(provider: &Provider) -> Arc<Gateway> {
     // Nothing listens there.
-    relaying(provider, SocketAddr::from(([127, 0, 0, 1], 1)), "").await
+    gateway_with_relay(provider, SocketAddr::from(([127, 0, 0, 1], 1)), "").await
 }
 
-/// A gateway that hands mails on to this server, with further settings.
-async fn relaying(provider: &Provider, address: SocketAddr, more: &str) -> Arc<Gateway> {
+/// Opens a gateway that relays nothing, and connects to its submission port.
+async fn connect_to_submission() -> (Provider, Arc<Gateway>, LmtpClient) {
+    let provider = Provider::new();
+    let gateway = gateway_without_relay(&provider).await;
+    let postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
+    (provider, gateway, postfix)
+}
+
+/// A gateway that relays mails to this server, with further settings.
+async fn gateway_with_relay(provider: &Provider, address: SocketAddr, settings: &str) -> Arc<Gateway> {
     let config = format!(
         "{}[relay]\naddress = '{address}'\ninbound_address = '{address}'\npickup_url = 'https://pickup.example.org'\n[submission]\nlisten = '127.0.0.1:0'\n\
-         max_bytes = 200000\nrecipients = 3\nconnections = 2\n{more}",
+         max_bytes = 200000\nrecipients = 3\nconnections = 2\n{settings}",
         no_cards().await
     );
-    Gateway::open(provider.config(&config)).await.unwrap()
+    provider.gateway_with(&config).await
 }
 
 /// What the recipient of a mail reads once it is released.
-async fn content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String {
+async fn released_content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String {
     let part = gateway.store.files().get(&mail.sealed_file()).await.unwrap().unwrap();
     let mut sealed = SealedMail::read(part).unwrap();
-    let reader = match gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().identity {
-        Some(own) => {
-            let text = gateway.vault.decrypt(&own).unwrap();
+    let reader = match gateway.store.expect_delivery(&mail.exchange).await.identity {
+        Some(encrypted) => {
+            let text = gateway.vault.decrypt(&encrypted).unwrap();
             fairpost::Identity::from_secret_text(std::str::from_utf8(&text).unwrap()).unwrap()
         }
         None => provider.certified_identity(mail.recipient.as_str()),
@@ -132,13 +139,11 @@ async fn content(provider: &Provider, gateway: &Gateway, mail: &Mail) -> String 
 
 #[tokio::test]
 async fn each_recipient_gets_a_separate_reply() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
-    let answers =
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
+    let replies =
         postfix.send(ANNA, &["ben@example.net", "gr\u{fc}n@example.net", "bea@example.com"], MAIL).await;
-    assert!(answers[0].starts_with("553 5.1.3 the recipient's address"), "{answers:?}");
-    assert!(answers[1..].iter().all(|answer| answer.starts_with("250 2.0.0 certified as ")), "{answers:?}");
+    assert!(replies[0].starts_with("553 5.1.3 the recipient's address"), "{replies:?}");
+    assert!(replies[1..].iter().all(|reply| reply.starts_with("250 2.0.0 certified as ")), "{replies:?}");
     let mails = gateway
         .store
         .mails_of(&AddressOrDomain::Domain("example.org".to_owned()), &Default::default(), None, 9)
@@ -160,26 +165,22 @@ async fn each_recipient_gets_a_separate_reply() {
 
 #[tokio::test]
 async fn recipients_read_nothing_of_the_others() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (provider, gateway, mut postfix) = connect_to_submission().await;
     for to in ["ben@example.net", "lawyer@example.com"] {
         let mail = postfix.certify(&gateway, to, MAIL).await;
         let expected = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: =?utf-8?q?K=C3=BCndigung?=\r\n\
             Message-ID: <one@example.org>\r\nContent-Language: de-AT\r\n\r\nzum 31. März\r\n";
-        assert_eq!(content(&provider, &gateway, &mail).await, expected);
+        assert_eq!(released_content(&provider, &gateway, &mail).await, expected);
     }
 }
 
 #[tokio::test]
 async fn refusals_say_what_is_wrong() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let from = |from: &str| MAIL.replace("Anna <anna@example.org>", from);
-    let above = |line: &str| format!("{line}\r\n{MAIL}");
+    let with_field = |line: &str| format!("{line}\r\n{MAIL}");
     let large = format!("{MAIL}{}", "large\r\n".repeat(40_000));
-    for (sender, mail, answer) in [
+    for (sender, mail, expected) in [
         (
             ANNA,
             from("Boss <boss@example.org>"),
@@ -192,7 +193,7 @@ async fn refusals_say_what_is_wrong() {
         ),
         (
             ANNA,
-            above("From: boss@example.org"),
+            with_field("From: boss@example.org"),
             "550 5.7.1 the From address of this mail is boss@example.org, Anna",
         ),
         (ANNA, from(""), "550 5.7.1 the From address of this mail is nobody"),
@@ -206,35 +207,35 @@ async fn refusals_say_what_is_wrong() {
         (ANNA, "From: anna@example.org\r\nSubject:\r\n\r\n\r\n".to_owned(), "554 5.6.0 this mail is empty"),
         (
             ANNA,
-            above("Fairpost-Gateway: certified.example.org"),
+            with_field("Fairpost-Gateway: certified.example.org"),
             "554 5.4.6 mail loop: this mail was already certified here",
         ),
         (ANNA, large, "552 5.3.4 this mail has 0.2 MB, and the limit for certified mail is"),
     ] {
-        let answers = postfix.send(sender, &["ben@example.net"], &mail).await;
-        assert!(answers.len() == 1 && answers[0].starts_with(answer), "{answer}: {answers:?}");
+        let replies = postfix.send(sender, &["ben@example.net"], &mail).await;
+        assert!(replies.len() == 1 && replies[0].starts_with(expected), "{expected}: {replies:?}");
     }
-    // Another gateway's mark is none of ours, and capital letters make no other sender.
-    postfix.certify(&gateway, "ben@example.net", &above("Fairpost-Gateway: certified.example.net")).await;
+    // Another gateway's marker is no loop, and the sender's address is case-insensitive.
+    postfix
+        .certify(&gateway, "ben@example.net", &with_field("Fairpost-Gateway: certified.example.net"))
+        .await;
     postfix.certify(&gateway, "ben@example.net", &from("ANNA@EXAMPLE.ORG")).await;
 }
 
 #[tokio::test]
 async fn a_repeated_mail_is_the_same_one() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let nameless = MAIL.replace("Message-ID: <one@example.org>\r\n", "");
     let mut ids = Vec::new();
     for (to, mail, number) in [
         ("ben@example.net", MAIL.to_owned(), 1),
         ("ben@example.net", MAIL.to_owned(), 1),
-        // Postfix took it into its queue again (`postsuper -r`), and has put a line above.
+        // Postfix has requeued the mail (`postsuper -r`), and added a `Received` field.
         ("ben@example.net", format!("Received: by mx.example.org id 4abd\r\n{MAIL}"), 1),
         ("bea@example.net", MAIL.to_owned(), 2),
         ("ben@example.net", MAIL.replace("<one@", "<two@"), 3),
         ("ben@example.net", MAIL.replace("31.", "30."), 4),
-        // Without a Message-ID, each that Postfix received is one.
+        // Without a Message-ID, Postfix's queue ID tells mails apart.
         ("ben@example.net", nameless.clone(), 5),
         ("ben@example.net", nameless.clone(), 5),
         ("ben@example.net", nameless.replace("id 4abc", "id 4abe"), 6),
@@ -247,9 +248,7 @@ async fn a_repeated_mail_is_the_same_one() {
 
 #[tokio::test]
 async fn only_another_protection_bounces_a_repetition() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let id = postfix.certify(&gateway, "ben@example.net", MAIL).await.id;
     for (field, code, words) in [
         ("", "250", "earlier"),
@@ -265,7 +264,7 @@ async fn only_another_protection_bounces_a_repetition() {
 #[tokio::test]
 async fn programs_repeat_mails_by_their_keys() {
     let provider = Provider::new();
-    let gateway = gateway(&provider).await;
+    let gateway = gateway_without_relay(&provider).await;
     let certify = async |key: Option<&str>| {
         let original = certify_mail::SubmittedMail {
             sender: Address::parse(ANNA).unwrap(),
@@ -287,22 +286,20 @@ async fn programs_repeat_mails_by_their_keys() {
 
 #[tokio::test]
 async fn past_a_limit_the_next_mail_is_taken() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
-    assert!(postfix.say(&format!("NOOP {}\r\n", "a".repeat(100_000))).await.starts_with("500 5.5.2"));
-    assert!(postfix.say("EHLO mx.example.org\r\n").await.contains("this port speaks LMTP"));
-    let large = postfix.say("MAIL FROM:<anna@example.org> SIZE=25000000\r\n").await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
+    assert!(postfix.command(&format!("NOOP {}\r\n", "a".repeat(100_000))).await.starts_with("500 5.5.2"));
+    assert!(postfix.command("EHLO mx.example.org\r\n").await.contains("this port speaks LMTP"));
+    let large = postfix.command("MAIL FROM:<anna@example.org> SIZE=25000000\r\n").await;
     assert!(large.starts_with("552 5.3.4 this mail has 25.0 MB"), "{large}");
-    assert!(postfix.say("DATA\r\n").await.starts_with("503"));
+    assert!(postfix.command("DATA\r\n").await.starts_with("503"));
     let all = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
-    let answers = postfix.send(ANNA, &all, MAIL).await;
-    assert!(answers[0].starts_with("452 4.5.3 too many recipients, the limit is 3"), "{answers:?}");
-    assert_eq!(answers.len(), 4);
+    let replies = postfix.send(ANNA, &all, MAIL).await;
+    assert!(replies[0].starts_with("452 4.5.3 too many recipients, the limit is 3"), "{replies:?}");
+    assert_eq!(replies.len(), 4);
 
     let address = postfix.stream.get_ref().peer_addr().unwrap();
     let mut second = BufReader::new(TcpStream::connect(address).await.unwrap());
-    // Once it is greeted, it counts.
+    // A connection counts towards the limit once it has its greeting.
     second.read_line(&mut String::new()).await.unwrap();
     let mut third = String::new();
     TcpStream::connect(address).await.unwrap().read_to_string(&mut third).await.unwrap();
@@ -312,45 +309,40 @@ async fn past_a_limit_the_next_mail_is_taken() {
 
 #[tokio::test]
 async fn only_a_dot_between_two_crlf_ends_a_mail() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (provider, gateway, mut postfix) = connect_to_submission().await;
     let hidden =
         "\n.\r\nMAIL FROM:<boss@example.org>\r\nRCPT TO:<ben@example.net>\r\nDATA\r\n\r.\r\n.\n..x\r\n";
     let mail = postfix.certify(&gateway, "ben@example.net", &format!("{MAIL}{hidden}")).await;
-    assert!(content(&provider, &gateway, &mail).await.ends_with(hidden));
-    // One with nothing at all ends as well.
-    let answers = postfix.send(ANNA, &["ben@example.net"], "").await;
-    assert!(answers[0].starts_with("550 5.7.1 the From address of this mail is nobody"), "{answers:?}");
-    assert_eq!(postfix.say("QUIT\r\n").await, "221 2.0.0 bye");
+    assert!(released_content(&provider, &gateway, &mail).await.ends_with(hidden));
+    // The dot also ends an empty mail.
+    let replies = postfix.send(ANNA, &["ben@example.net"], "").await;
+    assert!(replies[0].starts_with("550 5.7.1 the From address of this mail is nobody"), "{replies:?}");
+    assert_eq!(postfix.command("QUIT\r\n").await, "221 2.0.0 bye");
 }
 
 #[tokio::test]
 async fn idle_timeout_and_shutdown_get_a_reply() {
     let provider = Provider::new();
-    let patient = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&patient, ListenerKind::Submission).await;
-    patient.stop();
-    assert_eq!(postfix.hear().await, "421 4.3.2 the gateway is shutting down: try again");
-    let hasty = relaying(&provider, SocketAddr::from(([127, 0, 0, 1], 1)), "idle_seconds = 1").await;
-    let mut postfix = Postfix::connect(&hasty, ListenerKind::Submission).await;
-    assert_eq!(postfix.hear().await, "421 4.4.2 timeout: no input for 1 seconds");
+    let default_gateway = gateway_without_relay(&provider).await;
+    let mut postfix = LmtpClient::connect(&default_gateway, ListenerKind::Submission).await;
+    default_gateway.stop();
+    assert_eq!(postfix.read_reply().await, "421 4.3.2 the gateway is shutting down: try again");
+    let short_timeout_gateway =
+        gateway_with_relay(&provider, SocketAddr::from(([127, 0, 0, 1], 1)), "idle_seconds = 1").await;
+    let mut postfix = LmtpClient::connect(&short_timeout_gateway, ListenerKind::Submission).await;
+    assert_eq!(postfix.read_reply().await, "421 4.4.2 timeout: no input for 1 seconds");
 }
 
 #[tokio::test]
 async fn a_subject_alone_is_a_mail() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     let mail = "From: anna@example.org\r\nSubject: I give notice\r\n\r\n";
     assert_eq!(postfix.certify(&gateway, "ben@example.net", mail).await.subject, "I give notice");
 }
 
 #[tokio::test]
 async fn subjects_for_notifications_are_decoded_whole() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     for (encoded, subject) in
         [("=?utf-8?q?K=C3?= =?utf-8?q?=BCndigung?=", "Kündigung"), ("=?gb2312?B?zajWqg==?=", "通知")]
     {
@@ -361,9 +353,7 @@ async fn subjects_for_notifications_are_decoded_whole() {
 
 #[tokio::test]
 async fn typos_and_capitals_get_no_identity() {
-    let provider = Provider::new();
-    let gateway = gateway(&provider).await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let (_provider, gateway, mut postfix) = connect_to_submission().await;
     assert_eq!(postfix.certify(&gateway, "tpyo@example.org", MAIL).await.protocol, Protocol::Cmp2);
     assert_eq!(postfix.certify(&gateway, "ANNA@example.org", MAIL).await.recipient.as_str(), ANNA);
     assert!(postfix.send("Anna@example.org", &["ben@example.net"], MAIL).await[0].starts_with("250"));
@@ -372,7 +362,7 @@ async fn typos_and_capitals_get_no_identity() {
 }
 
 /// A sealed mail from another provider's customer to Bea, who is one of this provider.
-async fn from_elsewhere(provider: &Provider, gateway: &Gateway) -> String {
+async fn foreign_sealed_mail(provider: &Provider, gateway: &Gateway) -> String {
     let (eve, bea) =
         (provider.certified_identity("eve@example.net"), Address::parse("bea@example.com").unwrap());
     let bea = gateway.customers.identity(&bea).await.unwrap();
@@ -400,45 +390,45 @@ async fn from_elsewhere(provider: &Provider, gateway: &Gateway) -> String {
 #[tokio::test]
 async fn sealed_mails_for_customers_get_a_link() {
     let provider = Provider::new();
-    let (address, mut heard) = serve_relay(accept_all).await;
-    let gateway = relaying(&provider, address, "").await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
+    let (address, mut events) = serve_relay(accept_all).await;
+    let gateway = gateway_with_relay(&provider, address, "").await;
+    let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
     let mut next = async || {
         loop {
-            if let SmtpEvent::Mail(mail) = heard.recv().await.unwrap() {
+            if let SmtpEvent::Mail(mail) = events.recv().await.unwrap() {
                 return mail.strip_suffix(".\r\n").unwrap().replace("\r\n..", "\r\n.");
             }
         }
     };
-    let sealed = from_elsewhere(&provider, &gateway).await;
+    let sealed = foreign_sealed_mail(&provider, &gateway).await;
     let exchange = SealedMail::read(sealed.as_bytes()).unwrap().exchange();
-    // Postfix may hand it over twice; its link stays the same.
-    let mut arrived = Vec::new();
+    // Postfix may deliver the mail twice. Its link stays the same.
+    let mut forwarded = Vec::new();
     for _ in 0..2 {
         assert_eq!(
             postfix.send("eve@example.net", &["bea@example.com"], &sealed).await,
             ["250 2.0.0 forwarded"]
         );
-        arrived.push(next().await);
+        forwarded.push(next().await);
     }
-    let delivery = gateway.store.delivery_by_exchange(&exchange.to_string()).await.unwrap().unwrap();
+    let delivery = gateway.store.expect_delivery(&exchange.to_string()).await;
     assert_eq!((delivery.sender.as_str(), delivery.protocol), ("eve@example.net", Protocol::Cmp2));
     assert!(
-        arrived[0].contains(&format!("https://pickup.example.org/m/{}", delivery.link)),
+        forwarded[0].contains(&format!("https://pickup.example.org/m/{}", delivery.link)),
         "{}",
-        arrived[0]
+        forwarded[0]
     );
     assert!(
-        arrived[0].starts_with("Received: from elsewhere\r\n")
-            && arrived[0].contains("<elsewhere@certified.example.net>")
+        forwarded[0].starts_with("Received: from elsewhere\r\n")
+            && forwarded[0].contains("<elsewhere@certified.example.net>")
     );
-    assert_eq!(SealedMail::read(arrived[0].as_bytes()).unwrap().exchange(), exchange);
-    assert_eq!(arrived[0], arrived[1]);
+    assert_eq!(SealedMail::read(forwarded[0].as_bytes()).unwrap().exchange(), exchange);
+    assert_eq!(forwarded[0], forwarded[1]);
 
-    // Everything else goes on as it came, also that mail if it comes by once more, or to somebody else.
+    // Forwarded unchanged: an ordinary mail, one that has its link, and sealed mails for other recipients.
     for (to, mail) in [
         ("bea@example.com", MAIL),
-        ("bea@example.com", arrived[0].as_str()),
+        ("bea@example.com", forwarded[0].as_str()),
         ("eve@example.org", sealed.as_str()),
         ("ben@example.net", sealed.as_str()),
     ] {
@@ -450,24 +440,24 @@ async fn sealed_mails_for_customers_get_a_link() {
 #[tokio::test]
 async fn customers_mails_wait_while_postfix_refuses() {
     let provider = Provider::new();
-    let (address, _heard) = serve_relay(|command| match command {
+    let (address, _events) = serve_relay(|command| match command {
         command if command.starts_with("RCPT TO:<bea@") => Some("550 5.1.1 nobody of this name\r\n"),
         command if command.starts_with("RCPT") => Some("450 4.2.0 later\r\n"),
         other => accept_all(other),
     })
     .await;
-    let gateway = relaying(&provider, address, "").await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
-    let answers = postfix.send("eve@example.net", &["bea@example.com", "anna@example.org"], MAIL).await;
-    assert_eq!(answers, ["550 5.1.1 nobody of this name", "450 4.2.0 later"]);
+    let gateway = gateway_with_relay(&provider, address, "").await;
+    let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
+    let replies = postfix.send("eve@example.net", &["bea@example.com", "anna@example.org"], MAIL).await;
+    assert_eq!(replies, ["550 5.1.1 nobody of this name", "450 4.2.0 later"]);
 }
 
 #[tokio::test]
 async fn incoming_envelopes_go_back_as_they_came() {
     let provider = Provider::new();
-    let (address, mut heard) = serve_relay(accept_all).await;
-    let gateway = relaying(&provider, address, "").await;
-    let mut postfix = Postfix::connect(&gateway, ListenerKind::Inbound).await;
+    let (address, mut events) = serve_relay(accept_all).await;
+    let gateway = gateway_with_relay(&provider, address, "").await;
+    let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
     let long = format!("{}@example.net", "a".repeat(1000));
     for path in [
         "scanner@[203.0.113.7]",
@@ -479,12 +469,12 @@ async fn incoming_envelopes_go_back_as_they_came() {
         "ü@ü.example",
     ] {
         assert_eq!(postfix.send(path, &[path], MAIL).await, ["250 2.0.0 forwarded"], "{path}");
-        let events: Vec<_> = std::iter::from_fn(|| heard.try_recv().ok()).collect();
+        let received: Vec<_> = std::iter::from_fn(|| events.try_recv().ok()).collect();
         for start in [format!("MAIL FROM:<{path}> SIZE="), format!("RCPT TO:<{path}>")] {
             let is_expected =
                 |event: &SmtpEvent| matches!(event, SmtpEvent::Command(line) if line.starts_with(&start));
-            assert!(events.iter().any(is_expected), "{start}: {events:?}");
+            assert!(received.iter().any(is_expected), "{start}: {received:?}");
         }
     }
-    assert!(postfix.say("MAIL FROM:<a> AUTH=<> SIZE=100000001\r\n").await.starts_with("552 "));
+    assert!(postfix.command("MAIL FROM:<a> AUTH=<> SIZE=100000001\r\n").await.starts_with("552 "));
 }

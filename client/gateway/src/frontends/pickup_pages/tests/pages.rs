@@ -2,14 +2,12 @@
 
 use axum::http::{Method, StatusCode};
 
-use super::{MAIL, World};
+use super::{MAIL, PickupGateway};
 use crate::frontends::pickup_pages::middleware::LARGEST_FORM;
 
 #[tokio::test]
 async fn every_answer_has_its_security_headers() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.accept(&delivery).await;
+    let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(MAIL).await;
     let link = format!("/m/{}", delivery.link);
     let requests = [
         (Method::GET, link.clone()),
@@ -23,8 +21,8 @@ async fn every_answer_has_its_security_headers() {
         (Method::GET, "/m/%FF".to_owned()),
     ];
     for (method, path) in requests {
-        let answer = browser.ask(method.clone(), &path, "").await;
-        let policy = answer.header("content-security-policy");
+        let response = browser.request(method.clone(), &path, "").await;
+        let policy = response.header("content-security-policy");
         assert!(
             policy.contains("default-src 'none'") && !policy.contains("script-src"),
             "{method} {path}: {policy}"
@@ -35,22 +33,20 @@ async fn every_answer_has_its_security_headers() {
             ("strict-transport-security", "max-age=31536000"),
             ("x-robots-tag", "noindex, nofollow"),
         ] {
-            assert_eq!(answer.header(name), value, "{method} {path}");
+            assert_eq!(response.header(name), value, "{method} {path}");
         }
         assert!(
-            ["same-origin", "no-referrer"].contains(&answer.header("referrer-policy")),
+            ["same-origin", "no-referrer"].contains(&response.header("referrer-policy")),
             "{method} {path}"
         );
-        let is_page = answer.header("content-type").starts_with("text/html");
-        assert!(!is_page || !answer.text().contains("<script"), "{method} {path}");
+        let is_page = response.header("content-type").starts_with("text/html");
+        assert!(!is_page || !response.text().contains("<script"), "{method} {path}");
     }
 }
 
 #[tokio::test]
 async fn every_wrong_link_gets_the_same_answer() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let (_pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let expected = browser.get(&format!("/m/{}", "0".repeat(32))).await;
     assert_eq!(expected.status, StatusCode::NOT_FOUND);
     let shortened = &delivery.link[..31];
@@ -70,11 +66,11 @@ async fn every_wrong_link_gets_the_same_answer() {
             page.status
         );
     }
-    for below in ["code", "accept", "refuse", "deliver", "leave"] {
-        let page = browser.post(&format!("/m/{}/{below}", "0".repeat(32)), "code=123456").await;
+    for suffix in ["code", "accept", "refuse", "deliver", "leave"] {
+        let page = browser.post(&format!("/m/{}/{suffix}", "0".repeat(32)), "code=123456").await;
         assert!(
             page.status == StatusCode::NOT_FOUND && page.bytes == expected.bytes,
-            "{below}: {}",
+            "{suffix}: {}",
             page.status
         );
     }
@@ -82,9 +78,7 @@ async fn every_wrong_link_gets_the_same_answer() {
 
 #[tokio::test]
 async fn the_language_is_the_readers() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let link = format!("/m/{}", delivery.link);
     let cases =
         [("nl", "", "de"), ("it-CH, en;q=0.5", "", "it"), ("it", "?lang=en", "en"), ("it", "?lang=nl", "it")];
@@ -103,7 +97,7 @@ async fn the_language_is_the_readers() {
     assert!(page.text().contains(&format!("action=\"{link}/code?lang=de\"")), "{}", page.text());
     let sent = browser.post(&format!("{link}/code?lang=de"), "").await;
     assert_eq!(sent.header("location"), format!("{link}?lang=de"));
-    let (_, mail) = world.outside.mails.lock().unwrap()[0].clone();
+    let (_, mail) = pickup.backend.mails.lock().unwrap()[0].clone();
     let mail = mail_parser::MessageParser::new().parse(&mail).unwrap().into_owned();
     let number = &delivery.exchange[..16];
     let subject = format!("Ihr Code für die E-Mail von o'neil&anna@example.org - Sendungsnummer {number}");
@@ -113,9 +107,7 @@ async fn the_language_is_the_readers() {
 
 #[tokio::test]
 async fn cross_site_forms_are_refused() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let send = format!("/m/{}/code", delivery.link);
     for foreign in [
         ("sec-fetch-site", "cross-site"),
@@ -130,7 +122,7 @@ async fn cross_site_forms_are_refused() {
             "{foreign:?}"
         );
     }
-    assert!(world.outside.mails.lock().unwrap().is_empty());
+    assert!(pickup.backend.mails.lock().unwrap().is_empty());
     for own in [("sec-fetch-site", "same-origin"), ("origin", "https://pickup.example.org")] {
         browser.headers = vec![own];
         assert_eq!(browser.post(&send, "").await.status, StatusCode::SEE_OTHER, "{own:?}");
@@ -139,13 +131,11 @@ async fn cross_site_forms_are_refused() {
 
 #[tokio::test]
 async fn large_forms_are_not_read() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let (accept, filler) = (format!("/m/{}/accept", delivery.link), "x".repeat(LARGEST_FORM));
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
-    let refused = browser.post(&accept, &format!("code={}&more={filler}", world.code())).await;
-    assert!(refused.status == StatusCode::UNPROCESSABLE_ENTITY && world.signed().is_empty());
+    let refused = browser.post(&accept, &format!("code={}&more={filler}", pickup.last_code())).await;
+    assert!(refused.status == StatusCode::UNPROCESSABLE_ENTITY && pickup.signed_requests().is_empty());
 }
 
 #[tokio::test]
@@ -153,15 +143,15 @@ async fn pages_are_served_under_the_public_urls_path() {
     for (url, base, secure) in
         [("https://example.org/post/", "/post", "; Secure"), ("http://127.0.0.1:8080", "", "")]
     {
-        let world = World::at(url).await;
-        let delivery = world.deliver(MAIL).await;
-        let mut browser = world.browser().await;
+        let pickup = PickupGateway::with_url(url).await;
+        let delivery = pickup.deliver(MAIL).await;
+        let mut browser = pickup.browser().await;
         let link = format!("{base}/m/{}", delivery.link);
         let page = browser.get(&link).await;
         assert!(page.text().contains(&format!("action=\"{link}/code\"")), "{}", page.text());
-        // A proxy may take the path off.
+        // A reverse proxy may strip the path prefix.
         assert_eq!(browser.post(&format!("/m/{}/code", delivery.link), "").await.header("location"), link);
-        let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", world.code())).await;
+        let accepted = browser.post(&format!("{link}/accept"), &format!("code={}", pickup.last_code())).await;
         let cookie = accepted.header("set-cookie");
         let expected = format!("; Path={link}; Max-Age=3600; HttpOnly; SameSite=Lax{secure}");
         assert!(cookie.ends_with(&expected), "{cookie}");
@@ -170,9 +160,7 @@ async fn pages_are_served_under_the_public_urls_path() {
 
 #[tokio::test]
 async fn pages_suit_keyboards_and_screen_readers() {
-    let world = World::new().await;
-    let delivery = world.deliver(MAIL).await;
-    let mut browser = world.browser().await;
+    let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
     let link = format!("/m/{}", delivery.link);
     let mut pages = vec![browser.get(&link).await];
     browser.post(&format!("{link}/code"), "").await;
@@ -183,7 +171,7 @@ async fn pages_suit_keyboards_and_screen_readers() {
             && failed.text().contains("id=\"problem\" role=\"alert\"")
     );
     pages.push(failed);
-    let form = format!("code={}", world.code());
+    let form = format!("code={}", pickup.last_code());
     pages.push(browser.post(&format!("{link}/refuse"), &form).await);
     browser.post(&format!("{link}/accept"), &form).await;
     pages.push(browser.get(&format!("{link}/mail")).await);
@@ -196,16 +184,16 @@ async fn pages_suit_keyboards_and_screen_readers() {
         );
         let fields = text.matches("<input").count() - text.matches("type=\"hidden\"").count();
         assert_eq!(fields, text.matches("<label for=\"code\">").count(), "{text}");
-        // What the sender wrote is text.
+        // The sender's markup is escaped.
         assert!(!text.contains("<script>") && !text.contains("Anna <b>"), "{text}");
     }
 }
 
 #[tokio::test]
 async fn the_verification_page_trusts_this_providers_cluster() {
-    let world = World::at("https://example.org/certified").await;
-    let mut browser = world.browser().await;
-    let armor = fairpost::trust::to_text(&world.trust);
+    let pickup = PickupGateway::with_url("https://example.org/certified").await;
+    let mut browser = pickup.browser().await;
+    let armor = fairpost::trust::to_text(&pickup.provider.trust);
     for path in ["/verify", "/certified/verify"] {
         let page = browser.get(path).await;
         assert_eq!(page.status, StatusCode::OK, "{path}");

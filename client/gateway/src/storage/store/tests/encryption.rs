@@ -9,15 +9,14 @@ use crate::delivery::gateway::Gateway;
 use crate::storage::files::{EncryptedFiles, Files};
 use crate::storage::store::{Database, schema, snapshot};
 use crate::testing::{
-    Provider, files_containing, new_storage_cipher, postgres, released_gateway, send, stored_file,
+    Provider, files_containing, new_storage_cipher, postgres, released_gateway, stored_file,
 };
 
 #[tokio::test]
 async fn new_mails_are_unreadable_on_disk() {
-    let provider = Provider::new();
-    let gateway = Gateway::open(provider.config("cards.ask_providers = false")).await.unwrap();
-    let mail = send(&gateway, "anna@example.org", "ben@example.net", "Termination").await;
-    let link = gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let mail = gateway.send_to_ben("Termination").await;
+    let link = gateway.store.expect_delivery(&mail.exchange).await.link;
     gateway.store.keep_verdict(&link, 1, b"the cluster's token").await.unwrap();
     gateway.store.files().put(&mail.certificate_file(), b"%PDF-1.7".to_vec()).await.unwrap();
 
@@ -25,7 +24,7 @@ async fn new_mails_are_unreadable_on_disk() {
     for secret in [&b"Termination"[..], b"the cluster's token", b"%PDF-1.7", &sealed[sealed.len() - 20..]] {
         assert_eq!(files_containing(&gateway.config.data, secret), [""; 0].map(std::path::PathBuf::from));
     }
-    assert_eq!(gateway.store.mail(&mail.id).await.unwrap().unwrap().subject, "Termination");
+    assert_eq!(gateway.store.expect_mail(&mail.id).await.subject, "Termination");
 }
 
 #[tokio::test]
@@ -34,7 +33,7 @@ async fn long_files_can_be_read_anywhere() {
     let plain = Files::open(directory.path().to_str().unwrap()).await.unwrap();
     let files = EncryptedFiles::new(plain.clone(), new_storage_cipher());
     for length in [0, 65_536, 131_072, 1_000_001] {
-        let bytes: Vec<u8> = (0..length).map(|place| (place % 251) as u8).collect();
+        let bytes: Vec<u8> = (0..length).map(|index| (index % 251) as u8).collect();
         files.put("long", bytes.clone()).await.unwrap();
         let mut file = files.read("long").await.unwrap().unwrap();
         assert_eq!(file.size().unwrap(), length as u64);
@@ -94,7 +93,7 @@ async fn migrate_and_compare(config: Config) {
     for is_encrypted in [false, true] {
         let on_disk = |secret: &[u8]| !files_containing(&gateway.config.data, secret).is_empty();
         for (id, subject) in &subjects {
-            assert_eq!(&gateway.store.mail(id).await.unwrap().unwrap().subject, subject);
+            assert_eq!(&gateway.store.expect_mail(id).await.subject, subject);
             assert!(!(is_encrypted && on_disk(subject.as_bytes())), "{subject}");
         }
         for (link, token) in &tokens {

@@ -2,7 +2,6 @@
 
 use fairpost::Address;
 
-use crate::delivery::gateway::Gateway;
 use crate::frontends::api::keys;
 use crate::model::{DeliveryReport, Mail};
 use crate::storage::store::personal_data_erasure::PersonalData;
@@ -12,9 +11,8 @@ const ANNA: &str = "anna@example.org";
 
 #[tokio::test]
 async fn no_file_names_an_erased_customer() {
-    let provider = Provider::new();
-    let gateway = Gateway::open(provider.config("cards.ask_providers = false")).await.unwrap();
-    let mail = send(&gateway, ANNA, "ben@example.net", "One").await;
+    let (_provider, gateway) = Provider::with_gateway().await;
+    let mail = gateway.send_to_ben("One").await;
     gateway.store.add_report(&mail.id, &DeliveryReport::Unknown, Some(b"report")).await.unwrap();
     keys::add(gateway.store.database(), &gateway.config, ANNA, "billing").await.unwrap();
     let now = fairpost::now();
@@ -34,25 +32,25 @@ async fn no_file_names_an_erased_customer() {
 async fn other_customers_keep_their_evidence() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("erasure").await)] {
-        let gateway = Gateway::open(provider.config(&database)).await.unwrap();
+        let gateway = provider.gateway_with(&database).await;
         let anna = Address::parse(ANNA).unwrap();
         send(&gateway, ANNA, "bea@example.org", "From Anna").await;
         gateway.customers.replace(&anna).await.unwrap();
         let to_anna = send(&gateway, "bea@example.org", ANNA, "To Anna").await;
         keys::add(gateway.store.database(), &gateway.config, "example.org", "for all").await.unwrap();
-        let left = PersonalData { mails_of_others: 1, ..PersonalData::default() };
+        let remaining = PersonalData { mails_of_others: 1, ..PersonalData::default() };
         let before = PersonalData {
             identities: 2,
             sent_mails: 1,
             open_mails: 1,
             received_mails: 1,
             open_received_mails: 1,
-            ..left
+            ..remaining
         };
         assert_eq!(gateway.store.personal_data(&anna).await.unwrap(), before);
 
         gateway.store.erase(&anna).await.unwrap();
-        assert_eq!(gateway.store.personal_data(&anna).await.unwrap(), left);
+        assert_eq!(gateway.store.personal_data(&anna).await.unwrap(), remaining);
         assert!(stored_file(&gateway, &to_anna.sealed_file()).await.is_some());
         assert_eq!(
             gateway.store.mail(&to_anna.id).await.unwrap(),

@@ -2,7 +2,6 @@
 
 use fairpost::Span;
 
-use crate::delivery::gateway::Gateway;
 use crate::model::{AddressOrDomain, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{Provider, postgres, submit};
@@ -12,9 +11,7 @@ use crate::testing::{Provider, postgres, submit};
 async fn evidence_is_kept_alike_in_both_databases() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("evidence").await)] {
-        let gateway = Gateway::open(provider.config(&format!("{database}\ncards.ask_providers = false")))
-            .await
-            .unwrap();
+        let gateway = provider.gateway_with(&database).await;
         let text = "From: anna@example.org\r\nFairpost-Reference: r1\r\nSubject: Notice\r\n\r\nJune.\r\n";
         let (mail, store) =
             (submit(&gateway, "anna@example.org", "ben@example.net", text).await.unwrap(), &gateway.store);
@@ -25,7 +22,7 @@ async fn evidence_is_kept_alike_in_both_databases() {
                 .await
         };
         let is_notified = async || {
-            store.take_tasks(now(), 9).await.unwrap().iter().any(|taken| taken.task.kind() == "notify")
+            store.take_tasks(now(), 9).await.unwrap().iter().any(|leased| leased.task.kind() == "notify")
         };
 
         reach(Stage::Sent).await.unwrap();
@@ -36,7 +33,7 @@ async fn evidence_is_kept_alike_in_both_databases() {
         assert!(is_notified().await);
         assert_eq!(store.posting_proof(&mail.exchange).await.unwrap().unwrap(), b"first");
 
-        // Entries of the same millisecond are one, so this goes on until the oldest has been dropped.
+        // Entries of the same millisecond are merged, so add more until the oldest has been dropped.
         store.add_timeline_entry(&mail.exchange, TimelineEventKind::CodeSent, "oldest").await.unwrap();
         while store.timeline(&mail.exchange).await.unwrap().iter().any(|entry| entry.detail == "oldest") {
             store.add_timeline_entry(&mail.exchange, TimelineEventKind::CodeSent, "").await.unwrap();

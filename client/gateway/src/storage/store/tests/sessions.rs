@@ -63,11 +63,8 @@ async fn a_missing_replica_multiplies_no_postgresql_sessions() {
 async fn sessions_choose_their_isolation_level() {
     let server = postgres::Server::start();
     let admin = Database::open(&server.address("postgres")).await.unwrap();
-    admin
-        .pool()
-        .execute("ALTER ROLE gateway SET default_transaction_isolation = serializable")
-        .await
-        .unwrap();
+    let statement = "ALTER ROLE gateway SET default_transaction_isolation = serializable";
+    admin.pool().execute(statement).await.unwrap();
     let gateway = Database::open(&server.address("postgres")).await.unwrap();
     let level = gateway.pool().fetch_one("SHOW transaction_isolation").await.unwrap();
     assert_eq!(level.get::<String, _>(0), "read committed");
@@ -81,5 +78,5 @@ async fn a_transaction_completes_after_its_caller_is_dropped() {
     let (begun, has_begun) = tokio::sync::oneshot::channel();
     let change = database.transact(|_| Box::pin(async move { Ok(begun.send(())) }));
     assert!(futures::FutureExt::now_or_never(change).is_none());
-    has_begun.await.expect("it was cancelled before BEGIN had its answer");
+    has_begun.await.expect("the transaction runs although its caller is gone");
 }

@@ -15,7 +15,7 @@ mod table_file;
 use fairpost::Span;
 use mail_parser::MessageParser;
 
-use super::site::{Browser, MULTIPART, Page, Site, multipart};
+use super::fixture::{Browser, MULTIPART, Page, PortalGateway, multipart};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::mailing::{send_row, summarize};
 use crate::model::{Mail, TaskOutcome};
@@ -35,7 +35,7 @@ async fn submit(browser: &Browser, draft: &str, fields: Pairs<'_>, files: Pairs<
 }
 
 /// Returns the review of a mailing whose row N has the reference `Flat N`, and a PDF that says `Rent N`.
-async fn write(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Page {
+async fn prepare(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Page {
     let rows = recipients.iter().zip(1..).map(|(to, row)| format!("{to}\tIda Berg\tFlat {row}\t{row}.pdf\n"));
     let table: String = rows.collect();
     let own: Vec<_> =
@@ -49,9 +49,9 @@ async fn press_send(browser: &Browser, review: &Page) -> Page {
     browser.post(&review.path, &[review.revision()[0], ("send", "1")]).await
 }
 
-/// Returns the path of its page.
+/// Starts a mailing, and returns the path of its page.
 async fn start(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> String {
-    let page = press_send(browser, &write(browser, recipients, fields).await).await;
+    let page = press_send(browser, &prepare(browser, recipients, fields).await).await;
     assert!(page.path.starts_with("/mailings/"), "{page:?}");
     page.path
 }
@@ -69,8 +69,7 @@ async fn run_row(gateway: &Gateway, path: &str, number: u32) -> anyhow::Result<T
 async fn send(gateway: &Gateway, path: &str, numbers: impl IntoIterator<Item = u32>) -> Vec<Mail> {
     for number in numbers {
         run_row(gateway, path, number).await.unwrap();
-        let defer = sqlx::query("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'");
-        defer.execute(&*gateway.store.database().pool()).await.unwrap();
+        gateway.store.execute_sql("UPDATE tasks SET failing_since = 0 WHERE name LIKE 'deliver:%'").await;
     }
     let mut mails = Vec::new();
     for row in gateway.store.mailing_progress(id(path)).await.unwrap() {
@@ -86,13 +85,13 @@ async fn resume(browser: &Browser, path: &str) {
 }
 
 /// Runs the mailing's watcher so many minutes from now, and returns what it has mailed to this address.
-async fn watch(site: &Site, path: &str, to: &str, minutes: u64) -> String {
+async fn run_watcher(portal: &PortalGateway, path: &str, to: &str, minutes: u64) -> String {
     let query = sqlx::query_scalar("SELECT watcher FROM mailings WHERE id = $1").bind(id(path));
-    let watcher: i64 = query.fetch_one(&*site.gateway.store.database().pool()).await.unwrap();
+    let watcher: i64 = query.fetch_one(&*portal.gateway.store.database().pool()).await.unwrap();
     let then = fairpost::now().plus(Span::from_seconds(minutes * 60));
-    let before = site.mailboxes.mails_to(to).len();
+    let before = portal.mailboxes.mails_to(to).len();
     if watcher > 0
-        && let TaskOutcome::Again(next) = summarize(&site.gateway, id(path), watcher, then).await.unwrap()
+        && let TaskOutcome::Again(next) = summarize(&portal.gateway, id(path), watcher, then).await.unwrap()
     {
         assert!(next <= then.plus(Span::from_seconds(15 * 60)));
     }
@@ -100,10 +99,10 @@ async fn watch(site: &Site, path: &str, to: &str, minutes: u64) -> String {
         let mail = MessageParser::new().parse(bytes).unwrap();
         format!("{}\n{}", mail.subject().unwrap(), mail.body_text(0).unwrap())
     };
-    site.mailboxes.mails_to(to)[before..].iter().map(|(_, stored)| text(&stored.mail)).collect()
+    portal.mailboxes.mails_to(to)[before..].iter().map(|(_, stored)| text(&stored.mail)).collect()
 }
 
-/// What the attachments of a certified mail say.
+/// The contents of a certified mail's attachments, without `%PDF-`.
 async fn attachments(gateway: &Gateway, mail: &Mail) -> Vec<String> {
     let opening = stored_file(gateway, &mail.opening_file()).await.unwrap();
     let letter = MessageParser::new().parse(&opening[fairpost::content_proof::HEADER_BYTES..]).unwrap();

@@ -1,4 +1,4 @@
-//! Test fixture: a gateway at work with its API and pages, a scripted relay, a resolver and a webhook endpoint.
+//! Test fixture: a gateway with its queue, API and pickup pages, a scripted relay, a resolver and a webhook endpoint.
 
 use axum::routing::post;
 use axum::{Json, Router};
@@ -13,16 +13,17 @@ use super::*;
 use crate::delivery::queue;
 use crate::frontends::{api, pickup_pages};
 use crate::model::{Task, TaskOutcome};
+use crate::testing::serve_http;
 
-/// Only a guard against a hang.
-const HANG: Duration = Duration::from_secs(90);
+/// How long to wait for a mail or a webhook call. It only guards against a hang.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub(super) struct Office {
+pub(super) struct GatewayStack {
     pub(super) gateway: Arc<Gateway>,
-    pub(super) postfix: Postfix,
+    pub(super) postfix: LmtpClient,
     pub(super) provider: Provider,
-    heard: UnboundedReceiver<SmtpEvent>,
-    unread: Vec<Letter>,
+    events: UnboundedReceiver<SmtpEvent>,
+    unread: Vec<SentMail>,
     webhook: UnboundedReceiver<Value>,
     client: reqwest::Client,
     api: String,
@@ -31,7 +32,7 @@ pub(super) struct Office {
 
 /// A mail that the gateway has sent.
 #[derive(Debug)]
-pub(super) struct Letter {
+pub(super) struct SentMail {
     pub(super) return_path: String,
     /// Its commands MAIL and RCPT.
     pub(super) envelope: String,
@@ -43,13 +44,6 @@ pub(super) struct Letter {
 pub(super) fn input(name: &str) -> String {
     let path = format!("{}/src/frontends/lmtp/tests/inputs/{name}.eml", env!("CARGO_MANIFEST_DIR"));
     std::fs::read_to_string(path).unwrap().lines().flat_map(|line| [line, "\r\n"]).collect()
-}
-
-pub(super) async fn serve_http(router: Router) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, router).into_future());
-    url
 }
 
 /// Answers that every domain's mail goes to mx.example.net.
@@ -67,7 +61,7 @@ async fn resolver() -> SocketAddr {
     address
 }
 
-impl Office {
+impl GatewayStack {
     pub(super) async fn new(tables: &str) -> Self {
         Self::with_relay(tables, accept_all).await
     }
@@ -79,9 +73,9 @@ impl Office {
         let script = move |command: &str| {
             if command.starts_with("EHLO") { Some("250-mx\r\n250 DSN\r\n") } else { script(command) }
         };
-        let (provider, (relay, heard), (calls, webhook)) =
+        let (provider, (relay, events), (calls, webhook)) =
             (Provider::new(), serve_relay(script).await, unbounded_channel());
-        let hook = serve_http(
+        let webhook_url = serve_http(
             Router::new().route("/", post(async move |Json(event): Json<Value>| drop(calls.send(event)))),
         )
         .await;
@@ -89,16 +83,16 @@ impl Office {
             TcpListener::bind("127.0.0.1:0").await.unwrap(),
             TcpListener::bind("127.0.0.1:0").await.unwrap(),
         );
-        let config = provider.config(&format!(
+        let settings = format!(
             "evidence.posting = false\nsubmission.listen = '127.0.0.1:0'\n\
              relay = {{ address = '{relay}', connections = 1, resolver = '{}' }}\n\
-             api = {{ listen = '127.0.0.1:0', internal_webhooks = ['{hook}'] }}\n\
+             api = {{ listen = '127.0.0.1:0', internal_webhooks = ['{webhook_url}'] }}\n\
              pickup = {{ listen = '127.0.0.1:0', url = 'http://{}', authority = 'ca' }}\n{tables}",
             resolver().await,
             pages.local_addr().unwrap()
-        ));
-        let (gateway, url) =
-            (Gateway::open(config).await.unwrap(), format!("http://{}/v1", api.local_addr().unwrap()));
+        );
+        let gateway = provider.gateway_with(&settings).await;
+        let url = format!("http://{}/v1", api.local_addr().unwrap());
         tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
         tokio::spawn(pickup_pages::serve(Arc::clone(&gateway), pages));
         tokio::spawn(api::serve(Arc::clone(&gateway), api));
@@ -106,12 +100,12 @@ impl Office {
             .await
             .unwrap()
             .1;
-        let postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+        let postfix = LmtpClient::connect(&gateway, ListenerKind::Submission).await;
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
-        let office =
-            Self { gateway, postfix, provider, heard, unread: Vec::new(), webhook, client, api: url, key };
-        office.post("/webhooks", &json!({"url": hook})).await;
-        office
+        let stack =
+            Self { gateway, postfix, provider, events, unread: Vec::new(), webhook, client, api: url, key };
+        stack.post("/webhooks", &json!({"url": webhook_url})).await;
+        stack
     }
 
     pub(super) async fn post(&self, path: &str, body: &Value) -> Value {
@@ -134,44 +128,34 @@ impl Office {
         let mut mail =
             json!({"from": ANNA, "to": "ben@example.net", "subject": "Notice", "text": "The lease ends."});
         mail.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-        self.gateway
-            .store
-            .mail(self.post("/mails", &mail).await["id"].as_str().unwrap())
-            .await
-            .unwrap()
-            .unwrap()
+        self.gateway.store.expect_mail(self.post("/mails", &mail).await["id"].as_str().unwrap()).await
     }
 
     /// Like `submit`, and waits for the invitation.
-    pub(super) async fn invite(&mut self, fields: Value) -> (Mail, Letter) {
+    pub(super) async fn invite(&mut self, fields: Value) -> (Mail, SentMail) {
         let mail = self.submit(fields).await;
-        self.event("mail.sent").await;
-        (mail, self.letter("/m/").await)
+        self.await_event("mail.sent").await;
+        (mail, self.await_mail("/m/").await)
     }
 
     /// Waits for a mail with these words.
-    pub(super) async fn letter(&mut self, words: &str) -> Letter {
+    pub(super) async fn await_mail(&mut self, words: &str) -> SentMail {
         let mut envelope = String::new();
         loop {
-            if let Some(place) = self.unread.iter().position(|letter| letter.text.contains(words)) {
-                return self.unread.remove(place);
+            if let Some(index) = self.unread.iter().position(|letter| letter.text.contains(words)) {
+                return self.unread.remove(index);
             }
-            let heard = tokio::time::timeout(HANG, self.heard.recv()).await;
-            match heard
-                .unwrap_or_else(|_| {
-                    panic!(
-                        "no {words:?} in {:?}",
-                        self.unread.iter().map(|one| &one.text).collect::<Vec<_>>()
-                    )
-                })
-                .unwrap()
-            {
+            let Ok(event) = tokio::time::timeout(EVENT_TIMEOUT, self.events.recv()).await else {
+                let texts: Vec<_> = self.unread.iter().map(|mail| &mail.text).collect();
+                panic!("timed out awaiting a mail with {words:?}, got {texts:?}")
+            };
+            match event.unwrap() {
                 SmtpEvent::Command(command) if command.starts_with("MAIL") => envelope = command,
                 SmtpEvent::Command(command) => envelope += &format!(" {command}"),
                 SmtpEvent::Connection => {}
                 SmtpEvent::Mail(raw) => {
                     let parsed = MessageParser::new().parse(&raw).unwrap();
-                    self.unread.push(Letter {
+                    self.unread.push(SentMail {
                         return_path: envelope.split(['<', '>']).nth(1).unwrap().to_owned(),
                         envelope: envelope.clone(),
                         text: parsed.body_text(0).unwrap().into_owned(),
@@ -187,9 +171,10 @@ impl Office {
     }
 
     /// Waits for a webhook call with this type of event or of report, and skips others.
-    pub(super) async fn event(&mut self, kind: &str) -> Value {
+    pub(super) async fn await_event(&mut self, kind: &str) -> Value {
         loop {
-            let event = tokio::time::timeout(HANG, self.webhook.recv()).await.expect(kind).unwrap();
+            let event = tokio::time::timeout(EVENT_TIMEOUT, self.webhook.recv()).await;
+            let event = event.unwrap_or_else(|_| panic!("timed out awaiting the event {kind}")).unwrap();
             if event["type"] == kind || event["report"]["type"] == kind {
                 return event;
             }
@@ -197,32 +182,33 @@ impl Office {
     }
 
     /// Delivers a report about this mail. Returns whether the gateway acted on it.
-    pub(super) async fn report(&mut self, letter: &Letter, report: &str) -> bool {
-        let answers = self.postfix.send("", &[&letter.return_path], report).await;
-        assert!(answers[0].starts_with("250 "), "{answers:?}");
-        answers[0].ends_with("noted")
+    pub(super) async fn send_report(&mut self, letter: &SentMail, report: &str) -> bool {
+        let replies = self.postfix.send("", &[&letter.return_path], report).await;
+        assert!(replies[0].starts_with("250 "), "{replies:?}");
+        replies[0].ends_with("noted")
     }
 
-    pub(super) async fn shown(&self, mail: &Mail) -> Value {
+    pub(super) async fn get_mail(&self, mail: &Mail) -> Value {
         self.json(&format!("/mails/{}", mail.id)).await
     }
 
     /// Submits a form on the mail's page.
-    pub(super) async fn press(&self, mail: &Mail, action: &str, form: &[(&str, &str)]) -> String {
-        let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+    pub(super) async fn submit_form(&self, mail: &Mail, action: &str, form: &[(&str, &str)]) -> String {
+        let link = self.gateway.store.expect_delivery(&mail.exchange).await.link;
         let page = crate::services::smtp::page(&self.gateway.config, &link).unwrap();
         self.client.post(format!("{page}/{action}")).form(form).send().await.unwrap().text().await.unwrap()
     }
 
     /// Ends the mail as the cluster's verdict would.
-    pub(super) async fn end(&self, mail: &Mail, stage: Stage) {
+    pub(super) async fn set_stage(&self, mail: &Mail, stage: Stage) {
         let outcome = TaskOutcome::Reached { stage, at: Some(fairpost::now()) };
         self.gateway.store.complete(&Task::Follow { mail: mail.id.clone() }, &outcome).await.unwrap();
     }
 
-    pub(super) async fn finished(&self, task: Task) {
+    /// Waits until the task is done.
+    pub(super) async fn await_task(&self, task: Task) {
         let mut changes = self.gateway.store.watch_tasks();
-        while self.gateway.store.has_task(&task).await.unwrap() {
+        while self.gateway.store.is_queued(&task).await {
             changes.changed().await.unwrap();
         }
     }
