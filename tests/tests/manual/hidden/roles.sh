@@ -6,6 +6,7 @@ only_with() {
     role=$(mktemp -d -p "$HOST")
     chmod 0755 "$role"
     [ "$1" = none ] || mv "$@" "$role"
-    trap 'find "$role" -mindepth 1 -maxdepth 1 -exec mv -t "$HOST/desk" {} +' EXIT
+    # An earlier page may have left a directory of the same name on the desk.
+    trap 'find "$role" -mindepth 1 -maxdepth 1 -exec mv --backup=numbered -t "$HOST/desk" {} +' EXIT
     cd "$role"
 }
