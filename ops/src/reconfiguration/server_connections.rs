@@ -118,5 +118,6 @@ pub(super) async fn statuses(servers: &[ServerConnection]) -> Vec<Result<NodeSta
 }
 
 pub(super) fn failure_text(status: &Status) -> String {
-    format!("is not participating: {}", status.message())
+    let reason = if status.message().is_empty() { status.code().description() } else { status.message() };
+    format!("is not participating: {reason}")
 }
