@@ -37,9 +37,11 @@ def measure(binaries: pathlib.Path, directory: pathlib.Path, seconds: int) -> Re
         first_wait = recipients.open_new_mail("first.sealed")
         with recipients.arriving() as attempts:
             time.sleep(DURATION_FACTOR * seconds)
-        if not any(metrics.get("fairpost_direct_verdicts_total") for metrics in cluster.metrics()):
-            raise Failure("the log has decided the mails")
+        if any(metrics.get("fairpost_leading") for metrics in cluster.metrics()):
+            raise Failure("the cluster has elected a leader, so its log may have decided mails")
     waits = [attempt.result() for attempt in attempts if not attempt.exception()]
+    if not waits:
+        raise Failure(f"no recipient has opened a mail: {attempts[0].exception()}")
     say(f"  {len(waits)} of {len(attempts)} recipients have opened their mails")
     return {
         "first": first_wait,
