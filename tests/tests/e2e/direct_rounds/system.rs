@@ -83,6 +83,17 @@ async fn a_direct_verdict_survives_restarts_and_a_refresh() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn mails_are_decided_until_the_next_epoch_starts() {
+    // The next epoch starts two skews after its view is signed, which is long after this test's deadline.
+    let settings = Settings { skew_millis: 300_000, ..Settings::default() };
+    let (mut cluster, people) = start_without_leader(settings).await;
+    seal_and_open(&cluster, &people, 0).await;
+    cluster.reconfigure(&["key", "refresh"]).await.unwrap();
+    seal_and_open(&cluster, &people, 0).await;
+    assert_eq!(cluster.direct_verdict_count(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_direct_verdict_is_audited_and_recovered() {
     let (mut cluster, people) = start_without_leader(Settings::default()).await;
     let (mut sealed, desk) = (seal_and_open(&cluster, &people, 0).await, Desk::new(&cluster));

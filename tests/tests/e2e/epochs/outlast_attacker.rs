@@ -14,7 +14,7 @@ use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::raft_log_reset::{EraId, ResetVote};
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue::{LogAttack, ResetVoting, Rogue};
-use fairpost_tests::{Cluster, call, eventually, request, sign_request, with_timeout};
+use fairpost_tests::{Cluster, call, eventually, get_proof, request, sign_request, with_timeout};
 use futures::future::join_all;
 
 use super::HOUR;
@@ -89,6 +89,9 @@ async fn open_despite_planted_leaf(cluster: &Cluster, work: &EarlierWork, mail: 
         eventually("a verdict despite the planted leaf", redeem).await.unwrap().state(),
         State::Released
     );
+    let (cluster_id, sender) = (cluster.trust.cluster(), &work.people.sender);
+    let proof = async || get_proof(&channel, cluster_id, sender, mail.nro()).await.ok();
+    assert_eq!(eventually("a proof despite the planted leaf", proof).await.unwrap().state(), State::Released);
 }
 
 /// Keeps requests waiting for the log until `fairpostctl status` names the repair.
@@ -125,9 +128,11 @@ async fn outlast(attack: LogAttack) -> Duration {
                 announce_invented_checkpoint(&cluster, &attacker.rogue).await;
             }
             if attack == LogAttack::ThreeLedgers {
-                open_despite_planted_leaf(&cluster, &work, &attacker.planted_mails[0]).await;
+                let (mail, started_at) = (&attacker.planted_mails[0], Instant::now());
+                open_despite_planted_leaf(&cluster, &work, mail).await;
+                longest_wait.set(started_at.elapsed());
             }
-            longest_wait.set(decide_new_mails(&cluster, &mut work).await);
+            longest_wait.set(decide_new_mails(&cluster, &mut work).await.max(longest_wait.get()));
             with_timeout("a revocation under attack", work.add_revocation(&cluster)).await.unwrap();
             work.assert_revocations_hold(&cluster, &HONEST).await;
             work.assert_proofs_are_served(&cluster, &HONEST).await;
