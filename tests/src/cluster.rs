@@ -376,6 +376,7 @@ impl Cluster {
     }
 
     /// Returns how many mails were decided in direct rounds. It reads the logs, because a restart resets the metrics.
+    /// A server logs only a few such lines a minute, so a large count is a lower bound.
     pub fn direct_verdict_count(&self) -> usize {
         let logs = Vec::from_iter((0..self.nodes.len()).map(|node| self.log(node)));
         let lines = logs
