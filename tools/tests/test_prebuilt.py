@@ -84,6 +84,14 @@ class Prebuilt(unittest.TestCase):
         self.assertTrue(self.compiles(CARGO_PKG_VERSION="0.1.0+1.0.0"))
         self.assertTrue(self.compiles(TARGET="aarch64-unknown-linux-gnu"))
 
+    def test_only_debug_builds_merge_the_sources(self):
+        self.write("rocksdb_lib_sources.txt", "db/a.cc\ndb/c.cc\n")
+        self.write("clang++", '#!/bin/sh\necho "$@"')
+        for source in ("a", "c"):
+            arguments = f"-o out.o -c rocksdb/db/{source}.cc"
+            self.assertEqual(self.shell(f"./cxx {arguments}", PROFILE="release").stdout.decode().strip(), arguments)
+        self.assertIn(b"-include rocksdb/db/a.cc", self.shell("./cxx -o out.o -c rocksdb/db/c.cc").stdout)
+
     def test_all_visible_symbols_have_its_prefix(self):
         self.fetch('asm(".pushsection .data; .type facet, %gnu_unique_object; facet: .byte 0; .popsection"); return 5;')
         visible = self.shell("nm --extern-only --defined-only -P fairpost-rocksdb/*/rocksdb.o | cut -d' ' -f1").stdout
