@@ -8,7 +8,7 @@ PROGRAMS = fairpost fairpostd fairpostctl fairpost-gateway
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 DENY = $(TARGET)/tools/bin/cargo-deny --locked check
 
-.PHONY: help setup build install demo gateway check test test-system test-long fuzz lint deny advisories docs bench deb dist
+.PHONY: help setup build install demo gateway check test test-system test-long coverage fuzz lint deny advisories docs bench deb dist
 
 help:
 	@echo "make demo        start a four-server cluster and send certified mails through it, step by step"
@@ -19,6 +19,7 @@ help:
 	@echo "make test        test each part of the product, with real clusters; needs no root"
 	@echo "make test-system run all other tests; needs root, and installs Postfix, PostgreSQL, Chromium and more"
 	@echo "make test-long   run fuzzers, models and fault injection for hours, with new seeds; needs the same"
+	@echo "make coverage    report which code the tests of make test and CI reach; needs the same"
 	@echo "make fuzz        run each fuzz target under libFuzzer for 30 seconds"
 	@echo "make lint        check formatting, clippy, dependencies, layers, Python and shell scripts"
 	@echo "make advisories  check the dependencies for known vulnerabilities; needs a network"
@@ -57,6 +58,11 @@ test: setup
 test-system test-long:
 	tools/setup test
 	tools/test --$(@:test-%=%)
+
+coverage:
+	tools/setup test
+	tools/setup coverage
+	tools/coverage
 
 fuzz:
 	@tools/setup fuzz

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 CARGO = os.environ.get("CARGO", "cargo")
 MODULE = re.compile(r"\bmod (\w+)")
@@ -91,28 +92,47 @@ def test_build(programs: list[Program]) -> list[str]:
     return ["test", "--no-run", *(f"--package={package}" for package in packages), *sorted(targets)]
 
 
-def cargo(arguments: list[str]) -> dict[Path, str]:
-    """Runs cargo, and returns the test executables by their root source file. It names only Fairpost's own crates."""
+def artifacts(arguments: list[str]) -> Iterator[dict[str, Any]]:
+    """Runs cargo, and yields its message about each artifact. Its progress report names only Fairpost's own crates."""
     command = [CARGO, *arguments, "--locked", "--quiet", "--message-format=json-render-diagnostics"]
-    executables, libraries = {}, 0
+    libraries = 0
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         for message in map(json.loads, process.stdout or []):
             if message["reason"] != "compiler-artifact":
                 continue
-            root, is_test = Path(message["target"]["src_path"]), message["profile"]["test"]
-            if is_test and message["executable"]:
-                executables[root] = message["executable"]
+            yield message
             if message["fresh"]:
                 continue
             if message["package_id"].startswith("path+"):
-                print(f"compiled {'the tests of ' if is_test else ''}{os.path.relpath(root)}", file=sys.stderr)
+                root = os.path.relpath(message["target"]["src_path"])
+                print(f"compiled {'the tests of ' if message['profile']['test'] else ''}{root}", file=sys.stderr)
             elif (libraries := libraries + 1) % 50 == 0:
                 print(f"compiled {libraries} libraries", file=sys.stderr)
     if process.returncode:
         sys.exit(process.returncode)
-    return executables
+
+
+def cargo(arguments: list[str]) -> dict[Path, str]:
+    """Runs cargo, and returns the test executables by their root source file."""
+    tests = [message for message in artifacts(arguments) if message["profile"]["test"] and message["executable"]]
+    return {Path(message["target"]["src_path"]): message["executable"] for message in tests}
+
+
+def executables(arguments: list[str]) -> list[str]:
+    """Runs cargo, and returns all executables."""
+    return [message["executable"] for message in artifacts(arguments) if message["executable"]]
 
 
 def listed(executable: str, *options: str) -> list[str]:
     output = subprocess.check_output([executable, "--list", *options], text=True)
     return re.findall(r"^(.*): test$", output, re.MULTILINE)
+
+
+def ignore_reasons(executable: str) -> dict[str, str]:
+    """The text of each #[ignore]. libtest does not list it, but prints it when it skips the test."""
+    reasons = dict.fromkeys(listed(executable, "--ignored"), "")
+    # Without names, the program would run all its tests.
+    if reasons:
+        output = subprocess.check_output([executable, "--exact", *reasons], text=True)
+        reasons.update(re.findall(r"^test (\S+).* \.\.\. ignored, (.*)$", output, re.MULTILINE))
+    return reasons
