@@ -4,8 +4,8 @@
 
 /// More levels than any format here has.
 const MAX_DEPTH: usize = 24;
-/// How many items [`understated`] looks at, since each costs a copy of the input.
-const MAX_SWEPT: usize = 256;
+/// How many items [`with_short_lengths`] mutates, since each costs a copy of the input.
+const MAX_UNDERSTATED_ITEMS: usize = 256;
 
 /// A CBOR data item.
 #[derive(Clone, Debug)]
@@ -35,10 +35,10 @@ pub(crate) enum Edit {
     Major(u8),
     /// Resizes the content, and adjusts the length to match.
     Resize(usize),
-    /// Duplicates the list element at this index. `Without` removes it, and `First` moves it to the front.
-    Twice(usize),
-    Without(usize),
-    First(usize),
+    /// Duplicates the list element at this index. `Remove` removes it, and `MoveToFront` moves it to the front.
+    Duplicate(usize),
+    Remove(usize),
+    MoveToFront(usize),
     /// Wraps the item in this many arrays.
     Nest(usize),
     /// Replaces the item with these bytes.
@@ -51,9 +51,9 @@ struct Cursor<'a> {
 
 impl Cursor<'_> {
     fn take(&mut self, count: u64) -> Option<Vec<u8>> {
-        let (taken, rest) = self.rest.split_at_checked(usize::try_from(count).ok()?)?;
+        let (bytes, rest) = self.rest.split_at_checked(usize::try_from(count).ok()?)?;
         self.rest = rest;
-        Some(taken.to_vec())
+        Some(bytes.to_vec())
     }
 
     fn node(&mut self, depth: usize) -> Option<Node> {
@@ -89,7 +89,7 @@ impl Cursor<'_> {
     }
 }
 
-/// The list that `bytes` are, to their end.
+/// Parses `bytes` as one list without trailing data.
 fn parse_list(bytes: &[u8], depth: usize) -> Option<Node> {
     let mut cursor = Cursor { rest: bytes };
     let node = cursor.node(depth)?;
@@ -103,19 +103,19 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Node> {
 
 /// Returns copies of `bytes` in which one array or map declares an entry less than it has. Decoders with optional
 /// fields tend to overlook that, and random mutations rarely produce it alone.
-pub(crate) fn understated(bytes: &[u8]) -> Vec<Vec<u8>> {
+pub(crate) fn with_short_lengths(bytes: &[u8]) -> Vec<Vec<u8>> {
     let Some(tree) = parse(bytes) else { return Vec::new() };
-    let understate = |place| {
+    let understate = |index| {
         let mut tree = tree.clone();
-        let node = tree.nth(place)?;
+        let node = tree.nth(index)?;
         let Node::List { major: 4 | 5, value, .. } = *node else { return None };
         node.apply(&Edit::Value(value.checked_sub(1)?));
         Some(tree.to_bytes())
     };
-    (0..tree.count().min(MAX_SWEPT)).filter_map(understate).collect()
+    (0..tree.count().min(MAX_UNDERSTATED_ITEMS)).filter_map(understate).collect()
 }
 
-fn head(major: u8, value: u64, out: &mut Vec<u8>) {
+fn write_head(major: u8, value: u64, out: &mut Vec<u8>) {
     let wide = value.to_be_bytes();
     let (info, width) = match value {
         0..=23 => (value as u8, 0),
@@ -138,14 +138,14 @@ impl Node {
 
     fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Self::Number { major, value } => head(*major, *value, out),
+            Self::Number { major, value } => write_head(*major, *value, out),
             Self::String { major, bytes } => {
-                head(*major, bytes.len() as u64, out);
+                write_head(*major, bytes.len() as u64, out);
                 out.extend_from_slice(bytes);
             }
             Self::Wrapped(inner) => {
                 let bytes = inner.to_bytes();
-                head(2, bytes.len() as u64, out);
+                write_head(2, bytes.len() as u64, out);
                 out.extend_from_slice(&bytes);
             }
             Self::List { major, value, items } => {
@@ -154,7 +154,7 @@ impl Node {
                     5 => items.len().div_ceil(2) as u64,
                     _ => *value,
                 };
-                head(*major, count, out);
+                write_head(*major, count, out);
                 items.iter().for_each(|item| item.write(out));
             }
             Self::Raw(bytes) => out.extend_from_slice(bytes),
@@ -171,27 +171,27 @@ impl Node {
     }
 
     /// Returns the item at this index, in encoding order.
-    pub(crate) fn nth(&mut self, place: usize) -> Option<&mut Self> {
-        if place == 0 {
+    pub(crate) fn nth(&mut self, index: usize) -> Option<&mut Self> {
+        if index == 0 {
             return Some(self);
         }
-        let mut place = place - 1;
+        let mut index = index - 1;
         let items = match self {
-            Self::Wrapped(inner) => return inner.nth(place),
+            Self::Wrapped(inner) => return inner.nth(index),
             Self::List { items, .. } => items,
             _ => return None,
         };
         for item in items {
             let count = item.count();
-            if place < count {
-                return item.nth(place);
+            if index < count {
+                return item.nth(index);
             }
-            place -= count;
+            index -= count;
         }
         None
     }
 
-    /// The length of its head, its major type, and what follows the head.
+    /// Returns the item's major type, and the bytes after its head.
     fn split(&self) -> (u8, Vec<u8>) {
         let bytes = self.to_bytes();
         let first = bytes.first().copied().unwrap_or_default();
@@ -209,7 +209,7 @@ impl Node {
             (Edit::Value(new), _) => {
                 let (major, content) = self.split();
                 let mut bytes = Vec::new();
-                head(major, *new, &mut bytes);
+                write_head(major, *new, &mut bytes);
                 *self = Self::Raw([bytes, content].concat());
             }
             (Edit::LongHead, _) => {
@@ -227,13 +227,13 @@ impl Node {
                 let (major, content) = self.split();
                 *self = Self::Raw([&[major << 5 | 31], &content[..], &[0xff]].concat());
             }
-            (Edit::Major(major), Self::Number { major: own, .. } | Self::String { major: own, .. }) => {
-                *own = major % 8;
+            (Edit::Major(major), Self::Number { major: old, .. } | Self::String { major: old, .. }) => {
+                *old = major % 8;
             }
             (Edit::Major(major), _) => {
                 let (_, content) = self.split();
                 let mut bytes = Vec::new();
-                head(major % 8, content.len() as u64, &mut bytes);
+                write_head(major % 8, content.len() as u64, &mut bytes);
                 *self = Self::Raw([bytes, content].concat());
             }
             (Edit::Resize(length), Self::String { bytes, .. }) => bytes.resize(*length, b'a'),
@@ -242,16 +242,16 @@ impl Node {
                     items.resize((*length).min(4096), last);
                 }
             }
-            (Edit::Twice(place), Self::List { items, .. }) => {
-                if let Some(item) = items.get(*place % items.len().max(1)).cloned() {
-                    items.insert(*place % items.len(), item);
+            (Edit::Duplicate(index), Self::List { items, .. }) => {
+                if let Some(item) = items.get(*index % items.len().max(1)).cloned() {
+                    items.insert(*index % items.len(), item);
                 }
             }
-            (Edit::Without(place), Self::List { items, .. }) if !items.is_empty() => {
-                drop(items.remove(*place % items.len()));
+            (Edit::Remove(index), Self::List { items, .. }) if !items.is_empty() => {
+                drop(items.remove(*index % items.len()));
             }
-            (Edit::First(place), Self::List { items, .. }) if !items.is_empty() => {
-                let item = items.remove(*place % items.len());
+            (Edit::MoveToFront(index), Self::List { items, .. }) if !items.is_empty() => {
+                let item = items.remove(*index % items.len());
                 items.insert(0, item);
             }
             (Edit::Nest(levels), _) => {

@@ -6,11 +6,11 @@ use proptest::sample::Index;
 use crate::MAX_ERROR;
 use crate::cbor::{self, Edit};
 
-/// How many strings of a seed [`unquotable`] changes.
-const STRINGS: usize = 32;
+/// How many strings of a seed [`with_hostile_strings`] changes.
+const MAX_CHANGED_STRINGS: usize = 32;
 
-/// Numbers at which counting goes wrong.
-const EXTREMES: [u64; 16] = [
+/// Boundary values of integers and of their encodings.
+const BOUNDARY_VALUES: [u64; 16] = [
     0,
     1,
     23,
@@ -29,8 +29,8 @@ const EXTREMES: [u64; 16] = [
     u64::MAX,
 ];
 
-/// Text that is often not thought of.
-const SPECIAL: [&[u8]; 22] = [
+/// Text that parsers tend to mishandle.
+const SPECIAL_STRINGS: [&[u8]; 22] = [
     b"\0",
     b"\r",
     b"\n",
@@ -67,12 +67,12 @@ pub(crate) enum Change {
     Insert(Index, Vec<u8>),
     Special(Index, Index),
     Remove(Index, u16),
-    Cut(Index),
+    Truncate(Index),
     Repeat(Index, u8, u16),
     Extreme(Index, u8, Index),
     Splice {
         at: Index,
-        of: Index,
+        source: Index,
         from: Index,
         to: Index,
     },
@@ -84,16 +84,16 @@ pub(crate) enum Change {
 
 fn edit() -> impl Strategy<Value = Edit> {
     prop_oneof![
-        3 => any::<Index>().prop_map(|place| Edit::Value(*place.get(&EXTREMES))),
+        3 => any::<Index>().prop_map(|index| Edit::Value(*index.get(&BOUNDARY_VALUES))),
         1 => any::<u64>().prop_map(Edit::Value),
         1 => (0..70_000_u64).prop_map(Edit::Value),
         1 => Just(Edit::LongHead),
         1 => Just(Edit::Indefinite),
         1 => any::<u8>().prop_map(Edit::Major),
         2 => prop_oneof![0..70_usize, Just(1000), Just(70_000)].prop_map(Edit::Resize),
-        1 => (0..8_usize).prop_map(Edit::Twice),
-        1 => (0..8_usize).prop_map(Edit::Without),
-        1 => (0..8_usize).prop_map(Edit::First),
+        1 => (0..8_usize).prop_map(Edit::Duplicate),
+        1 => (0..8_usize).prop_map(Edit::Remove),
+        1 => (0..8_usize).prop_map(Edit::MoveToFront),
         1 => prop_oneof![1..4_usize, Just(200), Just(100_000)].prop_map(Edit::Nest),
         1 => prop::collection::vec(any::<u8>(), 0..6).prop_map(Edit::Replace),
     ]
@@ -104,16 +104,16 @@ pub(crate) fn change() -> impl Strategy<Value = Change> {
         2 => (any::<Index>(), 0..8_u8).prop_map(|(at, bit)| Change::Flip(at, bit)),
         2 => (any::<Index>(), any::<u8>()).prop_map(|(at, byte)| Change::Set(at, byte)),
         1 => (any::<Index>(), prop::collection::vec(any::<u8>(), 1..8)).prop_map(|(at, bytes)| Change::Insert(at, bytes)),
-        1 => (any::<Index>(), any::<Index>()).prop_map(|(at, which)| Change::Special(at, which)),
+        1 => (any::<Index>(), any::<Index>()).prop_map(|(at, choice)| Change::Special(at, choice)),
         1 => (any::<Index>(), 1..64_u16).prop_map(|(at, count)| Change::Remove(at, count)),
-        1 => any::<Index>().prop_map(Change::Cut),
+        1 => any::<Index>().prop_map(Change::Truncate),
         1 => (any::<Index>(), 1..64_u8, 2..300_u16).prop_map(|(at, length, times)| Change::Repeat(at, length, times)),
-        1 => (any::<Index>(), 0..4_u8, any::<Index>()).prop_map(|(at, width, which)| Change::Extreme(at, width, which)),
+        1 => (any::<Index>(), 0..4_u8, any::<Index>()).prop_map(|(at, width, value)| Change::Extreme(at, width, value)),
         1 => (any::<Index>(), any::<Index>(), any::<Index>(), any::<Index>())
-            .prop_map(|(at, of, from, to)| Change::Splice { at, of, from, to }),
+            .prop_map(|(at, source, from, to)| Change::Splice { at, source, from, to }),
         8 => (any::<Index>(), edit()).prop_map(|(at, edit)| Change::Item(at, edit)),
-        1 => (any::<Index>(), any::<Index>(), 0..3_u8).prop_map(|(from, to, how)| Change::Line(from, to, how)),
-        1 => (any::<Index>(), any::<Index>()).prop_map(|(at, which)| Change::Number(at, which)),
+        1 => (any::<Index>(), any::<Index>(), 0..3_u8).prop_map(|(from, to, kind)| Change::Line(from, to, kind)),
+        1 => (any::<Index>(), any::<Index>()).prop_map(|(at, choice)| Change::Number(at, choice)),
     ]
 }
 
@@ -121,77 +121,77 @@ impl Change {
     /// Mutates `bytes`. Splices take their pieces from `seeds`.
     pub(crate) fn apply(&self, bytes: &mut Vec<u8>, seeds: &[&[u8]], words: &[&[u8]]) {
         let length = bytes.len();
-        let at = |place: &Index| place.index(length.max(1));
+        let at = |position: &Index| position.index(length.max(1));
         match self {
-            Self::Flip(place, bit) => {
-                if let Some(byte) = bytes.get_mut(at(place)) {
+            Self::Flip(position, bit) => {
+                if let Some(byte) = bytes.get_mut(at(position)) {
                     *byte ^= 1 << bit;
                 }
             }
-            Self::Set(place, to) => {
-                if let Some(byte) = bytes.get_mut(at(place)) {
+            Self::Set(position, to) => {
+                if let Some(byte) = bytes.get_mut(at(position)) {
                     *byte = *to;
                 }
             }
-            Self::Insert(place, new) => splice(bytes, place.index(length + 1), 0, new),
-            Self::Special(place, which) => {
-                splice(bytes, place.index(length + 1), 0, which.get::<&[u8]>(&SPECIAL))
+            Self::Insert(position, new) => splice(bytes, position.index(length + 1), 0, new),
+            Self::Special(position, choice) => {
+                splice(bytes, position.index(length + 1), 0, choice.get::<&[u8]>(&SPECIAL_STRINGS))
             }
-            Self::Remove(place, count) => splice(bytes, at(place), usize::from(*count), b""),
-            Self::Cut(place) => bytes.truncate(place.index(length + 1)),
-            Self::Repeat(place, count, times) => {
-                let at = at(place);
-                let piece = bytes.get(at..(at + usize::from(*count)).min(length)).unwrap_or_default();
-                let piece = piece.repeat((*times).into());
-                splice(bytes, at.min(length), 0, &piece);
+            Self::Remove(position, count) => splice(bytes, at(position), usize::from(*count), b""),
+            Self::Truncate(position) => bytes.truncate(position.index(length + 1)),
+            Self::Repeat(position, count, times) => {
+                let at = at(position);
+                let chunk = bytes.get(at..(at + usize::from(*count)).min(length)).unwrap_or_default();
+                let chunk = chunk.repeat((*times).into());
+                splice(bytes, at.min(length), 0, &chunk);
             }
-            Self::Extreme(place, width, which) => {
+            Self::Extreme(position, width, choice) => {
                 let width = 1_usize << width;
-                let number = which.get(&EXTREMES).to_be_bytes();
-                splice(bytes, at(place), width, number.get(8 - width..).unwrap_or_default());
+                let number = choice.get(&BOUNDARY_VALUES).to_be_bytes();
+                splice(bytes, at(position), width, number.get(8 - width..).unwrap_or_default());
             }
-            Self::Splice { at: place, of, from, to } => {
+            Self::Splice { at: position, source, from, to } => {
                 if seeds.is_empty() {
                     return;
                 }
-                let other = of.get::<&[u8]>(seeds);
+                let other = source.get::<&[u8]>(seeds);
                 let (from, to) = (from.index(other.len() + 1), to.index(other.len() + 1));
-                let piece = other.get(from.min(to)..from.max(to)).unwrap_or_default();
-                splice(bytes, place.index(length + 1), 0, piece);
+                let chunk = other.get(from.min(to)..from.max(to)).unwrap_or_default();
+                splice(bytes, position.index(length + 1), 0, chunk);
             }
-            Self::Item(place, _) if !words.is_empty() => {
-                let choice = place.index((length + 1) * words.len());
+            Self::Item(position, _) if !words.is_empty() => {
+                let choice = position.index((length + 1) * words.len());
                 let word = words.get(choice % words.len()).copied().unwrap_or_default();
                 splice(bytes, choice / words.len(), 0, word);
             }
-            Self::Item(place, edit) => {
+            Self::Item(position, edit) => {
                 if let Some(mut tree) = cbor::parse(bytes) {
                     let count = tree.count();
-                    if let Some(node) = tree.nth(place.index(count)) {
+                    if let Some(node) = tree.nth(position.index(count)) {
                         node.apply(edit);
                     }
                     *bytes = tree.to_bytes();
                 }
             }
-            Self::Line(from, to, how) => {
+            Self::Line(from, to, kind) => {
                 let mut lines: Vec<&[u8]> = bytes.split_inclusive(|byte| *byte == b'\n').collect();
                 if lines.is_empty() {
                     return;
                 }
                 let (from, to) = (from.index(lines.len()), to.index(lines.len()));
-                match how {
+                match kind {
                     0 => drop(lines.remove(from)),
                     1 => lines.swap(from, to),
                     _ => lines.insert(to, lines.get(from).copied().unwrap_or_default()),
                 }
                 *bytes = lines.concat();
             }
-            Self::Number(place, which) => {
-                let digit = |place: usize| bytes.get(place).is_some_and(u8::is_ascii_digit);
-                let start = (at(place)..length).find(|place| digit(*place));
+            Self::Number(position, choice) => {
+                let digit = |index: usize| bytes.get(index).is_some_and(u8::is_ascii_digit);
+                let start = (at(position)..length).find(|index| digit(*index));
                 if let Some(start) = start {
-                    let count = (start..length).take_while(|place| digit(*place)).count();
-                    splice(bytes, start, count, which.get::<&[u8]>(&NUMBERS));
+                    let count = (start..length).take_while(|index| digit(*index)).count();
+                    splice(bytes, start, count, choice.get::<&[u8]>(&NUMBERS));
                 }
             }
         }
@@ -200,9 +200,9 @@ impl Change {
 
 /// Copies of a text in which one quoted string gains a control character, or outgrows an error. They stay valid JSON or
 /// TOML, which random mutations rarely do, and so reach the errors that quote a value.
-pub(crate) fn unquotable(seed: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+pub(crate) fn with_hostile_strings(seed: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let quotes = str::from_utf8(seed).unwrap_or_default().match_indices(['"', '\'']);
-    quotes.step_by(2).take(STRINGS).flat_map(|(at, _)| {
+    quotes.step_by(2).take(MAX_CHANGED_STRINGS).flat_map(|(at, _)| {
         ["\u{9b}".as_bytes(), &[b'a'; MAX_ERROR]].map(|text| {
             let mut bytes = seed.to_vec();
             splice(&mut bytes, at + 1, 0, text);
@@ -211,7 +211,7 @@ pub(crate) fn unquotable(seed: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     })
 }
 
-/// Puts `new` in the place of `count` bytes from `at` on, as far as there are so many.
+/// Replaces up to `count` bytes at `at` with `new`.
 fn splice(bytes: &mut Vec<u8>, at: usize, count: usize, new: &[u8]) {
     let at = at.min(bytes.len());
     let end = (at + count).min(bytes.len());

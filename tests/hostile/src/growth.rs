@@ -9,13 +9,13 @@ use std::time::Duration;
 use crate::Target;
 use crate::cbor::{self, Edit, Node};
 
-/// Less than this is not looked at.
-const SHORT: Duration = Duration::from_millis(40);
-/// So much longer than a tenth of the input may take.
-const RATIO: u32 = 40;
+/// Shorter runs pass whatever their ratio.
+const MIN_COMPARED_TIME: Duration = Duration::from_millis(40);
+/// How many times longer ten times the input may take.
+const MAX_TIME_RATIO: u32 = 40;
 
-/// Pieces that are repeated.
-const PIECES: [&[u8]; 24] = [
+/// Large inputs repeat one of these.
+const PATTERNS: [&[u8]; 24] = [
     b"\0",
     b"\xff",
     b"a",
@@ -42,7 +42,7 @@ const PIECES: [&[u8]; 24] = [
     b"\n\n--b\nContent-Type: multipart/mixed; boundary=b\n",
 ];
 
-/// Reads the time that this thread has worked.
+/// Returns this thread's CPU time.
 pub(crate) type Clock = fn() -> Duration;
 
 /// Checks a target against every generated input pattern, at two sizes. Without a clock, no times are compared.
@@ -51,24 +51,25 @@ pub(crate) fn check(target: &Target, clock: Option<Clock>) -> Result<(), String>
     let now = clock.unwrap_or(|| Duration::ZERO);
     for shape in shapes(target) {
         let (small, large) = (shape.make(longest / 10), shape.make(longest));
-        let checked = |input: &[u8]| {
-            let began = now();
-            target.check(input).map(|_| now() - began).map_err(|fault| {
-                format!("{}: {} bytes of {}: {fault}", target.name(), input.len(), shape.what)
+        let timed_check = |input: &[u8]| {
+            let started_at = now();
+            target.check(input).map(|_| now() - started_at).map_err(|violation| {
+                format!("{}: {} bytes of {}: {violation}", target.name(), input.len(), shape.description)
             })
         };
-        let (fast, slow) = (checked(&small)?, checked(&large)?);
-        if slow <= SHORT.max(fast * RATIO / 2) {
+        let (small_time, large_time) = (timed_check(&small)?, timed_check(&large)?);
+        if large_time <= MIN_COMPARED_TIME.max(small_time * MAX_TIME_RATIO / 2) {
             continue;
         }
-        // A suspicion is measured again: a processor that was shared makes a short run look long.
-        let [fast, slow] = [&small, &large].map(|input| best(now, 3, || target.work(input)));
-        if slow > fast.max(Duration::from_micros(100)) * RATIO {
+        // Measure again, because a shared CPU can make a short run look long.
+        let [small_time, large_time] =
+            [&small, &large].map(|input| shortest_time(now, 3, || target.decode_only(input)));
+        if large_time > small_time.max(Duration::from_micros(100)) * MAX_TIME_RATIO {
             return Err(format!(
-                "{}: {} bytes of {} take {slow:?}, {} bytes take {fast:?}: more than linear",
+                "{}: {} bytes of {} take {large_time:?}, {} bytes take {small_time:?}: more than linear",
                 target.name(),
                 large.len(),
-                shape.what,
+                shape.description,
                 small.len(),
             ));
         }
@@ -82,22 +83,22 @@ pub fn assert_within(factor: u32, work: impl Fn(), reference: impl Fn()) {
     work();
     reference();
     if let Some(now) = crate::Effort::from_environment().clock() {
-        let (work, reference) = (best(now, 10, work), best(now, 10, reference));
+        let (work, reference) = (shortest_time(now, 10, work), shortest_time(now, 10, reference));
         assert!(work < reference * factor, "{work:?} is not less than {factor} times {reference:?}");
     }
 }
 
-fn best(now: Clock, runs: usize, work: impl Fn()) -> Duration {
+fn shortest_time(now: Clock, runs: usize, work: impl Fn()) -> Duration {
     let run = |_| {
-        let began = now();
+        let started_at = now();
         work();
-        now() - began
+        now() - started_at
     };
     (0..runs).map(run).min().unwrap_or_default()
 }
 
 struct Shape {
-    what: String,
+    description: String,
     make: Box<dyn Fn(usize) -> Vec<u8>>,
 }
 
@@ -108,36 +109,36 @@ impl Shape {
 }
 
 fn shapes(target: &Target) -> Vec<Shape> {
-    let mut shapes: Vec<Shape> = PIECES
+    let mut shapes: Vec<Shape> = PATTERNS
         .iter()
-        .map(|piece| Shape {
-            what: format!("{:?}", String::from_utf8_lossy(piece)),
-            make: Box::new(|length| repeated(piece, length)),
+        .map(|pattern| Shape {
+            description: format!("{:?}", String::from_utf8_lossy(pattern)),
+            make: Box::new(|length| repeated(pattern, length)),
         })
         .collect();
     for &word in &target.words {
         let start = target.seeds().first().cloned().unwrap_or_default();
         shapes.push(Shape {
-            what: format!("seed 0 and {:?}", String::from_utf8_lossy(word)),
+            description: format!("seed 0 and {:?}", String::from_utf8_lossy(word)),
             make: Box::new(move |length| [start.clone(), repeated(word, length)].concat()),
         });
     }
-    for (place, seed) in target.seeds().iter().take(2).cloned().enumerate() {
+    for (index, seed) in target.seeds().iter().take(2).cloned().enumerate() {
         let whole = seed.clone();
         shapes.push(Shape {
-            what: format!("seed {place} again and again"),
+            description: format!("seed {index} repeated"),
             make: Box::new(move |length| repeated(&whole, length)),
         });
         let start = seed.clone();
         shapes.push(Shape {
-            what: format!("seed {place} and zeros"),
+            description: format!("seed {index} and zeros"),
             make: Box::new(move |length| [start.clone(), vec![0; length]].concat()),
         });
         let Some(tree) = cbor::parse(&seed) else {
             let (front, back) = seed.split_at(seed.len() / 2);
             let (front, back) = (front.to_vec(), back.to_vec());
             shapes.push(Shape {
-                what: format!("the middle of seed {place}"),
+                description: format!("the middle of seed {index}"),
                 make: Box::new(move |length| [&front[..], &vec![b'A'; length], &back].concat()),
             });
             continue;
@@ -146,16 +147,16 @@ fn shapes(target: &Target) -> Vec<Shape> {
         for item in (0..count).step_by(count.div_ceil(24)) {
             let tree = tree.clone();
             shapes.push(Shape {
-                what: format!("item {item} of seed {place}"),
-                make: Box::new(move |length| grown(tree.clone(), item, length)),
+                description: format!("item {item} of seed {index}"),
+                make: Box::new(move |length| grow_item(tree.clone(), item, length)),
             });
         }
     }
     shapes
 }
 
-/// The tree with one item grown to about this length: a string longer, a list with its last item many times.
-fn grown(mut tree: Node, item: usize, length: usize) -> Vec<u8> {
+/// Encodes the tree with one item grown to about `length`: a string is padded, and a list repeats its last item.
+fn grow_item(mut tree: Node, item: usize, length: usize) -> Vec<u8> {
     match tree.nth(item) {
         // `Edit::Resize` caps a list's length, which would make both sizes of the input the same.
         Some(Node::List { items, .. }) => {
@@ -169,9 +170,9 @@ fn grown(mut tree: Node, item: usize, length: usize) -> Vec<u8> {
     tree.to_bytes()
 }
 
-fn repeated(piece: &[u8], length: usize) -> Vec<u8> {
+fn repeated(pattern: &[u8], length: usize) -> Vec<u8> {
     // An iterator over single bytes would take longer than most decoders.
-    let mut bytes = piece.repeat(length.div_ceil(piece.len().max(1)));
+    let mut bytes = pattern.repeat(length.div_ceil(pattern.len().max(1)));
     bytes.truncate(length);
     bytes
 }

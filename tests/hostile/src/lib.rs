@@ -71,19 +71,19 @@ pub fn run(targets: Vec<Target>) {
     }
     let effort = Effort::from_environment();
     let only = std::env::var("FAIRPOST_FUZZ_ONLY").unwrap_or_default();
-    let chosen = targets.into_iter().filter(|target| target.name().contains(&only));
-    let mut faults = Vec::new();
-    for target in chosen {
-        let began = cpu_time();
-        faults.extend(effort.spend(&target).err());
-        let time = cpu_time() - began;
+    let selected = targets.into_iter().filter(|target| target.name().contains(&only));
+    let mut violations = Vec::new();
+    for target in selected {
+        let started_at = cpu_time();
+        violations.extend(effort.fuzz(&target).err());
+        let time = cpu_time() - started_at;
         let (name, executions) = (target.name(), target.executions.get());
         println!("{name}: {executions} inputs in {time:.1?} of CPU time, seed {}", effort.seed);
     }
-    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+    assert!(violations.is_empty(), "{}", violations.join("\n\n"));
 }
 
-/// How much is tried.
+/// How many mutations a run tries, for how long, and from which seed.
 #[derive(Clone, Copy, Debug)]
 struct Effort {
     cases: u32,
@@ -96,8 +96,8 @@ impl Effort {
         let number = |name: &str| std::env::var(name).ok().map(|text| number(name, &text));
         let seed = match std::env::var("FAIRPOST_FUZZ_SEED").as_deref() {
             Ok("time") => {
-                let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-                since.unwrap_or_default().as_secs()
+                let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+                since_epoch.unwrap_or_default().as_secs()
             }
             _ => number("FAIRPOST_FUZZ_SEED").unwrap_or(0),
         };
@@ -108,44 +108,44 @@ impl Effort {
         }
     }
 
-    fn spend(self, target: &Target) -> Result<(), String> {
+    fn fuzz(self, target: &Target) -> Result<(), String> {
         let corpus = corpus::read(target.name())?;
         for file in &corpus {
             target
                 .check(&file.bytes)
-                .and_then(|taken| file.expects(taken))
-                .map_err(|fault| format!("{}: {}: {fault}", target.name(), file.path.display()))?;
+                .and_then(|is_accepted| file.check_outcome(is_accepted))
+                .map_err(|violation| format!("{}: {}: {violation}", target.name(), file.path.display()))?;
         }
-        let write = std::env::var("FAIRPOST_CORPUS").is_ok_and(|asked| asked == "write");
-        for (place, seed) in target.seeds().iter().enumerate() {
+        let write = std::env::var("FAIRPOST_CORPUS").is_ok_and(|value| value == "write");
+        for (index, seed) in target.seeds().iter().enumerate() {
             if write {
-                corpus::write(target.name(), &format!("valid-{place}"), seed);
+                corpus::write(target.name(), &format!("valid-{index}"), seed);
             }
             match target.check(seed) {
                 Ok(true) => {}
                 Ok(false) => {
                     let error = target.error(seed).unwrap_or_default();
-                    return Err(format!("{}: seed {place} is refused: {error}", target.name()));
+                    return Err(format!("{}: seed {index} is refused: {error}", target.name()));
                 }
-                Err(fault) => return Err(format!("{}: seed {place}: {fault}", target.name())),
+                Err(violation) => return Err(format!("{}: seed {index}: {violation}", target.name())),
             }
-            for bytes in cbor::understated(seed) {
-                target.check(&bytes).map_err(|fault| {
-                    format!("{}: seed {place} with a wrong length: {fault}", target.name())
+            for bytes in cbor::with_short_lengths(seed) {
+                target.check(&bytes).map_err(|violation| {
+                    format!("{}: seed {index} with a wrong length: {violation}", target.name())
                 })?;
             }
-            for bytes in change::unquotable(seed) {
-                target.check_mutation(&bytes).map_err(|fault| {
-                    format!("{}: seed {place} with a changed string: {fault}", target.name())
+            for bytes in change::with_hostile_strings(seed) {
+                target.check_mutation(&bytes).map_err(|violation| {
+                    format!("{}: seed {index} with a changed string: {violation}", target.name())
                 })?;
             }
         }
         let seeds: Vec<&[u8]> =
             target.seeds().iter().chain(corpus.iter().map(|file| &file.bytes)).map(Vec::as_slice).collect();
-        let (mut round, began) = (self.seed, Instant::now());
+        let (mut round, started_at) = (self.seed, Instant::now());
         loop {
-            plan::try_all(target, &seeds, self.cases, round)?;
-            if self.time.is_none_or(|time| began.elapsed() >= time) {
+            plan::run_mutations(target, &seeds, self.cases, round)?;
+            if self.time.is_none_or(|time| started_at.elapsed() >= time) {
                 break;
             }
             round = round.wrapping_add(1);

@@ -44,8 +44,8 @@ fn prepare(target: &Target, directory: &Path) -> io::Result<Vec<CString>> {
     let files = corpus::read(target.name()).map_err(io::Error::other)?;
     fs::create_dir_all(directory.join("corpus"))?;
     let mut longest = 4096;
-    for (place, seed) in target.seeds().iter().chain(files.iter().map(|file| &file.bytes)).enumerate() {
-        fs::write(directory.join(format!("corpus/seed-{place}")), seed)?;
+    for (index, seed) in target.seeds().iter().chain(files.iter().map(|file| &file.bytes)).enumerate() {
+        fs::write(directory.join(format!("corpus/seed-{index}")), seed)?;
         longest = longest.max(2 * seed.len());
     }
     let path = directory.display();
@@ -81,8 +81,8 @@ fn drive(arguments: Vec<CString>) -> ! {
 unsafe extern "C" fn check(data: *const u8, size: usize) -> c_int {
     // SAFETY: libFuzzer passes an allocation of `size` bytes, also for 0, and keeps it until this returns.
     let bytes = unsafe { slice::from_raw_parts(data, size) };
-    if let Some(fault) = TARGET.with_borrow(|target| target.as_ref()?.check_mutation(bytes).err()) {
-        eprintln!("violation: {fault}");
+    if let Some(violation) = TARGET.with_borrow(|target| target.as_ref()?.check_mutation(bytes).err()) {
+        eprintln!("violation: {violation}");
         // libFuzzer catches this, and saves the input.
         process::abort();
     }

@@ -14,22 +14,22 @@ thread_local! {
 }
 
 /// A clock that advances only by [`work`].
-const COUNTED: Option<growth::Clock> = Some(|| Duration::from_micros(STEPS.get()));
+const STEP_CLOCK: Option<growth::Clock> = Some(|| Duration::from_micros(STEPS.get()));
 
 fn work(steps: usize) {
     STEPS.set(STEPS.get() + steps as u64);
 }
 
-/// Why it breaks a rule under mutation or growth. What is found is not kept.
-fn fault(target: Target) -> String {
+/// Returns the target's violation under mutation or growth, and deletes the input that the fuzzer has saved.
+fn violation(target: Target) -> String {
     let seeds: Vec<&[u8]> = target.seeds().iter().map(Vec::as_slice).collect();
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../corpus").join(target.name());
-    let found = crate::plan::try_all(&target, &seeds, EFFORT.cases, EFFORT.seed);
-    let found = found.and_then(|()| growth::check(&target, COUNTED));
-    if folder.exists() {
-        std::fs::remove_dir_all(folder).unwrap();
+    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../corpus").join(target.name());
+    let result = crate::plan::run_mutations(&target, &seeds, EFFORT.cases, EFFORT.seed);
+    let result = result.and_then(|()| growth::check(&target, STEP_CLOCK));
+    if directory.exists() {
+        std::fs::remove_dir_all(directory).unwrap();
     }
-    found.unwrap_err()
+    result.unwrap_err()
 }
 
 /// `{0: "tag", 1: h'a1 00 07'}`, where the inner map is what counts.
@@ -42,15 +42,15 @@ fn nested() -> Vec<u8> {
 
 #[test]
 fn a_panic_behind_an_outer_length_is_found_and_shrunk() {
-    // Only who sets the outer length right again gets to a number of two bytes.
+    // A mutation reaches the two-byte number only if it also corrects the outer length.
     let target = Target::new("rules-panic", |bytes| {
         let inner = bytes.get(8..).unwrap_or_default();
         let wraps = bytes.get(7).is_some_and(|head| head & 31 == inner.len() as u8);
         assert!(!(wraps && inner.starts_with(&[0xa1, 0, 0x19])), "two bytes");
         if inner == [0xa1, 0, 7] { Ok(()) } else { Err("at 8") }
     });
-    let fault = fault(target.seed(nested()));
-    assert!(fault.contains("panicked: two bytes"), "{fault}");
+    let violation = violation(target.seed(nested()));
+    assert!(violation.contains("panicked: two bytes"), "{violation}");
 }
 
 #[test]
@@ -59,28 +59,30 @@ fn an_ignored_length_is_found_without_luck() {
         [0x81, 0x80..=0x82, 1, 2] => Ok(vec![0x81, 0x82, 1, 2]),
         _ => Err("at 0"),
     });
-    let fault = Effort { cases: 0, ..EFFORT }.spend(&target.seed([0x81, 0x82, 1, 2])).unwrap_err();
-    assert!(fault.contains("with a wrong length: taken"), "{fault}");
+    let violation = Effort { cases: 0, ..EFFORT }.fuzz(&target.seed([0x81, 0x82, 1, 2])).unwrap_err();
+    assert!(violation.contains("with a wrong length: accepted"), "{violation}");
 }
 
 #[test]
 fn an_echoed_string_is_found_without_luck() {
-    let fault = |shown: fn(&str) -> String| {
+    let violation = |quote: fn(&str) -> String| {
         let target = Target::new("rules-echo", move |bytes| match bytes {
             b"name = 'a'" => Ok(()),
-            _ => Err(shown(&String::from_utf8_lossy(bytes))),
+            _ => Err(quote(&String::from_utf8_lossy(bytes))),
         });
-        Effort { cases: 0, ..EFFORT }.spend(&target.seed("name = 'a'")).unwrap_err()
+        Effort { cases: 0, ..EFFORT }.fuzz(&target.seed("name = 'a'")).unwrap_err()
     };
-    assert!(fault(|text| format!("{text:.20}")).contains("changed string: an error with control characters"));
-    assert!(fault(|text| format!("{text:?}")).contains("changed string: an error of"));
+    assert!(
+        violation(|text| format!("{text:.20}")).contains("changed string: an error with control characters")
+    );
+    assert!(violation(|text| format!("{text:?}")).contains("changed string: an error of"));
 }
 
 #[test]
 fn a_panic_behind_a_keyword_is_found() {
     let target = Target::lenient("rules-keyword", |bytes| assert!(bytes != b"<second>", "keyword"));
-    let fault = fault(target.seed(*b"<>").dictionary(b"first|second"));
-    assert!(fault.contains("panicked: keyword"), "{fault}");
+    let violation = violation(target.seed(*b"<>").dictionary(b"first|second"));
+    assert!(violation.contains("panicked: keyword"), "{violation}");
 }
 
 #[test]
@@ -90,15 +92,15 @@ fn memory_that_the_input_does_not_justify_is_found() {
         drop(std::hint::black_box(Vec::<u8>::with_capacity((claimed as usize).min(1 << 30))));
         Err::<(), _>("at 0")
     });
-    assert!(fault(target.seed([0, 0, 0, 9])).contains("bytes for an input of"));
+    assert!(violation(target.seed([0, 0, 0, 9])).contains("bytes for an input of"));
 }
 
 #[test]
 fn quadratic_work_is_found() {
     let target = |power| Target::lenient("rules-time", move |bytes| work(bytes.len().pow(power)));
-    assert_eq!(growth::check(&target(1), COUNTED), Ok(()));
-    let fault = growth::check(&target(2), COUNTED).unwrap_err();
-    assert!(fault.contains("more than linear"), "{fault}");
+    assert_eq!(growth::check(&target(1), STEP_CLOCK), Ok(()));
+    let violation = growth::check(&target(2), STEP_CLOCK).unwrap_err();
+    assert!(violation.contains("more than linear"), "{violation}");
 }
 
 #[test]
@@ -108,23 +110,23 @@ fn quadratic_work_on_long_lists_is_found() {
         work(items.len().pow(2));
         Ok(())
     });
-    let fault =
-        growth::check(&target.seed([0x81, 0]).longest(200_000).memory(1000, 1 << 20), COUNTED).unwrap_err();
-    assert!(fault.contains("item 0 of seed 0") && fault.contains("more than linear"), "{fault}");
+    let violation = growth::check(&target.seed([0x81, 0]).longest(200_000).memory(1000, 1 << 20), STEP_CLOCK)
+        .unwrap_err();
+    assert!(violation.contains("item 0 of seed 0") && violation.contains("more than linear"), "{violation}");
 }
 
 #[test]
 fn mutations_may_fail_without_naming_a_place() {
     let vague = Target::new("rules-vague", |_| Err::<(), _>("malformed"));
-    assert_eq!(crate::plan::try_all(&vague, &[], 10, 0), Ok(()));
+    assert_eq!(crate::plan::run_mutations(&vague, &[], 10, 0), Ok(()));
     assert!(vague.check(b"").is_err());
-    let steering = Target::new("rules-vague", |_| Err::<(), _>("\u{1b}"));
-    assert!(steering.check_mutation(b"").is_err());
+    let with_escape = Target::new("rules-vague", |_| Err::<(), _>("\u{1b}"));
+    assert!(with_escape.check_mutation(b"").is_err());
 }
 
 #[test]
 fn errors_that_help_nobody_are_found() {
-    for (error, complaint) in [
+    for (error, expected) in [
         (String::new(), "of 0 characters"),
         ("malformed".to_owned(), "names no place"),
         ("at most 7 expected".to_owned(), "names no place"),
@@ -132,8 +134,8 @@ fn errors_that_help_nobody_are_found() {
         ("at 7 ".repeat(400), "characters"),
     ] {
         let target = Target::new("rules-error", move |_| Err::<(), _>(error.clone()));
-        let fault = fault(target.places(&["the size"]));
-        assert!(fault.contains(complaint), "{fault}");
+        let violation = violation(target.places(&["the size"]));
+        assert!(violation.contains(expected), "{violation}");
     }
     let good = Target::new("rules-error", |_| Err::<(), _>("the size: 7 found")).places(&["the size"]);
     assert_eq!(good.check(b""), Ok(false));
@@ -141,12 +143,12 @@ fn errors_that_help_nobody_are_found() {
 
 #[test]
 fn a_second_encoding_is_found() {
-    // Takes leading zeros, and writes none.
+    // The decoder accepts leading bytes, which it drops when it re-encodes.
     let target = Target::one_encoding("rules-encoding", |bytes| match bytes {
         [.., last] => Ok(vec![*last]),
         [] => Err("at 0"),
     });
-    assert!(fault(target.seed([7])).contains("written back in another way from byte"));
+    assert!(violation(target.seed([7])).contains("re-encoded differently from byte"));
 }
 
 #[test]

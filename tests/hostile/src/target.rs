@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// The maximum length of an error message in characters, so that a person can read it.
 pub const MAX_ERROR: usize = 1000;
 
-/// What a decoder made of some bytes: refused with this error, or taken, and perhaps written back.
+/// The decoder's error, or else the re-encoded value if the format has a canonical encoding.
 type Outcome = Result<Option<Vec<u8>>, String>;
 type Decode = Box<dyn Fn(&[u8]) -> Outcome>;
 
@@ -30,7 +30,10 @@ pub struct Target {
 impl Target {
     /// Creates a target for a format in which a value may have several encodings.
     pub fn new<T, E: Display>(name: &'static str, decode: impl Fn(&[u8]) -> Result<T, E> + 'static) -> Self {
-        Self::of(name, Box::new(move |bytes| decode(bytes).map(|_| None).map_err(|error| error.to_string())))
+        Self::build(
+            name,
+            Box::new(move |bytes| decode(bytes).map(|_| None).map_err(|error| error.to_string())),
+        )
     }
 
     /// Creates a target for a format with a canonical encoding. `decode` returns the re-encoded value.
@@ -38,7 +41,7 @@ impl Target {
         name: &'static str,
         decode: impl Fn(&[u8]) -> Result<Vec<u8>, E> + 'static,
     ) -> Self {
-        Self::of(name, Box::new(move |bytes| decode(bytes).map(Some).map_err(|error| error.to_string())))
+        Self::build(name, Box::new(move |bytes| decode(bytes).map(Some).map_err(|error| error.to_string())))
     }
 
     /// Creates a target for a parser that has no error messages, because it reads what it can.
@@ -46,7 +49,7 @@ impl Target {
         Self::new(name, move |bytes| Ok::<_, Infallible>(std::hint::black_box(parse(bytes))))
     }
 
-    fn of(name: &'static str, decode: Decode) -> Self {
+    fn build(name: &'static str, decode: Decode) -> Self {
         let (factor, constant) = (8, 256 << 10);
         Self {
             name,
@@ -118,7 +121,7 @@ impl Target {
     }
 
     /// Decodes `bytes`, and discards the result.
-    pub(crate) fn work(&self, bytes: &[u8]) {
+    pub(crate) fn decode_only(&self, bytes: &[u8]) {
         drop((self.decode)(bytes));
     }
 
@@ -130,7 +133,7 @@ impl Target {
     /// Decodes a fixed input. Returns whether it was accepted, or an error that names the violated rule.
     pub(crate) fn check(&self, bytes: &[u8]) -> Result<bool, String> {
         let Some(error) = self.check_mutation(bytes)? else { return Ok(true) };
-        if names_offset(&error) || self.places.iter().any(|place| error.contains(place)) {
+        if names_offset(&error) || self.places.iter().any(|word| error.contains(word)) {
             return Ok(false);
         }
         Err(format!("an error that names no place: {error:?}"))
@@ -150,19 +153,19 @@ impl Target {
             Some(Err(panic)) => return Err(format!("panicked: {}", panic_message(panic.as_ref()))),
             None => return Err("was not run".to_owned()),
         };
-        let most = self.factor * bytes.len() as u64 + self.constant;
-        if memory.bytes_max > most {
-            let held = memory.bytes_max;
+        let max_bytes = self.factor * bytes.len() as u64 + self.constant;
+        if memory.bytes_max > max_bytes {
+            let peak = memory.bytes_max;
             return Err(format!(
-                "held {held} bytes for an input of {}, at most {most} are allowed",
+                "allocated {peak} bytes for an input of {}, at most {max_bytes} are allowed",
                 bytes.len()
             ));
         }
         match outcome {
-            Ok(Some(written)) if written != bytes => {
-                let at = written.iter().zip(bytes).position(|(a, b)| a != b);
-                let at = at.unwrap_or(written.len().min(bytes.len()));
-                Err(format!("taken, and written back in another way from byte {at} on"))
+            Ok(Some(encoded)) if encoded != bytes => {
+                let at = encoded.iter().zip(bytes).position(|(a, b)| a != b);
+                let at = at.unwrap_or(encoded.len().min(bytes.len()));
+                Err(format!("accepted, but re-encoded differently from byte {at} on"))
             }
             Ok(_) => Ok(None),
             Err(error) => Self::check_error(&error).map(|()| Some(error)),
@@ -175,7 +178,7 @@ impl Target {
             let start: String = error.chars().take(100).collect();
             return Err(format!("an error of {length} characters, 1 to {MAX_ERROR} expected: {start:?}"));
         }
-        // TOML's errors draw a picture of the line. What steers a terminal is no line end.
+        // Allow newlines: TOML's errors quote the line, and a newline can't control a terminal.
         if error.chars().any(|char| char.is_control() && char != '\n') {
             return Err(format!("an error with control characters: {error:?}"));
         }
@@ -199,5 +202,5 @@ fn names_offset(text: &str) -> bool {
 /// Returns the message of a caught panic.
 pub fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("something that is no text")
+    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a payload that is not a string")
 }
