@@ -42,14 +42,11 @@ use crate::rogue_cluster::{RogueCluster, RogueRole, wait_for_equal_raft_logs};
 use crate::{Cluster, Settings, run as run_command};
 pub use last_attack::LastAttack;
 
-/// How many members are honest; the rogue is the last.
-const HONEST: usize = 3;
-/// After how many rounds all is checked.
-const ROUNDS: usize = 6;
-/// How long a party tries.
-const TRY: Duration = Duration::from_secs(6);
-/// How long the rogue stands for election.
-const STAND: Duration = Duration::from_secs(12);
+/// The rogue has the index after theirs.
+const HONEST_NODES: usize = 3;
+const ROUNDS_PER_CHECK: usize = 6;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(12);
 const LAST_LEVEL_WITH_RESETS: u16 = 4;
 /// The skew of clusters whose rogue is replaced, because a reconfiguration waits for two skews.
 const SHORT_SKEW_MILLIS: u64 = 5_000;
@@ -66,26 +63,26 @@ pub enum Attack {
     /// Equivocates: signs different roots of the evidence log.
     Roots,
     /// Answers Raft messages with a far higher term.
-    Boasts,
+    HigherTerm,
     /// Submits commands with forged evidence.
     Forgeries,
     /// Gives parties false responses.
     Denials,
     /// Wins an election, sends each node different entries, votes for some of them, and falls silent.
-    Reign,
+    ForkedLog,
 }
 
-const DEEDS: [Attack; 10] = [
+const ATTACKS: [Attack; 10] = [
     Attack::Silence,
     Attack::Shares,
     Attack::Votes,
     Attack::Roots,
-    Attack::Boasts,
+    Attack::HigherTerm,
     Attack::Forgeries,
     Attack::Denials,
-    Attack::Reign,
-    Attack::Reign,
-    Attack::Reign,
+    Attack::ForkedLog,
+    Attack::ForkedLog,
+    Attack::ForkedLog,
 ];
 
 /// The fault that an honest node suffers in one round.
@@ -98,32 +95,29 @@ pub enum NodeFault {
     /// The node is partitioned from everybody.
     Isolated,
     /// The node is partitioned from the other honest nodes.
-    Parted,
+    Partitioned,
     /// The node is paused with SIGSTOP, and later resumed.
-    Stopped,
+    Paused,
 }
 
-const MISHAPS: [NodeFault; 6] = [
+const NODE_FAULTS: [NodeFault; 6] = [
     NodeFault::None,
     NodeFault::None,
     NodeFault::Kill,
     NodeFault::Isolated,
-    NodeFault::Parted,
-    NodeFault::Stopped,
+    NodeFault::Partitioned,
+    NodeFault::Paused,
 ];
 
 /// The statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub struct ChaosStats {
-    /// How often each attack was carried out.
-    pub deeds: BTreeMap<Attack, usize>,
-    /// How often each fault was injected.
-    pub mishaps: BTreeMap<NodeFault, usize>,
+    pub attacks: BTreeMap<Attack, usize>,
+    pub faults: BTreeMap<NodeFault, usize>,
     /// How often the rogue became leader.
-    pub reigns: usize,
+    pub elections_won: usize,
     /// The attack that each cluster has ended with.
     pub last_attacks: Vec<LastAttack>,
-    /// The number of exchanges.
     pub exchanges: usize,
     /// How often the invariants were checked.
     pub checks: usize,
@@ -131,19 +125,20 @@ pub struct ChaosStats {
 
 impl fmt::Display for ChaosStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { deeds, mishaps, reigns, last_attacks, exchanges, checks } = self;
-        write!(f, "{exchanges} exchanges, {checks} checks, led {reigns} times; ")?;
-        write!(f, "{deeds:?}; {mishaps:?}; {last_attacks:?}")
+        let Self { attacks, faults, elections_won, last_attacks, exchanges, checks } = self;
+        write!(f, "{exchanges} exchanges, {checks} checks, led {elections_won} times; ")?;
+        write!(f, "{attacks:?}; {faults:?}; {last_attacks:?}")
     }
 }
 
-struct Mix {
-    stage: RogueCluster,
+struct ChaosTest {
+    testbed: RogueCluster,
     network: Network,
     random: ChaCha8Rng,
     mails: Vec<SealedMail>,
+    /// The verdicts that parties have received since the last check.
     seen: Vec<(ExchangeId, Verdict)>,
-    counts: ChaosStats,
+    stats: ChaosStats,
 }
 
 /// Runs the test for at least `length`, and ends with a check of the invariants. Call it inside a sandbox. `level` is
@@ -153,136 +148,140 @@ struct Mix {
 ///
 /// Lists the violations. The rounds since the last check are logged on standard output.
 pub async fn run(seed: u64, length: Duration, level: Option<u16>) -> anyhow::Result<ChaosStats> {
-    let network = Network::start(HONEST, seed).await?;
-    let mut settings = Settings { nodes: HONEST + 1, level, ..Settings::default() };
-    let mut attacks = DEEDS.to_vec();
+    let network = Network::start(HONEST_NODES, seed).await?;
+    let mut settings = Settings { nodes: HONEST_NODES + 1, level, ..Settings::default() };
+    let mut attacks = ATTACKS.to_vec();
     let resets_log = level.is_some_and(|level| level <= LAST_LEVEL_WITH_RESETS);
     if !resets_log {
-        attacks.retain(|attack| *attack != Attack::Reign);
+        attacks.retain(|attack| *attack != Attack::ForkedLog);
         settings.skew_millis = SHORT_SKEW_MILLIS;
     }
-    let stage = Box::pin(start_cluster(settings)).await?;
+    let testbed = Box::pin(start_cluster(settings)).await?;
     let random = ChaCha8Rng::seed_from_u64(seed);
-    let mut mix = Mix { stage, network, random, mails: vec![], seen: vec![], counts: ChaosStats::default() };
-    let began = Instant::now();
+    let mut test =
+        ChaosTest { testbed, network, random, mails: vec![], seen: vec![], stats: ChaosStats::default() };
+    let started_at = Instant::now();
     loop {
-        for _ in 0..ROUNDS {
-            let attack = *attacks.choose(&mut mix.random).unwrap_or(&Attack::Silence);
-            Box::pin(mix.run_round(attack)).await?;
+        for _ in 0..ROUNDS_PER_CHECK {
+            let attack = *attacks.choose(&mut test.random).unwrap_or(&Attack::Silence);
+            Box::pin(test.run_round(attack)).await?;
         }
-        Box::pin(mix.heal_and_check()).await.with_context(|| format!("after {:?}", began.elapsed()))?;
+        Box::pin(test.heal_and_check()).await.with_context(|| format!("after {:?}", started_at.elapsed()))?;
         if !resets_log {
-            Box::pin(mix.run_last_attack()).await.with_context(|| format!("after {:?}", began.elapsed()))?;
+            Box::pin(test.run_last_attack())
+                .await
+                .with_context(|| format!("after {:?}", started_at.elapsed()))?;
         }
-        println!("{:?}: {}", began.elapsed(), mix.counts);
-        if began.elapsed() >= length {
-            return Ok(mix.counts);
+        println!("{:?}: {}", started_at.elapsed(), test.stats);
+        if started_at.elapsed() >= length {
+            return Ok(test.stats);
         }
         if !resets_log {
-            mix.stage = Box::pin(start_cluster(settings)).await?;
+            test.testbed = Box::pin(start_cluster(settings)).await?;
         }
     }
 }
 
 async fn start_cluster(settings: Settings) -> anyhow::Result<RogueCluster> {
-    // The rogue is outside, where the clients are; so is the node whose place it takes.
-    let hosts: Vec<IpAddr> = (0..=HONEST).map(|host| Network::address(host).into()).collect();
+    // The rogue, and the node that it replaces, run on the clients' host.
+    let hosts: Vec<IpAddr> = (0..=HONEST_NODES).map(|host| Network::address(host).into()).collect();
     let mut cluster = Cluster::create_on_hosts(settings, &hosts)?;
-    for (index, node) in cluster.nodes.iter_mut().enumerate().take(HONEST) {
+    for (index, node) in cluster.nodes.iter_mut().enumerate().take(HONEST_NODES) {
         let namespace = format!("--net=/run/netns/{}", Network::namespace(index));
         node.set_wrapper(["nsenter", &namespace, "--"], vec![]);
     }
-    RogueCluster::start_from(cluster, RogueRole::Member(HONEST)).await
+    RogueCluster::start_from(cluster, RogueRole::Member(HONEST_NODES)).await
 }
 
-impl Mix {
-    async fn run_round(&mut self, deed: Attack) -> anyhow::Result<()> {
-        let mut mishap = *MISHAPS.choose(&mut self.random).unwrap_or(&NodeFault::None);
-        let mut node = self.random.gen_range(0..HONEST);
+impl ChaosTest {
+    async fn run_round(&mut self, attack: Attack) -> anyhow::Result<()> {
+        let mut fault = *NODE_FAULTS.choose(&mut self.random).unwrap_or(&NodeFault::None);
+        let mut node = self.random.gen_range(0..HONEST_NODES);
         let mut branch = None;
-        if deed == Attack::Reign {
-            // Without the leader the others need the rogue's grant to elect anybody, and it has all that they have.
-            let (leads, log) = self.leader_and_log_tip().await?;
-            (branch, node) = (Some(log), leads);
-            mishap = if self.random.r#gen() { NodeFault::Kill } else { NodeFault::Stopped };
+        if attack == Attack::ForkedLog {
+            // With the leader gone, an election needs the rogue, whose log is as long as anybody's.
+            let (leader, tip) = self.leader_and_log_tip().await?;
+            (branch, node) = (Some(tip), leader);
+            fault = if self.random.r#gen() { NodeFault::Kill } else { NodeFault::Paused };
         }
-        println!("{deed:?}, {mishap:?} of node {node}");
-        *self.counts.deeds.entry(deed).or_default() += 1;
-        *self.counts.mishaps.entry(mishap).or_default() += 1;
+        println!("{attack:?}, {fault:?} of node {node}");
+        *self.stats.attacks.entry(attack).or_default() += 1;
+        *self.stats.faults.entry(fault).or_default() += 1;
         let mut contested = Vec::new();
         for _ in 0..self.random.gen_range(2..5) {
-            contested.push(self.stage.seal()?);
+            contested.push(self.testbed.seal()?);
         }
-        self.counts.exchanges += contested.len();
-        self.inject_fault(mishap, node, deed == Attack::Reign)?;
-        let later = if deed == Attack::Reign { 3000..6000 } else { 100..2500 };
-        let later = Duration::from_millis(self.random.gen_range(later));
-        let parties = party_requests(&self.stage, &contested, &mut self.random)?;
+        self.stats.exchanges += contested.len();
+        self.inject_fault(fault, node, attack == Attack::ForkedLog)?;
+        let fault_duration = if attack == Attack::ForkedLog { 3000..6000 } else { 100..2500 };
+        let fault_duration = Duration::from_millis(self.random.gen_range(fault_duration));
+        let requests = party_requests(&self.testbed, &contested, &mut self.random)?;
         let mut random = ChaCha8Rng::from_rng(&mut self.random)?;
         let seen = {
-            let (stage, network) = (&self.stage, &self.network);
-            let process = stage.cluster.process_id(node);
-            let rogue = run_attack(stage, deed, branch, &contested, &mut random);
-            let ends = async {
-                tokio::time::sleep(later).await;
-                match mishap {
-                    // In the middle of it all.
+            let (testbed, network) = (&self.testbed, &self.network);
+            let process = testbed.cluster.process_id(node);
+            let rogue = run_attack(testbed, attack, branch, &contested, &mut random);
+            let end_fault = async {
+                tokio::time::sleep(fault_duration).await;
+                match fault {
+                    // The kill comes while requests are in flight.
                     NodeFault::Kill => send_signal(process, "KILL"),
-                    NodeFault::Stopped => send_signal(process, "CONT"),
+                    NodeFault::Paused => send_signal(process, "CONT"),
                     _ => network.set_all(Link::CLEAR),
                 }
             };
-            let (seen, led, ()) = tokio::join!(join_all(parties), rogue, ends);
-            self.counts.reigns += usize::from(led?);
+            let (seen, was_elected, ()) = tokio::join!(join_all(requests), rogue, end_fault);
+            self.stats.elections_won += usize::from(was_elected?);
             seen
         };
         self.seen.extend(seen.into_iter().flatten());
         self.mails.extend(contested);
-        if mishap == NodeFault::Kill {
-            self.stage.cluster.kill(node)?;
-            self.stage.cluster.launch(node)?;
+        if fault == NodeFault::Kill {
+            self.testbed.cluster.kill(node)?;
+            self.testbed.cluster.launch(node)?;
         }
         Ok(())
     }
 
-    fn inject_fault(&mut self, mishap: NodeFault, node: usize, at_once: bool) -> anyhow::Result<()> {
-        match mishap {
-            NodeFault::Kill if at_once => self.stage.cluster.signal(node, "KILL")?,
+    fn inject_fault(&mut self, fault: NodeFault, node: usize, kills_at_once: bool) -> anyhow::Result<()> {
+        match fault {
+            NodeFault::Kill if kills_at_once => self.testbed.cluster.signal(node, "KILL")?,
             NodeFault::None | NodeFault::Kill => {}
             NodeFault::Isolated => self.network.isolate(node),
-            NodeFault::Parted => self.network.partition(&[node]),
-            NodeFault::Stopped => self.stage.cluster.signal(node, "STOP")?,
+            NodeFault::Partitioned => self.network.partition(&[node]),
+            NodeFault::Paused => self.testbed.cluster.signal(node, "STOP")?,
         }
         Ok(())
     }
 
     /// Clears the rogue's blame as an operator, because nobody elects a convicted member.
     async fn clear_blame(&self) -> anyhow::Result<()> {
-        let (dir, liar) = (self.stage.cluster.path().display().to_string(), self.stage.rogue_name());
-        let words = ["blame", "clear", &liar, "--yes", "--cluster-name", "test", "--dir", &dir];
-        run_command("fairpostctl", words, b"").await?;
+        let (dir, rogue) = (self.testbed.cluster.path().display().to_string(), self.testbed.rogue_name());
+        let arguments = ["blame", "clear", &rogue, "--yes", "--cluster-name", "test", "--dir", &dir];
+        run_command("fairpostctl", arguments, b"").await?;
         Ok(())
     }
 
     /// Returns the leader's index and the tip of its log. Reads the tip from a follower, which it restarts.
     async fn leader_and_log_tip(&mut self) -> anyhow::Result<(usize, LogBranch)> {
         self.clear_blame().await?;
-        let honest = self.stage.honest.clone();
+        let honest = self.testbed.honest.clone();
         loop {
-            wait_for_equal_raft_logs(&self.stage.cluster, &honest).await?;
-            let cluster = &mut self.stage.cluster;
-            let leads = cluster.leader_among(&honest).await?;
-            let follower = *honest.iter().find(|node| **node != leads).context("nobody follows")?;
+            wait_for_equal_raft_logs(&self.testbed.cluster, &honest).await?;
+            let cluster = &mut self.testbed.cluster;
+            let leader = cluster.leader_among(&honest).await?;
+            let follower =
+                *honest.iter().find(|node| **node != leader).context("no honest node is a follower")?;
             // A killed server would lose the ledger's entries that it has not flushed.
             cluster.stop(follower).await?;
             let branch = LogBranch::from_stopped_node(cluster, follower).await?;
             cluster.launch(follower)?;
             cluster.wait_ready(follower).await?;
-            // Exchanges that are contested from before may have gone on.
-            let status = cluster.status(leads).await?;
+            // Contested exchanges of earlier rounds may have extended the log meanwhile.
+            let status = cluster.status(leader).await?;
             if status.role == "leader" && status.last_log_index == log_id_encoding::within(branch.last.index)
             {
-                return Ok((leads, branch));
+                return Ok((leader, branch));
             }
         }
     }
@@ -290,53 +289,54 @@ impl Mix {
     /// Heals the network, and silences the rogue.
     fn heal(&mut self) -> anyhow::Result<()> {
         self.network.set_all(Link::CLEAR);
-        self.stage.rogue.set_share_handler(|_, _| None);
-        self.stage.rogue.set_higher_vote(None);
-        self.stage.rogue.set_following(false);
-        self.stage.rogue.refuse_parties();
-        for node in self.stage.honest.clone() {
-            ensure!(self.stage.cluster.poll_exit(node)?.is_none(), "node {node} has ended by itself");
+        self.testbed.rogue.set_share_handler(|_, _| None);
+        self.testbed.rogue.set_higher_vote(None);
+        self.testbed.rogue.set_following(false);
+        self.testbed.rogue.refuse_parties();
+        for node in self.testbed.honest.clone() {
+            ensure!(self.testbed.cluster.poll_exit(node)?.is_none(), "node {node} has exited unexpectedly");
         }
         Ok(())
     }
 
     async fn heal_and_check(&mut self) -> anyhow::Result<()> {
         self.heal()?;
-        for node in self.stage.honest.clone() {
-            self.stage.cluster.wait_ready(node).await?;
+        for node in self.testbed.honest.clone() {
+            self.testbed.cluster.wait_ready(node).await?;
         }
         let mut mails: Vec<&mut SealedMail> = self.mails.iter_mut().collect();
-        Box::pin(self.stage.check_invariants(&mut mails, &self.seen)).await?;
+        Box::pin(self.testbed.check_invariants(&mut mails, &self.seen)).await?;
         self.mails.clear();
         self.seen.clear();
-        self.counts.checks += 1;
+        self.stats.checks += 1;
         Ok(())
     }
 }
 
 fn send_signal(process: Option<u32>, signal: &str) {
     let Some(process) = process else { return };
-    // It may have ended.
+    // The process may have exited.
     let _ = crate::kill_command().args([&format!("-{signal}"), &process.to_string()]).status();
 }
 
 /// Builds two random requests for each mail, each to a random node. A future returns the verdict that it got.
 fn party_requests<'s>(
-    stage: &'s RogueCluster,
+    testbed: &'s RogueCluster,
     contested: &'s [SealedMail],
     random: &mut ChaCha8Rng,
 ) -> anyhow::Result<Vec<impl Future<Output = Option<(ExchangeId, Verdict)>> + use<'s>>> {
-    let mut asked = Vec::new();
+    let mut requests = Vec::new();
     for sealed in contested {
         for _ in 0..2 {
-            let first = Some(random.gen_range(0..=HONEST));
-            let options = Options { first, deadline: TRY, ..Options::default() };
-            let client = Client::new(stage.cluster.trust.clone(), options)?;
-            let (what, later) = (random.gen_range(0..5), Duration::from_millis(random.gen_range(0..300)));
-            asked.push(async move {
-                tokio::time::sleep(later).await;
-                let (sender, recipient) = (&stage.people.sender, &stage.people.recipient);
-                let outcome = match what {
+            let first = Some(random.gen_range(0..=HONEST_NODES));
+            let options = Options { first, deadline: REQUEST_TIMEOUT, ..Options::default() };
+            let client = Client::new(testbed.cluster.trust.clone(), options)?;
+            let (operation, delay) =
+                (random.gen_range(0..5), Duration::from_millis(random.gen_range(0..300)));
+            requests.push(async move {
+                tokio::time::sleep(delay).await;
+                let (sender, recipient) = (&testbed.people.sender, &testbed.people.recipient);
+                let outcome = match operation {
                     0 => client.withdraw(sender, sealed).await,
                     1 => client.refuse(recipient, sealed).await,
                     2 => client
@@ -347,59 +347,59 @@ fn party_requests<'s>(
                         .ok_or(fairpost::client::Error::NotReached { failures: vec![] }),
                     _ => client.redeem(recipient, sealed).await,
                 };
-                // In a storm some are not served.
+                // A request may fail during a fault.
                 outcome.ok().map(|outcome| (sealed.exchange(), outcome.verdict))
             });
         }
     }
-    Ok(asked)
+    Ok(requests)
 }
 
 /// Makes the rogue carry out an attack. Returns whether the rogue became leader.
 async fn run_attack(
-    stage: &RogueCluster,
-    deed: Attack,
+    testbed: &RogueCluster,
+    attack: Attack,
     branch: Option<LogBranch>,
     contested: &[SealedMail],
     random: &mut ChaCha8Rng,
 ) -> anyhow::Result<bool> {
-    let (rogue, cluster) = (&stage.rogue, &stage.cluster);
+    let (rogue, cluster) = (&testbed.rogue, &testbed.cluster);
     rogue.set_higher_vote(None);
     rogue.refuse_parties();
-    let (secret, salt) = (rogue.key_share().clone(), random.r#gen::<usize>());
-    match deed {
+    let (key_share, salt) = (rogue.key_share().clone(), random.r#gen::<usize>());
+    match attack {
         Attack::Silence => rogue.set_share_handler(|_, _| None),
-        // In all others it gives its share of what suits the asker.
-        Attack::Shares => rogue.set_share_handler(move |asker, exchange| {
-            let kind = salt.wrapping_add(usize::from(asker)) % 5;
+        // During the other attacks, the verdict of its share depends on the requester.
+        Attack::Shares => rogue.set_share_handler(move |requester, exchange| {
+            let kind = salt.wrapping_add(usize::from(requester)) % 5;
             let verdict = Verdict::ALL.get(kind).copied().unwrap_or(Verdict::Released);
-            let mut share = secret.share(verdict, exchange).to_bytes().to_vec();
+            let mut share = key_share.share(verdict, exchange).to_bytes().to_vec();
             if kind == 4 {
                 share.truncate(100);
             }
             Some((verdict, share))
         }),
-        _ => rogue.set_share_handler(move |asker, exchange| {
+        _ => rogue.set_share_handler(move |requester, exchange| {
             let verdict =
-                if (salt >> (asker % 32)) & 1 == 0 { Verdict::Released } else { Verdict::Withdrawn };
-            Some((verdict, secret.share(verdict, exchange).to_bytes().to_vec()))
+                if (salt >> (requester % 32)) & 1 == 0 { Verdict::Released } else { Verdict::Withdrawn };
+            Some((verdict, key_share.share(verdict, exchange).to_bytes().to_vec()))
         }),
     }
-    match deed {
+    match attack {
         Attack::Silence | Attack::Shares => {}
-        Attack::Votes => cast_false_votes(stage, contested, random).await,
-        Attack::Roots => sign_conflicting_roots(stage).await,
-        Attack::Boasts => {
+        Attack::Votes => cast_false_votes(testbed, contested, random).await,
+        Attack::Roots => sign_conflicting_roots(testbed).await,
+        Attack::HigherTerm => {
             let term = [u64::MAX, 1 << 40, 50].choose(random).copied().unwrap_or(u64::MAX);
             rogue.set_higher_vote(Some(RaftVote::new_committed(term, rogue.id())));
         }
         Attack::Forgeries => {
             for sealed in contested {
-                let evidence = stage.before.nro().bytes();
+                let evidence = testbed.before.nro().bytes();
                 let forged = Verdict::ALL
                     .map(|verdict| crate::rogue_cluster::party_command(verdict, sealed, Some(evidence)));
-                for node in &stage.honest {
-                    // Whoever leads answers.
+                for node in &testbed.honest {
+                    // Only the leader accepts them.
                     let _ = rogue.forward(cluster, *node, &forged).await;
                 }
             }
@@ -420,9 +420,9 @@ async fn run_attack(
                 }
             });
         }
-        Attack::Reign => {
+        Attack::ForkedLog => {
             if let Some(branch) = branch {
-                return Box::pin(fork_log_as_leader(stage, branch, contested, random)).await;
+                return Box::pin(fork_log_as_leader(testbed, branch, contested, random)).await;
             }
         }
     }
@@ -430,8 +430,8 @@ async fn run_attack(
 }
 
 /// Votes for, and acknowledges, leaves that were never committed.
-async fn cast_false_votes(stage: &RogueCluster, contested: &[SealedMail], random: &mut ChaCha8Rng) {
-    let Ok(status) = stage.cluster.status(0).await else { return };
+async fn cast_false_votes(testbed: &RogueCluster, contested: &[SealedMail], random: &mut ChaCha8Rng) {
+    let Ok(status) = testbed.cluster.status(0).await else { return };
     for sealed in contested {
         let leaf = Leaf {
             exchange: sealed.exchange(),
@@ -442,55 +442,56 @@ async fn cast_false_votes(stage: &RogueCluster, contested: &[SealedMail], random
             evidence: Some(Digest::of(b"evidence")),
         };
         let sequence = status.sequence + random.gen_range(0..4);
-        let vote = stage.rogue.vote_for_leaves(sequence, (sequence, Digest::of(b"a log")), &[leaf]);
-        for node in &stage.honest {
-            // Some are away.
-            let _ = stage.rogue.cast_votes(&stage.cluster, *node, std::slice::from_ref(&vote)).await;
-            let _ = stage.rogue.acknowledge(&stage.cluster, *node, &leaf).await;
+        let vote = testbed.rogue.vote_for_leaves(sequence, (sequence, Digest::of(b"a log")), &[leaf]);
+        for node in &testbed.honest {
+            // The node may be down.
+            let _ = testbed.rogue.cast_votes(&testbed.cluster, *node, std::slice::from_ref(&vote)).await;
+            let _ = testbed.rogue.acknowledge(&testbed.cluster, *node, &leaf).await;
         }
     }
 }
 
 /// Sends each honest node a vote with a different root of the evidence log.
-async fn sign_conflicting_roots(stage: &RogueCluster) {
-    for node in &stage.honest {
-        let Ok((vote, leaves)) = stage.rogue.fetch_vote(&stage.cluster, *node, 1).await else { continue };
+async fn sign_conflicting_roots(testbed: &RogueCluster) {
+    for node in &testbed.honest {
+        let Ok((vote, leaves)) = testbed.rogue.fetch_vote(&testbed.cluster, *node, 1).await else { continue };
         let number = 2_000_000 + *node as u64;
-        let other = Vote { log_root: Digest::of(&[*node as u8]), number, ..*vote.payload() };
-        let _ =
-            stage.rogue.cast_votes(&stage.cluster, *node, &[(stage.rogue.sign_vote(other), leaves)]).await;
+        let conflicting = Vote { log_root: Digest::of(&[*node as u8]), number, ..*vote.payload() };
+        let votes = [(testbed.rogue.sign_vote(conflicting), leaves)];
+        let _ = testbed.rogue.cast_votes(&testbed.cluster, *node, &votes).await;
     }
 }
 
 /// Wins an election, sends each node random entries for these mails, votes for some, and falls silent. Returns whether
 /// the rogue was elected.
 async fn fork_log_as_leader(
-    stage: &RogueCluster,
+    testbed: &RogueCluster,
     branch: LogBranch,
     contested: &[SealedMail],
     random: &mut ChaCha8Rng,
 ) -> anyhow::Result<bool> {
-    let rogue = &stage.rogue;
-    let Ok(Ok(reign)) = tokio::time::timeout(STAND, rogue.become_leader(branch.last)).await else {
+    let rogue = &testbed.rogue;
+    let Ok(Ok(leadership)) = tokio::time::timeout(ELECTION_TIMEOUT, rogue.become_leader(branch.last)).await
+    else {
         return Ok(false);
     };
-    for node in &stage.honest {
-        let mut own = branch.clone();
+    for node in &testbed.honest {
+        let mut fork = branch.clone();
         for sealed in contested {
             let command: Command = match random.gen_range(0..4) {
-                0 => stage.withdrawal(sealed)?,
-                1 => stage.refusal(sealed)?,
-                _ => stage.receipt(sealed)?,
+                0 => testbed.withdrawal(sealed)?,
+                1 => testbed.refusal(sealed)?,
+                _ => testbed.receipt(sealed)?,
             };
-            let page = own.append(&rogue.identity, reign.leader(), fairpost::now(), &[command])?;
-            // One that is away, or further than this log, does not take it.
-            let shown =
-                tokio::time::timeout(Duration::from_secs(2), reign.send_committed(*node, &page)).await;
-            if !shown.is_ok_and(|shown| shown.is_ok()) {
+            let entry = fork.append(&rogue.identity, leadership.leader(), fairpost::now(), &[command])?;
+            // The node may be down, or have a longer log.
+            let sent =
+                tokio::time::timeout(Duration::from_secs(2), leadership.send_committed(*node, &entry)).await;
+            if !sent.is_ok_and(|sent| sent.is_ok()) {
                 break;
             }
             if random.gen_bool(0.6) {
-                let _ = stage.send_rogue_vote(&page, &[*node]).await;
+                let _ = testbed.send_rogue_vote(&entry, &[*node]).await;
             }
         }
     }

@@ -16,9 +16,9 @@ pub struct Clock {
 impl Clock {
     /// Creates a clock with a zero offset, which is stored in `file`.
     pub fn create(file: &Path) -> anyhow::Result<Self> {
-        let folders = fs::read_dir("/usr/lib")?.filter_map(|entry| Some(entry.ok()?.path()));
-        let library = folders
-            .map(|folder| folder.join("faketime/libfaketimeMT.so.1"))
+        let directories = fs::read_dir("/usr/lib")?.filter_map(|entry| Some(entry.ok()?.path()));
+        let library = directories
+            .map(|directory| directory.join("faketime/libfaketimeMT.so.1"))
             .find(|library| library.is_file())
             .context("libfaketime is missing; `tools/setup test` installs it (Debian: faketime)")?;
         let clock = Self { file: file.to_owned(), library };

@@ -24,42 +24,46 @@ use super::sandbox::command;
 /// A mounted disk image.
 pub struct Disk {
     image: PathBuf,
-    point: PathBuf,
+    mount_point: PathBuf,
     device: String,
     frozen: bool,
 }
 
 impl Disk {
-    /// Creates a disk of this size, and mounts it at `point`, a new directory.
-    pub fn create(image: &Path, point: &Path, mebibytes: u64) -> anyhow::Result<Self> {
+    /// Creates a disk of this size, and mounts it at `mount_point`, a new directory.
+    pub fn create(image: &Path, mount_point: &Path, mebibytes: u64) -> anyhow::Result<Self> {
         fs::File::create_new(image)?.set_len(mebibytes << 20)?;
         // Reserve no blocks for root, so that a full disk is full for the servers too.
         let options = ["-q", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-J", "size=4"];
         command("mkfs.ext4", options.into_iter().chain([path_str(image)?]))?;
-        fs::create_dir(point)?;
-        let (image, point) = (image.to_owned(), point.to_owned());
-        let mut disk = Self { image, point, device: String::new(), frozen: false };
+        fs::create_dir(mount_point)?;
+        let (image, mount_point) = (image.to_owned(), mount_point.to_owned());
+        let mut disk = Self { image, mount_point, device: String::new(), frozen: false };
         disk.mount()?;
         Ok(disk)
     }
 
     fn mount(&mut self) -> anyhow::Result<()> {
-        command("mount", ["-o", "loop,errors=remount-ro", path_str(&self.image)?, path_str(&self.point)?])?;
-        let source = command("findmnt", ["-n", "-o", "SOURCE", "--mountpoint", path_str(&self.point)?])?;
+        command(
+            "mount",
+            ["-o", "loop,errors=remount-ro", path_str(&self.image)?, path_str(&self.mount_point)?],
+        )?;
+        let source =
+            command("findmnt", ["-n", "-o", "SOURCE", "--mountpoint", path_str(&self.mount_point)?])?;
         source.trim().trim_start_matches("/dev/").clone_into(&mut self.device);
         Ok(())
     }
 
     fn ballast_path(&self) -> PathBuf {
-        self.point.join("ballast")
+        self.mount_point.join("ballast")
     }
 
     /// Fills the disk except for `free_bytes`. RocksDB preallocates space for its logs, which a running node would keep
     /// writing to. So no process may be using the disk, and preallocated space is released first.
     pub fn fill_except(&mut self, free_bytes: u64) -> anyhow::Result<()> {
         self.thaw()?;
-        release_preallocated_space(&self.point)?;
-        let spare = self.point.join("spare");
+        release_preallocated_space(&self.mount_point)?;
+        let spare = self.mount_point.join("spare");
         command("fallocate", ["-l", &free_bytes.to_string(), path_str(&spare)?])?;
         self.fill()?;
         Ok(fs::remove_file(spare)?)
@@ -82,17 +86,17 @@ impl Disk {
                 length += step;
             }
         }
-        command("sync", ["-f", path_str(&self.point)?])?;
+        command("sync", ["-f", path_str(&self.mount_point)?])?;
         Ok(())
     }
 
-    /// Fills the disk completely, with a file called `name` in the new directory `folder`.
-    pub fn fill_with(&mut self, folder: &str, name: &str) -> anyhow::Result<()> {
+    /// Fills the disk completely, with a file called `name` in the new directory `directory`.
+    pub fn fill_with(&mut self, directory: &str, name: &str) -> anyhow::Result<()> {
         self.thaw()?;
-        let folder = self.point.join(folder);
-        fs::create_dir(&folder)?;
+        let directory = self.mount_point.join(directory);
+        fs::create_dir(&directory)?;
         self.fill()?;
-        Ok(fs::rename(self.ballast_path(), folder.join(name))?)
+        Ok(fs::rename(self.ballast_path(), directory.join(name))?)
     }
 
     /// Deletes the ballast file.
@@ -111,7 +115,7 @@ impl Disk {
     /// Runs `e2fsck` and remounts the disk. No process may be using it.
     pub fn repair(&mut self) -> anyhow::Result<()> {
         self.thaw()?;
-        command("umount", [path_str(&self.point)?])?;
+        command("umount", [path_str(&self.mount_point)?])?;
         // Exit 1 means "errors were corrected".
         let output = std::process::Command::new("e2fsck").args(["-f", "-y"]).arg(&self.image).output()?;
         anyhow::ensure!(output.status.code().is_some_and(|code| code <= 1), "e2fsck: {output:?}");
@@ -121,7 +125,7 @@ impl Disk {
     /// Blocks every write and sync.
     pub fn freeze(&mut self) -> anyhow::Result<()> {
         if !self.frozen {
-            command("fsfreeze", ["-f", path_str(&self.point)?])?;
+            command("fsfreeze", ["-f", path_str(&self.mount_point)?])?;
             self.frozen = true;
         }
         Ok(())
@@ -130,7 +134,7 @@ impl Disk {
     /// Unblocks writes and syncs.
     pub fn thaw(&mut self) -> anyhow::Result<()> {
         if self.frozen {
-            command("fsfreeze", ["-u", path_str(&self.point)?])?;
+            command("fsfreeze", ["-u", path_str(&self.mount_point)?])?;
             self.frozen = false;
         }
         Ok(())
@@ -144,9 +148,9 @@ impl Drop for Disk {
     }
 }
 
-/// Releases the space that the files below `folder` have preallocated beyond their ends.
-fn release_preallocated_space(folder: &Path) -> anyhow::Result<()> {
-    for entry in fs::read_dir(folder)? {
+/// Releases the space that the files below `directory` have preallocated beyond their ends.
+fn release_preallocated_space(directory: &Path) -> anyhow::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let (path, kind) = entry.and_then(|entry| Ok((entry.path(), entry.file_type()?)))?;
         if kind.is_dir() {
             release_preallocated_space(&path)?;

@@ -111,9 +111,7 @@ impl FaultCluster {
         for index in 0..fault_cluster.cluster.nodes.len() {
             fault_cluster.cluster.launch(index)?;
         }
-        for index in 0..fault_cluster.cluster.nodes.len() {
-            fault_cluster.cluster.wait_ready(index).await?;
-        }
+        fault_cluster.wait_all_ready().await?;
         Ok(fault_cluster)
     }
 
@@ -123,7 +121,7 @@ impl FaultCluster {
         tokio::time::timeout(STATUS_TIMEOUT, self.cluster.status(node)).await.ok()?.ok()
     }
 
-    /// Returns the newest leader among the nodes that answer quickly.
+    /// Returns the leader of the highest term, among the nodes that answer quickly.
     pub async fn leader(&self) -> Option<usize> {
         let statuses = join_all((0..self.cluster.nodes.len()).map(|node| self.status(node))).await;
         let responding = statuses.into_iter().enumerate().filter_map(|(node, status)| Some((node, status?)));
@@ -133,10 +131,12 @@ impl FaultCluster {
             .map(|(node, _)| node)
     }
 
-    /// Waits for a leader other than this node.
+    pub async fn wait_for_leader(&self) -> anyhow::Result<usize> {
+        eventually("a leader", async || self.leader().await).await
+    }
+
     pub async fn wait_for_other_leader(&self, old_leader: usize) -> anyhow::Result<usize> {
-        eventually("another leader", async || self.leader().await.filter(|leader| *leader != old_leader))
-            .await
+        eventually("a new leader", async || self.leader().await.filter(|leader| *leader != old_leader)).await
     }
 
     /// Waits until all nodes are ready and have the same evidence log. Returns their statuses.
@@ -167,13 +167,30 @@ impl FaultCluster {
         self.cluster.kill(node)
     }
 
+    /// Returns whether the node's process has been started and has not exited.
+    pub fn is_running(&mut self, node: usize) -> anyhow::Result<bool> {
+        Ok(self.cluster.poll_exit(node)?.is_none() && self.cluster.process_id(node).is_some())
+    }
+
+    /// Launches a node, and waits until it is ready.
+    pub async fn start_node(&mut self, node: usize) -> anyhow::Result<()> {
+        self.cluster.launch(node)?;
+        self.cluster.wait_ready(node).await
+    }
+
+    pub async fn wait_all_ready(&mut self) -> anyhow::Result<()> {
+        for node in 0..self.cluster.nodes.len() {
+            self.cluster.wait_ready(node).await?;
+        }
+        Ok(())
+    }
+
     /// Restarts the followers one by one, as an upgrade does.
     pub async fn restart_followers(&mut self) -> anyhow::Result<()> {
         let leader = self.cluster.leader().await?;
         for node in (0..self.cluster.nodes.len()).filter(|node| *node != leader) {
             self.cluster.stop(node).await?;
-            self.cluster.launch(node)?;
-            self.cluster.wait_ready(node).await?;
+            self.start_node(node).await?;
         }
         Ok(())
     }
@@ -189,11 +206,10 @@ impl FaultCluster {
             disk.thaw()?;
         }
         for node in 0..self.cluster.nodes.len() {
-            self.cluster.poll_exit(node)?;
-            if self.cluster.nodes.get(node).is_some_and(|node| node.process_id().is_none()) {
-                self.cluster.launch(node)?;
-            } else {
+            if self.is_running(node)? {
                 self.cluster.signal(node, "CONT")?;
+            } else {
+                self.cluster.launch(node)?;
             }
         }
         Ok(())
@@ -212,14 +228,14 @@ impl FaultCluster {
 
     /// Saves the nodes' logs and the notes, and returns their directory.
     fn save_logs(&self) -> anyhow::Result<PathBuf> {
-        let folder = failure_log_directory().join(&self.name);
-        let _ = std::fs::remove_dir_all(&folder);
-        std::fs::create_dir_all(&folder)?;
+        let directory = failure_log_directory().join(&self.name);
+        let _ = std::fs::remove_dir_all(&directory);
+        std::fs::create_dir_all(&directory)?;
         for (index, node) in self.cluster.nodes.iter().enumerate() {
-            std::fs::write(folder.join(format!("{}.log", node.name)), self.cluster.log(index))?;
+            std::fs::write(directory.join(format!("{}.log", node.name)), self.cluster.log(index))?;
         }
-        std::fs::write(folder.join("notes.txt"), &self.notes)?;
-        Ok(folder)
+        std::fs::write(directory.join("notes.txt"), &self.notes)?;
+        Ok(directory)
     }
 }
 
@@ -233,9 +249,9 @@ impl Drop for FaultCluster {
             let _ = disk.thaw();
         }
         if !self.has_passed
-            && let Ok(folder) = self.save_logs()
+            && let Ok(directory) = self.save_logs()
         {
-            println!("{}: the nodes' logs are kept in {}", self.name, folder.display());
+            println!("{}: the nodes' logs are kept in {}", self.name, directory.display());
         }
     }
 }

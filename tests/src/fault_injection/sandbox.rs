@@ -30,7 +30,7 @@ use crate::command::wait_for_output;
 const SANDBOX_VARIABLE: &str = "FAIRPOST_SANDBOX";
 /// The mount point of a sandbox's tmpfs. Outside a sandbox it is empty.
 const SCRATCH_DIRECTORY: &str = "/tmp/fairpost-sandbox";
-/// How much memory the files may take.
+/// Limits the memory that the tmpfs may use.
 const SCRATCH_SIZE: &str = "size=6g";
 
 /// How much longer than its limit a scenario may take to clean up.
@@ -85,8 +85,8 @@ pub fn full_name(module: &str, function: &str) -> String {
 
 fn spawn_sandbox_and_wait(test: &str, limit: Duration) -> anyhow::Result<()> {
     for tool in ["setpriv", "unshare", "mount", "ip"] {
-        let found = Command::new(tool).arg("--help").stdout(Stdio::null()).stderr(Stdio::null()).status();
-        found.with_context(|| format!("{tool} is missing; `tools/setup test` installs it"))?;
+        let probe = Command::new(tool).arg("--help").stdout(Stdio::null()).stderr(Stdio::null()).status();
+        probe.with_context(|| format!("{tool} is missing; `tools/setup test` installs it"))?;
     }
     ensure!(Path::new("/dev/net/tun").exists(), "there is no /dev/net/tun: this kernel gives no TUN devices");
     let unshare = ["--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"];
@@ -145,12 +145,12 @@ fn start_watchdog(test: &str, limit: Duration) -> anyhow::Result<()> {
 /// Thaws all disks of this sandbox.
 fn thaw_all() {
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-    for point in
-        points.filter(|point| Path::new(point).starts_with(SCRATCH_DIRECTORY) && *point != SCRATCH_DIRECTORY)
-    {
+    let mount_points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
+    for mount_point in mount_points.filter(|mount_point| {
+        Path::new(mount_point).starts_with(SCRATCH_DIRECTORY) && *mount_point != SCRATCH_DIRECTORY
+    }) {
         // This fails, harmlessly, for a disk that is not frozen.
-        let _ = Command::new("fsfreeze").args(["-u", point]).stderr(Stdio::null()).status();
+        let _ = Command::new("fsfreeze").args(["-u", mount_point]).stderr(Stdio::null()).status();
     }
 }
 

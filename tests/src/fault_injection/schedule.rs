@@ -39,7 +39,7 @@ pub enum Fault {
     /// These two nodes are partitioned from the rest.
     Split(usize, usize),
     /// Packets between nodes suffer this delay (in milliseconds) and this loss (in percent).
-    Weather(u64, u8),
+    DelayAndLoss(u64, u8),
     /// The node's clock is ahead by this many milliseconds.
     Clock(Target, i64),
     /// The node's disk is full.
@@ -84,7 +84,7 @@ impl Fault {
             Self::Mute(_) => "mute",
             Self::Deaf(_) => "deaf",
             Self::Split(..) => "split",
-            Self::Weather(..) => "delay-and-loss",
+            Self::DelayAndLoss(..) => "delay-and-loss",
             Self::Clock(..) => "clock",
             Self::FullDisk(_) => "disk-full",
             Self::BrokenDisk(_) => "disk-read-only",
@@ -119,28 +119,28 @@ impl fmt::Display for ScheduledFault {
 pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut planned = Vec::new();
-    let mut at = Duration::ZERO;
+    let mut elapsed = Duration::ZERO;
     let mut hidden_faults = Vec::new();
     let mut next_hidden_at = HIDDEN_FAULT_DURATION;
-    while at < length {
-        let calm = Duration::from_millis(random.gen_range(500..2500));
+    while elapsed < length {
+        let pause = Duration::from_millis(random.gen_range(500..2500));
         if hidden_faults.is_empty() {
             hidden_faults = draw_hidden_faults(&mut random, nodes);
         }
-        if at >= next_hidden_at
+        if elapsed >= next_hidden_at
             && let Some(fault) = hidden_faults.pop()
         {
             let lasts = match fault {
                 Fault::Hidden { fault: HiddenFault::LostLogs, .. } => LOST_LOGS_DURATION,
                 _ => HIDDEN_FAULT_DURATION,
             };
-            planned.push(ScheduledFault { after: calm, fault, lasts });
-            at += calm + lasts;
-            next_hidden_at = at + HIDDEN_FAULT_DURATION;
+            planned.push(ScheduledFault { after: pause, fault, lasts });
+            elapsed += pause + lasts;
+            next_hidden_at = elapsed + HIDDEN_FAULT_DURATION;
             continue;
         }
         let lasts = Duration::from_millis(random.gen_range(500..6000));
-        planned.push(ScheduledFault { after: calm, fault: draw_fault(&mut random, nodes), lasts });
+        planned.push(ScheduledFault { after: pause, fault: draw_fault(&mut random, nodes), lasts });
         if random.gen_bool(0.25) {
             planned.push(ScheduledFault {
                 after: Duration::ZERO,
@@ -148,7 +148,7 @@ pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault
                 lasts,
             });
         }
-        at += calm + lasts;
+        elapsed += pause + lasts;
     }
     planned
 }
@@ -183,7 +183,7 @@ fn draw_fault(random: &mut ChaCha8Rng, nodes: usize) -> Fault {
             let one = random.gen_range(0..nodes);
             Fault::Split(one, (one + random.gen_range(1..nodes)) % nodes)
         }
-        9 => Fault::Weather(random.gen_range(5..150), random.gen_range(0..20)),
+        9 => Fault::DelayAndLoss(random.gen_range(5..150), random.gen_range(0..20)),
         10 | 11 => {
             let offsets = [1_000, 2_000, 20_000, 3_600_000];
             let offset = offsets.get(random.gen_range(0..offsets.len())).copied().unwrap_or_default();

@@ -15,93 +15,96 @@ use fairpost_tests::{Settings, eventually, member_channel, peak_memory};
 use crate::scenario;
 use crate::traffic::exchange;
 
-/// Set this to have the server miss more MiB than [`SOME`].
-const MISSED: &str = "FAIRPOST_MISSED_MIB";
-/// More than a server takes in beyond what it has applied, and less than the others keep in their logs by themselves.
-const SOME: u64 = 24;
-/// All that the server may hold.
-const MEMORY: u64 = 512 << 20;
-/// How long its disk stalls at a time.
-const STALL: Duration = Duration::from_millis(250);
-/// How long it may take, also where it misses a gigabyte.
+/// Raises the size of the log that the server misses.
+const MISSED_MIB_VAR: &str = "FAIRPOST_MISSED_MIB";
+/// More than a server's backlog of unapplied entries may hold, and less than the others' logs retain by default.
+const DEFAULT_MISSED_MIB: u64 = 24;
+const MAX_MEMORY: u64 = 512 << 20;
+const DISK_STALL: Duration = Duration::from_millis(250);
+/// The scenario's timeout, which suffices for a missed gigabyte.
 const LONG: Duration = Duration::from_secs(3600);
 
-/// Has the leader order so many MiB while this node is away. They decide nothing: what is decided takes longer to make.
-async fn order(world: &FaultCluster, away: usize, mebibytes: u64) -> anyhow::Result<()> {
-    let (bytes, together) = (64 << 10, 12);
+/// Has the leader append this many MiB. The commands are invalid, because valid ones take longer to create.
+async fn fill_log(testbed: &FaultCluster, absent: usize, mebibytes: u64) -> anyhow::Result<()> {
+    let (bytes, batch_size) = (64 << 10, 12);
     let invalid = ClientCommand { verdict: Verdict::Released, nro: vec![7; bytes], evidence: Some(vec![7]) };
-    let commands = vec![Command::Party(invalid).to_bytes(); together];
+    let commands = vec![Command::Party(invalid).to_bytes(); batch_size];
     let mut peer = None;
-    for _ in 0..(mebibytes << 20).div_ceil((bytes * together) as u64) {
-        let ordered = async || {
+    for _ in 0..(mebibytes << 20).div_ceil((bytes * batch_size) as u64) {
+        let forward = async || {
             if peer.is_none() {
-                let leader = world.leader().await?;
-                let member = (0..4).find(|node| ![away, leader].contains(node))?;
-                let key = read_key(&Config::load(&world.cluster.nodes[member].config).ok()?.identity).ok()?;
-                peer = Some(PeerClient::new(member_channel(&world.cluster, &key, leader).ok()?));
+                let leader = testbed.leader().await?;
+                let member = (0..4).find(|node| ![absent, leader].contains(node))?;
+                let key =
+                    read_key(&Config::load(&testbed.cluster.nodes[member].config).ok()?.identity).ok()?;
+                peer = Some(PeerClient::new(member_channel(&testbed.cluster, &key, leader).ok()?));
             }
-            let ordered = peer.as_mut()?.forward(ForwardRequest { commands: commands.clone() }).await;
-            if ordered.is_err() {
-                // Another may lead by now.
+            let response = peer.as_mut()?.forward(ForwardRequest { commands: commands.clone() }).await;
+            if response.is_err() {
+                // The leader may have changed.
                 peer = None;
             }
-            ordered.ok()
+            response.ok()
         };
-        eventually("entries that decide nothing", ordered).await?;
+        eventually("the leader's acceptance of the filler commands", forward).await?;
     }
     Ok(())
 }
 
-/// A server misses so much, comes back on a slow disk, and is level again while the others go on. Gives whether the
-/// term is the same.
-async fn comes_back(world: &mut FaultCluster, missed: u64) -> anyhow::Result<bool> {
-    let leader = world.wait_for_other_leader(usize::MAX).await?;
-    let away = (leader + 1) % 4;
-    world.cluster.stop(away).await?;
-    order(world, away, missed).await?;
-    let leader = world.wait_for_other_leader(usize::MAX).await?;
-    let before = world.cluster.status(leader).await?;
+/// Restarts a follower that has missed this much of the log, and lets it catch up on a slow disk and under load.
+/// Returns whether the term is unchanged.
+async fn catch_up(testbed: &mut FaultCluster, missed_mib: u64) -> anyhow::Result<bool> {
+    let leader = testbed.wait_for_leader().await?;
+    let absent = (leader + 1) % 4;
+    testbed.cluster.stop(absent).await?;
+    fill_log(testbed, absent, missed_mib).await?;
+    let leader = testbed.wait_for_leader().await?;
+    let old_status = testbed.cluster.status(leader).await?;
 
-    let (back, client) = (Instant::now(), world.cluster.client(leader)?);
-    world.cluster.launch(away)?;
-    let process = world.cluster.process_id(away).context("it does not run")?;
+    let (restarted_at, client) = (Instant::now(), testbed.cluster.client(leader)?);
+    testbed.cluster.launch(absent)?;
+    let process = testbed.cluster.process_id(absent).context("the restarted node has no process")?;
     let mut longest = Duration::ZERO;
     loop {
-        world.disks[away].freeze()?;
-        tokio::time::sleep(STALL).await;
-        world.disks[away].thaw()?;
-        longest = longest.max(exchange(world, &client).await?);
-        ensure!(world.cluster.poll_exit(away)?.is_none(), "it has ended: {}", world.cluster.log(away));
-        let level = |status: &fairpost_api::v1::NodeStatus| status.ready && status.sequence > before.sequence;
-        if world.status(away).await.as_ref().is_some_and(level) {
+        testbed.disks[absent].freeze()?;
+        tokio::time::sleep(DISK_STALL).await;
+        testbed.disks[absent].thaw()?;
+        longest = longest.max(exchange(testbed, &client).await?);
+        ensure!(
+            testbed.cluster.poll_exit(absent)?.is_none(),
+            "the node has exited: {}",
+            testbed.cluster.log(absent)
+        );
+        let has_caught_up =
+            |status: &fairpost_api::v1::NodeStatus| status.ready && status.sequence > old_status.sequence;
+        if testbed.status(absent).await.as_ref().is_some_and(has_caught_up) {
             break;
         }
     }
-    let (took, held) = (back.elapsed(), peak_memory(process).context("it has ended")?);
-    world.wait_for_equal_logs().await?;
-    let term = world.cluster.status(leader).await?.term;
+    let (elapsed, peak) = (restarted_at.elapsed(), peak_memory(process).context("the node has exited")?);
+    testbed.wait_for_equal_logs().await?;
+    let term = testbed.cluster.status(leader).await?.term;
     println!(
-        "{missed} MiB missed: level after {took:?}, {} MiB held, longest opening {longest:?}, term {} before and {term} after",
-        held >> 20,
-        before.term
+        "{missed_mib} MiB missed: caught up after {elapsed:?}, {} MiB of memory, slowest open {longest:?}",
+        peak >> 20
     );
-    ensure!(held < MEMORY, "it held {} MiB", held >> 20);
-    Ok(term == before.term)
+    println!("the term was {}, and is {term}", old_status.term);
+    ensure!(peak < MAX_MEMORY, "the node used {} MiB of memory", peak >> 20);
+    Ok(term == old_status.term)
 }
 
 scenario!(a_server_that_missed_much_comes_back_without_an_election, LONG, async {
-    let missed = std::env::var(MISSED).map_or(Ok(SOME), |text| text.parse())?;
+    let missed_mib = std::env::var(MISSED_MIB_VAR).map_or(Ok(DEFAULT_MISSED_MIB), |text| text.parse())?;
     let settings = Settings { patient: true, ..Settings::default() };
-    let mut world = FaultCluster::start_with_disk_size("away", settings, 8, 256 + missed).await?;
-    if missed > SOME {
+    let mut testbed = FaultCluster::start_with_disk_size("away", settings, 8, 256 + missed_mib).await?;
+    if missed_mib > DEFAULT_MISSED_MIB {
         for node in 0..4 {
-            world.cluster.stop(node).await?;
-            world.cluster.append_config(node, &format!("\n[log]\nkeep_bytes = {}\n", missed << 21))?;
-            world.cluster.launch(node)?;
-            world.cluster.wait_ready(node).await?;
+            testbed.cluster.stop(node).await?;
+            testbed.cluster.append_config(node, &format!("\n[log]\nkeep_bytes = {}\n", missed_mib << 21))?;
+            testbed.start_node(node).await?;
         }
     }
-    ensure!(comes_back(&mut world, missed).await?, "its return caused an election");
-    world.mark_passed();
+    ensure!(catch_up(&mut testbed, missed_mib).await?, "the node's return caused an election");
+    testbed.mark_passed();
     Ok(())
 });

@@ -31,17 +31,19 @@ impl SingleFault {
         Self::LeaderAcceptsNoConnections,
     ];
 
-    fn inject(self, world: &mut FaultCluster, leader: usize) -> anyhow::Result<()> {
+    fn inject(self, testbed: &mut FaultCluster, leader: usize) -> anyhow::Result<()> {
         match self {
-            Self::ClientConnectionsForgotten => world.network.forget_connections(world.network.client_host()),
-            Self::LeaderKilled => world.kill(leader)?,
-            Self::LeaderFrozen => world.cluster.signal(leader, "STOP")?,
-            Self::LeaderCutOff => world.network.isolate(leader),
-            Self::LeaderConnectionsForgotten => world.network.forget_connections(leader),
-            Self::LeaderDiskHangs => world.disks[leader].freeze()?,
+            Self::ClientConnectionsForgotten => {
+                testbed.network.forget_connections(testbed.network.client_host())
+            }
+            Self::LeaderKilled => testbed.kill(leader)?,
+            Self::LeaderFrozen => testbed.cluster.signal(leader, "STOP")?,
+            Self::LeaderCutOff => testbed.network.isolate(leader),
+            Self::LeaderConnectionsForgotten => testbed.network.forget_connections(leader),
+            Self::LeaderDiskHangs => testbed.disks[leader].freeze()?,
             Self::LeaderAcceptsNoConnections => {
                 let link = Link { allows_connections: false, ..Link::CLEAR };
-                (0..=world.network.client_host()).for_each(|host| world.network.set(host, leader, link));
+                (0..=testbed.network.client_host()).for_each(|host| testbed.network.set(host, leader, link));
             }
         }
         Ok(())
@@ -49,24 +51,24 @@ impl SingleFault {
 }
 
 scenario!(a_mail_opens_after_each_single_fault, async {
-    let mut world = FaultCluster::start("failover", Settings::default(), 1).await?;
+    let mut testbed = FaultCluster::start("failover", Settings::default(), 1).await?;
     for fault in SingleFault::ALL {
-        let leader = world.wait_for_other_leader(usize::MAX).await?;
+        let leader = testbed.wait_for_leader().await?;
         let options = Options { first: Some(leader), deadline: DEADLINE, ..Options::default() };
-        let client = Client::new(world.cluster.trust.clone(), options)?;
-        exchanges(&world, &client, 3).await?;
-        fault.inject(&mut world, leader)?;
-        let wait = exchange(&world, &client).await.with_context(|| format!("{fault:?}"))?;
+        let client = Client::new(testbed.cluster.trust.clone(), options)?;
+        exchanges(&testbed, &client, 3).await?;
+        fault.inject(&mut testbed, leader)?;
+        let wait = exchange(&testbed, &client).await.with_context(|| format!("{fault:?}"))?;
         println!("{fault:?}: opened after {wait:.1?}");
         // A restart leaves no backoff and no dead connection for the next fault.
         for node in 0..4 {
-            if world.cluster.process_id(node).is_some() {
-                world.kill(node)?;
+            if testbed.cluster.process_id(node).is_some() {
+                testbed.kill(node)?;
             }
         }
-        world.heal().await?;
-        world.wait_for_equal_logs().await?;
+        testbed.heal().await?;
+        testbed.wait_for_equal_logs().await?;
     }
-    world.mark_passed();
+    testbed.mark_passed();
     Ok(())
 });

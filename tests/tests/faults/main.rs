@@ -22,7 +22,7 @@ mod resolver;
 mod shares;
 mod traffic;
 
-/// How long a scenario may take, if it says nothing else. Most take less than a minute.
+/// A scenario's default timeout. Most take less than a minute.
 const LIMIT: std::time::Duration = std::time::Duration::from_secs(600);
 
 /// Defines a test that runs in a sandbox, with an optional time limit.

@@ -5,13 +5,13 @@ use anyhow::{Context as _, ensure};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_tests::damage::flip_bit;
 use fairpost_tests::fault_injection::{FaultCluster, Link, Network, command};
-use fairpost_tests::{Settings, binary, eventually, get_proof, mail, open, wait_for_epoch_start};
+use fairpost_tests::{Settings, binary, eventually, get_proof, wait_for_epoch_start};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use crate::scenario;
-use crate::traffic::seal;
+use crate::traffic::{open_and_check, seal};
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -23,7 +23,7 @@ enum Fault {
 }
 
 /// The faults of each epoch. They strike one member, which is what the cluster tolerates.
-const EPOCHS: [&[Fault]; 2] = [
+const FAULTS_BY_EPOCH: [&[Fault]; 2] = [
     &[Fault::BitFlip("ledger"), Fault::FailedStart, Fault::BrokenLink],
     &[
         Fault::BitFlip("history/epoch-0/ledger"),
@@ -33,19 +33,19 @@ const EPOCHS: [&[Fault]; 2] = [
     ],
 ];
 
-async fn start(world: &mut FaultCluster, node: usize) -> anyhow::Result<()> {
-    world.cluster.launch(node)?;
-    eventually("a server that answers", async || world.status(node).await.map(drop)).await
+async fn launch_and_wait(testbed: &mut FaultCluster, node: usize) -> anyhow::Result<()> {
+    testbed.cluster.launch(node)?;
+    eventually("the restarted server's status", async || testbed.status(node).await.map(drop)).await
 }
 
-async fn repaired(world: &FaultCluster) -> anyhow::Result<()> {
+async fn wait_for_repair(testbed: &FaultCluster) -> anyhow::Result<()> {
     let is_intact =
-        async || world.cluster.ctl("storage status").await.ok().filter(|ended| ended.code == Some(0));
-    eventually("the repairs", is_intact).await.map(drop)
+        async || testbed.cluster.ctl("storage status").await.ok().filter(|output| output.code == Some(0));
+    eventually("a clean `storage status`", is_intact).await.map(drop)
 }
 
-async fn strike(
-    world: &mut FaultCluster,
+async fn inject(
+    testbed: &mut FaultCluster,
     fault: Fault,
     victim: usize,
     random: &mut ChaCha8Rng,
@@ -53,44 +53,47 @@ async fn strike(
     match fault {
         Fault::BitFlip(database) => {
             // A restart turns the write-ahead log into tables.
-            world.kill(victim)?;
-            start(world, victim).await?;
-            world.kill(victim)?;
+            testbed.kill(victim)?;
+            launch_and_wait(testbed, victim).await?;
+            testbed.kill(victim)?;
             // A ledger is rebuilt only while all other members answer.
             if database == "ledger" {
-                world.network.set_all(Link::CLEAR);
+                testbed.network.set_all(Link::CLEAR);
             }
-            flip_bit(&world.cluster.data_directory(victim).join(database), random.gen_range(0..200))?;
-            start(world, victim).await?;
+            flip_bit(&testbed.cluster.data_directory(victim).join(database), random.gen_range(0..200))?;
+            launch_and_wait(testbed, victim).await?;
             if database == "ledger" {
-                repaired(world).await?;
+                wait_for_repair(testbed).await?;
             }
         }
         Fault::FailedStart => {
             let program = binary("fairpostd").display().to_string();
             for node in 0..4 {
-                world.kill(node)?;
+                testbed.kill(node)?;
                 let namespace = format!("--net=/run/netns/{}", Network::namespace(node));
                 let limit = format!("--nofile={}", random.gen_range(14..22));
-                let config = world.cluster.nodes[node].config.display().to_string();
-                let ended =
+                let config = testbed.cluster.nodes[node].config.display().to_string();
+                let output =
                     command("nsenter", [&namespace, "prlimit", &limit, &program, "run", "--config", &config]);
-                ensure!(format!("{ended:?}").contains("Too many open files"), "{ended:?}");
+                ensure!(format!("{output:?}").contains("Too many open files"), "{output:?}");
             }
             for node in 0..4 {
-                start(world, node).await?;
+                launch_and_wait(testbed, node).await?;
             }
         }
-        Fault::BrokenLink => world.network.set_both(victim, (victim + random.gen_range(1..4)) % 4, Link::CUT),
+        Fault::BrokenLink => {
+            testbed.network.set_both(victim, (victim + random.gen_range(1..4)) % 4, Link::CUT)
+        }
     }
     Ok(())
 }
 
-async fn opened(world: &FaultCluster, mut sealed: SealedMail, first: usize) -> anyhow::Result<SealedMail> {
-    ensure!(
-        open(&world.cluster.client(first)?, &world.people, &mut sealed).await? == mail(),
-        "another mail came out"
-    );
+async fn open_via(
+    testbed: &FaultCluster,
+    mut sealed: SealedMail,
+    contact: usize,
+) -> anyhow::Result<SealedMail> {
+    open_and_check(testbed, &testbed.cluster.client(contact)?, &mut sealed).await?;
     Ok(sealed)
 }
 
@@ -101,40 +104,41 @@ scenario!(mixed_faults_cost_no_proof, async {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     // The history is fetched only with 512 MiB free.
     let settings = Settings { skew_millis: 4000, ..Settings::default() };
-    let mut world = FaultCluster::start_with_disk_size("mixed", settings, seed, 2048).await?;
+    let mut testbed = FaultCluster::start_with_disk_size("mixed", settings, seed, 2048).await?;
     let (mut mails, mut victims) = (Vec::new(), [0, 1, 2, 3]);
     victims.shuffle(&mut random);
-    for (faults, victim) in EPOCHS.into_iter().zip(victims) {
-        let (mut faults, pending) = (faults.to_vec(), seal(&world)?);
+    for (faults, victim) in FAULTS_BY_EPOCH.into_iter().zip(victims) {
+        let (mut faults, pending) = (faults.to_vec(), seal(&testbed)?);
         faults.shuffle(&mut random);
-        for first in (0..4).cycle().take(12) {
-            mails.push(opened(&world, seal(&world)?, first).await?);
+        for contact in (0..4).cycle().take(12) {
+            mails.push(open_via(&testbed, seal(&testbed)?, contact).await?);
         }
         for fault in faults {
             println!("{fault:?}, n{}", victim + 1);
-            strike(&mut world, fault, victim, &mut random).await?;
-            mails.push(opened(&world, seal(&world)?, random.gen_range(0..4)).await?);
+            inject(&mut testbed, fault, victim, &mut random).await?;
+            mails.push(open_via(&testbed, seal(&testbed)?, random.gen_range(0..4)).await?);
         }
-        wait_for_epoch_start(&world.cluster.reconfigure(&["key", "refresh"]).await?).await;
-        mails.push(opened(&world, pending, random.gen_range(0..4)).await?);
-        world.network.set_all(Link::CLEAR);
-        world.cluster.wait_healthy().await?;
+        wait_for_epoch_start(&testbed.cluster.reconfigure(&["key", "refresh"]).await?).await;
+        mails.push(open_via(&testbed, pending, random.gen_range(0..4)).await?);
+        testbed.network.set_all(Link::CLEAR);
+        testbed.cluster.wait_healthy().await?;
         for node in 0..4 {
-            world.cluster.wait_for_retirement(node).await?;
+            testbed.cluster.wait_for_retirement(node).await?;
         }
     }
-    repaired(&world).await?;
-    world.cluster.wait_for_history().await?;
+    wait_for_repair(&testbed).await?;
+    testbed.cluster.wait_for_history().await?;
     for node in 0..4 {
-        let channel = world.cluster.channel(node)?;
+        let channel = testbed.cluster.channel(node)?;
         for sealed in &mails {
             let proof =
-                get_proof(&channel, world.cluster.trust.cluster(), &world.people.sender, sealed.nro()).await;
+                get_proof(&channel, testbed.cluster.trust.cluster(), &testbed.people.sender, sealed.nro())
+                    .await;
             proof.with_context(|| format!("a proof from n{}", node + 1))?;
         }
     }
-    let audit = world.cluster.ctl("audit").await?;
+    let audit = testbed.cluster.ctl("audit").await?;
     ensure!(audit.code == Some(0), "{audit:?}");
-    world.mark_passed();
+    testbed.mark_passed();
     Ok(())
 });

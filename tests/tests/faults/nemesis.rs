@@ -19,50 +19,50 @@ use fairpost_tests::fault_injection::{Fault, FaultCluster, ScheduledFault, failu
 use fairpost_tests::history::{Answer, History, check};
 
 use crate::scenario;
-use clients::Book;
+use clients::{Recorder, has_verdict};
 use progress::{Progress, increment};
 
-/// For how long there are faults, in seconds. Hidden faults take about half of that.
-const SECONDS: &str = "FAIRPOST_FAULT_SECONDS";
-/// Set this to run again what failed.
-const SEED: &str = "FAIRPOST_SEED";
+/// How long faults are injected. Hidden faults take about half of that.
+const SECONDS_VAR: &str = "FAIRPOST_FAULT_SECONDS";
+const SEED_VAR: &str = "FAIRPOST_SEED";
 /// Set this to a [`Fault::kind`], such as `dead-resolver`, to draw only that.
-const ONLY_KIND: &str = "FAIRPOST_FAULT_KIND";
-/// How many clients work at once.
+const KIND_VAR: &str = "FAIRPOST_FAULT_KIND";
 const CLIENTS: u64 = 6;
-/// About how many exchanges they begin, at most: each is looked at in the end, at every node.
-const EXCHANGES: u32 = 1200;
-/// How much longer than the faults all may take: what is under way comes to its end, and everything is looked at. Most
-/// machines need a minute.
+/// An approximate limit, because the final reads query every node about each exchange.
+const MAX_EXCHANGES: u32 = 1200;
+/// The time after the faults for pending requests and the final reads. Most machines need a minute.
 const MORE: Duration = Duration::from_secs(600);
-/// How much longer the start, and what is kept of a failure, may take.
+/// Further time to start the cluster, and to save the logs of a failure.
 const AROUND: Duration = Duration::from_secs(60);
-/// The skew, in milliseconds: some clocks go wrong by less, and some by more.
-const SKEW: u64 = 5_000;
+/// Some of the injected clock offsets are smaller, and some larger.
+const SKEW_MILLIS: u64 = 5_000;
 
-fn number(name: &str) -> anyhow::Result<Option<u64>> {
-    let set = std::env::var(name).ok();
-    set.map(|text| text.parse().with_context(|| format!("{name} is {text:?}, expected a number"))).transpose()
+fn env_number(name: &str) -> anyhow::Result<Option<u64>> {
+    let value = std::env::var(name).ok();
+    value
+        .map(|text| text.parse().with_context(|| format!("{name} is {text:?}, expected a number")))
+        .transpose()
 }
 
 fn length() -> anyhow::Result<Duration> {
-    Ok(Duration::from_secs(number(SECONDS)?.unwrap_or(120)))
+    Ok(Duration::from_secs(env_number(SECONDS_VAR)?.unwrap_or(120)))
 }
 
 scenario!(whatever_fails_the_client_history_stays_consistent, length().unwrap() + MORE + AROUND, async {
-    let seed = number(SEED)?.unwrap_or_else(rand::random);
+    let seed = env_number(SEED_VAR)?.unwrap_or_else(rand::random);
     let length = length()?;
-    println!("{SEED}={seed} {SECONDS}={}", length.as_secs());
+    println!("{SEED_VAR}={seed} {SECONDS_VAR}={}", length.as_secs());
     let progress = Progress::begin();
     let running = tokio::time::timeout(length + MORE, Box::pin(run(seed, length, &progress)));
-    let ran = tokio::select! {
-        ran = running => ran,
+    let result = tokio::select! {
+        result = running => result,
         () = progress.report_periodically() => return Ok(()),
     };
-    let ran = ran.with_context(|| format!("not done {MORE:?} after the faults: {progress}")).flatten();
-    ran.with_context(|| {
+    let result =
+        result.with_context(|| format!("still running {MORE:?} after the faults: {progress}")).flatten();
+    result.with_context(|| {
         format!(
-            "replay with {SEED}={seed} {SECONDS}={}; logs, schedule and history are in {}",
+            "replay with {SEED_VAR}={seed} {SECONDS_VAR}={}; logs, schedule and history are in {}",
             length.as_secs(),
             failure_log_directory().join("nemesis").display()
         )
@@ -70,118 +70,117 @@ scenario!(whatever_fails_the_client_history_stays_consistent, length().unwrap() 
 });
 
 async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::Result<()> {
-    let settings = Settings { skew_millis: SKEW, ..Settings::default() };
-    let mut world = FaultCluster::start_with_names("nemesis", settings, seed).await?;
-    let plan = draw_plan(seed, world.cluster.nodes.len(), length)?;
-    world.add_note(&format!("{SEED}={seed} {SECONDS}={}", length.as_secs()));
+    let settings = Settings { skew_millis: SKEW_MILLIS, ..Settings::default() };
+    let mut testbed = FaultCluster::start_with_names("nemesis", settings, seed).await?;
+    let plan = draw_plan(seed, testbed.cluster.nodes.len(), length)?;
+    testbed.add_note(&format!("{SEED_VAR}={seed} {SECONDS_VAR}={}", length.as_secs()));
     for planned in &plan {
-        world.add_note(&planned.to_string());
+        testbed.add_note(&planned.to_string());
     }
-    let book = Arc::new(Book::new(world.cluster.trust.clone(), Arc::clone(progress)));
-    let pause = length * CLIENTS as u32 / EXCHANGES;
-    let over = Arc::new(AtomicBool::new(false));
-    let working: Vec<_> = (0..CLIENTS)
+    let recorder = Arc::new(Recorder::new(testbed.cluster.trust.clone(), Arc::clone(progress)));
+    let pause = length * CLIENTS as u32 / MAX_EXCHANGES;
+    let stop = Arc::new(AtomicBool::new(false));
+    let client_tasks: Vec<_> = (0..CLIENTS)
         .map(|client| {
-            let party = clients::Party::new(&world.cluster, seed.wrapping_add(client))?;
-            Ok(tokio::spawn(party.run_exchanges(Arc::clone(&book), Arc::clone(&over), pause)))
+            let parties = clients::Parties::new(&testbed.cluster, seed.wrapping_add(client))?;
+            Ok(tokio::spawn(parties.run_exchanges(Arc::clone(&recorder), Arc::clone(&stop), pause)))
         })
         .collect::<anyhow::Result<_>>()?;
     let mut counts: BTreeMap<&'static str, usize> = BTreeMap::new();
-    let struck = strike_all(&mut world, &plan, length, &mut counts, &book).await;
+    let injection_result = inject_all(&mut testbed, &plan, length, &mut counts, &recorder).await;
     progress.set_phase("waiting for the clients' last answers");
-    let gap = book.longest_gap(book.elapsed_millis());
-    over.store(true, Ordering::SeqCst);
-    for client in working {
+    let gap = recorder.longest_gap(recorder.elapsed_millis());
+    stop.store(true, Ordering::SeqCst);
+    for client in client_tasks {
         client.await??;
     }
-    struck?;
+    injection_result?;
 
-    let healed = Instant::now();
+    let healed_at = Instant::now();
     progress.set_phase("waiting until all nodes are ready");
-    strike::heal_all(&mut world).await?;
-    for node in 0..world.cluster.nodes.len() {
-        world.cluster.wait_ready(node).await?;
-    }
-    progress.set_phase("waiting until all nodes are level");
-    world.wait_for_equal_logs().await?;
-    let level_after = healed.elapsed();
-    let history = last::read_final_history(&world, &book).await?;
-    report(&mut world, seed, &history, &counts, level_after, gap)?;
-    world.mark_passed();
+    testbed.heal().await?;
+    testbed.wait_all_ready().await?;
+    progress.set_phase("waiting for equal logs");
+    testbed.wait_for_equal_logs().await?;
+    let catch_up_time = healed_at.elapsed();
+    let history = last::read_final_history(&testbed, &recorder).await?;
+    report(&mut testbed, seed, &history, &counts, catch_up_time, gap)?;
+    testbed.mark_passed();
     Ok(())
 }
 
 fn draw_plan(seed: u64, nodes: usize, length: Duration) -> anyhow::Result<Vec<ScheduledFault>> {
-    let Ok(kind) = std::env::var(ONLY_KIND) else { return Ok(schedule(seed, nodes, length)) };
+    let Ok(kind) = std::env::var(KIND_VAR) else { return Ok(schedule(seed, nodes, length)) };
     // Long enough that the rarest kind fills the run.
     let mut plan = schedule(seed, nodes, length * 50);
     plan.retain(|planned| planned.fault.kind() == kind && !planned.after.is_zero());
-    ensure!(!plan.is_empty(), "{ONLY_KIND}: no fault of the kind {kind:?} was drawn");
+    ensure!(!plan.is_empty(), "{KIND_VAR}: no fault of the kind {kind:?} was drawn");
     Ok(plan)
 }
 
-/// Strikes by the plan, for so long: what begins together ends together.
-async fn strike_all(
-    world: &mut FaultCluster,
+/// Injects the planned faults for `length`. Faults that begin together also end together.
+async fn inject_all(
+    testbed: &mut FaultCluster,
     plan: &[ScheduledFault],
     length: Duration,
     counts: &mut BTreeMap<&'static str, usize>,
-    book: &Book,
+    recorder: &Recorder,
 ) -> anyhow::Result<()> {
-    let (mut rest, began) = (plan.iter().peekable(), Instant::now());
-    while let Some(first) = rest.next() {
-        // Beginning and ending them takes time that no plan knows.
-        if began.elapsed() >= length {
-            world.add_note("the time is over: nothing more goes wrong");
+    let (mut remaining, started_at) = (plan.iter().peekable(), Instant::now());
+    while let Some(first) = remaining.next() {
+        // The plan does not count the time that injecting and healing take.
+        if started_at.elapsed() >= length {
+            testbed.add_note("the time is up, so the remaining faults are skipped");
             break;
         }
-        book.progress.set_phase("calm");
+        recorder.progress.set_phase("pausing between faults");
         tokio::time::sleep(first.after).await;
         if let Fault::Hidden { fault, victim } = first.fault {
-            let line = format!("{:>7} ms: {fault:?}", book.elapsed_millis());
-            book.progress.set_phase(line.clone());
-            world.add_note(&line);
-            let events = Box::pin(spare::check(world, fault, victim, first.lasts))
+            let line = format!("{:>7} ms: {fault:?}", recorder.elapsed_millis());
+            recorder.progress.set_phase(line.clone());
+            testbed.add_note(&line);
+            let events = Box::pin(spare::check(testbed, fault, victim, first.lasts))
                 .await
                 .with_context(|| line.clone())?;
             println!("{line}: {events}");
             *counts.entry(first.fault.kind()).or_default() += 1;
-            increment(&book.progress.faults);
+            increment(&recorder.progress.faults);
             continue;
         }
-        let mut together = vec![first];
-        while let Some(more) = rest.next_if(|planned| planned.after.is_zero()) {
-            together.push(more);
+        let mut concurrent = vec![first];
+        while let Some(next) = remaining.next_if(|planned| planned.after.is_zero()) {
+            concurrent.push(next);
         }
-        let mut struck = Vec::new();
-        for planned in together {
+        let mut injected = Vec::new();
+        for planned in concurrent {
             let line =
-                format!("{:>7} ms: {:?} for {:?}", book.elapsed_millis(), planned.fault, planned.lasts);
-            book.progress.set_phase(line.clone());
-            let hit = strike::inject(world, planned.fault, &struck).await.with_context(|| line.clone())?;
-            world.add_note(&format!("{line}: {hit:?}"));
-            if hit.is_some() {
+                format!("{:>7} ms: {:?} for {:?}", recorder.elapsed_millis(), planned.fault, planned.lasts);
+            recorder.progress.set_phase(line.clone());
+            let victim =
+                strike::inject(testbed, planned.fault, &injected).await.with_context(|| line.clone())?;
+            testbed.add_note(&format!("{line}: {victim:?}"));
+            if victim.is_some() {
                 *counts.entry(planned.fault.kind()).or_default() += 1;
-                increment(&book.progress.faults);
+                increment(&recorder.progress.faults);
             }
-            struck.push((planned.fault, hit));
+            injected.push((planned.fault, victim));
         }
-        strike::sustain(world, &struck, first.lasts).await?;
-        for (fault, hit) in struck {
-            book.progress.set_phase(format!("the end of {fault:?}"));
-            strike::heal(world, fault, hit).await.with_context(|| format!("the end of {fault:?}"))?;
+        strike::sustain(testbed, &injected, first.lasts).await?;
+        for (fault, victim) in injected {
+            recorder.progress.set_phase(format!("healing {fault:?}"));
+            strike::heal(testbed, fault, victim).await.with_context(|| format!("healing {fault:?}"))?;
         }
-        world.add_note(&format!("{:>7} ms: over", book.elapsed_millis()));
+        testbed.add_note(&format!("{:>7} ms: healed", recorder.elapsed_millis()));
     }
     Ok(())
 }
 
 fn report(
-    world: &mut FaultCluster,
+    testbed: &mut FaultCluster,
     seed: u64,
     history: &History,
     counts: &BTreeMap<&'static str, usize>,
-    level_after: Duration,
+    catch_up_time: Duration,
     longest_gap: Duration,
 ) -> anyhow::Result<()> {
     for event in &history.events {
@@ -193,18 +192,15 @@ fn report(
             "{} {:>8} to {:>8} ms {:<8} {answer}",
             event.exchange, event.start, event.end, event.operation
         );
-        world.add_note(&line);
+        testbed.add_note(&line);
     }
     let findings = check(history);
-    let answered: BTreeSet<_> = history
-        .events
-        .iter()
-        .filter(|event| matches!(event.answer, Answer::Verdict { .. } | Answer::Proof(_)))
-        .map(|event| event.exchange)
-        .collect();
+    let answered: BTreeSet<_> =
+        history.events.iter().filter(|event| has_verdict(event)).map(|event| event.exchange).collect();
     println!(
-        "{SEED}={seed}: {} operations on {} exchanges, {} answered during the faults, {} decided in the end, {} contested; \
-         faults {counts:?}; longest time without any answer {longest_gap:?}; level {level_after:?} after the end",
+        "{SEED_VAR}={seed}: {} operations on {} exchanges, {} answered during the faults, {} decided in the end, \
+         {} contested; faults {counts:?}; longest time without any answer {longest_gap:?}; \
+         equal logs {catch_up_time:?} after healing",
         history.events.len(),
         history.finals.len(),
         answered.len(),
@@ -215,14 +211,14 @@ fn report(
         println!("contested: {exchange}");
     }
     for violation in &findings.violations {
-        world.add_note(&format!("VIOLATION {violation}"));
+        testbed.add_note(&format!("VIOLATION {violation}"));
     }
-    let shown: Vec<String> = findings.violations.iter().take(10).map(ToString::to_string).collect();
-    if !shown.is_empty() {
-        bail!("{} violations, such as:\n{}", findings.violations.len(), shown.join("\n"));
+    let examples: Vec<String> = findings.violations.iter().take(10).map(ToString::to_string).collect();
+    if !examples.is_empty() {
+        bail!("{} violations, such as:\n{}", findings.violations.len(), examples.join("\n"));
     }
     if answered.is_empty() {
-        bail!("no client had any answer: nothing was shown");
+        bail!("no client got a verdict or a proof, so the run has checked nothing");
     }
     Ok(())
 }

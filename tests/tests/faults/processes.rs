@@ -4,82 +4,78 @@ use std::time::Instant;
 
 use anyhow::ensure;
 use fairpost::client::{Client, Options};
+use fairpost_tests::Settings;
 use fairpost_tests::fault_injection::FaultCluster;
-use fairpost_tests::{Settings, mail, open};
 
 use crate::scenario;
-use crate::traffic::{exchange, seal};
+use crate::traffic::{exchange, open_and_check, seal};
 
-/// How many leaders are killed.
-const KILLS: usize = 8;
+const LEADER_KILLS: usize = 8;
 
 scenario!(killed_leaders_leave_each_client_an_answer, async {
-    let mut world = FaultCluster::start("leader-killed", Settings::default(), 1).await?;
+    let mut testbed = FaultCluster::start("leader-killed", Settings::default(), 1).await?;
     let mut gaps = Vec::new();
-    while gaps.len() < KILLS {
-        world.wait_for_equal_logs().await?;
-        let leader = world.wait_for_other_leader(usize::MAX).await?;
-        // The client that suffers most has just begun to ask, and not the leader.
+    while gaps.len() < LEADER_KILLS {
+        testbed.wait_for_equal_logs().await?;
+        let leader = testbed.wait_for_leader().await?;
+        // Alternate the client's contact between the leader and a follower.
         let first = if gaps.len() % 2 == 0 { leader } else { (leader + 1) % 4 };
         let options = Options { first: Some(first), ..Options::default() };
-        let client = Client::new(world.cluster.trust.clone(), options)?;
-        let usual = exchange(&world, &client).await?;
-        let mut sealed = seal(&world)?;
-        world.cluster.kill(leader)?;
-        let killed = Instant::now();
-        ensure!(open(&client, &world.people, &mut sealed).await? == mail(), "another mail came out");
-        // What it takes here and now with a leader is not for want of one.
-        gaps.push(killed.elapsed().saturating_sub(usual));
-        world.cluster.launch(leader)?;
-        world.cluster.wait_ready(leader).await?;
+        let client = Client::new(testbed.cluster.trust.clone(), options)?;
+        let usual_latency = exchange(&testbed, &client).await?;
+        let mut sealed = seal(&testbed)?;
+        testbed.cluster.kill(leader)?;
+        let killed_at = Instant::now();
+        open_and_check(&testbed, &client, &mut sealed).await?;
+        // Subtract the usual latency, which is not due to the failover.
+        gaps.push(killed_at.elapsed().saturating_sub(usual_latency));
+        testbed.start_node(leader).await?;
     }
-    println!("{KILLS} leaders killed: gaps {gaps:?}");
-    world.mark_passed();
+    println!("{LEADER_KILLS} leaders killed: gaps {gaps:?}");
+    testbed.mark_passed();
     Ok(())
 });
 
-/// How many leaders that are asked to end may be replaced as if they had died: machines have bad moments, in which
-/// nobody takes the lead.
-const CLUMSY: usize = 4;
+/// On a busy machine no follower may take over in time, and an election follows as after a crash.
+const MAX_FAILED_TRANSFERS: usize = 4;
 
 scenario!(a_terminated_leader_transfers_leadership_and_fails_no_request, async {
-    let mut world = FaultCluster::start("leaders-ended", Settings::default(), 1).await?;
-    let (mut handed, mut clumsy) = (0, 0);
-    while handed < 4 {
-        world.wait_for_equal_logs().await?;
-        let leader = world.wait_for_other_leader(usize::MAX).await?;
-        // Whoever asks it first, as it ends, gets an answer.
-        let client = world.cluster.client(leader)?;
-        let mut sealed = seal(&world)?;
-        world.cluster.signal(leader, "TERM")?;
-        ensure!(open(&client, &world.people, &mut sealed).await? == mail(), "another mail came out");
-        world.cluster.wait_for_exit(leader).await?;
-        let said = world.cluster.log(leader);
-        if said.contains("leadership transferred") {
-            handed += 1
+    let mut testbed = FaultCluster::start("leaders-ended", Settings::default(), 1).await?;
+    let (mut transfers, mut failed_transfers) = (0, 0);
+    while transfers < 4 {
+        testbed.wait_for_equal_logs().await?;
+        let leader = testbed.wait_for_leader().await?;
+        // A client whose contact is the terminating leader still gets an answer.
+        let client = testbed.cluster.client(leader)?;
+        let mut sealed = seal(&testbed)?;
+        testbed.cluster.signal(leader, "TERM")?;
+        open_and_check(&testbed, &client, &mut sealed).await?;
+        testbed.cluster.wait_for_exit(leader).await?;
+        let log = testbed.cluster.log(leader);
+        if log.contains("leadership transferred") {
+            transfers += 1
         } else {
-            clumsy += 1
+            failed_transfers += 1
         }
-        ensure!(clumsy <= CLUMSY, "nobody took the lead: {said}");
-        world.cluster.launch(leader)?;
-        world.cluster.wait_ready(leader).await?;
+        ensure!(failed_transfers <= MAX_FAILED_TRANSFERS, "too many leadership transfers have failed: {log}");
+        testbed.start_node(leader).await?;
     }
-    println!("four leaders have handed over their lead, {clumsy} have not");
-    world.mark_passed();
+    println!("4 leadership transfers have succeeded, and {failed_transfers} have failed");
+    testbed.mark_passed();
     Ok(())
 });
 
 scenario!(a_paused_leader_is_replaced_and_resumes_as_a_follower, async {
-    let mut world = FaultCluster::start("leader-stopped", Settings::default(), 1).await?;
+    let mut testbed = FaultCluster::start("leader-stopped", Settings::default(), 1).await?;
     for _ in 0..3 {
-        let leader = world.wait_for_other_leader(usize::MAX).await?;
-        world.cluster.signal(leader, "STOP")?;
-        let took = exchange(&world, &world.cluster.client((leader + 1) % 4)?).await?;
-        println!("a leader stopped: opened after {took:?}");
-        world.cluster.signal(leader, "CONT")?;
-        world.wait_for_equal_logs().await?;
-        exchange(&world, &world.cluster.client(leader)?).await?;
+        let leader = testbed.wait_for_leader().await?;
+        testbed.cluster.signal(leader, "STOP")?;
+        let latency = exchange(&testbed, &testbed.cluster.client((leader + 1) % 4)?).await?;
+        println!("a leader stopped: opened after {latency:?}");
+        testbed.cluster.signal(leader, "CONT")?;
+        testbed.wait_for_equal_logs().await?;
+        exchange(&testbed, &testbed.cluster.client(leader)?).await?;
     }
-    world.mark_passed();
+    testbed.mark_passed();
     Ok(())
 });

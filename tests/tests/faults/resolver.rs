@@ -8,66 +8,65 @@ use crate::scenario;
 use crate::traffic::exchange;
 
 scenario!(running_servers_fail_over_without_dns, async {
-    let mut world = FaultCluster::start_with_names("no-dns", Settings::default(), 1).await?;
-    world.restart_followers().await?;
+    let mut testbed = FaultCluster::start_with_names("no-dns", Settings::default(), 1).await?;
+    testbed.restart_followers().await?;
     // Each member connects to the others to send its vote.
-    exchange(&world, &world.cluster.client(0)?).await?;
-    world.wait_for_equal_logs().await?;
-    (0..4).for_each(|node| world.resolvers.silence(node, 2));
-    let leader = world.wait_for_other_leader(usize::MAX).await?;
-    world.kill(leader)?;
-    let wait = exchange(&world, &world.cluster.client(leader)?).await?;
+    exchange(&testbed, &testbed.cluster.client(0)?).await?;
+    testbed.wait_for_equal_logs().await?;
+    (0..4).for_each(|node| testbed.resolvers.silence(node, 2));
+    let leader = testbed.wait_for_leader().await?;
+    testbed.kill(leader)?;
+    let wait = exchange(&testbed, &testbed.cluster.client(leader)?).await?;
     println!("leader killed without DNS: opened after {wait:.1?}");
 
     // A restarted server knows no address, and has to wait for its slow lookups.
-    world.resolvers.silence(leader, 1);
-    world.cluster.launch(leader)?;
-    world.cluster.wait_ready(leader).await?;
-    world.kill((leader + 1) % 4)?;
-    exchange(&world, &world.cluster.client(leader)?).await?;
-    let is_logged = async || world.cluster.log(leader).contains("a name lookup was slow").then_some(());
-    eventually("the warning", is_logged).await?;
-    world.mark_passed();
+    testbed.resolvers.silence(leader, 1);
+    testbed.start_node(leader).await?;
+    testbed.kill((leader + 1) % 4)?;
+    exchange(&testbed, &testbed.cluster.client(leader)?).await?;
+    let is_logged = async || testbed.cluster.log(leader).contains("a name lookup was slow").then_some(());
+    eventually("the warning about a slow lookup", is_logged).await?;
+    testbed.mark_passed();
     Ok(())
 });
 
 scenario!(commands_outlast_a_slow_lookup, async {
     let settings = Settings { patient: true, ..Settings::default() };
-    let mut world = FaultCluster::start_with_names("slow-dns", settings, 2).await?;
-    world.cluster.wait_healthy().await?;
-    let directory = world.cluster.path().display().to_string();
-    let shows = async |command: &str, expected: &[&str]| {
+    let mut testbed = FaultCluster::start_with_names("slow-dns", settings, 2).await?;
+    testbed.cluster.wait_healthy().await?;
+    let directory = testbed.cluster.path().display().to_string();
+    let expect_output = async |command: &str, expected: &[&str]| {
         // The timeout is shorter than a lookup.
         let output = run("fairpostctl", [command, "--timeout", "4", "--dir", &directory], b"").await?;
         let text = String::from_utf8_lossy(&output.out);
         ensure!(expected.iter().all(|part| text.contains(part)), "{expected:?}: {text}{}", output.err);
         Ok(())
     };
-    world.resolvers.silence(world.network.client_host(), 1);
-    shows("health", &["4 of 4 ready"]).await?;
+    testbed.resolvers.silence(testbed.network.client_host(), 1);
+    expect_output("health", &["4 of 4 ready"]).await?;
     // The revocation check has two seconds, so it succeeds only if the membership refresh has awaited the lookups.
     let identity = format!("{directory}/checked.id");
     let trust = format!("{directory}/cluster.trust");
-    world.people.sender.save(std::path::Path::new(&identity))?;
+    testbed.people.sender.save(std::path::Path::new(&identity))?;
     let output =
         run("fairpost", ["identity", "check", "-o", "json", "--cluster", &trust, &identity], b"").await?;
     let report: serde_json::Value = serde_json::from_slice(&output.out)?;
     ensure!(report["revoked"] == false, "{output:?}");
 
     // `doctor` checks a server's own address only on that server's machine.
-    world.resolvers.silence(0, 1);
+    testbed.resolvers.silence(0, 1);
     let program = binary("fairpostctl").display().to_string();
-    let config = world.cluster.nodes[0].config.display().to_string();
+    let config = testbed.cluster.nodes[0].config.display().to_string();
     let doctor = ["nsenter", "--net=/run/netns/n1", "--", &program, "doctor", "--config", &config];
     let output = run("/usr/bin/env", doctor, b"").await?;
     ensure!(String::from_utf8_lossy(&output.out).contains("the name lookup of n1.test"), "{output:?}");
 
-    world.resolvers.silence(world.network.client_host(), 2);
-    shows("health", &["nobody answered", "name lookup: "]).await?;
-    world.resolvers.heal();
-    world.network.isolate(0);
-    world.cluster.signal(1, "STOP")?;
-    shows("status", &["the TCP connect timed out", "the TLS handshake timed out"]).await?;
-    world.mark_passed();
+    testbed.resolvers.silence(testbed.network.client_host(), 2);
+    expect_output("health", &["nobody answered", "name lookup: "]).await?;
+    testbed.resolvers.heal();
+    testbed.network.isolate(0);
+    testbed.cluster.signal(1, "STOP")?;
+    expect_output("status", &["the TCP connect timed out", "the TLS handshake timed out"]).await?;
+    testbed.mark_passed();
     Ok(())
 });

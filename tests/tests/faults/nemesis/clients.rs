@@ -21,19 +21,18 @@ use rand_chacha::ChaCha8Rng;
 
 use super::progress::{Progress, increment};
 
-/// The history of all clients' operations.
-pub(super) struct Book {
+/// Records the history of all clients' operations.
+pub(super) struct Recorder {
     trust: Trust,
-    began: Instant,
+    started_at: Instant,
     events: Mutex<Vec<Event>>,
     /// Every exchange that was started, for the final reads.
-    pub(super) begun: Mutex<BTreeMap<ExchangeId, Arc<Begun>>>,
+    pub(super) started: Mutex<BTreeMap<ExchangeId, Arc<StartedExchange>>>,
     /// The counters for the progress reports.
     pub(super) progress: Arc<Progress>,
 }
 
-/// An exchange that a client has started.
-pub(super) struct Begun {
+pub(super) struct StartedExchange {
     pub sealed: Vec<u8>,
     pub sender: Arc<Identity>,
     pub recipient: Arc<Identity>,
@@ -41,14 +40,20 @@ pub(super) struct Begun {
     pub operation: &'static str,
 }
 
-impl Book {
+impl Recorder {
     pub(super) fn new(trust: Trust, progress: Arc<Progress>) -> Self {
-        Self { trust, began: Instant::now(), events: Mutex::default(), begun: Mutex::default(), progress }
+        Self {
+            trust,
+            started_at: Instant::now(),
+            events: Mutex::default(),
+            started: Mutex::default(),
+            progress,
+        }
     }
 
     /// Milliseconds since the history began.
     pub(super) fn elapsed_millis(&self) -> u128 {
-        self.began.elapsed().as_millis()
+        self.started_at.elapsed().as_millis()
     }
 
     pub(super) fn events(&self) -> Vec<Event> {
@@ -66,11 +71,10 @@ impl Book {
 
     /// Whether any client has received a verdict on this exchange.
     pub(super) fn knows_verdict(&self, exchange: ExchangeId) -> bool {
-        let told = |answer: &Answer| matches!(answer, Answer::Verdict { .. } | Answer::Proof(_));
-        self.events.lock().unwrap().iter().any(|event| event.exchange == exchange && told(&event.answer))
+        self.events.lock().unwrap().iter().any(|event| event.exchange == exchange && has_verdict(event))
     }
 
-    fn write(&self, exchange: ExchangeId, operation: &'static str, start: u128, answer: Answer) {
+    fn record(&self, exchange: ExchangeId, operation: &'static str, start: u128, answer: Answer) {
         increment(&self.progress.operations);
         let end = self.elapsed_millis();
         self.events.lock().unwrap().push(Event { exchange, operation, start, end, answer });
@@ -79,8 +83,7 @@ impl Book {
     /// The longest interval before `end` in which no client received a verdict or a proof.
     pub(super) fn longest_gap(&self, end: u128) -> Duration {
         let events = self.events();
-        let proven =
-            events.iter().filter(|event| matches!(event.answer, Answer::Verdict { .. } | Answer::Proof(_)));
+        let proven = events.iter().filter(|event| has_verdict(event));
         let mut ends: Vec<u128> =
             proven.map(|event| event.end).filter(|answered| *answered < end).chain([0, end]).collect();
         ends.sort_unstable();
@@ -89,15 +92,19 @@ impl Book {
     }
 }
 
+pub(super) fn has_verdict(event: &Event) -> bool {
+    matches!(event.answer, Answer::Verdict { .. } | Answer::Proof(_))
+}
+
 /// One client: a sender and a recipient.
-pub(super) struct Party {
+pub(super) struct Parties {
     sender: Arc<Identity>,
     recipient: Arc<Identity>,
     trust: Trust,
     random: ChaCha8Rng,
 }
 
-impl Party {
+impl Parties {
     pub(super) fn new(cluster: &Cluster, seed: u64) -> anyhow::Result<Self> {
         let ca = cluster.ca_directory();
         let person = |address| certified_identity(&ca, address, 365, fairpost::now()).map(Arc::new);
@@ -109,34 +116,34 @@ impl Party {
         })
     }
 
-    /// Runs exchanges until `over` is set, with a random delay between them that averages `pause`.
+    /// Runs exchanges until `stop` is set, with a random delay between them that averages `pause`.
     pub(super) async fn run_exchanges(
         mut self,
-        book: Arc<Book>,
-        over: Arc<AtomicBool>,
+        recorder: Arc<Recorder>,
+        stop: Arc<AtomicBool>,
         pause: Duration,
     ) -> anyhow::Result<()> {
-        while !over.load(Ordering::SeqCst) {
+        while !stop.load(Ordering::SeqCst) {
             let kind = self.random.gen_range(0..10);
             // Some deadlines pass while the exchange is under way.
             let lifetime = if kind < 3 { self.random.gen_range(1..5) } else { 3600 };
             let operation = ["redeem", "withdraw", "refuse"][usize::saturating_sub(kind, 7)];
-            let mail = self.begin_exchange(&book, operation, Span::from_seconds(lifetime))?;
+            let mail = self.begin_exchange(&recorder, operation, Span::from_seconds(lifetime))?;
             let client = self.client()?;
             match kind {
-                // Short deadlines: the sender asks beside it, until it has passed.
+                // The deadline is short, and the sender polls the status until it has passed.
                 0..3 => {
-                    let asking = self.until_decided(&book, &client, &mail);
-                    tokio::join!(self.ask(&book, &client, &mail, operation), asking);
+                    let polling = self.poll_until_decided(&recorder, &client, &mail);
+                    tokio::join!(self.perform(&recorder, &client, &mail, operation), polling);
                 }
                 // The recipient opens and the sender withdraws at once.
                 3 => {
-                    let withdrawing = self.ask(&book, &client, &mail, "withdraw");
-                    tokio::join!(self.ask(&book, &client, &mail, operation), withdrawing);
+                    let withdrawing = self.perform(&recorder, &client, &mail, "withdraw");
+                    tokio::join!(self.perform(&recorder, &client, &mail, operation), withdrawing);
                 }
-                _ => self.ask(&book, &client, &mail, operation).await,
+                _ => self.perform(&recorder, &client, &mail, operation).await,
             }
-            self.ask(&book, &client, &mail, "proof").await;
+            self.perform(&recorder, &client, &mail, "proof").await;
             tokio::time::sleep((pause * 2).mul_f64(self.random.r#gen())).await;
         }
         Ok(())
@@ -155,7 +162,7 @@ impl Party {
 
     pub(super) fn begin_exchange(
         &mut self,
-        book: &Book,
+        recorder: &Recorder,
         operation: &'static str,
         lifetime: Span,
     ) -> anyhow::Result<SealedMail> {
@@ -166,23 +173,31 @@ impl Party {
         seal::seal(&self.sender, &card, &self.trust, options, std::io::Cursor::new(content), &mut sealed)?;
         let mail = SealedMail::read(&sealed[..])?;
         let (sender, recipient) = (Arc::clone(&self.sender), Arc::clone(&self.recipient));
-        let begun = Arc::new(Begun { sealed, sender, recipient, operation });
-        book.begun.lock().unwrap().insert(mail.exchange(), begun);
-        increment(&book.progress.exchanges);
+        let started = Arc::new(StartedExchange { sealed, sender, recipient, operation });
+        recorder.started.lock().unwrap().insert(mail.exchange(), started);
+        increment(&recorder.progress.exchanges);
         Ok(mail)
     }
 
-    async fn ask(&self, book: &Book, client: &Client, mail: &SealedMail, operation: &'static str) {
-        perform_and_record(book, client, &self.sender, &self.recipient, mail, operation).await;
+    async fn perform(
+        &self,
+        recorder: &Recorder,
+        client: &Client,
+        mail: &SealedMail,
+        operation: &'static str,
+    ) {
+        perform_and_record(recorder, client, &self.sender, &self.recipient, mail, operation).await;
     }
 
-    /// Asks until there is a verdict, past the deadline.
-    async fn until_decided(&self, book: &Book, client: &Client, mail: &SealedMail) {
-        let due = mail.terms().expires.plus(self.trust.view().parameters().grace);
+    /// Polls the status until there is a verdict, or the mail should have expired.
+    async fn poll_until_decided(&self, recorder: &Recorder, client: &Client, mail: &SealedMail) {
+        let expires_at = mail.terms().expires.plus(self.trust.view().parameters().grace);
         loop {
             let answer =
-                perform_and_record(book, client, &self.sender, &self.recipient, mail, "status").await;
-            if matches!(answer, Answer::Verdict { .. }) || fairpost::now() > due.plus(Span::from_seconds(2)) {
+                perform_and_record(recorder, client, &self.sender, &self.recipient, mail, "status").await;
+            if matches!(answer, Answer::Verdict { .. })
+                || fairpost::now() > expires_at.plus(Span::from_seconds(2))
+            {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
@@ -192,21 +207,22 @@ impl Party {
 
 /// Performs an operation, and records its result in the history.
 pub(super) async fn perform_and_record(
-    book: &Book,
+    recorder: &Recorder,
     client: &Client,
     sender: &Identity,
     recipient: &Identity,
     mail: &SealedMail,
     operation: &'static str,
 ) -> Answer {
-    let (exchange, start) = (mail.exchange(), book.elapsed_millis());
-    let judged = |outcome: Outcome| book.verify_token(exchange, outcome.verdict, &outcome.token.to_bytes());
+    let (exchange, start) = (mail.exchange(), recorder.elapsed_millis());
+    let to_answer =
+        |outcome: Outcome| recorder.verify_token(exchange, outcome.verdict, &outcome.token.to_bytes());
     let answer = match operation {
-        "redeem" => client.redeem(recipient, mail).await.map(judged),
-        "refuse" => client.refuse(recipient, mail).await.map(judged),
-        "withdraw" => client.withdraw(sender, mail).await.map(judged),
+        "redeem" => client.redeem(recipient, mail).await.map(to_answer),
+        "refuse" => client.refuse(recipient, mail).await.map(to_answer),
+        "withdraw" => client.withdraw(sender, mail).await.map(to_answer),
         "status" => {
-            client.status(sender, mail).await.map(|outcome| outcome.map_or(Answer::Undecided, judged))
+            client.status(sender, mail).await.map(|outcome| outcome.map_or(Answer::Undecided, to_answer))
         }
         _ => {
             let proof = Box::pin(client.proof(sender, mail, ContentDisclosure::Content)).await;
@@ -218,6 +234,6 @@ pub(super) async fn perform_and_record(
         Error::Rejected(rejection) => Answer::Rejected(rejection.to_string()),
         other => Answer::Failed(other.to_string()),
     });
-    book.write(exchange, operation, start, answer.clone());
+    recorder.record(exchange, operation, start, answer.clone());
     answer
 }

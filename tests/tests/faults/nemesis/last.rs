@@ -25,46 +25,48 @@ use futures::future::join_all;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use super::clients::{Begun, Book, perform_and_record};
+use super::clients::{Recorder, StartedExchange, perform_and_record};
 use super::progress::increment;
 
-/// How many exchanges are looked at together.
-const TOGETHER: usize = 16;
-/// How long a node has to answer about a contested exchange: it takes all of it.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// How long where there is a verdict, or must be one: that takes as long as the machine is busy.
-const LONG: Duration = Duration::from_secs(60);
-/// How long to wait before a node that gave no answer is asked again.
-const PAUSE: Duration = Duration::from_millis(100);
+const CONCURRENCY: usize = 16;
+/// The timeout for a contested exchange, about which a node will not answer.
+const CONTESTED_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout if there must be a verdict, which suffices on a busy machine.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Retries every exchange, queries all nodes, and returns the complete history.
-pub(super) async fn read_final_history(world: &FaultCluster, book: &Book) -> anyhow::Result<History> {
-    let begun: Vec<_> =
-        book.begun.lock().unwrap().iter().map(|(id, begun)| (*id, std::sync::Arc::clone(begun))).collect();
-    let refused = refusals(world);
-    book.progress.set_phase(format!("asking again about {} exchanges", begun.len()));
-    // Those that all nodes refused would cost time for nothing; they are asked about all the same.
-    let again = begun.iter().map(|(id, begun)| complete(world, book, begun, refused.get(&id.to_string())));
-    let again: Vec<anyhow::Result<()>> =
-        futures::stream::iter(again).buffer_unordered(TOGETHER).collect().await;
-    again.into_iter().collect::<anyhow::Result<()>>()?;
-    book.progress.set_phase("waiting until all nodes are level after that");
-    let level = world.wait_for_equal_logs().await?;
-
-    book.progress.set_phase("asking each node about each exchange");
-    let refused = refusals(world);
-    let nodes = 0..world.cluster.nodes.len();
-    let channels = nodes.map(|node| world.cluster.channel(node)).collect::<anyhow::Result<Vec<_>>>()?;
-    let looks = begun
+pub(super) async fn read_final_history(
+    testbed: &FaultCluster,
+    recorder: &Recorder,
+) -> anyhow::Result<History> {
+    let started = recorder.started.lock().unwrap().clone();
+    let refused = refusing_nodes(testbed);
+    recorder.progress.set_phase(format!("retrying {} exchanges", started.len()));
+    // Contested exchanges are retried too, but with a short timeout.
+    let retries = started
         .iter()
-        .map(|(id, begun)| look(world, book, *id, begun, &channels, refused.get(&id.to_string())));
-    let looked: Vec<anyhow::Result<(ExchangeId, FinalState)>> =
-        futures::stream::iter(looks).buffer_unordered(TOGETHER).collect().await;
-    let quorum = world.cluster.trust.view().quorum();
+        .map(|(id, started)| retry_exchange(testbed, recorder, started, refused.get(&id.to_string())));
+    let results: Vec<anyhow::Result<()>> =
+        futures::stream::iter(retries).buffer_unordered(CONCURRENCY).collect().await;
+    results.into_iter().collect::<anyhow::Result<()>>()?;
+    recorder.progress.set_phase("waiting for equal logs after the retries");
+    let statuses = testbed.wait_for_equal_logs().await?;
+
+    recorder.progress.set_phase("asking each node about each exchange");
+    let refused = refusing_nodes(testbed);
+    let nodes = 0..testbed.cluster.nodes.len();
+    let channels = nodes.map(|node| testbed.cluster.channel(node)).collect::<anyhow::Result<Vec<_>>>()?;
+    let reads = started.iter().map(|(id, started)| {
+        read_final_state(testbed, recorder, *id, started, &channels, refused.get(&id.to_string()))
+    });
+    let final_states: Vec<anyhow::Result<(ExchangeId, FinalState)>> =
+        futures::stream::iter(reads).buffer_unordered(CONCURRENCY).collect().await;
+    let quorum = testbed.cluster.trust.view().quorum();
     Ok(History {
-        events: book.events(),
-        finals: looked.into_iter().collect::<anyhow::Result<_>>()?,
-        logs: level
+        events: recorder.events(),
+        finals: final_states.into_iter().collect::<anyhow::Result<_>>()?,
+        logs: statuses
             .iter()
             .enumerate()
             .map(|(node, status)| (node, (status.evidence_log_size, status.evidence_log_root.clone())))
@@ -74,12 +76,12 @@ pub(super) async fn read_final_history(world: &FaultCluster, book: &Book) -> any
     })
 }
 
-/// The nodes that refused their vote on an exchange because they had not seen its entry in time, or a receipt in time;
-/// by the exchange as it is written. The logs of a long run are long: they are read once.
-fn refusals(world: &FaultCluster) -> BTreeMap<String, BTreeSet<usize>> {
+/// Maps each exchange's ID to the nodes that refused to vote because its entry or receipt arrived too late. Reads each
+/// log only once, because it may be long.
+fn refusing_nodes(testbed: &FaultCluster) -> BTreeMap<String, BTreeSet<usize>> {
     let mut refused: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
-    for node in 0..world.cluster.nodes.len() {
-        let log = world.cluster.log(node);
+    for node in 0..testbed.cluster.nodes.len() {
+        let log = testbed.cluster.log(node);
         let lines = log.lines().filter(|line| {
             line.contains("refusing to vote") && (line.contains("arrived") || line.contains("arrival time"))
         });
@@ -92,116 +94,118 @@ fn refusals(world: &FaultCluster) -> BTreeMap<String, BTreeSet<usize>> {
     refused
 }
 
-/// Whether so many nodes refused their vote that those that are left can't decide.
-fn is_contested(world: &FaultCluster, refused: Option<&BTreeSet<usize>>) -> bool {
+/// Whether so many nodes have refused to vote that the rest are no quorum.
+fn is_contested(testbed: &FaultCluster, refused: Option<&BTreeSet<usize>>) -> bool {
     let refused = refused.map_or(0, BTreeSet::len);
-    world.cluster.nodes.len() - refused < world.cluster.trust.view().quorum().q()
+    testbed.cluster.nodes.len() - refused < testbed.cluster.trust.view().quorum().q()
 }
 
-/// Has an exchange completed that may not be.
-async fn complete(
-    world: &FaultCluster,
-    book: &Book,
-    begun: &Begun,
+/// Repeats the exchange's first operation, which may have failed during the faults.
+async fn retry_exchange(
+    testbed: &FaultCluster,
+    recorder: &Recorder,
+    started: &StartedExchange,
     refused: Option<&BTreeSet<usize>>,
 ) -> anyhow::Result<()> {
-    let mail = SealedMail::read(&begun.sealed[..])?;
-    let contested = is_contested(world, refused);
-    // Nothing can complete it, but whoever asks must not get a false answer either.
-    let deadline = if contested { PATIENCE } else { LONG };
-    let options = Options { deadline, attempt: PATIENCE, ..Options::default() };
-    let client = Client::new(world.cluster.trust.clone(), options)?;
-    let (sender, recipient) = (&begun.sender, &begun.recipient);
-    let answer = perform_and_record(book, &client, sender, recipient, &mail, begun.operation).await;
+    let mail = SealedMail::read(&started.sealed[..])?;
+    let contested = is_contested(testbed, refused);
+    // A contested exchange may stay undecided, but must not get a false answer.
+    let deadline = if contested { CONTESTED_TIMEOUT } else { VERDICT_TIMEOUT };
+    let options = Options { deadline, attempt: CONTESTED_TIMEOUT, ..Options::default() };
+    let client = Client::new(testbed.cluster.trust.clone(), options)?;
+    let (sender, recipient) = (&started.sender, &started.recipient);
+    let answer = perform_and_record(recorder, &client, sender, recipient, &mail, started.operation).await;
     if !matches!(answer, Answer::Verdict { .. }) && !contested {
-        // Its deadline has passed: then there is another verdict.
-        perform_and_record(book, &client, sender, recipient, &mail, "status").await;
+        // The mail's deadline may have passed, in which case it expires.
+        perform_and_record(recorder, &client, sender, recipient, &mail, "status").await;
     }
     Ok(())
 }
 
-async fn look(
-    world: &FaultCluster,
-    book: &Book,
+async fn read_final_state(
+    testbed: &FaultCluster,
+    recorder: &Recorder,
     id: ExchangeId,
-    begun: &Begun,
+    started: &StartedExchange,
     channels: &[Channel],
     refused: Option<&BTreeSet<usize>>,
 ) -> anyhow::Result<(ExchangeId, FinalState)> {
-    let mail = SealedMail::read(&begun.sealed[..])?;
-    let (trust, nro) = (&world.cluster.trust, mail.nro());
-    let mut last = FinalState { refused: refused.cloned().unwrap_or_default(), ..FinalState::default() };
-    // All nodes at once: a contested exchange takes each all of its time.
-    let ask_all = async |patience| {
-        let asked = channels.iter().map(|channel| ask_node(trust, book, id, begun, nro, channel, patience));
-        join_all(asked).await
+    let mail = SealedMail::read(&started.sealed[..])?;
+    let (trust, nro) = (&testbed.cluster.trust, mail.nro());
+    let mut state = FinalState { refused: refused.cloned().unwrap_or_default(), ..FinalState::default() };
+    // Query the nodes concurrently, because each runs into the timeout for a contested exchange.
+    let query_all = async |limit| {
+        let answers =
+            channels.iter().map(|channel| query_node(trust, recorder, id, started, nro, channel, limit));
+        join_all(answers).await
     };
-    let contested = is_contested(world, refused);
-    let mut asked = ask_all(if contested { PATIENCE } else { LONG }).await;
-    let decided = asked.iter().filter(|(answer, _)| matches!(answer, Answer::Verdict { .. })).count();
-    if contested && decided < asked.len() && (decided > 0 || book.knows_verdict(id)) {
-        // A later round has decided it: then each node has to say so.
-        asked = ask_all(LONG).await;
+    let contested = is_contested(testbed, refused);
+    let mut answers = query_all(if contested { CONTESTED_TIMEOUT } else { VERDICT_TIMEOUT }).await;
+    let decided = answers.iter().filter(|(answer, _)| matches!(answer, Answer::Verdict { .. })).count();
+    if contested && decided < answers.len() && (decided > 0 || recorder.knows_verdict(id)) {
+        // A later round has decided the exchange, so every node must report the verdict.
+        answers = query_all(VERDICT_TIMEOUT).await;
     }
-    for (node, (answer, proof)) in asked.into_iter().enumerate() {
-        last.nodes.insert(node, answer);
+    for (node, (answer, proof)) in answers.into_iter().enumerate() {
+        state.nodes.insert(node, answer);
         if let Some(proof) = proof {
-            last.proofs.insert(node, proof);
+            state.proofs.insert(node, proof);
         }
     }
-    increment(&book.progress.looked);
-    Ok((id, last))
+    increment(&recorder.progress.final_reads);
+    Ok((id, state))
 }
 
 /// What a node answers about an exchange, and its proof if there is a verdict.
-pub(super) async fn ask_node(
+pub(super) async fn query_node(
     trust: &Trust,
-    book: &Book,
+    recorder: &Recorder,
     id: ExchangeId,
-    begun: &Begun,
+    started: &StartedExchange,
     nro: &Signed<Nro>,
     channel: &Channel,
-    patience: Duration,
+    limit: Duration,
 ) -> (Answer, Option<Answer>) {
     let status = async || {
-        let asked = request(trust.cluster(), Method::Status, nro, None);
-        let message = sign_request(&begun.sender, asked, nro.bytes(), None)?;
+        let unsigned = request(trust.cluster(), Method::Status, nro, None);
+        let message = sign_request(&started.sender, unsigned, nro.bytes(), None)?;
         anyhow::Ok(call(channel, Method::Status, message).await?)
     };
-    let answer = match patiently(patience, status).await {
-        Ok(outcome) => told(book, id, &outcome),
+    let answer = match retry_for(limit, status).await {
+        Ok(outcome) => to_answer(recorder, id, &outcome),
         Err(error) => Answer::Failed(format!("{error:#}")),
     };
     if !matches!(answer, Answer::Verdict { .. }) {
         return (answer, None);
     }
-    let parts = patiently(LONG, async || get_proof(channel, trust.cluster(), &begun.sender, nro).await);
-    let proof = parts.await.and_then(|parts| proven(trust, id, parts));
+    let parts =
+        retry_for(VERDICT_TIMEOUT, async || get_proof(channel, trust.cluster(), &started.sender, nro).await);
+    let proof = parts.await.and_then(|parts| verify_proof(trust, id, parts));
     (answer, Some(proof.unwrap_or_else(|error| Answer::Failed(format!("{error:#}")))))
 }
 
-/// Asks until there is an answer, for so long; then gives what went wrong last.
-async fn patiently<T>(
-    patience: Duration,
-    mut ask: impl AsyncFnMut() -> anyhow::Result<T>,
+/// Retries until `attempt` succeeds. After `limit`, returns its last error.
+async fn retry_for<T>(
+    limit: Duration,
+    mut attempt: impl AsyncFnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let mut last = anyhow!("no answer within {patience:?}");
-    let asking = async {
+    let mut last_error = anyhow!("no answer within {limit:?}");
+    let retries = async {
         loop {
-            match ask().await {
+            match attempt().await {
                 Ok(answer) => return answer,
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
-    let answered = timeout(patience, asking).await;
-    answered.map_err(|_elapsed| last)
+    let result = timeout(limit, retries).await;
+    result.map_err(|_elapsed| last_error)
 }
 
-fn told(book: &Book, id: ExchangeId, outcome: &Outcome) -> Answer {
+fn to_answer(recorder: &Recorder, id: ExchangeId, outcome: &Outcome) -> Answer {
     match verdict(outcome.state()) {
-        Some(verdict) => book.verify_token(id, verdict, &outcome.token),
+        Some(verdict) => recorder.verify_token(id, verdict, &outcome.token),
         None => Answer::Undecided,
     }
 }
@@ -216,8 +220,8 @@ const fn verdict(state: State) -> Option<Verdict> {
     }
 }
 
-/// What the judge says of one node's proof.
-fn proven(trust: &Trust, id: ExchangeId, parts: ProofParts) -> anyhow::Result<Answer> {
+/// Verifies one node's proof.
+fn verify_proof(trust: &Trust, id: ExchangeId, parts: ProofParts) -> anyhow::Result<Answer> {
     let proof = Proof {
         claim: Claim::Verdict,
         trust: trust.clone(),
@@ -229,6 +233,6 @@ fn proven(trust: &Trust, id: ExchangeId, parts: ProofParts) -> anyhow::Result<An
     };
     let report = verify::verify(&proof, trust)?;
     anyhow::ensure!(report.exchange == id, "the proof is for {}", report.exchange);
-    anyhow::ensure!(verdict(parts.state()) == Some(report.verdict), "it says {:?}", parts.state());
+    anyhow::ensure!(verdict(parts.state()) == Some(report.verdict), "the node reports {:?}", parts.state());
     Ok(Answer::Proof(report.verdict))
 }

@@ -6,42 +6,38 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How often it is told.
-const OFTEN: Duration = Duration::from_secs(20);
+const REPORT_INTERVAL: Duration = Duration::from_secs(20);
 
 /// A run's current phase and counters.
 pub(super) struct Progress {
-    began: Instant,
-    /// What it does, or waits for.
-    at: Mutex<String>,
+    started_at: Instant,
+    phase: Mutex<String>,
     pub(super) faults: AtomicUsize,
     pub(super) exchanges: AtomicUsize,
     pub(super) operations: AtomicUsize,
-    /// The number of exchanges that the final reads have checked.
-    pub(super) looked: AtomicUsize,
+    pub(super) final_reads: AtomicUsize,
 }
 
 impl Progress {
     pub(super) fn begin() -> Arc<Self> {
         Arc::new(Self {
-            began: Instant::now(),
-            at: Mutex::new("starting".to_owned()),
+            started_at: Instant::now(),
+            phase: Mutex::new("starting".to_owned()),
             faults: AtomicUsize::default(),
             exchanges: AtomicUsize::default(),
             operations: AtomicUsize::default(),
-            looked: AtomicUsize::default(),
+            final_reads: AtomicUsize::default(),
         })
     }
 
-    /// Sets the current phase.
-    pub(super) fn set_phase(&self, at: impl Into<String>) {
-        *self.at.lock().unwrap_or_else(PoisonError::into_inner) = at.into();
+    pub(super) fn set_phase(&self, phase: impl Into<String>) {
+        *self.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase.into();
     }
 
     /// Prints a report periodically until the future is dropped.
     pub(super) async fn report_periodically(&self) {
         loop {
-            tokio::time::sleep(OFTEN).await;
+            tokio::time::sleep(REPORT_INTERVAL).await;
             eprintln!("nemesis: {self}");
         }
     }
@@ -53,13 +49,15 @@ pub(super) fn increment(counter: &AtomicUsize) {
 
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts = [&self.faults, &self.exchanges, &self.operations, &self.looked];
-        let [faults, exchanges, operations, looked] = counts.map(|counter| counter.load(Ordering::Relaxed));
-        let at = self.at.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = [&self.faults, &self.exchanges, &self.operations, &self.final_reads];
+        let [faults, exchanges, operations, final_reads] =
+            counts.map(|counter| counter.load(Ordering::Relaxed));
+        let phase = self.phase.lock().unwrap_or_else(PoisonError::into_inner);
         write!(
             f,
-            "{} s, {faults} faults, {exchanges} exchanges with {operations} answers, {looked} looked at in the end; at: {at}",
-            self.began.elapsed().as_secs()
+            "{} s, {faults} faults, {exchanges} exchanges with {operations} answers, \
+             {final_reads} final reads; phase: {phase}",
+            self.started_at.elapsed().as_secs()
         )
     }
 }

@@ -1,4 +1,4 @@
-//! Compares what the cluster says of itself with what its clients get.
+//! Compares the cluster's alarms with the answers that its clients get.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,25 +10,27 @@ use fairpost_tests::history::{FinalState, History, Violation, check};
 use fairpost_tests::{DEADLINE, eventually};
 use futures::future::join_all;
 
-use super::super::last::ask_node;
-use super::Site;
+use super::super::last::query_node;
+use super::AccidentRun;
 
-impl Site {
-    /// Returns what the cluster says. If it `was_fine` just now, an alarm of a busy machine excuses nothing.
-    pub(super) async fn judge(&mut self, was_fine: bool) -> anyhow::Result<String> {
-        let mut history = History { events: self.book.events(), nodes: 4, quorum: 3, ..History::default() };
-        let mut complaint = self.complaint().await?.filter(|_| !was_fine);
-        if complaint.is_none() {
-            Box::pin(self.read_finally(&mut history)).await?;
+impl AccidentRun {
+    /// Returns "fine", or the cluster's state and alarms. If it `was_fine` just now, alarms are due to a busy machine,
+    /// and excuse no violation.
+    pub(super) async fn check_invariants(&mut self, was_fine: bool) -> anyhow::Result<String> {
+        let mut history =
+            History { events: self.recorder.events(), nodes: 4, quorum: 3, ..History::default() };
+        let mut alarms = self.alarm_summary().await?.filter(|_| !was_fine);
+        if alarms.is_none() {
+            Box::pin(self.run_final_reads(&mut history)).await?;
             // A server may notice a loss only when it is asked.
-            complaint = self.complaint().await?.filter(|_| !was_fine);
+            alarms = self.alarm_summary().await?.filter(|_| !was_fine);
         }
         let mut violations = check(&history).violations;
         violations.retain(|violation| match violation {
             Violation::TwoVerdicts { .. } | Violation::BadToken { .. } => true,
             // A recovery leaves pending mails undecided.
             Violation::Stuck { .. } => false,
-            _ => complaint.is_none(),
+            _ => alarms.is_none(),
         });
         ensure!(violations.is_empty(), "{:#?}", Vec::from_iter(violations.iter().map(ToString::to_string)));
         for node in 0..self.cluster.nodes.len() {
@@ -36,17 +38,17 @@ impl Site {
                 let log = self.cluster.log(node);
                 ensure!(
                     log.lines().rev().take(20).any(|line| line.contains("damaged")),
-                    "node {node} does not say why it has ended"
+                    "node {node} has exited without logging the damage"
                 );
             }
         }
-        Ok(complaint.unwrap_or_else(|| "fine".into()))
+        Ok(alarms.unwrap_or_else(|| "fine".into()))
     }
 
     /// The state and the kinds of alarms, unless the cluster is fine. This machine's disk does not count.
-    async fn complaint(&self) -> anyhow::Result<Option<String>> {
-        let report = self.cluster.status_report().await.context("no status")?;
-        let alarms = report["alarm_details"].as_array().context("no alarms")?;
+    async fn alarm_summary(&self) -> anyhow::Result<Option<String>> {
+        let report = self.cluster.status_report().await.context("`status` prints no report")?;
+        let alarms = report["alarm_details"].as_array().context("the report lacks alarm_details")?;
         let kinds = BTreeSet::from_iter(
             alarms.iter().filter_map(|it| it["alarm"].as_str()).filter(|it| *it != "disk"),
         );
@@ -54,34 +56,37 @@ impl Site {
     }
 
     /// Asks each member about each mail that was opened, and whose proof still exists.
-    async fn read_finally(&self, history: &mut History) -> anyhow::Result<()> {
-        let (trust, book) = (&self.cluster.trust, &self.book);
-        let mut existing: BTreeSet<ExchangeId> = self.safe.iter().copied().collect();
-        if let Some(lost) = &self.lost {
-            read_stored_proofs(&lost.path(), trust, &mut |found| {
-                existing.extend(
-                    found
+    async fn run_final_reads(&self, history: &mut History) -> anyhow::Result<()> {
+        let (trust, recorder) = (&self.cluster.trust, &self.recorder);
+        let mut provable: BTreeSet<ExchangeId> = self.provable_mails.iter().copied().collect();
+        if let Some(old_cluster) = &self.old_cluster {
+            read_stored_proofs(&old_cluster.path(), trust, &mut |stored| {
+                provable.extend(
+                    stored
                         .ok()
                         .filter(|it| it.certificate.is_some() && it.token != NO_TOKEN)
                         .map(|it| it.leaf.exchange),
                 );
             });
         }
-        let mut opened = book.begun.lock().unwrap().clone();
+        let mut opened = recorder.started.lock().unwrap().clone();
         // Without a recovery, a cluster that has lost a verdict is never fine.
-        opened.retain(|id, _| book.knows_verdict(*id) && (self.lost.is_none() || existing.contains(id)));
+        opened.retain(|id, _| {
+            recorder.knows_verdict(*id) && (self.old_cluster.is_none() || provable.contains(id))
+        });
         let channels = (0..4).map(|node| self.cluster.channel(node)).collect::<anyhow::Result<Vec<_>>>()?;
-        for (id, begun) in opened {
-            let (mail, mut last) = (SealedMail::read(&begun.sealed[..])?, FinalState::default());
-            let asked =
-                channels.iter().map(|to| ask_node(trust, book, id, &begun, mail.nro(), to, DEADLINE / 2));
-            for (node, (answer, proof)) in join_all(asked).await.into_iter().enumerate() {
-                last.nodes.insert(node, answer);
-                last.proofs.extend(proof.map(|proof| (node, proof)));
+        for (id, started) in opened {
+            let (mail, mut final_state) = (SealedMail::read(&started.sealed[..])?, FinalState::default());
+            let queries = channels
+                .iter()
+                .map(|channel| query_node(trust, recorder, id, &started, mail.nro(), channel, DEADLINE / 2));
+            for (node, (answer, proof)) in join_all(queries).await.into_iter().enumerate() {
+                final_state.nodes.insert(node, answer);
+                final_state.proofs.extend(proof.map(|proof| (node, proof)));
             }
-            history.finals.insert(id, last);
+            history.finals.insert(id, final_state);
         }
-        let level = async || {
+        let equal_logs = async || {
             let mut logs = BTreeMap::new();
             for node in 0..4 {
                 let status = self.cluster.status(node).await.ok()?;
@@ -89,7 +94,7 @@ impl Site {
             }
             logs.values().all(|log| log.0 == logs[&0].0).then_some(logs)
         };
-        history.logs = eventually("logs of one size", level).await.unwrap_or_default();
+        history.logs = eventually("evidence logs of equal size", equal_logs).await.unwrap_or_default();
         Ok(())
     }
 }

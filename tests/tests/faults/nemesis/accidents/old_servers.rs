@@ -23,7 +23,7 @@ use tonic::Code;
 
 use super::super::AROUND;
 use super::plan::{Accident, Plan, pick};
-use super::{LIMIT, SEED, Site, each_seed, keep_logs, length};
+use super::{AccidentRun, LIMIT, SEED_VAR, length, run_seeds};
 use crate::scenario;
 
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl StaleRecovery {
 }
 
 /// One old server announces an abandoned view whose number follows the recovered one's.
-fn short_seed() -> u64 {
+fn default_seed() -> u64 {
     let fits = |it: StaleRecovery| {
         (it.abandoned_changes, it.returning.len()) == (2, 1)
             && it.keeps_addresses
@@ -71,55 +71,55 @@ fn short_seed() -> u64 {
 }
 
 scenario!(no_old_server_costs_the_key, length().unwrap() + LIMIT + AROUND, async {
-    Box::pin(each_seed(short_seed(), async |seed| {
+    Box::pin(run_seeds(default_seed(), async |seed| {
         let recovery = StaleRecovery::draw(seed);
-        eprintln!("{SEED}={seed}: {recovery:?}");
+        eprintln!("{SEED_VAR}={seed}: {recovery:?}");
         let plan = Plan { accident: Accident::Nothing, ..Plan::draw(seed) };
-        let mut site = Box::pin(Site::start(plan, seed)).await?;
-        let run = Box::pin(site.outlive_old_servers(&recovery));
-        let end = tokio::time::timeout(LIMIT, run).await.context("it hangs").flatten();
-        if end.is_err() {
-            keep_logs(&format!("old-servers-{seed}"), &site.transcript, site.lost.as_ref(), &site.cluster)?;
+        let mut run = Box::pin(AccidentRun::start(plan, seed)).await?;
+        let steps = Box::pin(run.outlive_old_servers(&recovery));
+        let outcome = tokio::time::timeout(LIMIT, steps).await.context("the run timed out").flatten();
+        if outcome.is_err() {
+            run.save_logs(&format!("old-servers-{seed}"))?;
         }
-        end.map(|()| "the key is intact".to_owned())
+        outcome.map(|()| "the key is intact".to_owned())
     }))
     .await
 });
 
-impl Site {
+impl AccidentRun {
     async fn outlive_old_servers(&mut self, recovery: &StaleRecovery) -> anyhow::Result<()> {
         let views = Box::pin(self.lose_cluster(recovery)).await.context("before the disaster")?;
-        let (early_mail, abandoned_mail) = (self.safe[0], self.safe[1]);
+        let (early_mail, abandoned_mail) = (self.provable_mails[0], self.provable_mails[1]);
         Box::pin(self.recover_from_stale_shares(recovery, &views)).await.context("the recovery")?;
         Box::pin(self.expect_recovered_branch(recovery, &views)).await.context("after the recovery")?;
         if recovery.has_later_change {
             wait_for_epoch_start(&self.cluster.reconfigure(&["key", "refresh"]).await?).await;
             Box::pin(self.expect_recovered_branch(recovery, &views)).await.context("after a later change")?;
         }
-        recovery.returning.iter().try_for_each(|node| self.lost.as_mut().unwrap().kill(*node))?;
+        recovery.returning.iter().try_for_each(|node| self.old_cluster.as_mut().unwrap().kill(*node))?;
 
         let backup = self.backup.clone();
         if let Some(node) = recovery.with_older_backup {
             let advice = format!("restore the same backup, the newest, on n{} ", node + 1);
-            eventually(&advice, async || self.reports(&advice).await.then_some(())).await?;
+            eventually(&advice, async || self.status_contains(&advice).await.then_some(())).await?;
             self.cluster.stop(node).await?;
             self.restore_and_launch(node, &backup).await?;
         }
         self.cluster.acknowledge_losses().await?;
-        let answer = self.ask(early_mail, "proof", DEADLINE).await?;
+        let answer = self.request(early_mail, "proof", DEADLINE).await?;
         ensure!(matches!(answer, Answer::Proof(_)), "{answer:?}");
-        let answer = self.ask(abandoned_mail, "proof", DEADLINE).await?;
+        let answer = self.request(abandoned_mail, "proof", DEADLINE).await?;
         ensure!(matches!(&answer, Answer::Rejected(it) if it.contains("has lost records")), "{answer:?}");
         let abandoned = format!("--cluster {backup}/cluster.trust");
         Box::pin(
-            self.operate(&format!("backup proof {abandoned} --out {backup}.proof {backup} {abandoned_mail}")),
+            self.run_ctl(&format!("backup proof {abandoned} --out {backup}.proof {backup} {abandoned_mail}")),
         )
         .await?;
         verify(&Proof::parse(&fs::read(format!("{backup}.proof"))?)?, &self.cluster.trust)?;
         if recovery.keeps_addresses {
             let status = format!("status --timeout 20 --dir {}", self.cluster.path().display());
             for command in ["change fetch", &status] {
-                let output = Box::pin(self.operate(&format!("{command} {abandoned}"))).await?;
+                let output = Box::pin(self.run_ctl(&format!("{command} {abandoned}"))).await?;
                 ensure!(
                     String::from_utf8_lossy(&output.stderr).contains("the current trust file"),
                     "{output:?}"
@@ -135,8 +135,8 @@ impl Site {
         for node in 0..4 {
             wait_for_proofs(&self.cluster, node, 1).await?;
         }
-        let saved = self.cluster.ctl(&format!("backup save {}-older", self.backup)).await?;
-        ensure!(saved.code == Some(0), "{saved:?}");
+        let output = self.cluster.ctl(&format!("backup save {}-older", self.backup)).await?;
+        ensure!(output.code == Some(0), "{output:?}");
         self.cluster.back_up_shares(&self.cluster.path().join("copies")).await?;
         let (first_victim, mut views) = (recovery.returning.first().copied().unwrap_or_default(), Vec::new());
         for _ in 0..recovery.abandoned_changes {
@@ -176,13 +176,13 @@ impl Site {
         let next =
             Box::pin(self.cluster.prepare_recovery_from_copies_in_place(&old.join("copies"), &in_place))
                 .await?;
-        self.lost = Some(std::mem::replace(&mut self.cluster, next));
+        self.old_cluster = Some(std::mem::replace(&mut self.cluster, next));
         for node in 0..4 {
             if recovery.is_change_delivered {
                 fs::remove_file(Config::load(&self.cluster.nodes[node].config)?.joins.unwrap().change)?;
             }
-            let age = if recovery.with_older_backup == Some(node) { "-older" } else { "" };
-            self.restore_and_launch(node, &format!("{}{age}", self.backup)).await?;
+            let suffix = if recovery.with_older_backup == Some(node) { "-older" } else { "" };
+            self.restore_and_launch(node, &format!("{}{suffix}", self.backup)).await?;
         }
         if recovery.returns_early {
             self.boot_old_servers(recovery).await?;
@@ -198,20 +198,20 @@ impl Site {
     async fn restore_and_launch(&mut self, node: usize, backup: &str) -> anyhow::Result<()> {
         let config = self.cluster.nodes[node].config.display();
         let restore = format!("backup restore --abandon-later-epochs --config {config} {backup}");
-        let output = Box::pin(self.operate(&restore)).await?;
+        let output = Box::pin(self.run_ctl(&restore)).await?;
         ensure!(matches!(output.status.code(), Some(0 | 2)), "{output:?}");
         self.cluster.launch(node)
     }
 
     /// Starts or restarts them, because a server announces its next view at each start.
     async fn boot_old_servers(&mut self, recovery: &StaleRecovery) -> anyhow::Result<()> {
-        let lost = self.lost.as_mut().unwrap();
+        let old_cluster = self.old_cluster.as_mut().unwrap();
         for &node in &recovery.returning {
-            if lost.process_id(node).is_some() {
-                lost.kill(node)?;
+            if old_cluster.process_id(node).is_some() {
+                old_cluster.kill(node)?;
             }
-            lost.launch(node)?;
-            eventually("an old server", async || lost.status(node).await.ok()).await?;
+            old_cluster.launch(node)?;
+            eventually("the old server's status", async || old_cluster.status(node).await.ok()).await?;
         }
         Ok(())
     }
@@ -220,7 +220,10 @@ impl Site {
     async fn replay_views(&self, views: &[BeginEpochRequest], nodes: &[usize]) -> anyhow::Result<()> {
         for &node in nodes {
             let mut public = ClusterClient::new(self.cluster.channel(node)?);
-            eventually("a new server", async || public.get_trust(GetTrustRequest {}).await.ok()).await?;
+            eventually("the new server's trust file", async || {
+                public.get_trust(GetTrustRequest {}).await.ok()
+            })
+            .await?;
             let mut server = EpochsClient::new(self.cluster.operator_channel(node)?);
             for view in views {
                 let response = server.begin_epoch(view.clone()).await;
@@ -231,7 +234,7 @@ impl Site {
         Ok(())
     }
 
-    async fn reports(&self, text: &str) -> bool {
+    async fn status_contains(&self, text: &str) -> bool {
         self.cluster.status_report().await.is_some_and(|report| report.to_string().contains(text))
     }
 
@@ -242,7 +245,10 @@ impl Site {
     ) -> anyhow::Result<()> {
         self.boot_old_servers(recovery).await?;
         if !recovery.returning.is_empty() {
-            eventually("the alarm", async || self.reports("old-servers").await.then_some(())).await?;
+            eventually("the old-servers alarm", async || {
+                self.status_contains("old-servers").await.then_some(())
+            })
+            .await?;
         }
         self.expect_working_shares().await.context("with the old servers")?;
         self.replay_views(views, &[0, 1, 2, 3]).await?;
@@ -250,23 +256,23 @@ impl Site {
 
         // Without a quorum's confirmation, a client asks the old addresses too.
         (0..2).try_for_each(|node| self.cluster.signal(node, "STOP"))?;
-        let followed = self.cluster.client(0)?.latest_trust().await;
+        let adopted = self.cluster.client(0)?.latest_trust().await;
         (0..2).try_for_each(|node| self.cluster.signal(node, "CONT"))?;
-        ensure!(followed.to_bytes() == self.cluster.trust.to_bytes(), "a client adopts an abandoned view");
-        Box::pin(self.deliver()).await.context("a new mail")
+        ensure!(adopted.to_bytes() == self.cluster.trust.to_bytes(), "a client adopts an abandoned view");
+        Box::pin(self.deliver()).await.context("delivering a new mail")
     }
 
     async fn expect_working_shares(&self) -> anyhow::Result<()> {
         let epoch = self.cluster.trust.view().epoch();
         for (node, name) in self.cluster.nodes.iter().map(|node| &node.name).enumerate() {
             let status = async || self.cluster.status(node).await.ok().filter(|it| it.epoch == epoch);
-            let status = eventually("a status", status).await?;
+            let status = eventually("a status in the current epoch", status).await?;
             ensure!(status.next_epoch.is_none(), "{name} ends its epoch: {:?}", status.next_epoch);
             ensure!(status.share() == ShareState::Working, "the key share of {name} is {:?}", status.share());
-            let served =
+            let response =
                 ClusterClient::new(self.cluster.channel(node)?).get_trust(GetTrustRequest {}).await?;
             ensure!(
-                served.get_ref().trust == self.cluster.trust.to_bytes(),
+                response.get_ref().trust == self.cluster.trust.to_bytes(),
                 "{name} serves an abandoned view"
             );
         }

@@ -1,4 +1,4 @@
-//! What a seed stands for.
+//! Draws an accident, its victims and a procedure from a seed.
 
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -13,6 +13,7 @@ pub(super) enum Accident {
         is_missing: bool,
         lasts: Lasts,
     },
+    /// Each victim misses a mail.
     Lag,
     OperatorsClock {
         ahead_seconds: i64,
@@ -21,15 +22,16 @@ pub(super) enum Accident {
     Interrupted {
         after_millis: u64,
     },
+    /// Each command is run twice.
     Repeated,
     Nothing,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lasts {
-    Briefly,
-    ThroughTheProcedure,
-    ForGood,
+    UntilProcedure,
+    ThroughProcedure,
+    Forever,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +45,7 @@ pub(super) enum State {
 pub(super) enum Procedure {
     Backup,
     Refresh,
-    /// Of the first victim.
+    /// Replaces the first victim.
     Replacement,
     Recovery,
 }
@@ -52,9 +54,9 @@ pub(super) enum Procedure {
 pub(super) struct Plan {
     pub(super) accident: Accident,
     pub(super) victims: Vec<usize>,
-    /// Of the victims, when it strikes.
+    /// The victims' state when the accident strikes.
     pub(super) state: State,
-    /// What becomes of running victims right afterwards.
+    /// Whether running victims are stopped or killed right afterwards.
     pub(super) restart: State,
     pub(super) procedure: Procedure,
     pub(super) has_history: bool,
@@ -70,7 +72,7 @@ impl Plan {
         let random = &mut ChaCha8Rng::seed_from_u64(seed);
         let procedure = pick(random, &[Backup, Refresh, Replacement, Recovery]);
         // After a recovery, no server runs on the old files.
-        let long = if procedure == Recovery { Lasts::ForGood } else { Lasts::ThroughTheProcedure };
+        let long_lasting = if procedure == Recovery { Lasts::Forever } else { Lasts::ThroughProcedure };
         let database = pick(random, &["", "", "witness", "witness", "ledger", "log", "history"]);
         let accident = match random.gen_range(0..12) {
             0 => Accident::Lag,
@@ -84,7 +86,7 @@ impl Plan {
                 ),
                 database,
                 is_missing: random.gen_ratio(2, 3),
-                lasts: pick(random, &[Lasts::Briefly, long, Lasts::ForGood]),
+                lasts: pick(random, &[Lasts::UntilProcedure, long_lasting, Lasts::Forever]),
             },
         };
         let count = pick(random, &[1, 2, 4, 4]);
@@ -96,13 +98,14 @@ impl Plan {
     }
 
     pub(super) const fn lasts(&self) -> Lasts {
-        if let Accident::Files { lasts, .. } = self.accident { lasts } else { Lasts::Briefly }
+        if let Accident::Files { lasts, .. } = self.accident { lasts } else { Lasts::UntilProcedure }
     }
 }
 
 /// What runs if neither a seed nor a duration is given: all members crash, and lack their write-ahead logs for a while.
-pub(super) fn short_seed() -> u64 {
-    let accident = Accident::Files { kind: ".log", database: "", is_missing: true, lasts: Lasts::Briefly };
+pub(super) fn default_seed() -> u64 {
+    let accident =
+        Accident::Files { kind: ".log", database: "", is_missing: true, lasts: Lasts::UntilProcedure };
     let wanted = (accident, 4, State::Killed, Procedure::Backup, false);
     let fits = |it: Plan| (it.accident, it.victims.len(), it.state, it.procedure, it.has_history) == wanted;
     (0..u64::MAX).find(|seed| fits(Plan::draw(*seed))).unwrap()

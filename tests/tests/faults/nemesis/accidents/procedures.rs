@@ -9,12 +9,12 @@ use fairpost_tests::fault_injection::Clock;
 use fairpost_tests::{binary, with_timeout};
 use tokio::process::Command;
 
-use super::Site;
+use super::AccidentRun;
 use super::plan::{Accident, Lasts, Procedure};
 
-impl Site {
-    /// Runs `fairpostctl`.
-    pub(super) async fn operate(&mut self, line: &str) -> anyhow::Result<Output> {
+impl AccidentRun {
+    /// Runs `fairpostctl`, with the operator's accident if the plan has one.
+    pub(super) async fn run_ctl(&mut self, line: &str) -> anyhow::Result<Output> {
         let mut command = Command::new(binary("fairpostctl"));
         command.args(line.split(' ')).stdin(Stdio::null()).kill_on_drop(true);
         match self.plan.accident {
@@ -33,29 +33,32 @@ impl Site {
             _ => {}
         }
         let output = with_timeout(line, command.output()).await??;
-        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        self.transcript.push_str(&format!("$ {line}\n{said}{}\n", output.status));
-        ensure!(output.status.success() || !said.is_empty() && !said.contains("panicked"), "{line}: {said}");
-        // What was saved before the accident was in tables, so only their loss can look like this.
-        ensure!(!said.contains("ROLLED BACK") || self.plan.lasts() != Lasts::Briefly, "{line}: {said}");
+        let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        self.transcript.push_str(&format!("$ {line}\n{text}{}\n", output.status));
+        ensure!(output.status.success() || !text.is_empty() && !text.contains("panicked"), "{line}: {text}");
+        // The backed-up records were in SST files, so only a lasting loss of those can look like a rollback.
+        ensure!(
+            !text.contains("ROLLED BACK") || self.plan.lasts() != Lasts::UntilProcedure,
+            "{line}: {text}"
+        );
         Ok(output)
     }
 
-    async fn succeeds(&mut self, line: &str) -> anyhow::Result<bool> {
-        Ok(Box::pin(self.operate(line)).await?.status.success())
+    async fn ctl_succeeds(&mut self, line: &str) -> anyhow::Result<bool> {
+        Ok(Box::pin(self.run_ctl(line)).await?.status.success())
     }
 
     /// Begins or continues the procedure. Returns whether it is complete.
     pub(super) async fn run_procedure(&mut self) -> anyhow::Result<bool> {
         match self.plan.procedure {
             Procedure::Backup => self.save_backup().await,
-            Procedure::Refresh => self.change("key refresh").await,
+            Procedure::Refresh => self.reconfigure("key refresh").await,
             Procedure::Replacement => {
                 if self.cluster.nodes.len() == 4 {
                     self.cluster.start_new_server("n5").await?;
                 }
                 let (victim, card) = (self.plan.victims[0] + 1, self.cluster.path().join("n5/node.card"));
-                self.change(&format!("member replace n{victim} --with {}", card.display())).await
+                self.reconfigure(&format!("member replace n{victim} --with {}", card.display())).await
             }
             Procedure::Recovery => self.recover().await,
         }
@@ -63,35 +66,35 @@ impl Site {
 
     pub(super) async fn save_backup(&mut self) -> anyhow::Result<bool> {
         let (dir, backup) = (self.cluster.path().display().to_string(), self.backup.clone());
-        Ok(self.succeeds(&format!("backup save --timeout 20 --dir {dir} {backup}")).await?
-            && self.succeeds(&format!("backup verify --cluster {dir}/cluster.trust {backup}")).await?)
+        Ok(self.ctl_succeeds(&format!("backup save --timeout 20 --dir {dir} {backup}")).await?
+            && self.ctl_succeeds(&format!("backup verify --cluster {dir}/cluster.trust {backup}")).await?)
     }
 
-    async fn change(&mut self, words: &str) -> anyhow::Result<bool> {
+    async fn reconfigure(&mut self, command: &str) -> anyhow::Result<bool> {
         let dir = self.cluster.path().display().to_string();
         let file = format!("{dir}/procedure.change");
-        let seconds = if self.plan.lasts() == Lasts::ThroughTheProcedure { 20 } else { 120 };
+        let seconds = if self.plan.lasts() == Lasts::ThroughProcedure { 20 } else { 120 };
         let apply = format!("--timeout {seconds} --dir {dir} {file}");
         if fs::exists(&file)? && self.apply_change(&apply).await? {
             return Ok(true);
         }
-        let proposed = Box::pin(self.operate(&format!("{words} --dir {dir}"))).await?;
-        fs::write(&file, proposed.stdout)?;
-        Ok(self.succeeds(&format!("change approve --dir {dir} {file}")).await?
+        let proposal = Box::pin(self.run_ctl(&format!("{command} --dir {dir}"))).await?;
+        fs::write(&file, proposal.stdout)?;
+        Ok(self.ctl_succeeds(&format!("change approve --dir {dir} {file}")).await?
             && self.apply_change(&apply).await?)
     }
 
     pub(super) async fn apply_change(&mut self, arguments: &str) -> anyhow::Result<bool> {
-        let is_applied = self.succeeds(&format!("change apply {arguments}")).await?;
+        let is_applied = self.ctl_succeeds(&format!("change apply {arguments}")).await?;
         if is_applied {
             self.cluster.trust = fairpost::trust::load(&self.cluster.path().join("cluster.trust"))?;
         }
         Ok(is_applied)
     }
 
-    /// All four survive, as they do when an accident has cost the quorum.
+    /// Recovers from all four servers' disks, as after an accident that has cost the quorum.
     async fn recover(&mut self) -> anyhow::Result<bool> {
-        if self.lost.is_none() {
+        if self.old_cluster.is_none() {
             self.save_backup().await?;
             for node in 0..4 {
                 if self.cluster.poll_exit(node)?.is_none() && self.cluster.process_id(node).is_some() {
@@ -99,24 +102,26 @@ impl Site {
                 }
             }
             let next = Box::pin(self.cluster.prepare_recovery_from_disks(&["n1", "n2", "n3", "n4"])).await?;
-            self.lost = Some(std::mem::replace(&mut self.cluster, next));
+            self.old_cluster = Some(std::mem::replace(&mut self.cluster, next));
         }
-        let (old, new) = (self.lost.as_ref().unwrap().path(), self.cluster.path());
+        let (old, new) = (self.old_cluster.as_ref().unwrap().path(), self.cluster.path());
         let (old, new, backup) = (old.display(), new.display(), self.backup.clone());
         for (node, name) in ["n1", "n2", "n3", "n4"].into_iter().enumerate() {
             let restore = format!(
                 "backup restore --config {new}/{name}/fairpostd.toml --data {old}/{name}/data {backup}"
             );
             if self.cluster.process_id(node).is_none() {
-                // With 2, the operator keeps the old data and goes on.
-                if !matches!(Box::pin(self.operate(&restore)).await?.status.code(), Some(0 | 2)) {
+                // On exit code 2, the operator keeps the old data and goes on.
+                if !matches!(Box::pin(self.run_ctl(&restore)).await?.status.code(), Some(0 | 2)) {
                     return Ok(false);
                 }
                 self.cluster.launch(node)?;
             }
         }
-        let before = format!("--cluster {old}/cluster.trust --operator {old}/operator/operator.key");
-        self.apply_change(&format!("{before} --timeout 120 --out {new}/cluster.trust {new}/cluster.change"))
-            .await
+        let old_credentials = format!("--cluster {old}/cluster.trust --operator {old}/operator/operator.key");
+        self.apply_change(&format!(
+            "{old_credentials} --timeout 120 --out {new}/cluster.trust {new}/cluster.change"
+        ))
+        .await
     }
 }

@@ -15,21 +15,21 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 
-use super::{LIMIT, SEED, each_seed, keep_logs, length};
+use super::{LIMIT, SEED_VAR, length, run_seeds, save_logs};
 use crate::nemesis::AROUND;
 use crate::scenario;
 use machines::Machines;
-use mails::{BRIEFLY, Mail};
+use mails::{Mail, SHORT_TIMEOUT};
 use steps::{ALL, Step};
 
 /// What runs if neither a seed nor a duration is given: two members cancel a change that a third has signed.
-const SHORT_SEED: u64 = 11;
+const DEFAULT_SEED: u64 = 11;
 
 scenario!(no_slip_stops_the_cluster, length().unwrap() + LIMIT + AROUND, async {
     machines::enable_firewall()?;
-    Box::pin(each_seed(SHORT_SEED, async |seed| {
+    Box::pin(run_seeds(DEFAULT_SEED, async |seed| {
         let steps = steps::draw(seed);
-        eprintln!("{SEED}={seed}: {steps:?}");
+        eprintln!("{SEED_VAR}={seed}: {steps:?}");
         Box::pin(play(&seed.to_string(), &steps)).await
     }))
     .await
@@ -38,14 +38,15 @@ scenario!(no_slip_stops_the_cluster, length().unwrap() + LIMIT + AROUND, async {
 /// Runs these steps on a new cluster, and then repairs and checks it. Returns the advice that was followed.
 async fn play(name: &str, steps: &[Step]) -> anyhow::Result<String> {
     let machines = Box::pin(Machines::start()).await?;
-    let mut run = Run { machines, mails: Vec::new(), changes: Vec::new(), followed: BTreeSet::new() };
-    let end = tokio::time::timeout(LIMIT, Box::pin(run.play(steps))).await.context("it hangs").flatten();
-    let Machines { transcript, lost, cluster, .. } = &run.machines;
-    keep_logs(&format!("slips-{name}"), transcript, lost.as_ref(), cluster)?;
-    end.map(|()| format!("epoch {}, after the advice {:?}", run.machines.epoch(), run.followed))
+    let mut run = SlipRun { machines, mails: Vec::new(), changes: Vec::new(), followed: BTreeSet::new() };
+    let outcome =
+        tokio::time::timeout(LIMIT, Box::pin(run.play(steps))).await.context("the run timed out").flatten();
+    let Machines { transcript, old_cluster, cluster, .. } = &run.machines;
+    save_logs(&format!("slips-{name}"), transcript, old_cluster.as_ref(), cluster)?;
+    outcome.map(|()| format!("epoch {}, after the advice {:?}", run.machines.epoch(), run.followed))
 }
 
-struct Run {
+struct SlipRun {
     machines: Machines,
     mails: Vec<Mail>,
     /// The files of the approved changes. Steps refer to the last one.
@@ -53,7 +54,7 @@ struct Run {
     followed: BTreeSet<&'static str>,
 }
 
-impl Run {
+impl SlipRun {
     async fn play(&mut self, steps: &[Step]) -> anyhow::Result<()> {
         self.create_users().await?;
         self.seal().await?;
@@ -70,17 +71,17 @@ impl Run {
 
     async fn step(&mut self, step: Step) -> anyhow::Result<()> {
         match step {
-            Step::Read => drop(self.read(BRIEFLY).await?),
+            Step::TryDeliver => drop(self.try_deliver(SHORT_TIMEOUT).await?),
             Step::Deliver => self.deliver().await?,
-            Step::OpenPending => drop(self.ask("open", 0, BRIEFLY).await?),
-            Step::QueryPending => drop(self.ask("status", 0, BRIEFLY).await?),
+            Step::OpenPending => drop(self.run_on_mail("open", 0, SHORT_TIMEOUT).await?),
+            Step::QueryPending => drop(self.run_on_mail("status", 0, SHORT_TIMEOUT).await?),
             Step::DecidePending => self.decide_pending().await?,
-            Step::Contradict => self.contradict().await?,
+            Step::WithdrawDecided => self.withdraw_decided().await?,
             Step::Propose(change) => drop(self.propose(change).await?),
             Step::TakeOtherChange => self.changes.reverse(),
             Step::Apply { reach, mishap } => self.apply(reach, mishap).await?,
-            Step::Cancel { reach } => self.send("cancel", reach).await?,
-            Step::Reinstate { reach } => self.send("reinstate", reach).await?,
+            Step::Cancel { reach } => self.run_change_command("cancel", reach).await?,
+            Step::Reinstate { reach } => self.run_change_command("reinstate", reach).await?,
             Step::Complete(change) => self.complete(change).await?,
             Step::Kill(servers) => self.machines.kill(servers)?,
             Step::Launch => self.machines.launch().await?,

@@ -8,30 +8,28 @@ use fairpost_ops::reconfiguration;
 use fairpost_proto::ids::Timestamp;
 use fairpost_tests::eventually;
 
-use super::Run;
+use super::SlipRun;
 use super::steps::{ALL, Change, Recovery};
 
-/// How long the cluster may take to become fine.
-const PATIENCE: Duration = Duration::from_secs(240);
-/// How often the operator runs one command.
-pub(super) const RERUNS: usize = 5;
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(240);
+pub(super) const MAX_ATTEMPTS: usize = 5;
 
 /// The time that follows these words.
 pub(super) fn time_after(text: &str, words: &str) -> Option<Timestamp> {
     parse_time(text.split_once(words)?.1.split_inclusive('Z').next()?).ok()
 }
 
-impl Run {
+impl SlipRun {
     /// Ends the faults, and follows the alarms' advice until `health` is fine.
     pub(super) async fn repair(&mut self) -> anyhow::Result<()> {
         self.machines.set_all_clocks(0)?;
         self.machines.launch().await?;
         // A half-signed change does no harm until its start.
         self.machines.advance_time(70)?;
-        let began = Instant::now();
+        let started_at = Instant::now();
         while !self.machines.run("fairpostctl health --timeout 20 --wait 10").await?.is_ok() {
             let status = self.machines.run("fairpostctl status --timeout 20").await?.text;
-            ensure!(began.elapsed() < PATIENCE, "the advice does not help:\n{status}");
+            ensure!(started_at.elapsed() < REPAIR_TIMEOUT, "the advice does not help:\n{status}");
             let alarms = Vec::from_iter(status.lines().filter(|line| line.starts_with("alarm"))).join("\n");
             Box::pin(self.follow_advice(&alarms)).await?;
         }
@@ -41,7 +39,7 @@ impl Run {
     /// Follows one piece of advice from alarms or warnings, if they have any.
     pub(super) async fn follow_advice(&mut self, text: &str) -> anyhow::Result<()> {
         self.machines.fetch_trust().await?;
-        let subject =
+        let named_member =
             ALL.iter().find(|it| text.starts_with(&format!("warning: {} ", self.machines.name(**it))));
         if text.contains("still run") && self.stop_old_servers()? {
             self.followed.insert("stop old servers");
@@ -51,9 +49,14 @@ impl Run {
                 let change = reconfiguration::read(&self.machines.path(file)).unwrap();
                 text.contains(&change.change().digest().to_string())
             };
-            let file = self.changes.iter().find(is_named).or(self.changes.last()).context("no change")?;
+            let file = self
+                .changes
+                .iter()
+                .find(is_named)
+                .or(self.changes.last())
+                .context("no change has been proposed")?;
             self.apply_as_advised(file.clone()).await?;
-        } else if let Some(member) = subject.filter(|_| text.contains("member replace")) {
+        } else if let Some(member) = named_member.filter(|_| text.contains("member replace")) {
             self.followed.insert("replace");
             self.complete(Change::Replace(*member)).await?;
         } else if text.contains("key refresh") {
@@ -75,7 +78,7 @@ impl Run {
 
     async fn apply_as_advised(&mut self, mut file: String) -> anyhow::Result<()> {
         let mut text = String::new();
-        for _ in 0..RERUNS {
+        for _ in 0..MAX_ATTEMPTS {
             let applied = self.machines.run(&format!("fairpostctl change apply --timeout 30 {file}")).await?;
             if applied.is_ok() || applied.text.contains("has already started") {
                 // Until the new epoch starts.
@@ -108,19 +111,19 @@ impl Run {
             Ok(health) if health.is_ok() => None,
             result => Some(result.map(drop)),
         };
-        eventually("an alarm", has_alarm).await?
+        eventually("a failure of `health`", has_alarm).await?
     }
 
     pub(super) async fn expect_alarm(&mut self, words: &str) -> anyhow::Result<()> {
         for command in ["health", "status", "doctor"] {
             // A server that has just started may name another problem first, but nothing is ever fine.
-            let ends = async || match self.machines.run(&format!("fairpostctl {command} --timeout 20")).await
-            {
-                Ok(ended) if !ended.is_ok() && !ended.text.contains(words) => None,
-                ended => Some(ended),
-            };
-            let ended = eventually(command, ends).await??;
-            ensure!(!ended.is_ok(), "{command} finds no problem: {}", ended.text);
+            let run_command =
+                async || match self.machines.run(&format!("fairpostctl {command} --timeout 20")).await {
+                    Ok(output) if !output.is_ok() && !output.text.contains(words) => None,
+                    output => Some(output),
+                };
+            let output = eventually(&format!("{words:?} from `{command}`"), run_command).await??;
+            ensure!(!output.is_ok(), "{command} finds no problem: {}", output.text);
         }
         Ok(())
     }

@@ -6,19 +6,19 @@ use anyhow::{Context as _, ensure};
 use fairpost_node::reconfiguration::directory_layout::later_epochs;
 use fairpost_tests::kill_command;
 
-use super::Run;
-use super::machines::Running;
+use super::SlipRun;
+use super::machines::RunningCommand;
 use super::steps::{ALL, Change, Mishap, Moment, Servers};
 
 /// Shorter than the time between two servers' signatures.
-const POLL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-impl Run {
+impl SlipRun {
     /// Returns the file of the approved change, unless too few servers answer.
     pub(super) async fn propose(&mut self, change: Change) -> anyhow::Result<Option<String>> {
         let machines = &mut self.machines;
         machines.fetch_trust().await?;
-        let words = match change {
+        let command = match change {
             Change::Refresh => "key refresh".to_owned(),
             Change::Replace(member) => {
                 let node = machines.cluster.nodes.len();
@@ -29,7 +29,7 @@ impl Run {
             }
         };
         let file = format!("{}.change", self.changes.len());
-        if !machines.run(&format!("fairpostctl {words} > {file}")).await?.is_ok() {
+        if !machines.run(&format!("fairpostctl {command} > {file}")).await?.is_ok() {
             return Ok(None);
         }
         machines.run_successfully(&format!("fairpostctl change approve {file} > summary")).await?;
@@ -38,7 +38,7 @@ impl Run {
     }
 
     /// Cancels or reinstates the last change.
-    pub(super) async fn send(&mut self, verb: &str, reach: Servers) -> anyhow::Result<()> {
+    pub(super) async fn run_change_command(&mut self, verb: &str, reach: Servers) -> anyhow::Result<()> {
         let Some(file) = self.changes.last() else { return Ok(()) };
         let running = self.machines.spawn(&format!("fairpostctl change {verb} {file}"), reach)?;
         self.machines.finish(running).await.map(drop)
@@ -54,7 +54,7 @@ impl Run {
         let mut running =
             self.machines.spawn(&format!("fairpostctl change apply --timeout {seconds} {file}"), reach)?;
         if let Some((moment, mishap)) = mishap
-            && self.reaches(&mut running, moment).await?
+            && self.wait_for_moment(&mut running, moment).await?
         {
             match mishap {
                 Mishap::Interrupt => running.process.start_kill()?,
@@ -64,7 +64,7 @@ impl Run {
                 }
                 Mishap::Cancel(reach) => {
                     signal(&running, "-STOP")?;
-                    self.send("cancel", reach).await?;
+                    self.run_change_command("cancel", reach).await?;
                     signal(&running, "-CONT")?;
                 }
             }
@@ -75,18 +75,18 @@ impl Run {
     }
 
     /// Waits for this moment. Returns `false` if the command ends before.
-    async fn reaches(&self, running: &mut Running, moment: Moment) -> anyhow::Result<bool> {
-        let began = Instant::now();
+    async fn wait_for_moment(&self, running: &mut RunningCommand, moment: Moment) -> anyhow::Result<bool> {
+        let started_at = Instant::now();
         while running.process.try_wait()?.is_none() {
             let has_come = match moment {
-                Moment::AfterMillis(millis) => began.elapsed() >= Duration::from_millis(millis),
-                Moment::SharesMade => running.progress().contains("signing the new configuration"),
+                Moment::AfterMillis(millis) => started_at.elapsed() >= Duration::from_millis(millis),
+                Moment::SharesMade => running.stderr().contains("signing the new configuration"),
                 Moment::FirstSignature => !self.signers().is_empty(),
             };
             if has_come {
                 return Ok(true);
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(false)
     }
@@ -102,7 +102,7 @@ impl Run {
     }
 }
 
-fn signal(running: &Running, signal: &str) -> anyhow::Result<()> {
+fn signal(running: &RunningCommand, signal: &str) -> anyhow::Result<()> {
     let process = running.process.id().context("the command has ended")?;
     ensure!(kill_command().args([signal, &process.to_string()]).status()?.success(), "kill {signal} failed");
     Ok(())

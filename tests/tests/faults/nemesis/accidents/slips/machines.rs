@@ -29,7 +29,7 @@ pub(super) fn enable_firewall() -> anyhow::Result<()> {
 pub(super) struct Machines {
     pub(super) cluster: Cluster,
     /// The servers from before a recovery.
-    pub(super) lost: Option<Cluster>,
+    pub(super) old_cluster: Option<Cluster>,
     /// The commands, with their output.
     pub(super) transcript: String,
     /// The commands' working directory, with the trust file and the operator's key.
@@ -37,26 +37,25 @@ pub(super) struct Machines {
     /// Each machine's clock by its file, and how many seconds it is ahead of the true time.
     clocks: BTreeMap<PathBuf, (Clock, i64)>,
     /// How many seconds the true time is ahead of this process's clock.
-    waited: i64,
-    commands: u32,
-    began: Instant,
+    skipped_seconds: i64,
+    command_count: u32,
+    started_at: Instant,
 }
 
-/// A command that has been started.
-pub(super) struct Running {
+pub(super) struct RunningCommand {
     pub(super) process: Child,
     line: String,
-    err: PathBuf,
+    stderr_path: PathBuf,
     rules: Vec<String>,
 }
 
-impl Running {
-    pub(super) fn progress(&self) -> String {
-        fs::read_to_string(&self.err).unwrap()
+impl RunningCommand {
+    pub(super) fn stderr(&self) -> String {
+        fs::read_to_string(&self.stderr_path).unwrap()
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningCommand {
     fn drop(&mut self) {
         for rule in &self.rules {
             command("ip", format!("rule del {rule}").split(' ')).unwrap();
@@ -64,14 +63,13 @@ impl Drop for Running {
     }
 }
 
-/// A command that has ended.
-pub(super) struct Ended {
+pub(super) struct Output {
     pub(super) code: Option<i32>,
     /// Standard output and standard error.
     pub(super) text: String,
 }
 
-impl Ended {
+impl Output {
     pub(super) fn is_ok(&self) -> bool {
         self.code == Some(0)
     }
@@ -81,13 +79,13 @@ impl Machines {
     pub(super) async fn start() -> anyhow::Result<Self> {
         let mut machines = Self {
             cluster: Cluster::create(Settings { skew_millis: 10_000, patient: true, ..Settings::default() })?,
-            lost: None,
+            old_cluster: None,
             transcript: String::new(),
             home: tempfile::tempdir()?,
             clocks: BTreeMap::new(),
-            waited: 0,
-            commands: 0,
-            began: Instant::now(),
+            skipped_seconds: 0,
+            command_count: 0,
+            started_at: Instant::now(),
         };
         fs::copy(machines.cluster.path().join("cluster.trust"), machines.path("cluster.trust"))?;
         fs::copy(machines.cluster.path().join("operator/operator.key"), machines.path("operator.key"))?;
@@ -101,7 +99,7 @@ impl Machines {
     }
 
     pub(super) fn add_note(&mut self, text: &str) {
-        let (seconds, now) = (self.began.elapsed().as_secs(), self.now());
+        let (seconds, now) = (self.started_at.elapsed().as_secs(), self.now());
         self.transcript.push_str(&format!("[{seconds} s, {now}] {text}\n"));
     }
 
@@ -158,39 +156,41 @@ impl Machines {
         self.cluster.nodes[node].set_wrapper::<&str>([], self.clocks[&file].0.environment());
         self.cluster.launch(node)?;
         let port = self.port(node)?;
-        eventually("a server's start", async || TcpStream::connect(("127.0.0.1", port)).await.ok())
+        eventually("the server's listening port", async || TcpStream::connect(("127.0.0.1", port)).await.ok())
             .await
             .map(drop)
     }
 
     /// The true time.
     pub(super) fn now(&self) -> Timestamp {
-        fairpost::now().plus(Span::from_seconds(self.waited.unsigned_abs()))
+        fairpost::now().plus(Span::from_seconds(self.skipped_seconds.unsigned_abs()))
     }
 
     fn clock_file(&self, node: usize) -> PathBuf {
         self.path(&format!("clock-{}", self.port(node).unwrap()))
     }
 
-    fn set_clock(&mut self, file: PathBuf, ahead: i64) -> anyhow::Result<()> {
+    fn set_clock(&mut self, file: PathBuf, offset: i64) -> anyhow::Result<()> {
         let clock = self.clocks.remove(&file).map_or_else(|| Clock::create(&file), |(clock, _)| Ok(clock))?;
-        clock.set_offset((self.waited + ahead) * 1000)?;
-        self.clocks.insert(file, (clock, ahead));
+        clock.set_offset((self.skipped_seconds + offset) * 1000)?;
+        self.clocks.insert(file, (clock, offset));
         Ok(())
     }
 
-    pub(super) fn set_clocks(&mut self, members: &[usize], ahead: i64) -> anyhow::Result<()> {
-        members.iter().try_for_each(|member| self.set_clock(self.clock_file(self.node(*member)), ahead))
+    pub(super) fn set_clocks(&mut self, members: &[usize], offset: i64) -> anyhow::Result<()> {
+        members.iter().try_for_each(|member| self.set_clock(self.clock_file(self.node(*member)), offset))
     }
 
-    pub(super) fn set_all_clocks(&mut self, ahead: i64) -> anyhow::Result<()> {
-        self.clocks.values_mut().for_each(|clock| clock.1 = ahead);
+    pub(super) fn set_all_clocks(&mut self, offset: i64) -> anyhow::Result<()> {
+        self.clocks.values_mut().for_each(|clock| clock.1 = offset);
         self.advance_time(0)
     }
 
     pub(super) fn advance_time(&mut self, seconds: i64) -> anyhow::Result<()> {
-        self.waited += seconds;
-        self.clocks.values().try_for_each(|(clock, ahead)| clock.set_offset((self.waited + ahead) * 1000))
+        self.skipped_seconds += seconds;
+        self.clocks
+            .values()
+            .try_for_each(|(clock, offset)| clock.set_offset((self.skipped_seconds + offset) * 1000))
     }
 
     pub(super) fn advance_time_to(&mut self, time: Timestamp) -> anyhow::Result<()> {
@@ -198,9 +198,9 @@ impl Machines {
     }
 
     /// Starts a command that reaches no members but these. The line may end with `> FILE`.
-    pub(super) fn spawn(&mut self, line: &str, reach: Servers) -> anyhow::Result<Running> {
-        self.commands += 1;
-        let user = if reach == ALL { 0 } else { 60_000 + self.commands };
+    pub(super) fn spawn(&mut self, line: &str, reach: Servers) -> anyhow::Result<RunningCommand> {
+        self.command_count += 1;
+        let user = if reach == ALL { 0 } else { 60_000 + self.command_count };
         let mut rules = Vec::new();
         for member in ALL.iter().filter(|member| !reach.contains(member)) {
             let rule =
@@ -208,10 +208,10 @@ impl Machines {
             command("ip", format!("rule add {rule}").split(' '))?;
             rules.push(rule);
         }
-        let log = format!("output-{}", self.commands);
-        let (words, out) = line.split_once(" > ").unwrap_or((line, &log));
-        let (program, arguments) = words.split_once(' ').context("no arguments")?;
-        let [out, err] = [out, &log].map(|name| self.path(name));
+        let log = format!("output-{}", self.command_count);
+        let (command_line, out) = line.split_once(" > ").unwrap_or((line, &log));
+        let (program, arguments) = command_line.split_once(' ').context("no arguments")?;
+        let [out, stderr_path] = [out, &log].map(|name| self.path(name));
         File::create(&out)?;
         let append = |path| File::options().create(true).append(true).open(path);
         let clock = self.clocks[&self.path("clock")].0.environment();
@@ -231,30 +231,30 @@ impl Machines {
             .env("XDG_STATE_HOME", self.home.path())
             .stdin(Stdio::null())
             .stdout(append(&out)?)
-            .stderr(append(&err)?)
+            .stderr(append(&stderr_path)?)
             .kill_on_drop(true)
             .spawn()?;
-        Ok(Running { process, line: line.to_owned(), err, rules })
+        Ok(RunningCommand { process, line: line.to_owned(), stderr_path, rules })
     }
 
-    pub(super) async fn finish(&mut self, mut running: Running) -> anyhow::Result<Ended> {
+    pub(super) async fn finish(&mut self, mut running: RunningCommand) -> anyhow::Result<Output> {
         let status = with_timeout(&running.line, running.process.wait()).await;
-        let text = running.progress();
+        let text = running.stderr();
         self.add_note(&format!("$ {}\n{text}", running.line));
         let code = status??.code();
         self.transcript.push_str(&format!("exit code {code:?}\n"));
         ensure!(!text.contains("panicked"), "{}: {text}", running.line);
-        Ok(Ended { code, text })
+        Ok(Output { code, text })
     }
 
-    pub(super) async fn run(&mut self, line: &str) -> anyhow::Result<Ended> {
+    pub(super) async fn run(&mut self, line: &str) -> anyhow::Result<Output> {
         let running = self.spawn(line, ALL)?;
         Box::pin(self.finish(running)).await
     }
 
     pub(super) async fn run_successfully(&mut self, line: &str) -> anyhow::Result<String> {
-        let ended = self.run(line).await?;
-        ensure!(ended.is_ok(), "{line}: {}", ended.text);
-        Ok(ended.text)
+        let output = self.run(line).await?;
+        ensure!(output.is_ok(), "{line}: {}", output.text);
+        Ok(output.text)
     }
 }

@@ -6,12 +6,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use anyhow::{bail, ensure};
 use fairpost_tests::eventually;
 
-use super::Run;
-use super::advice::{RERUNS, time_after};
-use super::mails::BRIEFLY;
+use super::SlipRun;
+use super::advice::{MAX_ATTEMPTS, time_after};
+use super::mails::SHORT_TIMEOUT;
 use super::steps::{ALL, Recovery};
 
-impl Run {
+impl SlipRun {
     pub(super) async fn recover(&mut self, recovery: Recovery) -> anyhow::Result<()> {
         self.machines.set_all_clocks(0)?;
         self.machines.launch().await?;
@@ -21,7 +21,7 @@ impl Run {
         self.machines.fetch_trust().await?;
         let backup = format!("backup-{}", self.machines.epoch());
         self.machines.run_successfully(&format!("fairpostctl backup save --timeout 20 {backup}")).await?;
-        self.read(BRIEFLY).await?;
+        self.try_deliver(SHORT_TIMEOUT).await?;
         self.mails.last_mut().unwrap().is_lost = true;
         Box::pin(self.set_up_new_servers(recovery, &backup)).await?;
         let messages = self.apply_recovery(recovery).await?;
@@ -48,20 +48,20 @@ impl Run {
             let copy = machines.run(&line).await?.is_ok().then(|| machines.path(&format!("{name}.copy")));
             copies.push((name, copy));
         }
-        let running = Vec::from_iter(recovery.beside.iter().map(|member| machines.node(*member)));
+        let running = Vec::from_iter(recovery.still_running.iter().map(|member| machines.node(*member)));
         for node in (0..machines.cluster.nodes.len()).filter(|node| !running.contains(node)) {
             machines.cluster.kill(node)?;
         }
         let servers = Vec::from_iter(copies.iter().map(|(name, copy)| (name.as_str(), copy.as_deref())));
         let next = machines.cluster.prepare_recovery(&servers, &passphrase).await?;
-        machines.lost = Some(std::mem::replace(&mut machines.cluster, next));
+        machines.old_cluster = Some(std::mem::replace(&mut machines.cluster, next));
         for node in 0..4 {
             let config = machines.cluster.nodes[node].config.display();
             machines
                 .run_successfully(&format!("fairpostctl backup restore --config {config} {backup}"))
                 .await?;
         }
-        machines.set_clocks(recovery.wrong.0, recovery.wrong.1)?;
+        machines.set_clocks(recovery.wrong_clocks.0, recovery.wrong_clocks.1)?;
         self.propose_recovery().await
     }
 
@@ -83,20 +83,20 @@ impl Run {
 
     /// Returns the messages of the run that succeeds.
     async fn apply_recovery(&mut self, recovery: Recovery) -> anyhow::Result<String> {
-        let mut is_beside_quorum = recovery.beside.len() >= 3;
+        let mut is_beside_quorum = recovery.still_running.len() >= 3;
         let mut text = String::new();
-        for _ in 0..RERUNS {
+        for _ in 0..MAX_ATTEMPTS {
             let mut running =
                 self.machines.spawn("fairpostctl change apply --timeout 20 recovery.change", ALL)?;
-            let ends = async || {
+            let poll_exit = async || {
                 if !recovery.is_unattended
-                    && let Err(error) = self.correct_clocks(recovery, &running.progress())
+                    && let Err(error) = self.correct_clocks(recovery, &running.stderr())
                 {
                     return Some(Err(error));
                 }
                 running.process.try_wait().map_err(Into::into).transpose()
             };
-            eventually("the recovery", ends).await??;
+            eventually("the exit of `change apply`", poll_exit).await??;
             let applied = self.machines.finish(running).await?;
             text = applied.text;
             let has_shares = text.contains("generating their key shares");
@@ -126,8 +126,8 @@ impl Run {
     fn correct_clocks(&mut self, recovery: Recovery, text: &str) -> anyhow::Result<()> {
         for &member in ALL {
             if text.contains(&format!("the clock of {} reads", self.machines.name(member))) {
-                let (wrong, ahead) = recovery.wrong;
-                ensure!(wrong.contains(&member) && ahead != 0, "a correct clock is blamed: {text}");
+                let (wrong_clocks, offset) = recovery.wrong_clocks;
+                ensure!(wrong_clocks.contains(&member) && offset != 0, "a correct clock is blamed: {text}");
                 self.followed.insert("correct clocks");
                 self.machines.set_clocks(&[member], 0)?;
             }
@@ -137,14 +137,16 @@ impl Run {
 
     /// Returns whether any was running.
     pub(super) fn stop_old_servers(&mut self) -> anyhow::Result<bool> {
-        let Some(lost) = &mut self.machines.lost else { return Ok(false) };
-        let running = Vec::from_iter((0..lost.nodes.len()).filter(|node| lost.process_id(*node).is_some()));
-        running.iter().try_for_each(|node| lost.kill(*node))?;
+        let Some(old_cluster) = &mut self.machines.old_cluster else { return Ok(false) };
+        let running = Vec::from_iter(
+            (0..old_cluster.nodes.len()).filter(|node| old_cluster.process_id(*node).is_some()),
+        );
+        running.iter().try_for_each(|node| old_cluster.kill(*node))?;
         Ok(!running.is_empty())
     }
 
     pub(super) async fn expect_proofs(&mut self) -> anyhow::Result<()> {
-        self.check_proof(self.decided()[0]).await?;
+        self.check_proof(self.decided_mails()[0]).await?;
         let machines = &mut self.machines;
         machines.run_successfully("fairpostctl backup save --timeout 20 check.backup").await?;
         machines.kill(&[0])?;
@@ -154,7 +156,7 @@ impl Run {
             data.display()
         );
         let report = machines.run_successfully(&line).await?;
-        ensure!(report.contains(&format!("has {} readable proofs", self.decided().len())), "{report}");
+        ensure!(report.contains(&format!("has {} readable proofs", self.decided_mails().len())), "{report}");
         self.machines.launch().await
     }
 }

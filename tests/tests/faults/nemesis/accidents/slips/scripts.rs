@@ -20,7 +20,7 @@ const APPLY: Step = Apply { reach: ALL, mishap: None };
 const LOG_IS_AHEAD: Step = ExpectAlarm("log is dated");
 
 const fn recover_with_clocks(servers: Servers, ahead: i64) -> Step {
-    Recover(Recovery { beside: &[], wrong: (servers, ahead), is_unattended: false })
+    Recover(Recovery { still_running: &[], wrong_clocks: (servers, ahead), is_unattended: false })
 }
 
 scenario!(a_half_cancelled_change_stops_nothing, async {
@@ -38,8 +38,11 @@ scenario!(a_cancellation_after_a_signature_stops_nothing, async {
 });
 
 scenario!(a_recovery_waits_until_old_servers_stop, async {
-    script(&[Recover(Recovery { beside: ALL, ..Recovery::default() }), ExpectAdvice(&["stop old servers"])])
-        .await
+    script(&[
+        Recover(Recovery { still_running: ALL, ..Recovery::default() }),
+        ExpectAdvice(&["stop old servers"]),
+    ])
+    .await
 });
 
 scenario!(a_recovery_names_four_slow_clocks, async {
@@ -55,7 +58,8 @@ scenario!(a_recovery_names_two_fast_clocks, async {
 });
 
 scenario!(one_fast_clock_blocks_no_recovery, async {
-    script(&[Recover(Recovery { beside: &[], wrong: (&[1], 8 * HOUR), is_unattended: true })]).await
+    script(&[Recover(Recovery { still_running: &[], wrong_clocks: (&[1], 8 * HOUR), is_unattended: true })])
+        .await
 });
 
 scenario!(a_refresh_waits_for_future_mails, async {

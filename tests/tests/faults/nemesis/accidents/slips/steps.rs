@@ -8,7 +8,7 @@ use rand_chacha::ChaCha8Rng;
 
 use super::super::plan::pick;
 
-/// Places in the list of members.
+/// Indices into the list of members.
 pub(super) type Servers = &'static [usize];
 
 pub(super) const ALL: Servers = &[0, 1, 2, 3];
@@ -26,8 +26,8 @@ pub(super) const YEARS: i64 = 3 * 365 * DAY;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// A mail is sealed, and its recipient tries to open it.
-    Read,
-    /// Like `Read`, but the mail must open.
+    TryDeliver,
+    /// Like `TryDeliver`, but the mail must open.
     Deliver,
     /// The recipient tries to open a mail that was sealed before the first step.
     OpenPending,
@@ -36,7 +36,7 @@ pub(super) enum Step {
     /// The recipient opens that mail, or learns that it has expired, however long that takes.
     DecidePending,
     /// The sender tries to withdraw every mail that has a verdict.
-    Contradict,
+    WithdrawDecided,
     Propose(Change),
     /// The operator turns to the file of another change.
     TakeOtherChange,
@@ -98,10 +98,9 @@ pub(super) enum Mishap {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Recovery {
-    /// The old servers that nobody has stopped.
-    pub(super) beside: Servers,
+    pub(super) still_running: Servers,
     /// The new machines with a wrong clock, and how many seconds it is ahead.
-    pub(super) wrong: (Servers, i64),
+    pub(super) wrong_clocks: (Servers, i64),
     /// Whether the operator reads what `change apply` says only when it has ended.
     pub(super) is_unattended: bool,
 }
@@ -117,9 +116,9 @@ pub(super) fn draw(seed: u64) -> Vec<Step> {
         steps.insert(random.gen_range(0..=steps.len()), disturbance(random));
     }
     if random.gen_ratio(1, 4) {
-        let beside = pick(random, &SUBSETS);
-        let wrong = (subset_or_all(random), pick(random, &[0, -600, -8 * HOUR, 300, 8 * HOUR]));
-        steps.push(Step::Recover(Recovery { beside, wrong, is_unattended: random.r#gen() }));
+        let still_running = pick(random, &SUBSETS);
+        let wrong_clocks = (subset_or_all(random), pick(random, &[0, -600, -8 * HOUR, 300, 8 * HOUR]));
+        steps.push(Step::Recover(Recovery { still_running, wrong_clocks, is_unattended: random.r#gen() }));
     }
     steps
 }
@@ -139,7 +138,8 @@ fn disputed_change(random: &mut ChaCha8Rng) -> Vec<Step> {
 fn clock_jump(random: &mut ChaCha8Rng) -> Vec<Step> {
     let mut steps = vec![Step::Jump(offset(random))];
     for _ in 0..random.gen_range(1..=2) {
-        steps.push(pick(random, &[Step::Read, Step::Read, Step::OpenPending, Step::QueryPending]));
+        steps
+            .push(pick(random, &[Step::TryDeliver, Step::TryDeliver, Step::OpenPending, Step::QueryPending]));
     }
     if random.gen_ratio(1, 5) {
         steps.extend([proposal(random), apply(random)]);
@@ -161,7 +161,7 @@ fn disturbance(random: &mut ChaCha8Rng) -> Step {
         // A change expires after a week.
         2 => Step::Wait(pick(random, &[60, 8 * DAY])),
         3 => command(random),
-        _ => pick(random, &[Step::Launch, Step::Read, Step::Contradict]),
+        _ => pick(random, &[Step::Launch, Step::TryDeliver, Step::WithdrawDecided]),
     }
 }
 
