@@ -491,10 +491,10 @@ mod tests {
 
     #[test]
     fn a_cache_in_mebibytes_is_refused() {
-        let with =
+        let load_with_cache =
             |size| load(&format!("name = 'n1'\nlisten = '127.0.0.1:7401'\n[disk]\ncache_bytes = {size}"));
-        assert!(with(512).unwrap_err().contains("disk.cache_bytes is 512; expected 33554432"));
-        assert_eq!(with(512 << 20).unwrap().disk.cache_bytes, Some(512 << 20));
+        assert!(load_with_cache(512).unwrap_err().contains("disk.cache_bytes is 512; expected 33554432"));
+        assert_eq!(load_with_cache(512 << 20).unwrap().disk.cache_bytes, Some(512 << 20));
     }
 
     #[test]
@@ -509,7 +509,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("fairpostd.toml");
         let text = "# Für Athen\nname = 'n1'\n\nlisten = '127.0.0.1:7401'\n[raft]\nheartbeat_millis = 90\n";
-        let wide =
+        let utf16 =
             |unit: fn(u16) -> [u8; 2]| format!("\u{FEFF}{text}").encode_utf16().flat_map(unit).collect();
         for saved in [
             text.as_bytes().to_vec(),
@@ -517,8 +517,8 @@ mod tests {
             text.replace('\n', "\r").into_bytes(),
             format!("\u{FEFF}{text}").into_bytes(),
             text.chars().map(|char| char as u8).collect(),
-            wide(u16::to_le_bytes),
-            wide(u16::to_be_bytes),
+            utf16(u16::to_le_bytes),
+            utf16(u16::to_be_bytes),
         ] {
             std::fs::write(&path, &saved).unwrap();
             let config = Config::load(&path).unwrap();
@@ -537,11 +537,11 @@ mod tests {
     #[test]
     fn an_inaccessible_file_is_not_reported_as_missing() {
         let folder = tempfile::tempdir().unwrap();
-        let nothing = folder.path().join("fairpostd.toml");
-        assert!(matches!(Config::load(&nothing), Err(Error::Missing(_))));
-        // Root may enter every folder, and nobody a file.
-        std::fs::write(&nothing, "").unwrap();
-        let error = Config::load(&nothing.join("fairpostd.toml")).unwrap_err();
+        let path = folder.path().join("fairpostd.toml");
+        assert!(matches!(Config::load(&path), Err(Error::Missing(_))));
+        // Permissions do not stop root, so make the path lead through a regular file.
+        std::fs::write(&path, "").unwrap();
+        let error = Config::load(&path.join("fairpostd.toml")).unwrap_err();
         assert!(matches!(error, Error::Unreached { .. }), "{error}");
         assert!(error.to_string().contains("Not a directory"), "{error}");
         let error = Config::load(folder.path()).unwrap_err().to_string();
@@ -571,9 +571,9 @@ mod tests {
         let text = "name = 'athens'\nlisten = '127.0.0.1:1'\npassphrase = 'credential:passphrase'\n";
         std::fs::write(&path, text).unwrap();
         let config = Config::load_from_outside(&path).unwrap();
-        let there = "/run/credentials/fairpostd@n1.service/passphrase";
-        assert_eq!(config.passphrase, Some(there.into()));
-        assert!(credential::is(Path::new(there)) && !credential::is(&config.share));
+        let resolved = "/run/credentials/fairpostd@n1.service/passphrase";
+        assert_eq!(config.passphrase, Some(resolved.into()));
+        assert!(credential::is(Path::new(resolved)) && !credential::is(&config.share));
         std::fs::write(&path, text.replace(":passphrase", ":../key")).unwrap();
         let error = Config::load_from_outside(&path).unwrap_err().to_string();
         assert!(error.contains("expected the name of one credential"), "{error}");
@@ -581,16 +581,16 @@ mod tests {
 
     #[test]
     fn metrics_remote_allows_any_address() {
-        let node = "name = 'n1'\nlisten = '127.0.0.1:1'\n";
-        let remote = load(&format!("{node}metrics_listen = '[::]:2'\nmetrics_remote = true")).unwrap();
+        let base = "name = 'n1'\nlisten = '127.0.0.1:1'\n";
+        let remote = load(&format!("{base}metrics_listen = '[::]:2'\nmetrics_remote = true")).unwrap();
         assert!(remote.to_toml().unwrap().contains("metrics_remote = true"));
-        assert!(!load(node).unwrap().to_toml().unwrap().contains("metrics_remote"));
+        assert!(!load(base).unwrap().to_toml().unwrap().contains("metrics_remote"));
     }
 
     #[test]
     fn inconsistent_values_are_rejected() {
-        let node = "name = 'n1'\nlisten = '127.0.0.1:1'\n";
-        for (more, words) in [
+        let base = "name = 'n1'\nlisten = '127.0.0.1:1'\n";
+        for (setting, words) in [
             ("[raft]\nheartbeat_millis = 400", ["400", "600"]),
             ("proxy_protocol_from = ['lb.example']", ["proxy_protocol_from", "lb.example"]),
             ("evidence_readers = ['backup.pub']", ["evidence_readers", "key ID"]),
@@ -603,11 +603,11 @@ mod tests {
             ("[limits]\nrequests_per_connection = 31", ["requests_per_connection is 31", "expected 32"]),
             ("tls = 'credential:tls.pem'", ["tls is credential:tls.pem", "CREDENTIALS_DIRECTORY is not set"]),
         ] {
-            let error = load(&format!("{node}{more}")).unwrap_err();
-            assert!(words.iter().all(|word| error.contains(word)), "{more}: {error}");
+            let error = load(&format!("{base}{setting}")).unwrap_err();
+            assert!(words.iter().all(|word| error.contains(word)), "{setting}: {error}");
         }
-        let least = load(&format!("{node}[limits]\nrequests_per_connection = 32")).unwrap();
-        assert_eq!(least.limits.requests_per_connection, 32);
+        let minimal = load(&format!("{base}[limits]\nrequests_per_connection = 32")).unwrap();
+        assert_eq!(minimal.limits.requests_per_connection, 32);
         assert!(load("name = ''\nlisten = '127.0.0.1:1'").is_err());
         assert!(load("listen = '127.0.0.1:1'").unwrap_err().contains("name"));
     }

@@ -46,7 +46,7 @@ const RECORD_ERROR_PHRASES: &[&str] = &[
 ];
 
 /// A ledger with a released, a withdrawn and a refused mail.
-fn ledger() -> LedgerMemory {
+fn sample_ledger() -> LedgerMemory {
     let (world, mut ledger) = (World::new(), LedgerMemory::new());
     let commands = [(1, Verdict::Released), (2, Verdict::Withdrawn), (3, Verdict::Refused)]
         .map(|(number, verdict)| world.command(number, verdict));
@@ -57,7 +57,7 @@ fn ledger() -> LedgerMemory {
 
 #[test]
 fn ledger_record_parsers_survive_fuzzing() {
-    let ledger = ledger();
+    let ledger = sample_ledger();
     let exchange = ledger.exchanges.values().next().unwrap();
     run(vec![
         Target::one_encoding("ledger-state", |bytes| LedgerState::parse(bytes).map(|state| state.to_bytes()))
@@ -78,7 +78,7 @@ fn ledger_record_parsers_survive_fuzzing() {
 }
 
 /// Splits a snapshot into its length-prefixed records. The last one may be truncated.
-fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn split_records(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = bytes.split_first_chunk::<4>()?;
         let (record, rest) = rest.split_at((u32::from_be_bytes(*length) as usize).min(rest.len()));
@@ -89,7 +89,7 @@ fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 #[test]
 fn the_snapshot_reader_survives_fuzzing() {
-    let (ledger, retention) = (ledger(), World::new().view.parameters().retention);
+    let (ledger, retention) = (sample_ledger(), World::new().view.parameters().retention);
     let mut records = vec![
         [&[3][..], &ledger.state.to_bytes()].concat(),
         [&[1][..], &ledger.blocks[0].to_bytes()].concat(),
@@ -102,7 +102,7 @@ fn the_snapshot_reader_survives_fuzzing() {
         [&length[..], record].concat()
     });
     let read = move |bytes: &[u8]| -> Result<(), IntakeError> {
-        let mut records = split(bytes);
+        let mut records = split_records(bytes);
         let mut reader = SnapshotReader::begin(records.next(), retention, after(20))?;
         records.try_for_each(|record| reader.verify_record(record).map(drop))?;
         reader.finish().map(drop)
@@ -113,23 +113,23 @@ fn the_snapshot_reader_survives_fuzzing() {
 }
 
 /// A database in a temporary directory, with a runtime to await its writer.
-struct Disk {
+struct TestDatabase {
     database: Database,
     writer: WriterHandle,
     runtime: tokio::runtime::Runtime,
     folder: tempfile::TempDir,
 }
 
-impl Disk {
+impl TestDatabase {
     fn new(store: DatabaseKind, columns: &[ColumnFamilySpec]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let database =
             Database::open(&folder.path().join("db"), columns, &MemoryBudget::new(8 << 20)).unwrap();
         let (writer, _) = Writer::start(database.clone(), store, |_| {}).unwrap();
-        Self::of(database, writer, folder)
+        Self::from_parts(database, writer, folder)
     }
 
-    fn of(database: Database, writer: WriterHandle, folder: tempfile::TempDir) -> Self {
+    fn from_parts(database: Database, writer: WriterHandle, folder: tempfile::TempDir) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         Self { database, writer, runtime, folder }
     }
@@ -144,14 +144,14 @@ impl Disk {
 /// A fuzz target that stores its input under `key`, and then calls `read`.
 fn stored_value_target<E: Display>(
     name: &'static str,
-    disk: &Arc<Disk>,
+    db: &Arc<TestDatabase>,
     column: &'static str,
     key: &[u8],
     read: impl Fn() -> Result<(), E> + 'static,
 ) -> Target {
-    let (disk, key) = (Arc::clone(disk), key.to_vec());
+    let (db, key) = (Arc::clone(db), key.to_vec());
     Target::new(name, move |bytes| {
-        disk.put(column, &key, bytes);
+        db.put(column, &key, bytes);
         read()
     })
     .longest(100_000)
@@ -160,32 +160,32 @@ fn stored_value_target<E: Display>(
 #[test]
 #[ignore = "needs much CPU time"]
 fn values_in_the_ledgers_database() {
-    let memory = ledger();
+    let memory = sample_ledger();
     let world = World::new();
     let folder = tempfile::tempdir().unwrap();
     let ledger = world.ledger(folder.path());
     let (database, writer) = ledger.raw();
-    let disk = Arc::new(Disk::of(database, writer, folder));
+    let db = Arc::new(TestDatabase::from_parts(database, writer, folder));
     let exchange = memory.exchanges.values().next().unwrap().clone();
     let id = exchange.leaf.exchange;
     let packed = store::pack(&exchange);
     for (digest, certificate) in &packed.certificates {
-        disk.put("certificates", digest.as_bytes(), certificate);
+        db.put("certificates", digest.as_bytes(), certificate);
     }
     let (blocks, states) = (ledger.clone(), ledger.clone());
     let error_phrases = &["is damaged", "damaged"];
     run(vec![
-        stored_value_target("ledger-db-exchange", &disk, "exchanges", id.as_bytes(), move || {
+        stored_value_target("ledger-db-exchange", &db, "exchanges", id.as_bytes(), move || {
             ledger.exchange(&id).map(drop)
         })
         .seed(packed.record.clone())
         .places(error_phrases),
-        stored_value_target("ledger-db-block", &disk, "blocks", &1_u64.to_be_bytes(), move || {
+        stored_value_target("ledger-db-block", &db, "blocks", &1_u64.to_be_bytes(), move || {
             blocks.block(1).map(drop)
         })
         .seed(memory.blocks[0].to_bytes())
         .places(error_phrases),
-        stored_value_target("ledger-db-state", &disk, "meta", b"state", move || {
+        stored_value_target("ledger-db-state", &db, "meta", b"state", move || {
             states.stored_state().map(drop)
         })
         .seed(memory.state.to_bytes())
@@ -211,15 +211,15 @@ fn read_witness(store: &WitnessStore, block: &AppliedEntryRecord, leaf: &Leaf) -
 #[test]
 #[ignore = "needs much CPU time"]
 fn values_in_the_witnesss_database() {
-    let (world, memory) = (World::new(), ledger());
+    let (world, memory) = (World::new(), sample_ledger());
     let block = memory.blocks[0].clone();
-    let disk = Arc::new(Disk::new(DatabaseKind::Witness, WitnessStore::COLUMNS));
-    let path = disk.folder.path().join("share.toml");
+    let db = Arc::new(TestDatabase::new(DatabaseKind::Witness, WitnessStore::COLUMNS));
+    let path = db.folder.path().join("share.toml");
     let name = world.view.members()[0].name.clone();
     KeyShareFile::create(&path, &world.view, &name, &world.shares[0]).unwrap();
     let mut share = KeyShareFile::open(&path, &world.view, &name).unwrap();
-    let open_store = WitnessStore::open(disk.database.clone(), disk.writer.clone(), &mut share);
-    let (store, _) = disk.runtime.block_on(open_store).unwrap();
+    let open_store = WitnessStore::open(db.database.clone(), db.writer.clone(), &mut share);
+    let (store, _) = db.runtime.block_on(open_store).unwrap();
 
     let certificate = world.certificate(block.leaves[0], &[0, 1, 2]);
     let leaf = Leaf { round: VotingRound::new(2).unwrap(), ..block.leaves[0] };
@@ -229,7 +229,7 @@ fn values_in_the_witnesss_database() {
     let statement = world.statement(0, (1, 2), after(4), |statement| {
         (statement.exchange, statement.certificate) = (leaf.exchange, Some(certificate.clone()));
     });
-    let written = disk.runtime.block_on(async {
+    let written = db.runtime.block_on(async {
         let receipt =
             ReceiptArrivalRecord { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
         store.put_receipt(&leaf.exchange, &receipt).await?;
@@ -247,7 +247,7 @@ fn values_in_the_witnesss_database() {
     written.unwrap();
     let (exchange, entry) = (leaf.exchange.as_bytes(), block.sequence.to_be_bytes());
     let round = |number: u8| [&exchange[..], &[0, 0, 0, number]].concat();
-    disk.put("handed", &round(2), &certificate.to_bytes());
+    db.put("handed", &round(2), &certificate.to_bytes());
 
     let votes = [&entry[..], signing::store::name(&block).as_bytes()].concat();
     let records: [(_, _, &[u8]); 12] = [
@@ -266,13 +266,13 @@ fn values_in_the_witnesss_database() {
     ];
     let error_phrases = &["is damaged"];
     let targets = records.into_iter().map(|(name, column, key)| {
-        let written = disk.database.get(ColumnFamilySpec::new(column), key).unwrap().unwrap();
-        let (disk, store, block) = (Arc::clone(&disk), store.clone(), block.clone());
+        let written = db.database.get(ColumnFamilySpec::new(column), key).unwrap().unwrap();
+        let (db, store, block) = (Arc::clone(&db), store.clone(), block.clone());
         let (key, seed) = (key.to_vec(), written.clone());
         let read = move |bytes: &[u8]| {
-            disk.put(column, &key, bytes);
+            db.put(column, &key, bytes);
             let read = read_witness(&store, &block, &leaf);
-            disk.put(column, &key, &written);
+            db.put(column, &key, &written);
             read
         };
         Target::new(name, read).seed(seed).places(error_phrases).longest(100_000)
@@ -310,7 +310,7 @@ fn values_in_the_witnesss_database() {
             .seed(acknowledgement.bytes())
             .places(error_phrases)
             .longest(300_000),
-        stored_value_target("witness-db-counter", &disk, "meta", b"number", move || {
+        stored_value_target("witness-db-counter", &db, "meta", b"number", move || {
             runtime.block_on(store.choose(&[(block.clone(), VoteBitmap::none(3))], &[]))
         })
         .seed(7_u64.to_be_bytes())
@@ -348,7 +348,7 @@ fn file_parsers_survive_fuzzing() {
     let config = "name = 'n1'\nlisten = '127.0.0.1:7401'\nmetrics_listen = '127.0.0.1:7402'\ndata = 'data'\n\
                   [raft]\nheartbeat_millis = 90\n[limits]\nbatch = 16\nrequest_millis = 1000\n";
     run(vec![
-        // figment makes a tree of the file, and a second one of it.
+        // figment builds two trees of the file, so it needs more memory.
         file_target("node-config", "fairpostd.toml", Config::load).seed(config).memory(160, 1 << 20),
         file_target("share-file", "share.toml", move |path| KeyShareFile::open(path, &view, &name))
             .seed(fs::read(&path).unwrap())

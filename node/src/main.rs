@@ -232,42 +232,43 @@ mod tests {
         assert_eq!(stopped, server::StopReason::TruncateFork);
 
         let runtime = Runtime::new().unwrap();
-        let mut asked = runtime.block_on(async {
-            let asked = signal(SignalKind::user_defined1()).unwrap();
-            let ((begin, begun), (lives, ends)) = (tokio::sync::oneshot::channel(), mpsc::channel::<()>());
+        let mut stop_signal = runtime.block_on(async {
+            let stop_signal = signal(SignalKind::user_defined1()).unwrap();
+            let ((start, started), (alive, dropped)) =
+                (tokio::sync::oneshot::channel(), mpsc::channel::<()>());
             tokio::spawn(async move {
-                let _lives = lives;
+                let _alive = alive;
                 pending::<()>().await;
             });
             tokio::task::spawn_blocking(move || {
-                begin.send(()).unwrap();
-                // The runtime ends, and waits for this thread.
-                let _ = ends.recv();
-                let own = std::process::id().to_string();
-                assert!(Command::new("sh").args(["-c", "kill -USR1 $0", &own]).status().unwrap().success());
-                // No thread is yet to hear it, and none is at it: as long as one is, the signal is blocked there.
-                let of_it = 1_u64 << (SignalKind::user_defined1().as_raw_value() - 1);
-                let is_over = |status: &str| {
+                start.send(()).unwrap();
+                // Wait until the shutdown has dropped the task. The runtime then waits for this thread.
+                let _ = dropped.recv();
+                let pid = std::process::id().to_string();
+                assert!(Command::new("sh").args(["-c", "kill -USR1 $0", &pid]).status().unwrap().success());
+                // The signal is handled once it is neither pending nor blocked: a thread blocks it during its handler.
+                let signal_bit = 1_u64 << (SignalKind::user_defined1().as_raw_value() - 1);
+                let is_handled = |status: &str| {
                     let masks = status.lines().filter_map(|line| line.split_once(":\t"));
                     let mut masks = masks.filter(|(name, _)| ["ShdPnd", "SigBlk"].contains(name));
-                    masks.all(|(_, mask)| u64::from_str_radix(mask, 16).unwrap() & of_it == 0)
+                    masks.all(|(_, mask)| u64::from_str_radix(mask, 16).unwrap() & signal_bit == 0)
                 };
-                let has_come = || {
+                let is_delivered = || {
                     let threads = std::fs::read_dir("/proc/self/task").unwrap();
                     // A thread may end meanwhile.
                     let statuses =
                         threads.flatten().map(|thread| std::fs::read_to_string(thread.path().join("status")));
-                    statuses.flatten().all(|status| is_over(&status))
+                    statuses.flatten().all(|status| is_handled(&status))
                 };
-                while !has_come() {
+                while !is_delivered() {
                     std::thread::yield_now();
                 }
             });
-            begun.await.unwrap();
-            asked
+            started.await.unwrap();
+            stop_signal
         });
         let stop = async move {
-            asked.recv().await;
+            stop_signal.recv().await;
         };
         assert_eq!(
             shut_down_runtime(runtime, server::StopReason::TruncateFork, stop).unwrap(),

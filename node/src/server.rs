@@ -152,13 +152,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_stop_request_cancels_the_restart_for_a_fork() {
-        let (ask, asked) = oneshot::channel::<()>();
-        let stop = asked.map(drop).shared();
-        let stopped = StopReason::TruncateFork.unless(stop.clone()).await;
-        assert_eq!(stopped, StopReason::TruncateFork);
-        ask.send(()).unwrap();
-        assert_eq!(stopped.unless(stop.clone()).await, StopReason::Asked);
-        // So it is where the node has heard of it itself.
-        assert_eq!(stopped.unless(stop).await, StopReason::Asked);
+        let (request_stop, stop_requested) = oneshot::channel::<()>();
+        let stop = stop_requested.map(drop).shared();
+        let reason = StopReason::TruncateFork.unless(stop.clone()).await;
+        assert_eq!(reason, StopReason::TruncateFork);
+        request_stop.send(()).unwrap();
+        assert_eq!(reason.unless(stop.clone()).await, StopReason::Asked);
+        // A stop request that was already observed still counts.
+        assert_eq!(reason.unless(stop).await, StopReason::Asked);
     }
 }

@@ -14,9 +14,12 @@ use std::time::Duration;
 use bytes::Bytes;
 pub(crate) use fairpost_fixtures::members::{CREATED, LIFETIME, World, after, anchor};
 pub(crate) use fairpost_fixtures::people::Person;
+use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_proto::log_entry::Entry;
 
 pub(crate) use self::ledger::{LedgerMessages, Memory};
 use crate::keys::KeyShareFile;
+use crate::ledger::apply;
 use crate::signing::store::{SigningState, Store};
 use crate::store::{
     self, DataDir, Database, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, Writer,
@@ -32,7 +35,7 @@ pub(crate) async fn until(description: &str, mut condition: impl FnMut() -> bool
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(EVENT_TIMEOUT, poll).await.expect(description);
+    assert!(tokio::time::timeout(EVENT_TIMEOUT, poll).await.is_ok(), "timed out waiting for {description}");
 }
 
 pub(crate) trait OpenLedger {
@@ -47,6 +50,14 @@ impl OpenLedger for World {
         Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
             .unwrap()
     }
+}
+
+/// Commits an entry that decides exchange `number` at `time`.
+pub(crate) async fn decide(ledger: &Ledger, world: &World, number: u8, verdict: Verdict, time: Timestamp) {
+    let state = ledger.state();
+    let entry = Entry::parse(&world.entry(0, &state, time, &[world.command(number, verdict)])).unwrap();
+    let applied = apply(&world.view, &state, &entry, state.sequence + 1, ledger).unwrap().unwrap();
+    ledger.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
 }
 
 /// A member's witness store, and the key share that it is bound to.

@@ -268,23 +268,23 @@ mod tests {
 
     #[tokio::test]
     async fn an_abandoned_unlock_does_not_undo_a_later_lock() {
-        let (opening, open) = (Arc::new(Mutex::new(())), Arc::new(AtomicBool::new(false)));
-        let ((begin, begun), (end, ends)) = (oneshot::channel(), mpsc::channel::<()>());
-        let share = Arc::clone(&open);
-        let opens = run_share_operation(&opening, move || {
-            let _ = begin.send(());
-            let _ = ends.recv();
+        let (share_lock, is_unlocked) = (Arc::new(Mutex::new(())), Arc::new(AtomicBool::new(false)));
+        let ((start, started), (release, released)) = (oneshot::channel(), mpsc::channel::<()>());
+        let share = Arc::clone(&is_unlocked);
+        let unlock = run_share_operation(&share_lock, move || {
+            let _ = start.send(());
+            let _ = released.recv();
             share.store(true, Ordering::SeqCst);
         });
-        // Whoever waits for it gives up when its thread is at work.
+        // The caller abandons the unlock once its thread has started.
         tokio::select! {
-            _ = opens => panic!("it was opened too early"),
-            begun = begun => begun.unwrap(),
+            _ = unlock => panic!("the unlock must block until it is released"),
+            started = started => started.unwrap(),
         }
-        assert!(opening.try_lock().is_err(), "it is still being opened");
-        drop(end);
-        let share = Arc::clone(&open);
-        run_share_operation(&opening, move || share.store(false, Ordering::SeqCst)).await.unwrap();
-        assert!(!open.load(Ordering::SeqCst));
+        assert!(share_lock.try_lock().is_err(), "the abandoned unlock still holds the mutex");
+        drop(release);
+        let share = Arc::clone(&is_unlocked);
+        run_share_operation(&share_lock, move || share.store(false, Ordering::SeqCst)).await.unwrap();
+        assert!(!is_unlocked.load(Ordering::SeqCst));
     }
 }

@@ -232,17 +232,17 @@ mod tests {
             fairpost_api::FILE_DESCRIPTOR_SET,
             tonic_health::pb::FILE_DESCRIPTOR_SET,
         ]);
-        let found = |path: &str| {
+        let labels = |path: &str| {
             let method = calls.metrics_for(path);
             (method.service.clone(), method.method.clone(), method.latency.is_none())
         };
-        assert_eq!(found("/fairpost.v1.Exchange/Redeem"), ("Exchange".into(), "Redeem".into(), false));
-        assert_eq!(found("/fairpost.v1.Peer/CastVotes"), ("Peer".into(), "CastVotes".into(), true));
-        assert_eq!(found("/grpc.health.v1.Health/Check"), ("Health".into(), "Check".into(), false));
+        assert_eq!(labels("/fairpost.v1.Exchange/Redeem"), ("Exchange".into(), "Redeem".into(), false));
+        assert_eq!(labels("/fairpost.v1.Peer/CastVotes"), ("Peer".into(), "CastVotes".into(), true));
+        assert_eq!(labels("/grpc.health.v1.Health/Check"), ("Health".into(), "Check".into(), false));
         for path in
             ["", "/", "/fairpost.v1.Exchange/", "/fairpost.v1.Exchange/Redeem/", "/anna@example.org/x"]
         {
-            assert_eq!(found(path).0, OTHER_LABEL, "{path}");
+            assert_eq!(labels(path).0, OTHER_LABEL, "{path}");
         }
     }
 }

@@ -604,10 +604,10 @@ mod tests {
         assert_eq!(
             request_timeout(&request, Duration::from_secs(10)),
             Duration::from_millis(900),
-            "before the caller gives up"
+            "the server times out before the caller"
         );
-        for odd in ["", "S", "1", "1x", "123456789S", "-1S"] {
-            assert_eq!(parse_timeout(odd), None, "{odd}");
+        for malformed in ["", "S", "1", "1x", "123456789S", "-1S"] {
+            assert_eq!(parse_timeout(malformed), None, "{malformed}");
         }
     }
 }

@@ -527,9 +527,9 @@ mod tests {
 
     #[test]
     fn only_entries_on_disk_are_limited_per_response() {
-        let (held, old) =
+        let (in_memory, on_disk) =
             split_by_location((0..MAX_ITEMS_PER_MESSAGE as u64).collect(), |sequence| *sequence >= 900);
-        assert_eq!(held, (900..MAX_ITEMS_PER_MESSAGE as u64).collect::<Vec<_>>());
-        assert_eq!(old, (0..MAX_ENTRIES_FROM_DISK as u64).collect::<Vec<_>>());
+        assert_eq!(in_memory, (900..MAX_ITEMS_PER_MESSAGE as u64).collect::<Vec<_>>());
+        assert_eq!(on_disk, (0..MAX_ENTRIES_FROM_DISK as u64).collect::<Vec<_>>());
     }
 }

@@ -350,9 +350,8 @@ mod tests {
 
     const KEYS: [KeyId; 3] = [KeyId::new([1; 32]), KeyId::new([2; 32]), KeyId::new([3; 32])];
 
-    /// A place for whoever has this key, which is certified.
-    fn take(seats: &WatchSlots, key: KeyId) -> Result<WatchSlot, String> {
-        seats.try_acquire(ClientQuotaKey::Certified(key), key)
+    fn acquire(slots: &WatchSlots, key: KeyId) -> Result<WatchSlot, String> {
+        slots.try_acquire(ClientQuotaKey::Certified(key), key)
     }
 
     #[test]
@@ -365,32 +364,31 @@ mod tests {
 
     #[tokio::test]
     async fn an_unread_watch_loses_its_slot_after_the_maximum_duration() {
-        let (seats, connection) = (WatchSlots::new(1, 1), Connection::new());
+        let (slots, connection) = (WatchSlots::new(1, 1), Connection::new());
         let long = Duration::from_secs(30);
-        let seat =
-            |longest| WatchPermit::new(take(&seats, KEYS[0]).unwrap(), Arc::clone(&connection), longest);
-        // One that ends in time leaves its place, and the connection as it is.
-        drop(seat(long));
-        crate::testing::until("a free place", || take(&seats, KEYS[0]).is_ok()).await;
+        let watch =
+            |limit| WatchPermit::new(acquire(&slots, KEYS[0]).unwrap(), Arc::clone(&connection), limit);
+        // A watch that ends in time frees its slot and keeps its connection.
+        drop(watch(long));
+        crate::testing::until("the release of the watch slot", || acquire(&slots, KEYS[0]).is_ok()).await;
         assert!(!connection.is_cut());
-        // Of this one nobody hears any more.
-        let _seat = seat(Duration::from_millis(1));
+        let _unread = watch(Duration::from_millis(1));
         let cut = poll_fn(|context| connection.poll_cut(context));
-        timeout(long, cut).await.expect("the end of the connection");
-        assert!(take(&seats, KEYS[0]).is_ok());
+        timeout(long, cut).await.expect("the server closes the unread watch's connection");
+        assert!(acquire(&slots, KEYS[0]).is_ok());
     }
 
     #[test]
     fn one_party_cannot_take_the_watch_slots_of_others() {
-        let seats = WatchSlots::new(2, 3);
+        let slots = WatchSlots::new(2, 3);
         let [one, other, third] = KEYS;
-        let mine = [take(&seats, one).unwrap(), take(&seats, one).unwrap()];
-        let full = take(&seats, one).unwrap_err();
-        assert!(full.contains("has 2 open") && full.contains("one key"), "{full}");
-        let theirs = take(&seats, other).expect("a place that one party can't have");
-        let full = take(&seats, third).unwrap_err();
-        assert!(full.contains("this server has reached its limit of 3"), "{full}");
-        drop((mine, theirs));
-        assert!(take(&seats, one).is_ok(), "a place is free again when its watcher has gone");
+        let own_slots = [acquire(&slots, one).unwrap(), acquire(&slots, one).unwrap()];
+        let error = acquire(&slots, one).unwrap_err();
+        assert!(error.contains("has 2 open") && error.contains("one key"), "{error}");
+        let other_slot = acquire(&slots, other).expect("another party still gets a slot");
+        let error = acquire(&slots, third).unwrap_err();
+        assert!(error.contains("this server has reached its limit of 3"), "{error}");
+        drop((own_slots, other_slot));
+        assert!(acquire(&slots, one).is_ok(), "a dropped watch frees its slot");
     }
 }

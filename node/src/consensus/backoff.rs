@@ -70,19 +70,19 @@ mod tests {
 
     /// The factor after each of these silences of one leader, in milliseconds.
     fn factors(backoff: &mut Backoff, now: &mut Instant, silences: &[u64]) -> Vec<u32> {
-        let after = |silence: &u64| {
+        let factor_after = |silence: &u64| {
             *now += Duration::from_millis(*silence);
             backoff.record_contact(Vote::new_committed(1, 1), *now);
             backoff.factor(*now)
         };
-        silences.iter().map(after).collect()
+        silences.iter().map(factor_after).collect()
     }
 
     #[test]
     fn the_timeout_grows_until_silences_fit_it() {
         let (mut backoff, mut now) = (Backoff::new(SECOND / 2, SECOND), Instant::now());
         assert_eq!(factors(&mut backoff, &mut now, &[0, 150, 1400, 1400, 1400]), [1, 1, 2, 4, 4]);
-        assert_eq!(factors(&mut backoff, &mut now, &[1400; 100]), [4; 100], "it stays while it is needed");
+        assert_eq!(factors(&mut backoff, &mut now, &[1400; 100]), [4; 100], "the factor stays high");
         assert_eq!(factors(&mut backoff, &mut now, &[9000, 9000]), [MAX_FACTOR; 2]);
     }
 

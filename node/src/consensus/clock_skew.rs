@@ -261,7 +261,7 @@ mod tests {
     const SKEW: Span = Span::from_seconds(10);
     const START: u64 = 1_000_000_000;
 
-    fn clocks() -> (Arc<AtomicU64>, ClockSkewTracker) {
+    fn mock_clock_and_tracker() -> (Arc<AtomicU64>, ClockSkewTracker) {
         let now = Arc::new(AtomicU64::new(START));
         let clock = Arc::clone(&now);
         let clock = Arc::new(move || Timestamp::from_millis(clock.load(Ordering::SeqCst)).unwrap());
@@ -272,90 +272,88 @@ mod tests {
         Timestamp::from_millis(millis).unwrap()
     }
 
-    /// Just now.
-    fn asked() -> Option<Instant> {
+    fn just_now() -> Option<Instant> {
         Some(Instant::now())
     }
 
     #[test]
     fn a_delayed_message_is_not_taken_for_clock_skew() {
-        let (_, clocks) = clocks();
+        let (_, tracker) = mock_clock_and_tracker();
         for member in 1..4 {
-            clocks.record_reading(member, at(START - 12_000), None);
-            assert_eq!(clocks.offset_millis(member), None, "behind, or late");
-            clocks.record_reading(member, at(START + 12_000), None);
-            assert!(clocks.offset_millis(member).is_some(), "no message comes before it is sent");
+            tracker.record_reading(member, at(START - 12_000), None);
+            assert_eq!(tracker.offset_millis(member), None, "an old reading may merely be delayed");
+            tracker.record_reading(member, at(START + 12_000), None);
+            assert!(tracker.offset_millis(member).is_some(), "a future reading is no delay");
         }
     }
 
     #[test]
     fn one_skewed_peer_does_not_disqualify_the_leader() {
-        let (_, clocks) = clocks();
-        assert_eq!(clocks.cannot_lead_reason(None), None, "nothing is known of anybody");
-        clocks.record_reading(1, at(START + 9_000), asked());
-        clocks.record_reading(2, at(START - 9_000), asked());
-        clocks.record_reading(3, at(START + 3_600_000), asked());
-        assert_eq!(clocks.cannot_lead_reason(None), None);
-        assert!(clocks.offset_millis(3).is_some_and(|ahead| (3_600_000..3_601_000).contains(&ahead)));
+        let (_, tracker) = mock_clock_and_tracker();
+        assert_eq!(tracker.cannot_lead_reason(None), None, "there are no readings yet");
+        tracker.record_reading(1, at(START + 9_000), just_now());
+        tracker.record_reading(2, at(START - 9_000), just_now());
+        tracker.record_reading(3, at(START + 3_600_000), just_now());
+        assert_eq!(tracker.cannot_lead_reason(None), None);
+        assert!(tracker.offset_millis(3).is_some_and(|ahead| (3_600_000..3_601_000).contains(&ahead)));
     }
 
     #[test]
     fn a_clock_that_two_of_three_others_contradict_is_wrong() {
         for wrong in [START + 3_600_000, START - 3_600_000] {
-            let (_, clocks) = clocks();
-            clocks.record_reading(1, at(wrong), asked());
-            clocks.record_reading(2, at(wrong), asked());
-            assert!(
-                matches!(clocks.cannot_lead_reason(None), Some(CannotLeadReason::Clock { away, .. }) if away.len() == 2)
-            );
+            let (_, tracker) = mock_clock_and_tracker();
+            tracker.record_reading(1, at(wrong), just_now());
+            tracker.record_reading(2, at(wrong), just_now());
+            let reason = tracker.cannot_lead_reason(None);
+            assert!(matches!(reason, Some(CannotLeadReason::Clock { away, .. }) if away.len() == 2));
         }
     }
 
     #[test]
     fn a_local_clock_jump_is_detected_without_new_readings() {
-        let (now, clocks) = clocks();
+        let (now, tracker) = mock_clock_and_tracker();
         for member in 1..4 {
-            clocks.record_reading(member, at(START), asked());
+            tracker.record_reading(member, at(START), just_now());
         }
-        assert_eq!(clocks.cannot_lead_reason(None), None);
+        assert_eq!(tracker.cannot_lead_reason(None), None);
         now.store(START + 11_000, Ordering::SeqCst);
-        assert!(clocks.cannot_lead_reason(None).is_some());
+        assert!(tracker.cannot_lead_reason(None).is_some());
         now.store(START - 11_000, Ordering::SeqCst);
-        assert!(clocks.cannot_lead_reason(None).is_some());
+        assert!(tracker.cannot_lead_reason(None).is_some());
         now.store(START, Ordering::SeqCst);
-        assert_eq!(clocks.cannot_lead_reason(None), None);
+        assert_eq!(tracker.cannot_lead_reason(None), None);
     }
 
     #[test]
     fn the_round_trip_time_is_deducted_from_a_clocks_lag() {
-        let (_, clocks) = clocks();
-        let asked = Instant::now().checked_sub(Duration::from_secs(4));
+        let (_, tracker) = mock_clock_and_tracker();
+        let requested_at = Instant::now().checked_sub(Duration::from_secs(4));
         for member in 1..4 {
-            // Sent at any moment of the last four seconds: perhaps 8 s behind, perhaps 12.
-            clocks.record_reading(member, at(START - 12_000), asked);
+            // The reading was taken in the last four seconds, so the clock is between 8 s and 12 s behind.
+            tracker.record_reading(member, at(START - 12_000), requested_at);
         }
-        assert_eq!(clocks.cannot_lead_reason(None), None);
+        assert_eq!(tracker.cannot_lead_reason(None), None);
     }
 
     #[test]
     fn an_entry_from_the_future_prevents_leading() {
-        let (_, clocks) = clocks();
-        assert_eq!(clocks.cannot_lead_reason(Some(at(START + 10_000))), None);
+        let (_, tracker) = mock_clock_and_tracker();
+        assert_eq!(tracker.cannot_lead_reason(Some(at(START + 10_000))), None);
         assert!(matches!(
-            clocks.cannot_lead_reason(Some(at(START + 10_001))),
+            tracker.cannot_lead_reason(Some(at(START + 10_001))),
             Some(CannotLeadReason::Log { .. })
         ));
     }
 
     #[test]
     fn a_candidate_needs_a_clock_near_the_voters() {
-        let (_, clocks) = clocks();
+        let (_, tracker) = mock_clock_and_tracker();
         for theirs in [START - 10_000, START + 10_000] {
-            assert_eq!(clocks.check_candidate(at(theirs)), Ok(()));
+            assert_eq!(tracker.check_candidate(at(theirs)), Ok(()));
         }
         for theirs in [START - 10_001, START + 10_001] {
-            let refused = RaftProtocolViolation::Clock { ours: at(START), theirs: at(theirs), skew: SKEW };
-            assert_eq!(clocks.check_candidate(at(theirs)), Err(refused));
+            let violation = RaftProtocolViolation::Clock { ours: at(START), theirs: at(theirs), skew: SKEW };
+            assert_eq!(tracker.check_candidate(at(theirs)), Err(violation));
         }
     }
 }

@@ -433,9 +433,9 @@ pub(super) mod tests {
     #[test]
     fn each_malformed_encoding_has_its_own_error() {
         let vote = Vote::new(1, 2).encode().unwrap().to_vec();
-        let changed = |place: usize, byte: u8| {
+        let with_byte = |index: usize, byte: u8| {
             let mut vote = vote.clone();
-            vote[place] = byte;
+            vote[index] = byte;
             vote
         };
         assert_eq!(
@@ -446,7 +446,7 @@ pub(super) mod tests {
             Vote::decode([&vote[..], &[0]].concat()).map_err(Error::without_offset),
             Err(Error::Trailing { found: 1 })
         );
-        let flag = Vote::decode(changed(16, 2)).unwrap_err();
+        let flag = Vote::decode(with_byte(16, 2)).unwrap_err();
         assert_eq!(flag.to_string(), "expected an encoded flag of 0 or 1, found 2, at byte 17");
         assert_eq!(flag.without_offset(), Error::Flag { found: 2 });
 
@@ -457,8 +457,8 @@ pub(super) mod tests {
         assert_eq!(membership("0001ffff"), Err(Error::TooMany { expected: 1024, found: 65535 }));
         assert_eq!(membership("00010400"), Err(Error::Short { expected: 8192, found: 0 }));
         assert_eq!(membership("0001000100000000000000070000"), Err(Error::UnknownVoter { found: 7 }));
-        let twice = "0001000200000000000000070000000000000007";
-        assert_eq!(membership(twice), Err(Error::Order { last: 7, found: 7 }));
+        let duplicate_voter = "0001000200000000000000070000000000000007";
+        assert_eq!(membership(duplicate_voter), Err(Error::Order { last: 7, found: 7 }));
         assert_eq!(membership("00000001000000000000000700000001ff"), Err(Error::Text));
     }
 }

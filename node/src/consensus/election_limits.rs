@@ -146,77 +146,77 @@ mod tests {
 
     #[test]
     fn a_term_reported_by_f_plus_one_is_accepted_at_once() {
-        let (mut claims, now) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
-        assert!(claims.accept_term(2, (900, 2), false, now), "its first");
-        assert!(!claims.accept_term(2, (901, 2), false, now), "it alone, again");
-        assert!(claims.accept_term(3, (7, 4), false, now));
-        assert!(claims.accept_term(3, (8, 4), false, now), "two: there was such a term");
-        assert!(!claims.accept_term(2, (902, 2), false, now), "nobody else knows of it");
+        let (mut limiter, now) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
+        assert!(limiter.accept_term(2, (900, 2), false, now), "a member's first report is accepted");
+        assert!(!limiter.accept_term(2, (901, 2), false, now), "its second report hits the backoff");
+        assert!(limiter.accept_term(3, (7, 4), false, now));
+        assert!(limiter.accept_term(3, (8, 4), false, now), "two members have reached term 8");
+        assert!(!limiter.accept_term(2, (902, 2), false, now), "only one member reports term 902");
         assert!(
             TermIncreaseLimiter::new(0, ELECTION).accept_term(2, (1, 1), false, now),
-            "where nobody lies"
+            "with f = 0, one report is enough"
         );
     }
 
-    /// After which seconds a member is believed that claims a later term each second from `first` to `last`.
-    fn believed(
-        claims: &mut TermIncreaseLimiter,
+    /// One member reports a higher term each second from `first` to `last`. Returns when it is accepted.
+    fn accepted_at(
+        limiter: &mut TermIncreaseLimiter,
         start: Instant,
         [first, last]: [u32; 2],
-        disturbs: bool,
+        aborts_snapshot: bool,
     ) -> Vec<u32> {
-        let believe = |second: &u32| {
+        let is_accepted = |second: &u32| {
             let now = start + ELECTION * *second;
-            claims.accept_term(2, (u64::from(*second), 2), disturbs, now)
+            limiter.accept_term(2, (u64::from(*second), 2), aborts_snapshot, now)
         };
-        (first..=last).filter(believe).collect()
+        (first..=last).filter(is_accepted).collect()
     }
 
     #[test]
     fn a_single_members_terms_are_accepted_with_backoff() {
-        let (mut claims, start) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
-        let seconds = believed(&mut claims, start, [0, 150], false);
+        let (mut limiter, start) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
+        let seconds = accepted_at(&mut limiter, start, [0, 150], false);
         assert_eq!(seconds, [0, 4, 12, 28, 60, 92, 124]);
         // The backoff resets after a long time without an accepted term.
         let later = 124 + TERM_BACKOFF_RESET;
         assert_eq!(
-            believed(&mut claims, start, [later, later + INITIAL_TERM_BACKOFF], false),
+            accepted_at(&mut limiter, start, [later, later + INITIAL_TERM_BACKOFF], false),
             [later, later + INITIAL_TERM_BACKOFF]
         );
     }
 
     #[test]
     fn the_term_backoff_grows_until_a_snapshot_can_finish() {
-        let (mut claims, start) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
-        let seconds = believed(&mut claims, start, [0, 13_000], true);
-        // After an hour there are more than twenty minutes between, and soon more than an hour.
+        let (mut limiter, start) = (TermIncreaseLimiter::new(1, ELECTION), Instant::now());
+        let seconds = accepted_at(&mut limiter, start, [0, 13_000], true);
+        // After an hour the backoff exceeds twenty minutes, and soon an hour.
         assert_eq!(seconds, [0, 4, 12, 28, 60, 124, 252, 508, 1020, 2044, 4092, 8188, 12_284]);
-        // Where nothing is sent it takes no longer than ever; and then the next snapshot has its time at once.
-        assert_eq!(believed(&mut claims, start, [13_001, 13_040], false), [13_001, 13_033]);
-        assert!(believed(&mut claims, start, [13_041, 17_128], true).is_empty());
+        // Without a snapshot the usual maximum applies, and the next snapshot gets the long backoff at once.
+        assert_eq!(accepted_at(&mut limiter, start, [13_001, 13_040], false), [13_001, 13_033]);
+        assert!(accepted_at(&mut limiter, start, [13_041, 17_128], true).is_empty());
     }
 
     #[test]
     fn a_frequent_candidate_is_rate_limited() {
         let (mut candidates, start) = (CandidateRateLimiter::new(ELECTION / 2, ELECTION), Instant::now());
-        let mut given = Vec::new();
+        let mut granted_at = Vec::new();
         for hundredth in 0..5000_u32 {
             let now = start + ELECTION / 100 * hundredth;
             if candidates.check(2, now).is_ok() {
                 candidates.record_vote(2, now);
-                given.push(hundredth);
-                assert!(candidates.check(3, now).is_ok(), "others don't");
+                granted_at.push(hundredth);
+                assert!(candidates.check(3, now).is_ok(), "other candidates have no backoff");
             }
             // Leading does not reset the candidate's own backoff.
             candidates.record_leader(2);
         }
-        assert_eq!(given, [0, 25, 75, 175, 375, 775, 1575, 3175, 4775]);
+        assert_eq!(granted_at, [0, 25, 75, 175, 375, 775, 1575, 3175, 4775]);
         let now = start + ELECTION * 50;
         assert!(candidates.check(2, now).is_err());
         candidates.record_leader(3);
-        assert_eq!(candidates.check(2, now), Ok(()), "another one leads");
+        assert_eq!(candidates.check(2, now), Ok(()), "another leader resets the backoff");
         candidates.record_vote(2, now);
         candidates.record_vote(2, now);
-        assert_eq!(candidates.check(2, now + ELECTION * CANDIDATE_BACKOFF_RESET), Ok(()), "long ago");
+        assert_eq!(candidates.check(2, now + ELECTION * CANDIDATE_BACKOFF_RESET), Ok(()), "backoff reset");
     }
 }

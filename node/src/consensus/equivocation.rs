@@ -83,7 +83,7 @@ mod tests {
         let blank = Entry { payload: EntryPayload::Blank, ..at(0, vec![]) };
         log.blocking_append([blank.clone(), at(1, entry(0, 10)), at(2, vec![7])]).await.unwrap();
 
-        let told = |entries: &[Entry]| find(&log, entries).unwrap();
+        let equivocation = |entries: &[Entry]| find(&log, entries).unwrap();
         let harmless = [
             at(0, entry(0, 11)),
             at(1, entry(0, 10)),
@@ -93,10 +93,10 @@ mod tests {
             at(3, entry(0, 11)),
         ];
         assert!(
-            told(&harmless).is_none(),
-            "nothing there, the same again, another's, no entry, or a new place"
+            equivocation(&harmless).is_none(),
+            "blank, identical, other signer, malformed and new entries are no equivocation"
         );
-        let [held, found] = told(&[blank, at(1, entry(0, 11))]).unwrap();
-        assert_eq!((held.payload().time, found.payload().time), (after(10), after(11)));
+        let [stored, incoming] = equivocation(&[blank, at(1, entry(0, 11))]).unwrap();
+        assert_eq!((stored.payload().time, incoming.payload().time), (after(10), after(11)));
     }
 }

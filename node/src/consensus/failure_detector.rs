@@ -320,43 +320,43 @@ pub(super) mod tests {
     use super::*;
     use crate::consensus::signed_election_votes::tests::electorate;
 
-    /// What node `by` of so many signs about the leader of this term.
-    pub(in crate::consensus) fn suspicion(by: u64, size: u64, suspect: u64, term: u64) -> Vec<u8> {
-        electorate(by, size).sign_suspicion(suspect, term).unwrap()
+    pub(in crate::consensus) fn suspicion(accuser: u64, voters: u64, suspect: u64, term: u64) -> Vec<u8> {
+        electorate(accuser, voters).sign_suspicion(suspect, term).unwrap()
     }
 
     #[test]
     fn only_suspicions_signed_by_members_are_stored() {
         let lease = Duration::from_secs(1);
-        let doubts = FailureDetector::new(1, electorate(1, 4), lease / 2, lease);
-        let mut news = doubts.0.suspicion_notifier.subscribe();
+        let detector = FailureDetector::new(1, electorate(1, 4), lease / 2, lease);
+        let mut notifications = detector.0.suspicion_notifier.subscribe();
         let mut forged = suspicion(3, 4, 2, 7);
         let last = forged.len() - 1;
         forged[last] ^= 1;
-        doubts.add_suspicions(&[forged], None).unwrap_err();
-        doubts.add_suspicions(&[suspicion(5, 5, 2, 7)], None).unwrap_err();
-        doubts.add_suspicions(&[suspicion(3, 4, 2, 7), suspicion(3, 4, 2, 7)], None).unwrap();
-        assert_eq!(doubts.check_leader(2, 7), Ok(()));
-        assert!(news.has_changed().unwrap());
-        news.mark_unchanged();
-        doubts.add_suspicions(&[suspicion(3, 4, 2, 7)], None).unwrap();
-        assert!(!news.has_changed().unwrap(), "it is known");
-        doubts.add_suspicions(&[suspicion(4, 4, 2, 7)], None).unwrap();
+        detector.add_suspicions(&[forged], None).unwrap_err();
+        detector.add_suspicions(&[suspicion(5, 5, 2, 7)], None).unwrap_err();
+        detector.add_suspicions(&[suspicion(3, 4, 2, 7), suspicion(3, 4, 2, 7)], None).unwrap();
+        assert_eq!(detector.check_leader(2, 7), Ok(()));
+        assert!(notifications.has_changed().unwrap());
+        notifications.mark_unchanged();
+        detector.add_suspicions(&[suspicion(3, 4, 2, 7)], None).unwrap();
+        assert!(!notifications.has_changed().unwrap(), "a duplicate notifies nobody");
+        detector.add_suspicions(&[suspicion(4, 4, 2, 7)], None).unwrap();
         assert_eq!(
-            doubts.check_leader(2, 7),
+            detector.check_leader(2, 7),
             Err(RaftProtocolViolation::Suspected { node: 2, term: 7, found: 2 })
         );
-        assert!(matches!(doubts.check_candidate(2, 8), Err(RaftProtocolViolation::Dropped { node: 2, .. })));
+        let result = detector.check_candidate(2, 8);
+        assert!(matches!(result, Err(RaftProtocolViolation::Dropped { node: 2, .. })));
     }
 
     #[test]
     fn a_higher_vote_in_a_response_makes_nobody_leader() {
         let lease = Duration::from_secs(1);
-        let doubts = FailureDetector::new(1, electorate(1, 4), lease / 2, lease);
-        let claimed = |term| Err(RaftProtocolViolation::Claimed { term, node: 2 });
-        let believe = |term, node| doubts.accept_term(2, &Vote::new_committed(term, node), false);
-        assert_eq!(believe(9, 1), claimed(9), "least of all this node");
-        assert_eq!(believe(9, 3), Ok(Vote::new(9, 3)));
-        assert_eq!(believe(10, 3), claimed(10));
+        let detector = FailureDetector::new(1, electorate(1, 4), lease / 2, lease);
+        let rejected = |term| Err(RaftProtocolViolation::Claimed { term, node: 2 });
+        let accept = |term, node| detector.accept_term(2, &Vote::new_committed(term, node), false);
+        assert_eq!(accept(9, 1), rejected(9), "a vote for this node itself is rejected");
+        assert_eq!(accept(9, 3), Ok(Vote::new(9, 3)));
+        assert_eq!(accept(10, 3), rejected(10));
     }
 }

@@ -270,152 +270,153 @@ mod tests {
 
     const ELECTION: Duration = Duration::from_secs(1);
 
-    fn of(faulty: usize) -> (SuspicionTracker, Instant) {
-        (SuspicionTracker::new(faulty, ELECTION), Instant::now())
+    fn new_tracker(max_faulty: usize) -> (SuspicionTracker, Instant) {
+        (SuspicionTracker::new(max_faulty, ELECTION), Instant::now())
     }
 
-    fn word(by: u64, term: u64) -> Bytes {
-        Bytes::from(format!("{by} in {term}"))
+    fn suspicion(accuser: u64, term: u64) -> Bytes {
+        Bytes::from(format!("{accuser} in {term}"))
     }
 
     #[test]
     fn a_leader_that_f_plus_one_suspect_is_followed_no_more_in_that_term() {
-        let (mut known, now) = of(1);
-        assert!(known.insert(2, 1, 7, word(2, 7)));
-        assert!(!known.insert(2, 1, 7, word(2, 7)), "it is known");
-        assert_eq!(known.check_leader(1, 7, true, now), Ok(()), "one alone");
-        assert!(known.insert(3, 1, 6, word(3, 6)));
-        assert_eq!(known.check_leader(1, 7, true, now), Ok(()), "another term's");
-        assert!(known.insert(4, 3, 7, word(4, 7)));
-        assert_eq!(known.check_leader(1, 7, true, now), Ok(()), "about another member");
-        assert!(known.insert(3, 1, 7, word(3, 7)));
+        let (mut tracker, now) = new_tracker(1);
+        assert!(tracker.insert(2, 1, 7, suspicion(2, 7)));
+        assert!(!tracker.insert(2, 1, 7, suspicion(2, 7)), "a duplicate is not stored");
+        assert_eq!(tracker.check_leader(1, 7, true, now), Ok(()), "one accuser is too few");
+        assert!(tracker.insert(3, 1, 6, suspicion(3, 6)));
+        assert_eq!(tracker.check_leader(1, 7, true, now), Ok(()), "the second suspicion is of another term");
+        assert!(tracker.insert(4, 3, 7, suspicion(4, 7)));
+        assert_eq!(tracker.check_leader(1, 7, true, now), Ok(()), "the third suspicion is of another member");
+        assert!(tracker.insert(3, 1, 7, suspicion(3, 7)));
         assert_eq!(
-            known.check_leader(1, 7, true, now),
+            tracker.check_leader(1, 7, true, now),
             Err(LeadershipBanReason::Suspected { accuser_count: 2 })
         );
         // The leader stays deposed after an accuser has moved on to a later term.
-        assert!(known.insert(3, 2, 8, word(3, 8)));
+        assert!(tracker.insert(3, 2, 8, suspicion(3, 8)));
         assert_eq!(
-            known.check_leader(1, 7, true, now),
+            tracker.check_leader(1, 7, true, now),
             Err(LeadershipBanReason::Suspected { accuser_count: 1 })
         );
-        assert_eq!(known.check_leader(1, 9, true, now), Ok(()), "elected anew");
-        assert_eq!(known.since_term(8), [word(3, 8)]);
+        assert_eq!(tracker.check_leader(1, 9, true, now), Ok(()), "the leader may lead a later term");
+        assert_eq!(tracker.since_term(8), [suspicion(3, 8)]);
     }
 
     #[test]
     fn nobody_suspects_itself_and_a_convicted_member_counts_for_nothing() {
-        let (mut known, now) = of(1);
-        assert!(!known.insert(1, 1, 7, word(1, 7)));
-        known.insert(2, 1, 7, word(2, 7));
-        known.insert(3, 1, 7, word(3, 7));
-        known.record_vote_request(3, 8, now);
-        known.convict(BTreeSet::from([3]));
-        assert_eq!(known.check_leader(1, 7, true, now), Ok(()));
-        assert!(!known.insert(3, 1, 9, word(3, 9)));
-        assert_eq!(known.check_leader(3, 9, true, now), Err(LeadershipBanReason::Convicted));
-        assert_eq!(known.check_candidate(3, now), Err(LeadershipBanReason::Convicted));
+        let (mut tracker, now) = new_tracker(1);
+        assert!(!tracker.insert(1, 1, 7, suspicion(1, 7)));
+        tracker.insert(2, 1, 7, suspicion(2, 7));
+        tracker.insert(3, 1, 7, suspicion(3, 7));
+        tracker.record_vote_request(3, 8, now);
+        tracker.convict(BTreeSet::from([3]));
+        assert_eq!(tracker.check_leader(1, 7, true, now), Ok(()));
+        assert!(!tracker.insert(3, 1, 9, suspicion(3, 9)));
+        assert_eq!(tracker.check_leader(3, 9, true, now), Err(LeadershipBanReason::Convicted));
+        assert_eq!(tracker.check_candidate(3, now), Err(LeadershipBanReason::Convicted));
     }
 
     #[test]
     fn recent_vote_requests_count_as_suspicions() {
-        let (mut known, now) = of(1);
-        known.record_vote_request(2, 8, now);
-        known.record_vote_request(3, 8, now);
-        assert_eq!(known.check_leader(1, 8, true, now), Ok(()), "a later term is meant");
+        let (mut tracker, now) = new_tracker(1);
+        tracker.record_vote_request(2, 8, now);
+        tracker.record_vote_request(3, 8, now);
+        assert_eq!(tracker.check_leader(1, 8, true, now), Ok(()), "only requests for a later term count");
         assert_eq!(
-            known.check_leader(1, 7, true, now + ELECTION * MAX_VOTE_REQUEST_AGE * 2),
+            tracker.check_leader(1, 7, true, now + ELECTION * MAX_VOTE_REQUEST_AGE * 2),
             Ok(()),
-            "long ago"
+            "old vote requests do not count"
         );
-        assert_eq!(known.check_leader(1, 7, false, now), Ok(()), "a leader knows whom it reaches");
-        assert_eq!(known.check_leader(2, 7, true, now), Ok(()), "its own call does not count");
+        assert_eq!(tracker.check_leader(1, 7, false, now), Ok(()), "a leader does not count vote requests");
+        assert_eq!(tracker.check_leader(2, 7, true, now), Ok(()), "the leader's own request does not count");
         assert_eq!(
-            known.check_leader(1, 7, true, now),
+            tracker.check_leader(1, 7, true, now),
             Err(LeadershipBanReason::Suspected { accuser_count: 2 })
         );
         let later = now + ELECTION * MAX_VOTE_REQUEST_AGE * 2;
-        assert_eq!(known.check_leader(1, 7, true, later), Ok(()), "they hear it again");
-        assert_eq!((known.deposed_count(), known.check_candidate(1, later)), (0, Ok(())), "calls ban nobody");
-        dropped(&mut known, 1, 7, now);
-        assert!(known.check_leader(1, 7, true, later).is_err(), "what is signed stays");
-        // With nobody to be compromised, one that calls is one that was away.
-        let (mut trusting, now) = of(0);
-        trusting.record_vote_request(2, 8, now);
-        assert_eq!(trusting.check_leader(1, 7, true, now), Ok(()));
+        assert_eq!(tracker.check_leader(1, 7, true, later), Ok(()), "the vote requests have expired");
+        assert_eq!(tracker.deposed_count(), 0);
+        assert_eq!(tracker.check_candidate(1, later), Ok(()), "vote requests ban nobody");
+        depose(&mut tracker, 1, 7, now);
+        assert!(tracker.check_leader(1, 7, true, later).is_err(), "signed suspicions do not expire");
+        // With f = 0, a single vote request only shows that its sender was offline.
+        let (mut faultless, now) = new_tracker(0);
+        faultless.record_vote_request(2, 8, now);
+        assert_eq!(faultless.check_leader(1, 7, true, now), Ok(()));
     }
 
-    /// Has `leader` dropped in `term`.
-    fn dropped(known: &mut SuspicionTracker, leader: u64, term: u64, now: Instant) {
-        for by in (1..=10).filter(|by| *by != leader).take(known.max_faulty + 1) {
-            known.insert(by, leader, term, word(by, term));
+    fn depose(tracker: &mut SuspicionTracker, leader: u64, term: u64, now: Instant) {
+        for accuser in (1..=10).filter(|accuser| *accuser != leader).take(tracker.max_faulty + 1) {
+            tracker.insert(accuser, leader, term, suspicion(accuser, term));
         }
-        known.check_leader(leader, term, false, now).unwrap_err();
+        tracker.check_leader(leader, term, false, now).unwrap_err();
     }
 
     #[test]
     fn a_deposed_leader_is_banned_for_longer_each_time() {
-        let (mut known, mut now) = of(1);
+        let (mut tracker, mut now) = new_tracker(1);
         let mut bans = Vec::new();
         for term in 1..=7 {
-            dropped(&mut known, 1, term, now);
-            let Err(LeadershipBanReason::Deposed { remaining: left }) = known.check_candidate(1, now) else {
-                panic!("it may lead")
+            depose(&mut tracker, 1, term, now);
+            let Err(LeadershipBanReason::Deposed { remaining }) = tracker.check_candidate(1, now) else {
+                panic!("the deposed leader must be banned")
             };
-            bans.push(left / ELECTION.as_secs() as u32);
-            now += left;
-            assert_eq!(known.check_candidate(1, now), Ok(()), "not for ever");
+            bans.push(remaining / ELECTION.as_secs() as u32);
+            now += remaining;
+            assert_eq!(tracker.check_candidate(1, now), Ok(()), "the ban expires");
         }
         assert_eq!(bans.iter().map(Duration::as_secs).collect::<Vec<_>>(), [20, 40, 80, 160, 320, 320, 320]);
         now += ELECTION * BACKOFF_DECAY_PERIOD;
-        dropped(&mut known, 1, 8, now);
+        depose(&mut tracker, 1, 8, now);
         assert_eq!(
-            known.check_candidate(1, now),
+            tracker.check_candidate(1, now),
             Err(LeadershipBanReason::Deposed { remaining: ELECTION * BASE_BAN_DURATION }),
-            "long ago"
+            "the ban's length has decayed"
         );
     }
 
     #[test]
     fn bans_are_suspended_while_nobody_leads() {
-        let (mut known, now) = of(1);
-        dropped(&mut known, 1, 1, now);
+        let (mut tracker, now) = new_tracker(1);
+        depose(&mut tracker, 1, 1, now);
         let later = now + ELECTION * (MAX_LEADERLESS_TIME + 1);
-        assert_eq!(known.check_candidate(1, later), Ok(()));
-        assert_eq!(known.check_leader(2, 2, true, later), Ok(()));
-        assert!(known.check_candidate(1, later).is_err(), "another leads");
+        assert_eq!(tracker.check_candidate(1, later), Ok(()));
+        assert_eq!(tracker.check_leader(2, 2, true, later), Ok(()));
+        assert!(tracker.check_candidate(1, later).is_err(), "the ban resumes once another member leads");
     }
 
     #[test]
     fn the_progress_timeout_doubles_per_deposed_leader_and_decays() {
-        let (mut known, mut now) = of(1);
-        let mut patience = Vec::new();
+        let (mut tracker, mut now) = new_tracker(1);
+        let mut timeouts = Vec::new();
         for term in 1..=7 {
-            patience.push(known.progress_timeout(now).as_secs());
-            dropped(&mut known, 1 + term % 3, term, now);
+            timeouts.push(tracker.progress_timeout(now).as_secs());
+            depose(&mut tracker, 1 + term % 3, term, now);
         }
-        assert_eq!(patience, [3, 6, 12, 24, 48, 96, 96]);
+        assert_eq!(timeouts, [3, 6, 12, 24, 48, 96, 96]);
         now += ELECTION * BACKOFF_DECAY_PERIOD * 2;
-        assert_eq!(known.backoff_exponent_at(now), 3, "two quiet times");
-        dropped(&mut known, 1, 9, now);
-        assert_eq!(known.backoff_exponent_at(now), 4);
+        assert_eq!(tracker.backoff_exponent_at(now), 3, "two decay periods have passed");
+        depose(&mut tracker, 1, 9, now);
+        assert_eq!(tracker.backoff_exponent_at(now), 4);
         now += ELECTION * BACKOFF_DECAY_PERIOD * 5;
-        assert_eq!(known.progress_timeout(now), ELECTION * BASE_PROGRESS_TIMEOUT);
+        assert_eq!(tracker.progress_timeout(now), ELECTION * BASE_PROGRESS_TIMEOUT);
     }
 
     #[derive(Clone, Debug)]
     enum Step {
-        Take(u64, u64, u64),
-        Call(u64, u64),
+        Suspect(u64, u64, u64),
+        RequestVote(u64, u64),
         Follow(u64, u64),
         Wait(u64),
     }
 
-    /// What happens among ten members, of which `authors` sign and call.
+    /// Events among ten members, of which only `authors` send suspicions and vote requests.
     fn steps(authors: std::ops::RangeInclusive<u64>) -> impl Strategy<Value = Vec<Step>> {
         let step = prop_oneof![
-            (authors.clone(), 1_u64..=10, 0_u64..6).prop_map(|(by, who, term)| Step::Take(by, who, term)),
-            (authors, 0_u64..6).prop_map(|(by, term)| Step::Call(by, term)),
+            (authors.clone(), 1_u64..=10, 0_u64..6)
+                .prop_map(|(by, suspect, term)| Step::Suspect(by, suspect, term)),
+            (authors, 0_u64..6).prop_map(|(by, term)| Step::RequestVote(by, term)),
             (1_u64..=10, 0_u64..6).prop_map(|(leader, term)| Step::Follow(leader, term)),
             (0_u64..200_000).prop_map(Step::Wait),
         ];
@@ -423,14 +424,14 @@ mod tests {
     }
 
     fn take_step(
-        known: &mut SuspicionTracker,
+        tracker: &mut SuspicionTracker,
         step: &Step,
         now: &mut Instant,
     ) -> Result<(), LeadershipBanReason> {
         match *step {
-            Step::Take(by, who, term) => drop(known.insert(by, who, term, word(by, term))),
-            Step::Call(by, term) => known.record_vote_request(by, term, *now),
-            Step::Follow(leader, term) => return known.check_leader(leader, term, true, *now),
+            Step::Suspect(by, suspect, term) => drop(tracker.insert(by, suspect, term, suspicion(by, term))),
+            Step::RequestVote(by, term) => tracker.record_vote_request(by, term, *now),
+            Step::Follow(leader, term) => return tracker.check_leader(leader, term, true, *now),
             Step::Wait(millis) => *now += Duration::from_millis(millis),
         }
         Ok(())
@@ -439,29 +440,29 @@ mod tests {
     proptest! {
         #[test]
         fn f_byzantine_members_depose_no_leader(steps in steps(1..=3)) {
-            let (mut known, mut now) = of(3);
+            let (mut tracker, mut now) = new_tracker(3);
             for step in &steps {
-                prop_assert_eq!(take_step(&mut known, step, &mut now), Ok(()));
-                prop_assert_eq!(known.progress_timeout(now), ELECTION * BASE_PROGRESS_TIMEOUT);
+                prop_assert_eq!(take_step(&mut tracker, step, &mut now), Ok(()));
+                prop_assert_eq!(tracker.progress_timeout(now), ELECTION * BASE_PROGRESS_TIMEOUT);
             }
-            prop_assert!(known.suspicions_by_author.len() <= 3 && known.vote_requests.len() <= 3);
+            prop_assert!(tracker.suspicions_by_author.len() <= 3 && tracker.vote_requests.len() <= 3);
         }
 
         #[test]
         fn some_member_is_always_eligible_to_lead(steps in steps(1..=10)) {
-            let (mut known, mut now) = of(3);
+            let (mut tracker, mut now) = new_tracker(3);
             for step in &steps {
-                let _ = take_step(&mut known, step, &mut now);
-                let may = |now| (1..=10).filter(|member| known.check_candidate(*member, now).is_ok()).count();
-                prop_assert!(may(now) >= 7, "no more than f are kept away");
+                let _ = take_step(&mut tracker, step, &mut now);
+                let eligible = |now| (1..=10).filter(|member| tracker.check_candidate(*member, now).is_ok()).count();
+                prop_assert!(eligible(now) >= 7, "at most f members are banned");
                 prop_assert_eq!(
-                    may(now + ELECTION * BASE_BAN_DURATION * (1 << MAX_BAN_DOUBLINGS)),
+                    eligible(now + ELECTION * BASE_BAN_DURATION * (1 << MAX_BAN_DOUBLINGS)),
                     10,
-                    "and none for ever"
+                    "every ban expires"
                 );
-                prop_assert!(known.progress_timeout(now) <= ELECTION * BASE_PROGRESS_TIMEOUT * MAX_PROGRESS_FACTOR);
+                prop_assert!(tracker.progress_timeout(now) <= ELECTION * BASE_PROGRESS_TIMEOUT * MAX_PROGRESS_FACTOR);
                 prop_assert!(
-                    known.deposed_leaders.len() <= MAX_DEPOSED_LEADERS && known.suspicions_by_author.len() <= 10
+                    tracker.deposed_leaders.len() <= MAX_DEPOSED_LEADERS && tracker.suspicions_by_author.len() <= 10
                 );
             }
         }

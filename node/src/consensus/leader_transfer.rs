@@ -369,21 +369,21 @@ mod tests {
 
     #[test]
     fn byzantine_members_cannot_rotate_leadership() {
-        let (start, patience) = (Instant::now(), Duration::from_secs(3));
+        let (start, timeout) = (Instant::now(), Duration::from_secs(3));
         for faulty in 2..=5_u32 {
-            let mut passed = TransferHistory::new(faulty as usize);
-            // Each keeps it for just less than it takes to be suspected.
+            let mut transfers = TransferHistory::new(faulty as usize);
+            // Each Byzantine member transfers the leadership just before it would be suspected.
             let mut now = start;
-            for liar in 0..u64::from(faulty) {
-                assert!(passed.may_be_successor(liar, patience, now), "{liar} of {faulty}");
-                now += patience;
-                passed.record_transfer(liar, now);
+            for byzantine in 0..u64::from(faulty) {
+                assert!(transfers.may_be_successor(byzantine, timeout, now), "{byzantine} of {faulty}");
+                now += timeout;
+                transfers.record_transfer(byzantine, now);
             }
-            assert!(!passed.may_be_successor(0, patience, now), "of {faulty}");
-            assert!(passed.may_be_successor(0, patience, now + patience * 2 * faulty), "not for ever");
+            assert!(!transfers.may_be_successor(0, timeout, now), "a cooldown applies with f = {faulty}");
+            assert!(transfers.may_be_successor(0, timeout, now + timeout * 2 * faulty), "the cooldown ends");
         }
-        let mut passed = TransferHistory::new(1);
-        passed.record_transfer(0, start);
-        assert!(passed.may_be_successor(0, patience, start), "one liar passes it to an honest member");
+        let mut transfers = TransferHistory::new(1);
+        transfers.record_transfer(0, start);
+        assert!(transfers.may_be_successor(0, timeout, start), "with f = 1 there is no cooldown");
     }
 }

@@ -80,13 +80,13 @@ mod tests {
 
     #[test]
     fn later_eras_have_higher_terms_and_indexes() {
-        let [lacks, has] = [false, true].map(|is_whole| era_start(3, is_whole));
-        assert!(lacks < has && era_start(2, true) < lacks);
-        assert_eq!((of(has.index), within(has.index), within(has.leader_id.term)), (3, 1, 0));
-        assert!(is_era_start(&lacks) && is_era_start(&has));
-        let next = LogId::new(CommittedLeaderId::new(first_vote(3).leader_id.term + 1, 2), has.index + 1);
-        assert!(next > has && !is_era_start(&next));
-        assert!(!is_era_start(&LogId::new(CommittedLeaderId::new(0, 0), 0)), "nobody begins the first");
-        assert_eq!((of(7), within(7)), (0, 7), "numbers of before stay as they are");
+        let [behind, ahead] = [false, true].map(|has_start_entry| era_start(3, has_start_entry));
+        assert!(behind < ahead && era_start(2, true) < behind);
+        assert_eq!((of(ahead.index), within(ahead.index), within(ahead.leader_id.term)), (3, 1, 0));
+        assert!(is_era_start(&behind) && is_era_start(&ahead));
+        let next = LogId::new(CommittedLeaderId::new(first_vote(3).leader_id.term + 1, 2), ahead.index + 1);
+        assert!(next > ahead && !is_era_start(&next));
+        assert!(!is_era_start(&LogId::new(CommittedLeaderId::new(0, 0), 0)), "era 0 has no start position");
+        assert_eq!((of(7), within(7)), (0, 7), "the numbers of era 0 are unchanged");
     }
 }

@@ -158,64 +158,64 @@ mod tests {
         Timestamp::from_seconds(seconds).unwrap()
     }
 
-    fn extent(bytes: u64, seconds: u64) -> LogSize {
+    fn with_retention(bytes: u64, seconds: u64) -> LogSize {
         LogSize::new(LogRetention { bytes, time: Duration::from_secs(seconds) })
     }
 
     #[test]
     fn the_oldest_entries_beyond_the_size_limit_are_purgeable() {
-        let mut extent = extent(1600, 1000);
+        let mut log = with_retention(1600, 1000);
         for index in 0..16 {
-            extent.add(index, 100, at(1));
+            log.add(index, 100, at(1));
         }
-        assert_eq!(extent.last_purgeable(at(2)), None, "just as much as is kept");
-        extent.add(16, 250, at(1));
-        assert_eq!(extent.last_purgeable(at(2)), Some(2), "1850 bytes, three entries less make 1550");
-        extent.purge(2);
-        assert_eq!((extent.bytes(), extent.last_purgeable(at(2))), (1550, None));
+        assert_eq!(log.last_purgeable(at(2)), None, "exactly at the size limit");
+        log.add(16, 250, at(1));
+        assert_eq!(log.last_purgeable(at(2)), Some(2), "1850 bytes, three entries less make 1550");
+        log.purge(2);
+        assert_eq!((log.bytes(), log.last_purgeable(at(2))), (1550, None));
     }
 
     #[test]
     fn expired_entries_are_purgeable_whatever_their_size() {
-        let mut extent = extent(16, 60);
-        extent.add(0, 1, at(100));
-        extent.add(1, 1, at(150));
-        assert_eq!(extent.last_purgeable(at(160)), None, "just as old as is kept");
-        assert_eq!(extent.last_purgeable(at(161)), Some(0));
-        assert_eq!(extent.last_purgeable(at(1000)), Some(1));
+        let mut log = with_retention(16, 60);
+        log.add(0, 1, at(100));
+        log.add(1, 1, at(150));
+        assert_eq!(log.last_purgeable(at(160)), None, "exactly at the age limit");
+        assert_eq!(log.last_purgeable(at(161)), Some(0));
+        assert_eq!(log.last_purgeable(at(1000)), Some(1));
     }
 
     #[test]
     fn a_trickle_of_entries_keeps_no_old_one() {
-        let mut extent = LogSize::new(LogRetention::default().within(Span::from_seconds(320)));
+        let mut log = LogSize::new(LogRetention::default().within(Span::from_seconds(320)));
         for second in 0..400 {
-            extent.add(second, 1, at(second));
+            log.add(second, 1, at(second));
         }
-        assert_eq!(extent.last_purgeable(at(400)), Some(239));
+        assert_eq!(log.last_purgeable(at(400)), Some(239));
     }
 
     #[test]
     fn a_range_is_measured_whatever_the_retention() {
-        let mut extent = extent(u64::MAX, 60);
+        let mut log = with_retention(u64::MAX, 60);
         for index in 0..100 {
-            extent.add(index, 1 << 20, at(1));
+            log.add(index, 1 << 20, at(1));
         }
-        let mebibytes = |first, last| extent.bytes_in(first..=last) >> 20;
+        let mebibytes = |first, last| log.bytes_in(first..=last) >> 20;
         assert_eq!([mebibytes(0, u64::MAX), mebibytes(40, 59), mebibytes(41, 60)], [100, 20, 24]);
         assert_eq!([mebibytes(42, 41), mebibytes(100, u64::MAX)], [0, 0]);
     }
 
     #[test]
     fn a_truncated_log_is_no_longer_counted() {
-        let mut extent = extent(1600, 60);
+        let mut log = with_retention(1600, 60);
         for index in 0..8 {
-            extent.add(index, 100, at(1));
+            log.add(index, 100, at(1));
         }
-        extent.truncate(5);
-        assert_eq!(extent.bytes(), 500);
-        extent.add(5, 5000, at(1));
-        assert_eq!(extent.last_purgeable(at(1)), Some(5), "one entry alone is more than is kept");
-        extent.purge(5);
-        assert_eq!((extent.bytes(), extent.last_purgeable(at(1))), (0, None));
+        log.truncate(5);
+        assert_eq!(log.bytes(), 500);
+        log.add(5, 5000, at(1));
+        assert_eq!(log.last_purgeable(at(1)), Some(5), "one entry alone exceeds the size limit");
+        log.purge(5);
+        assert_eq!((log.bytes(), log.last_purgeable(at(1))), (0, None));
     }
 }

@@ -310,14 +310,14 @@ mod tests {
 
     #[test]
     fn the_message_header_round_trips() {
-        let front =
+        let header =
             MessageHeader { time: Timestamp::from_millis(7).unwrap(), shown: Bytes::from_static(b"grants") };
         let message = Bytes::from_static(b"message");
-        let whole = front.before(&message).unwrap();
-        assert_eq!(MessageHeader::split(whole.clone()), Ok((front, message)));
+        let encoded = header.before(&message).unwrap();
+        assert_eq!(MessageHeader::split(encoded.clone()), Ok((header, message)));
         for end in 0..HEADER_BYTES + 6 {
-            let cut = MessageHeader::split(whole.slice(..end)).map_err(Error::without_offset);
-            assert!(matches!(cut, Err(Error::Short { .. })), "{end}: {cut:?}");
+            let truncated = MessageHeader::split(encoded.slice(..end)).map_err(Error::without_offset);
+            assert!(matches!(truncated, Err(Error::Short { .. })), "{end}: {truncated:?}");
         }
     }
 
@@ -325,15 +325,15 @@ mod tests {
     fn another_version_and_too_many_entries_are_refused() {
         let mut bytes = encode(&append(Vec::new())).unwrap().to_vec();
         bytes[0] = 2;
-        let refused = decode::<AppendRequest>(bytes.clone().into()).err().map(Error::without_offset);
-        assert_eq!(refused, Some(Error::Version { expected: 1, found: 2 }));
+        let error = decode::<AppendRequest>(bytes.clone().into()).err().map(Error::without_offset);
+        assert_eq!(error, Some(Error::Version { expected: 1, found: 2 }));
         bytes[0] = 1;
-        let count = bytes.len() - 4;
-        bytes[count..].copy_from_slice(&u32::MAX.to_be_bytes());
-        let refused = decode::<AppendRequest>(bytes.clone().into()).err().map(Error::without_offset);
-        assert_eq!(refused, Some(Error::TooMany { expected: 65_536, found: u32::MAX.into() }));
-        bytes[count..].copy_from_slice(&60_000_u32.to_be_bytes());
-        let refused = decode::<AppendRequest>(bytes.into()).err().map(Error::without_offset);
-        assert_eq!(refused, Some(Error::Short { expected: 60_000 * 29, found: 0 }), "before any allocation");
+        let count_offset = bytes.len() - 4;
+        bytes[count_offset..].copy_from_slice(&u32::MAX.to_be_bytes());
+        let error = decode::<AppendRequest>(bytes.clone().into()).err().map(Error::without_offset);
+        assert_eq!(error, Some(Error::TooMany { expected: 65_536, found: u32::MAX.into() }));
+        bytes[count_offset..].copy_from_slice(&60_000_u32.to_be_bytes());
+        let error = decode::<AppendRequest>(bytes.into()).err().map(Error::without_offset);
+        assert_eq!(error, Some(Error::Short { expected: 60_000 * 29, found: 0 }), "before any allocation");
     }
 }

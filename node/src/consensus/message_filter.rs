@@ -366,24 +366,28 @@ pub(super) mod tests {
         }
     }
 
+    fn snapshot(meta: SnapshotMeta) -> InstallSnapshotMessage {
+        InstallSnapshotMessage { vote: Vote::new_committed(3, 2), meta, grants: Bytes::new() }
+    }
+
     #[test]
     fn honest_requests_pass_the_filter() {
         let entries = [log_id(1, 8), log_id(3, 9), log_id(3, 10)];
         assert_eq!(check_append(2, &append(Some(log_id(1, 7)), &entries)), Ok(()));
         assert_eq!(check_append(2, &append(None, &[log_id(0, 0), log_id(1, 1)])), Ok(()));
         assert_eq!(check_append(2, &append(Some(log_id(3, 7)), &[])), Ok(()));
-        let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 9)) };
-        assert_eq!(check_vote(2, &elect), Ok(()));
+        let vote_request = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(3, 9)) };
+        assert_eq!(check_vote(2, &vote_request), Ok(()));
     }
 
     #[test]
     fn a_response_that_does_not_match_its_request_is_rejected() {
         let sent = append(Some(log_id(1, 7)), &[log_id(3, 8)]);
-        let claim = |id| check_append_response(&sent, &AppendResponse::PartialSuccess(id));
-        assert_eq!(claim(Some(log_id(3, 8))), Ok(()));
+        let check_partial = |id| check_append_response(&sent, &AppendResponse::PartialSuccess(id));
+        assert_eq!(check_partial(Some(log_id(3, 8))), Ok(()));
         let earlier = [None, Some(log_id(1, 7)), Some(log_id(1, 8)), Some(log_id(0, u64::MAX))];
         for id in earlier.into_iter().chain([Some(log_id(3, 9))]) {
-            assert!(matches!(claim(id), Err(RaftProtocolViolation::NotSent { .. })), "{id:?}");
+            assert!(matches!(check_partial(id), Err(RaftProtocolViolation::NotSent { .. })), "{id:?}");
         }
         assert_eq!(check_append_response(&sent, &AppendResponse::Conflict), Ok(()));
         let first = append(None, &[log_id(0, 0)]);
@@ -395,16 +399,17 @@ pub(super) mod tests {
             check_append_response(&append(None, &[]), &AppendResponse::PartialSuccess(Some(log_id(1, 1)))),
             Err(RaftProtocolViolation::NotSent { .. })
         ));
-        let higher = |term| check_append_response(&sent, &AppendResponse::HigherVote(Vote::new(term, 1)));
-        assert_eq!(higher(3 + AHEAD), Ok(()));
+        let check_higher =
+            |term| check_append_response(&sent, &AppendResponse::HigherVote(Vote::new(term, 1)));
+        assert_eq!(check_higher(3 + AHEAD), Ok(()));
         let (latest, found) = (3 + AHEAD, u64::MAX);
-        assert_eq!(higher(found), Err(RaftProtocolViolation::FarAhead { latest, found }));
-        let asked = ElectionRequest { vote: Vote::new(3, 2), last_log_id: None };
-        let voted =
+        assert_eq!(check_higher(found), Err(RaftProtocolViolation::FarAhead { latest, found }));
+        let request = ElectionRequest { vote: Vote::new(3, 2), last_log_id: None };
+        let response =
             |term| ElectionResponse { vote: Vote::new(term, 1), vote_granted: false, last_log_id: None };
-        assert_eq!(check_vote_response(&asked, &voted(4)), Ok(()));
+        assert_eq!(check_vote_response(&request, &response(4)), Ok(()));
         assert_eq!(
-            check_vote_response(&asked, &voted(found)),
+            check_vote_response(&request, &response(found)),
             Err(RaftProtocolViolation::FarAhead { latest, found })
         );
         assert_eq!(check_term_gap(MAX_NUMBER, MAX_NUMBER), Ok(()));
@@ -443,7 +448,7 @@ pub(super) mod tests {
         let ahead = Err(RaftProtocolViolation::Ahead { index: 9, latest, found });
         assert_eq!(check_entry_times(&request, latest), ahead);
         request.entries.push(Entry { log_id: log_id(3, 10), payload: EntryPayload::Blank });
-        assert_eq!(check_entry_times(&request, latest), ahead, "whatever follows it");
+        assert_eq!(check_entry_times(&request, latest), ahead, "a blank entry after it hides nothing");
         request.entries.pop();
         // A payload without a ledger header has no timestamp.
         request.entries.pop();
@@ -454,15 +459,10 @@ pub(super) mod tests {
 
     #[test]
     fn a_message_in_another_members_name_is_rejected() {
-        let refused = Err(RaftProtocolViolation::NotTheSender { expected: 2, found: 1 });
-        assert_eq!(check_append(1, &append(None, &[])), refused);
-        assert_eq!(check_vote(1, &ElectionRequest { vote: Vote::new(4, 2), last_log_id: None }), refused);
-        let install = InstallSnapshotMessage {
-            vote: Vote::new_committed(3, 2),
-            meta: SnapshotMeta::default(),
-            grants: Bytes::new(),
-        };
-        assert_eq!(check_install(1, &install), refused);
+        let violation = Err(RaftProtocolViolation::NotTheSender { expected: 2, found: 1 });
+        assert_eq!(check_append(1, &append(None, &[])), violation);
+        assert_eq!(check_vote(1, &ElectionRequest { vote: Vote::new(4, 2), last_log_id: None }), violation);
+        assert_eq!(check_install(1, &snapshot(SnapshotMeta::default())), violation);
     }
 
     #[test]
@@ -471,11 +471,7 @@ pub(super) mod tests {
         assert_eq!(check_append(2, &unelected), Err(RaftProtocolViolation::NotElected { term: 3, found: 2 }));
         let elected = ElectionRequest { vote: Vote::new_committed(3, 2), last_log_id: None };
         assert_eq!(check_vote(2, &elected), Err(RaftProtocolViolation::AlreadyElected { term: 3, found: 2 }));
-        let unelected = InstallSnapshotMessage {
-            vote: Vote::new(3, 2),
-            meta: SnapshotMeta::default(),
-            grants: Bytes::new(),
-        };
+        let unelected = InstallSnapshotMessage { vote: Vote::new(3, 2), ..snapshot(SnapshotMeta::default()) };
         assert_eq!(
             check_install(2, &unelected),
             Err(RaftProtocolViolation::NotElected { term: 3, found: 2 })
@@ -484,9 +480,9 @@ pub(super) mod tests {
 
     #[test]
     fn entries_with_a_gap_are_rejected() {
-        let hole = append(Some(log_id(1, 7)), &[log_id(1, 8), log_id(1, 10)]);
+        let gap = append(Some(log_id(1, 7)), &[log_id(1, 8), log_id(1, 10)]);
         assert_eq!(
-            check_append(2, &hole),
+            check_append(2, &gap),
             Err(RaftProtocolViolation::NotConsecutive { expected: 9, found: 10 })
         );
         let start = append(None, &[log_id(1, 1)]);
@@ -498,35 +494,33 @@ pub(super) mod tests {
 
     #[test]
     fn terms_and_indexes_that_could_overflow_are_rejected() {
-        let refused = |what, found| Err(RaftProtocolViolation::TooGreat { what, found });
+        let too_great = |what, found| Err(RaftProtocolViolation::TooGreat { what, found });
         let entry = "the entry's log ID";
-        let end = append(Some(log_id(1, u64::MAX)), &[log_id(1, 0)]);
-        assert_eq!(check_append(2, &end), refused(entry, u64::MAX));
-        let beat = append(Some(log_id(1, MAX_NUMBER + 1)), &[]);
-        assert_eq!(check_append(2, &beat), refused(entry, MAX_NUMBER + 1));
+        let wrapping = append(Some(log_id(1, u64::MAX)), &[log_id(1, 0)]);
+        assert_eq!(check_append(2, &wrapping), too_great(entry, u64::MAX));
+        let heartbeat = append(Some(log_id(1, MAX_NUMBER + 1)), &[]);
+        assert_eq!(check_append(2, &heartbeat), too_great(entry, MAX_NUMBER + 1));
         let commit = AppendRequest { leader_commit: Some(log_id(1, u64::MAX)), ..append(None, &[]) };
-        assert_eq!(check_append(2, &commit), refused("the committed log ID", u64::MAX));
+        assert_eq!(check_append(2, &commit), too_great("the committed log ID", u64::MAX));
         let term = AppendRequest { vote: Vote::new_committed(u64::MAX, 2), ..append(None, &[]) };
-        assert_eq!(check_append(2, &term), refused("the term", u64::MAX));
-        let elect =
+        assert_eq!(check_append(2, &term), too_great("the term", u64::MAX));
+        let vote_request =
             |term, index| ElectionRequest { vote: Vote::new(term, 2), last_log_id: Some(log_id(1, index)) };
-        assert_eq!(check_vote(2, &elect(u64::MAX, 1)), refused("the term", u64::MAX));
-        assert_eq!(check_vote(2, &elect(3, u64::MAX)), refused(entry, u64::MAX));
-        assert_eq!(check_vote(2, &elect(MAX_NUMBER, MAX_NUMBER)), Ok(()));
+        assert_eq!(check_vote(2, &vote_request(u64::MAX, 1)), too_great("the term", u64::MAX));
+        assert_eq!(check_vote(2, &vote_request(3, u64::MAX)), too_great(entry, u64::MAX));
+        assert_eq!(check_vote(2, &vote_request(MAX_NUMBER, MAX_NUMBER)), Ok(()));
         let meta = SnapshotMeta { last_log_id: Some(log_id(1, u64::MAX)), ..Default::default() };
-        let install = InstallSnapshotMessage { vote: Vote::new_committed(3, 2), meta, grants: Bytes::new() };
-        assert_eq!(check_install(2, &install), refused(entry, u64::MAX));
+        assert_eq!(check_install(2, &snapshot(meta)), too_great(entry, u64::MAX));
         let commit = AppendRequest { leader_commit: Some(log_id(u64::MAX, 1)), ..append(None, &[]) };
-        assert_eq!(check_append(2, &commit), refused("the committed log ID", u64::MAX));
+        assert_eq!(check_append(2, &commit), too_great("the committed log ID", u64::MAX));
         let last_membership = StoredMembership::new(Some(log_id(1, u64::MAX)), Default::default());
         let meta = SnapshotMeta { last_membership, ..Default::default() };
-        let install = InstallSnapshotMessage { vote: Vote::new_committed(3, 2), meta, grants: Bytes::new() };
-        assert_eq!(check_install(2, &install), refused("the membership entry's log ID", u64::MAX));
-        let asked = elect(3, 1);
+        assert_eq!(check_install(2, &snapshot(meta)), too_great("the membership entry's log ID", u64::MAX));
+        let request = vote_request(3, 1);
         for id in [log_id(u64::MAX, 1), log_id(1, u64::MAX)] {
-            let voted =
+            let reply =
                 ElectionResponse { vote: Vote::new(3, 1), vote_granted: false, last_log_id: Some(id) };
-            assert_eq!(check_vote_response(&asked, &voted), refused("the voter's last log ID", u64::MAX));
+            assert_eq!(check_vote_response(&request, &reply), too_great("the voter's last log ID", u64::MAX));
         }
     }
 
@@ -544,38 +538,26 @@ pub(super) mod tests {
             assert!(check_append_against_committed(Some(&committed), &commit).is_err(), "{id}");
             assert!(check_append_against_committed(Some(&committed), &append(None, &[id])).is_err(), "{id}");
             let meta = SnapshotMeta { last_log_id: Some(id), ..Default::default() };
-            let install =
-                InstallSnapshotMessage { vote: Vote::new_committed(3, 2), meta, grants: Bytes::new() };
-            assert!(check_snapshot_against_committed(Some(&committed), &install).is_err(), "{id}");
+            assert!(check_snapshot_against_committed(Some(&committed), &snapshot(meta)).is_err(), "{id}");
         }
     }
 
     #[test]
     fn terms_go_neither_back_nor_beyond_the_leader() {
-        let wrong = |checked: Result<(), RaftProtocolViolation>| match checked {
+        let wrong_term_index = |checked: Result<(), RaftProtocolViolation>| match checked {
             Err(RaftProtocolViolation::WrongTerm { index, .. }) => Some(index),
             _ => None,
         };
-        assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(1, 8)]))), Some(8));
-        assert_eq!(wrong(check_append(2, &append(Some(log_id(2, 7)), &[log_id(4, 8)]))), Some(8));
-        assert_eq!(wrong(check_append(2, &append(Some(log_id(4, 7)), &[]))), Some(7));
-        let elect = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(5, 9)) };
-        assert_eq!(wrong(check_vote(2, &elect)), Some(9));
+        assert_eq!(wrong_term_index(check_append(2, &append(Some(log_id(2, 7)), &[log_id(1, 8)]))), Some(8));
+        assert_eq!(wrong_term_index(check_append(2, &append(Some(log_id(2, 7)), &[log_id(4, 8)]))), Some(8));
+        assert_eq!(wrong_term_index(check_append(2, &append(Some(log_id(4, 7)), &[]))), Some(7));
+        let vote_request = ElectionRequest { vote: Vote::new(4, 2), last_log_id: Some(log_id(5, 9)) };
+        assert_eq!(wrong_term_index(check_vote(2, &vote_request)), Some(9));
         let last_membership = StoredMembership::new(Some(log_id(2, 3)), Default::default());
         let mut meta = SnapshotMeta { last_membership, ..Default::default() };
         meta.last_log_id = Some(log_id(1, 9));
-        let vote = Vote::new_committed(3, 2);
-        assert_eq!(
-            wrong(check_install(
-                2,
-                &InstallSnapshotMessage { vote, meta: meta.clone(), grants: Bytes::new() }
-            )),
-            Some(9)
-        );
+        assert_eq!(wrong_term_index(check_install(2, &snapshot(meta.clone()))), Some(9));
         meta.last_log_id = Some(log_id(4, 9));
-        assert_eq!(
-            wrong(check_install(2, &InstallSnapshotMessage { vote, meta, grants: Bytes::new() })),
-            Some(9)
-        );
+        assert_eq!(wrong_term_index(check_install(2, &snapshot(meta))), Some(9));
     }
 }

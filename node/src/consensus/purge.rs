@@ -192,10 +192,10 @@ mod tests {
     #[test]
     fn the_log_is_retained_while_a_receiver_makes_progress() {
         let start = Instant::now();
-        let mut behind = CatchUpProgress::new(0, start);
-        assert!(behind.record_progress(Some(7), start + STALL_TIMEOUT * 2 / 3));
-        assert!(behind.record_progress(Some(7), start + STALL_TIMEOUT * 4 / 3));
-        assert!(behind.record_progress(Some(8), start + STALL_TIMEOUT * 5 / 3));
-        assert!(!behind.record_progress(Some(8), start + STALL_TIMEOUT * 8 / 3));
+        let mut progress = CatchUpProgress::new(0, start);
+        assert!(progress.record_progress(Some(7), start + STALL_TIMEOUT * 2 / 3));
+        assert!(progress.record_progress(Some(7), start + STALL_TIMEOUT * 4 / 3));
+        assert!(progress.record_progress(Some(8), start + STALL_TIMEOUT * 5 / 3));
+        assert!(!progress.record_progress(Some(8), start + STALL_TIMEOUT * 8 / 3));
     }
 }

@@ -357,12 +357,12 @@ mod tests {
 
     #[test]
     fn no_term_and_sequence_is_signed_twice() {
-        let mut stamps = LastSignedPosition::default();
-        assert!(stamps.reserve(2, 7));
-        assert!(!stamps.reserve(2, 7), "it may still be applied");
-        assert!(!stamps.reserve(2, 6) && !stamps.reserve(1, 9));
-        assert!(stamps.reserve(2, 8), "it was applied");
-        assert!(stamps.reserve(3, 8), "in another term it is another place");
-        assert!(stamps.reserve(4, 5), "also where the log was shorter");
+        let mut last_signed = LastSignedPosition::default();
+        assert!(last_signed.reserve(2, 7));
+        assert!(!last_signed.reserve(2, 7), "the first entry at this position may still be applied");
+        assert!(!last_signed.reserve(2, 6) && !last_signed.reserve(1, 9));
+        assert!(last_signed.reserve(2, 8), "the next sequence is free");
+        assert!(last_signed.reserve(3, 8), "a later term may reuse a sequence");
+        assert!(last_signed.reserve(4, 5), "a later term may have a shorter log");
     }
 }

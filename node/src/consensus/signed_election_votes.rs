@@ -467,7 +467,7 @@ pub(super) mod tests {
         }
     }
 
-    /// The grants of these nodes among so many, for `candidate` in this term.
+    /// The encoded list of these voters' grants for `candidate` in `term`.
     pub(in crate::consensus) fn granted(
         voters: impl IntoIterator<Item = u64>,
         candidate: u64,
@@ -482,7 +482,7 @@ pub(super) mod tests {
         write_list(&voters.into_iter().map(grant).collect()).unwrap()
     }
 
-    async fn grants(folder: &std::path::Path, own: u64) -> (ElectionVoteTracker, crate::store::WriterHandle) {
+    async fn open_tracker(folder: &std::path::Path, own: u64) -> (ElectionVoteTracker, store::WriterHandle) {
         let db = open(folder, LogStore::COLUMNS).await;
         let (writer, _) = Writer::start(db.clone(), DatabaseKind::Log, |_| {}).unwrap();
         let log = LogStore::open(db, writer.clone(), fixed_clock(1), LogRetention::default()).unwrap();
@@ -492,9 +492,9 @@ pub(super) mod tests {
     #[tokio::test]
     async fn a_leader_without_a_majoritys_grants_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
-        let (grants, _) = grants(folder.path(), 1).await;
+        let (tracker, _) = open_tracker(folder.path(), 1).await;
         let vote = Vote::new_committed(7, 2);
-        let check = |shown: Bytes| grants.check_elected(&vote, &shown);
+        let check = |grants: Bytes| tracker.check_elected(&vote, &grants);
         let too_few = |found| Err(RaftProtocolViolation::NotGranted { term: 7, node: 2, expected: 3, found });
         assert_eq!(check(granted([2, 3], 2, 7)), too_few(2));
         assert_eq!(check(granted([], 2, 7)), too_few(0));
@@ -504,82 +504,81 @@ pub(super) mod tests {
                 Err(RaftProtocolViolation::Grant(_) | RaftProtocolViolation::NoMember { .. })
             ));
         }
-        let mut twice = BytesMut::from(&granted([2, 3], 2, 7)[..]);
-        let again = twice.clone();
-        twice[0] = 3;
-        twice.put_slice(&again[1..again.len() / 2 + 1]);
-        assert!(matches!(check(twice.freeze()), Err(RaftProtocolViolation::Grant(_))), "one grant, twice");
+        let mut duplicated = BytesMut::from(&granted([2, 3], 2, 7)[..]);
+        let again = duplicated.clone();
+        duplicated[0] = 3;
+        duplicated.put_slice(&again[1..again.len() / 2 + 1]);
+        assert!(matches!(check(duplicated.freeze()), Err(RaftProtocolViolation::Grant(_))), "a duplicate");
         // A grant under another member's number.
         let mut renamed = BytesMut::from(&granted([1, 2, 3], 2, 7)[..]);
         renamed[1..9].copy_from_slice(&0_u64.to_be_bytes());
         assert!(check(renamed.freeze()).is_err());
         assert_eq!(check(granted([1, 2, 3], 2, 7)), Ok(()));
-        assert_eq!(check(Bytes::new()), Ok(()), "it has shown them before");
-        assert!(
-            grants.check_elected(&Vote::new_committed(8, 2), &granted([1, 2, 3], 2, 7)).is_err(),
-            "a new term"
-        );
-        assert!(grants.check_elected(&Vote::new_committed(7, 3), &Bytes::new()).is_err(), "another leader");
+        assert_eq!(check(Bytes::new()), Ok(()), "the grants are needed only once per term");
+        let next_term = tracker.check_elected(&Vote::new_committed(8, 2), &granted([1, 2, 3], 2, 7));
+        assert!(next_term.is_err(), "a new term needs new grants");
+        let other_leader = tracker.check_elected(&Vote::new_committed(7, 3), &Bytes::new());
+        assert!(other_leader.is_err(), "another leader needs its own grants");
         let mut longer = BytesMut::from(&granted([1, 2, 3], 2, 9)[..]);
         longer.put_u8(0);
-        let longer = grants.check_elected(&Vote::new_committed(9, 2), &longer.freeze());
+        let longer = tracker.check_elected(&Vote::new_committed(9, 2), &longer.freeze());
         assert!(matches!(longer, Err(RaftProtocolViolation::Grant(_))), "{longer:?}");
     }
 
     #[tokio::test]
     async fn a_candidate_stores_valid_grants_across_a_restart() {
         let folder = tempfile::tempdir().unwrap();
-        let (candidate, writer) = grants(folder.path(), 1).await;
-        let of = |voter| electorate_grant(voter, 1, 7);
-        candidate.store_grant(1, 2, 7, of(2)).await.unwrap();
-        candidate.store_grant(1, 3, 7, of(2)).await.unwrap_err();
+        let (candidate, writer) = open_tracker(folder.path(), 1).await;
+        let grant_of = |voter| single_grant(voter, 1, 7);
+        candidate.store_grant(1, 2, 7, grant_of(2)).await.unwrap();
+        candidate.store_grant(1, 3, 7, grant_of(2)).await.unwrap_err();
         candidate.store_grant(1, 3, 7, Bytes::new()).await.unwrap_err();
-        candidate.store_grant(1, 3, 7, of(3)).await.unwrap();
-        let shown = candidate.leader_grants(1, 7).unwrap();
-        assert_eq!(shown, granted([1, 2, 3], 1, 7));
+        candidate.store_grant(1, 3, 7, grant_of(3)).await.unwrap();
+        let grants = candidate.leader_grants(1, 7).unwrap();
+        assert_eq!(grants, granted([1, 2, 3], 1, 7));
         drop(candidate);
         writer.close().await;
-        let (restarted, _) = grants(folder.path(), 1).await;
-        assert_eq!(restarted.leader_grants(1, 7).unwrap(), shown);
-        // Those of another term are of no use, and replaced.
+        let (restarted, _) = open_tracker(folder.path(), 1).await;
+        assert_eq!(restarted.leader_grants(1, 7).unwrap(), grants);
+        // The grants of an earlier term are ignored, and then replaced.
         assert_eq!(restarted.leader_grants(1, 8).unwrap(), granted([1], 1, 8));
-        restarted.store_grant(1, 4, 9, electorate_grant(4, 1, 9)).await.unwrap();
+        restarted.store_grant(1, 4, 9, single_grant(4, 1, 9)).await.unwrap();
         assert_eq!(restarted.leader_grants(1, 9).unwrap(), granted([1, 4], 1, 9));
     }
 
     #[tokio::test]
     async fn a_late_grant_of_an_earlier_term_costs_a_leader_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let (leader, writer) = grants(folder.path(), 1).await;
+        let (leader, writer) = open_tracker(folder.path(), 1).await;
         for (voter, term) in [(2, 8), (3, 8), (4, 7)] {
-            leader.store_grant(1, voter, term, electorate_grant(voter, 1, term)).await.unwrap();
+            leader.store_grant(1, voter, term, single_grant(voter, 1, term)).await.unwrap();
         }
         assert_eq!(leader.leader_grants(1, 8).unwrap(), granted([1, 2, 3], 1, 8));
         drop(leader);
         writer.close().await;
-        let (restarted, _) = grants(folder.path(), 1).await;
+        let (restarted, _) = open_tracker(folder.path(), 1).await;
         assert_eq!(restarted.leader_grants(1, 8).unwrap(), granted([1, 2, 3], 1, 8));
     }
 
     #[tokio::test]
     async fn concurrent_grants_are_all_persisted() {
         let folder = tempfile::tempdir().unwrap();
-        let (candidate, writer) = grants(folder.path(), 1).await;
-        let take = |voter| candidate.store_grant(1, voter, 7, electorate_grant(voter, 1, 7));
-        // This task has had its turn: so the first is interrupted where it queues something, and the second is not.
+        let (candidate, writer) = open_tracker(folder.path(), 1).await;
+        let store_grant = |voter| candidate.store_grant(1, voter, 7, single_grant(voter, 1, 7));
+        // With tokio's task budget used up, the first call yields when it queues its write, but the second does not.
         while coop::consume_budget().now_or_never().is_some() {}
-        let (first, second) = future::join(take(2), coop::unconstrained(take(3))).await;
+        let (first, second) = future::join(store_grant(2), coop::unconstrained(store_grant(3))).await;
         first.and(second).unwrap();
         drop(candidate);
         writer.close().await;
-        let (restarted, _) = grants(folder.path(), 1).await;
+        let (restarted, _) = open_tracker(folder.path(), 1).await;
         assert_eq!(restarted.leader_grants(1, 7).unwrap(), granted([1, 2, 3], 1, 7));
     }
 
-    /// A disk that writes nothing until the other end is dropped.
-    struct Slow(Database, mpsc::Receiver<()>);
+    /// A disk that blocks until the sender is dropped.
+    struct BlockedDisk(Database, mpsc::Receiver<()>);
 
-    impl WriteBatchSink for Slow {
+    impl WriteBatchSink for BlockedDisk {
         fn write(
             &mut self,
             ops: &mut dyn Iterator<Item = &WriteOps>,
@@ -598,19 +597,20 @@ pub(super) mod tests {
     async fn a_vote_counts_however_slow_the_candidates_disk_is() {
         let folder = tempfile::tempdir().unwrap();
         let db = open(folder.path(), LogStore::COLUMNS).await;
-        let (written, wait) = mpsc::channel();
-        let (writer, _) = Writer::start_with(Slow(db.clone(), wait), DatabaseKind::Log, |_| {}).unwrap();
+        let (release, latch) = mpsc::channel();
+        let (writer, _) =
+            Writer::start_with(BlockedDisk(db.clone(), latch), DatabaseKind::Log, |_| {}).unwrap();
         let log = LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap();
         let candidate = ElectionVoteTracker::new(electorate(1, 4), log).unwrap();
-        let taken = candidate.store_grant(1, 2, 7, electorate_grant(2, 1, 7)).now_or_never();
-        // Whatever came of it: else the writer would never end.
-        drop(written);
-        taken.expect("it waits for the disk").unwrap();
+        let result = candidate.store_grant(1, 2, 7, single_grant(2, 1, 7)).now_or_never();
+        // Release the disk before asserting, or a failure would leave the writer blocked.
+        drop(release);
+        result.expect("storing a grant does not wait for the disk").unwrap();
         assert_eq!(candidate.leader_grants(1, 7).unwrap(), granted([1, 2], 1, 7));
     }
 
-    /// What a voter answers.
-    fn electorate_grant(voter: u64, candidate: u64, term: u64) -> Bytes {
+    /// One grant without the list's framing, as in a vote response.
+    fn single_grant(voter: u64, candidate: u64, term: u64) -> Bytes {
         let list = granted([voter], candidate, term);
         list.slice(1 + 8 + 4..)
     }
@@ -618,20 +618,20 @@ pub(super) mod tests {
     #[tokio::test]
     async fn a_leader_does_not_choose_its_members() {
         let folder = tempfile::tempdir().unwrap();
-        let (grants, _) = grants(folder.path(), 1).await;
+        let (tracker, _) = open_tracker(folder.path(), 1).await;
         let members: BTreeMap<u64, Member> = (1..=4).map(|id| (id, member(id))).collect();
         let voters = |ids: &[u64]| vec![ids.iter().copied().collect::<BTreeSet<u64>>()];
-        let check = |voters, members| grants.check_members(&Membership::new(voters, members));
+        let check = |voters, members| tracker.check_members(&Membership::new(voters, members));
         assert_eq!(check(voters(&[1, 2, 3, 4]), members.clone()), Ok(()));
-        let wrong =
+        let assert_rejected =
             |outcome| assert!(matches!(outcome, Err(RaftProtocolViolation::Members { .. })), "{outcome:?}");
-        wrong(check(voters(&[1, 2, 3]), members.clone()));
-        wrong(check([voters(&[1, 2, 3, 4]), voters(&[1])].concat(), members.clone()));
+        assert_rejected(check(voters(&[1, 2, 3]), members.clone()));
+        assert_rejected(check([voters(&[1, 2, 3, 4]), voters(&[1])].concat(), members.clone()));
         let mut moved = members.clone();
         moved.insert(3, Member { address: "elsewhere.example:1".into(), ..member(3) });
-        wrong(check(voters(&[1, 2, 3, 4]), moved));
+        assert_rejected(check(voters(&[1, 2, 3, 4]), moved));
         let mut more = members;
         more.insert(5, member(5));
-        wrong(check(voters(&[1, 2, 3, 4]), more));
+        assert_rejected(check(voters(&[1, 2, 3, 4]), more));
     }
 }

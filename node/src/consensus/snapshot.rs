@@ -293,50 +293,50 @@ pub(super) mod tests {
     /// The bytes of a snapshot with these records.
     pub(in crate::consensus) fn packed(records: &[&[u8]]) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let mut packer = SnapshotChunkEncoder::new(|chunk| {
+        let mut encoder = SnapshotChunkEncoder::new(|chunk| {
             assert!(chunk.len() <= CHUNK_BYTES);
             bytes.extend_from_slice(&chunk);
             Ok(())
         });
         for record in records {
-            packer.add(record).unwrap();
+            encoder.add(record).unwrap();
         }
-        packer.finish().unwrap();
+        encoder.finish().unwrap();
         bytes
     }
 
-    /// Hands the records of these bytes, pushed in parts of this size, to `take`; whether there was an end.
+    /// Decodes a snapshot in chunks, and passes each record to `on_record`.
     pub(in crate::consensus) fn unpack(
         bytes: &[u8],
-        part: usize,
-        mut take: impl FnMut(Bytes),
+        chunk_size: usize,
+        mut on_record: impl FnMut(Bytes),
     ) -> Result<(), Error> {
-        let (mut unpacker, mut ended) = (SnapshotChunkDecoder::default(), false);
-        for part in bytes.chunks(part) {
-            unpacker.push(part);
-            while let Some(piece) = unpacker.next()? {
-                match piece {
-                    SnapshotItem::Record(record) => take(record),
-                    SnapshotItem::End => ended = true,
+        let (mut decoder, mut has_end) = (SnapshotChunkDecoder::default(), false);
+        for chunk in bytes.chunks(chunk_size) {
+            decoder.push(chunk);
+            while let Some(item) = decoder.next()? {
+                match item {
+                    SnapshotItem::Record(record) => on_record(record),
+                    SnapshotItem::End => has_end = true,
                 }
             }
         }
-        unpacker.finish()?;
-        assert!(ended, "taken without an end");
+        decoder.finish()?;
+        assert!(has_end, "an accepted snapshot has an end marker");
         Ok(())
     }
 
-    fn unpacked(bytes: &[u8], part: usize) -> Result<Vec<Bytes>, Error> {
+    fn unpacked(bytes: &[u8], chunk_size: usize) -> Result<Vec<Bytes>, Error> {
         let mut records = Vec::new();
-        unpack(bytes, part, |record| records.push(record)).map(|()| records)
+        unpack(bytes, chunk_size, |record| records.push(record)).map(|()| records)
     }
 
     #[test]
     fn records_round_trip_with_any_chunking() {
         let large = vec![7; CHUNK_BYTES * 2 + 3];
         let records: [&[u8]; 4] = [b"one", b"", &large, b"three"];
-        for part in [1 << 10, 5000, 1 << 20] {
-            assert_eq!(unpacked(&packed(&records), part).unwrap(), records);
+        for chunk_size in [1 << 10, 5000, 1 << 20] {
+            assert_eq!(unpacked(&packed(&records), chunk_size).unwrap(), records);
         }
         assert_eq!(unpacked(&packed(&records[..2]), 1).unwrap(), records[..2]);
         assert_eq!(unpacked(&packed(&[]), 1).unwrap(), Vec::<Bytes>::new());
@@ -344,49 +344,49 @@ pub(super) mod tests {
 
     #[test]
     fn a_damaged_snapshot_is_never_reported_complete() {
-        let whole = packed(&[b"one", b"two"]);
-        for place in 0..whole.len() {
-            let mut bytes = whole.clone();
-            bytes[place] ^= 1;
-            assert!(unpacked(&bytes, 7).is_err(), "byte {place} was changed");
-            assert!(unpacked(&whole[..place], 7).is_err(), "cut at {place}");
+        let intact = packed(&[b"one", b"two"]);
+        for index in 0..intact.len() {
+            let mut bytes = intact.clone();
+            bytes[index] ^= 1;
+            assert!(unpacked(&bytes, 7).is_err(), "byte {index} was changed");
+            assert!(unpacked(&intact[..index], 7).is_err(), "cut at {index}");
         }
-        let long = [&whole[..], b"x"].concat();
+        let long = [&intact[..], b"x"].concat();
         let problem = Box::new(Error::Malformed(codec::Error::Trailing { found: 1 }));
-        let trailing = Error::At { at: whole.len() as u64, part: 3, problem };
+        let trailing = Error::At { at: intact.len() as u64, part: 3, problem };
         assert_eq!(unpacked(&long, 1), Err(trailing.clone()));
         assert_eq!(unpacked(&long, 1000), Err(trailing));
     }
 
     #[test]
     fn a_record_left_out_is_noticed() {
-        let whole = packed(&[b"one", b"two"]);
-        let found = unpacked(&whole[RECORD_HEADER_BYTES + 3..], 1000).map_err(Error::without_position);
+        let intact = packed(&[b"one", b"two"]);
+        let found = unpacked(&intact[RECORD_HEADER_BYTES + 3..], 1000).map_err(Error::without_position);
         assert_eq!(found, Err(Error::Count { expected: 2, found: 1 }));
     }
 
     #[test]
     fn an_oversized_record_is_rejected() {
-        let mut packer = SnapshotChunkEncoder::new(|_| Ok(()));
+        let mut encoder = SnapshotChunkEncoder::new(|_| Ok(()));
         let found = MAX_RECORD_BYTES + 1;
-        assert!(packer.add(&vec![0; found]).is_err());
+        assert!(encoder.add(&vec![0; found]).is_err());
         let head = [&[TAG_RECORD][..], &(found as u32).to_be_bytes()].concat();
-        let refused = unpacked(&[packed(&[b"one"])[..8].to_vec(), head].concat(), 1).unwrap_err();
+        let error = unpacked(&[packed(&[b"one"])[..8].to_vec(), head].concat(), 1).unwrap_err();
         assert_eq!(
-            refused.to_string(),
+            error.to_string(),
             "a snapshot record has 4194305 bytes; the limit is 4194304 (in part 2 of the snapshot, at byte 8)"
         );
-        assert_eq!(refused.without_position(), Error::TooLarge { expected: MAX_RECORD_BYTES, found });
+        assert_eq!(error.without_position(), Error::TooLarge { expected: MAX_RECORD_BYTES, found });
     }
 
     #[test]
     fn a_long_snapshot_buffers_only_a_few_records_and_chunks() {
         let long = packed(&vec![&[7; 100_000][..]; 400]);
-        let (mut count, mut worst) = (0, 0);
-        for part in [5000, CHUNK_BYTES] {
-            worst = fairpost_hostile::peak(|| unpack(&long, part, |_| count += 1).unwrap()).max(worst);
+        let (mut count, mut peak) = (0, 0);
+        for chunk_size in [5000, CHUNK_BYTES] {
+            peak = fairpost_hostile::peak(|| unpack(&long, chunk_size, |_| count += 1).unwrap()).max(peak);
         }
         assert_eq!(count, 800);
-        assert!(worst < 4 * CHUNK_BYTES as u64, "{worst} bytes were held for a snapshot of {}", long.len());
+        assert!(peak < 4 * CHUNK_BYTES as u64, "{peak} bytes were held for a snapshot of {}", long.len());
     }
 }

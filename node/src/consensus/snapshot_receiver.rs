@@ -269,7 +269,7 @@ mod tests {
         let seconds = Duration::from_secs;
         assert_eq!(next_chunk_timeout(0, seconds(0)), Some(NEXT_CHUNK_TIMEOUT));
         assert_eq!(next_chunk_timeout(0, seconds(119)), Some(seconds(1)));
-        assert_eq!(next_chunk_timeout(CHUNK_BYTES - 1, seconds(121)), None, "however many parts it comes in");
+        assert_eq!(next_chunk_timeout(CHUNK_BYTES - 1, seconds(121)), None, "only full chunks gain time");
         assert_eq!(next_chunk_timeout(CHUNK_BYTES, seconds(121)), Some(seconds(9)));
         assert_eq!(next_chunk_timeout(1000 * CHUNK_BYTES, seconds(9000)), Some(NEXT_CHUNK_TIMEOUT));
     }

@@ -174,36 +174,34 @@ mod tests {
         let world = World::new();
         let parameters = world.view.parameters();
         let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
-        let says = |kind: Kind, demand: &ClientCommand, now| {
+        let confirms = |kind: Kind, request: &ClientCommand, now| {
             let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
-            confirms_rejection(FeatureLevel::NEWEST, &world.view, &result, demand, after(now))
+            confirms_rejection(FeatureLevel::NEWEST, &world.view, &result, request, after(now))
         };
         let receipt = world.command(1, Verdict::Released);
         let in_time = LIFETIME - skew - 1;
-        assert!(!says(Kind::TooLate, &receipt, in_time), "it is not");
-        assert!(
-            says(Kind::TooLate, &receipt, LIFETIME - skew),
-            "by a clock that is wrong by as much as may be"
-        );
-        assert!(!says(Kind::TooLate, &world.command(2, Verdict::Withdrawn), LIFETIME), "no withdrawal is");
+        assert!(!confirms(Kind::TooLate, &receipt, in_time), "the receipt is in time");
+        assert!(confirms(Kind::TooLate, &receipt, LIFETIME - skew), "the leader's clock may be ahead");
+        let withdrawal = world.command(2, Verdict::Withdrawn);
+        assert!(!confirms(Kind::TooLate, &withdrawal, LIFETIME), "a withdrawal is never too late");
         let expiry = world.command(3, Verdict::Expired);
-        assert!(says(Kind::TooEarly, &expiry, LIFETIME + grace + skew - 1));
-        assert!(!says(Kind::TooEarly, &expiry, LIFETIME + grace + skew), "it is not");
-        assert!(!says(Kind::TooEarly, &receipt, in_time), "a receipt never is");
-        assert!(!says(Kind::Invalid, &receipt, in_time), "it holds");
-        let mut spoiled = receipt.clone();
-        let evidence = spoiled.evidence.as_mut().unwrap();
+        assert!(confirms(Kind::TooEarly, &expiry, LIFETIME + grace + skew - 1));
+        assert!(!confirms(Kind::TooEarly, &expiry, LIFETIME + grace + skew), "the expiry is due");
+        assert!(!confirms(Kind::TooEarly, &receipt, in_time), "a receipt is never too early");
+        assert!(!confirms(Kind::Invalid, &receipt, in_time), "the receipt is valid");
+        let mut corrupted = receipt.clone();
+        let evidence = corrupted.evidence.as_mut().unwrap();
         let last = evidence.len() - 1;
         evidence[last] ^= 1;
-        assert!(says(Kind::Invalid, &spoiled, in_time));
+        assert!(confirms(Kind::Invalid, &corrupted, in_time));
         for kind in [Kind::Decided, Kind::Void, Kind::Unspecified] {
-            assert!(!says(kind, &receipt, in_time), "the ledger will say");
+            assert!(!confirms(kind, &receipt, in_time), "only the ledger can confirm {kind:?}");
         }
     }
 
     fn opening(world: &World, round: u32, members: usize, evidence: &[Verdict]) -> NewRoundJustification {
-        let stated = (0..members).map(|member| world.statement(member, (1, round), after(20), |_| {}));
-        world.opening(1, &stated.collect::<Vec<_>>(), evidence)
+        let statements = (0..members).map(|member| world.statement(member, (1, round), after(20), |_| {}));
+        world.opening(1, &statements.collect::<Vec<_>>(), evidence)
     }
 
     #[test]
@@ -225,7 +223,7 @@ mod tests {
         let mut recorded = std::collections::HashSet::new();
         for _ in 0..40 {
             let now = *[60, LIFETIME, LIFETIME + grace, LIFETIME + grace + skew].choose(&mut random).unwrap();
-            let (mut ledger, leader) = (Memory::new(), after(random.gen_range(now - skew..=now + skew)));
+            let (mut ledger, leader_time) = (Memory::new(), after(random.gen_range(now - skew..=now + skew)));
             commands.shuffle(&mut random);
             for command in &commands {
                 let Ok(effect) = verify(level, view, command, after(now)) else { continue };
@@ -233,7 +231,7 @@ mod tests {
                 if progress(&ledger) != Progress::Pending {
                     continue;
                 }
-                let kind = match ledger.order(&world, leader, std::slice::from_ref(command))[0] {
+                let kind = match ledger.order(&world, leader_time, std::slice::from_ref(command))[0] {
                     CommandOutcome::TooLate { .. } => Kind::TooLate,
                     CommandOutcome::TooEarly { .. } => Kind::TooEarly,
                     // The coordinator confirms this from its own ledger.
@@ -245,11 +243,11 @@ mod tests {
                     }
                 };
                 let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
-                assert!(matches!(command, Command::Party(demand)
-                        if confirms_rejection(level, view, &result, demand, after(now))));
+                assert!(matches!(command, Command::Party(request)
+                        if confirms_rejection(level, view, &result, request, after(now))));
             }
         }
-        assert_eq!(recorded.len(), 3 + usize::from(view.level() < level), "every kind was due");
+        assert_eq!(recorded.len(), 3 + usize::from(view.level() < level), "every kind is recorded");
     }
 
     #[test]

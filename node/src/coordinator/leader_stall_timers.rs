@@ -94,12 +94,8 @@ mod tests {
             assert!(running.as_mut().now_or_never().is_none());
             starts.replace(0)
         };
-        assert_eq!(starts_after(timers.start()), 1, "its first start");
+        assert_eq!(starts_after(timers.start()), 1, "the timer starts once");
         assert_eq!([older, oldest].map(&mut starts_after), [1, 1]);
-        assert_eq!(
-            [(); 9].map(|()| starts_after(timers.start())),
-            [0; 9],
-            "the leader serves only newer ones"
-        );
+        assert_eq!([(); 9].map(|()| starts_after(timers.start())), [0; 9], "newer commands restart no timer");
     }
 }

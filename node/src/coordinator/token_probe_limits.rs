@@ -74,12 +74,12 @@ mod tests {
         let limits = TokenProbeLimits::default();
         let _flood = [(); MAX_PROBES_PER_MEMBER].map(|()| limits.try_acquire_for(3).unwrap());
         assert!(limits.try_acquire_for(3).is_none() && limits.try_acquire_for(2).is_some());
-        let mut timed: Vec<_> =
+        let mut permits: Vec<_> =
             (0..MAX_PROBES_PER_MEMBER).map(|_| limits.acquire_own_permit().now_or_never().unwrap()).collect();
         let mut older = Box::pin(limits.acquire_own_permit());
         assert!(older.as_mut().now_or_never().is_none());
-        timed.truncate(MAX_PROBES_PER_MEMBER - 1);
-        assert!(limits.acquire_own_permit().now_or_never().is_none(), "a newer one overtakes");
+        permits.truncate(MAX_PROBES_PER_MEMBER - 1);
+        assert!(limits.acquire_own_permit().now_or_never().is_none(), "a newer waiter must not overtake");
         assert!(older.now_or_never().is_some());
     }
 

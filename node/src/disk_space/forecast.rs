@@ -62,7 +62,7 @@ impl DiskFullForecast {
 mod tests {
     use super::*;
 
-    fn told(free: impl Iterator<Item = u64>) -> Option<u64> {
+    fn minutes_left(free: impl Iterator<Item = u64>) -> Option<u64> {
         let (mut forecast, now) = (DiskFullForecast::default(), Instant::now());
         for (minute, free) in (0..).zip(free) {
             forecast.add_sample(now + SAMPLE_INTERVAL * minute, free);
@@ -73,10 +73,11 @@ mod tests {
 
     #[test]
     fn a_filling_disk_is_forecast() {
-        assert_eq!(told((0..30).map(|minute| 10_000 - 100 * minute)), Some(61));
-        // Now and then something is tidied away.
-        assert_eq!(told((0..300).map(|minute| 100_000 - 100 * minute + 50 * (minute % 2))), Some(692));
-        assert_eq!(told((0..9).map(|minute| 10_000 - 100 * minute)), None, "too few to tell");
-        assert_eq!(told((0..30).map(|minute| 10_000 + minute)), None);
+        assert_eq!(minutes_left((0..30).map(|minute| 10_000 - 100 * minute)), Some(61));
+        // Some space is freed every other minute.
+        let jagged = (0..300).map(|minute| 100_000 - 100 * minute + 50 * (minute % 2));
+        assert_eq!(minutes_left(jagged), Some(692));
+        assert_eq!(minutes_left((0..9).map(|minute| 10_000 - 100 * minute)), None, "too few samples");
+        assert_eq!(minutes_left((0..30).map(|minute| 10_000 + minute)), None);
     }
 }

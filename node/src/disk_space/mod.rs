@@ -270,12 +270,12 @@ impl DiskSpaceMonitor {
 mod tests {
     use super::*;
 
-    /// What it takes as the room changes.
-    fn takes(free: &[u64]) -> Vec<LowDiskWritePolicy> {
-        let mut takes = LowDiskWritePolicy::All;
+    /// The write policy after each of these amounts of free space.
+    fn policies(free: &[u64]) -> Vec<LowDiskWritePolicy> {
+        let mut policy = LowDiskWritePolicy::All;
         let change = |free: &u64| {
-            takes = next_policy(takes, *free, 100);
-            takes
+            policy = next_policy(policy, *free, 100);
+            policy
         };
         free.iter().map(change).collect()
     }
@@ -283,17 +283,17 @@ mod tests {
     #[test]
     fn the_write_policy_tightens_and_recovers_with_free_space() {
         use LowDiskWritePolicy::{All, Nothing, NothingNew};
-        assert_eq!(takes(&[60, 50, 49, 25, 24, 0]), [All, All, NothingNew, NothingNew, Nothing, Nothing]);
-        assert_eq!(takes(&[0, 49, 50, 74, 75]), [Nothing, Nothing, NothingNew, NothingNew, All]);
-        assert_eq!(takes(&[0, 1000]), [Nothing, All]);
+        assert_eq!(policies(&[60, 50, 49, 25, 24, 0]), [All, All, NothingNew, NothingNew, Nothing, Nothing]);
+        assert_eq!(policies(&[0, 49, 50, 74, 75]), [Nothing, Nothing, NothingNew, NothingNew, All]);
+        assert_eq!(policies(&[0, 1000]), [Nothing, All]);
     }
 
     #[test]
     fn the_write_policy_has_hysteresis() {
         use LowDiskWritePolicy::{All, Nothing, NothingNew};
-        assert_eq!(takes(&[49, 51, 49, 74]), [NothingNew; 4]);
-        assert_eq!(takes(&[24, 26, 24, 49]), [Nothing; 4]);
-        assert_eq!(takes(&[49, 75, 51, 74]), [NothingNew, All, All, All]);
+        assert_eq!(policies(&[49, 51, 49, 74]), [NothingNew; 4]);
+        assert_eq!(policies(&[24, 26, 24, 49]), [Nothing; 4]);
+        assert_eq!(policies(&[49, 75, 51, 74]), [NothingNew, All, All, All]);
     }
 
     #[test]

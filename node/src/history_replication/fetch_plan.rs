@@ -160,9 +160,9 @@ mod tests {
 
     #[test]
     fn an_agreed_log_outranks_a_larger_offer() {
-        let (honest, boastful) = (offer(HoldingState::Archived, 1, 5), offer(HoldingState::Archived, 2, 99));
+        let (honest, inflated) = (offer(HoldingState::Archived, 1, 5), offer(HoldingState::Archived, 2, 99));
         let found =
-            sources(&World::new().trust(), &ArchivedEpochMetadata::default(), &[&boastful, &honest, &honest]);
+            sources(&World::new().trust(), &ArchivedEpochMetadata::default(), &[&inflated, &honest, &honest]);
         assert_eq!(found.iter().map(|source| source.offer_index).collect::<Vec<_>>(), [1, 2, 0]);
         let lone = found[2];
         assert!(!lone.may_append && !lone.may_replace && lone.completeness == EpochImportStatus::Unfinished);
@@ -249,8 +249,8 @@ mod tests {
 
     #[test]
     fn one_member_cannot_discount_the_other_copies() {
-        let [short, whole, boastful] = [4, 5, 99].map(|verdicts| offer(HoldingState::Archived, 1, verdicts));
-        let counted: Vec<bool> = holders(&[&short, &whole, &whole, &boastful], 1).collect();
+        let [short, full, inflated] = [4, 5, 99].map(|verdicts| offer(HoldingState::Archived, 1, verdicts));
+        let counted: Vec<bool> = holders(&[&short, &full, &full, &inflated], 1).collect();
         assert_eq!(counted, [false, true, true, true]);
     }
 }

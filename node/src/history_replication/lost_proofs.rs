@@ -152,9 +152,9 @@ mod tests {
 
     #[test]
     fn a_found_proof_hides_no_new_verdict() {
-        let of = |epoch, verdicts, proofs| UncertifiedCounts([(epoch, (verdicts, proofs))].into());
-        let later = [of(0, 5, 4), of(0, 6, 4), of(1, 5, 3), of(0, 5, 2)];
-        assert_eq!(later.map(|now| now.may_have_new_losses(&of(0, 5, 3))), [false, true, true, true]);
+        let counts = |epoch, verdicts, proofs| UncertifiedCounts([(epoch, (verdicts, proofs))].into());
+        let later = [counts(0, 5, 4), counts(0, 6, 4), counts(1, 5, 3), counts(0, 5, 2)];
+        assert_eq!(later.map(|now| now.may_have_new_losses(&counts(0, 5, 3))), [false, true, true, true]);
     }
 
     #[tokio::test]
@@ -182,8 +182,8 @@ mod tests {
 
         let lost = [(ConditionKind::Proofs, ProofLoss::one(leaf.time).to_string())];
         tokio::select! {
-            () = history.scan_for_lost_proofs() => panic!("the scan has ended"),
-            () = until("only the loss", || history.proof_conditions() == lost) => {}
+            () = history.scan_for_lost_proofs() => panic!("the scan must run for ever"),
+            () = until("the lost proof as the only condition", || history.proof_conditions() == lost) => {}
         }
     }
 }

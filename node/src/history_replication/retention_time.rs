@@ -131,35 +131,36 @@ mod tests {
     }
 
     /// `epochs` are in the order in which they ran.
-    fn time(epochs: &[&[u64]], now: u64) -> Timestamp {
+    fn retention_at(epochs: &[&[u64]], now: u64) -> Timestamp {
         retention_time(epochs.iter().rev().map(|hours| Some(log(hours))), hour(now)).unwrap()
     }
 
     #[test]
     fn both_log_and_clock_limit_erasure() {
-        assert_eq!(time(&[&[1, 2]], 9000), hour(2));
-        assert_eq!(time(&[&[1, 2, 9000]], 3), hour(3));
-        assert_eq!(time(&[&[]], 3), Timestamp::EPOCH);
+        assert_eq!(retention_at(&[&[1, 2]], 9000), hour(2));
+        assert_eq!(retention_at(&[&[1, 2, 9000]], 3), hour(3));
+        assert_eq!(retention_at(&[&[]], 3), Timestamp::EPOCH);
     }
 
     #[test]
     fn a_time_leap_delays_erasure_by_one_day() {
-        assert_eq!(time(&[&[1, 2, 26]], 26), hour(26));
+        assert_eq!(retention_at(&[&[1, 2, 26]], 26), hour(26));
         for epochs in [&[&[1, 2, 27, 28][..]][..], &[&[1, 2], &[], &[27, 28]]] {
-            assert_eq!([28, 50, 51].map(|now| time(epochs, now)), [2, 2, 28].map(hour));
+            assert_eq!([28, 50, 51].map(|now| retention_at(epochs, now)), [2, 2, 28].map(hour));
         }
     }
 
     #[test]
     fn a_repaired_leap_excuses_no_later_one() {
-        assert_eq!(time(&[&[1, 9000], &[2, 3]], 9100), hour(3));
-        assert_eq!(time(&[&[1, 9000], &[2, 3, 9001]], 9001), hour(3));
+        assert_eq!(retention_at(&[&[1, 9000], &[2, 3]], 9100), hour(3));
+        assert_eq!(retention_at(&[&[1, 9000], &[2, 3, 9001]], 9001), hour(3));
     }
 
     #[test]
     fn a_missing_log_counts_as_a_leap() {
-        let time = |now| retention_time([None, Some(log(&[9, 10])), None].into_iter(), hour(now)).unwrap();
-        assert_eq!([32, 33].map(time), [Timestamp::EPOCH, hour(10)]);
+        let retention_at =
+            |now| retention_time([None, Some(log(&[9, 10])), None].into_iter(), hour(now)).unwrap();
+        assert_eq!([32, 33].map(retention_at), [Timestamp::EPOCH, hour(10)]);
     }
 
     proptest! {
@@ -169,7 +170,7 @@ mod tests {
             let last = *hours.last().unwrap();
             let leap = hours.windows(2).find(|pair| pair[1] - pair[0] > 24 && last + idle < pair[1] + 24);
             let epochs: [&[u64]; 2] = hours.split_at(split.min(hours.len())).into();
-            assert_eq!(time(&epochs, last + idle), hour(leap.map_or(last, |pair| pair[0])));
+            assert_eq!(retention_at(&epochs, last + idle), hour(leap.map_or(last, |pair| pair[0])));
         }
     }
 }

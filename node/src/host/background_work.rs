@@ -145,15 +145,15 @@ mod tests {
     #[test]
     fn a_runtime_outlives_its_background_work() {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let ((begin, begun), (stop, stopped)) = (mpsc::channel(), mpsc::channel::<()>());
+        let ((start, started), (stop, stopped)) = (mpsc::channel(), mpsc::channel::<()>());
         let (finish, finished) = mpsc::channel();
         let work = move || {
-            begin.send(()).unwrap();
-            // The timeout is the right outcome: the runtime can't stop before this returns.
+            start.send(()).unwrap();
+            // This must time out: `stop` is dropped after the runtime, which waits for this job.
             finish.send(stopped.recv_timeout(Duration::from_millis(500))).unwrap();
         };
         runtime.block_on(async { drop(spawn(work)) });
-        begun.recv().unwrap();
+        started.recv().unwrap();
         drop(runtime);
         drop(stop);
         assert_eq!(finished.recv().unwrap(), Err(mpsc::RecvTimeoutError::Timeout));
@@ -161,8 +161,8 @@ mod tests {
 
     #[test]
     fn background_work_pauses_only_while_verdicts_are_produced() {
-        let rests =
+        let pauses =
             [0, 1, 300].map(|verdicts| pause_duration(Duration::from_millis(10), verdicts).as_millis());
-        assert_eq!(rests, [0, 60, 240]);
+        assert_eq!(pauses, [0, 60, 240]);
     }
 }

@@ -238,31 +238,31 @@ impl<G: Copy + Eq + Hash, W: Copy + Eq + Hash> FairQueue<G, W> {
 mod tests {
     use super::*;
 
-    const fn bound(working: usize, held: usize) -> RequestLimits {
-        RequestLimits { max_active: working, capacity: held }
+    const fn limits(max_active: usize, capacity: usize) -> RequestLimits {
+        RequestLimits { max_active, capacity }
     }
 
-    fn fair(lane: RequestLimits, group: RequestLimits, all: RequestLimits) -> FairQueue<u8, u8> {
-        FairQueue::new(QueueLimits { lane, group, total: all })
+    fn new_queue(lane: RequestLimits, group: RequestLimits, total: RequestLimits) -> FairQueue<u8, u8> {
+        FairQueue::new(QueueLimits { lane, group, total })
     }
 
     #[test]
     fn a_flood_delays_nobody_else_by_more_than_a_turn() {
-        let mut fair = fair(bound(9, 100), bound(9, 200), bound(1, 400));
+        let mut queue = new_queue(limits(9, 100), limits(9, 200), limits(1, 400));
         for ticket in 0..100 {
-            fair.enqueue(1, 1, ticket).unwrap();
+            queue.enqueue(1, 1, ticket).unwrap();
         }
-        assert_eq!(fair.activate_next(), Some(0));
-        assert_eq!(fair.activate_next(), None, "one works at a time");
-        fair.enqueue(1, 2, 1000).unwrap();
-        fair.enqueue(2, 1, 2000).unwrap();
-        fair.enqueue(2, 1, 2001).unwrap();
+        assert_eq!(queue.activate_next(), Some(0));
+        assert_eq!(queue.activate_next(), None, "only one may be active");
+        queue.enqueue(1, 2, 1000).unwrap();
+        queue.enqueue(2, 1, 2000).unwrap();
+        queue.enqueue(2, 1, 2001).unwrap();
         let mut order = Vec::new();
-        let mut working = (1, 1);
+        let mut active = (1, 1);
         for _ in 0..6 {
-            fair.release(working.0, working.1);
-            let ticket = fair.activate_next().unwrap();
-            working = match ticket {
+            queue.release(active.0, active.1);
+            let ticket = queue.activate_next().unwrap();
+            active = match ticket {
                 1000 => (1, 2),
                 2000 | 2001 => (2, 1),
                 _ => (1, 1),
@@ -274,72 +274,68 @@ mod tests {
 
     #[test]
     fn a_client_at_its_limit_is_skipped_and_keeps_its_position() {
-        let mut fair = fair(bound(1, 10), bound(2, 20), bound(3, 30));
+        let mut queue = new_queue(limits(1, 10), limits(2, 20), limits(3, 30));
         for ticket in 0..3 {
-            fair.enqueue(1, 1, ticket).unwrap();
+            queue.enqueue(1, 1, ticket).unwrap();
         }
-        fair.enqueue(1, 2, 10).unwrap();
-        fair.enqueue(1, 3, 20).unwrap();
-        fair.enqueue(2, 1, 30).unwrap();
-        let begun: Vec<u64> = std::iter::from_fn(|| fair.activate_next()).collect();
-        assert_eq!(begun, [0, 30, 10], "a lane works once, a group twice, all three times");
-        fair.release(2, 1);
-        assert_eq!(fair.activate_next(), None, "group 1 has its two");
-        fair.release(1, 2);
-        assert_eq!(fair.activate_next(), Some(20), "lane 1 still has its one");
-        fair.release(1, 1);
-        assert_eq!(fair.activate_next(), Some(1));
-        fair.release(1, 3);
-        assert_eq!(fair.activate_next(), None, "its group has room, and lane 1 its one");
+        queue.enqueue(1, 2, 10).unwrap();
+        queue.enqueue(1, 3, 20).unwrap();
+        queue.enqueue(2, 1, 30).unwrap();
+        let activated: Vec<u64> = std::iter::from_fn(|| queue.activate_next()).collect();
+        assert_eq!(activated, [0, 30, 10], "at most one per lane, two per group and three in total");
+        queue.release(2, 1);
+        assert_eq!(queue.activate_next(), None, "group 1 is at its limit");
+        queue.release(1, 2);
+        assert_eq!(queue.activate_next(), Some(20), "lane 1 is still at its limit");
+        queue.release(1, 1);
+        assert_eq!(queue.activate_next(), Some(1));
+        queue.release(1, 3);
+        assert_eq!(queue.activate_next(), None, "only lane 1 waits, and it is at its limit");
     }
 
     #[test]
     fn a_full_queue_evicts_from_the_longest_lane() {
-        let mut fair = fair(bound(1, 4), bound(1, 5), bound(1, 7));
+        let mut queue = new_queue(limits(1, 4), limits(1, 5), limits(1, 7));
         for ticket in 0..4 {
-            assert_eq!(fair.enqueue(1, 1, ticket), Ok(None));
+            assert_eq!(queue.enqueue(1, 1, ticket), Ok(None));
         }
-        assert_eq!(fair.enqueue(1, 1, 4), Err(QueueFull::Lane));
-        assert_eq!(fair.enqueue(1, 2, 10), Ok(None));
-        // The group is full: the newcomer has the shorter queue, and the longest loses its last.
-        assert_eq!(fair.enqueue(1, 3, 20), Ok(Some((3, QueueFull::Group))));
-        assert_eq!(fair.enqueue(1, 3, 21), Ok(Some((2, QueueFull::Group))));
-        assert_eq!(fair.enqueue(1, 3, 22), Err(QueueFull::Group), "nobody waits for more than it would");
-        assert_eq!(fair.enqueue(1, 2, 11), Err(QueueFull::Group), "nor for as much");
-        assert_eq!(fair.enqueue(2, 1, 30), Ok(None));
-        assert_eq!(fair.enqueue(2, 1, 31), Ok(None));
+        assert_eq!(queue.enqueue(1, 1, 4), Err(QueueFull::Lane));
+        assert_eq!(queue.enqueue(1, 2, 10), Ok(None));
+        // The group is full, so the longest lane loses its last ticket to the shorter one.
+        assert_eq!(queue.enqueue(1, 3, 20), Ok(Some((3, QueueFull::Group))));
+        assert_eq!(queue.enqueue(1, 3, 21), Ok(Some((2, QueueFull::Group))));
+        assert_eq!(queue.enqueue(1, 3, 22), Err(QueueFull::Group), "no other lane is longer");
+        assert_eq!(queue.enqueue(1, 2, 11), Err(QueueFull::Group), "no lane is longer by two");
+        assert_eq!(queue.enqueue(2, 1, 30), Ok(None));
+        assert_eq!(queue.enqueue(2, 1, 31), Ok(None));
         assert_eq!(
-            fair.enqueue(3, 1, 40),
+            queue.enqueue(3, 1, 40),
             Ok(Some((21, QueueFull::All))),
-            "of the longest queue of the busiest group"
+            "the longest lane of the busiest group loses a ticket"
         );
-        assert_eq!(fair.enqueue(2, 1, 32), Ok(Some((1, QueueFull::All))));
-        assert_eq!(fair.enqueue(3, 1, 41), Ok(Some((32, QueueFull::All))));
-        assert_eq!(
-            fair.enqueue(3, 1, 42),
-            Err(QueueFull::All),
-            "no group waits for as much as another would"
-        );
-        assert_eq!(fair.waiting(), 7);
+        assert_eq!(queue.enqueue(2, 1, 32), Ok(Some((1, QueueFull::All))));
+        assert_eq!(queue.enqueue(3, 1, 41), Ok(Some((32, QueueFull::All))));
+        assert_eq!(queue.enqueue(3, 1, 42), Err(QueueFull::All), "no group is longer by two");
+        assert_eq!(queue.waiting(), 7);
     }
 
     #[test]
     fn idle_clients_use_no_memory() {
-        let mut fair = fair(bound(1, 4), bound(1, 5), bound(1, 6));
+        let mut queue = new_queue(limits(1, 4), limits(1, 5), limits(1, 6));
         for ticket in 0..3 {
-            fair.enqueue(1, 1, ticket).unwrap();
+            queue.enqueue(1, 1, ticket).unwrap();
         }
-        fair.enqueue(2, 1, 3).unwrap();
-        assert_eq!(fair.activate_next(), Some(0));
-        fair.cancel(1, 1, 2);
-        fair.cancel(1, 1, 2);
-        fair.cancel(2, 1, 3);
-        fair.release(1, 1);
-        assert_eq!(fair.activate_next(), Some(1));
-        assert_eq!(fair.activate_next(), None);
-        fair.release(1, 1);
-        fair.release(1, 1);
-        assert_eq!((fair.waiting(), fair.active()), (0, 0));
-        assert!(fair.groups.is_empty() && fair.round_robin.is_empty());
+        queue.enqueue(2, 1, 3).unwrap();
+        assert_eq!(queue.activate_next(), Some(0));
+        queue.cancel(1, 1, 2);
+        queue.cancel(1, 1, 2);
+        queue.cancel(2, 1, 3);
+        queue.release(1, 1);
+        assert_eq!(queue.activate_next(), Some(1));
+        assert_eq!(queue.activate_next(), None);
+        queue.release(1, 1);
+        queue.release(1, 1);
+        assert_eq!((queue.waiting(), queue.active()), (0, 0));
+        assert!(queue.groups.is_empty() && queue.round_robin.is_empty());
     }
 }

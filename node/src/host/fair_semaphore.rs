@@ -122,27 +122,27 @@ mod tests {
 
     #[test]
     fn permits_pass_on_and_cancelled_waiters_are_removed() {
-        let bound = |working, held| RequestLimits { max_active: working, capacity: held };
-        let turns: FairSemaphore<u8, u8> =
-            FairSemaphore::new(QueueLimits { lane: bound(1, 3), group: bound(1, 4), total: bound(1, 4) });
-        let first = turns.acquire(1, 1).now_or_never().unwrap().unwrap();
-        let mut second = Box::pin(turns.acquire(1, 1));
-        let mut third = Box::pin(turns.acquire(1, 1));
+        let limits = |max_active, capacity| RequestLimits { max_active, capacity };
+        let semaphore: FairSemaphore<u8, u8> =
+            FairSemaphore::new(QueueLimits { lane: limits(1, 3), group: limits(1, 4), total: limits(1, 4) });
+        let first = semaphore.acquire(1, 1).now_or_never().unwrap().unwrap();
+        let mut second = Box::pin(semaphore.acquire(1, 1));
+        let mut third = Box::pin(semaphore.acquire(1, 1));
         assert!(second.as_mut().now_or_never().is_none() && third.as_mut().now_or_never().is_none());
-        assert!(matches!(turns.acquire(1, 1).now_or_never(), Some(Err(QueueFull::Lane))));
-        let mut other = Box::pin(turns.acquire(1, 2));
+        assert!(matches!(semaphore.acquire(1, 1).now_or_never(), Some(Err(QueueFull::Lane))));
+        let mut other = Box::pin(semaphore.acquire(1, 2));
         assert!(other.as_mut().now_or_never().is_none());
-        // The group is full, and lane 1 waits with two.
-        let mut newcomer = Box::pin(turns.acquire(1, 3));
+        // The group is full, and lane 1 has the most waiters.
+        let mut newcomer = Box::pin(semaphore.acquire(1, 3));
         assert!(newcomer.as_mut().now_or_never().is_none());
         assert!(matches!(third.as_mut().now_or_never(), Some(Err(QueueFull::Group))));
-        assert_eq!(turns.depth(), (3, 1));
+        assert_eq!(semaphore.depth(), (3, 1));
 
         drop(first);
-        drop(second); // It has its turn, and does not know yet.
+        drop(second); // It was granted the permit, but not polled since.
         drop(newcomer);
         drop(other.now_or_never().unwrap().unwrap());
-        assert_eq!(turns.depth(), (0, 0));
-        assert!(turns.0.lock().tickets.is_empty());
+        assert_eq!(semaphore.depth(), (0, 0));
+        assert!(semaphore.0.lock().tickets.is_empty());
     }
 }

@@ -59,10 +59,10 @@ mod tests {
     #[test]
     fn only_equal_keys_wait_and_nothing_remains() {
         let locks = KeyedLock::default();
-        let held = locks.lock(1).now_or_never().unwrap();
+        let guard = locks.lock(1).now_or_never().unwrap();
         assert!(locks.lock(1).now_or_never().is_none());
         assert!(locks.lock(2).now_or_never().is_some());
-        drop(held);
+        drop(guard);
         assert!(locks.0.lock().is_empty());
     }
 }

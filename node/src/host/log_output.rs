@@ -219,9 +219,9 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Default)]
-    struct Written(Arc<Mutex<Vec<u8>>>);
+    struct LogBuffer(Arc<Mutex<Vec<u8>>>);
 
-    impl io::Write for Written {
+    impl io::Write for LogBuffer {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().extend(bytes);
             Ok(bytes.len())
@@ -232,14 +232,21 @@ mod tests {
         }
     }
 
-    impl Written {
-        fn lines(&self) -> Vec<String> {
+    impl LogBuffer {
+        fn take_lines(&self) -> Vec<String> {
             String::from_utf8(std::mem::take(&mut self.0.lock()))
                 .unwrap()
                 .lines()
                 .map(str::to_owned)
                 .collect()
         }
+    }
+
+    fn capture_logs(filter: &str, format: OutputFormat, test: impl FnOnce(&LogBuffer, &LogLevelFilter)) {
+        let buffer = LogBuffer::default();
+        let writer = buffer.clone();
+        let (logs, filter) = build_layer(filter, format, move || writer.clone()).unwrap();
+        subscriber::with_default(tracing_subscriber::registry().with(logs), || test(&buffer, &filter));
     }
 
     fn flood() {
@@ -251,16 +258,11 @@ mod tests {
 
     #[test]
     fn released_log_targets_still_select_their_modules() {
-        let written = Written::default();
-        let writer = written.clone();
-        let (logs, filter) =
-            build_layer("off,fairpost_node::witness=debug", OutputFormat::Text, move || writer.clone())
-                .unwrap();
-        subscriber::with_default(tracing_subscriber::registry().with(logs), || {
+        capture_logs("off,fairpost_node::witness=debug", OutputFormat::Text, |buffer, filter| {
             let lines = || {
                 debug!(target: "fairpost_node::signing::actor", "voted");
                 debug!(target: "fairpost_node::coordinator", "forwarded");
-                written.lines()
+                buffer.take_lines()
             };
             assert!(matches!(&lines()[..], [line] if line.ends_with("voted")));
             filter.set("off,fairpost_node::contact").unwrap();
@@ -270,10 +272,7 @@ mod tests {
 
     #[test]
     fn only_off_hides_errors() {
-        let written = Written::default();
-        let writer = written.clone();
-        let (logs, filter) = build_layer("info", OutputFormat::Text, move || writer.clone()).unwrap();
-        subscriber::with_default(tracing_subscriber::registry().with(logs), || {
+        capture_logs("info", OutputFormat::Text, |buffer, filter| {
             for (text, expected_lines) in [
                 ("warning", 2),
                 ("info ", 2),
@@ -289,22 +288,19 @@ mod tests {
                 filter.set(text).unwrap();
                 error!(target: "fairpost_node::keys", "the TLS key is damaged");
                 warn!(target: "fairpost_node::keys", "the certificate expires");
-                assert_eq!(written.lines().len(), expected_lines, "{text:?}");
+                assert_eq!(buffer.take_lines().len(), expected_lines, "{text:?}");
             }
         });
     }
 
     #[test]
     fn replication_failures_are_logged_only_on_request() {
-        let written = Written::default();
-        let writer = written.clone();
-        let (logs, filter) = build_layer("info", OutputFormat::Text, move || writer.clone()).unwrap();
-        subscriber::with_default(tracing_subscriber::registry().with(logs), || {
+        capture_logs("info", OutputFormat::Text, |buffer, filter| {
             let lines = || {
                 warn!(target: "openraft::replication", "overtaken");
                 warn!(target: "openraft::engine::handler::replication_handler", "overtaken");
                 warn!(target: "openraft::storage", "unrelated");
-                written.lines()
+                buffer.take_lines()
             };
             assert!(matches!(&lines()[..], [line] if line.ends_with("unrelated")));
             filter.set("info,openraft=warn").unwrap();
@@ -314,27 +310,24 @@ mod tests {
 
     #[test]
     fn a_line_that_repeats_is_written_ten_times() {
-        for form in [OutputFormat::Text, OutputFormat::Json] {
-            let written = Written::default();
-            let writer = written.clone();
-            let (logs, filter) = build_layer("info", form, move || writer.clone()).unwrap();
-            subscriber::with_default(tracing_subscriber::registry().with(logs), || {
+        for format in [OutputFormat::Text, OutputFormat::Json] {
+            capture_logs("info", format, |buffer, filter| {
                 flood();
-                let lines = written.lines();
+                let lines = buffer.take_lines();
                 assert_eq!(lines.len(), 10, "{lines:#?}");
                 let last = &lines[9];
                 assert!(last.contains("next_after_seconds") && last.contains("does not answer"), "{last}");
-                if form == OutputFormat::Json {
+                if format == OutputFormat::Json {
                     let parsed: serde_json::Value = serde_json::from_str(last).unwrap();
                     assert_eq!(parsed["next_after_seconds"], 60);
                 }
-                // Whoever wants to see all, does.
+                // The debug level is not throttled.
                 filter.set("debug").unwrap();
                 flood();
-                assert_eq!(written.lines().len(), 2000);
+                assert_eq!(buffer.take_lines().len(), 2000);
                 filter.set("error").unwrap();
                 flood();
-                assert_eq!(written.lines().len(), 0);
+                assert_eq!(buffer.take_lines().len(), 0);
                 assert!(filter.set("this=is=none").is_err());
                 assert_eq!(filter.to_response().filter, "error");
             });

@@ -122,26 +122,26 @@ mod tests {
 
     #[test]
     fn one_line_a_minute_reports_the_suppressed_count() {
-        let (throttle, begun) = (LogThrottle::default(), Instant::now());
+        let (throttle, start) = (LogThrottle::default(), Instant::now());
         // A thousand a second, for three minutes.
         let flood = (0..180_000)
-            .map(|millis| throttle.try_log_at((3, "vote"), begun + Duration::from_millis(millis)));
+            .map(|millis| throttle.try_log_at((3, "vote"), start + Duration::from_millis(millis)));
         assert_eq!(flood.flatten().collect::<Vec<_>>(), [0, 59_999, 59_999]);
-        let other = [(3, "root"), (2, "vote")].map(|kind| throttle.try_log_at(kind, begun));
+        let other = [(3, "root"), (2, "vote")].map(|kind| throttle.try_log_at(kind, start));
         assert_eq!(other, [Some(0); 2], "another kind, and another member");
-        assert_eq!(throttle.try_log_at((3, "vote"), begun + 4 * THROTTLE_INTERVAL), Some(59_999));
+        assert_eq!(throttle.try_log_at((3, "vote"), start + 4 * THROTTLE_INTERVAL), Some(59_999));
     }
 
     #[test]
     fn a_call_site_is_limited_to_one_burst_a_minute() {
-        let (bursts, begun) = (LogBurstLimiter::default(), Instant::now());
+        let (bursts, start) = (LogBurstLimiter::default(), Instant::now());
         let flood =
-            (0..120_000).filter_map(|millis| bursts.try_log("vote", begun + Duration::from_millis(millis)));
+            (0..120_000).filter_map(|millis| bursts.try_log("vote", start + Duration::from_millis(millis)));
         let flood: Vec<LogDecision> = flood.collect();
         assert_eq!(flood.len(), 2 * MAX_BURST_LINES as usize);
-        let counts: Vec<_> = flood.iter().map(|due| (due.suppressed, due.is_last)).collect();
+        let counts: Vec<_> = flood.iter().map(|decision| (decision.suppressed, decision.is_last)).collect();
         assert_eq!(counts[..2], [(0, false); 2]);
         assert_eq!(counts[9..12], [(0, true), (59_990, false), (0, false)]);
-        assert!(bursts.try_log("other", begun).is_some());
+        assert!(bursts.try_log("other", start).is_some());
     }
 }

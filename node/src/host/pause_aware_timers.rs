@@ -29,8 +29,8 @@ mod tests {
         let mut timer = std::pin::pin!(sleep(TICK * 2));
         assert!(poll!(&mut timer).is_pending());
         tokio::time::sleep(TICK * 4).await;
-        let thawed = std::time::Instant::now();
+        let resumed_at = std::time::Instant::now();
         timer.await;
-        assert!(thawed.elapsed() >= TICK, "the time in which it was not polled has counted");
+        assert!(resumed_at.elapsed() >= TICK, "the pause must count as only one tick");
     }
 }

@@ -82,17 +82,17 @@ mod tests {
 
     #[test]
     fn disk_space_is_reported_only_for_an_existing_path() {
-        let (free, all) = disk(Path::new("/")).unwrap();
-        assert!(free <= all && all > 0);
+        let (free, total) = disk(Path::new("/")).unwrap();
+        assert!(free <= total && total > 0);
         assert_eq!(disk(Path::new("/there is no such folder")), None);
     }
 
     #[test]
     fn free_space_is_classified_by_bytes_and_percent() {
-        let rooms = [(50, 50), (50, 33), (50, 32), (50, 9), (15, 9), (0, 50)]
+        let levels = [(50, 50), (50, 33), (50, 32), (50, 9), (15, 9), (0, 50)]
             .map(|(gib, percent)| FreeSpaceLevel::of(gib << 30, percent));
         assert_eq!(
-            rooms,
+            levels,
             [
                 FreeSpaceLevel::Enough,
                 FreeSpaceLevel::Enough,

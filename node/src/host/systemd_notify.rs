@@ -170,36 +170,36 @@ fn one_line(text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A service manager, and what it is told next.
-    fn manager(watchdog: Option<Duration>) -> (UnixDatagram, SystemdNotifier) {
+    /// A socket in place of systemd's, and a notifier that sends to it.
+    fn mock_systemd(watchdog: Option<Duration>) -> (UnixDatagram, SystemdNotifier) {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify");
-        let listening = UnixDatagram::bind(&path).unwrap();
-        listening.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        let manager = SystemdNotifier::with_socket(path.as_os_str(), watchdog).unwrap();
-        // Without its folder nobody could tell anything.
+        let socket = UnixDatagram::bind(&path).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        let notifier = SystemdNotifier::with_socket(path.as_os_str(), watchdog).unwrap();
+        // The socket's path must outlive this function.
         std::mem::forget(folder);
-        (listening, manager)
+        (socket, notifier)
     }
 
-    fn told(listening: &UnixDatagram) -> String {
+    fn receive(socket: &UnixDatagram) -> String {
         let mut buffer = [0; 2048];
-        let length = listening.recv(&mut buffer).unwrap();
+        let length = socket.recv(&mut buffer).unwrap();
         String::from_utf8(buffer[..length].to_vec()).unwrap()
     }
 
     #[test]
     fn an_unchanged_status_is_sent_once() {
-        let (listening, manager) = manager(None);
-        manager.status("ready; leader n1");
-        manager.status("ready; leader n1");
-        manager.status("not ready: a\nb");
-        manager.stopping();
-        manager.status("ready; leader n1");
-        manager.failed("the disk is full");
-        let all: Vec<String> = (0..4).map(|_| told(&listening)).collect();
+        let (socket, notifier) = mock_systemd(None);
+        notifier.status("ready; leader n1");
+        notifier.status("ready; leader n1");
+        notifier.status("not ready: a\nb");
+        notifier.stopping();
+        notifier.status("ready; leader n1");
+        notifier.failed("the disk is full");
+        let messages: Vec<String> = (0..4).map(|_| receive(&socket)).collect();
         assert_eq!(
-            all,
+            messages,
             [
                 "STATUS=ready; leader n1",
                 "STATUS=not ready: a b",
@@ -211,36 +211,36 @@ mod tests {
 
     #[test]
     fn undelivered_notifications_are_retried() {
-        let (listening, manager) = manager(None);
-        let line = Arc::clone(manager.0.as_ref().unwrap());
-        let taken = (0..100_000).take_while(|_| line.send("WATCHDOG=1")).count();
-        manager.ready();
-        manager.status("ready; leader n1");
-        for _ in 0..taken {
-            assert_eq!(told(&listening), "WATCHDOG=1");
+        let (socket, notifier) = mock_systemd(None);
+        let sender = Arc::clone(notifier.0.as_ref().unwrap());
+        let queued = (0..100_000).take_while(|_| sender.send("WATCHDOG=1")).count();
+        notifier.ready();
+        notifier.status("ready; leader n1");
+        for _ in 0..queued {
+            assert_eq!(receive(&socket), "WATCHDOG=1");
         }
-        line.send_pending();
-        line.send_pending();
-        line.send("END");
-        let all = [(); 3].map(|()| told(&listening));
-        assert_eq!(all, ["READY=1", "STATUS=ready; leader n1", "END"]);
+        sender.send_pending();
+        sender.send_pending();
+        sender.send("END");
+        let messages = [(); 3].map(|()| receive(&socket));
+        assert_eq!(messages, ["READY=1", "STATUS=ready; leader n1", "END"]);
     }
 
     #[tokio::test]
     async fn a_configured_watchdog_gets_keepalives() {
-        let (listening, wanted) = manager(Some(Duration::from_millis(30)));
-        let alive = tokio::spawn(wanted.keep_alive());
-        let asked = tokio::task::spawn_blocking(move || [told(&listening), told(&listening)]);
-        assert_eq!(asked.await.unwrap(), ["WATCHDOG=1", "WATCHDOG=1"]);
-        alive.abort();
+        let (socket, notifier) = mock_systemd(Some(Duration::from_millis(30)));
+        let keepalive = tokio::spawn(notifier.keep_alive());
+        let messages = tokio::task::spawn_blocking(move || [receive(&socket), receive(&socket)]);
+        assert_eq!(messages.await.unwrap(), ["WATCHDOG=1", "WATCHDOG=1"]);
+        keepalive.abort();
         SystemdNotifier::default().keep_alive().await;
     }
 
     #[test]
     fn notifying_without_a_listener_is_harmless() {
-        let manager = SystemdNotifier::with_socket(OsStr::new("/nowhere/at/all"), None).unwrap();
-        manager.ready();
-        manager.status("ready");
+        let notifier = SystemdNotifier::with_socket(OsStr::new("/nowhere/at/all"), None).unwrap();
+        notifier.ready();
+        notifier.status("ready");
         assert!(SystemdNotifier::with_socket(OsStr::new(&"x".repeat(200)), None).is_err());
     }
 }

@@ -29,7 +29,7 @@ mod tests {
         assert_eq!(next(200, 0), millis(200));
         assert_eq!(next(200, 801), millis(1000));
         assert_eq!(next(1000, 999), millis(1000));
-        assert_eq!(next(1000, 1000), millis(2000), "this one has just been");
-        assert_eq!(next(1000, 5300), millis(6000), "those that were missed are not made up for");
+        assert_eq!(next(1000, 1000), millis(2000), "the tick at `now` is already over");
+        assert_eq!(next(1000, 5300), millis(6000), "missed ticks are skipped");
     }
 }

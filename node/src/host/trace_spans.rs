@@ -188,7 +188,7 @@ mod tests {
         metadata.append(TRACEPARENT_HEADER, MetadataValue::from_static("rubbish"));
         assert_eq!(attached(&metadata), vec![parent; MOST]);
         assert_eq!(metadata.get(TRACEPARENT_HEADER).unwrap(), text);
-        for wrong in [
+        for malformed in [
             "",
             "00",
             "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331",
@@ -200,7 +200,7 @@ mod tests {
             "00-0AF7651916CD43DD8448EB211C80319C-b7ad6b7169203331-01",
             "00-+af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
         ] {
-            assert_eq!(RemoteSpanContext::parse(wrong), None, "{wrong}");
+            assert_eq!(RemoteSpanContext::parse(malformed), None, "{malformed}");
         }
     }
 

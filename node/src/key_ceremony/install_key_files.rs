@@ -110,8 +110,8 @@ mod tests {
     use crate::keys::write_private;
     use crate::testing::World;
 
-    /// Where the first member has its files.
-    fn here(folder: &Path) -> (Config, CeremonyFilePaths) {
+    /// The first member's configuration and file paths.
+    fn member_files(folder: &Path) -> (Config, CeremonyFilePaths) {
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name| folder.join(name);
         let config = Config { data: file("data"), trust: file("trust"), share: file("share"), ..config };
@@ -120,40 +120,39 @@ mod tests {
         (config, paths)
     }
 
-    /// A finished ceremony, and what each member kept.
-    fn finished(world: &World) -> (State, Vec<MemberSecrets>) {
+    fn finished_ceremony(world: &World) -> (State, Vec<MemberSecrets>) {
         let mut state = state(world, "ours");
         begin(&mut state, world);
-        let kept = testing::finish(&mut state, world);
-        (state, kept)
+        let secrets = testing::finish(&mut state, world);
+        (state, secrets)
     }
 
     #[test]
     fn files_are_installed_in_order_and_the_secrets_erased_last() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let (state, kept) = finished(&world);
-        let (config, paths) = here(folder.path());
-        state_file::StateFile::new(paths.kept.clone()).put(&kept[0]).unwrap();
+        let (state, secrets) = finished_ceremony(&world);
+        let (config, paths) = member_files(folder.path());
+        state_file::StateFile::new(paths.kept.clone()).put(&secrets[0]).unwrap();
         let nowhere = || folder.path().join("nowhere").join("file");
-        let there = || {
+        let existing_files = || {
             let files = [&config.share, &paths.transcript, &config.trust, &paths.kept];
             files.map(|path| path.exists())
         };
-        let fails = |config: &Config, paths: &CeremonyFilePaths| {
-            assert!(finish(config, paths, &state, Some(&kept[0])).is_err());
+        let assert_fails = |config: &Config, paths: &CeremonyFilePaths| {
+            assert!(finish(config, paths, &state, Some(&secrets[0])).is_err());
         };
-        // As if it had been stopped right before each of them.
-        fails(&Config { share: nowhere(), ..config.clone() }, &paths);
-        assert_eq!(there(), [false, false, false, true]);
-        fails(&config, &CeremonyFilePaths { transcript: nowhere(), ..paths.clone() });
-        assert_eq!(there(), [true, false, false, true]);
-        fails(&Config { trust: nowhere(), ..config.clone() }, &paths);
-        assert_eq!(there(), [true, true, false, true]);
-        // A node that starts then needs no more than the transcript.
+        // A failed write of each file stands for a crash just before it.
+        assert_fails(&Config { share: nowhere(), ..config.clone() }, &paths);
+        assert_eq!(existing_files(), [false, false, false, true]);
+        assert_fails(&config, &CeremonyFilePaths { transcript: nowhere(), ..paths.clone() });
+        assert_eq!(existing_files(), [true, false, false, true]);
+        assert_fails(&Config { trust: nowhere(), ..config.clone() }, &paths);
+        assert_eq!(existing_files(), [true, true, false, true]);
+        // A restarted node completes the installation from the transcript alone.
         complete(&config, &paths).unwrap();
-        assert_eq!(there(), [true, true, true, false]);
-        let trust = finish(&config, &paths, &state, Some(&kept[0])).unwrap();
-        assert_eq!(there(), [true, true, true, false]);
+        assert_eq!(existing_files(), [true, true, true, false]);
+        let trust = finish(&config, &paths, &state, Some(&secrets[0])).unwrap();
+        assert_eq!(existing_files(), [true, true, true, false]);
         let text = fs::read_to_string(&config.trust).unwrap();
         let written = Trust::parse(&armor::decode(armor::TRUST, &text).unwrap()).unwrap();
         assert_eq!(written.cluster(), trust.cluster());
@@ -166,13 +165,13 @@ mod tests {
     #[test]
     fn a_mismatched_share_is_discarded_and_the_ceremony_finishes() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let (state, kept) = finished(&world);
-        let (config, paths) = here(folder.path());
-        state_file::StateFile::new(paths.kept.clone()).put(&kept[1]).unwrap();
-        finish(&config, &paths, &state, Some(&kept[1])).unwrap();
+        let (state, secrets) = finished_ceremony(&world);
+        let (config, paths) = member_files(folder.path());
+        state_file::StateFile::new(paths.kept.clone()).put(&secrets[1]).unwrap();
+        finish(&config, &paths, &state, Some(&secrets[1])).unwrap();
         assert!(paths.transcript.exists() && config.trust.exists());
         assert!(!config.share.exists() && !paths.kept.exists());
-        // It had one, unlike a stranger.
+        // The transcript still shows that the member had a share.
         let key = |identity: &SigningKey| cert_chain::key_id(&identity.verifying_key());
         assert!(paths.had_share(key(&world.identities[0])));
         assert!(!paths.had_share(key(&SigningKey::from_bytes(&[99; 32]))));
@@ -181,37 +180,37 @@ mod tests {
     #[test]
     fn a_share_is_encrypted_at_once_where_the_configuration_names_a_passphrase() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let (state, kept) = finished(&world);
-        let (config, paths) = here(folder.path());
+        let (state, secrets) = finished_ceremony(&world);
+        let (config, paths) = member_files(folder.path());
         let passphrase = folder.path().join("passphrase");
         write_private(&passphrase, "right").unwrap();
         let config = Config { passphrase: Some(passphrase.clone()), ..config };
-        let trust = finish(&config, &paths, &state, Some(&kept[0])).unwrap();
+        let trust = finish(&config, &paths, &state, Some(&secrets[0])).unwrap();
         let encrypted = || KeyShareFile::is_encrypted(&config.share, trust.view(), "n1").unwrap();
         assert!(encrypted());
-        // Without it the node has its share all the same.
+        // If the passphrase file is missing, the share is stored unencrypted.
         fs::remove_file(&passphrase).unwrap();
-        finish(&config, &paths, &state, Some(&kept[0])).unwrap();
+        finish(&config, &paths, &state, Some(&secrets[0])).unwrap();
         assert!(!encrypted());
     }
 
     #[test]
     fn a_foreign_trust_file_or_unfinished_ceremony_fails_the_installation() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let (state, kept) = finished(&world);
-        let (config, paths) = here(folder.path());
+        let (state, secrets) = finished_ceremony(&world);
+        let (config, paths) = member_files(folder.path());
         for other in [armor::encode(armor::TRUST, &world.trust().to_bytes()), "no trust file".to_owned()] {
             fs::write(&config.trust, &other).unwrap();
-            let refused = finish(&config, &paths, &state, Some(&kept[0]));
-            assert!(matches!(refused, Err(Error::OtherTrust { .. })), "{refused:?}");
+            let result = finish(&config, &paths, &state, Some(&secrets[0]));
+            assert!(matches!(result, Err(Error::OtherTrust { .. })), "{result:?}");
             assert_eq!(fs::read_to_string(&config.trust).unwrap(), other);
             assert!(!config.share.exists() && !paths.transcript.exists());
         }
         fs::remove_file(&config.trust).unwrap();
         let mut unfinished = testing::state(&world, "ours");
         begin(&mut unfinished, &world);
-        let refused = finish(&config, &paths, &unfinished, Some(&kept[0]));
-        assert!(matches!(refused, Err(Error::Transcript(_))), "{refused:?}");
+        let result = finish(&config, &paths, &unfinished, Some(&secrets[0]));
+        assert!(matches!(result, Err(Error::Transcript(_))), "{result:?}");
         assert!(!config.share.exists() && !paths.transcript.exists() && !config.trust.exists());
     }
 }

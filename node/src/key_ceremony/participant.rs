@@ -240,46 +240,46 @@ mod tests {
     #[test]
     fn only_a_complete_transcript_of_this_proposal_is_adopted() {
         let world = World::new();
-        let mut made = state(&world, "ours");
-        begin(&mut made, &world);
-        begin(&mut made, &world);
-        let unfinished = made.transcript.clone();
-        finish(&mut made, &world);
-        let made = made.transcript;
+        let mut finished = state(&world, "ours");
+        begin(&mut finished, &world);
+        begin(&mut finished, &world);
+        let unfinished = finished.transcript.clone();
+        finish(&mut finished, &world);
+        let finished = finished.transcript;
         let mut own = state(&world, "ours");
         for attempt in 0..=3 {
             assert_eq!(own.ceremony.progress().attempt, attempt);
             let (ceremony, transcript) =
-                verify_transcript(&own, made.clone()).map_err(|why| format!("{attempt}: {why}")).unwrap();
+                verify_transcript(&own, finished.clone()).map_err(|error| (attempt, error)).unwrap();
             assert!(ceremony.outcome().is_some_and(|outcome| outcome.token.is_some()));
-            assert_eq!(transcript.to_bytes(), made.to_bytes());
+            assert_eq!(transcript.to_bytes(), finished.to_bytes());
             begin(&mut own, &world);
         }
-        let refused =
+        let rejection =
             |own: &State, transcript: &Transcript| verify_transcript(own, transcript.clone()).err().unwrap();
         let other = state(&world, "another");
-        let foreign = refused(&other, &made);
-        let own = other.ceremony.proposal().digest().to_string();
+        let foreign = rejection(&other, &finished);
+        let own_digest = other.ceremony.proposal().digest().to_string();
         assert!(
-            foreign.contains("transcript belongs to cluster proposal") && foreign.contains(&own),
+            foreign.contains("transcript belongs to cluster proposal") && foreign.contains(&own_digest),
             "{foreign}"
         );
-        let unfinished = refused(&state(&world, "ours"), &unfinished);
+        let unfinished = rejection(&state(&world, "ours"), &unfinished);
         assert!(unfinished.contains("ends before the threshold signature"), "{unfinished}");
     }
 
     #[tokio::test]
     async fn an_endless_transcript_does_not_block_fetching_another() {
         let world = World::new();
-        let mut made = state(&world, "ours");
-        begin(&mut made, &world);
-        finish(&mut made, &world);
-        let proposal = made.ceremony.proposal();
+        let mut finished = state(&world, "ours");
+        begin(&mut finished, &world);
+        finish(&mut finished, &world);
+        let proposal = finished.ceremony.proposal();
         let log = KeyCeremonyStateMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
-        let transcript = |other: u16| {
-            let transcript = made.transcript.clone();
+        let fetch = |member: u16| {
+            let transcript = finished.transcript.clone();
             async move {
-                if other == 1 {
+                if member == 1 {
                     std::future::pending::<()>().await;
                 }
                 Ok::<_, String>(Some(transcript))
@@ -287,7 +287,7 @@ mod tests {
         };
         let mut changes = log.watch();
         tokio::select! {
-            never = catch_up(&log, &[1, 2, 3], transcript) => match never {},
+            never = catch_up(&log, &[1, 2, 3], fetch) => match never {},
             changed = timeout(Duration::from_secs(30), changes.changed()) => changed.unwrap().unwrap(),
         }
         assert!(log.ceremony().outcome().is_some_and(|outcome| outcome.token.is_some()));

@@ -341,20 +341,20 @@ mod tests {
     use crate::testing::World;
 
     /// tonic's default limit on the size of a received message.
-    const TAKEN: usize = 4 * 1024 * 1024;
+    const MAX_GRPC_BYTES: usize = 4 * 1024 * 1024;
 
     #[test]
     fn the_progress_stays_readable_despite_many_equivocations() {
         let proposal = Proposal::new("ours", World::new().view.constitution().draft()).unwrap();
         let dealing = || vec![0; Message::MAX_BYTES];
-        // As many as may be compromised among 64.
-        let dealt_twice = |_| {
+        // 21 is `f` for 64 members.
+        let equivocation = |_| {
             let offence =
                 MisbehaviorKind::Equivocation { kind: Kind::Dealing, first: dealing(), second: dealing() };
             misbehavior_report(&proposal, &Misbehavior { attempt: 1, member: 3, offence })
         };
-        let misdeeds = (0..21).map(dealt_twice).collect();
+        let misdeeds = (0..21).map(equivocation).collect();
         let progress = CeremonyProgress { misdeeds, ..CeremonyProgress::default() };
-        assert!(progress.encoded_len() < TAKEN, "{}", progress.encoded_len());
+        assert!(progress.encoded_len() < MAX_GRPC_BYTES, "{}", progress.encoded_len());
     }
 }

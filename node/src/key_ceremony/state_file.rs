@@ -103,7 +103,7 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    fn something() -> MemberSecrets {
+    fn member_secrets() -> MemberSecrets {
         let world = World::new();
         let mut state = state(&world, "kept");
         begin(&mut state, &world);
@@ -116,24 +116,24 @@ mod tests {
         let path = folder.path().join("kept");
         let file = StateFile::new(path.clone());
         assert!(file.get().unwrap().is_none());
-        let kept = something();
-        file.put(&kept).unwrap();
-        // Whoever still has the old file open finds nothing in it.
-        let emptied = |mut old: fs::File| {
-            let mut left = Vec::new();
-            std::io::Read::read_to_end(&mut old, &mut left).unwrap();
-            assert!(left.iter().all(|byte| *byte == 0) && !left.is_empty());
+        let secrets = member_secrets();
+        file.put(&secrets).unwrap();
+        // A replaced file is overwritten with zeros, which a handle opened earlier shows.
+        let assert_zeroed = |mut old: fs::File| {
+            let mut content = Vec::new();
+            std::io::Read::read_to_end(&mut old, &mut content).unwrap();
+            assert!(content.iter().all(|byte| *byte == 0) && !content.is_empty());
         };
         let old = fs::File::open(&path).unwrap();
-        file.put(&kept).unwrap();
-        emptied(old);
-        assert_eq!(*file.get().unwrap().unwrap().to_bytes(), *kept.to_bytes());
+        file.put(&secrets).unwrap();
+        assert_zeroed(old);
+        assert_eq!(*file.get().unwrap().unwrap().to_bytes(), *secrets.to_bytes());
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        // So it is at the end, with what a crash left of the next content.
+        // `erase` does the same, and also removes a temporary file left by a crash.
         fs::write(path.with_extension("new"), b"half").unwrap();
         let old = fs::File::open(&path).unwrap();
         file.erase().unwrap();
-        emptied(old);
+        assert_zeroed(old);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
         file.erase().unwrap();
     }
@@ -142,9 +142,9 @@ mod tests {
     fn an_interrupted_erasure_leaves_no_state_to_load() {
         let folder = tempfile::tempdir().unwrap();
         let file = StateFile::new(folder.path().join("kept"));
-        let (kept, count) = (something(), || fs::read_dir(folder.path()).unwrap().count());
+        let (secrets, count) = (member_secrets(), || fs::read_dir(folder.path()).unwrap().count());
         for _ in 0..2 {
-            file.put(&kept).unwrap();
+            file.put(&secrets).unwrap();
             assert_eq!(count(), 1);
             file.move_to_temp_path().unwrap();
             assert!(file.get().unwrap().is_none());
@@ -158,7 +158,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("kept");
         let file = StateFile::new(path.clone());
-        file.put(&something()).unwrap();
+        file.put(&member_secrets()).unwrap();
         let mut bytes = fs::read(&path).unwrap();
         bytes.truncate(40);
         fs::write(&path, &bytes).unwrap();

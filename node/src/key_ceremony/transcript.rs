@@ -124,19 +124,19 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    /// What comes of a hundred calls of which nobody takes a part.
-    async fn given(
+    /// Makes 100 calls, and returns the streams of those that are admitted.
+    async fn open_unread_streams(
         transcripts: &TranscriptDownloadService,
         caller: impl Fn(u8) -> KeyId,
     ) -> Vec<BoxStream<'static, Result<TranscriptPart, Status>>> {
-        let mut given = Vec::new();
+        let mut streams = Vec::new();
         for call in 0..100 {
             match transcripts.stream_to(caller(call)).await {
-                Ok(parts) => given.push(parts),
-                Err(refused) => assert_eq!(refused.code(), Code::ResourceExhausted),
+                Ok(parts) => streams.push(parts),
+                Err(status) => assert_eq!(status.code(), Code::ResourceExhausted),
             }
         }
-        given
+        streams
     }
 
     #[tokio::test]
@@ -146,18 +146,18 @@ mod tests {
         std::fs::write(&path, vec![1; 3 * CHUNK_BYTES]).unwrap();
         let transcripts = TranscriptDownloadService::new(TranscriptSource::File(path.clone()));
         let [rogue, other] = [1, 2].map(|key| KeyId::new([key; 32]));
-        let mut held = given(&transcripts, |_| rogue).await;
-        assert_eq!(held.len(), MAX_CALLS_PER_CALLER);
-        // Nobody else waits for that.
+        let mut unread = open_unread_streams(&transcripts, |_| rogue).await;
+        assert_eq!(unread.len(), MAX_CALLS_PER_CALLER);
+        // The unread streams block no other caller.
         let mut parts = transcripts.stream_to(other).await.unwrap();
         assert!(parts.next().await.unwrap().unwrap().bytes == vec![1; CHUNK_BYTES]);
-        // What is in the file by now comes next: it was not read before.
+        // The next chunks have the file's new content, so they were not read ahead.
         std::fs::write(&path, vec![2; 2 * CHUNK_BYTES + 1]).unwrap();
         assert!(parts.next().await.unwrap().unwrap().bytes == vec![2; CHUNK_BYTES]);
         assert!(parts.next().await.unwrap().unwrap().bytes == [2]);
         assert!(parts.next().await.is_none());
-        held.pop();
-        assert!(transcripts.stream_to(rogue).await.is_ok(), "its place is free again");
+        unread.pop();
+        assert!(transcripts.stream_to(rogue).await.is_ok(), "a dropped stream frees its caller's slot");
     }
 
     #[tokio::test]
@@ -166,12 +166,12 @@ mod tests {
         let proposal = state.ceremony.proposal();
         let log = KeyCeremonyStateMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
         let transcripts = TranscriptDownloadService::new(TranscriptSource::Log(log));
-        let mut held = given(&transcripts, |call| KeyId::new([call; 32])).await;
-        assert_eq!(held.len(), MAX_IN_MEMORY_CALLS);
-        let mut parts = held.remove(0);
+        let mut unread = open_unread_streams(&transcripts, |call| KeyId::new([call; 32])).await;
+        assert_eq!(unread.len(), MAX_IN_MEMORY_CALLS);
+        let mut parts = unread.remove(0);
         assert_eq!(parts.next().await.unwrap().unwrap().bytes, state.transcript.to_bytes());
         assert!(parts.next().await.is_none());
         drop(parts);
-        assert!(transcripts.stream_to(KeyId::new([200; 32])).await.is_ok(), "a place is free again");
+        assert!(transcripts.stream_to(KeyId::new([200; 32])).await.is_ok(), "the slot is free again");
     }
 }

@@ -45,15 +45,15 @@ mod tests {
             names.sort();
             names
         };
-        let (file, taken) = (folder.path().join("file"), folder.path().join("taken"));
+        let (file, directory) = (folder.path().join("file"), folder.path().join("taken"));
         write(&file, b"a longer text").unwrap();
-        // Whoever reads it just now goes on reading what it was.
+        // A reader that has the file open keeps the old content.
         let reader = File::open(&file).unwrap();
         write(&file, b"short").unwrap();
         assert_eq!(fs::read(&file).unwrap(), b"short");
         assert_eq!(io::read_to_string(reader).unwrap(), "a longer text");
-        fs::create_dir(&taken).unwrap();
-        write(&taken, b"text").unwrap_err();
+        fs::create_dir(&directory).unwrap();
+        write(&directory, b"text").unwrap_err();
         write(&folder.path().join("nowhere").join("file"), b"text").unwrap_err();
         assert_eq!(names(), ["file", "taken"]);
     }

@@ -217,10 +217,10 @@ mod tests {
     #[test]
     fn a_backup_decrypts_for_its_own_epoch() {
         let (world, right) = (World::new(), Passphrase::new(b"right").unwrap());
-        let copy =
+        let backup =
             EncryptedKeyShareBackup::new(&world.view, &world.identities[1], &world.shares[1], Some(&right))
                 .unwrap();
-        let text = armor::encode(LABEL, &copy.to_bytes());
+        let text = armor::encode(LABEL, &backup.to_bytes());
         let read = |text: &str| EncryptedKeyShareBackup::parse(&armor::decode(LABEL, text).unwrap());
         let (identity, share) =
             read(&text).unwrap().open(&world.view, BackupKey::Passphrase(&right)).unwrap();
@@ -228,19 +228,19 @@ mod tests {
         assert_eq!(*share.to_bytes(), *world.shares[1].to_bytes());
 
         let wrong = Passphrase::new(b"wrong").unwrap();
-        let refused = |copy: EncryptedKeyShareBackup, passphrase| {
-            copy.open(&world.view, BackupKey::Passphrase(passphrase)).map(drop).unwrap_err().to_string()
+        let open_error = |backup: EncryptedKeyShareBackup, passphrase| {
+            backup.open(&world.view, BackupKey::Passphrase(passphrase)).map(drop).unwrap_err().to_string()
         };
-        assert!(refused(read(&text).unwrap(), &wrong).contains("wrong passphrase"));
+        assert!(open_error(read(&text).unwrap(), &wrong).contains("wrong passphrase"));
         let later = EncryptedKeyShareBackup { epoch: 1, ..read(&text).unwrap() };
-        assert!(refused(later, &right).contains("from epoch 1, but the cluster is in epoch 0"));
+        assert!(open_error(later, &right).contains("from epoch 1, but the cluster is in epoch 0"));
         let other = EncryptedKeyShareBackup { cluster: ClusterId::new([9; 32]), ..read(&text).unwrap() };
-        assert!(refused(other, &right).contains("to cluster 0909"));
+        assert!(open_error(other, &right).contains("to cluster 0909"));
         let mixed =
             EncryptedKeyShareBackup::new(&world.view, &world.identities[1], &world.shares[2], Some(&right))
                 .unwrap();
-        assert!(refused(mixed, &right).contains("does not contain"));
-        let bytes = copy.to_bytes();
+        assert!(open_error(mixed, &right).contains("does not contain"));
+        let bytes = backup.to_bytes();
         assert!(EncryptedKeyShareBackup::parse(&bytes[..bytes.len() - 1]).is_err());
     }
 }

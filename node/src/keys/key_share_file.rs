@@ -504,15 +504,21 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    #[test]
-    fn an_encrypted_share_is_in_memory_only_while_unlocked() {
+    /// Writes n1's share to a file in a temporary directory.
+    fn plaintext_share() -> (World, tempfile::TempDir, PathBuf) {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let path = folder.path().join("share.toml");
-        let (right, wrong) = (Passphrase::new(b"right").unwrap(), Passphrase::new(b"wrong").unwrap());
         KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
-        let clear = fs::read_to_string(&path).unwrap();
+        (world, folder, path)
+    }
+
+    #[test]
+    fn an_encrypted_share_is_in_memory_only_while_unlocked() {
+        let (world, _folder, path) = plaintext_share();
+        let (right, wrong) = (Passphrase::new(b"right").unwrap(), Passphrase::new(b"wrong").unwrap());
+        let plaintext = fs::read_to_string(&path).unwrap();
         let secret = hex::encode(*world.shares[0].to_bytes());
-        assert!(clear.contains(&secret));
+        assert!(plaintext.contains(&secret));
         assert!(matches!(
             KeyShareFile::decrypt(&path, &world.view, "n1", &right),
             Err(Error::NotEncrypted { .. })
@@ -537,24 +543,22 @@ mod tests {
         assert_eq!((share.held(), share.share().is_some()), (KeyShareAvailability::Locked, false));
 
         KeyShareFile::decrypt(&path, &world.view, "n1", &right).unwrap();
-        let again = KeyShareFile::open(&path, &world.view, "n1").unwrap();
-        assert_eq!((again.held(), again.witness()), (KeyShareAvailability::Open, Some([7; 16])));
-        // A closed one whose file is in clear again needs none.
+        let reopened = KeyShareFile::open(&path, &world.view, "n1").unwrap();
+        assert_eq!((reopened.held(), reopened.witness()), (KeyShareAvailability::Open, Some([7; 16])));
+        // A locked share needs no passphrase once its file is decrypted.
         share.unlock(None).unwrap();
         assert_eq!(share.held(), KeyShareAvailability::Open);
     }
 
     #[test]
     fn concurrent_binding_and_encryption_both_take_effect() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let path = folder.path().join("share.toml");
+        let (world, _folder, path) = plaintext_share();
         let (owner, passphrase) = (Owner::new(&world.view, "n1"), Passphrase::new(b"right").unwrap());
-        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
-        let made = encrypt_share(&path, &world.shares[0], &passphrase).unwrap();
+        let encrypted = encrypt_share(&path, &world.shares[0], &passphrase).unwrap();
         convert_content(&path, &owner, |_| {
-            // The file was read, and the node is faster.
+            // The node binds the share after the conversion has read the file.
             KeyShareFile::open(&path, &world.view, "n1").unwrap().bind([7; 16]).unwrap();
-            Ok(Content::Encrypted(made.clone()))
+            Ok(Content::Encrypted(encrypted.clone()))
         })
         .unwrap();
         let share = KeyShareFile::open(&path, &world.view, "n1").unwrap();
@@ -564,18 +568,16 @@ mod tests {
 
     #[test]
     fn a_share_is_bound_and_encrypted_one_after_the_other() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let path = folder.path().join("share.toml");
+        let (world, _folder, path) = plaintext_share();
         let owner = Owner::new(&world.view, "n1");
-        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
         let mut node = KeyShareFile::open(&path, &world.view, "n1").unwrap();
         let (sender, done) = mpsc::channel();
-        let changing = lock(&path);
+        let guard = lock(&path);
         thread::scope(|scope| {
             scope.spawn(|| sender.send(node.bind([7; 16])));
             scope.spawn(|| sender.send(convert_content(&path, &owner, |_| Ok(Content::Encrypted(vec![1])))));
-            assert!(done.recv_timeout(Duration::from_millis(200)).is_err(), "somebody does not wait");
-            drop(changing);
+            assert!(done.recv_timeout(Duration::from_millis(200)).is_err(), "both wait for the lock");
+            drop(guard);
             for _ in 0..2 {
                 done.recv().unwrap().unwrap();
             }
@@ -586,10 +588,8 @@ mod tests {
 
     #[test]
     fn the_second_of_two_concurrent_encryptions_changes_nothing() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let path = folder.path().join("share.toml");
+        let (world, _folder, path) = plaintext_share();
         let owner = Owner::new(&world.view, "n1");
-        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
         let second = convert_content(&path, &owner, |content| match content {
             Content::Share(_) => {
                 convert_content(&path, &owner, |_| Ok(Content::Encrypted(vec![1]))).unwrap();
@@ -603,29 +603,26 @@ mod tests {
 
     #[test]
     fn nothing_is_left_of_a_share_in_clear_once_it_is_encrypted() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let path = folder.path().join("share.toml");
-        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let (world, _folder, path) = plaintext_share();
         let unbound = File::open(&path).unwrap();
         KeyShareFile::open(&path, &world.view, "n1").unwrap().bind([7; 16]).unwrap();
         let bound = File::open(&path).unwrap();
         KeyShareFile::encrypt(&path, &world.view, "n1", &Passphrase::new(b"right").unwrap()).unwrap();
         for mut old in [unbound, bound] {
-            let mut left = Vec::new();
-            old.read_to_end(&mut left).unwrap();
-            assert!(left.iter().all(|byte| *byte == 0) && !left.is_empty());
+            let mut content = Vec::new();
+            old.read_to_end(&mut content).unwrap();
+            assert!(content.iter().all(|byte| *byte == 0) && !content.is_empty());
         }
     }
 
     #[test]
     fn encrypting_a_share_destroys_leftover_temporary_files() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder, path) = plaintext_share();
         let file = |name: &str| folder.path().join(name);
-        let (path, left) = (file("share.toml"), file(".share.toml.new-0123456789abcdef"));
-        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
-        fs::copy(&path, &left).unwrap();
-        // What is being written is locked, and what is another file's is not swept.
-        let writing = File::open(&left).unwrap();
+        let leftover = file(".share.toml.new-0123456789abcdef");
+        fs::copy(&path, &leftover).unwrap();
+        // The sweep spares a locked temporary file, which is being written, and those of other files.
+        let writing = File::open(&leftover).unwrap();
         writing.lock().unwrap();
         fs::write(file(".other.toml.new-0123456789abcdef"), "somebody's").unwrap();
         KeyShareFile::sweep(&path).unwrap();
@@ -654,34 +651,32 @@ mod tests {
         write_private(&file("mixed"), &one.replace(&line(&one), &line(&two))).unwrap();
         let mixed = KeyShareFile::open(&file("mixed"), &world.view, "n1").unwrap();
         assert!(matches!(mixed.unlock(Some(&passphrase)), Err(Error::Mismatch { .. })));
-        for (wrong, what) in [
+        for (malformed, expected) in [
             (one.replace("format = 2", "format = 1"), "format 1"),
             (one.replace("format = 2", "format = 3"), "format 3"),
             (one.replace("encrypted_share", "share"), "format 2"),
             (one.clone() + "share = \"00\"\n", "format 2"),
         ] {
-            write_private(&file("wrong"), &wrong).unwrap();
+            write_private(&file("wrong"), &malformed).unwrap();
             let error = KeyShareFile::open(&file("wrong"), &world.view, "n1").err().unwrap().to_string();
-            assert!(error.contains(what), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
         let own = KeyShareFile::open(&file("n1"), &world.view, "n1").unwrap();
         let mut other = KeyShareFile::open(&file("n1"), &world.view, "n1").unwrap();
         other.bind([9; 16]).unwrap();
-        let refused = own.unlock(Some(&passphrase)).unwrap_err().to_string();
-        assert!(refused.contains("a different witness database"), "{refused}");
+        let error = own.unlock(Some(&passphrase)).unwrap_err().to_string();
+        assert!(error.contains("a different witness database"), "{error}");
     }
 
     #[test]
     fn an_erased_share_never_comes_back() {
-        let (world, folder) = (crate::testing::World::new(), tempfile::tempdir().unwrap());
-        let path = folder.path().join("share.toml");
-        KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
+        let (world, _folder, path) = plaintext_share();
         let mut running = KeyShareFile::open(&path, &world.view, "n1").unwrap();
         running.bind([7; 16]).unwrap();
         let before = std::fs::File::open(&path).unwrap();
         running.erase().unwrap();
         let secret = hex::encode(*world.shares[0].to_bytes());
-        assert!(!std::io::read_to_string(before).unwrap().contains(&secret), "it is overwritten");
+        assert!(!std::io::read_to_string(before).unwrap().contains(&secret), "the old file is overwritten");
         assert!(!std::fs::read_to_string(&path).unwrap().contains(&secret));
         for share in [running, KeyShareFile::open(&path, &world.view, "n1").unwrap()] {
             share.lock();

@@ -33,21 +33,21 @@ mod tests {
         let config = Config { data: file("data"), share: file("share.toml"), ..config };
         KeyShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
         let mut share = KeyShareFile::open(&config.share, &world.view, "n1").unwrap();
-        expect_data(&config, &share).expect("the first start");
+        expect_data(&config, &share).expect("an unused share needs no data");
 
         share.bind([7; 16]).unwrap();
-        let refused = expect_data(&config, &share).unwrap_err().to_string();
-        assert!(refused.contains("is the disk mounted?") && refused.contains("data"), "{refused}");
-        // An empty file system, and what a node has left that was refused.
+        let error = expect_data(&config, &share).unwrap_err().to_string();
+        assert!(error.contains("is the disk mounted?") && error.contains("data"), "{error}");
+        // Neither an empty file system nor the leftovers of a refused start count as data.
         for name in ["data/lost+found", "data/ceremony"] {
             fs::create_dir_all(file(name)).unwrap();
             expect_data(&config, &share).unwrap_err();
         }
         for store in DatabaseKind::ALL {
-            let part = config.data.join(store.name());
-            fs::create_dir(&part).unwrap();
-            expect_data(&config, &share).expect("a part of it is there");
-            fs::remove_dir(&part).unwrap();
+            let database = config.data.join(store.name());
+            fs::create_dir(&database).unwrap();
+            expect_data(&config, &share).expect("any one database counts as data");
+            fs::remove_dir(&database).unwrap();
         }
     }
 }

@@ -131,9 +131,9 @@ mod tests {
         let encrypted = one.encrypt(b"secret").unwrap();
         let text = String::from_utf8_lossy(&encrypted[..100]).into_owned();
         assert!(text.contains(" 17\n"), "{text}");
-        let place = text.find(" 17\n").unwrap();
+        let offset = text.find(" 17\n").unwrap();
         let mut costly = encrypted;
-        costly[place + 1..place + 3].copy_from_slice(b"30");
+        costly[offset + 1..offset + 3].copy_from_slice(b"30");
         assert!(matches!(one.decrypt(&costly), Err(Error::Damaged(_))), "{:?}", one.decrypt(&costly));
     }
 

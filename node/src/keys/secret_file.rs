@@ -257,20 +257,20 @@ mod tests {
     #[test]
     fn a_secret_is_overwritten_only_once_its_name_is_on_disk() {
         let folder = tempfile::tempdir().unwrap();
-        let left = folder.path().join("left");
-        fs::write(&left, "secret").unwrap();
-        let watching = inotify::init(CreateFlags::NONBLOCK).unwrap();
-        inotify::add_watch(&watching, folder.path(), WatchFlags::OPEN | WatchFlags::MODIFY).unwrap();
-        destroy(&left).unwrap();
+        let path = folder.path().join("left");
+        fs::write(&path, "secret").unwrap();
+        let watcher = inotify::init(CreateFlags::NONBLOCK).unwrap();
+        inotify::add_watch(&watcher, folder.path(), WatchFlags::OPEN | WatchFlags::MODIFY).unwrap();
+        destroy(&path).unwrap();
         let mut buffer = [MaybeUninit::uninit(); 4096];
-        let (mut events, mut seen) = (inotify::Reader::new(&watching, &mut buffer), Vec::new());
+        let (mut events, mut flags) = (inotify::Reader::new(&watcher, &mut buffer), Vec::new());
         while let Ok(event) = events.next() {
-            seen.push(event.events());
+            flags.push(event.events());
         }
-        // Nobody opens a folder here but to sync it.
-        let first = |what| seen.iter().position(|event| event.contains(what));
+        // The directory is opened only to sync it.
+        let first = |flag| flags.iter().position(|event| event.contains(flag));
         let (synced, overwritten) = (first(ReadFlags::OPEN | ReadFlags::ISDIR), first(ReadFlags::MODIFY));
-        assert!(synced.is_some() && synced < overwritten, "{seen:?}");
+        assert!(synced.is_some() && synced < overwritten, "{flags:?}");
     }
 
     #[test]
@@ -278,18 +278,18 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let (path, content) = (folder.path().join("secret"), "x".repeat(60_000));
         write_private(&path, &content).unwrap();
-        let (place, same) = (path.clone(), content.clone());
-        // Fewer times on a slow disk: those who read meanwhile leave other tests no processor.
-        let began = Instant::now();
+        let (writer_path, writer_content) = (path.clone(), content.clone());
+        // Stop early on a slow disk, because the busy readers starve other tests.
+        let start = Instant::now();
         let writer = thread::spawn(move || {
-            let times = (0..300).take_while(|_| began.elapsed() < Duration::from_secs(3));
-            times.for_each(|_| write_private(&place, &same).unwrap());
+            let times = (0..300).take_while(|_| start.elapsed() < Duration::from_secs(3));
+            times.for_each(|_| write_private(&writer_path, &writer_content).unwrap());
         });
         thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {
                     while !writer.is_finished() {
-                        assert!(*read_private(&path).unwrap() == content, "it was overwritten");
+                        assert!(*read_private(&path).unwrap() == content, "read a half-erased secret");
                     }
                 });
             }
@@ -301,22 +301,22 @@ mod tests {
     fn a_link_in_the_way_is_replaced_and_not_followed() {
         let folder = tempfile::tempdir().unwrap();
         let (path, elsewhere) = (folder.path().join("secret.toml"), folder.path().join("elsewhere"));
-        let fresh = folder.path().join("secret.new");
+        let temp_path = folder.path().join("secret.new");
         fs::write(&elsewhere, "mine").unwrap();
-        std::os::unix::fs::symlink(&elsewhere, &fresh).unwrap();
-        write_secret(&path, &fresh, b"one").unwrap();
-        write_secret(&path, &fresh, b"two").unwrap();
+        std::os::unix::fs::symlink(&elsewhere, &temp_path).unwrap();
+        write_secret(&path, &temp_path, b"one").unwrap();
+        write_secret(&path, &temp_path, b"two").unwrap();
         assert_eq!(read_private(&path).unwrap().as_str(), "two");
         assert_eq!(fs::read_to_string(&elsewhere).unwrap(), "mine");
         assert!(!fs::symlink_metadata(&path).unwrap().is_symlink());
-        // Nor is a file overwritten that has another name, or that the secret's own name is a link to.
-        let kept = folder.path().join("kept");
-        fs::hard_link(&path, &kept).unwrap();
-        write_secret(&path, &fresh, b"three").unwrap();
-        assert_eq!(read_private(&kept).unwrap().as_str(), "two");
+        // The targets of hard and symbolic links are not overwritten either.
+        let hard_link = folder.path().join("kept");
+        fs::hard_link(&path, &hard_link).unwrap();
+        write_secret(&path, &temp_path, b"three").unwrap();
+        assert_eq!(read_private(&hard_link).unwrap().as_str(), "two");
         fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink(&elsewhere, &path).unwrap();
-        write_secret(&path, &fresh, b"four").unwrap();
+        write_secret(&path, &temp_path, b"four").unwrap();
         assert_eq!(fs::read_to_string(&elsewhere).unwrap(), "mine");
     }
 

@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(one.owner(after(6)), EpochResponsibleForMail::Next);
         one.cancel_end();
         assert_eq!(one.owner(after(6)), EpochResponsibleForMail::This);
-        // What a quorum says stays.
+        // An agreed end can be neither moved nor cancelled.
         one.end(end(10, true));
         one.end(end(99, false));
         one.cancel_end();
@@ -212,7 +212,7 @@ mod tests {
         tenure.reach(EpochHandoverStage::Stopped);
         assert_eq!(state(), [(true, false), (false, true)]);
         assert_eq!(tenure.owner_of(&other), EpochResponsibleForMail::Next);
-        assert!(!tenure.votes_for(b""), "signed bytes that were dropped");
+        assert!(!tenure.votes_for(b""), "an erased NRO gets no vote");
     }
 
     #[test]
@@ -220,19 +220,19 @@ mod tests {
         let ([(voted, id), (other, unclaimed)], tenure) = (exchanges(), EpochTimeRange::default());
         tenure.begin(after(10), 3);
         let votes = || [&voted, &other].map(|nro| tenure.votes_for(nro));
-        let kept = || (tenure.claimed_before().since, tenure.claimed_before().has(&id).unwrap());
-        // Members 0, 1 and 2 have made a certificate, and 1 denies that.
+        let old_claims = || (tenure.claimed_before().since, tenure.claimed_before().has(&id).unwrap());
+        // Members 0, 1 and 2 have certified the first exchange, but the Byzantine member 1 claims only the other.
         tenure.hear(1, claims(Timestamp::EPOCH, &[unclaimed]));
         tenure.hear(3, claims(Timestamp::EPOCH, &[]));
         tenure.hear(3, claims(Timestamp::EPOCH, &[]));
         assert_eq!((votes(), tenure.has_taken_over()), ([false, false], false));
-        assert_eq!(kept(), (after(10), false));
+        assert_eq!(old_claims(), (after(10), false));
         tenure.hear(0, claims(Timestamp::EPOCH, &[id]));
         assert_eq!((votes(), tenure.has_taken_over()), ([false, false], true));
-        // What the liar alone claims is left by the three others.
+        // The three honest members are a quorum that passes on the exchange which only member 1 claims.
         tenure.hear(2, claims(Timestamp::EPOCH, &[id]));
         assert_eq!(votes(), [false, true]);
-        assert_eq!(kept(), (Timestamp::EPOCH, true));
+        assert_eq!(old_claims(), (Timestamp::EPOCH, true));
         assert!(!tenure.claimed_before().has(&unclaimed).unwrap());
     }
 }

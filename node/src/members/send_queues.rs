@@ -315,15 +315,15 @@ mod tests {
     use super::*;
     use crate::testing::Endless;
 
-    /// A member that begins every answer, and ends none.
+    /// A member that starts every response, and finishes none.
     #[derive(Clone)]
-    struct Liar;
+    struct StallingPeer;
 
-    impl NamedService for Liar {
+    impl NamedService for StallingPeer {
         const NAME: &'static str = SERVICE_NAME;
     }
 
-    impl Service<http::Request<Body>> for Liar {
+    impl Service<http::Request<Body>> for StallingPeer {
         type Response = http::Response<Body>;
         type Error = Infallible;
         type Future = Ready<Result<http::Response<Body>, Infallible>>;
@@ -333,8 +333,8 @@ mod tests {
         }
 
         fn call(&mut self, _: http::Request<Body>) -> Self::Future {
-            let answer = http::Response::builder().header("content-type", "application/grpc");
-            ready(Ok(answer.body(Body::new(Endless)).unwrap()))
+            let response = http::Response::builder().header("content-type", "application/grpc");
+            ready(Ok(response.body(Body::new(Endless)).unwrap()))
         }
     }
 
@@ -342,27 +342,27 @@ mod tests {
     async fn endless_answers_of_a_member_delay_nobody() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
-        let serving = Server::builder().add_service(Liar);
-        let serving = tokio::spawn(serving.serve_with_incoming(TcpListenerStream::new(listener)));
+        let server = Server::builder().add_service(StallingPeer);
+        let server = tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         let client = tonic::transport::Channel::from_shared(address).unwrap().connect().await.unwrap();
         let client = PeerClient::new(crate::members::grpc_clients::for_epoch(client, 0));
 
-        let (answer, forwarded) = oneshot::channel();
+        let (reply_to, forwarded) = oneshot::channel();
         let forward = forward_batch(
             client.clone(),
-            vec![ForwardedCommand { command: vec![], parent_span: None, reply_to: answer }],
+            vec![ForwardedCommand { command: vec![], parent_span: None, reply_to }],
         );
-        let (answer, share) = oneshot::channel();
-        let ask =
-            SignatureShareRequest { exchange: ExchangeId::new([1; 32]), parent_span: None, reply_to: answer };
-        let both = async { tokio::join!(forward, request_share_batch(client, vec![ask])) };
-        timeout(3 * SHARE_BATCH_TIMEOUT, both).await.expect("they end in time");
+        let (reply_to, share) = oneshot::channel();
+        let request =
+            SignatureShareRequest { exchange: ExchangeId::new([1; 32]), parent_span: None, reply_to };
+        let both = async { tokio::join!(forward, request_share_batch(client, vec![request])) };
+        timeout(3 * SHARE_BATCH_TIMEOUT, both).await.expect("both calls hit their own timeouts");
         // gRPC's own limit ends a call whose answer begins too late, as on a busy machine.
-        let is_late = |problem: &str| {
+        let is_timeout = |problem: &str| {
             ["no complete answer", "Timeout expired"].iter().any(|late| problem.contains(late))
         };
         let problems = [forwarded.await.unwrap().unwrap_err(), share.await.unwrap().unwrap_err().to_string()];
-        assert!(problems.iter().all(|problem| is_late(problem)), "{problems:?}");
-        serving.abort();
+        assert!(problems.iter().all(|problem| is_timeout(problem)), "{problems:?}");
+        server.abort();
     }
 }

@@ -104,8 +104,8 @@ mod tests {
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let config = Config { trust: folder.path().join("cluster.trust"), ..config };
         let text = armor::encode(armor::TRUST, &world.trust().to_bytes()).replace('\n', "\r\n");
-        let wide: Vec<u8> = format!("\u{FEFF}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for saved in [wide, text.replace("\r\n", "\r").into_bytes(), format!("> {text}").into_bytes()] {
+        let utf16: Vec<u8> = format!("\u{FEFF}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [utf16, text.replace("\r\n", "\r").into_bytes(), format!("> {text}").into_bytes()] {
             fs::write(&config.trust, saved).unwrap();
             assert_eq!(load_trust(&config, None).unwrap().cluster(), world.trust().cluster());
         }
@@ -130,12 +130,12 @@ mod tests {
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name| folder.path().join(name);
         let config = Config { data: file("data"), share: file("share.toml"), ..config };
-        let left = file(".share.toml.new-0123456789abcdef");
+        let leftover = file(".share.toml.new-0123456789abcdef");
         KeyShareFile::create(&config.share, &world.view, "n1", &world.shares[0]).unwrap();
-        fs::copy(&config.share, &left).unwrap();
+        fs::copy(&config.share, &leftover).unwrap();
         fs::write(&config.share, [0; 100]).unwrap();
         let share = load_share(&config, &world.view, &key_ceremony::CeremonyFilePaths::new(&config)).unwrap();
         assert_eq!(share.held(), KeyShareAvailability::Nothing);
-        KeyShareFile::open(&left, &world.view, "n1").unwrap();
+        KeyShareFile::open(&leftover, &world.view, "n1").unwrap();
     }
 }

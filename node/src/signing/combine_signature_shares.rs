@@ -183,8 +183,8 @@ mod tests {
             let message = Message::released(world.view.cluster(), ExchangeId::new([number; 32]));
             let shares =
                 (0..3).zip(&world.shares).map(|(member, key)| (member, key.sign(&message))).collect();
-            let (answer, token) = oneshot::channel();
-            (CombineRequest { message, shares, reply_to: answer }, (message, token))
+            let (reply_to, token) = oneshot::channel();
+            (CombineRequest { message, shares, reply_to }, (message, token))
         };
         let (work, tokens): (_, Vec<_>) = (0..100).map(work).unzip();
         process_batch(&OwnShares::new(Arc::new(world.view.clone()), 0), work);
@@ -204,7 +204,7 @@ mod tests {
             verdict,
             exchange: ExchangeId::new([number; 32]),
         };
-        let asked = (0..20_u8).map(|number| {
+        let requests = (0..20_u8).map(|number| {
             let mut shares: SignatureSharesByMember = [0_u16, 1, 3]
                 .map(|member| {
                     let key = &world.shares[usize::from(member)];
@@ -217,9 +217,9 @@ mod tests {
             let handle = handle.clone();
             async move { handle.combine(ExchangeId::new([number; 32]), Verdict::Released, shares).await }
         });
-        let asked = join_all(asked.collect::<Vec<_>>());
+        let requests = join_all(requests.collect::<Vec<_>>());
         drop(handle);
-        let (combined, ()) = tokio::join!(asked, service.run());
+        let (combined, ()) = tokio::join!(requests, service.run());
         for (number, combined) in (0..).zip(combined) {
             match combined.unwrap() {
                 Ok(token) => {
@@ -227,7 +227,7 @@ mod tests {
                     view.public_key().verify(&message, &token).unwrap();
                     assert_ne!(number, 7);
                 }
-                Err(wrong) => assert_eq!((number, wrong), (7, vec![1])),
+                Err(culprits) => assert_eq!((number, culprits), (7, vec![1])),
             }
         }
     }

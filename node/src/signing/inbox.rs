@@ -108,26 +108,26 @@ mod tests {
     async fn a_flooding_member_does_not_starve_the_others() {
         let (senders, mut inbox) = inbox(5, 200);
         for flooder in [0, 1, 2] {
-            let taken = (0..1000).filter(|number| senders.try_send(flooder, *number)).count();
-            assert_eq!(taken, 200, "what does not fit is dropped");
+            let accepted = (0..1000).filter(|number| senders.try_send(flooder, *number)).count();
+            assert_eq!(accepted, 200, "excess messages are dropped");
         }
-        assert!(senders.send(0, 0).now_or_never().is_none(), "or waits for room");
-        assert!(senders.try_send(3, 7) && senders.try_send(4, 8), "others have their places");
+        assert!(senders.send(0, 0).now_or_never().is_none(), "`send` waits for capacity");
+        assert!(senders.try_send(3, 7) && senders.try_send(4, 8), "other members have their own capacity");
         assert!(!senders.try_send(5, 9), "there is no such member");
 
         let turn = inbox.recv_batch().await;
         assert_eq!(turn.len(), 3 * MAX_MESSAGES_PER_TURN + 2);
         assert!(turn.contains(&(3, 7)) && turn.contains(&(4, 8)));
-        let of = |turn: &[(u16, i32)], wanted| {
+        let sent_by = |turn: &[(u16, i32)], wanted| {
             turn.iter().filter(|(member, _)| *member == wanted).map(|(_, number)| *number).collect::<Vec<_>>()
         };
-        assert_eq!(of(&inbox.recv_batch().await, 1), (64..128).collect::<Vec<_>>(), "in their order");
+        assert_eq!(sent_by(&inbox.recv_batch().await, 1), (64..128).collect::<Vec<_>>(), "in sending order");
         assert_eq!(
             inbox.recv_batch().await.len() + inbox.recv_batch().await.len(),
             3 * (200 - 2 * MAX_MESSAGES_PER_TURN)
         );
 
-        assert!(inbox.recv_batch().now_or_never().is_none(), "nothing waits");
+        assert!(inbox.recv_batch().now_or_never().is_none(), "the inbox is empty");
         assert!(senders.try_send(2, 10));
         assert_eq!(inbox.recv_batch().await, [(2, 10)]);
     }
@@ -137,15 +137,15 @@ mod tests {
         let (senders, mut inbox) = inbox(2, 4 * MAX_MESSAGES_PER_TURN);
         (0..4 * MAX_MESSAGES_PER_TURN).for_each(|number| assert!(senders.try_send(0, number)));
         assert_eq!(inbox.recv_batch().await.len(), MAX_MESSAGES_PER_TURN);
-        let held = Instant::now();
+        let paused_at = Instant::now();
         inbox.pause(0);
-        // On a slow machine the time may be over before it is looked.
-        let nothing = inbox.recv_batch().now_or_never().is_none();
-        assert!(nothing || held.elapsed() >= PAUSE_DURATION);
+        // On a slow machine the pause may already be over.
+        let is_paused = inbox.recv_batch().now_or_never().is_none();
+        assert!(is_paused || paused_at.elapsed() >= PAUSE_DURATION);
         assert!(senders.try_send(1, 7));
         let turn = inbox.recv_batch().await;
-        assert!(turn == [(1, 7)] || held.elapsed() >= PAUSE_DURATION, "others go on: {turn:?}");
-        assert_eq!(inbox.recv_batch().await.len(), MAX_MESSAGES_PER_TURN, "what holds is counted in the end");
-        assert!(held.elapsed() >= PAUSE_DURATION);
+        assert!(turn == [(1, 7)] || paused_at.elapsed() >= PAUSE_DURATION, "only 0 is paused: {turn:?}");
+        assert_eq!(inbox.recv_batch().await.len(), MAX_MESSAGES_PER_TURN, "the paused messages arrive later");
+        assert!(paused_at.elapsed() >= PAUSE_DURATION);
     }
 }

@@ -91,21 +91,21 @@ mod tests {
             add(number, &RefusalToSign::NotCertified, 1);
         }
         add(3, &RefusalToSign::NotCertified, 2);
-        let kept = refusals.newest();
-        assert_eq!(kept.len(), KEPT);
-        let newest = &kept[0];
+        let records = refusals.newest();
+        assert_eq!(records.len(), KEPT);
+        let newest = &records[0];
         assert_eq!(
             (newest.exchange, newest.first, newest.last, newest.count),
             (id(3), after(1), after(2), 2)
         );
         add(3, &RefusalToSign::Decided, 3);
-        let kept = refusals.newest();
-        assert_eq!(kept.len(), KEPT);
+        let records = refusals.newest();
+        assert_eq!(records.len(), KEPT);
         assert_eq!(
-            (&kept[0].refusal, kept[0].count),
+            (&records[0].refusal, records[0].count),
             (&RefusalToSign::Decided, 1),
-            "another reason is another refusal"
+            "another reason gets its own record"
         );
-        assert!(kept.iter().all(|refused| refused.exchange != id(0)), "the oldest has gone");
+        assert!(records.iter().all(|record| record.exchange != id(0)), "the oldest record is evicted");
     }
 }

@@ -222,13 +222,13 @@ mod tests {
     use super::*;
     use crate::testing::{World, after};
 
-    fn back(exchange: &DecidedMailRecord) -> DecidedMailRecord {
+    fn round_trip(exchange: &DecidedMailRecord) -> DecidedMailRecord {
         let packed = pack(exchange);
-        let held: HashMap<Digest, Vec<u8>> =
+        let certificates: HashMap<Digest, Vec<u8>> =
             packed.certificates.iter().map(|(digest, der)| (*digest, der.to_vec())).collect();
         let id = exchange.leaf.exchange;
         assert_eq!(unpack_outcome(id, &packed.record).unwrap(), RecordedMailOutcome::from(exchange));
-        let mut find = |digest: &Digest| Ok::<_, Error>(held[digest].clone());
+        let mut find = |digest: &Digest| Ok::<_, Error>(certificates[digest].clone());
         unpack(id, &packed.record, &mut find).unwrap()
     }
 
@@ -254,11 +254,11 @@ mod tests {
         let ders: Vec<&[u8]> = packed.certificates.iter().map(|(_, der)| *der).collect();
         let chains = [&world.sender.chain, &world.recipient.chain].map(|chain| chain.certificates().concat());
         assert_eq!(ders, chains);
-        let (whole, apart) = (exchange.to_bytes().len(), chains.concat().len());
-        assert!(packed.record.len() < whole - apart, "{} of {whole}", packed.record.len());
-        assert_eq!(back(&exchange), exchange);
+        let (full_size, chain_size) = (exchange.to_bytes().len(), chains.concat().len());
+        assert!(packed.record.len() < full_size - chain_size, "{} of {full_size}", packed.record.len());
+        assert_eq!(round_trip(&exchange), exchange);
         let dropped = exchange.drop_bytes(after(9));
-        assert_eq!(back(&dropped), dropped);
+        assert_eq!(round_trip(&dropped), dropped);
         assert!(pack(&dropped).certificates.is_empty());
     }
 
@@ -268,9 +268,9 @@ mod tests {
         const EMPTY: [u8; 4] = [0x30, 0x82, 0, 0];
         let exchange = exchange([&START[..], &EMPTY].concat().repeat(600), None);
         assert!(pack(&exchange).certificates.is_empty());
-        assert_eq!(back(&exchange), exchange);
+        assert_eq!(round_trip(&exchange), exchange);
 
-        // As it was written before.
+        // Older versions extracted even these short sequences.
         let mut writer = Writer::new();
         writer.array(7).uint(1).uint(u64::from(exchange.leaf.verdict.code())).uint(1234).uint(9).uint(3);
         writer.array(1201);
@@ -308,7 +308,7 @@ mod tests {
         #[test]
         fn any_messages_survive_packing_and_unpacking(nro in message(), evidence in prop::option::of(message())) {
             let exchange = exchange(nro, evidence);
-            prop_assert_eq!(back(&exchange), exchange);
+            prop_assert_eq!(round_trip(&exchange), exchange);
         }
 
         #[test]

@@ -21,6 +21,6 @@ fn databases_have_only_released_columns() {
     ];
     assert_eq!(
         found, expected,
-        "RocksDB refuses a database with a column that it is not told of, so nobody could go back to 0.1.0: give what is new a database of its own"
+        "0.1.0 cannot open a database with an unknown column family: put new data into a database of its own"
     );
 }

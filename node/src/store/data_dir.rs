@@ -322,9 +322,10 @@ mod tests {
         drop(DataDir::open(&path, &identity("alpha", 1)).unwrap());
 
         let before = fs::read(path.join(IDENTITY_FILE)).unwrap();
-        let named = Error::OtherNode { path: path.clone(), expected: "beta".into(), found: "alpha".into() };
+        let expected =
+            Error::OtherNode { path: path.clone(), expected: "beta".into(), found: "alpha".into() };
         for cluster in [1, 2] {
-            assert_eq!(DataDir::open(&path, &identity("beta", cluster)).unwrap_err(), named);
+            assert_eq!(DataDir::open(&path, &identity("beta", cluster)).unwrap_err(), expected);
         }
         let other = DataDir::open(&path, &identity("alpha", 2)).unwrap_err();
         assert!(matches!(other, Error::OtherCluster { .. }), "{other}");
@@ -351,8 +352,8 @@ mod tests {
         drop(folder.database(DatabaseKind::Log, &[], &MemoryBudget::new(1 << 20)).unwrap());
         drop(folder);
         fs::remove_file(path.join(IDENTITY_FILE)).unwrap();
-        let refused = DataDir::open(&path, &identity("alpha", 1)).unwrap_err();
-        assert_eq!(refused, Error::NoIdentity { path: path.clone(), file: IDENTITY_FILE });
+        let error = DataDir::open(&path, &identity("alpha", 1)).unwrap_err();
+        assert_eq!(error, Error::NoIdentity { path: path.clone(), file: IDENTITY_FILE });
         assert!(!path.join(IDENTITY_FILE).exists());
     }
 
@@ -398,8 +399,8 @@ mod tests {
         );
         for damaged in ["", "{", r#"{"format":4,"node":"alpha","cluster":"00"}"#] {
             fs::write(path.join(IDENTITY_FILE), damaged).unwrap();
-            let refused = DataDir::open(&path, &identity("alpha", 1)).unwrap_err();
-            assert!(matches!(refused, Error::Corrupt { .. }), "{damaged}: {refused}");
+            let error = DataDir::open(&path, &identity("alpha", 1)).unwrap_err();
+            assert!(matches!(error, Error::Corrupt { .. }), "{damaged}: {error}");
         }
     }
 }

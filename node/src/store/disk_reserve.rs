@@ -131,8 +131,8 @@ mod tests {
 
     #[test]
     fn small_disks_reserve_a_larger_fraction() {
-        let usual = [100, 192, 1000, 2000, 1 << 20].map(|mebibytes| default_size(mebibytes * MIB) / MIB);
-        assert_eq!(usual, [25, 48, 62, 125, 256]);
+        let defaults = [100, 192, 1000, 2000, 1 << 20].map(|mebibytes| default_size(mebibytes * MIB) / MIB);
+        assert_eq!(defaults, [25, 48, 62, 125, 256]);
     }
 
     #[test]

@@ -146,9 +146,9 @@ mod tests {
     #[test]
     fn pages_give_each_id_once() {
         let all: Vec<ExchangeId> = (0..2 * IdPage::SIZE + 1).map(id).collect();
-        let twice = |from: &ExchangeId| {
+        let doubled_page = |from: &ExchangeId| {
             IdPage::of(all.iter().filter(|id| *id >= from).flat_map(|id| [*id; 2]).map(Ok::<_, io::Error>))
         };
-        assert_eq!(IdPage::chain(twice).map(Result::unwrap).collect::<Vec<_>>(), all);
+        assert_eq!(IdPage::chain(doubled_page).map(Result::unwrap).collect::<Vec<_>>(), all);
     }
 }

@@ -209,26 +209,26 @@ mod tests {
         (0..1000).for_each(|key| put(&db, A, key, value(key)));
         drop(db);
         let db = Database::open(&path, &[A], &memory).unwrap();
-        let grown = |get: &dyn Fn(u32) -> Option<Vec<u8>>| {
+        let cache_growth = |get: &dyn Fn(u32) -> Option<Vec<u8>>| {
             let before = memory.used();
             (0..1000).for_each(|key| assert_eq!(get(key), Some(value(key))));
             memory.used() - before
         };
-        let once = grown(&|key| db.get_once(A, key.to_be_bytes()).unwrap());
-        let scanned = grown(&|key| {
+        let read_once = cache_growth(&|key| db.get_once(A, key.to_be_bytes()).unwrap());
+        let scanned = cache_growth(&|key| {
             let mut entries =
                 without_caching(|| db.prefix(A, &key.to_be_bytes(), ScanOrder::Ascending)).unwrap();
             entries.next().map(|entry| entry.unwrap().1.into_vec())
         });
         assert!(scanned < 1 << 20, "{scanned} bytes");
-        let in_background = grown(&|key| {
+        let in_background = cache_growth(&|key| {
             let db = db.clone();
             let get = move || db.get(A, key.to_be_bytes()).unwrap();
             let read = async { crate::host::background_work::spawn_for(0, get).await };
             tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(read).unwrap()
         });
         assert!(in_background < 1 << 20, "{in_background} bytes");
-        let again = grown(&|key| db.get(A, key.to_be_bytes()).unwrap());
-        assert!(once < 1 << 20 && again > 3 << 20, "{once} and {again} bytes");
+        let cached = cache_growth(&|key| db.get(A, key.to_be_bytes()).unwrap());
+        assert!(read_once < 1 << 20 && cached > 3 << 20, "{read_once} and {cached} bytes");
     }
 }

@@ -52,55 +52,36 @@ pub(super) fn put(ops: &mut WriteOps, from: u64, history: &Digest) {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use bytes::Bytes;
     use fairpost_proto::ids::Verdict;
-    use fairpost_proto::log_entry::Entry;
 
     use super::*;
-    use crate::ledger::apply;
-    use crate::store::{DataDir, LedgerOpenOptions, MemberAndClusterId, MemoryBudget};
-    use crate::testing::{LedgerMessages, World, after};
-
-    /// The ledger gets an entry that decides this exchange.
-    async fn order(ledger: &Ledger, world: &World, number: u8) {
-        let state = ledger.state();
-        let entry = world.entry(0, &state, after(10), &[world.command(number, Verdict::Released)]);
-        let entry = Entry::parse(&entry).unwrap();
-        let applied = apply(&world.view, &state, &entry, state.sequence + 1, ledger).unwrap().unwrap();
-        ledger.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
-    }
+    use crate::testing::{OpenLedger as _, World, after, decide};
 
     #[tokio::test]
     async fn replacing_entries_resets_the_watermark() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-        let owner = MemberAndClusterId { node: "n1".into(), cluster: world.view.cluster() };
-        let folder = Arc::new(DataDir::open(folder.path(), &owner).unwrap());
-        let ledger = Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| {
-            panic!("{error}")
-        }))
-        .unwrap();
+        let ledger = world.ledger(folder.path());
         for number in 1..=3 {
-            order(&ledger, &world, number).await;
+            decide(&ledger, &world, number, Verdict::Released, after(10)).await;
         }
-        let (database, first) = ledger.proved_from().unwrap();
+        let (generation, first) = ledger.proved_from().unwrap();
         assert_eq!(first, 1);
-        ledger.put_proved_from(database, 4).await.unwrap();
-        assert_eq!(ledger.proved_from().unwrap(), (database, 4));
+        ledger.put_proved_from(generation, 4).await.unwrap();
+        assert_eq!(ledger.proved_from().unwrap(), (generation, 4));
 
-        let written = ledger.raw().0.get(META, WATERMARK_KEY).unwrap().unwrap();
+        let watermark = ledger.raw().0.get(META, WATERMARK_KEY).unwrap().unwrap();
         ledger.undo(1, Bytes::from_static(b"position")).await.unwrap();
-        assert_eq!(ledger.proved_from().unwrap(), (database, 2));
-        // As an earlier version leaves it.
+        assert_eq!(ledger.proved_from().unwrap(), (generation, 2));
+        // An older version truncates without resetting the watermark.
         let mut ops = WriteOps::new();
-        ops.put(META, WATERMARK_KEY, written);
+        ops.put(META, WATERMARK_KEY, watermark);
         ledger.raw().1.write(ops, Durability::Buffered).await.unwrap();
-        assert_eq!(ledger.proved_from().unwrap(), (database, 1), "the entry is gone");
+        assert_eq!(ledger.proved_from().unwrap(), (generation, 1), "the entry is gone");
         for number in 4..=6 {
-            order(&ledger, &world, number).await;
+            decide(&ledger, &world, number, Verdict::Released, after(10)).await;
         }
-        assert_eq!(ledger.proved_from().unwrap(), (database, 1), "another entry is in its place");
+        assert_eq!(ledger.proved_from().unwrap(), (generation, 1), "another entry is in its place");
         ledger.close().await.unwrap();
     }
 }

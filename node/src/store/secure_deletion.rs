@@ -190,28 +190,17 @@ mod tests {
 
     use bytes::Bytes;
     use fairpost_proto::ids::{Span, Verdict};
-    use fairpost_proto::log_entry::Entry;
 
     use super::*;
-    use crate::ledger::apply;
     use crate::store::ledger::records;
     use crate::store::{DataDir, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, without_caching};
-    use crate::testing::{LedgerMessages, World, after};
+    use crate::testing::{World, after, decide};
 
     fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
         let identity = MemberAndClusterId { node: "alpha".into(), cluster: world.view.cluster() };
         let folder = Arc::new(DataDir::open(folder.path(), &identity).unwrap());
         Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
             .unwrap()
-    }
-
-    /// Decides exchange `number` at ten times as many seconds.
-    async fn decide(ledger: &Ledger, world: &World, number: u8, verdict: Verdict) {
-        let state = ledger.state();
-        let entry = world.entry(0, &state, after(10 * u64::from(number)), &[world.command(number, verdict)]);
-        let entry = Entry::parse(&entry).unwrap();
-        let applied = apply(&world.view, &state, &entry, state.sequence + 1, ledger).unwrap().unwrap();
-        ledger.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
     }
 
     fn certificates(ledger: &Ledger) -> usize {
@@ -222,14 +211,14 @@ mod tests {
     async fn a_sweep_keeps_certificates_in_use() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let (ledger, retention) = (open(&world, &folder), Span::from_seconds(5));
-        decide(&ledger, &world, 1, Verdict::Released).await;
-        decide(&ledger, &world, 2, Verdict::Withdrawn).await;
+        decide(&ledger, &world, 1, Verdict::Released, after(10)).await;
+        decide(&ledger, &world, 2, Verdict::Withdrawn, after(20)).await;
         assert!(ledger.erase_dropped().await.unwrap());
         assert_eq!(certificates(&ledger), 2);
         ledger.advance_retention_time(ledger.state().time);
         assert_eq!(ledger.drop_due(retention, 9).await.unwrap().dropped, 1);
         assert!(ledger.erase_dropped().await.unwrap());
-        assert_eq!(certificates(&ledger), 1, "only the sender has signed in the second");
+        assert_eq!(certificates(&ledger), 1, "the second mail needs only the sender's certificate");
         assert!(ledger.exchange(&world.exchange(2)).unwrap().unwrap().evidence.is_some());
 
         ledger.advance_retention_time(after(25));
@@ -244,7 +233,7 @@ mod tests {
         let (world, folder, memory) =
             (World::new(), tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
         let ledger = open(&world, &folder);
-        decide(&ledger, &world, 1, Verdict::Released).await;
+        decide(&ledger, &world, 1, Verdict::Released, after(10)).await;
         let copy = folder.path().join("copy");
         ledger.raw().0.copy_to(&copy).unwrap();
         // Opening it flushes the copied write-ahead log into files.
@@ -261,14 +250,14 @@ mod tests {
     async fn a_commit_during_the_sweep_keeps_its_certificates() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let ledger = open(&world, &folder);
-        decide(&ledger, &world, 1, Verdict::Released).await;
+        decide(&ledger, &world, 1, Verdict::Released, after(10)).await;
         ledger.advance_retention_time(ledger.state().time);
         ledger.drop_due(Span::from_seconds(0), 9).await.unwrap();
         let (database, edition) = (ledger.raw().0, ledger.edition());
         assert!(ledger.begin_sweep(&database, Vec::new(), 1).await.unwrap().is_some());
         assert!(ledger.begin_sweep(&database, Vec::new(), 2).await.unwrap().is_none());
         ledger.mark(&database).await.unwrap();
-        decide(&ledger, &world, 2, Verdict::Withdrawn).await;
+        decide(&ledger, &world, 2, Verdict::Withdrawn, after(20)).await;
         assert!(ledger.sweep(edition).await.unwrap());
         assert_eq!(certificates(&ledger), 1);
         assert!(ledger.exchange(&world.exchange(2)).unwrap().unwrap().evidence.is_some());
@@ -278,7 +267,7 @@ mod tests {
     async fn a_truncated_ledger_cancels_the_sweep() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let ledger = open(&world, &folder);
-        decide(&ledger, &world, 1, Verdict::Released).await;
+        decide(&ledger, &world, 1, Verdict::Released, after(10)).await;
         let edition = ledger.edition();
         ledger.begin_sweep(&ledger.raw().0, Vec::new(), 2).await.unwrap();
         ledger.undo(1, Bytes::from_static(b"position")).await.unwrap();

@@ -350,7 +350,7 @@ mod tests {
     use crate::store::MemberAndClusterId;
     use crate::store::ledger::records::BLOCKS;
 
-    fn home(path: &std::path::Path) -> LedgerOpenOptions {
+    fn open_options(path: &std::path::Path) -> LedgerOpenOptions {
         let identity = MemberAndClusterId { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
         let folder = Arc::new(DataDir::open(path, &identity).unwrap());
         LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))
@@ -359,28 +359,25 @@ mod tests {
     #[tokio::test]
     async fn a_snapshot_that_fails_to_install_is_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let ledger = Ledger::open(home(dir.path())).unwrap();
-        let ready = ledger.stage().await.unwrap().finish(None, None, LedgerState::empty()).await.unwrap();
+        let ledger = Ledger::open(open_options(dir.path())).unwrap();
+        let staged = ledger.stage().await.unwrap().finish(None, None, LedgerState::empty()).await.unwrap();
         assert!(dir.path().join("ledger-2").exists());
-        // What stands where the new file is written.
+        // A directory in place of the temporary file makes the installation fail.
         std::fs::create_dir(dir.path().join("ledger.json.new")).unwrap();
-        ready.install().await.unwrap_err();
+        staged.install().await.unwrap_err();
         assert!(!dir.path().join("ledger-2").exists());
     }
 
     #[tokio::test]
     async fn a_partial_snapshot_does_not_open_as_a_ledger() {
         let dir = tempfile::tempdir().unwrap();
-        let home = home(dir.path());
-        let ledger = Ledger::open(home.clone()).unwrap();
+        let options = open_options(dir.path());
+        let ledger = Ledger::open(options.clone()).unwrap();
         let mut ops = WriteOps::new();
         ops.put(BLOCKS, 1_u64.to_be_bytes(), vec![1]);
         ledger.write(ops, Durability::Synced).await.unwrap();
         drop(ledger);
-        let refused = Ledger::open(home).map(drop).unwrap_err();
-        assert!(
-            refused.to_string().contains("applied up to entry 0, but has blocks up to entry 1"),
-            "{refused}"
-        );
+        let error = Ledger::open(options).map(drop).unwrap_err();
+        assert!(error.to_string().contains("applied up to entry 0, but has blocks up to entry 1"), "{error}");
     }
 }

@@ -271,19 +271,19 @@ mod tests {
         Flushed,
     }
 
-    /// A disk that waits for leave before each write and notes what it did.
-    struct Disk {
-        leave: std_mpsc::Receiver<Result<(), Error>>,
+    /// A disk that blocks each write until the test sends its result, and records what it did.
+    struct MockDisk {
+        results: std_mpsc::Receiver<Result<(), Error>>,
         events: Arc<Mutex<Vec<Event>>>,
     }
 
-    impl WriteBatchSink for Disk {
+    impl WriteBatchSink for MockDisk {
         fn write(
             &mut self,
             ops: &mut dyn Iterator<Item = &WriteOps>,
             durability: Durability,
         ) -> Result<(), Error> {
-            self.leave.recv().unwrap()?;
+            self.results.recv().unwrap()?;
             self.events.lock().push(Event::Wrote(ops.count(), durability));
             Ok(())
         }
@@ -294,58 +294,57 @@ mod tests {
         }
     }
 
-    struct Bench {
-        leave: std_mpsc::Sender<Result<(), Error>>,
+    struct TestWriter {
+        results: std_mpsc::Sender<Result<(), Error>>,
         events: Arc<Mutex<Vec<Event>>>,
         fatal: Arc<Mutex<Option<Error>>>,
         handle: WriterHandle,
         thread: JoinHandle<Result<(), Error>>,
     }
 
-    fn bench() -> Bench {
-        let (leave, permits) = std_mpsc::channel();
+    fn start_writer() -> TestWriter {
+        let (results, receiver) = std_mpsc::channel();
         let (events, fatal) = (Arc::default(), Arc::new(Mutex::new(None)));
-        let disk = Disk { leave: permits, events: Arc::clone(&events) };
+        let disk = MockDisk { results: receiver, events: Arc::clone(&events) };
         let hook = Arc::clone(&fatal);
         let on_fatal = move |error: &Error| *hook.lock() = Some(error.clone());
         let (handle, thread) = Writer::start_with(disk, DatabaseKind::Log, on_fatal).unwrap();
-        Bench { leave, events, fatal, handle, thread }
+        TestWriter { results, events, fatal, handle, thread }
     }
 
-    impl Bench {
+    impl TestWriter {
         async fn queue(&self, number: usize, durability: Durability) {
             let mut ops = WriteOps::new();
             ops.put(A, [0], vec![0]);
             let events = Arc::clone(&self.events);
-            let note = move |result: Result<(), Error>| {
+            let record_answer = move |result: Result<(), Error>| {
                 events.lock().push(Event::Answered(number, result.is_ok()));
             };
-            self.handle.write_then(ops, durability, note).await.unwrap();
+            self.handle.write_then(ops, durability, record_answer).await.unwrap();
         }
     }
 
-    fn full() -> Error {
+    fn disk_full() -> Error {
         Error::DiskFull { path: "disk".into(), reason: "No space left on device".into() }
     }
 
     #[tokio::test]
     async fn nothing_is_answered_before_it_is_written_and_synced() {
-        let bench = bench();
+        let writer = start_writer();
         for number in 0..5 {
             let synced = number == 3;
-            bench.queue(number, if synced { Durability::Synced } else { Durability::Buffered }).await;
+            writer.queue(number, if synced { Durability::Synced } else { Durability::Buffered }).await;
         }
-        bench.handle.close().await;
-        assert_eq!(*bench.events.lock(), [], "the disk has written nothing yet");
-        // The first batch has whatever was queued when the thread looked; permits for the worst case. It may have ended
-        // before it takes all.
+        writer.handle.close().await;
+        assert_eq!(*writer.events.lock(), [], "the disk has written nothing yet");
+        // The batching depends on timing, so allow five writes. The thread may exit before it uses them all.
         for _ in 0..5 {
-            let _ = bench.leave.send(Ok(()));
+            let _ = writer.results.send(Ok(()));
         }
-        bench.thread.join().unwrap().unwrap();
+        writer.thread.join().unwrap().unwrap();
 
         let (mut written, mut answered, mut synced) = (0, 0, false);
-        for event in bench.events.lock().iter() {
+        for event in writer.events.lock().iter() {
             match event {
                 Event::Wrote(count, durability) => {
                     written += count;
@@ -359,63 +358,63 @@ mod tests {
                 Event::Flushed => assert_eq!((written, answered), (5, 5), "flushed at the end"),
             }
         }
-        assert_eq!(bench.events.lock().last(), Some(&Event::Flushed));
+        assert_eq!(writer.events.lock().last(), Some(&Event::Flushed));
     }
 
     #[tokio::test]
     async fn writes_that_wait_together_share_one_sync() {
-        let bench = bench();
-        bench.queue(0, Durability::Synced).await;
-        // The thread holds the first write before the closed disk; or takes all at once. Either way:
+        let writer = start_writer();
+        writer.queue(0, Durability::Synced).await;
+        // The thread either blocks on the first write alone, or takes all in one batch.
         for number in 1..100 {
-            bench.queue(number, Durability::Synced).await;
+            writer.queue(number, Durability::Synced).await;
         }
-        bench.handle.close().await;
-        let _ = bench.leave.send(Ok(()));
-        let _ = bench.leave.send(Ok(()));
-        let events = Arc::clone(&bench.events);
-        drop(bench.leave);
-        bench.thread.join().unwrap().unwrap();
+        writer.handle.close().await;
+        let _ = writer.results.send(Ok(()));
+        let _ = writer.results.send(Ok(()));
+        let events = Arc::clone(&writer.events);
+        drop(writer.results);
+        writer.thread.join().unwrap().unwrap();
         let writes = events.lock().iter().filter(|event| matches!(event, Event::Wrote(..))).count();
         assert!(writes <= 2, "{writes} syncs for 100 writes");
     }
 
     #[tokio::test]
     async fn after_a_failed_write_nothing_more_is_written() {
-        let bench = bench();
-        bench.queue(0, Durability::Buffered).await;
-        bench.leave.send(Err(full())).unwrap();
-        let waiting = bench.handle.write(WriteOps::new(), Durability::Buffered).await;
-        assert_eq!(waiting, Err(full()), "queued behind the failure");
-        // The thread has ended, and nobody gave leave for another write.
-        assert_eq!(bench.thread.join().unwrap(), Err(full()));
-        assert_eq!(bench.handle.write(WriteOps::new(), Durability::Synced).await, Err(full()));
-        assert_eq!(*bench.events.lock(), [Event::Answered(0, false)]);
-        assert_eq!(*bench.fatal.lock(), Some(full()), "the node was told to stop");
+        let writer = start_writer();
+        writer.queue(0, Durability::Buffered).await;
+        writer.results.send(Err(disk_full())).unwrap();
+        let waiting = writer.handle.write(WriteOps::new(), Durability::Buffered).await;
+        assert_eq!(waiting, Err(disk_full()), "queued behind the failure");
+        // The thread exits without attempting another write.
+        assert_eq!(writer.thread.join().unwrap(), Err(disk_full()));
+        assert_eq!(writer.handle.write(WriteOps::new(), Durability::Synced).await, Err(disk_full()));
+        assert_eq!(*writer.events.lock(), [Event::Answered(0, false)]);
+        assert_eq!(*writer.fatal.lock(), Some(disk_full()), "the fatal-error callback has run");
     }
 
     #[tokio::test]
     async fn a_panic_in_a_callback_stops_the_node() {
-        let bench = bench();
-        bench.leave.send(Ok(())).unwrap();
-        bench
+        let writer = start_writer();
+        writer.results.send(Ok(())).unwrap();
+        writer
             .handle
             .write_then(WriteOps::new(), Durability::Buffered, |_| panic!("on purpose"))
             .await
             .unwrap();
-        let broken = Error::Panicked { store: "log" };
-        assert_eq!(bench.thread.join().unwrap(), Err(broken.clone()));
-        assert_eq!(*bench.fatal.lock(), Some(broken.clone()));
-        assert_eq!(bench.handle.write(WriteOps::new(), Durability::Buffered).await, Err(broken));
+        let panicked = Error::Panicked { store: "log" };
+        assert_eq!(writer.thread.join().unwrap(), Err(panicked.clone()));
+        assert_eq!(*writer.fatal.lock(), Some(panicked.clone()));
+        assert_eq!(writer.handle.write(WriteOps::new(), Durability::Buffered).await, Err(panicked));
     }
 
     #[tokio::test]
     async fn a_closed_writer_rejects_writes() {
-        let bench = bench();
-        bench.handle.close().await;
-        bench.thread.join().unwrap().unwrap();
-        let refused = bench.handle.write(WriteOps::new(), Durability::Buffered).await;
-        assert_eq!(refused, Err(Error::Closed { store: "log" }));
-        assert_eq!(*bench.fatal.lock(), None, "closing is no failure");
+        let writer = start_writer();
+        writer.handle.close().await;
+        writer.thread.join().unwrap().unwrap();
+        let result = writer.handle.write(WriteOps::new(), Durability::Buffered).await;
+        assert_eq!(result, Err(Error::Closed { store: "log" }));
+        assert_eq!(*writer.fatal.lock(), None, "closing is no failure");
     }
 }

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
     use crate::testing::{World, after};
 
-    fn known(alarm: &str, until: u64) -> Acknowledgement {
+    fn acknowledgement(alarm: &str, until: u64) -> Acknowledgement {
         let (member, by) = ("n4".into(), "07".repeat(32));
         let until_millis = after(until).millis();
         Acknowledgement { member, alarm: alarm.into(), until_millis, by, comment: "gone".into() }
@@ -182,7 +182,7 @@ mod tests {
     fn acknowledging_old_servers_reaches_their_alert() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
-        let alarm = Acknowledgement { member: String::new(), ..known("old-servers", 10) };
+        let alarm = Acknowledgement { member: String::new(), ..acknowledgement("old-servers", 10) };
         metrics::with_local_recorder(&recorder, || {
             Acknowledgements::open(folder.path(), &world.view).set(alarm, after(0)).unwrap();
         });
@@ -195,17 +195,17 @@ mod tests {
     fn an_acknowledgement_outlives_restarts_until_its_time() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let open = || Acknowledgements::open(folder.path(), &world.view);
-        let words = |all: Vec<v1::Acknowledgement>| all.into_iter().map(|one| one.alarm).collect::<Vec<_>>();
-        let kept = open();
+        let names = |all: Vec<v1::Acknowledgement>| all.into_iter().map(|one| one.alarm).collect::<Vec<_>>();
+        let stored = open();
         for alarm in ["no-answer", "disk", "behind"] {
-            kept.set(known(alarm, 10), after(0)).unwrap();
+            stored.set(acknowledgement(alarm, 10), after(0)).unwrap();
         }
-        kept.set(known("disk", 20), after(0)).unwrap();
-        kept.set(known("behind", 0), after(0)).unwrap();
-        drop(kept);
-        assert_eq!(words(open().all(after(5))), ["no-answer", "disk"]);
-        assert_eq!(words(open().all(after(10))), ["disk"]);
+        stored.set(acknowledgement("disk", 20), after(0)).unwrap();
+        stored.set(acknowledgement("behind", 0), after(0)).unwrap();
+        drop(stored);
+        assert_eq!(names(open().all(after(5))), ["no-answer", "disk"]);
+        assert_eq!(names(open().all(after(10))), ["disk"]);
         std::fs::write(folder.path().join(FILE_NAME), "{").unwrap();
-        assert_eq!(words(open().all(after(5))), Vec::<String>::new());
+        assert_eq!(names(open().all(after(5))), Vec::<String>::new());
     }
 }

@@ -191,11 +191,11 @@ mod tests {
 
     #[test]
     fn counts_cover_sixty_minutes_and_separate_entries_before_the_start() {
-        let mut counted = Counters::default();
-        counted.add(&block(&[Verdict::Released, Verdict::Refused])(100), false);
-        counted.add(&block(&[Verdict::Released])(101), false);
-        counted.add(&block(&[Verdict::Expired, Verdict::Withdrawn, Verdict::Released])(160), true);
-        let recent = counted.recent(Timestamp::from_millis(160 * MINUTE_MILLIS).unwrap());
+        let mut counters = Counters::default();
+        counters.add(&block(&[Verdict::Released, Verdict::Refused])(100), false);
+        counters.add(&block(&[Verdict::Released])(101), false);
+        counters.add(&block(&[Verdict::Expired, Verdict::Withdrawn, Verdict::Released])(160), true);
+        let recent = counters.recent(Timestamp::from_millis(160 * MINUTE_MILLIS).unwrap());
         assert_eq!(recent.last_hour, [2, 0, 1, 1], "minute 100 is an hour ago");
         assert_eq!(recent.since_start, [1, 0, 1, 1]);
         assert_eq!((recent.minutes.len(), recent.minutes[0], recent.minutes[59]), (60, 1, 3));
@@ -211,11 +211,11 @@ mod tests {
 
     #[test]
     fn entries_of_any_time_take_no_more_memory_than_two_hours() {
-        let (mut counted, released) = (Counters::default(), block(&[Verdict::Released]));
+        let (mut counters, released) = (Counters::default(), block(&[Verdict::Released]));
         for minute in 0..1000 {
-            counted.add(&released(minute * 7), true);
+            counters.add(&released(minute * 7), true);
         }
-        assert_eq!(counted.minutes.len() as u64, 2 * MINUTES_PER_HOUR);
-        assert_eq!(counted.since_start[0], 1000);
+        assert_eq!(counters.minutes.len() as u64, 2 * MINUTES_PER_HOUR);
+        assert_eq!(counters.since_start[0], 1000);
     }
 }

@@ -92,38 +92,38 @@ mod tests {
     #[tokio::test]
     async fn many_viewers_share_one_polling_round() {
         let (world, calls) = (World::new(), Cell::new(0));
-        let ask = |_, _| {
+        let query = |_, _| {
             calls.set(calls.get() + 1);
             async { Err("not now".to_owned()) }
         };
-        let (mut members, now) = (MemberStatusCache::default(), Instant::now());
+        let (mut cache, now) = (MemberStatusCache::default(), Instant::now());
         for _ in 0..10 {
-            let asked = members.get_or_poll(&world.view, now, ask).await;
-            assert_eq!(asked.len(), 4);
+            let statuses = cache.get_or_poll(&world.view, now, query).await;
+            assert_eq!(statuses.len(), 4);
         }
         assert_eq!(calls.get(), 4);
         // The answers have the time of their arrival.
-        members.get_or_poll(&world.view, Instant::now() + CACHE_LIFETIME, ask).await;
+        cache.get_or_poll(&world.view, Instant::now() + CACHE_LIFETIME, query).await;
         assert_eq!(calls.get(), 8);
     }
 
     #[tokio::test]
     async fn a_silent_member_is_waited_for_once() {
         let (world, calls) = (World::new(), Cell::new(0));
-        let silent = Barrier::new(world.view.members().len());
-        let ask = |_: u16, patience: Duration| {
+        let barrier = Barrier::new(world.view.members().len());
+        let query = |_: u16, query_timeout: Duration| {
             calls.set(calls.get() + 1);
-            assert_eq!(patience, RESPONSE_TIMEOUT);
-            // Nobody's time is over before all are waited for.
+            assert_eq!(query_timeout, RESPONSE_TIMEOUT);
+            // No query ends before all have started.
             async {
-                silent.wait().await;
+                barrier.wait().await;
                 Err("no answer".to_owned())
             }
         };
-        let (mut members, started) = (MemberStatusCache::default(), Instant::now());
-        let looked = timeout(Duration::from_secs(20), members.get_or_poll(&world.view, started, ask));
-        assert_eq!(looked.await.expect("all at once").len(), 4);
-        members.get_or_poll(&world.view, started, ask).await;
-        assert_eq!(calls.get(), 4, "what they brought is kept");
+        let (mut cache, started) = (MemberStatusCache::default(), Instant::now());
+        let poll = timeout(Duration::from_secs(20), cache.get_or_poll(&world.view, started, query));
+        assert_eq!(poll.await.expect("all members are queried concurrently").len(), 4);
+        cache.get_or_poll(&world.view, started, query).await;
+        assert_eq!(calls.get(), 4, "the failures are cached too");
     }
 }

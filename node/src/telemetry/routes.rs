@@ -284,11 +284,11 @@ mod tests {
 
     #[test]
     fn only_a_loopback_host_header_is_accepted() {
-        let here = ["localhost", "LOCALHOST:9000", "127.0.0.1:7501", "127.9.9.9", "[::1]", "[::1]:7501"];
-        for host in here {
+        let loopback = ["localhost", "LOCALHOST:9000", "127.0.0.1:7501", "127.9.9.9", "[::1]", "[::1]:7501"];
+        for host in loopback {
             assert_eq!(status_for(&[host], "/"), StatusCode::OK, "{host}");
         }
-        let elsewhere = [
+        let foreign = [
             "evil.example",
             "localhost.evil.example",
             "10.0.0.1:7501",
@@ -296,7 +296,7 @@ mod tests {
             "127.0.0.1@evil.example",
             "a@localhost",
         ];
-        for host in elsewhere {
+        for host in foreign {
             assert_eq!(status_for(&[host], "/"), StatusCode::MISDIRECTED_REQUEST, "{host}");
         }
         for hosts in [&[][..], &["localhost", "localhost"], &["local host"], &[""]] {

@@ -268,17 +268,17 @@ mod tests {
     #[test]
     fn an_expired_ca_does_not_hide_the_next_expiry() {
         let anchors = [anchor("Young", after(30)), anchor("Old", after(10)), anchor("Aging", after(20))];
-        let told = [0, 10, 20, 40].map(|now| next_expiry(&anchors, after(now)));
-        assert_eq!(told, [10, 20, 30, 30].map(|end| Some(after(end))));
+        let expiries = [0, 10, 20, 40].map(|now| next_expiry(&anchors, after(now)));
+        assert_eq!(expiries, [10, 20, 30, 30].map(|end| Some(after(end))));
         assert_eq!(next_expiry(&[], after(0)), None);
     }
 
     #[test]
     fn a_members_silence_and_return_are_each_reported_once() {
         let mut silence = SilenceTracker::default();
-        let heard = [true, false, true, false, false, false, false, true, true];
-        let news = heard.map(|heard| silence.record(3, heard, 2));
+        let answered = [true, false, true, false, false, false, false, true, true];
+        let changes = answered.map(|answered| silence.record(3, answered, 2));
         let (silent, back) = (Some(false), Some(true));
-        assert_eq!(news, [None, None, None, None, silent, None, None, back, None]);
+        assert_eq!(changes, [None, None, None, None, silent, None, None, back, None]);
     }
 }

@@ -154,9 +154,9 @@ mod tests {
     use super::*;
     use crate::testing::after;
 
-    fn epoch(claim: Responsibility) -> Epoch {
+    fn epoch(responsibility: Responsibility) -> Epoch {
         Epoch {
-            responsibility: claim,
+            responsibility,
             skew: Span::from_seconds(10),
             log_time: after(110),
             has_revocations: true,
@@ -167,11 +167,11 @@ mod tests {
 
     #[test]
     fn each_obstacle_is_named() {
-        let well = epoch(Responsibility::Decides);
+        let healthy = epoch(Responsibility::Decides);
         for (epoch, obstacle) in [
-            (Epoch { log_time: after(111), ..well }, Obstacle::LogAhead(after(111))),
-            (Epoch { has_revocations: false, ..well }, Obstacle::Revocations),
-            (Epoch { missing_leaves: 1, ..well }, Obstacle::ShortLog(1)),
+            (Epoch { log_time: after(111), ..healthy }, Obstacle::LogAhead(after(111))),
+            (Epoch { has_revocations: false, ..healthy }, Obstacle::Revocations),
+            (Epoch { missing_leaves: 1, ..healthy }, Obstacle::ShortLog(1)),
             (epoch(Responsibility::Ended(after(90))), Obstacle::Ended(after(90))),
             (epoch(Responsibility::Excludes(after(900))), Obstacle::BeforeBoundary(after(900))),
             (epoch(Responsibility::Starts(after(181))), Obstacle::AwaitsStart(after(181))),
@@ -191,17 +191,17 @@ mod tests {
 
     #[test]
     fn the_previous_epoch_counts_until_the_start() {
-        let well = epoch(Responsibility::Decides);
-        let waits = |start, previous| {
+        let healthy = epoch(Responsibility::Decides);
+        let obstacle_before = |start, previous| {
             obstacle_in(&[epoch(Responsibility::Starts(after(start))), previous], after(100))
         };
-        assert_eq!(waits(900, well), None);
+        assert_eq!(obstacle_before(900, healthy), None);
         for (start, previous) in [
-            (140, Epoch { log_time: after(900), ..well }),
+            (140, Epoch { log_time: after(900), ..healthy }),
             (140, epoch(Responsibility::Ended(after(90)))),
-            (900, Epoch { has_leader_and_share: false, ..well }),
+            (900, Epoch { has_leader_and_share: false, ..healthy }),
         ] {
-            assert_eq!(waits(start, previous), Some(Obstacle::AwaitsStart(after(start))));
+            assert_eq!(obstacle_before(start, previous), Some(Obstacle::AwaitsStart(after(start))));
         }
     }
 }

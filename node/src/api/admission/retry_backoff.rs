@@ -101,86 +101,83 @@ fn insert_bounded<K: Eq + Hash>(
 mod tests {
     use super::*;
 
+    const NO_PENALTY: RejectionDelays =
+        RejectionDelays { response_delay: Duration::ZERO, retry_delay: BASE_RETRY_DELAY };
+
     fn millis(millis: u64) -> Duration {
         Duration::from_millis(millis)
     }
 
     #[test]
     fn a_client_that_honours_the_retry_delay_is_never_slowed() {
-        let mut refusals = RejectedClients::new(10);
+        let mut clients = RejectedClients::new(10);
         let mut now = Instant::now();
         for _ in 0..1000 {
-            let refusal = refusals.record_rejection(1, 1, now);
-            assert_eq!(
-                refusal,
-                RejectionDelays { response_delay: Duration::ZERO, retry_delay: BASE_RETRY_DELAY }
-            );
-            now += refusal.retry_delay;
+            let delays = clients.record_rejection(1, 1, now);
+            assert_eq!(delays, NO_PENALTY);
+            now += delays.retry_delay;
         }
     }
 
     #[test]
     fn early_retries_slow_only_their_source() {
-        let mut refusals = RejectedClients::new(10);
+        let mut clients = RejectedClients::new(10);
         let now = Instant::now();
         assert_eq!(
-            refusals.record_rejection(1, 1, now).response_delay,
+            clients.record_rejection(1, 1, now).response_delay,
             Duration::ZERO,
-            "the first is an answer at once"
+            "the first rejection is immediate"
         );
-        let next = refusals.record_rejection(1, 1, now + millis(50));
-        assert_eq!(next.response_delay, BASE_RETRY_DELAY, "who does not wait is made to wait");
+        let next = clients.record_rejection(1, 1, now + millis(50));
+        assert_eq!(next.response_delay, BASE_RETRY_DELAY, "the rejection of an early retry is delayed");
         let now = now + millis(50);
-        let holds: Vec<_> = (2..=100).map(|_| refusals.record_rejection(1, 1, now).response_delay).collect();
-        assert_eq!(holds[0], BASE_RETRY_DELAY);
-        assert_eq!(holds[97..], [millis(495), millis(500)], "one after the other, so long apart");
+        let delays: Vec<_> = (2..=100).map(|_| clients.record_rejection(1, 1, now).response_delay).collect();
+        assert_eq!(delays[0], BASE_RETRY_DELAY);
+        assert_eq!(delays[97..], [millis(495), millis(500)], "each early retry adds one penalty step");
 
         for _ in 0..350 {
-            refusals.record_rejection(1, 1, now);
+            clients.record_rejection(1, 1, now);
         }
         assert_eq!(
-            refusals.record_rejection(1, 1, now).retry_delay,
+            clients.record_rejection(1, 1, now).retry_delay,
             BASE_RETRY_DELAY + millis(450 * 5 + 5),
-            "it names a longer time"
+            "the retry delay includes the penalty"
         );
-        // Another client of the same source has its first refusal at once, and is told of the wait that there is.
-        let other = refusals.record_rejection(1, 2, now);
+        // Another client's first rejection is immediate, but its retry delay includes the source's penalty.
+        let other = clients.record_rejection(1, 2, now);
         assert!(other.response_delay.is_zero() && other.retry_delay > millis(2000), "{other:?}");
-        assert_eq!(
-            refusals.record_rejection(2, 1, now),
-            RejectionDelays { response_delay: Duration::ZERO, retry_delay: BASE_RETRY_DELAY }
-        );
+        assert_eq!(clients.record_rejection(2, 1, now), NO_PENALTY);
     }
 
     #[test]
     fn the_penalty_is_bounded_and_decays() {
-        let mut refusals = RejectedClients::new(10);
+        let mut clients = RejectedClients::new(10);
         let now = Instant::now();
-        let holds: Vec<_> =
-            (0..10_000).map(|_| refusals.record_rejection(1, 1, now).response_delay).collect();
-        assert_eq!(holds.iter().max(), Some(&MAX_PENALTY));
-        // The last one was told to wait until all of it is over.
-        let after = refusals.record_rejection(1, 1, now + MAX_PENALTY + BASE_RETRY_DELAY + MAX_PENALTY);
-        assert_eq!(after, RejectionDelays { response_delay: Duration::ZERO, retry_delay: BASE_RETRY_DELAY });
+        let delays: Vec<_> =
+            (0..10_000).map(|_| clients.record_rejection(1, 1, now).response_delay).collect();
+        assert_eq!(delays.iter().max(), Some(&MAX_PENALTY));
+        // The last rejection was delayed by the penalty, and its retry delay included the penalty again.
+        let after = clients.record_rejection(1, 1, now + MAX_PENALTY + BASE_RETRY_DELAY + MAX_PENALTY);
+        assert_eq!(after, NO_PENALTY);
     }
 
     #[test]
     fn memory_is_bounded() {
-        let mut refusals = RejectedClients::new(2);
+        let mut clients = RejectedClients::new(2);
         let now = Instant::now();
         for source in 0..100 {
             for _ in 0..3 {
-                refusals.record_rejection(source, 1, now);
+                clients.record_rejection(source, 1, now);
             }
         }
-        assert_eq!((refusals.retry_at.len(), refusals.penalty_ends_at.len()), (2, 2));
+        assert_eq!((clients.retry_at.len(), clients.penalty_ends_at.len()), (2, 2));
         let later = now + millis(10_000);
-        refusals.record_rejection(100, 1, later);
-        refusals.record_rejection(100, 1, later);
+        clients.record_rejection(100, 1, later);
+        clients.record_rejection(100, 1, later);
         assert_eq!(
-            (refusals.retry_at.len(), refusals.penalty_ends_at.len()),
+            (clients.retry_at.len(), clients.penalty_ends_at.len()),
             (1, 1),
-            "what is over is forgotten"
+            "expired entries are dropped"
         );
     }
 }

@@ -220,18 +220,18 @@ mod tests {
 
     #[tokio::test]
     async fn an_export_pauses_only_while_verdicts_are_produced() {
-        const WORK: Duration = Duration::from_millis(10);
+        const CHUNK_TIME: Duration = Duration::from_millis(10);
         let verdicts = Arc::new(AtomicU64::new(0));
-        let counted = Arc::clone(&verdicts);
-        let chunks = stream::iter(0..3).inspect(|_| std::thread::sleep(WORK)).boxed();
+        let counter = Arc::clone(&verdicts);
+        let chunks = stream::iter(0..3).inspect(|_| std::thread::sleep(CHUNK_TIME)).boxed();
         let mut export =
-            throttle_stream(chunks, BackgroundThrottle::new(move || counted.load(Ordering::SeqCst)));
+            throttle_stream(chunks, BackgroundThrottle::new(move || counter.load(Ordering::SeqCst)));
         for chunk in 0..2 {
             assert_eq!(export.next().now_or_never(), Some(Some(chunk)));
         }
         verdicts.store(100, Ordering::SeqCst);
-        let began = Instant::now();
+        let start = Instant::now();
         assert_eq!(export.next().await, Some(2));
-        assert!(began.elapsed() >= 24 * WORK);
+        assert!(start.elapsed() >= 24 * CHUNK_TIME);
     }
 }

@@ -168,17 +168,16 @@ mod tests {
     fn a_cursor_round_trips_and_malformed_ones_are_rejected() {
         assert_eq!(read_cursor(&write_cursor(7, 3)), Some((7, 3)));
         assert_eq!(read_cursor(&write_cursor(u64::MAX, u32::MAX)), Some((u64::MAX, u32::MAX)));
-        for wrong in [&[0; 11][..], &[0; 13], b"x"] {
-            assert_eq!(read_cursor(wrong), None);
+        for malformed in [&[0; 11][..], &[0; 13], b"x"] {
+            assert_eq!(read_cursor(malformed), None);
         }
-        let asked = |limit, verdict, cursor: &[u8]| {
+        let parses = |limit, verdict, cursor: &[u8]| {
             let cursor = cursor.to_vec();
             ListQuery::parse(&ListExchangesRequest { limit, verdict, cursor, ..Default::default() }).is_ok()
         };
-        assert!(asked(1, 0, b"") && asked(MAX_PAGE_SIZE, 4, &write_cursor(1, 0)));
-        assert!(
-            !asked(0, 0, b"") && !asked(MAX_PAGE_SIZE + 1, 0, b"") && !asked(1, 5, b"") && !asked(1, 0, b"x")
-        );
+        assert!(parses(1, 0, b"") && parses(MAX_PAGE_SIZE, 4, &write_cursor(1, 0)));
+        assert!(!parses(0, 0, b"") && !parses(MAX_PAGE_SIZE + 1, 0, b""));
+        assert!(!parses(1, 5, b"") && !parses(1, 0, b"x"));
     }
 
     #[tokio::test]

@@ -160,9 +160,9 @@ mod tests {
             unsent.by_ref().take(if is_late { 2 } else { 3 }).for_each(Result::unwrap);
             let unsent = is_late.then_some(unsent);
 
-            let (whole, body) = peek(Body::new(StreamBody::new(UnboundedReceiverStream::new(frames)))).await;
+            let (peeked, body) = peek(Body::new(StreamBody::new(UnboundedReceiverStream::new(frames)))).await;
             unsent.into_iter().flatten().for_each(Result::unwrap);
-            assert_eq!(whole, is_seen.then(|| parts.concat().into()));
+            assert_eq!(peeked, is_seen.then(|| parts.concat().into()));
             assert_eq!(body.collect().await.unwrap().to_bytes(), parts.concat());
         }
     }

@@ -222,25 +222,25 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    /// A member's answer; none if it hangs.
-    type Script = Option<Result<State, Status>>;
+    /// `None` if the member hangs.
+    type MockResponse = Option<Result<State, Status>>;
 
-    const UNDECIDED: Script = Some(Ok(State::Undecided));
-    const RELEASED: Script = Some(Ok(State::Released));
+    const UNDECIDED: MockResponse = Some(Ok(State::Undecided));
+    const RELEASED: MockResponse = Some(Ok(State::Released));
 
     fn peer(world: &World, member: usize) -> Peer {
-        // No call is made on it.
+        // The channel is never used.
         let channel = Endpoint::from_static("http://member.invalid").connect_lazy();
         let member = world.view.members()[member].clone();
         Peer { member, epoch: 0, is_current: true, streams: channel.clone(), channel, holdings: None }
     }
 
-    fn rejection(reason: &'static str) -> Script {
+    fn rejection(reason: &'static str) -> MockResponse {
         Some(Err(error::precondition(reason, "rejected".into(), &[])))
     }
 
     /// Forwards to these members of a cluster of four, in this order. Returns the answer and how many were asked.
-    async fn forward(members: &[(usize, Script)]) -> (Result<State, Code>, usize) {
+    async fn forward(members: &[(usize, MockResponse)]) -> (Result<State, Code>, usize) {
         let world = World::new();
         let forwarder = RequestForwarder {
             peers: members.iter().map(|(member, _)| peer(&world, *member)).collect(),
@@ -248,7 +248,7 @@ mod tests {
             tally: ResponseTally::new(Arc::new(world.trust()), 0..1),
             fallback_error: error::unavailable("retry"),
         };
-        let scripts = Mutex::new(members.iter());
+        let responses = Mutex::new(members.iter());
         let released = Outcome {
             token: world.token(&world.exchange(1), Verdict::Released).to_bytes().to_vec(),
             evidence: world.command(1, Verdict::Released).evidence.unwrap(),
@@ -256,16 +256,16 @@ mod tests {
         };
         let call = |_, _| {
             let released = released.clone();
-            let script = scripts.lock().next().unwrap().1.clone();
+            let response = responses.lock().next().unwrap().1.clone();
             async move {
-                let Some(state) = script else { return pending().await };
+                let Some(state) = response else { return pending().await };
                 Ok(Response::new(Outcome { state: state?.into(), ..released }))
             }
         };
         let request = PartyRequest { nro: world.nro(1).bytes().to_vec(), ..PartyRequest::default() };
-        let answer = forwarder.forward(request, Duration::from_secs(60), false, call).await;
-        let answer = answer.map(|response| response.get_ref().state()).map_err(|status| status.code());
-        (answer, members.len() - scripts.lock().len())
+        let result = forwarder.forward(request, Duration::from_secs(60), false, call).await;
+        let result = result.map(|response| response.get_ref().state()).map_err(|status| status.code());
+        (result, members.len() - responses.lock().len())
     }
 
     #[tokio::test]
@@ -331,11 +331,11 @@ mod tests {
     #[tokio::test]
     async fn a_forwarded_watch_passes_on_no_rejection() {
         let sent = [Ok(Outcome::default()), Err(error::too_late(Timestamp::EPOCH, Timestamp::EPOCH))];
-        let passed: Vec<_> = verify_watch_stream(futures::stream::iter(sent), |_| true)
+        let forwarded: Vec<_> = verify_watch_stream(futures::stream::iter(sent), |_| true)
             .map_err(|status| status.code())
             .collect()
             .await;
-        assert_eq!(passed, [Ok(Outcome::default()), Err(Code::Unavailable)]);
+        assert_eq!(forwarded, [Ok(Outcome::default()), Err(Code::Unavailable)]);
     }
 
     #[tokio::test]

@@ -282,8 +282,8 @@ pub(crate) mod tests {
             match read(&bytes) {
                 Ok(claims) => {
                     let found: Vec<ExchangeId> = claims.exchanges().map(Result::unwrap).collect();
-                    let shown: Vec<String> = found.iter().map(|id| hex::encode(id.as_bytes())).collect();
-                    assert_eq!(vector["exchanges"], serde_json::json!(shown));
+                    let hex_ids: Vec<String> = found.iter().map(|id| hex::encode(id.as_bytes())).collect();
+                    assert_eq!(vector["exchanges"], serde_json::json!(hex_ids));
                     assert_eq!(vector["since"], claims.since.millis());
                     assert_eq!(MailIdFile::encode(claims.since, found), bytes);
                 }
@@ -297,36 +297,36 @@ pub(crate) mod tests {
     #[test]
     fn claims_pass_on_only_unlisted_exchanges() {
         let even: Vec<ExchangeId> = (0..5000).map(|number| id(2 * number)).collect();
-        let held = claims(after(10), &even);
+        let even_claims = claims(after(10), &even);
         for number in 0..10_000 {
-            assert_eq!(held.leaves(&id(number), after(11)), number % 2 == 1, "{number}");
+            assert_eq!(even_claims.leaves(&id(number), after(11)), number % 2 == 1, "{number}");
         }
-        assert!(!held.leaves(&id(1), after(10)), "they say nothing of that time");
-        assert_eq!(held.exchanges().count(), even.len());
-        assert!(held.piece(u64::MAX, 10).unwrap().is_empty());
+        assert!(!even_claims.leaves(&id(1), after(10)), "the claims cover only later mails");
+        assert_eq!(even_claims.exchanges().count(), even.len());
+        assert!(even_claims.piece(u64::MAX, 10).unwrap().is_empty());
     }
 
     #[test]
     fn an_exchange_is_kept_unless_a_quorum_passes_it_on() {
-        // Each exchange is claimed by the members whose bits its number has.
-        let of = |member: u16, since| {
+        // Member `i` claims the exchanges whose number has bit `i` set.
+        let claims_of = |member: u16, since| {
             let own: Vec<_> = (0..16).filter(|number| number & (1 << member) != 0).map(id).collect();
             Arc::new(claims(after(since), &own))
         };
         for times in [&[0, 0, 0, 0][..], &[0, 0, 0], &[0, 0, 9, 0], &[0, 5, 9, 0]] {
-            let all: Vec<_> = (0..).zip(times).map(|(member, since)| of(member, *since)).collect();
-            let kept = KeptMails::by(all.clone(), 3).unwrap();
-            let from = |first| kept.exchanges(&first).unwrap().map(Result::unwrap).collect::<Vec<_>>();
-            let listed = from(ExchangeId::new([0; 32]));
-            let first = kept.since.plus(fairpost_proto::ids::Span::from_seconds(1));
+            let all: Vec<_> = (0..).zip(times).map(|(member, since)| claims_of(member, *since)).collect();
+            let mails = KeptMails::by(all.clone(), 3).unwrap();
+            let ids_from = |first| mails.exchanges(&first).unwrap().map(Result::unwrap).collect::<Vec<_>>();
+            let listed = ids_from(ExchangeId::new([0; 32]));
+            let first = mails.since.plus(fairpost_proto::ids::Span::from_seconds(1));
             for exchange in (0..16).map(id) {
-                let leave = all.iter().filter(|claims| claims.leaves(&exchange, first)).count();
-                assert_eq!(listed.contains(&exchange), leave < 3, "{times:?}");
-                assert_eq!(kept.has(&exchange).unwrap(), leave < 3, "{times:?}");
+                let passing_on = all.iter().filter(|claims| claims.leaves(&exchange, first)).count();
+                assert_eq!(listed.contains(&exchange), passing_on < 3, "{times:?}");
+                assert_eq!(mails.has(&exchange).unwrap(), passing_on < 3, "{times:?}");
             }
-            assert_eq!(from(listed[2]), listed[2..]);
+            assert_eq!(ids_from(listed[2]), listed[2..]);
         }
-        assert!(KeptMails::by(vec![of(0, 0), of(1, 0)], 3).is_none());
+        assert!(KeptMails::by(vec![claims_of(0, 0), claims_of(1, 0)], 3).is_none());
     }
 
     #[test]
@@ -335,8 +335,8 @@ pub(crate) mod tests {
             |number: u64| ExchangeId::from_slice(&[[0; 8], [0; 8], [0; 8], number.to_be_bytes()].concat());
         let multiples =
             |step| Box::new((1..).filter_map(move |it: u64| numbered(it * step)).map(Ok)) as SortedIds<'_>;
-        let first = |least| {
-            merge(vec![multiples(2), multiples(3)], least).take(4).map(|id| id.unwrap().as_bytes()[31])
+        let first = |min_lists| {
+            merge(vec![multiples(2), multiples(3)], min_lists).take(4).map(|id| id.unwrap().as_bytes()[31])
         };
         assert_eq!(first(1).collect::<Vec<_>>(), [2, 3, 4, 6]);
         assert_eq!(first(2).collect::<Vec<_>>(), [6, 12, 18, 24]);

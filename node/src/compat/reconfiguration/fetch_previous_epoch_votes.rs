@@ -179,7 +179,7 @@ mod tests {
     fn one_member_cannot_announce_oversized_claims() {
         let mut sizes = AnnouncedSizes::from([(0, 40 * PIECE), (3, u64::MAX)]);
         assert!(is_plausible(40 * PIECE, &sizes, 1) && !is_plausible(u64::MAX, &sizes, 1));
-        // One that was away claims little, which keeps nobody out.
+        // A member that was offline announces a small size, which must not disqualify the others.
         sizes.extend([(1, 64), (2, 41 * PIECE)]);
         assert!([64, 41 * PIECE, 83 * PIECE].iter().all(|size| is_plausible(*size, &sizes, 1)));
         assert!(!is_plausible(84 * PIECE, &sizes, 1));

@@ -129,31 +129,31 @@ mod tests {
 
     type Callers = Vec<oneshot::Receiver<Result<Vec<CommandResult>, Error>>>;
 
-    /// A call of this member with so many commands; whoever waits for it is added to `callers`.
+    /// A call with `count` commands. The receiver of its reply is added to `callers`.
     fn call(
-        rooms: &MemberQuotas,
+        quotas: &MemberQuotas,
         callers: &mut Callers,
-        from: u16,
+        member: u16,
         count: usize,
     ) -> Result<QueuedCommandBatch, Error> {
-        let demand = ClientCommand { verdict: Verdict::Expired, nro: vec![7; 1000], evidence: None };
-        let commands = vec![Command::Party(demand); count];
-        let room = rooms.reserve(from, &commands)?;
-        let (answer, caller) = oneshot::channel();
+        let command = ClientCommand { verdict: Verdict::Expired, nro: vec![7; 1000], evidence: None };
+        let commands = vec![Command::Party(command); count];
+        let permit = quotas.reserve(member, &commands)?;
+        let (reply, caller) = oneshot::channel();
         callers.push(caller);
-        Ok(QueuedCommandBatch { permit: room, commands, span: Span::none(), reply: answer })
+        Ok(QueuedCommandBatch { permit, commands, span: Span::none(), reply })
     }
 
-    fn from(calls: &[QueuedCommandBatch]) -> Vec<u16> {
+    fn senders(calls: &[QueuedCommandBatch]) -> Vec<u16> {
         calls.iter().map(|call| call.permit.member).collect()
     }
 
     #[test]
     fn an_entry_takes_a_round_trips_commands() {
-        // 12,000 commands a second, for so many milliseconds.
+        // 12,000 commands a second arrive during a round trip of this many milliseconds.
         for round_trip in [1, 10, 80] {
-            let (rooms, mut callers, mut queue) = (MemberQuotas::new(4), Vec::new(), FairQueue::default());
-            (0..round_trip).for_each(|time| queue.add(call(&rooms, &mut callers, time % 4, 12).unwrap()));
+            let (quotas, mut callers, mut queue) = (MemberQuotas::new(4), Vec::new(), FairQueue::default());
+            (0..round_trip).for_each(|time| queue.add(call(&quotas, &mut callers, time % 4, 12).unwrap()));
             assert_eq!(
                 queue.dequeue_batch(crate::config::Limits::default().batch).len(),
                 usize::from(round_trip)
@@ -163,46 +163,46 @@ mod tests {
 
     #[test]
     fn a_flooding_member_fills_only_its_own_quota() {
-        let (rooms, mut turns, mut callers) = (MemberQuotas::new(3), FairQueue::default(), Vec::new());
-        let mut call = |from, count| call(&rooms, &mut callers, from, count);
+        let (quotas, mut queue, mut callers) = (MemberQuotas::new(3), FairQueue::default(), Vec::new());
+        let mut call = |member, count| call(&quotas, &mut callers, member, count);
         let mut flood = 0;
         while let Ok(call) = call(0, 100) {
-            turns.add(call);
+            queue.add(call);
             flood += 1;
         }
         assert_eq!(flood, MEMBER_QUOTA / (100 * (COMMAND_BASE_WEIGHT + 1000)));
         assert!(matches!(call(3, 1), Err(Error::Full)), "there is no such member");
-        (0..3).for_each(|_| turns.add(call(1, 1).unwrap()));
-        let first = turns.dequeue_batch(256);
-        assert_eq!(from(&first), [0, 1, 1, 1, 0], "what others have, and what there is room for");
-        assert!(call(0, 100).is_err(), "they are not answered");
+        (0..3).for_each(|_| queue.add(call(1, 1).unwrap()));
+        let first = queue.dequeue_batch(256);
+        assert_eq!(senders(&first), [0, 1, 1, 1, 0], "all calls of the others, and the flood's that fit");
+        assert!(call(0, 100).is_err(), "unanswered calls still use the quota");
         drop(first);
-        (0..2).for_each(|_| turns.add(call(0, 100).unwrap()));
+        (0..2).for_each(|_| queue.add(call(0, 100).unwrap()));
 
-        assert_eq!(from(&turns.dequeue_batch(256)), [0, 0]);
-        turns.add(call(2, 1000).unwrap());
-        turns.add(call(1, 1).unwrap());
-        assert_eq!(from(&turns.dequeue_batch(256)), [2], "whoever comes is next, whatever waits");
-        assert_eq!(from(&turns.dequeue_batch(256)), [1, 0, 0]);
-        (0..5).for_each(|_| turns.add(call(1, 100).unwrap()));
-        assert_eq!(from(&turns.dequeue_batch(400)), [1, 0, 1, 0], "by turns");
+        assert_eq!(senders(&queue.dequeue_batch(256)), [0, 0]);
+        queue.add(call(2, 1000).unwrap());
+        queue.add(call(1, 1).unwrap());
+        assert_eq!(senders(&queue.dequeue_batch(256)), [2], "a newly arrived member goes first");
+        assert_eq!(senders(&queue.dequeue_batch(256)), [1, 0, 0]);
+        (0..5).for_each(|_| queue.add(call(1, 100).unwrap()));
+        assert_eq!(senders(&queue.dequeue_batch(400)), [1, 0, 1, 0], "members alternate");
     }
 
     #[test]
     fn a_cancelled_call_releases_its_quota_and_position() {
-        let (rooms, mut turns) = (MemberQuotas::new(2), FairQueue::default());
-        let (mut gone, mut there) = (Vec::new(), Vec::new());
-        while let Ok(call) = call(&rooms, &mut gone, 0, 100) {
-            turns.add(call);
+        let (quotas, mut queue) = (MemberQuotas::new(2), FairQueue::default());
+        let (mut cancelled, mut waiting) = (Vec::new(), Vec::new());
+        while let Ok(call) = call(&quotas, &mut cancelled, 0, 100) {
+            queue.add(call);
         }
-        turns.add(call(&rooms, &mut there, 1, 100).unwrap());
-        drop(gone);
-        assert_eq!(from(&turns.dequeue_batch(256)), [1]);
+        queue.add(call(&quotas, &mut waiting, 1, 100).unwrap());
+        drop(cancelled);
+        assert_eq!(senders(&queue.dequeue_batch(256)), [1]);
         for member in [1, 1, 0, 0] {
-            turns.add(call(&rooms, &mut there, member, 100).expect("there is room again"));
+            queue.add(call(&quotas, &mut waiting, member, 100).expect("the quota is free again"));
         }
-        assert_eq!(from(&turns.dequeue_batch(256)), [0, 1]);
-        drop(there);
-        assert!(turns.dequeue_batch(256).is_empty() && turns.is_empty());
+        assert_eq!(senders(&queue.dequeue_batch(256)), [0, 1]);
+        drop(waiting);
+        assert!(queue.dequeue_batch(256).is_empty() && queue.is_empty());
     }
 }

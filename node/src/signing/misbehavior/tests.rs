@@ -11,7 +11,7 @@ use crate::signing::voting_round_validation;
 use crate::store::{Database, MemoryBudget};
 use crate::testing::{Files, LedgerMessages, Opened, World, after, open};
 
-/// A member's store, and who it blames; dropped, and opened again, it is a node that was started again.
+/// A member's witness store and misbehaviour recorder. Reopening it simulates a restart.
 struct Node {
     blame: MisbehaviorReporter,
     stop: watch::Sender<bool>,
@@ -28,7 +28,7 @@ impl Node {
         Self { blame, stop, running: tokio::spawn(service.run(stopped)), files }
     }
 
-    /// Stops it in good order; what it has is on disk, and nobody has it open.
+    /// Shuts down cleanly, so that the store is flushed and can be reopened.
     async fn close(self) {
         self.stop.send_replace(true);
         self.running.await.unwrap().unwrap();
@@ -47,21 +47,21 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let node = Node::open(folder.path(), &world).await;
     let (blame, trust) = (&node.blame, world.trust());
-    let other = |vote: &mut Vote| vote.log_root = Digest::of(b"another root");
+    let other_root = |vote: &mut Vote| vote.log_root = Digest::of(b"another root");
     let honest = || world.vote(2, 7, |_| {});
     assert_eq!((blame.is_blamed(2), blame.names()), (false, vec![]));
 
-    // Of two members, one of them in another's name, or about two sizes: all this may be, and convicts nobody.
-    blame.votes([honest(), world.vote(1, 7, other)]);
-    let forged = Signed::sign(*world.vote(2, 7, other).payload(), world.key(2), &world.identities[3]);
+    // Votes of two members, a forged vote, and votes for different clusters or log sizes convict nobody.
+    blame.votes([honest(), world.vote(1, 7, other_root)]);
+    let forged = Signed::sign(*world.vote(2, 7, other_root).payload(), world.key(2), &world.identities[3]);
     blame.votes([honest(), forged]);
-    let elsewhere = world.vote(2, 7, |vote| vote.cluster = fairpost_proto::ids::ClusterId::new([1; 32]));
-    assert!(!blame.convict(Equivocation::Roots(Box::new([honest(), elsewhere]))));
-    assert!(!blame.convict(Equivocation::Roots(Box::new([honest(), world.vote(2, 8, other)]))));
+    let other_cluster = world.vote(2, 7, |vote| vote.cluster = fairpost_proto::ids::ClusterId::new([1; 32]));
+    assert!(!blame.convict(Equivocation::Roots(Box::new([honest(), other_cluster]))));
+    assert!(!blame.convict(Equivocation::Roots(Box::new([honest(), world.vote(2, 8, other_root)]))));
     assert_eq!(kinds(blame), []);
 
     for _ in 0..3 {
-        blame.votes([world.vote(2, 7, other), honest()]);
+        blame.votes([world.vote(2, 7, other_root), honest()]);
     }
     assert_eq!(
         kinds(blame),
@@ -70,15 +70,15 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
     );
     assert_eq!((blame.is_blamed(2), blame.is_blamed(1), blame.names()), (true, false, vec!["n3".to_owned()]));
     blame.votes([honest(), world.vote(2, 7, |vote| vote.ballot = Digest::of(b"another ballot"))]);
-    blame.votes([world.vote(2, 9, |_| {}), world.vote(2, 9, other)]);
+    blame.votes([world.vote(2, 9, |_| {}), world.vote(2, 9, other_root)]);
 
     let leaf = |verdict| world.leaf(1, verdict, after(3));
-    let voted = |verdict| {
+    let verdict_vote = |verdict| {
         let ballot = [leaf(verdict).hash()];
         let vote = world.vote(2, 7, |vote| vote.ballot = merkle::root(&ballot));
         VerdictVote { leaf: leaf(verdict), vote, proof: merkle::inclusion(&ballot, 0).unwrap() }
     };
-    let both = [Verdict::Released, Verdict::Expired].map(voted);
+    let both = [Verdict::Released, Verdict::Expired].map(verdict_vote);
     assert!(blame.convict(Equivocation::Leaves(Box::new(both.clone()))));
     assert!(!blame.convict(Equivocation::Leaves(Box::new(both))));
     let head = |time| {
@@ -91,14 +91,14 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
     };
     blame.entries([head(1), head(2)]);
     blame.entries([head(1), head(1)]);
-    let third = world.key(2);
+    let culprit = world.key(2);
     let expected = [
         (MisbehaviorKind::Leaves, 1),
         (MisbehaviorKind::Roots, 2),
         (MisbehaviorKind::Entries, 1),
         (MisbehaviorKind::Ballots, 1),
     ];
-    assert_eq!(kinds(blame), expected.map(|(kind, count)| (third, kind, count)));
+    assert_eq!(kinds(blame), expected.map(|(kind, count)| (culprit, kind, count)));
     for record in blame.records() {
         let proof = Misconduct::parse(&record.evidence);
         assert_eq!(proof.is_ok(), record.kind.is_transferable(), "{:?}", record.kind);
@@ -119,26 +119,26 @@ async fn only_the_proposer_of_an_invalid_opening_is_blamed() {
     let node = Node::open(folder.path(), &world).await;
     let statements = |round| [0, 1, 2].map(|member| world.statement(member, (1, round), after(40), |_| {}));
     let opening = |round| world.opening(1, &statements(round), &[]);
-    let ordered =
+    let entry_by =
         |leader, commands: &[Command]| world.entry(leader, &LedgerState::empty(), after(50), commands);
-    let look = |bytes: &[u8]| voting_round_validation::check_entry(&world.view, &node.blame, bytes);
+    let check_entry = |bytes: &[u8]| voting_round_validation::check_entry(&world.view, &node.blame, bytes);
     let party = Command::from(world.command(1, Verdict::Released));
-    // They are not the next rounds, and nothing is to be decided: that only the ledger knows.
-    look(&ordered(2, &[Command::Round(opening(2)), party.clone(), Command::Round(opening(9))]));
+    // Only the ledger can tell that these valid openings are needless or skip rounds, so nobody is blamed.
+    check_entry(&entry_by(2, &[Command::Round(opening(2)), party.clone(), Command::Round(opening(9))]));
     let mut forged = opening(2);
     *forged.statements[1].last_mut().unwrap() ^= 1;
     let forged = Command::Round(forged);
-    // In another's name, or damaged.
-    let entry = ordered(2, &[party.clone(), forged.clone()]);
+    // An entry that is forged or truncated blames nobody.
+    let entry = entry_by(2, &[party.clone(), forged.clone()]);
     let parsed = Entry::parse(&entry).unwrap();
-    let stranger = Signed::sign(*parsed.head.payload(), *parsed.head.signer(), &world.identities[3]);
+    let forged_head = Signed::sign(*parsed.head.payload(), *parsed.head.signer(), &world.identities[3]);
     let batch = fairpost_proto::log_entry::write_batch(&parsed.commands);
-    look(&fairpost_proto::log_entry::write(&stranger, &batch));
-    look(&entry[..entry.len() - 1]);
+    check_entry(&fairpost_proto::log_entry::write(&forged_head, &batch));
+    check_entry(&entry[..entry.len() - 1]);
     assert_eq!(kinds(&node.blame), []);
-    look(&entry);
-    look(&entry);
-    assert_eq!(kinds(&node.blame), [(world.key(2), MisbehaviorKind::Opening, 1)], "however often it is sent");
+    check_entry(&entry);
+    check_entry(&entry);
+    assert_eq!(kinds(&node.blame), [(world.key(2), MisbehaviorKind::Opening, 1)], "repeats count once");
     let record = node.blame.records().remove(0);
     let evidence = fairpost_proto::cbor::Writer::new()
         .array(2)
@@ -146,7 +146,7 @@ async fn only_the_proposer_of_an_invalid_opening_is_blamed() {
         .bytes(&forged.to_bytes())
         .finish();
     assert_eq!(record.evidence, evidence);
-    assert!(node.blame.watch_convicted().borrow().is_empty(), "it proves nothing to others");
+    assert!(node.blame.watch_convicted().borrow().is_empty(), "an invalid opening convicts nobody");
     node.close().await;
 }
 
@@ -166,9 +166,9 @@ async fn repeated_offences_leave_one_record_per_kind() {
     }
     let records = node.blame.records();
     let found: Vec<_> = records.iter().map(|record| (record.kind, record.count)).collect();
-    let of_second =
+    let expected =
         [(MisbehaviorKind::Roots, flood), (MisbehaviorKind::Share, flood), (MisbehaviorKind::Vote, flood)];
-    assert!(of_second.iter().all(|of| found.contains(of)) && found.len() == 4, "{found:?}");
+    assert!(expected.iter().all(|record| found.contains(record)) && found.len() == 4, "{found:?}");
     let first = records.iter().find(|record| record.kind == MisbehaviorKind::Vote).unwrap();
     assert_eq!((first.subject.as_str(), first.evidence.as_slice()), ("vote 1", &1_u64.to_be_bytes()[..]));
     let malformed = records.iter().find(|record| record.member == world.key(3)).unwrap();
@@ -190,23 +190,23 @@ async fn repeated_offences_leave_one_record_per_kind() {
 #[tokio::test]
 async fn blame_and_its_clearing_survive_a_restart() {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
-    // A store of before, which has no place for blame.
-    let before: Vec<_> = Store::COLUMNS.iter().copied().filter(|column| column.name() != "blamed").collect();
+    // An older version's store, without the column for blame.
+    let columns: Vec<_> = Store::COLUMNS.iter().copied().filter(|column| column.name() != "blamed").collect();
     let database =
-        Database::open(&folder.path().join("witness"), &before, &MemoryBudget::new(8 << 20)).unwrap();
+        Database::open(&folder.path().join("witness"), &columns, &MemoryBudget::new(8 << 20)).unwrap();
     drop(database);
 
     let node = Node::open(folder.path(), &world).await;
     node.blame.share(2, &ExchangeId::new([1; 32]), Verdict::Released, b"bad");
     node.blame.votes([world.vote(3, 7, |_| {}), world.vote(3, 7, |vote| vote.log_root = Digest::of(b"x"))]);
     node.blame.flush().await.unwrap();
-    let known = node.blame.records();
-    assert_eq!(known.len(), 2);
+    let records = node.blame.records();
+    assert_eq!(records.len(), 2);
     assert_eq!(*node.blame.watch_convicted().borrow(), BTreeSet::from([3]), "a bad share proves nothing");
     node.close().await;
 
     let node = Node::open(folder.path(), &world).await;
-    assert_eq!(node.blame.records(), known);
+    assert_eq!(node.blame.records(), records);
     let blamed = [0, 1, 2, 3].map(|member| node.blame.is_blamed(member));
     assert_eq!(blamed, [false, false, true, true]);
     node.blame.share(2, &ExchangeId::new([2; 32]), Verdict::Released, b"worse");
@@ -221,11 +221,11 @@ async fn blame_and_its_clearing_survive_a_restart() {
 
     let node = Node::open(folder.path(), &world).await;
     assert_eq!((node.blame.is_blamed(2), node.blame.is_blamed(3)), (true, false));
-    let kept = &node.blame.records()[0];
+    let record = &node.blame.records()[0];
     assert_eq!(
-        (kept.count, kept.evidence.as_slice()),
+        (record.count, record.evidence.as_slice()),
         (2, &b"bad"[..]),
-        "the first is kept, and all are counted"
+        "the first evidence is kept, and all offences are counted"
     );
     let cleared = AccusationClearedRecord { time: after(20), by: operator, records: 1 };
     assert_eq!(node.blame.cleared(), [(world.key(3), cleared)]);

@@ -73,9 +73,9 @@ mod tests {
     #[tokio::test]
     async fn a_handover_sends_tokens_without_delay() {
         let ownership = EpochTimeRange::default();
-        let mut gathering = std::pin::pin!(wait_for_batch(Duration::from_secs(3600), 0, &ownership));
-        assert!(poll!(gathering.as_mut()).is_pending());
+        let mut batch_wait = std::pin::pin!(wait_for_batch(Duration::from_secs(3600), 0, &ownership));
+        assert!(poll!(batch_wait.as_mut()).is_pending());
         ownership.reach(EpochHandoverStage::Stopped);
-        assert!(poll!(gathering).is_ready());
+        assert!(poll!(batch_wait).is_ready());
     }
 }

@@ -122,15 +122,15 @@ mod tests {
         let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
         let pending = VerificationQueue::default();
         let mut report = Box::pin(pending.update_gauge());
-        let mut shows = |count: usize| {
+        let mut gauge_is = |count: usize| {
             metrics::with_local_recorder(&recorder, || report.as_mut().now_or_never());
             recorder.handle().render().contains(&format!("fairpost_token_copies_waiting {count}\n"))
         };
-        assert!(shows(0));
+        assert!(gauge_is(0));
         assert!(pending.insert(1, copy(1, 0)) && pending.insert(2, copy(1, 0)));
-        assert!(shows(2));
+        assert!(gauge_is(2));
         pending.remove(&[(1, copy(1, 0))]);
-        assert!(shows(1));
+        assert!(gauge_is(1));
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
         };
         assert!((0..MAX_TOKENS_PER_MEMBER).all(|number| pending.insert(1, numbered(number))));
         assert!(!pending.insert(1, numbered(MAX_TOKENS_PER_MEMBER)));
-        assert!(pending.insert(1, numbered(0)), "it is there");
+        assert!(pending.insert(1, numbered(0)), "a duplicate needs no quota");
         assert!(pending.insert(2, numbered(MAX_TOKENS_PER_MEMBER)));
         pending.remove(&[(1, numbered(0))]);
         assert!(pending.insert(1, numbered(MAX_TOKENS_PER_MEMBER)));

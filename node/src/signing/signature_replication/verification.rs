@@ -135,22 +135,22 @@ mod tests {
 
     #[test]
     fn slow_batches_are_spaced_further_apart() {
-        let (began, millis) = (Instant::now(), Duration::from_millis);
-        let spacing = |took| next_partial_batch_at(began, began + millis(took)) - (began + millis(took));
+        let (start, millis) = (Instant::now(), Duration::from_millis);
+        let spacing = |ms| next_partial_batch_at(start, start + millis(ms)) - (start + millis(ms));
         assert_eq!([3, 20, 500].map(spacing), [150, 1000, 2000].map(millis));
     }
 
     #[tokio::test]
     async fn only_a_full_batch_goes_early() {
         let pending = VerificationQueue::default();
-        let mut filling = Box::pin(wait_for_full_batch(&pending, Instant::now() + Duration::from_secs(3600)));
+        let mut wait = Box::pin(wait_for_full_batch(&pending, Instant::now() + Duration::from_secs(3600)));
         for number in 0..BATCH_SIZE {
-            assert!(futures::poll!(filling.as_mut()).is_pending(), "with {number} copies");
+            assert!(futures::poll!(wait.as_mut()).is_pending(), "with {number} copies");
             let exchange = ExchangeId::new([number as u8; 32]);
             let copy = ReplicatedThresholdSignature { exchange, verdict: Verdict::Released, token: [0; 96] };
             assert!(pending.insert(1, copy));
         }
-        assert!(futures::poll!(filling).is_ready());
+        assert!(futures::poll!(wait).is_ready());
     }
 
     #[test]

@@ -135,88 +135,86 @@ mod tests {
     use super::*;
     use crate::signing::voting_rounds::{self, FOLLOWER_ROUND_TIMEOUT, LEADER_ROUND_TIMEOUT};
 
-    /// Until a place is free, and until that is seen.
-    const SOON: Duration = Duration::from_millis(1500);
+    /// The time until a slot is free and the scheduler has noticed.
+    const MAX_SLOT_WAIT: Duration = Duration::from_millis(1500);
 
-    /// Exchanges for which every attempt is in vain.
-    struct Trial {
-        turns: RoundScheduler,
+    /// A scheduler whose attempts all fail.
+    struct Simulation {
+        scheduler: RoundScheduler,
         contested: BTreeSet<DisputedMailSortKey>,
-        lasts: Duration,
-        /// Until when attempts last.
-        under_way: Vec<(Instant, ExchangeId)>,
+        attempt_time: Duration,
+        /// The running attempts, with their end times.
+        running: Vec<(Instant, ExchangeId)>,
         now: Instant,
     }
 
-    /// An exchange of this entry.
-    fn ordered(sequence: u64, number: usize) -> DisputedMailSortKey {
+    fn sort_key(sequence: u64, number: usize) -> DisputedMailSortKey {
         let mut id = [0; 32];
         id[..8].copy_from_slice(&sequence.to_be_bytes());
         id[8..16].copy_from_slice(&number.to_be_bytes());
         (sequence, number, ExchangeId::new(id))
     }
 
-    impl Trial {
-        /// So many exchanges of one entry have been contested for a minute.
-        fn of(count: usize, lasts: Duration) -> Self {
-            let contested = (0..count).map(|number| ordered(2, number)).collect();
-            let (turns, under_way, now) = (RoundScheduler::default(), Vec::new(), Instant::now());
-            let mut trial = Self { turns, contested, lasts, under_way, now };
+    impl Simulation {
+        /// Starts with `count` exchanges of one entry that have been contested for a minute.
+        fn new(count: usize, attempt_time: Duration) -> Self {
+            let contested = (0..count).map(|number| sort_key(2, number)).collect();
+            let (scheduler, running, now) = (RoundScheduler::default(), Vec::new(), Instant::now());
+            let mut simulation = Self { scheduler, contested, attempt_time, running, now };
             for _ in 0..240 {
-                trial.look();
+                simulation.tick();
             }
-            trial
+            simulation
         }
 
-        /// A quarter of a second passes. Gives whose turn it is then.
-        fn look(&mut self) -> Vec<ExchangeId> {
+        /// Advances the time by 250 ms, and returns the exchanges selected then.
+        fn tick(&mut self) -> Vec<ExchangeId> {
             self.now += Duration::from_millis(250);
             let now = self.now;
-            for (end, exchange) in self.under_way.extract_if(.., |(end, _)| *end <= now) {
-                self.turns.finish_attempt(end, &exchange, false);
+            for (end, exchange) in self.running.extract_if(.., |(end, _)| *end <= now) {
+                self.scheduler.finish_attempt(end, &exchange, false);
             }
-            let due = self.turns.select(
+            let due = self.scheduler.select(
                 now,
                 |_| true,
-                |before, most, is_due| {
+                |before, max, is_due| {
                     let before = before.map_or(Bound::Unbounded, Bound::Excluded);
                     let newest = self.contested.range((Bound::Unbounded, before)).rev();
-                    newest.filter(|(_, _, exchange)| is_due(exchange)).take(most).copied().collect()
+                    newest.filter(|(_, _, exchange)| is_due(exchange)).take(max).copied().collect()
                 },
                 Vec::new(),
             );
-            self.under_way.extend(due.iter().map(|exchange| (now + self.lasts, *exchange)));
-            assert!(due.len() <= SLOT_COUNT && self.under_way.len() <= 8 * SLOT_COUNT);
-            assert!(self.turns.retries.len() < 4096, "{} are kept in mind", self.turns.retries.len());
+            self.running.extend(due.iter().map(|exchange| (now + self.attempt_time, *exchange)));
+            assert!(due.len() <= SLOT_COUNT && self.running.len() <= 8 * SLOT_COUNT);
+            assert!(self.scheduler.retries.len() < 4096, "{} retry records", self.scheduler.retries.len());
             due
         }
 
-        /// How long it takes until it is this exchange's turn.
-        fn turn_of(&mut self, (_, _, exchange): DisputedMailSortKey) -> Duration {
-            let since = self.now;
-            while !self.look().contains(&exchange) {
-                assert!(self.now - since < Duration::from_secs(600), "it never gets its turn");
+        fn time_until_selected(&mut self, (_, _, exchange): DisputedMailSortKey) -> Duration {
+            let start = self.now;
+            while !self.tick().contains(&exchange) {
+                assert!(self.now - start < Duration::from_secs(600), "the exchange is starved");
             }
-            self.now - since
+            self.now - start
         }
     }
 
-    /// An attempt ends at once, or when a member has not answered for long.
-    const LASTING: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(6)];
+    /// An attempt fails at once, or after waiting for a silent member.
+    const ATTEMPT_TIMES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(6)];
 
     #[test]
     fn older_exchanges_do_not_delay_a_new_one() {
         for count in [100, 1024, 5000] {
             // In the same entry, and in a later one.
-            for late in [ordered(2, count), ordered(3, 0)] {
-                for lasts in LASTING {
-                    let mut trial = Trial::of(count, lasts);
-                    trial.contested.insert(late);
-                    let took = trial.turn_of(late);
-                    assert!(took <= SOON, "{took:?} behind {count}");
-                    for pause in [1, 2, 4].map(Duration::from_secs) {
-                        let took = trial.turn_of(late);
-                        assert!(took <= lasts + pause + SOON, "{took:?} behind {count}");
+            for newest in [sort_key(2, count), sort_key(3, 0)] {
+                for attempt_time in ATTEMPT_TIMES {
+                    let mut simulation = Simulation::new(count, attempt_time);
+                    simulation.contested.insert(newest);
+                    let delay = simulation.time_until_selected(newest);
+                    assert!(delay <= MAX_SLOT_WAIT, "{delay:?} behind {count}");
+                    for backoff in [1, 2, 4].map(Duration::from_secs) {
+                        let delay = simulation.time_until_selected(newest);
+                        assert!(delay <= attempt_time + backoff + MAX_SLOT_WAIT, "{delay:?} behind {count}");
                     }
                 }
             }
@@ -225,47 +223,46 @@ mod tests {
 
     #[test]
     fn newer_exchanges_do_not_starve_older_ones() {
-        for lasts in LASTING {
-            let (mut trial, old) = (Trial::of(1024, lasts), ordered(1, 0));
-            trial.contested.insert(old);
+        for attempt_time in ATTEMPT_TIMES {
+            let (mut simulation, old) = (Simulation::new(1024, attempt_time), sort_key(1, 0));
+            simulation.contested.insert(old);
             for sequence in 3..6 {
-                // As many again come meanwhile.
-                trial.contested.extend((0..1024).map(|number| ordered(sequence, number)));
-                trial.turn_of(old);
+                // Another 1024 exchanges arrive meanwhile.
+                simulation.contested.extend((0..1024).map(|number| sort_key(sequence, number)));
+                simulation.time_until_selected(old);
             }
         }
     }
 
-    /// How long each round of one exchange lasts where none is finished, and these members see to it, each after so
-    /// long in the first ones.
-    fn lasted(waits: &[Duration], is_refused: bool) -> Vec<Duration> {
-        let (mut now, contested, mut lasted) = (Instant::now(), ordered(1, 0), Vec::new());
-        let (mut opened, mut round) = (now, VotingRound::FIRST);
+    /// The durations of ten undecided rounds of one exchange, among members with these base timeouts.
+    fn round_durations(timeouts: &[Duration], is_refused: bool) -> Vec<Duration> {
+        let (mut now, contested, mut durations) = (Instant::now(), sort_key(1, 0), Vec::new());
+        let (mut opened_at, mut round) = (now, VotingRound::FIRST);
         let mut members: Vec<(Duration, RoundScheduler)> =
-            waits.iter().map(|wait| (*wait, RoundScheduler::default())).collect();
-        while lasted.len() < 10 {
+            timeouts.iter().map(|timeout| (*timeout, RoundScheduler::default())).collect();
+        while durations.len() < 10 {
             now += Duration::from_millis(50);
-            for (wait, turns) in &mut members {
-                let age = now - opened;
-                let due = turns.select(
+            for (timeout, scheduler) in &mut members {
+                let age = now - opened_at;
+                let due = scheduler.select(
                     now,
-                    |_| age >= voting_rounds::round_timeout(*wait, round),
+                    |_| age >= voting_rounds::round_timeout(*timeout, round),
                     |_, _, is_due| {
-                        let lacking = !is_refused
-                            && age >= voting_rounds::round_timeout(*wait, round)
+                        let is_contested = !is_refused
+                            && age >= voting_rounds::round_timeout(*timeout, round)
                             && is_due(&contested.2);
-                        lacking.then_some(contested).into_iter().collect()
+                        is_contested.then_some(contested).into_iter().collect()
                     },
                     is_refused.then_some(contested.2).into_iter().collect(),
                 );
                 if !due.is_empty() {
-                    turns.finish_attempt(now, &contested.2, true);
-                    lasted.push(age);
-                    (opened, round) = (now, round.next().unwrap());
+                    scheduler.finish_attempt(now, &contested.2, true);
+                    durations.push(age);
+                    (opened_at, round) = (now, round.next().unwrap());
                 }
             }
         }
-        lasted
+        durations
     }
 
     #[test]
@@ -279,16 +276,16 @@ mod tests {
             FOLLOWER_ROUND_TIMEOUT,
             FOLLOWER_ROUND_TIMEOUT,
         ];
-        // Also where the leader does nothing.
-        for waits in [&with_leader[..], &with_leader[1..]] {
+        // With and without an active leader.
+        for timeouts in [&with_leader[..], &with_leader[1..]] {
             for is_refused in [false, true] {
-                let lasted = lasted(waits, is_refused);
-                assert_eq!(lasted[..2], [waits[0]; 2], "the next ones come soon");
+                let durations = round_durations(timeouts, is_refused);
+                assert_eq!(durations[..2], [timeouts[0]; 2], "no backoff at first");
                 let grows =
                     |pair: &[Duration]| pair[0] < pair[1] || pair[0] >= voting_rounds::MAX_ROUND_TIMEOUT;
                 assert!(
-                    lasted[1..].windows(2).all(grows) && lasted[9] >= voting_rounds::MAX_ROUND_TIMEOUT,
-                    "{lasted:?}"
+                    durations[1..].windows(2).all(grows) && durations[9] >= voting_rounds::MAX_ROUND_TIMEOUT,
+                    "{durations:?}"
                 );
             }
         }

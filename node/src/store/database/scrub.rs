@@ -118,8 +118,8 @@ mod tests {
 
     const COLUMNS: [ColumnFamilySpec; 2] = [ColumnFamilySpec::new("a"), ColumnFamilySpec::new("b")];
 
-    /// A database of several steps, and its table file.
-    fn filled(path: &Path, memory: &MemoryBudget) -> (Database, PathBuf) {
+    /// A database that takes several scrub steps, and its table file.
+    fn filled_database(path: &Path, memory: &MemoryBudget) -> (Database, PathBuf) {
         let (mut database, mut ops) = (Database::open(path, &COLUMNS, memory).unwrap(), WriteOps::new());
         for key in 0..3000_u32 {
             ops.put(COLUMNS[1], key.to_be_bytes(), rand::random::<[u8; 32]>().repeat(32));
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn a_scrub_finds_damage_behind_the_cache() {
         let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::default());
-        let (database, table) = filled(directory.path(), &memory);
+        let (database, table) = filled_database(directory.path(), &memory);
         let before = memory.used();
         assert_eq!(database.scrub().finish(), Ok(3000 * 1028));
         assert!(memory.used() < before + STEP_BYTES);
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_scrub_notices_a_deleted_open_file() {
         let directory = tempfile::tempdir().unwrap();
-        let (database, table) = filled(directory.path(), &MemoryBudget::default());
+        let (database, table) = filled_database(directory.path(), &MemoryBudget::default());
         fs::remove_file(table).unwrap();
         assert!(matches!(database.scrub().finish(), Err(Error::Corrupt { .. })));
     }
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_database_without_current_is_not_emptied() {
         let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::default());
-        let table = filled(directory.path(), &memory).1;
+        let table = filled_database(directory.path(), &memory).1;
         fs::remove_file(directory.path().join("CURRENT")).unwrap();
         for _ in 0..2 {
             assert!(matches!(

@@ -142,7 +142,7 @@ mod tests {
     }
 
     /// A database with a key in a table and one in its log, and its newest file of this kind.
-    fn filled(path: &Path, kind: &str) -> (Database, PathBuf) {
+    fn filled_database(path: &Path, kind: &str) -> (Database, PathBuf) {
         let mut database = open(path);
         for key in ["table", "log"] {
             database.flush_logs().unwrap();
@@ -156,16 +156,16 @@ mod tests {
 
     #[test]
     fn a_stand_in_serves_until_the_damaged_file_is_restored() {
-        type Harm = fn(&Path, &[u8]);
-        let remove: Harm = |file, _| fs::remove_file(file).unwrap();
-        let cut: Harm = |file, bytes| fs::write(file, &bytes[..bytes.len() - 9]).unwrap();
+        type Damage = fn(&Path, &[u8]);
+        let remove: Damage = |file, _| fs::remove_file(file).unwrap();
+        let truncate: Damage = |file, bytes| fs::write(file, &bytes[..bytes.len() - 9]).unwrap();
         let removals = [".log", ".sst", "MANIFEST", "CURRENT"].map(|kind| (kind, remove));
-        for (kind, harm) in removals.into_iter().chain([(".sst", cut), ("MANIFEST", cut)]) {
+        for (kind, damage_file) in removals.into_iter().chain([(".sst", truncate), ("MANIFEST", truncate)]) {
             let folder = tempfile::tempdir().unwrap();
             let path = folder.path().join("witness");
-            let file = filled(&path, kind).1;
+            let file = filled_database(&path, kind).1;
             let bytes = fs::read(&file).unwrap();
-            harm(&file, &bytes);
+            damage_file(&file, &bytes);
             assert!((0..2).all(|_| open(&path).is_stand_in()), "{kind}");
             fs::write(file, bytes).unwrap();
             assert!(
@@ -179,15 +179,15 @@ mod tests {
     fn a_lagging_record_is_no_repair() {
         for kind in [".log", ".sst", "MANIFEST", "CURRENT"] {
             let folder = tempfile::tempdir().unwrap();
-            let [path, record, away] =
+            let [path, record, moved] =
                 ["witness", "witness/open-files.json", "away"].map(|it| folder.path().join(it));
             drop(open(&path));
             let before = fs::read(&record).unwrap();
-            let file = filled(&path, kind).1;
+            let file = filled_database(&path, kind).1;
             fs::write(record, before).unwrap();
-            fs::rename(&file, &away).unwrap();
+            fs::rename(&file, &moved).unwrap();
             assert!(open(&path).is_stand_in(), "{kind}");
-            fs::rename(away, file).unwrap();
+            fs::rename(moved, file).unwrap();
             assert!(!open(&path).is_stand_in(), "{kind}");
         }
     }
@@ -195,13 +195,13 @@ mod tests {
     #[test]
     fn an_unwritable_record_is_a_transient_fault() {
         let folder = tempfile::tempdir().unwrap();
-        let [path, away] = ["witness", "away"].map(|name| folder.path().join(name));
+        let [path, moved] = ["witness", "away"].map(|name| folder.path().join(name));
         drop(open(&path));
         fs::create_dir(path.join("open-files.json.new")).unwrap();
-        let file = filled(&path, ".sst").1;
-        fs::rename(&file, &away).unwrap();
+        let file = filled_database(&path, ".sst").1;
+        fs::rename(&file, &moved).unwrap();
         assert!(Database::open_or_stand_in(&path, &[COLUMN], &MemoryBudget::default(), true).is_err());
-        fs::rename(away, file).unwrap();
+        fs::rename(moved, file).unwrap();
         assert!(!open(&path).is_stand_in());
     }
 
@@ -209,9 +209,9 @@ mod tests {
     fn a_damaged_stand_in_counts_if_used() {
         for (is_used, is_replaced) in [(false, false), (false, true), (true, false), (true, true)] {
             let folder = tempfile::tempdir().unwrap();
-            let [path, away] = ["log", "away"].map(|name| folder.path().join(name));
-            let file = filled(&path, ".log").1;
-            fs::rename(&file, &away).unwrap();
+            let [path, moved] = ["log", "away"].map(|name| folder.path().join(name));
+            let file = filled_database(&path, ".log").1;
+            fs::rename(&file, &moved).unwrap();
             let stand_in = open(&path);
             if is_used {
                 stand_in.mark_used().unwrap();
@@ -219,7 +219,7 @@ mod tests {
             drop(stand_in);
             fs::remove_file(folder.path().join("log.stand-in/CURRENT")).unwrap();
             assert!(!is_replaced || open(&path).is_stand_in());
-            fs::rename(away, file).unwrap();
+            fs::rename(moved, file).unwrap();
             assert_eq!(open(&path).former_stand_in(&MemoryBudget::default()).is_err(), is_used);
         }
     }
@@ -228,7 +228,7 @@ mod tests {
     fn a_repaired_database_is_never_used() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("witness");
-        fs::remove_file(filled(&path, ".sst").1).unwrap();
+        fs::remove_file(filled_database(&path, ".sst").1).unwrap();
         assert!(open(&path).is_stand_in());
         rocksdb::DB::repair(&rocksdb::Options::default(), &path).unwrap();
         drop(Database::open(&path, &[COLUMN], &MemoryBudget::default()));
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn tables_have_the_released_format() {
         let folder = tempfile::tempdir().unwrap();
-        let table = fs::read(filled(&folder.path().join("witness"), ".sst").1).unwrap();
+        let table = fs::read(filled_database(&folder.path().join("witness"), ".sst").1).unwrap();
         // The footer begins with the checksum's type, and has the version before its magic number.
         assert_eq!((table[table.len() - 53], table[table.len() - 12]), (4, 7));
     }

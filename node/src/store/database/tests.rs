@@ -89,13 +89,13 @@ fn newest_log(path: &Path) -> PathBuf {
     files.filter(|file| file.extension().is_some_and(|ext| ext == "log")).max().unwrap()
 }
 
-/// The last key that is there after zeros took a place in the log. Five keys end so many bytes before the end of
-/// the log's first block, and more follow; the place is told where each of the five ends.
-fn last_without(
+/// Writes five keys that end `bytes_left` before the end of the log's first block, and then `extra_keys` more. Zeroes
+/// the range that `zeroed_range` picks from the five end offsets, and returns the last key after reopening.
+fn last_key_after_zeroing(
     open: impl Fn(&Path) -> Result<Database, Error>,
-    room: usize,
-    more: u8,
-    place: impl FnOnce(&[usize]) -> Range<usize>,
+    bytes_left: usize,
+    extra_keys: u8,
+    zeroed_range: impl FnOnce(&[usize]) -> Range<usize>,
 ) -> Result<u8, Error> {
     const BLOCK: usize = 32 << 10;
     let dir = tempfile::tempdir().unwrap();
@@ -107,13 +107,13 @@ fn last_without(
         usize::try_from(fs::metadata(&log).unwrap().len()).unwrap()
     };
     let mut ends: Vec<usize> = (0..4).map(|key| put(key, 6000)).collect();
-    let beside = ends[3] - ends[2] - 6000;
-    ends.push(put(4, BLOCK - room - ends[3] - beside));
-    assert_eq!(ends[4], BLOCK - room);
-    (5..5 + more).for_each(|key| _ = put(key, 2000));
+    let overhead = ends[3] - ends[2] - 6000;
+    ends.push(put(4, BLOCK - bytes_left - ends[3] - overhead));
+    assert_eq!(ends[4], BLOCK - bytes_left);
+    (5..5 + extra_keys).for_each(|key| _ = put(key, 2000));
     drop(db);
     let mut bytes = fs::read(&log).unwrap();
-    bytes[place(&ends)].fill(0);
+    bytes[zeroed_range(&ends)].fill(0);
     fs::write(&log, bytes).unwrap();
     let last = open(&path)?.last(A)?.unwrap();
     Ok(last.0[0])
@@ -121,21 +121,21 @@ fn last_without(
 
 #[test]
 fn a_last_record_torn_within_a_sector_is_dropped() {
-    // It begins in the last sector of a page, which stayed as it was, and goes on in the next block.
-    assert_eq!(last_without(open, 472, 1, |ends| ends[4]..32 << 10), Ok(4));
+    // The record begins in a page's last sector, which was never written, and continues in the next block.
+    assert_eq!(last_key_after_zeroing(open, 472, 1, |ends| ends[4]..32 << 10), Ok(4));
 }
 
 #[test]
 fn a_gap_before_later_records_is_reported() {
     let rest_of_page = |ends: &[usize]| ends[1]..ends[1].next_multiple_of(4096);
-    let last = last_without(open, 0, 3, rest_of_page);
+    let last = last_key_after_zeroing(open, 0, 3, rest_of_page);
     assert!(matches!(last, Err(Error::Corrupt { .. })), "{last:?}");
     let open = |path: &Path| Database::open_up_to_damage(path, &[A, B], &MemoryBudget::new(8 << 20));
-    assert_eq!(last_without(open, 0, 3, rest_of_page), Ok(1));
+    assert_eq!(last_key_after_zeroing(open, 0, 3, rest_of_page), Ok(1));
 }
 
-/// The last of ten keys that is there after their log was changed. The last one's record is long.
-fn last_after(
+/// Writes ten keys, the last with a long value, changes the log, and returns the last key after reopening.
+fn last_key_after(
     open: impl Fn(&Path) -> Result<Database, Error>,
     change: impl FnOnce(&mut Vec<u8>),
 ) -> Result<u8, Error> {
@@ -158,44 +158,44 @@ fn last_after(
 
 #[test]
 fn damage_before_the_end_of_the_log_is_reported() {
-    let is_told = |change: fn(&mut Vec<u8>)| {
-        let last = last_after(open, change);
+    let assert_corrupt = |change: fn(&mut Vec<u8>)| {
+        let last = last_key_after(open, change);
         assert!(matches!(last, Err(Error::Corrupt { .. })), "{last:?}");
     };
-    is_told(|log| log[5000] ^= 1);
-    // As if it had never been written; but what stands behind it was.
-    is_told(|log| log[5000..6000].fill(0));
-    // In the last record, which is there as a whole.
-    is_told(|log| log[100_000] ^= 1);
+    assert_corrupt(|log| log[5000] ^= 1);
+    // The zeros look like an unwritten page, but later records were written.
+    assert_corrupt(|log| log[5000..6000].fill(0));
+    // A flipped bit in the last record, which was written completely.
+    assert_corrupt(|log| log[100_000] ^= 1);
 }
 
 #[test]
 fn a_torn_end_of_the_log_is_dropped() {
-    assert_eq!(last_after(open, |log| log.truncate(110_000)), Ok(8));
+    assert_eq!(last_key_after(open, |log| log.truncate(110_000)), Ok(8));
 }
 
 #[test]
 fn payload_is_never_mistaken_for_a_record() {
-    // One change, with its number, and the checksum of that.
+    // A log record of one operation, with this sequence number and a valid checksum.
     let record = |number: u64| {
         let checked = [&[1_u8][..], &number.to_le_bytes(), &1_u32.to_le_bytes()].concat();
         [&torn_writes::checksum(&checked).to_le_bytes()[..], &[12, 0], &checked].concat()
     };
-    // Whoever sends them tries many numbers, since the right one is not known to others.
+    // An attacker does not know the sequence number, and so tries many.
     let records: Vec<u8> = (0..1000).flat_map(|at| record(at % 10 * 60_000)).collect();
-    let sent = [vec![1; 70_000], records].concat();
-    let cuts: [fn(&mut Vec<u8>); 2] =
+    let payload = [vec![1; 70_000], records].concat();
+    let damages: [fn(&mut Vec<u8>); 2] =
         [|log| log.truncate(log.len() - 500), |log| log[40_960..45_056].fill(0)];
-    for cut in cuts {
+    for damage_log in damages {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("db");
         let db = open(&path).unwrap();
         write(&db, |ops| _ = ops.put(A, [1], vec![1; 20_000])).unwrap();
-        write(&db, |ops| _ = ops.put(A, [2], sent.clone())).unwrap();
+        write(&db, |ops| _ = ops.put(A, [2], payload.clone())).unwrap();
         drop(db);
         let log = newest_log(&path);
         let mut bytes = fs::read(&log).unwrap();
-        cut(&mut bytes);
+        damage_log(&mut bytes);
         fs::write(&log, bytes).unwrap();
         assert_eq!(keys(open(&path).unwrap().range(A, &[], None, ScanOrder::Ascending).unwrap()), [[1]]);
     }
@@ -203,11 +203,10 @@ fn payload_is_never_mistaken_for_a_record() {
 
 #[test]
 fn a_record_with_a_successor_is_kept_at_any_block_boundary() {
-    // So many bytes of the other one are in the first block: the head of a fragment, and perhaps a part of what the
-    // record begins with.
-    for room in [7, 15, 25, 40] {
-        let last = last_without(open, room, 1, |ends| ends[3] + 1000..ends[3] + 3000);
-        assert!(matches!(last, Err(Error::Corrupt { .. })), "{room}: {last:?}");
+    // So much of the next record is in the first block: a fragment header, and perhaps part of its batch header.
+    for bytes_left in [7, 15, 25, 40] {
+        let last = last_key_after_zeroing(open, bytes_left, 1, |ends| ends[3] + 1000..ends[3] + 3000);
+        assert!(matches!(last, Err(Error::Corrupt { .. })), "{bytes_left}: {last:?}");
     }
 }
 
@@ -217,21 +216,21 @@ fn a_database_without_a_wal_marker_opens_and_drops_no_inner_record() {
         let _ = fs::remove_file(path.join(torn_writes::WAL_MARKER_FILE));
         open(path)
     };
-    assert_eq!(last_after(open, |log| log[110_000..].fill(0)), Ok(8));
-    let last = last_after(open, |log| log[5000..6000].fill(0));
+    assert_eq!(last_key_after(open, |log| log[110_000..].fill(0)), Ok(8));
+    let last = last_key_after(open, |log| log[5000..6000].fill(0));
     assert!(matches!(last, Err(Error::Corrupt { .. })), "{last:?}");
 }
 
 #[test]
 fn a_last_record_of_which_pages_were_never_written_is_dropped() {
-    assert_eq!(last_after(open, |log| log[110_000..].fill(0)), Ok(8));
-    assert_eq!(last_after(open, |log| log[50_000..60_000].fill(0)), Ok(8));
+    assert_eq!(last_key_after(open, |log| log[110_000..].fill(0)), Ok(8));
+    assert_eq!(last_key_after(open, |log| log[50_000..60_000].fill(0)), Ok(8));
 }
 
 #[test]
 fn a_recoverable_database_opens_up_to_its_damage() {
     let open = |path: &Path| Database::open_up_to_damage(path, &[A, B], &MemoryBudget::new(8 << 20));
-    assert_eq!(last_after(open, |_| {}), Ok(9));
-    assert_eq!(last_after(open, |log| log[110_000..].fill(0)), Ok(8));
-    assert_eq!(last_after(open, |log| log[5000] ^= 1), Ok(1));
+    assert_eq!(last_key_after(open, |_| {}), Ok(9));
+    assert_eq!(last_key_after(open, |log| log[110_000..].fill(0)), Ok(8));
+    assert_eq!(last_key_after(open, |log| log[5000] ^= 1), Ok(1));
 }

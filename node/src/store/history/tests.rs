@@ -7,10 +7,12 @@ use crate::store::damage;
 use crate::store::database::is_table;
 use crate::testing::{World, after};
 
-/// A log with one leaf in each entry, for the exchanges with these numbers, with so many votes, and with tokens or not.
+const OWN: AppendPolicy<'_> = AppendPolicy::From("n1");
+
+/// A log with an entry for each of these exchanges, and votes by `voters`.
 fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec<ArchivedLogEntry> {
     let mut frontier = MerkleFrontier::new();
-    let logged = |(number, sequence): (&u8, u64)| {
+    let archived_entry = |(number, sequence): (&u8, u64)| {
         let (exchange, time) = (world.exchange(*number), after(sequence));
         let leaf = Leaf { exchange, ..world.leaf(1, Verdict::Released, time) };
         frontier.push(leaf.hash());
@@ -18,7 +20,7 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
             |member: &usize| VoteRecord { vote: world.vote(*member, sequence, |_| ()), leaves: vec![1] };
         let (log_size, log_root, votes) =
             (frontier.size(), frontier.root(), voters.iter().map(ballot).collect());
-        let kept = StoredVerdictRecord {
+        let record = StoredVerdictRecord {
             nro: Some(b"q7zk2vxw9jh4".to_vec()),
             evidence: None,
             dropped: None,
@@ -27,9 +29,9 @@ fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec
         };
         let mut entry = Entry { sequence, time, log_size, log_root, leaves: vec![leaf], votes };
         entry.votes.sort_by_key(|ballot| *ballot.vote.signer());
-        ArchivedLogEntry { entry, kept: vec![kept] }
+        ArchivedLogEntry { entry, kept: vec![record] }
     };
-    numbers.iter().zip(1..).map(logged).collect()
+    numbers.iter().zip(1..).map(archived_entry).collect()
 }
 
 fn open(directory: &tempfile::TempDir) -> PastEpochStore {
@@ -45,7 +47,7 @@ fn counts(history: &PastEpochStore) -> (u64, u64, u64) {
 fn merging_adds_tokens_and_votes() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
-    let put = |entries| assert!(history.put_entries(&world.view, AppendPolicy::From("n1"), entries).unwrap());
+    let put = |entries| assert!(history.put_entries(&world.view, OWN, entries).unwrap());
     put(log(&world, &[1, 2], &[0, 1], false));
     assert_eq!(counts(&history), (0, 0, 0));
     put(log(&world, &[1, 2, 3], &[0], true));
@@ -66,7 +68,7 @@ fn merging_adds_tokens_and_votes() {
 fn an_import_continues_after_a_restart() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     for entry in log(&world, &[1, 2, 3], &[0, 1, 2], true) {
-        assert!(open(&directory).put_entries(&world.view, AppendPolicy::From("n1"), vec![entry]).unwrap());
+        assert!(open(&directory).put_entries(&world.view, OWN, vec![entry]).unwrap());
     }
     assert_eq!(open(&directory).state(0).proved_until, 3);
 }
@@ -76,9 +78,7 @@ fn a_diverging_log_loses_no_verdict() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     let put = |numbers: &[u8]| {
-        history
-            .put_entries(&world.view, AppendPolicy::From("n1"), log(&world, numbers, &[0, 1, 2], true))
-            .unwrap()
+        history.put_entries(&world.view, OWN, log(&world, numbers, &[0, 1, 2], true)).unwrap()
     };
     assert!(put(&[1, 2]));
     assert!(!put(&[1, 3, 4]));
@@ -99,7 +99,7 @@ fn a_frontier_is_known_after_every_entry() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let (history, entries) = (open(&directory), log(&world, &[1; 300], &[], false));
     for part in entries.chunks(70) {
-        assert!(history.put_entries(&world.view, AppendPolicy::From("n1"), part.to_vec()).unwrap());
+        assert!(history.put_entries(&world.view, OWN, part.to_vec()).unwrap());
     }
     for sequence in [1, 255, 256, 257, 300] {
         let root = history.frontier(0, sequence).unwrap().unwrap().root();
@@ -113,9 +113,7 @@ fn retention_removes_statements_from_the_files() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     for numbers in [&[1, 2][..], &[1, 3]] {
-        history
-            .put_entries(&world.view, AppendPolicy::From("n1"), log(&world, numbers, &[0, 1, 2], true))
-            .unwrap();
+        history.put_entries(&world.view, OWN, log(&world, numbers, &[0, 1, 2], true)).unwrap();
     }
     let is_in_a_file = || {
         let files = std::fs::read_dir(PastEpochStore::path(directory.path())).unwrap().flatten();
@@ -138,7 +136,7 @@ fn retention_removes_statements_from_the_files() {
 fn proofs_of_one_entry_share_a_cached_tree() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
-    history.put_entries(&world.view, AppendPolicy::From("n1"), log(&world, &[1], &[0, 1, 2], true)).unwrap();
+    history.put_entries(&world.view, OWN, log(&world, &[1], &[0, 1, 2], true)).unwrap();
     for _ in 0..2 {
         assert!(history.find(&world.trust(), &world.exchange(1)).unwrap().unwrap().certificate.is_some());
         // The cache is private to another crate, so only `Debug` shows it.
@@ -196,7 +194,7 @@ fn an_uncertified_token_completes_a_certified_leaf() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     history.put_records(&world.view, vec![false_erasure(&world)]).unwrap();
-    history.put_entries(&world.view, AppendPolicy::From("n1"), log(&world, &[1], &[0, 1, 2], false)).unwrap();
+    history.put_entries(&world.view, OWN, log(&world, &[1], &[0, 1, 2], false)).unwrap();
     let found = history.find(&world.trust(), &world.exchange(1)).unwrap().unwrap();
     assert_eq!((evidence_rank(&found), counts(&history)), ((true, true), (1, 1, 0)));
 }
@@ -205,16 +203,16 @@ fn an_uncertified_token_completes_a_certified_leaf() {
 fn imports_strip_evidence_after_its_retention() {
     let world = World::new();
     let retention = world.view.parameters().retention;
-    for append in [AppendPolicy::From("n1"), AppendPolicy::No] {
+    for append in [OWN, AppendPolicy::No] {
         let directory = tempfile::tempdir().unwrap();
         let history = open(&directory);
         // A clock that was ahead is corrected.
         history.drop_due(0, retention, after(9).plus(retention)).unwrap();
         history.drop_due(0, retention, after(1).plus(retention)).unwrap();
         history.put_entries(&world.view, append, log(&world, &[1, 2], &[0, 1, 2], true)).unwrap();
-        let is_kept =
+        let has_evidence =
             |number| history.find(&world.trust(), &world.exchange(number)).unwrap().unwrap().nro.is_some();
-        assert_eq!([1, 2].map(is_kept), [false, true]);
+        assert_eq!([1, 2].map(has_evidence), [false, true]);
     }
 }
 

@@ -108,51 +108,51 @@ mod tests {
 
     use fairpost_api::v1;
 
-    use super::super::tests::{NOW, answer, down, report, view, well};
+    use super::super::tests::{NOW, healthy_probes, report, response, take_down, view};
     use super::super::{ClusterHealth, StatusQuery};
     use super::*;
 
     const LATER: u64 = NOW.millis() + 1000;
 
-    /// Has these members tell that operators know of an alarm.
-    fn tell(probes: &mut [StatusQuery], places: &[usize], member: &str, alarm: &str, until_millis: u64) {
-        for place in places {
-            let (member, alarm, by) = (member.into(), alarm.into(), vec![7; 32]);
-            let known =
+    /// Makes `reporters` report an acknowledgement of `member`'s `no-answer` alarm.
+    fn acknowledge(probes: &mut [StatusQuery], reporters: &[usize], member: &str, until_millis: u64) {
+        for index in reporters {
+            let (member, alarm, by) = (member.into(), "no-answer".into(), vec![7; 32]);
+            let acknowledgement =
                 v1::Acknowledgement { member, alarm, until_millis, by, comment: "gone for good".into() };
-            answer(probes, *place).status.acknowledged.push(known);
+            response(probes, *index).status.acknowledged.push(acknowledgement);
         }
     }
 
     #[test]
     fn an_acknowledgement_covers_only_its_kind_and_member() {
-        let (view, mut probes) = (view(), well());
-        down(&mut probes, 3);
+        let (view, mut probes) = (view(), healthy_probes());
+        take_down(&mut probes, 3);
         assert!(!report(&view, &probes).is_acknowledged());
-        tell(&mut probes, &[0, 1, 2], "n4", "no-answer", LATER);
-        let known = report(&view, &probes);
-        assert_eq!((known.state, known.is_acknowledged()), (ClusterHealth::Degraded, true));
-        assert_eq!(known.acknowledged[0].comment, "gone for good");
-        assert!(known.alarm_details[0].acknowledged_until.is_some());
+        acknowledge(&mut probes, &[0, 1, 2], "n4", LATER);
+        let degraded = report(&view, &probes);
+        assert_eq!((degraded.state, degraded.is_acknowledged()), (ClusterHealth::Degraded, true));
+        assert_eq!(degraded.acknowledged[0].comment, "gone for good");
+        assert!(degraded.alarm_details[0].acknowledged_until.is_some());
 
-        // Whatever is new is loud: another ailment of the same member, or the same of another.
-        answer(&mut probes, 2).status.disk_free_bytes = Some(1);
-        answer(&mut probes, 2).status.disk_bytes = Some(1 << 40);
+        // A new alarm is not covered: neither another member's, nor another kind for the same member.
+        response(&mut probes, 2).status.disk_free_bytes = Some(1);
+        response(&mut probes, 2).status.disk_bytes = Some(1 << 40);
         assert!(!report(&view, &probes).is_acknowledged());
-        let mut back = well();
-        tell(&mut back, &[0, 1, 2], "n4", "no-answer", LATER);
-        assert_eq!(report(&view, &back).state, ClusterHealth::Fine);
-        answer(&mut back, 3).status.share = v1::ShareState::Closed.into();
-        assert!(!report(&view, &back).is_acknowledged());
+        let mut recovered = healthy_probes();
+        acknowledge(&mut recovered, &[0, 1, 2], "n4", LATER);
+        assert_eq!(report(&view, &recovered).state, ClusterHealth::Fine);
+        response(&mut recovered, 3).status.share = v1::ShareState::Closed.into();
+        assert!(!report(&view, &recovered).is_acknowledged());
     }
 
     #[test]
     fn without_a_quorum_nothing_is_acknowledged() {
-        let (view, mut probes) = (view(), well());
-        down(&mut probes, 2);
-        down(&mut probes, 3);
+        let (view, mut probes) = (view(), healthy_probes());
+        take_down(&mut probes, 2);
+        take_down(&mut probes, 3);
         for member in ["n3", "n4"] {
-            tell(&mut probes, &[0, 1], member, "no-answer", LATER);
+            acknowledge(&mut probes, &[0, 1], member, LATER);
         }
         let report = report(&view, &probes);
         assert_eq!((report.state, report.is_acknowledged()), (ClusterHealth::NoQuorum, false));
@@ -160,23 +160,23 @@ mod tests {
 
     #[test]
     fn a_byzantine_member_cannot_acknowledge_an_alarm() {
-        let (view, mut probes) = (view(), well());
-        down(&mut probes, 3);
+        let (view, mut probes) = (view(), healthy_probes());
+        take_down(&mut probes, 3);
         for _ in 0..2 * MOST {
-            tell(&mut probes, &[0], "n4", "no-answer", LATER);
+            acknowledge(&mut probes, &[0], "n4", LATER);
         }
         assert_eq!(report(&view, &probes).acknowledged, []);
-        // Nor can it have one last longer.
-        tell(&mut probes, &[1, 2], "n4", "no-answer", NOW.millis());
-        assert!(!report(&view, &probes).is_acknowledged(), "its time is over");
+        // Nor can it extend an acknowledgement.
+        acknowledge(&mut probes, &[1, 2], "n4", NOW.millis());
+        assert!(!report(&view, &probes).is_acknowledged(), "the acknowledgement has expired");
     }
 
     #[test]
     fn every_alarm_has_a_kind() {
-        let (view, mut probes) = (view(), well());
-        down(&mut probes, 3);
-        let ill = answer(&mut probes, 0);
-        ill.status = v1::NodeStatus {
+        let (view, mut probes) = (view(), healthy_probes());
+        take_down(&mut probes, 3);
+        let faulty = response(&mut probes, 0);
+        faulty.status = v1::NodeStatus {
             role: "leader".into(),
             epoch: 1,
             ready: false,
@@ -185,11 +185,11 @@ mod tests {
             disk_free_bytes: Some(1),
             disk_bytes: Some(1 << 40),
             evidence_log_root: vec![1; 32],
-            ..ill.status.clone()
+            ..faulty.status.clone()
         };
-        ill.clock_offset_millis = 1_000_000;
-        answer(&mut probes, 2).status.last_log_index = 1_000_000;
-        answer(&mut probes, 1).status.last_log_index = 1_000_000;
+        faulty.clock_offset_millis = 1_000_000;
+        response(&mut probes, 2).status.last_log_index = 1_000_000;
+        response(&mut probes, 1).status.last_log_index = 1_000_000;
         let report = report(&view, &probes);
         let found: BTreeSet<_> = report.alarm_details.iter().map(|alarm| alarm.alarm).collect();
         assert!(found.len() > 8 && !found.contains(&None), "{:#?}", report.alarm_details);
@@ -215,19 +215,20 @@ mod tests {
     fn a_further_loss_of_proofs_alarms_again() {
         let (member, until, by) = Default::default();
         let comment = format!("{}: gone", ProofLoss { count: 2, until: 50 });
-        let known = [Acknowledgement { alarm: "proofs-lost", member, until, end: NOW, by, comment }];
+        let acknowledgements =
+            [Acknowledgement { alarm: "proofs-lost", member, until, end: NOW, by, comment }];
         for (count, until, is_covered) in [(2, 50, true), (3, 50, false), (1, 51, false)] {
             let found = vec![(AlarmKind::ProofsLost, None, ProofLoss { count, until }.to_string())];
-            assert_eq!(alarms(found, &known)[0].acknowledged_until.is_some(), is_covered);
+            assert_eq!(alarms(found, &acknowledgements)[0].acknowledged_until.is_some(), is_covered);
         }
     }
 
     #[test]
     fn proofs_on_two_members_are_not_lost() {
-        let (view, mut probes) = (view(), well());
-        for (place, count, lost) in [(0, 1000, 0), (1, 2, 0), (2, 2, 2)] {
+        let (view, mut probes) = (view(), healthy_probes());
+        for (index, count, lost) in [(0, 1000, 0), (1, 2, 0), (2, 2, 2)] {
             let text = ProofLoss { count, until: 50 }.to_string();
-            let reported = answer(&mut probes, place).conditions.get_or_insert_default();
+            let reported = response(&mut probes, index).conditions.get_or_insert_default();
             reported.conditions.push(v1::Condition { kind: "proofs".into(), text });
             assert_eq!(report(&view, &probes).lost_proofs().count, lost);
         }

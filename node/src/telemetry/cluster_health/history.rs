@@ -303,23 +303,23 @@ impl<'a> Responses<'a> {
 mod tests {
     use fairpost_api::v1::Holdings;
 
-    use super::super::tests::{NOW, answer, down, well};
+    use super::super::tests::{NOW, healthy_probes, response, take_down};
     use super::*;
     use crate::testing::World;
     use HoldingState::{Archived, Fetching, HandingOver, InLedger, Missing, Partial};
 
-    /// The report of epoch 1, whose members say this of epoch 0; `change` comes last.
+    /// The report in epoch 1, whose members hold epoch 0 in these states, after `change`.
     fn report(states: [HoldingState; 4], change: impl FnOnce(&mut Vec<StatusQuery>)) -> Report {
-        let mut probes = well();
-        for (place, state) in states.into_iter().enumerate() {
+        let mut probes = healthy_probes();
+        for (index, state) in states.into_iter().enumerate() {
             let holding = Holding { state: state.into(), erased: vec![0, 1, 2], ..Holding::default() };
-            let status = &mut answer(&mut probes, place).status;
+            let status = &mut response(&mut probes, index).status;
             (status.epoch, status.epoch_from_millis) = (1, Some(NOW.millis()));
             status.history = Some(Holdings { epochs: vec![holding], newest_epoch: 1, has_taken_over: true });
         }
         change(&mut probes);
         let mut report = Report::of_cluster(&World::new().trust_after_a_change(), &probes, &[], NOW);
-        // The world's CA is not what is looked at here.
+        // Ignore the alarm about the fixture's CA.
         report.alarm_details.retain(|alarm| alarm.alarm.is_some_and(|kind| kind.starts_with("history")));
         report
     }
@@ -339,7 +339,7 @@ mod tests {
             assert_eq!((alarms(&early), early.state), (vec!["history"], ClusterHealth::Degraded));
         }
         let late = report([Archived; 4], |probes| {
-            answer(probes, 2).status.history.as_mut().unwrap().has_taken_over = false;
+            response(probes, 2).status.history.as_mut().unwrap().has_taken_over = false;
         });
         assert!(late.alarm_details[0].text.contains("over to n3 yet"), "{late:?}");
     }
@@ -355,7 +355,7 @@ mod tests {
 
     #[test]
     fn a_hand_over_stays_recorded_during_outages() {
-        let outage = report([Archived; 4], |probes| (1..3).for_each(|place| down(probes, place)));
+        let outage = report([Archived; 4], |probes| (1..3).for_each(|index| take_down(probes, index)));
         let earlier = &outage.earlier_epochs[0];
         assert_eq!((earlier.is_handed_over, &earlier.shares_left[..]), (true, &["n4".to_owned()][..]));
     }
@@ -363,7 +363,7 @@ mod tests {
     fn report_with_counts(states: [HoldingState; 4], counts: [u64; 4]) -> Report {
         report(states, |probes| {
             for (index, count) in counts.into_iter().enumerate() {
-                answer(probes, index).status.history.as_mut().unwrap().epochs[0].verdicts = count;
+                response(probes, index).status.history.as_mut().unwrap().epochs[0].verdicts = count;
             }
         })
     }

@@ -58,15 +58,15 @@ impl MemberStatus {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{answer, down, report, view, well};
+    use super::super::tests::{healthy_probes, report, response, take_down, view};
     use super::super::{ClusterHealth, Report, StatusQuery};
 
-    /// The report of a cluster that n2 leads, in which these members can't reach those.
-    fn with(broken: &[(usize, &str)], change: impl FnOnce(&mut [StatusQuery])) -> Report {
-        let mut probes = well();
-        (0..4).for_each(|place| answer(&mut probes, place).status.uptime_seconds = 60);
+    /// The report on a cluster that n2 leads, with `broken` links from a member's index to another's name.
+    fn report_with_links(broken: &[(usize, &str)], change: impl FnOnce(&mut [StatusQuery])) -> Report {
+        let mut probes = healthy_probes();
+        (0..4).for_each(|index| response(&mut probes, index).status.uptime_seconds = 60);
         for (from, to) in broken {
-            answer(&mut probes, *from).conditions.get_or_insert_default().unreachable.push((*to).into());
+            response(&mut probes, *from).conditions.get_or_insert_default().unreachable.push((*to).into());
         }
         change(&mut probes);
         report(&view(), &probes)
@@ -74,23 +74,23 @@ mod tests {
 
     #[test]
     fn a_broken_link_uses_up_the_margin() {
-        let found = with(&[(0, "n3")], |_| ());
+        let found = report_with_links(&[(0, "n3")], |_| ());
         assert_eq!((found.state, found.quorum.margin), (ClusterHealth::Degraded, 0));
         assert_eq!(found.alarms, ["n1 can't reach n3: check the network between them"]);
     }
 
     #[test]
     fn the_leader_must_reach_a_quorum() {
-        let state = |broken| with(broken, |probes| down(probes, 3)).state;
+        let state = |broken| report_with_links(broken, |probes| take_down(probes, 3)).state;
         assert_eq!(state(&[(0, "n3"), (2, "n1")]), ClusterHealth::Degraded);
         assert_eq!(state(&[(0, "n2"), (1, "n1")]), ClusterHealth::NoQuorum);
     }
 
     #[test]
     fn members_that_cannot_vote_make_no_quorum() {
-        let found = with(&[], |probes| {
-            (2..4).for_each(|place| {
-                answer(probes, place).conditions.get_or_insert_default().cannot_vote = true
+        let found = report_with_links(&[], |probes| {
+            (2..4).for_each(|index| {
+                response(probes, index).conditions.get_or_insert_default().cannot_vote = true
             });
         });
         assert_eq!((found.state, found.quorum.margin), (ClusterHealth::NoQuorum, -1));
@@ -98,14 +98,15 @@ mod tests {
 
     #[test]
     fn false_link_reports_cost_one_member() {
-        let found = with(&[(0, "n1"), (0, "n2"), (0, "n3"), (0, "n4"), (0, "n9")], |_| ());
+        let found = report_with_links(&[(0, "n1"), (0, "n2"), (0, "n3"), (0, "n4"), (0, "n9")], |_| ());
         assert_eq!((found.state, found.quorum.margin, found.alarms.len()), (ClusterHealth::Degraded, 0, 1));
     }
 
     #[test]
     fn a_stopped_member_is_no_broken_link() {
-        assert_eq!(with(&[(0, "n4")], |probes| down(probes, 3)).alarms.len(), 1);
-        let restarted = with(&[(0, "n4")], |probes| answer(probes, 3).status.uptime_seconds = 1);
+        assert_eq!(report_with_links(&[(0, "n4")], |probes| take_down(probes, 3)).alarms.len(), 1);
+        let restarted =
+            report_with_links(&[(0, "n4")], |probes| response(probes, 3).status.uptime_seconds = 1);
         assert_eq!(restarted.state, ClusterHealth::Fine);
     }
 }

@@ -114,7 +114,7 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{answer, down, report, view, well};
+    use super::super::tests::{healthy_probes, report, response, take_down, view};
     use super::super::{ClusterHealth, StatusQuery};
     use super::*;
 
@@ -126,10 +126,10 @@ mod tests {
 
     /// The report on members with these applied and overdue indexes.
     fn report_on(indexes: [(u64, u64); 4], change: impl FnOnce(&mut [StatusQuery])) -> Report {
-        let mut probes = well();
+        let mut probes = healthy_probes();
         for (member, (applied, overdue)) in indexes.into_iter().enumerate() {
-            answer(&mut probes, member).status.applied_index = applied;
-            answer(&mut probes, member).overdue_position = Some(position(overdue));
+            response(&mut probes, member).status.applied_index = applied;
+            response(&mut probes, member).overdue_position = Some(position(overdue));
         }
         change(&mut probes);
         report(&view(), &probes)
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn lag_never_makes_the_margin_negative() {
         let two_stuck = report_on([(20, 18), (20, 18), (17, 17), (17, 17)], |_| ());
-        for found in [two_stuck, report_on(ONE_STUCK, |probes| down(probes, 0))] {
+        for found in [two_stuck, report_on(ONE_STUCK, |probes| take_down(probes, 0))] {
             assert_eq!(
                 (found.state, found.quorum.margin, found.alarms.len()),
                 (ClusterHealth::Degraded, 0, 2)
@@ -171,20 +171,21 @@ mod tests {
 
     #[test]
     fn a_byzantine_member_changes_no_other_members_lag() {
-        let boasting = report_on([(u64::MAX, u64::MAX), (17, 17), (17, 17), (17, 17)], |_| ());
+        let inflated = report_on([(u64::MAX, u64::MAX), (17, 17), (17, 17), (17, 17)], |_| ());
         assert_eq!(
-            (boasting.state, boasting.confirmed_position()),
+            (inflated.state, inflated.confirmed_position()),
             (ClusterHealth::Fine, Some(position(17)))
         );
-        let covering = report_on(ONE_STUCK, |probes| answer(probes, 0).overdue_position = Some(position(0)));
-        assert_eq!(covering.nodes[3].entries_behind, Some(3));
+        let understated =
+            report_on(ONE_STUCK, |probes| response(probes, 0).overdue_position = Some(position(0)));
+        assert_eq!(understated.nodes[3].entries_behind, Some(3));
     }
 
     #[test]
     fn only_comparable_answers_put_a_member_behind() {
-        let other_epoch = report_on(ONE_STUCK, |probes| answer(probes, 3).status.epoch = 1);
+        let other_epoch = report_on(ONE_STUCK, |probes| response(probes, 3).status.epoch = 1);
         let later_answers = report_on(ONE_STUCK, |probes| {
-            (0..3).for_each(|member| answer(probes, member).status.server_time_millis = 15_000);
+            (0..3).for_each(|member| response(probes, member).status.server_time_millis = 15_000);
         });
         assert_eq!([other_epoch, later_answers].map(|found| found.nodes[3].entries_behind), [None; 2]);
     }

@@ -68,15 +68,15 @@ mod tests {
     use fairpost_api::v1::PendingChange;
 
     use super::super::ClusterHealth;
-    use super::super::tests::{NOW, answer, report, view, well};
+    use super::super::tests::{NOW, healthy_probes, report, response, view};
 
     #[test]
     fn a_change_alarms_once_it_has_stalled() {
         for (seconds_ago, state) in [(5, ClusterHealth::Fine), (61, ClusterHealth::Degraded)] {
-            let mut probes = well();
+            let mut probes = healthy_probes();
             let pending =
                 PendingChange { change: vec![7; 32], last_step_millis: NOW.millis() - seconds_ago * 1000 };
-            answer(&mut probes, 1).status.pending_change = Some(pending);
+            response(&mut probes, 1).status.pending_change = Some(pending);
             let report = report(&view(), &probes);
             assert_eq!((report.state, report.change.unwrap().members), (state, vec!["n2".to_owned()]));
         }
@@ -85,9 +85,9 @@ mod tests {
     #[test]
     fn one_member_cannot_hide_a_stalled_change() {
         let is_stalled = |reports: &[(u8, u64)]| {
-            let mut probes = well();
+            let mut probes = healthy_probes();
             for (index, &(digest, last_step_millis)) in reports.iter().enumerate() {
-                answer(&mut probes, index).status.pending_change =
+                response(&mut probes, index).status.pending_change =
                     Some(PendingChange { change: vec![digest; 32], last_step_millis });
             }
             report(&view(), &probes).change.unwrap().is_stalled

@@ -79,9 +79,9 @@ mod tests {
         assert_eq!(FormattedNumber(999).to_string(), "999");
         assert_eq!(FormattedNumber(1_234_567).to_string(), "1\u{202f}234\u{202f}567");
         assert_eq!(FormattedNumber(u64::MAX).to_string().chars().count(), 26);
-        let lasting = |seconds| HumanDuration(Duration::from_secs(seconds)).to_string();
+        let duration = |seconds| HumanDuration(Duration::from_secs(seconds)).to_string();
         assert_eq!(
-            [lasting(59), lasting(61), lasting(7_260), lasting(90_061)],
+            [duration(59), duration(61), duration(7_260), duration(90_061)],
             ["59 s", "1 min 1 s", "2 h 1 min", "1 d 1 h"]
         );
         assert_eq!(

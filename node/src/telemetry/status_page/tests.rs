@@ -84,16 +84,16 @@ fn page_with_direct_verdicts(
 fn text(page: &str) -> String {
     let body = page.split_once("<body>").unwrap().1.split_once("<script>").unwrap().0;
     let mut text = String::new();
-    let mut within = false;
+    let mut is_in_tag = false;
     for char in body.chars() {
         match char {
-            '<' => (within, _) = (true, text.push(' ')),
-            '>' => within = false,
-            other if !within => text.push(other),
+            '<' => (is_in_tag, _) = (true, text.push(' ')),
+            '>' => is_in_tag = false,
+            other if !is_in_tag => text.push(other),
             _ => {}
         }
     }
-    // Not at the thin spaces within numbers.
+    // Split at ASCII whitespace only, to keep the thin spaces in numbers.
     text.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -101,7 +101,7 @@ fn text(page: &str) -> String {
 fn a_healthy_cluster_shows_no_alarms() {
     let page = page(Some(&report(ClusterHealth::Fine, 4, vec![])), "running", None);
     let text = text(&page);
-    for words in [
+    for phrase in [
         "post as n1 sees it, epoch 0",
         "Fine Every member is ready, and there are no alarms.",
         "4 of 4 can sign; a verdict requires 3.",
@@ -116,7 +116,7 @@ fn a_healthy_cluster_shows_no_alarms() {
         "1\u{202f}234 in the evidence log in total.",
         "2027-01-15 08:00:00 UTC",
     ] {
-        assert!(text.contains(words), "{words:?} is not in {text}");
+        assert!(text.contains(phrase), "{phrase:?} is not in {text}");
     }
     assert_eq!(page.matches("<li class=\"signs\">").count(), 4);
     assert!(!text.contains("Alarms"), "{text}");
@@ -125,13 +125,13 @@ fn a_healthy_cluster_shows_no_alarms() {
 
 #[test]
 fn the_page_names_direct_rounds_only_when_they_matter() {
-    let shown = |state, count| {
+    let page_text = |state, count| {
         text(&page_with_direct_verdicts(Some(&report(state, 4, vec![])), "running", None, count))
     };
-    assert!(!shown(ClusterHealth::Fine, Some(0)).contains("direct"));
-    assert!(shown(ClusterHealth::Fine, Some(7)).contains("7 more since the start in direct rounds"));
-    assert!(shown(ClusterHealth::NoQuorum, Some(0)).contains("mails are decided slowly"));
-    assert!(shown(ClusterHealth::NoQuorum, None).contains("No verdict can be reached now"));
+    assert!(!page_text(ClusterHealth::Fine, Some(0)).contains("direct"));
+    assert!(page_text(ClusterHealth::Fine, Some(7)).contains("7 more since the start in direct rounds"));
+    assert!(page_text(ClusterHealth::NoQuorum, Some(0)).contains("mails are decided slowly"));
+    assert!(page_text(ClusterHealth::NoQuorum, None).contains("No verdict can be reached now"));
 }
 
 #[test]
@@ -140,28 +140,28 @@ fn the_page_describes_problems_in_words() {
     degraded.nodes[3] =
         MemberStatus { name: "n4".into(), error: Some("refused".into()), ..MemberStatus::default() };
     degraded.nodes[0].blames = Some(vec!["n3".into()]);
-    let shown = text(&page(Some(&degraded), "running", None));
-    for words in [
+    let page_text = text(&page(Some(&degraded), "running", None));
+    for phrase in [
         "Degraded The cluster is deciding mail outcomes, but one alarm needs attention.",
         "Alarms n4 does not answer: refused",
         "n4 no answer refused – unknown",
         "blamed by n1",
         "Margin 0 no more may fail",
     ] {
-        assert!(shown.contains(words), "{words:?} is not in {shown}");
+        assert!(page_text.contains(phrase), "{phrase:?} is not in {page_text}");
     }
     degraded.alarm_details[0].acknowledged_until = Some("2027-01-22T09:00:00Z".into());
-    let shown = text(&page(Some(&degraded), "running", None));
-    for words in ["all alarms are acknowledged.", "refused [no-answer] acknowledged until 2027-01-22"] {
-        assert!(shown.contains(words), "{words:?} is not in {shown}");
+    let page_text = text(&page(Some(&degraded), "running", None));
+    for phrase in ["all alarms are acknowledged.", "refused [no-answer] acknowledged until 2027-01-22"] {
+        assert!(page_text.contains(phrase), "{phrase:?} is not in {page_text}");
     }
     let lost = report(ClusterHealth::NoQuorum, 2, vec![]);
-    let shown = text(&page(Some(&lost), "running", Some("no leader is known")));
-    assert!(shown.contains("2 of 4 members can sign, but 3 are required."), "{shown}");
-    assert!(shown.contains("Margin 0 1 missing"), "{shown}");
+    let page_text = text(&page(Some(&lost), "running", Some("no leader is known")));
+    assert!(page_text.contains("2 of 4 members can sign, but 3 are required."), "{page_text}");
+    assert!(page_text.contains("Margin 0 1 missing"), "{page_text}");
     assert!(
-        shown.contains("n1 is not ready.") && shown.contains("leader not ok no leader is known"),
-        "{shown}"
+        page_text.contains("n1 is not ready.") && page_text.contains("leader not ok no leader is known"),
+        "{page_text}"
     );
 }
 
@@ -173,17 +173,17 @@ fn a_lost_quorum_with_enough_signers_names_its_cause() {
         [(Some("n2"), "now: the leader reaches too few"), (None, "now: no leader is known")]
     {
         lost.leader = leader.map(str::to_owned);
-        let shown = text(&page(Some(&lost), "running", None));
-        assert!(shown.contains(cause) && !shown.contains("but 3 are required"), "{shown}");
+        let page_text = text(&page(Some(&lost), "running", None));
+        assert!(page_text.contains(cause) && !page_text.contains("but 3 are required"), "{page_text}");
     }
 }
 
 #[test]
 fn a_node_without_a_cluster_says_what_it_waits_for() {
-    let shown = text(&page(None, "ceremony", Some("it waits for the key ceremony")));
+    let page_text = text(&page(None, "ceremony", Some("it waits for the key ceremony")));
     assert!(
-        shown.contains("Waiting for its key This server is not ready: it waits for the key ceremony."),
-        "{shown}"
+        page_text.contains("Waiting for its key This server is not ready: it waits for the key ceremony."),
+        "{page_text}"
     );
     assert!(text(&page(None, "starting", Some("it opens its databases"))).contains("Starting"));
 }

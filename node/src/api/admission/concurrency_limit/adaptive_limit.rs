@@ -129,15 +129,14 @@ impl AdaptiveLimit {
 mod tests {
     use super::*;
 
-    /// A cluster that makes `rate` verdicts a second, each after `base` milliseconds at least, behind a window that is
-    /// always full. Returns the latency after a minute.
-    fn settle(size: &mut AdaptiveLimit, now: &mut Instant, rate: f64, base: u64) -> Duration {
+    /// Keeps the window full on a cluster of `rate` verdicts a second. Returns the final latency.
+    fn run_minute(limit: &mut AdaptiveLimit, now: &mut Instant, rate: f64, min_ms: u64) -> Duration {
         let (end, mut latency) = (*now + Duration::from_secs(60), Duration::ZERO);
         while *now < end {
-            latency = Duration::from_secs_f64(size.get() as f64 / rate).max(Duration::from_millis(base));
-            *now += latency.div_f64(size.get() as f64);
-            size.observe(size.get(), latency, *now);
-            size.record(latency);
+            latency = Duration::from_secs_f64(limit.get() as f64 / rate).max(Duration::from_millis(min_ms));
+            *now += latency.div_f64(limit.get() as f64);
+            limit.observe(limit.get(), latency, *now);
+            limit.record(latency);
         }
         latency
     }
@@ -145,45 +144,45 @@ mod tests {
     #[test]
     fn the_window_shrinks_and_grows_with_capacity() {
         let mut now = Instant::now();
-        let mut size = AdaptiveLimit::new(1024, now);
+        let mut limit = AdaptiveLimit::new(1024, now);
         for (rate, expected) in [
             (400.0, 250..330),
             (20.0, 12..18),
             (1.0, MIN_WINDOW_SIZE..MIN_WINDOW_SIZE + 1),
             (400.0, 250..330),
         ] {
-            settle(&mut size, &mut now, rate, 10);
-            assert!(expected.contains(&size.get()), "{} at {rate} verdicts a second", size.get());
+            run_minute(&mut limit, &mut now, rate, 10);
+            assert!(expected.contains(&limit.get()), "{} at {rate} verdicts a second", limit.get());
         }
     }
 
     #[test]
     fn a_slow_network_is_not_overload() {
         let mut now = Instant::now();
-        let mut size = AdaptiveLimit::new(1024, now);
-        let latency = settle(&mut size, &mut now, 100.0, 1200);
-        assert!(size.get() >= 120, "{} do not use the capacity", size.get());
+        let mut limit = AdaptiveLimit::new(1024, now);
+        let latency = run_minute(&mut limit, &mut now, 100.0, 1200);
+        assert!(limit.get() >= 120, "a window of {} leaves capacity unused", limit.get());
         assert!(latency < MAX_TARGET_LATENCY + MAX_TARGET_LATENCY / 8, "{latency:?}");
     }
 
     #[test]
     fn an_earlier_fast_verdict_does_not_hide_a_stall() {
         let (start, stalled) = (Instant::now(), Duration::from_secs(15));
-        let mut size = AdaptiveLimit::new(1024, start);
-        size.record(Duration::from_millis(10));
-        size.observe(INITIAL_WINDOW_SIZE, stalled, start + stalled);
-        assert_eq!(size.get(), MIN_WINDOW_SIZE);
+        let mut limit = AdaptiveLimit::new(1024, start);
+        limit.record(Duration::from_millis(10));
+        limit.observe(INITIAL_WINDOW_SIZE, stalled, start + stalled);
+        assert_eq!(limit.get(), MIN_WINDOW_SIZE);
     }
 
     #[test]
     fn one_slow_burst_shrinks_the_window_once() {
         let start = Instant::now();
-        let mut size = AdaptiveLimit::new(1024, start);
+        let mut limit = AdaptiveLimit::new(1024, start);
         let slow = MIN_TARGET_LATENCY * 2;
         for period in 1..=4 {
-            size.record(slow);
-            size.observe(INITIAL_WINDOW_SIZE, slow, start + MIN_TARGET_LATENCY * period);
-            assert_eq!(size.get(), INITIAL_WINDOW_SIZE / 2);
+            limit.record(slow);
+            limit.observe(INITIAL_WINDOW_SIZE, slow, start + MIN_TARGET_LATENCY * period);
+            assert_eq!(limit.get(), INITIAL_WINDOW_SIZE / 2);
         }
     }
 
@@ -194,10 +193,10 @@ mod tests {
             (MIN_TARGET_LATENCY * 16 / 25, INITIAL_WINDOW_SIZE * 5 / 4),
         ] {
             let start = Instant::now();
-            let mut size = AdaptiveLimit::new(1024, start);
-            size.record(latency);
-            size.observe(INITIAL_WINDOW_SIZE, latency, start + MIN_TARGET_LATENCY);
-            assert!((expected..=expected + 1).contains(&size.get()), "{} at {latency:?}", size.get());
+            let mut limit = AdaptiveLimit::new(1024, start);
+            limit.record(latency);
+            limit.observe(INITIAL_WINDOW_SIZE, latency, start + MIN_TARGET_LATENCY);
+            assert!((expected..=expected + 1).contains(&limit.get()), "{} at {latency:?}", limit.get());
         }
     }
 
@@ -205,11 +204,11 @@ mod tests {
     fn a_stall_shrinks_the_window_only_under_load() {
         for (in_progress, expected) in [(1, INITIAL_WINDOW_SIZE), (INITIAL_WINDOW_SIZE, MIN_WINDOW_SIZE)] {
             let start = Instant::now();
-            let mut size = AdaptiveLimit::new(1024, start);
+            let mut limit = AdaptiveLimit::new(1024, start);
             for stalled in (0..15).map(Duration::from_secs) {
-                size.observe(in_progress, stalled, start + stalled);
+                limit.observe(in_progress, stalled, start + stalled);
             }
-            assert_eq!(size.get(), expected);
+            assert_eq!(limit.get(), expected);
         }
     }
 }

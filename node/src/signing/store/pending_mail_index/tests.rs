@@ -50,7 +50,7 @@ impl Server {
         self.store.choose(&[(self.log(mail).await, VoteBitmap::of(1, [0]))], &[]).await.unwrap();
     }
 
-    /// As a version without the index votes.
+    /// Votes like an older version, which has no index.
     async fn vote_without_index(&self, mail: u8) {
         let mut ops = WriteOps::new();
         ops.put(VOTED_LEAVES, self.world.exchange(mail).as_bytes(), vec![0; 32]);

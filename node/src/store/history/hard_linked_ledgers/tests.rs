@@ -59,8 +59,8 @@ impl Epoch {
         let time = after(sequence);
         let mut state =
             LedgerState { sequence, time, head: Digest::of(format!("{leaves:?}").as_bytes()), ..before };
-        let (mut exchanges, mut nodes, mut kept) = (Vec::new(), Vec::new(), Vec::new());
-        for (&(number, round), place) in leaves.iter().zip(0..) {
+        let (mut exchanges, mut nodes, mut records) = (Vec::new(), Vec::new(), Vec::new());
+        for (&(number, round), index) in leaves.iter().zip(0..) {
             let (exchange, command) = (world.exchange(number), world.command(number, Verdict::Released));
             let (nro, evidence) = (command.nro, command.evidence);
             let digests = (world.nro(number).digest(), evidence.as_deref().map(Digest::of));
@@ -83,14 +83,14 @@ impl Epoch {
             }
             ops.put(RECEIPTS, exchange.as_bytes(), RECEIPT);
             let (token, dropped) = (token.map(|token| token.to_bytes()), None);
-            kept.push(StoredVerdictRecord {
+            records.push(StoredVerdictRecord {
                 nro: Some(nro.clone()),
                 evidence: evidence.clone(),
                 dropped,
                 token,
                 acknowledgements,
             });
-            exchanges.push(DecidedMailRecord { leaf, sequence, place, nro, evidence, dropped });
+            exchanges.push(DecidedMailRecord { leaf, sequence, place: index, nro, evidence, dropped });
         }
         let block = state.close(sequence, exchanges.iter().map(|exchange| exchange.leaf).collect());
         let ballot = |member| VoteRecord {
@@ -106,19 +106,19 @@ impl Epoch {
         let AppliedEntryRecord { log_size, log_root, leaves, .. } = block.clone();
         self.log.push(ArchivedLogEntry {
             entry: Entry { sequence, time, log_size, log_root, leaves, votes },
-            kept,
+            kept: records,
         });
         let applied = AppliedEntry { state, outcomes: Vec::new(), block, exchanges, nodes };
         self.ledger.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
     }
 
-    fn history(&self, name: &str) -> PastEpochStore {
+    fn open_history(&self, name: &str) -> PastEpochStore {
         fs::create_dir_all(self.directory.path().join(name)).unwrap();
         PastEpochStore::open(&self.directory.path().join(name), &MemoryBudget::new(8 << 20)).unwrap()
     }
 
-    fn copied(&self) -> PastEpochStore {
-        let history = self.history("copied");
+    fn copied_history(&self) -> PastEpochStore {
+        let history = self.open_history("copied");
         assert!(history.put_entries(&self.world.view, OWN, self.log.clone()).unwrap());
         history
     }
@@ -158,12 +158,12 @@ impl Epoch {
         for sequence in [0, 1, 2, 3, 4, 5, 6, 255, 256, 257, 1024, last.saturating_sub(1), last, last + 1] {
             let read = |history: &PastEpochStore| {
                 let entry = history.entry(0, sequence).unwrap();
-                let kept = entry.iter().flat_map(|entry| {
+                let records = entry.iter().flat_map(|entry| {
                     (0..entry.leaves.len())
-                        .map(|place| history.leaf_record(0, entry, place).unwrap().unwrap().to_bytes(0))
+                        .map(|index| history.leaf_record(0, entry, index).unwrap().unwrap().to_bytes(0))
                 });
                 (
-                    Vec::from_iter(kept),
+                    Vec::from_iter(records),
                     entry.as_ref().map(Entry::to_bytes),
                     history.frontier(0, sequence).unwrap(),
                 )
@@ -178,7 +178,7 @@ impl Epoch {
                 (
                     record,
                     history.has(&id).unwrap(),
-                    history.entry_with(&id, 0).unwrap().map(|(entry, place)| (entry.sequence, place)),
+                    history.entry_with(&id, 0).unwrap().map(|(entry, index)| (entry.sequence, index)),
                 )
             };
             assert!(find(linked) == find(copied), "exchange {number}");
@@ -195,7 +195,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 #[tokio::test]
 async fn a_linked_log_equals_a_copied_one() {
     let mut epoch = Epoch::mixed().await;
-    let (linked, copied) = (epoch.history("linked"), epoch.copied());
+    let (linked, copied) = (epoch.open_history("linked"), epoch.copied_history());
     // The handover stores single verdicts before the log.
     for number in [1, 3] {
         let record = copied.find(&epoch.world.trust(), &epoch.world.exchange(number)).unwrap().unwrap();
@@ -211,7 +211,7 @@ async fn a_linked_log_equals_a_copied_one() {
     drop(linked);
 
     // Another member has more entries, and the missing votes and token.
-    let linked = epoch.history("linked");
+    let linked = epoch.open_history("linked");
     epoch.append(&[(10, 1)], 3, true).await;
     let mut log = epoch.log.clone();
     log[1].entry.votes.push(VoteRecord { vote: epoch.world.vote(3, 2, |_| ()), leaves: vec![1] });
@@ -226,7 +226,7 @@ async fn a_linked_log_equals_a_copied_one() {
 #[tokio::test]
 async fn dissolving_a_linked_log_keeps_its_verdicts() {
     let epoch = Epoch::mixed().await;
-    let (linked, copied) = (epoch.history("linked"), epoch.copied());
+    let (linked, copied) = (epoch.open_history("linked"), epoch.copied_history());
     epoch.archive(&linked).await;
     let reader = linked.linked_ledger(0).unwrap().unwrap();
     for history in [&linked, &copied] {
@@ -242,7 +242,7 @@ async fn dissolving_a_linked_log_keeps_its_verdicts() {
 #[tokio::test]
 async fn surplus_ledgers_are_copied_and_deleted() {
     let mut epoch = Epoch::mixed().await;
-    let (linked, copied) = (epoch.history("linked"), epoch.copied());
+    let (linked, copied) = (epoch.open_history("linked"), epoch.copied_history());
     epoch.archive(&linked).await;
     assert_eq!(linked.surplus_linked_epoch(), None);
     let mut later = Epoch::new();
@@ -261,7 +261,7 @@ async fn surplus_ledgers_are_copied_and_deleted() {
     assert!(linked.find(&epoch.world.trust(), &epoch.world.exchange(1)).unwrap().unwrap().nro.is_none());
     drop(linked);
 
-    let linked = epoch.history("linked");
+    let linked = epoch.open_history("linked");
     linked.copy_linked_entries(0).unwrap();
     assert_eq!((linked.surplus_linked_epoch(), linked.unused_ledgers()), (None, vec![linked.ledger_path(0)]));
     fs::remove_dir_all(linked.ledger_path(0)).unwrap();
@@ -290,7 +290,7 @@ fn the_smallest_of_too_many_ledgers_is_surplus() {
 #[tokio::test]
 async fn linking_shares_the_ledger_files() {
     let epoch = Epoch::mixed().await;
-    let history = epoch.history("linked");
+    let history = epoch.open_history("linked");
     epoch.archive(&history).await;
     let all = files(history.0.database.path());
     let tables = Vec::from_iter(
@@ -313,7 +313,7 @@ async fn linking_shares_the_ledger_files() {
 async fn a_token_merged_late_does_not_escape_retention() {
     let mut epoch = Epoch::new();
     epoch.append(&[(1, 1)], 3, false).await;
-    let (history, id) = (epoch.history("linked"), epoch.world.exchange(1));
+    let (history, id) = (epoch.open_history("linked"), epoch.world.exchange(1));
     epoch.archive(&history).await;
     let drop_due = || while history.drop_due(0, Span::from_seconds(1), after(9)).unwrap().is_some() {};
     drop_due();
@@ -327,8 +327,8 @@ async fn a_token_merged_late_does_not_escape_retention() {
 async fn a_read_only_ledger_answers_until_reopened() {
     let mut epoch = Epoch::new();
     epoch.append(&[(1, 1)], 3, true).await;
-    epoch.archive(&epoch.history("linked")).await;
-    let history = epoch.history("linked");
+    epoch.archive(&epoch.open_history("linked")).await;
+    let history = epoch.open_history("linked");
     let (path, before) = (history.ledger_path(0), files(&history.ledger_path(0)));
     let read_only = Arc::new(LinkedLedger::open_as(&path, &MemoryBudget::default(), true).unwrap());
     history.0.open_ledgers.lock().insert(0, read_only);
@@ -349,12 +349,12 @@ async fn a_missing_linked_database_is_reported_as_damage() {
     for missing in ["ledger", "witness", "node.json"] {
         let mut epoch = Epoch::new();
         epoch.append(&[(1, 1)], 3, true).await;
-        let history = epoch.history("linked");
+        let history = epoch.open_history("linked");
         epoch.archive(&history).await;
         let path = history.ledger_path(0).join(missing);
         drop(history);
         fs::rename(&path, path.with_file_name("elsewhere")).unwrap();
-        let found = epoch.history("linked").has(&epoch.world.exchange(1));
+        let found = epoch.open_history("linked").has(&epoch.world.exchange(1));
         assert!(matches!(found, Err(Error::Corrupt { .. })), "{missing}: {found:?}");
     }
 }
@@ -368,7 +368,7 @@ async fn a_truncated_ledger_is_summarized_again() {
     epoch.ledger.summarize_proofs(&votes, 3, 2).await.unwrap();
     epoch.ledger.undo(1, Bytes::from_static(b"position")).await.unwrap();
     epoch.append(&[(3, 1), (4, 1)], 3, true).await;
-    let history = epoch.history("linked");
+    let history = epoch.open_history("linked");
     epoch.link(&history, 0).await;
     assert_eq!((history.state(0).proofs, history.state(0).proved_until), (3, 2));
 }
@@ -382,7 +382,7 @@ fn salvage(copy: &DamagedHistory, history: &PastEpochStore, world: &World) {
 #[tokio::test]
 async fn a_damaged_ledger_costs_only_its_epoch() {
     let (epoch, mut later) = (Epoch::mixed().await, Epoch::new());
-    let history = epoch.history("linked");
+    let history = epoch.open_history("linked");
     epoch.archive(&history).await;
     later.append(&[(100, 1)], 3, true).await;
     later.link(&history, 1).await;
@@ -390,7 +390,7 @@ async fn a_damaged_ledger_costs_only_its_epoch() {
     drop(history);
     fs::rename(&current, current.with_extension("lost")).unwrap();
 
-    let (history, id) = (epoch.history("linked"), later.world.exchange(100));
+    let (history, id) = (epoch.open_history("linked"), later.world.exchange(100));
     assert_eq!(history.has(&id), Ok(true));
     assert_eq!([0, 1].map(|epoch| history.has_damaged_ledger(epoch)), [true, false]);
     let copy = history.set_ledger_aside(&epoch.world.view).unwrap();
@@ -401,14 +401,14 @@ async fn a_damaged_ledger_costs_only_its_epoch() {
 
     fs::rename(copy.path.join("witness/CURRENT.lost"), copy.path.join("witness/CURRENT")).unwrap();
     salvage(&copy, &history, &epoch.world);
-    epoch.assert_same(&history, &epoch.copied());
+    epoch.assert_same(&history, &epoch.copied_history());
 }
 
 #[tokio::test]
 async fn a_replaced_store_keeps_what_is_readable() {
     let epoch = Epoch::mixed().await;
-    epoch.archive(&epoch.history("linked")).await;
-    epoch.history("marked").put_entries(&epoch.world.view, OWN, epoch.log.clone()).unwrap();
+    epoch.archive(&epoch.open_history("linked")).await;
+    epoch.open_history("marked").put_entries(&epoch.world.view, OWN, epoch.log.clone()).unwrap();
     let (memory, [linked, marked]) =
         (MemoryBudget::default(), ["linked", "marked"].map(|name| epoch.directory.path().join(name)));
     fs::remove_file(linked.join("history/CURRENT")).unwrap();
@@ -417,7 +417,7 @@ async fn a_replaced_store_keeps_what_is_readable() {
         let history = PastEpochStore::open_or_replace(&data, &memory, "n1").unwrap();
         assert_eq!(history.linked_epochs(), linked_epochs);
         salvage(&DamagedHistory::all(&data, &memory).unwrap()[0], &history, &epoch.world);
-        epoch.assert_same(&history, &epoch.copied());
+        epoch.assert_same(&history, &epoch.copied_history());
     }
 }
 
@@ -426,7 +426,7 @@ async fn a_repair_keeps_the_known_log_size() {
     for (status, known_size) in [(EpochImportStatus::Partial, 5), (EpochImportStatus::Complete, 1)] {
         let mut epoch = Epoch::new();
         epoch.append(&[(1, 1)], 3, true).await;
-        let [linked, marked] = ["linked", "marked"].map(|name| epoch.history(name));
+        let [linked, marked] = ["linked", "marked"].map(|name| epoch.open_history(name));
         epoch.link(&linked, 0).await;
         marked.put_entries(&epoch.world.view, OWN, epoch.log.clone()).unwrap();
         for history in [&linked, &marked] {
