@@ -44,13 +44,13 @@ pub(super) async fn sleep_until_wall_time(time: Timestamp) {
     }
 }
 
-/// Runs `work` on a blocking thread, and retries until it succeeds.
+/// Runs `step` on a blocking thread, and retries until it succeeds.
 pub(super) async fn retry_blocking<T: Send + 'static, E: Display + Send + 'static>(
     step_name: &str,
-    work: impl FnOnce() -> Result<T, E> + Clone + Send + 'static,
+    step: impl FnOnce() -> Result<T, E> + Clone + Send + 'static,
 ) -> T {
     loop {
-        match tokio::task::spawn_blocking(work.clone()).await {
+        match tokio::task::spawn_blocking(step.clone()).await {
             Ok(Ok(value)) => return value,
             Ok(Err(error)) => warn!(%error, what = step_name, "a reconfiguration step failed; retrying"),
             // The task was cancelled by a shutdown, or has panicked, which is reported already.

@@ -28,23 +28,24 @@ const PAGE_BYTES: usize = 1 << 20;
 
 pub(crate) struct Boundary {
     pub(crate) time: Timestamp,
-    /// Whether signatures show that the start is too early. An erased mail only might have been created after it.
+    /// Whether signatures prove that the epoch's start is too early. An erased mail proves nothing, because its
+    /// creation time is only estimated.
     is_out_of_order: bool,
 }
 
 impl Boundary {
     /// The latest of this epoch's start (`from`), all earlier starts, and the creation times of earlier epochs' mails.
-    /// `data` is the member's first data directory. Damage to a past epoch must not keep the server from starting.
+    /// Read errors are only logged, because damage to a past epoch must not keep the server from starting.
     pub(crate) fn find(
         signed_config: &ClusterSignedConfig,
-        data: &Path,
+        first_data: &Path,
         history: &HistoryReplicator,
     ) -> Self {
         let mut boundary = Self { time: signed_config.from, is_out_of_order: false };
         let epoch = signed_config.trust.view().epoch();
         let past_epochs =
-            directory_layout::later_epochs(data).into_iter().filter(|(other, _)| *other < epoch);
-        for data in past_epochs.map(|(_, directory)| directory.join("data")).chain([data.to_owned()]) {
+            directory_layout::later_epochs(first_data).into_iter().filter(|(number, _)| *number < epoch);
+        for data in past_epochs.map(|(_, directory)| directory.join("data")).chain([first_data.to_owned()]) {
             match EpochFilePaths::new(&data).signed_config(&signed_config.trust) {
                 Ok(past_config) => {
                     boundary.raise(past_config.map_or(Timestamp::EPOCH, |past_config| past_config.from), true)
@@ -56,28 +57,29 @@ impl Boundary {
         boundary
     }
 
-    /// For a server that waits for a disaster recovery: the boundary that its restored history and stored start would
-    /// give it, if that is later than the start that it would derive from its clock.
+    /// Detects dates from the future on a server that waits for a disaster recovery. Returns the boundary that results
+    /// from its restored history and stored start, if that is later than the start that its clock gives now.
     pub(crate) fn ahead_of_recovery(
         data: &Path,
         history: &HistoryReplicator,
     ) -> Result<Option<Timestamp>, epoch_files::Error> {
         let trust = history.trust();
         let stored_start = EpochFilePaths::new(data).start_after_loss()?;
-        let clock_start = start_after_loss(clock::now(), trust.view().parameters().skew);
+        let start_by_clock = start_after_loss(clock::now(), trust.view().parameters().skew);
         let mut boundary =
-            Self { time: stored_start.unwrap_or(clock_start).max(clock_start), is_out_of_order: false };
+            Self { time: stored_start.unwrap_or(start_by_clock).max(start_by_clock), is_out_of_order: false };
         boundary.cover_history(&trust, trust.view().epoch().saturating_add(1), true, history);
-        Ok(Some(boundary.time).filter(|time| *time > clock_start))
+        Ok(Some(boundary.time).filter(|time| *time > start_by_clock))
     }
 
-    /// Raises the boundary to cover the mails that earlier epochs have decided. If an epoch's log is archived, its
-    /// separate records count only after a disaster recovery, when they come from a backup. Otherwise a quorum has
-    /// signed a later start, and a member with old keys could forge their dates.
+    /// Raises the boundary to the creation time of the latest mail that the epochs before `epoch` have decided.
     fn cover_history(&mut self, trust: &Trust, epoch: u32, is_recovery: bool, history: &HistoryReplicator) {
         let Some(store) = history.store() else { return };
-        for view in (0..epoch).filter_map(|earlier| trust.view_of(earlier)) {
+        for view in (0..epoch).filter_map(|past_epoch| trust.view_of(past_epoch)) {
             let mut result = self.cover_log(&store, view);
+            // If the epoch's log is archived (`sequence` > 0), records outside it count only after a disaster recovery,
+            // when they come from a backup. Without one, a quorum has signed a start that is later than their mails,
+            // and former members' keys could forge their dates.
             if is_recovery || store.state(view.epoch()).sequence == 0 {
                 result = result.and(self.cover_records(&store, view));
             }
@@ -88,7 +90,7 @@ impl Boundary {
         }
     }
 
-    /// Raises or clears the alarm, for the newest epoch.
+    /// Sets or clears the alarm for an epoch that starts too early. `signed_config` is the newest epoch's.
     pub(crate) fn report(&self, signed_config: &ClusterSignedConfig, conditions: &Conditions) {
         if !self.is_out_of_order {
             return conditions.clear(ConditionKind::Epoch, ALARM_SUBJECT);
@@ -103,7 +105,7 @@ impl Boundary {
         conditions.set(ConditionKind::Epoch, ALARM_SUBJECT, text);
     }
 
-    /// Raises the boundary to `time`. If signatures prove that time, having to raise it shows a start out of order.
+    /// Raises the boundary to `time`. If `time` is later and proved by signatures, the epoch's start is out of order.
     fn raise(&mut self, time: Timestamp, is_signed: bool) {
         self.is_out_of_order |= is_signed && time > self.time;
         self.time = self.time.max(time);
@@ -118,8 +120,8 @@ impl Boundary {
         }
     }
 
-    /// Raises the boundary to cover the decided mails in an archived log. Reads only the end of the log, because the
-    /// times of its entries ascend.
+    /// Raises the boundary to the creation time of the latest decided mail in an archived log. Reads only the end of
+    /// the log, because the times of its entries ascend.
     fn cover_log(&mut self, store: &PastEpochStore, view: &View) -> Result<(), store::Error> {
         let (epoch, skew) = (view.epoch(), view.parameters().skew);
         for sequence in (1..=store.state(epoch).sequence).rev() {
@@ -130,27 +132,27 @@ impl Boundary {
             for (leaf_index, leaf) in entry.leaves.iter().enumerate() {
                 let is_certified =
                     entry.votes.iter().filter(|vote| vote.has(leaf_index)).count() >= view.quorum().q();
-                let evidence = store.leaf_record(epoch, &entry, leaf_index)?;
-                if let Some(evidence) = evidence.filter(|evidence| is_certified || evidence.token.is_some()) {
-                    self.cover_mail(evidence.nro.as_deref(), leaf.time, skew, is_certified);
+                let record = store.leaf_record(epoch, &entry, leaf_index)?;
+                if let Some(record) = record.filter(|record| is_certified || record.token.is_some()) {
+                    self.cover_mail(record.nro.as_deref(), leaf.time, skew, is_certified);
                 }
             }
         }
         Ok(())
     }
 
-    /// Raises the boundary to cover the verdicts that are in no log. Records are sorted by time, so older ones are
-    /// skipped.
+    /// Raises the boundary to the creation time of the latest certified mail whose record is stored outside a log.
+    /// Records are sorted by time, so the scan starts one skew before the boundary.
     fn cover_records(&mut self, store: &PastEpochStore, view: &View) -> Result<(), store::Error> {
         let skew = view.parameters().skew;
         let mut cursor = self.time.millis().saturating_sub(skew.millis()).to_be_bytes().to_vec();
         while !cursor.is_empty() {
-            let (page, next) = store.records(view.epoch(), &cursor, PAGE_BYTES)?;
+            let (page, next_cursor) = store.records(view.epoch(), &cursor, PAGE_BYTES)?;
             let records = page.iter().filter_map(|bytes| VerdictRecord::parse(bytes).ok());
             for record in records.filter(|record| record.certificate.is_some()) {
                 self.cover_mail(record.nro.as_deref(), record.leaf.time, skew, true);
             }
-            cursor = next;
+            cursor = next_cursor;
         }
         Ok(())
     }

@@ -49,6 +49,7 @@ impl LaterEpochs {
         epochs
     }
 
+    /// Collects the epochs in use under `data`. Recurses, because below level 3 epochs' directories are nested.
     fn search(&mut self, data: &Path) {
         let Some(directories) = self.record_error(&data.join(EPOCHS_DIRECTORY), epoch_directories(data))
         else {
@@ -68,33 +69,34 @@ impl LaterEpochs {
     }
 }
 
+/// The subdirectories of `data/epochs`, each with its epoch's number.
 fn epoch_directories(data: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     let entries = match fs::read_dir(data.join(EPOCHS_DIRECTORY)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
-    let mut found = Vec::new();
+    let mut directories = Vec::new();
     for entry in entries {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            found
+            directories
                 .extend(entry.file_name().to_str().and_then(|name| Some((name.parse().ok()?, entry.path()))));
         }
     }
-    Ok(found)
+    Ok(directories)
 }
 
 /// The databases in an epoch's data directory, and the claims (lists of retained mails) of a hand-over below level 4.
 fn databases(data: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(data).into_iter().flatten().flatten();
-    let is_database = |entry: &fs::DirEntry| {
+    let is_database_or_claims = |entry: &fs::DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
         ["ledger", "log", "witness", "archive", "reserve", "claims"]
             .contains(&name.trim_end_matches(".stand-in"))
             || name.strip_prefix("ledger-").is_some_and(|number| number.parse::<u32>().is_ok())
             || name.starts_with("claims-before-")
     };
-    entries.filter(is_database).map(|entry| entry.path())
+    entries.filter(is_database_or_claims).map(|entry| entry.path())
 }
 
 pub fn has_databases(data: &Path) -> bool {
@@ -110,7 +112,8 @@ pub fn delete_databases(data: &Path, first_data: &Path) -> io::Result<()> {
     })
 }
 
-/// Removes the directories of epochs up to and including `last_epoch` that are not in use and contain none that is.
+/// Removes the directories of the epochs up to and including `last_epoch`, except those that are in use (they have a
+/// configuration file) or contain a later epoch's directory that is still needed.
 pub fn prune(data: &Path, last_epoch: u32) -> io::Result<()> {
     for (_, directory) in epoch_directories(data)?.into_iter().filter(|(epoch, _)| *epoch <= last_epoch) {
         let epoch_data = directory.join("data");

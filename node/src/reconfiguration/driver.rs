@@ -79,11 +79,12 @@ pub struct ReconfigurationDriver {
     pub successor: NextEpochPreparer,
     /// This epoch's trust file, replaced by the next epoch's once its view is signed.
     pub newest: watch::Sender<Arc<Trust>>,
+    /// Becomes true when this epoch's engine stops.
     pub halted: watch::Receiver<bool>,
 }
 
 impl From<ConfigSignatureShare> for EndEpochResponse {
-    /// `asked` is the request that this server has signed, with which the others can be asked for the same view.
+    /// `asked` is the request that this server has signed. Other members sign the same view for it.
     fn from(signatures: ConfigSignatureShare) -> Self {
         Self {
             view: signatures.view.bytes().to_vec(),
@@ -103,8 +104,8 @@ impl ReconfigurationDriver {
     /// If the epoch's files can't be read.
     pub fn resume(self: &Arc<Self>) -> Result<(), Error> {
         let NextConfigSigner { files, trust, .. } = &self.ending;
-        if let Some(next) = files.next(trust)? {
-            tokio::spawn(Arc::clone(self).announce_view(next, Duration::ZERO));
+        if let Some(agreed_config) = files.next(trust)? {
+            tokio::spawn(Arc::clone(self).announce_view(agreed_config, Duration::ZERO));
         } else if files.successor(trust)?.is_some() {
             tokio::spawn(Arc::clone(self).finish());
         }
@@ -116,23 +117,25 @@ impl ReconfigurationDriver {
         self.ending.ledger.level(self.ending.trust.view())
     }
 
-    /// This member's claims (the mails that it retains, below level 4) at the end of `epoch`. That is either this
-    /// engine's epoch or the previous one, whose engine may have retired.
+    /// This member's claims at the end of `epoch` (below level 4): the mails on which it has voted or may still vote.
+    /// `epoch` is this engine's epoch, or the previous one, whose engine may have retired.
     pub fn claims(&self, epoch: u32) -> Option<Arc<MailIdFile>> {
         let NextConfigSigner { trust, ledger, witness, identity, .. } = &self.ending;
-        match (trust.view().epoch().checked_sub(epoch)?, ledger.tenure().stage()) {
+        let epochs_ago = trust.view().epoch().checked_sub(epoch)?;
+        match (epochs_ago, ledger.tenure().stage()) {
             // A member that was rolled back does not remember all its votes, so its claims may be incomplete.
             (0, EpochHandoverStage::Closed(claims)) if !witness.is_rolled_back() => Some(claims),
             (1, _) => {
-                let (own_index, _) =
+                let (own_old_index, _) =
                     trust.view_of(epoch)?.member_by_key(key_id(&identity.verifying_key()))?;
-                ledger.tenure().claims_before(own_index)
+                ledger.tenure().claims_before(own_old_index)
             }
             _ => None,
         }
     }
 
-    /// Asks the other members to sign the view that this server has signed, until the next epoch is known here.
+    /// Asks the other members to sign the view that this server's signer (`ending`) has signed, until a quorum has
+    /// signed it, or this server learns of the next epoch from another.
     pub async fn finish(self: Arc<Self>) {
         let mut newest_trust = self.newest.subscribe();
         let mut stop = self.halted.clone();
@@ -150,11 +153,13 @@ impl ReconfigurationDriver {
                 _ = newest_trust.wait_for(|newest_trust| newest_trust.view().epoch() != epoch) => return,
                 () = sleep(delay) => delay = RETRY_INTERVAL,
             }
-            // Postpone the start only on every other attempt: a quorum may still agree on one that has passed.
+            // Propose a later start time only on every other attempt, because a quorum may still agree on the original
+            // one, even if that has passed.
             may_postpone_start = !may_postpone_start;
             match self.collect_signatures(&peers, may_postpone_start).await {
                 Ok(Some(signed_config)) => {
-                    if let Err(error) = Arc::clone(&self).adopt(signed_config, Duration::ZERO).await {
+                    if let Err(error) = Arc::clone(&self).adopt_next_view(signed_config, Duration::ZERO).await
+                    {
                         debug!(%error, "failed to adopt the new cluster configuration");
                     }
                 }
@@ -167,8 +172,9 @@ impl ReconfigurationDriver {
         }
     }
 
-    /// Asks `peers` to sign the request that this server has signed (`asked`), and returns the next epoch if a quorum
-    /// agrees. With `may_postpone_start`, a start that has come too near is first replaced by a later one.
+    /// Sends `peers` the request that this server has signed (`asked`), and returns the next epoch's view and start
+    /// time if a quorum signs the same. With `may_postpone_start`, a start time that is no longer safely ahead of the
+    /// clock is first replaced by a later one.
     async fn collect_signatures(
         self: &Arc<Self>,
         peers: &[(u16, EpochsClient<Channel>)],
@@ -177,16 +183,18 @@ impl ReconfigurationDriver {
         let driver = Arc::clone(self);
         let signing_task = spawn_blocking(move || {
             let (now, skew) = (clock::now(), driver.ending.trust.view().parameters().skew);
-            let signatures =
+            // An empty request returns what this server has signed already.
+            let own_signatures =
                 driver.ending.sign_next_view(&EndEpochRequest::default(), SignatureRequester::Member)?;
-            if !may_postpone_start || sign_next_config::is_in_time(signatures.start.payload().from, now, skew)
+            if !may_postpone_start
+                || sign_next_config::is_in_time(own_signatures.start.payload().from, now, skew)
             {
-                return Ok(signatures);
+                return Ok(own_signatures);
             }
             driver.ending.sign_next_view(
                 &EndEpochRequest {
                     from_millis: sign_next_config::next_start(now, skew).millis(),
-                    ..signatures.asked
+                    ..own_signatures.asked
                 },
                 SignatureRequester::Member,
             )
@@ -217,11 +225,11 @@ impl ReconfigurationDriver {
     pub async fn take_next(self: Arc<Self>, signed_config: ClusterSignedConfig) -> Result<(), Error> {
         // Announce only after the members have had time to start their new engines.
         let delay = REQUESTER_HEAD_START * 2 + staggered_start::delay(self.index);
-        self.adopt(signed_config, delay).await
+        self.adopt_next_view(signed_config, delay).await
     }
 
-    /// Stores which epoch comes next, and announces it after `delay`.
-    async fn adopt(
+    /// Stores the next epoch's view and, if it is new to this server, announces it to the others after `delay`.
+    async fn adopt_next_view(
         self: Arc<Self>,
         signed_config: ClusterSignedConfig,
         delay: Duration,
@@ -237,19 +245,20 @@ impl ReconfigurationDriver {
         Ok(())
     }
 
-    /// Stores the next epoch's view. Returns false if it is stored already, or does not follow this epoch.
+    /// Stores the next epoch's view, ends this epoch's tenure at its start, and wakes the task that starts engines
+    /// (`changed`). Returns false if it is stored already, or does not follow this epoch.
     fn store_next_view(&self, signed_config: &ClusterSignedConfig) -> Result<bool, Error> {
         let (trust, next_view) = (&self.ending.trust, signed_config.trust.view());
         if !signed_config.follows(trust) {
             return Ok(false);
         }
-        let _guard = self.ending.writing.lock();
+        let _write_guard = self.ending.writing.lock();
         if self.newest.borrow().view().epoch() == next_view.epoch() {
             return Ok(false);
         }
-        let locally_signed = self.ending.files.successor(trust)?;
+        let locally_signed_view = self.ending.files.successor(trust)?;
         self.ending.files.put_next(signed_config)?;
-        end_epoch(self.ending.ledger.tenure(), locally_signed.as_ref(), Some(signed_config));
+        end_epoch(self.ending.ledger.tenure(), locally_signed_view.as_ref(), Some(signed_config));
         self.newest.send_replace(Arc::new(signed_config.trust.clone()));
         self.successor.succession.changed.notify_one();
         info!(epoch = next_view.epoch(), from = %signed_config.from, "the new cluster configuration is signed: its \
@@ -257,25 +266,26 @@ impl ReconfigurationDriver {
         Ok(true)
     }
 
-    /// Prepares the epoch that a quorum has agreed on. On this server its reconfiguration may have been cancelled or
-    /// replaced by another, and the server would then join without its new share. Returns whether the epoch is
-    /// prepared.
+    /// Prepares the directory for the next epoch, whose view a quorum has signed. This server may have cancelled that
+    /// epoch's reconfiguration, or prepared a rival one, and would then join without its new key share. Returns whether
+    /// the directory is prepared.
     ///
     /// # Errors
     ///
     /// If the epoch's files can't be read or written.
-    pub fn prepare_agreed(&self, next: &Trust) -> Result<bool, Error> {
+    pub fn prepare_agreed(&self, next_trust: &Trust) -> Result<bool, Error> {
+        // The change is either the last one prepared here, or the one in the request that this server has signed.
         let signed_change =
             self.ending.files.asked()?.and_then(|request| ApprovedChange::parse(&request.change).ok());
         let mut candidates = self.successor.last_prepared(self.level())?.into_iter().chain(signed_change);
-        let Some(change) = candidates.find(|candidate| candidate.change().leads_to(next)) else {
+        let Some(change) = candidates.find(|candidate| candidate.change().leads_to(next_trust)) else {
             return Ok(false);
         };
         Ok(self.successor.prepare(&change, self.level())?)
     }
 
-    /// Announces the next view and the proof of its start (`starts`) to the other servers of this epoch and all of the
-    /// next one. Retries each until it acknowledges.
+    /// Announces the next view and the proof of its start (`starts`) to the other members that leave, and to all
+    /// members of the next epoch. Retries each until it acknowledges.
     async fn announce_view(self: Arc<Self>, signed_config: ClusterSignedConfig, delay: Duration) {
         let driver = Arc::clone(&self);
         let next_trust = signed_config.trust.clone();
@@ -295,15 +305,15 @@ impl ReconfigurationDriver {
             let member = self.ending.trust.view().members().get(usize::from(*index));
             member.is_some_and(|member| signed_config.trust.view().members().contains(member))
         };
-        let leaving = peers.into_iter().flatten().filter(|(index, _)| !is_staying(index));
-        let announcements = leaving.chain(next_members.into_iter().flatten()).map(|(_, mut server)| {
+        let leaving_members = peers.into_iter().flatten().filter(|(index, _)| !is_staying(index));
+        let announcements = leaving_members.chain(next_members.into_iter().flatten()).map(|(_, mut server)| {
             let (request, mut stop) = (request.clone(), self.halted.clone());
             async move {
                 let mut retry_delay = RETRY_INTERVAL;
                 while let Err(status) = server.begin_epoch(request_with_timeout(request.clone())).await {
                     if status.code() == Code::PermissionDenied {
-                        // The receiver no longer accepts this server, which has left the cluster. A continuing member
-                        // informs it.
+                        // This server has left the cluster, so the receiver rejects its calls. A continuing member will
+                        // announce the view instead.
                         return;
                     }
                     tokio::select! {
@@ -317,13 +327,14 @@ impl ReconfigurationDriver {
     }
 }
 
-/// Sets the epoch's end time in `tenure`, from the view that this server has `signed` and from the agreed `next` view.
+/// Sets the epoch's end time in `tenure`, from the next view that this server has signed and from the one that a quorum
+/// has.
 pub fn end_epoch(
     tenure: &EpochTimeRange,
-    signed: Option<&epoch_files::SignedNextConfig>,
-    next: Option<&ClusterSignedConfig>,
+    locally_signed_view: Option<&epoch_files::SignedNextConfig>,
+    agreed_config: Option<&ClusterSignedConfig>,
 ) {
-    tenure.end_with(signed, next);
+    tenure.end_with(locally_signed_view, agreed_config);
 }
 
 pub(super) fn request_with_timeout<T>(message: T) -> Request<T> {

@@ -29,7 +29,8 @@ pub enum Error {
 }
 
 /// Truncates `trust` to the epoch of the data directory `data`. A server keeps running that epoch even if it was given
-/// a newer trust file, or one of another branch.
+/// a newer trust file. If `trust` has a conflicting chain of views, as after a disaster recovery, the server's stored
+/// trust file is returned instead.
 ///
 /// # Errors
 ///
@@ -53,13 +54,13 @@ pub struct EpochFilePaths {
     next_config: PathBuf,
     own_config: PathBuf,
     recovery_start: PathBuf,
-    retired_marker: PathBuf,
+    manually_retired_marker: PathBuf,
     signature_share: PathBuf,
     claims: PathBuf,
     frozen_marker: PathBuf,
     shares_unneeded_marker: PathBuf,
     ledger_copied_marker: PathBuf,
-    archived_marker: PathBuf,
+    auto_retired_marker: PathBuf,
     previous_retired_marker: PathBuf,
     archive_imported_marker: PathBuf,
     awaits_revocations_marker: PathBuf,
@@ -83,13 +84,13 @@ impl EpochFilePaths {
             next_config: file("epoch-next"),
             own_config: file("epoch-begins"),
             recovery_start: file("epoch-recovered"),
-            retired_marker: file("epoch-retired"),
+            manually_retired_marker: file("epoch-retired"),
             signature_share: file("epoch-signature"),
             claims: file("claims"),
             frozen_marker: file("epoch-frozen"),
             shares_unneeded_marker: file("epoch-settled"),
             ledger_copied_marker: file("epoch-copied"),
-            archived_marker: file("epoch-archived"),
+            auto_retired_marker: file("epoch-archived"),
             previous_retired_marker: file("epoch-before-retired"),
             archive_imported_marker: file("archive-imported"),
             awaits_revocations_marker: file("revocations-awaited"),
@@ -98,7 +99,7 @@ impl EpochFilePaths {
         }
     }
 
-    /// Fails if a marker that restricts voting cannot be looked up, which would pass for its absence.
+    /// Fails if a marker that restricts voting cannot be read, so that an I/O error is not taken for its absence.
     pub fn check_markers(&self) -> Result<(), Error> {
         [&self.frozen_marker, &self.rejoined_marker, &self.awaits_revocations_marker]
             .into_iter()
@@ -207,8 +208,9 @@ impl EpochFilePaths {
         write_pair(&self.next_config, &next.trust.to_bytes(), &next.starts)
     }
 
-    /// This epoch's signed view and start time (`from`), or `None` for the first epoch. After a disaster recovery, this
-    /// server's stored start applies if it is later. Views that are in `verified_trust` are not verified again.
+    /// This epoch's signed view and start time (`from`), or `None` for the first epoch. After a disaster recovery, the
+    /// start is the later of the approved one and the one that this server has stored. Views that are in
+    /// `verified_trust` are not verified again.
     pub fn signed_config(&self, verified_trust: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
         let mut signed_config =
             read_signed_config(&self.own_config, |bytes| Trust::parse_after(bytes, verified_trust))?;
@@ -221,18 +223,21 @@ impl EpochFilePaths {
         Ok(signed_config)
     }
 
-    /// The start of a recovered epoch. A server has none if it got no share, or recovered with a version before 0.4.0.
+    /// The start time that this server has stored for an epoch that follows a disaster recovery. It has none if it got
+    /// no key share, or recovered with a version before 0.4.0.
     pub fn start_after_loss(&self) -> Result<Option<Timestamp>, Error> {
-        let read_start = |path: &Path, part_index: usize| -> Result<Option<Timestamp>, Error> {
+        // A file's last two byte strings, from `time_index` on, are the time and its checksum.
+        let read_start = |path: &Path, time_index: usize| -> Result<Option<Timestamp>, Error> {
             let parts = read_parts(path)?.unwrap_or_default();
-            let Some([time, digest]) = parts.get(part_index..) else { return Ok(None) };
-            let is_intact = Digest::from_slice(digest) == Some(Digest::of(time));
+            let Some([time, checksum]) = parts.get(time_index..) else { return Ok(None) };
+            let is_intact = Digest::from_slice(checksum) == Some(Digest::of(time));
             let time =
                 time.as_slice().try_into().ok().map(u64::from_be_bytes).and_then(Timestamp::from_millis);
             let corruption_error =
                 || Error::Damaged { path: path.to_owned(), problem: "the checksum is wrong".into() };
             time.filter(|_| is_intact).map(Some).ok_or_else(corruption_error)
         };
+        // The start has a file of its own, and a copy after the trust file and start proof in the epoch's config.
         Ok(read_start(&self.recovery_start, 0)?.max(read_start(&self.own_config, 2)?))
     }
 
@@ -254,8 +259,9 @@ impl EpochFilePaths {
         self.write_own_config(&signed_config.trust.to_bytes(), &signed_config.starts, start)
     }
 
-    /// A recovered epoch's start goes into the same file as the approved time of loss, so that losing another file
-    /// cannot make that earlier time the start.
+    /// Writes this epoch's trust file and start proof. After a disaster recovery it appends `recovery_start` and a
+    /// checksum. Without that copy, a server that lost the start's own file would fall back on the earlier start that
+    /// the operators have approved.
     fn write_own_config(
         &self,
         trust: &[u8],
@@ -283,26 +289,27 @@ impl EpochFilePaths {
 
     /// Whether this epoch has retired on this server: automatically, or by `node retire` of version 0.1.0-2.
     pub fn is_retired(&self) -> bool {
-        self.archived_marker.exists() || self.retired_marker.exists()
+        self.auto_retired_marker.exists() || self.manually_retired_marker.exists()
     }
 
     /// Whether this epoch has retired automatically, so that its databases are to be deleted.
     pub fn is_archived(&self) -> bool {
-        self.archived_marker.exists()
+        self.auto_retired_marker.exists()
     }
 
     /// Durably records that this epoch's databases are to be deleted.
     pub fn put_archived(&self) -> Result<(), Error> {
-        write_atomically(&self.archived_marker, b"")
+        write_atomically(&self.auto_retired_marker, b"")
     }
 
-    /// Whether this epoch needs an engine. An epoch retired by version 0.1.0-2 does until its ledger is copied, because
-    /// that version's archive lacks the log and the tokens without a quorum certificate. The databases may be gone,
-    /// however: that version's manual told owners to remove them.
+    /// Whether the server must run an engine for this epoch. Normally it must until the epoch retires. If the owner has
+    /// retired it with version 0.1.0-2, it must until the ledger is copied to the history, because that version's
+    /// archive lacks the log, and the tokens that have no quorum certificate. That is possible only if the owner has
+    /// kept the databases, which that version's manual said to remove.
     pub fn needs_engine(&self) -> bool {
         let has_databases =
             || self.ledger_copied_marker.with_file_name(crate::store::DatabaseKind::Witness.name()).exists();
-        match (self.archived_marker.exists(), self.retired_marker.exists(), self.is_copied()) {
+        match (self.auto_retired_marker.exists(), self.manually_retired_marker.exists(), self.is_copied()) {
             (true, ..) | (_, true, true) => false,
             (_, false, false) => true,
             _ => has_databases(),
@@ -396,7 +403,8 @@ fn read_pair(path: &Path) -> Result<Option<Parts>, Error> {
     Ok(parts.next().zip(parts.next()))
 }
 
-/// Reads a file's CBOR array of byte strings. It has two, or four in the file with which a recovered epoch begins.
+/// Reads a file that is a CBOR array of byte strings. The array has two, except in the signed config of an epoch after
+/// a disaster recovery, which has four.
 fn read_parts(path: &Path) -> Result<Option<Vec<Vec<u8>>>, Error> {
     let Some(bytes) = read_if_exists(path)? else { return Ok(None) };
     let parse = || {
@@ -432,7 +440,7 @@ mod tests {
     #[test]
     fn stored_views_of_another_branch_are_ignored() {
         let (world, data) = (World::new(), tempfile::tempdir().unwrap());
-        let followed_by = |trust: &Trust, root: &[u8]| {
+        let extend_chain = |trust: &Trust, root: &[u8]| {
             let view =
                 trust.view().successor(world.view.constitution().clone(), 1, Digest::of(root)).unwrap();
             let starts = [0, 1, 2].map(|member| world.sign(member, EpochStart::new(&view, Timestamp::EPOCH)));
@@ -441,11 +449,11 @@ mod tests {
             ClusterSignedConfig::new(trust, write_starts(&starts)).unwrap()
         };
         let (own, abandoned) =
-            (followed_by(&world.trust(), b"own"), followed_by(&world.trust(), b"abandoned"));
+            (extend_chain(&world.trust(), b"own"), extend_chain(&world.trust(), b"abandoned"));
         let files = EpochFilePaths::new(data.path());
         files.put_own(&own).unwrap();
         for (branch, is_next) in [(&own, true), (&abandoned, false)] {
-            let next = followed_by(&branch.trust, b"next");
+            let next = extend_chain(&branch.trust, b"next");
             files.put_next(&next).unwrap();
             assert_eq!(files.next(&own.trust).unwrap().is_some(), is_next);
             assert_eq!(at_own_epoch(data.path(), next.trust).unwrap().to_bytes(), own.trust.to_bytes());

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 const TRASH_DIRECTORY: &str = "trash";
-/// The most that is freed at once. A database has only a few smaller files, whatever its size.
+/// How many bytes are freed at once. Smaller files skip the trash: a database of any size has only a few of them.
 const STEP_BYTES: u64 = 4 << 20;
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
@@ -27,8 +27,8 @@ fn files(directory: &Path) -> Vec<(PathBuf, u64)> {
     entries.filter_map(path_and_size).collect()
 }
 
-/// Moves a database's large files to the trash in `data`. A file that cannot be moved, as on another file system,
-/// stays.
+/// Moves a database's large files to the trash in `data`. A file that cannot be moved (for example to another file
+/// system) stays where it is.
 pub(super) fn move_large_files_to_trash(database: &Path, data: &Path) {
     let trash = data.join(TRASH_DIRECTORY);
     // Deleting one of several hard links frees nothing.
@@ -57,6 +57,7 @@ pub async fn empty(data: PathBuf) {
     delete_paced(data.join(TRASH_DIRECTORY), sleep).await;
 }
 
+/// Shrinks each file in `trash` until it is gone, and pauses between steps to free at most `BYTES_PER_SECOND`.
 async fn delete_paced<Pause: Future>(trash: PathBuf, mut pause: impl FnMut(Duration) -> Pause) {
     for (file, _) in files(&trash) {
         loop {
@@ -81,7 +82,7 @@ async fn delete_paced<Pause: Future>(trash: PathBuf, mut pause: impl FnMut(Durat
     let _ = fs::remove_dir(trash);
 }
 
-/// Frees one step of a file, and returns how many bytes are left.
+/// Cuts `STEP_BYTES` off a file, or removes it if nothing would remain. Returns how many bytes are left.
 fn shrink(path: &Path) -> io::Result<u64> {
     let metadata = fs::symlink_metadata(path)?;
     // Truncating would damage the file under its other hard links.
@@ -112,16 +113,16 @@ mod tests {
         delete_databases(&retired, data).unwrap();
         assert!(!has_databases(&retired));
         assert_eq!(files(&data.join(TRASH_DIRECTORY)).len(), 2);
-        let (mut paused, mut steps_left) = (Duration::ZERO, Vec::new());
+        let (mut total_pause, mut steps_left) = (Duration::ZERO, Vec::new());
         let pause = |duration| {
-            paused += duration;
+            total_pause += duration;
             steps_left.push(
                 files(&data.join(TRASH_DIRECTORY)).iter().map(|(_, bytes)| bytes / STEP_BYTES).sum::<u64>(),
             );
             std::future::ready(())
         };
         delete_paced(data.join(TRASH_DIRECTORY), pause).await;
-        assert_eq!((paused, steps_left), (Duration::from_secs(3), (1..=48).rev().collect()));
+        assert_eq!((total_pause, steps_left), (Duration::from_secs(3), (1..=48).rev().collect()));
         assert!(!data.join(TRASH_DIRECTORY).exists());
     }
 

@@ -159,8 +159,8 @@ impl EpochHandover {
             .map(ClusterSignedConfig::last_deadline_before)
     }
 
-    /// Whether nothing more is expected from the previous epoch: it was lost or manually retired, or its last deadline
-    /// has passed.
+    /// Whether this epoch has stopped waiting for the previous one: that was lost or manually retired, or its last
+    /// deadline has passed.
     pub fn has_given_up_before(&self) -> bool {
         self.last_deadline_before()
             .is_none_or(|deadline| deadline < self.options.ledger.state().time.min(clock::now()))
@@ -199,7 +199,7 @@ impl EpochHandover {
             }
             if self.wait_for_next_view().await.view().level() >= FeatureLevel::FOURTH {
                 self.freeze().await;
-                tokio::join!(self.erase_share(), self.prepare_export_list());
+                tokio::join!(self.erase_share(), self.index_mails_for_export());
             } else {
                 tokio::join!(self.stop_and_write_claims(), self.erase_share_when_settled());
             }
@@ -215,8 +215,8 @@ impl EpochHandover {
         }
     }
 
-    /// Returns the exporter that answers the next epoch's members, once this server has frozen. Waits if the freeze is
-    /// imminent.
+    /// Returns the exporter that serves this member's closings to the next epoch, once this server has frozen. Waits
+    /// briefly for the freeze. Fails at once if this server cannot give closings (`will_close`).
     pub async fn closer(&self) -> Result<&StateExporter, Status> {
         if !self.options.witness.engine(SigningEngine::will_close) {
             let message = "this server cannot determine what it signed under the requested cluster \
@@ -261,7 +261,8 @@ impl EpochHandover {
         }
     }
 
-    /// Waits until every later epoch is certain to inherit this revocation, which the ledger has recorded.
+    /// Waits until a quorum of the newest epoch has synced the revocation of `certificate`, so that every later epoch
+    /// inherits it. This server's ledger must have recorded it already.
     pub async fn acknowledge_revocation(&self, certificate: Digest) {
         let Options { index, trust, history, credentials, .. } = &*self.options;
         if let Some(own_member) = trust.view().members().get(usize::from(*index)) {
@@ -279,9 +280,10 @@ impl EpochHandover {
     async fn wait_for_epoch_end(&self) {
         let Options { ledger, .. } = &*self.options;
         self.wait_for_next_view().await;
-        let Some(end) = ledger.tenure().ends() else { return pending().await };
+        let Some(epoch_end) = ledger.tenure().ends() else { return pending().await };
         let backoff = Backoff::new();
-        // With state transfer the import need not be complete, since closings are passed on exchange by exchange.
+        // First finish taking over from the previous epoch, unless that hands over by closings: each mail's state can
+        // then still be imported when the next epoch asks for it.
         while !self.has_taken_over() && !ledger.tenure().has_closings() {
             ledger.tenure().revocations().completed().await;
             tokio::select! {
@@ -289,7 +291,7 @@ impl EpochHandover {
                 () = backoff.pause() => {}
             }
         }
-        backoff::sleep_until_wall_time(end.with).await;
+        backoff::sleep_until_wall_time(epoch_end.with).await;
     }
 
     /// Briefly lets in-flight exchanges finish, then durably stops voting and giving signature shares in this epoch.
@@ -304,13 +306,14 @@ impl EpochHandover {
             drop(sequencer_guard);
             self.catch_up().await;
             let backoff = Backoff::new();
-            while !self.has_last_tokens().unwrap_or(true) {
+            while !self.has_tokens_of_last_entries().unwrap_or(true) {
                 backoff.pause_briefly().await;
             }
         };
         let _ = timeout(DRAIN_TIMEOUT, Box::pin(drain)).await;
         ledger.tenure().reach(EpochHandoverStage::Stopped);
         let backoff = Backoff::new();
+        // The witness refuses to freeze until all that it has signed is known to be on its disk.
         let try_freeze = || async {
             let _voting_guard = witness.pause_voting().await;
             witness.engine(SigningEngine::freeze)
@@ -330,8 +333,8 @@ impl EpochHandover {
         info!("epoch closed: the members of the new cluster configuration take over the pending mails");
     }
 
-    /// Whether the tokens of the last entries have arrived. They need not be verified yet.
-    fn has_last_tokens(&self) -> Result<bool, Error> {
+    /// Whether this server has the token of every leaf in the ledger's last entries. Unverified tokens count.
+    fn has_tokens_of_last_entries(&self) -> Result<bool, Error> {
         let Options { ledger, copies: token_replication, .. } = &*self.options;
         for sequence in ledger.last().saturating_sub(DRAINED_ENTRIES)..=ledger.last() {
             for leaf in ledger.block(sequence)?.into_iter().flat_map(|block| block.leaves) {
@@ -344,7 +347,7 @@ impl EpochHandover {
     }
 
     /// Once the import from the previous epoch has ended, indexes the mails that the next epoch will ask for.
-    async fn prepare_export_list(&self) {
+    async fn index_mails_for_export(&self) {
         let backoff = Backoff::new();
         while !self.has_taken_over() {
             backoff.pause().await;
@@ -358,9 +361,9 @@ impl EpochHandover {
         let max_wait = LEADER_STOP_TIMEOUT + Duration::from_millis(trust.view().parameters().skew.millis());
         let backoff = Backoff::new();
         while backoff.elapsed() < max_wait {
-            let raft = consensus.status();
-            let is_caught_up = match raft.leader.and_then(|leader| u16::try_from(leader).ok()) {
-                Some(leader) if leader == *index => raft.applied_index >= raft.last_log_index,
+            let raft_status = consensus.status();
+            let is_caught_up = match raft_status.leader.and_then(|leader| u16::try_from(leader).ok()) {
+                Some(leader) if leader == *index => raft_status.applied_index >= raft_status.last_log_index,
                 Some(leader) => self.fetch_status(leader).await.is_some_and(|status| {
                     let has_stopped = status.next_epoch.is_some_and(|next| next.has_stopped);
                     has_stopped
@@ -380,6 +383,7 @@ impl EpochHandover {
         );
     }
 
+    /// Durably records that this epoch's key share is no longer needed (`settled`), and then erases it.
     async fn erase_share(&self) {
         if !self.options.files.is_settled() {
             let files = self.options.files.clone();

@@ -101,7 +101,8 @@ impl JoinStage {
     }
 }
 
-/// Determines what the server with this configuration must still wait for before it is a member.
+/// Determines from a server's files how far it has got in joining the cluster: it waits for an approved change, or for
+/// that change's epoch, or for nothing because it is a member.
 ///
 /// # Errors
 ///
@@ -110,9 +111,10 @@ pub fn due(config: &Config) -> Result<JoinStage, Error> {
     let Some(ClusterJoinFiles { change: configured_change, trust: trust_path, .. }) = &config.joins else {
         return Ok(JoinStage::Nothing);
     };
-    let fetched_trust = delivered_change_path(config).with_file_name(FETCHED_TRUST_FILE);
+    // A change file that the server's owner has configured takes precedence over one that an operator has delivered.
+    let delivered_trust = delivered_change_path(config).with_file_name(DELIVERED_TRUST_FILE);
     let trust_path =
-        if !configured_change.exists() && fetched_trust.exists() { &fetched_trust } else { trust_path };
+        if !configured_change.exists() && delivered_trust.exists() { &delivered_trust } else { trust_path };
     let path =
         [configured_change.clone(), delivered_change_path(config)].into_iter().find(|path| path.exists());
     let Some(path) = path else {
@@ -126,14 +128,14 @@ pub fn due(config: &Config) -> Result<JoinStage, Error> {
     let bytes = std::fs::read(&path).map_err(|error| change_error(error.to_string()))?;
     let bytes = armor::decode(armor::CHANGE, &armor::text(&bytes))
         .map_err(|error| change_error(error.to_string()))?;
-    let approved = ApprovedChange::parse(&bytes).map_err(|error| change_error(error.to_string()))?;
+    let approved_change = ApprovedChange::parse(&bytes).map_err(|error| change_error(error.to_string()))?;
     let own_epoch = EpochFilePaths::new(&config.data).own_epoch()?;
-    if own_epoch >= approved.change().epoch() && config.trust.exists() {
+    if own_epoch >= approved_change.change().epoch() && config.trust.exists() {
         return Ok(JoinStage::Nothing);
     }
     let trust = read_trust(trust_path)?;
-    approved.agreed(&trust).map_err(|error| change_error(error.to_string()))?;
-    Ok(JoinStage::Epoch(trust, approved))
+    approved_change.agreed(&trust).map_err(|error| change_error(error.to_string()))?;
+    Ok(JoinStage::Epoch(trust, approved_change))
 }
 
 /// The digest of the reconfiguration that starts, or started, the epoch with this configuration.
@@ -145,14 +147,15 @@ pub fn change_of(config: &Config) -> Option<Digest> {
 
 /// The trust file from before a reconfiguration that an operator has delivered, stored in the same directory. It may be
 /// newer than the one that the member was created with.
-const FETCHED_TRUST_FILE: &str = "before.trust";
+const DELIVERED_TRUST_FILE: &str = "before.trust";
 
 /// The path at which a reconfiguration delivered by an operator is stored.
 fn delivered_change_path(config: &Config) -> PathBuf {
     config.data.join("cluster.change")
 }
 
-/// Stores the reconfiguration through which the server with this configuration and identity joins.
+/// Verifies and stores a reconfiguration that an operator has delivered to a new server, together with the trust file
+/// from before it.
 ///
 /// # Errors
 ///
@@ -161,21 +164,21 @@ pub fn take_change(
     config: &Config,
     identity: &IdentityKey,
     trust: &Trust,
-    approved: &ApprovedChange,
+    approved_change: &ApprovedChange,
 ) -> Result<(), Error> {
-    let change = approved.agreed(trust)?;
+    let change = approved_change.agreed(trust)?;
     let key = fairpost_proto::cert_chain::key_id(&identity.verifying_key());
     if !change.next().members().iter().any(|member| member.key_id() == key) {
         return Err(Error::NotMember { name: config.name.clone() });
     }
     let path = delivered_change_path(config);
-    let text = armor::encode(armor::CHANGE, &approved.to_bytes());
-    // A trust file that already has the change's epoch would make a late member wait for the one after.
+    let text = armor::encode(armor::CHANGE, &approved_change.to_bytes());
+    // Truncate the trust file: if it included the change's epoch, a server that joins late would wait for the next one.
     let previous_trust = trust.at(change.epoch() - 1).unwrap_or_else(|| trust.clone());
     let write = || {
         std::fs::create_dir_all(&config.data)?;
         let trust_text = armor::encode(armor::TRUST, &previous_trust.to_bytes());
-        atomic_file::write(&path.with_file_name(FETCHED_TRUST_FILE), trust_text.as_bytes())?;
+        atomic_file::write(&path.with_file_name(DELIVERED_TRUST_FILE), trust_text.as_bytes())?;
         atomic_file::write(&path, text.as_bytes())
     };
     write().map_err(|source| Error::Io { path: path.clone(), source })
@@ -217,7 +220,8 @@ pub struct KeyResharingReply {
 }
 
 impl JoiningServer {
-    /// Prepares the server to join through the reconfiguration `change`.
+    /// Prepares the server to join through the reconfiguration `change`. Loads its previous key share, if the
+    /// configuration's `joins` section names one, and unlocks (`open`) that with the configured passphrase.
     ///
     /// # Errors
     ///
@@ -229,9 +233,9 @@ impl JoiningServer {
         identity: Arc<IdentityKey>,
     ) -> Result<Self, Error> {
         let old_share_path = config.joins.as_ref().and_then(|joins| joins.share.as_ref());
-        let share = old_share_path.map(|path| open_old_share(path, &trust, &identity));
-        let share = share.transpose()?.flatten();
-        if share.is_none() {
+        let old_share = old_share_path.map(|path| open_old_share(path, &trust, &identity));
+        let old_share = old_share.transpose()?.flatten();
+        if old_share.is_none() {
             warn!(
                 "this server has no key share from the previous cluster configuration: it will get a new one when \
                  the key is redistributed"
@@ -248,7 +252,7 @@ impl JoiningServer {
             trust,
             change,
             identity,
-            old_share: share,
+            old_share,
             passphrase: Mutex::default(),
             secrets_file,
             secrets,
@@ -262,8 +266,8 @@ impl JoiningServer {
         Ok(joining)
     }
 
-    /// Unlocks the previous key share, if it is encrypted. The new share and the saved resharing state are encrypted
-    /// with the same passphrase.
+    /// Unlocks the previous epoch's key share, if it is encrypted, and loads the saved resharing state. The new share
+    /// and the saved resharing state are encrypted with the same passphrase.
     ///
     /// # Errors
     ///
@@ -272,7 +276,8 @@ impl JoiningServer {
         if let Some(share) = self.old_share() {
             share.unlock(Some(&passphrase))?;
         } else if self.0.old_share.is_some() && self.0.passphrase.lock().is_some() {
-            // This server goes on without its old share, so the passphrase can't be checked. Keep the configured one.
+            // This server has given up its locked old share, so nothing can verify `passphrase`. Keep the one from the
+            // configuration.
             return Ok(());
         }
         let mut secrets = self.0.secrets.lock();
@@ -292,24 +297,26 @@ impl JoiningServer {
         self.old_share().is_some()
     }
 
-    /// Whether the owner has configured another passphrase than the share's, which this resharing has not used yet.
+    /// Whether this server may give up its locked old share: the owner has configured a new passphrase, and no
+    /// resharing state is encrypted yet.
     pub fn may_forgo_old_share(&self) -> bool {
         self.is_locked() && !self.0.secrets_file.is_encrypted() && self.0.config.passphrase.is_some()
     }
 
-    /// Goes on as a member that has lost its share. Returns `true`: the new share will be encrypted.
+    /// Gives up the locked old key share, and continues the resharing like a member that has lost its share. Always
+    /// returns `true`, which means that the new share will be encrypted, with the configured passphrase.
     ///
     /// # Errors
     ///
     /// If no passphrase file is configured, or the disk fails.
     pub fn forgo_old_share(&self) -> Result<bool, Error> {
         let config = &self.0.config;
-        let configured = read_passphrase(config.passphrase.as_deref().ok_or(Error::Locked)?)?;
+        let configured_passphrase = read_passphrase(config.passphrase.as_deref().ok_or(Error::Locked)?)?;
         let mut passphrase = self.0.passphrase.lock();
-        // The owner may have just unlocked the old share, which is then used after all.
+        // If a passphrase is set, the owner may have just unlocked the old share, which is then used after all.
         if passphrase.is_none() {
             EpochFilePaths::new(&config.data).put_old_share_forgone(self.0.change.change().digest())?;
-            *passphrase = Some(configured);
+            *passphrase = Some(configured_passphrase);
             warn!("the key share stays locked: getting a new one without it");
         }
         Ok(true)
@@ -344,27 +351,27 @@ impl JoiningServer {
         self.0.change.change().digest() == change.change().digest()
     }
 
-    /// Makes this server join through another reconfiguration from its next start on, unless its owner has chosen one.
-    /// Returns whether it will.
+    /// Replaces the reconfiguration through which this server joins, with effect from its next start. Returns `false`,
+    /// and does nothing, if the server's configuration names an existing change file.
     ///
     /// # Errors
     ///
     /// As [`take_change`].
     pub fn take_other(&self, trust: &Trust, change: &ApprovedChange) -> Result<bool, Error> {
         let Inner { config, identity, .. } = &*self.0;
-        let is_configured = config.joins.as_ref().is_some_and(|joins| joins.change.exists());
-        if !is_configured {
+        let has_configured_change = config.joins.as_ref().is_some_and(|joins| joins.change.exists());
+        if !has_configured_change {
             take_change(config, identity, trust, change)?;
         }
-        Ok(!is_configured)
+        Ok(!has_configured_change)
     }
 
-    /// Returns this member's next messages for the resharing's log, or why it cannot continue (`lost`). State that must
-    /// survive a crash is written to disk first.
+    /// Returns this member's next messages for the resharing's transcript, or why it cannot continue (`lost`). State
+    /// that must survive a crash is written to disk first.
     ///
     /// # Errors
     ///
-    /// If the log is invalid, or the disk fails.
+    /// If the transcript is invalid, or the disk fails.
     pub fn reshare(&self, transcript: &[u8]) -> Result<KeyResharingReply, Error> {
         let transcript = ResharingTranscript::parse(transcript)?;
         if transcript.change().change().digest() != self.0.change.change().digest() {
@@ -372,7 +379,7 @@ impl JoiningServer {
         }
         *self.0.last_step_at.lock() = clock::now();
         let resharing = self.replay(transcript)?;
-        // With its share locked, this member would wrongly declare that it has lost it.
+        // Do not take part while the old share is locked: this member would wrongly declare that share as lost.
         if self.is_locked() {
             let reason = if self.may_forgo_old_share() { Error::NewPassphrase } else { Error::Locked };
             return Ok(KeyResharingReply { messages: Vec::new(), lost: Some(reason.to_string()) });
@@ -390,7 +397,7 @@ impl JoiningServer {
         for action in actions {
             match action {
                 Action::Keep(new_secrets) => {
-                    // Store a recovered epoch's start first, so that no new share exists without it.
+                    // In a disaster recovery, store the epoch's start first, so that no new share exists without it.
                     self.store_recovery_start()?;
                     self.0.secrets_file.put_with(&new_secrets, self.0.passphrase.lock().as_ref())?;
                     *secrets = Some(new_secrets);
@@ -405,7 +412,8 @@ impl JoiningServer {
         Ok(KeyResharingReply { messages, lost: None })
     }
 
-    /// For a disaster recovery: stores the start that the clock gives, but none before the approved or a stored one.
+    /// For a disaster recovery: stores the epoch's start, which is the latest of the one derived from the clock, the
+    /// approved one, and any stored one.
     fn store_recovery_start(&self) -> Result<(), Error> {
         let Some(approved_start) = self.0.change.change().frozen_until(&self.0.trust)? else { return Ok(()) };
         let files = EpochFilePaths::new(&self.0.config.data);
@@ -429,7 +437,8 @@ impl JoiningServer {
     ///
     /// # Errors
     ///
-    /// If the reconfiguration is not a disaster recovery, or this server has none of these new shares.
+    /// If the reconfiguration is not a disaster recovery (`NoLoss`), or this server has none of these new shares
+    /// (`NotOfThese`).
     pub fn sign_after_loss(&self, shares: &NewShares) -> Result<(View, SignatureShare), Error> {
         let (trust, change) = (&self.0.trust, self.0.change.change());
         if change.loss().is_none() {
@@ -442,29 +451,31 @@ impl JoiningServer {
         share.map(|share| (view, share)).ok_or(Error::NotOfThese)
     }
 
-    /// For a disaster recovery: postpones this server's start to `requested`, if an honest server's clock can have
-    /// given that start. Returns the start.
+    /// For a disaster recovery: postpones the epoch's start on this server to `requested_start`, so that all members
+    /// use the same. Ignores a time that is later than an honest server could have derived from its clock. Returns the
+    /// start that is stored afterwards.
     ///
     /// # Errors
     ///
     /// If the disk fails.
-    pub fn align_start(&self, requested: Option<Timestamp>) -> Result<Option<Timestamp>, Error> {
+    pub fn align_start(&self, requested_start: Option<Timestamp>) -> Result<Option<Timestamp>, Error> {
         let files = EpochFilePaths::new(&self.0.config.data);
         let secrets = self.0.secrets.lock();
         let stored_start = files.start_after_loss()?;
         let skew = self.0.trust.view().parameters().skew;
         let max_start = start_after_loss(clock::now().plus(skew), skew);
         // Once the resharing's secrets are erased, the epoch may have begun, so its start must not move.
-        let requested = requested.filter(|start| {
+        let accepted_start = requested_start.filter(|start| {
             secrets.is_some()
                 && stored_start.is_some_and(|stored_start| stored_start < *start)
                 && *start <= max_start
         });
-        requested.map(|start| files.put_start_after_loss(start)).transpose()?;
-        Ok(requested.or(stored_start))
+        accepted_start.map(|start| files.put_start_after_loss(start)).transpose()?;
+        Ok(accepted_start.or(stored_start))
     }
 
-    /// Begins the epoch: from now on this server's files are those of one of its members.
+    /// Makes this server a member of the new epoch: stores the signed view, the new key share and the trust file, and
+    /// then erases the resharing's secrets.
     ///
     /// # Errors
     ///
@@ -499,7 +510,7 @@ impl JoiningServer {
             return Err(Error::Locked);
         }
         files.set_awaits_revocations(true)?;
-        // The start may have been lost since the share was made. A later one is safe too.
+        // The file with the recovery's start may have been lost since the resharing. A new, later start is safe too.
         if signed_config.is_after_loss() && secrets.is_some() && files.start_after_loss()?.is_none() {
             self.store_recovery_start()?;
         }
@@ -520,7 +531,8 @@ impl JoiningServer {
             }
             (Some(share), None) => KeyShareFile::create(&config.share, view, &config.name, &share)?,
             (None, _) => {
-                // An old disk image looks the same, and its server may have voted in this epoch.
+                // A server restored from an old disk image has no share either, but may have voted in this epoch. So
+                // mark this one as having possibly forgotten its votes.
                 files.put_rejoined()?;
                 warn!("the key resharing finished without this server: it has no key share and cannot sign")
             }
@@ -536,7 +548,8 @@ impl JoiningServer {
     }
 }
 
-/// The share that this member had in the epoch before; none if it was no member then, or has lost it.
+/// Opens this member's key share of the previous epoch. `None` if it was no member then, or the file is missing or
+/// damaged.
 pub(crate) fn open_old_share(
     path: &Path,
     trust: &Trust,

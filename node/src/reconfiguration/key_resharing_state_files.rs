@@ -20,14 +20,15 @@ pub(super) fn for_change(data: &Path, change: Digest) -> state_file::StateFile {
     state_file::StateFile::new(data.join(format!("{FILE_PREFIX}{name}")))
 }
 
-/// The state files of all reconfigurations.
+/// The files in `data` that hold the resharing secrets of pending reconfigurations, one for each.
 pub(super) fn list(data: &Path) -> Result<Vec<state_file::StateFile>, Error> {
     let list_paths = || {
         let mut paths = BTreeSet::new();
         for entry in fs::read_dir(data)? {
             let entry = entry?;
             if entry.file_name().as_encoded_bytes().starts_with(FILE_PREFIX.as_bytes()) {
-                // A temporary file from a crash has an extension, and is erased with its state file.
+                // A crash may leave a temporary file: the state file's name plus an extension. List it under the state
+                // file's name, whose erasure removes both.
                 paths.insert(entry.path().with_extension(""));
             }
         }

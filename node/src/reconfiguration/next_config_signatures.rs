@@ -45,10 +45,10 @@ impl ConfigSignature {
         let view = View::parse_view(&response.view, previous_view.cluster())?;
         let share = SignatureShare::parse(&response.share)?;
         let start = Signed::<EpochStart>::parse(&response.start)?;
-        // Verify each start here, since one invalid start would invalidate the quorum's combined proof.
+        // Verify each member's signed start time here: a single invalid one would invalidate the quorum's proof.
         let (signer, found) = (*start.signer(), *start.payload());
-        let author = previous_view.member_by_key(signer).filter(|(index, _)| *index == member);
-        start.verify(&author.ok_or(epoch::Error::NoMember { found: signer })?.1.identity)?;
+        let signing_member = previous_view.member_by_key(signer).filter(|(index, _)| *index == member);
+        start.verify(&signing_member.ok_or(epoch::Error::NoMember { found: signer })?.1.identity)?;
         let expected = EpochStart::new(&view, found.from);
         if found != expected {
             return Err(epoch::Error::Other { expected, found }.into());
@@ -77,17 +77,18 @@ pub fn agreed(trust: &Trust, signatures: &[ConfigSignature]) -> Result<Option<Cl
             .or_default()
             .push(signature);
     }
-    let Some(signatures) = by_view_and_start.into_values().find(|signatures| signatures.len() >= quorum)
+    let Some(agreeing_signatures) =
+        by_view_and_start.into_values().find(|signatures| signatures.len() >= quorum)
     else {
         return Ok(None);
     };
-    let Some(first) = signatures.first() else { return Ok(None) };
+    let Some(first) = agreeing_signatures.first() else { return Ok(None) };
     let shares: Vec<(u16, SignatureShare)> =
-        signatures.iter().map(|signature| (signature.member, signature.share)).collect();
+        agreeing_signatures.iter().map(|signature| (signature.member, signature.share)).collect();
     let mut trust = trust.clone();
     trust.extend(first.view.clone(), combine(quorum, &shares)?)?;
-    let starts: Vec<_> = signatures.iter().map(|signature| signature.start.clone()).collect();
-    Ok(Some(ClusterSignedConfig::new(trust, write_starts(&starts))?))
+    let signed_starts: Vec<_> = agreeing_signatures.iter().map(|signature| signature.start.clone()).collect();
+    Ok(Some(ClusterSignedConfig::new(trust, write_starts(&signed_starts))?))
 }
 
 #[cfg(test)]
@@ -100,24 +101,25 @@ mod tests {
         let world = World::new();
         let view = world.view.successor(world.view.constitution().clone(), 0, Digest::of(b"")).unwrap();
         let start = EpochStart::new(&view, after(1));
-        let read = |member: u16, start: Signed<EpochStart>| {
+        let verified_signature = |member: u16, start: Signed<EpochStart>| {
             let share = world.shares[usize::from(member)].sign(&view.message()).to_bytes().to_vec();
-            let said = EndEpochResponse {
+            let response = EndEpochResponse {
                 view: view.bytes().to_vec(),
                 share,
                 start: start.bytes().to_vec(),
                 asked: None,
             };
-            ConfigSignature::read(&world.view, member, &said).ok()
+            ConfigSignature::read(&world.view, member, &response).ok()
         };
-        for lie in [
+        for invalid_start in [
             world.sign(3, EpochStart { epoch: 9, ..start }),
             Signed::sign(start, world.key(3), &world.identities[0]),
             Signed::sign(start, world.key(0), &world.identities[3]),
         ] {
-            let honest = (0..3).filter_map(|member| read(member, world.sign(member.into(), start)));
-            let words: Vec<_> = honest.chain(read(3, lie)).collect();
-            assert_eq!(agreed(&world.trust(), &words).unwrap().unwrap().from, after(1));
+            let honest_signatures =
+                (0..3).filter_map(|member| verified_signature(member, world.sign(member.into(), start)));
+            let signatures: Vec<_> = honest_signatures.chain(verified_signature(3, invalid_start)).collect();
+            assert_eq!(agreed(&world.trust(), &signatures).unwrap().unwrap().from, after(1));
         }
     }
 }

@@ -118,12 +118,13 @@ impl StateKeptAcrossEpochs {
         member.map(|(_, member)| member).ok_or(Error::NoMember)
     }
 
-    /// Where to listen for the address that `member` advertises.
+    /// The local socket address for the public address that `member` advertises.
     fn listen_address(&self, trust: &Trust, member: &cluster_config::Member) -> Result<SocketAddr, Error> {
         self.config.listen_address_for(self.original_member(trust)?, member).ok_or(Error::NoMember)
     }
 
-    /// Derives the configuration of the epoch in `directory`, and updates the copy there, which older commands read.
+    /// Derives the configuration of the epoch in `directory` from the member's main one. Also updates the copy in that
+    /// directory, which older command-line tools read.
     pub fn config_of(&self, directory: &Path, trust: &Trust, old_share_path: &Path) -> Result<Config, Error> {
         let _guard = self.write_lock.lock();
         let (_, member) = read_card(directory)?
@@ -172,7 +173,8 @@ impl NextEpochPreparer {
         if level < FeatureLevel::THIRD || is_used { nested } else { self.succession.config.data.join(name) }
     }
 
-    /// This member's card for the next epoch. It stays the same until a reconfiguration uses it.
+    /// This member's signed card (name, address and public key) for the next epoch. It stays the same until a
+    /// reconfiguration uses it.
     ///
     /// # Errors
     ///
@@ -201,25 +203,28 @@ impl NextEpochPreparer {
     /// # Errors
     ///
     /// If the reconfiguration is not approved, another one has already led to the next epoch here, or the disk fails.
-    pub fn prepare(&self, approved: &ApprovedChange, level: FeatureLevel) -> Result<bool, Error> {
-        let change = approved.agreed(&self.trust)?;
-        // The proposer may have seen the level before this member has.
+    pub fn prepare(&self, approved_change: &ApprovedChange, level: FeatureLevel) -> Result<bool, Error> {
+        let change = approved_change.agreed(&self.trust)?;
+        // The change may name a higher feature level than this member has applied so far.
         let level = FeatureLevel::new(change.next().draft().parameters.feature_level)
-            .map_or(level, |next| next.max(level));
+            .map_or(level, |next_level| next_level.max(level));
         let _guard = self.succession.write_lock.lock();
         let directory = self.directory(level);
         let original_member = self.succession.original_member(&self.trust)?.clone();
-        let offered_member = read_card(&directory)?.map(|(_, member)| member);
+        let member_on_card = read_card(&directory)?.map(|(_, member)| member);
+        // The change must list this member with the stored card or, from level 3 on, with its original address.
         let mut candidates =
-            offered_member.into_iter().chain((level >= FeatureLevel::THIRD).then_some(original_member));
+            member_on_card.into_iter().chain((level >= FeatureLevel::THIRD).then_some(original_member));
         let Some(member) = candidates.find(|member| change.next().members().contains(member)) else {
             return Ok(false);
         };
         if is_prepared_for(&directory, change.digest())? {
             return Ok(true);
         }
-        let next = EpochFilePaths::new(&self.config.data).next(&self.trust)?;
-        if directory.join(TRUST_FILE).exists() || next.is_some_and(|next| !change.leads_to(&next.trust)) {
+        let agreed_config = EpochFilePaths::new(&self.config.data).next(&self.trust)?;
+        if directory.join(TRUST_FILE).exists()
+            || agreed_config.is_some_and(|agreed| !change.leads_to(&agreed.trust))
+        {
             return Err(Error::Begun { epoch: change.epoch() });
         }
         let config = self.succession.derive_config(&self.trust, &member, &self.config.share)?;
@@ -229,7 +234,7 @@ impl NextEpochPreparer {
             &armor::encode(armor::NODE_CARD, &self.sign_card(member.address.clone())?),
         )?;
         write_file(&directory, "before.trust", &armor::encode(armor::TRUST, &self.trust.to_bytes()))?;
-        write_file(&directory, CHANGE_FILE, &armor::encode(armor::CHANGE, &approved.to_bytes()))?;
+        write_file(&directory, CHANGE_FILE, &armor::encode(armor::CHANGE, &approved_change.to_bytes()))?;
         // Write the configuration last, since it marks the directory as in use.
         write_file(&directory, CONFIG, &config_text(&directory, &config)?)?;
         info!(
@@ -246,8 +251,9 @@ impl NextEpochPreparer {
         read_change(&self.directory(level))
     }
 
-    /// Deactivates the directory of this reconfiguration, unless its epoch has begun. The change and the new share are
-    /// kept, because the other members may still complete it.
+    /// Deactivates the directory that was prepared for `change` by removing its configuration file, unless its epoch
+    /// has begun (it has a trust file). The change and the new key share stay, because the other members may still
+    /// complete the reconfiguration.
     ///
     /// # Errors
     ///
@@ -322,7 +328,7 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
-    fn successor(world: &World, config: Config) -> NextEpochPreparer {
+    fn new_preparer(world: &World, config: Config) -> NextEpochPreparer {
         let succession = Arc::new(StateKeptAcrossEpochs::new(
             config.clone(),
             Arc::new(world.identities[0].clone().into()),
@@ -340,50 +346,52 @@ mod tests {
     #[test]
     fn from_level_three_the_next_epoch_keeps_the_address() {
         let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
-        let next = successor(&world, config(directory.path()));
-        let member = |level| server_identity_file::check(&next.card(level).unwrap()).unwrap();
-        assert_ne!(member(FeatureLevel::SECOND).address, world.view.members()[0].address);
-        assert_eq!(member(FeatureLevel::THIRD), world.view.members()[0]);
+        let preparer = new_preparer(&world, config(directory.path()));
+        let member_on_card = |level| server_identity_file::check(&preparer.card(level).unwrap()).unwrap();
+        assert_ne!(member_on_card(FeatureLevel::SECOND).address, world.view.members()[0].address);
+        assert_eq!(member_on_card(FeatureLevel::THIRD), world.view.members()[0]);
     }
 
     #[test]
     fn an_approved_change_creates_the_next_directory() {
         let (world, root) = (World::new(), tempfile::tempdir().unwrap());
-        let (next, trust, level) =
-            (successor(&world, config(root.path())), world.trust(), FeatureLevel::SECOND);
-        let card = next.card(level).unwrap();
-        assert_eq!(next.card(level).unwrap(), card, "it stays");
-        let (member, directory) = (server_identity_file::check(&card).unwrap(), next.directory(level));
+        let (preparer, trust, level) =
+            (new_preparer(&world, config(root.path())), world.trust(), FeatureLevel::SECOND);
+        let card = preparer.card(level).unwrap();
+        assert_eq!(preparer.card(level).unwrap(), card, "the card stays the same");
+        let (member, directory) = (server_identity_file::check(&card).unwrap(), preparer.directory(level));
 
-        let until = Timestamp::from_seconds(4_000_000_000).unwrap();
-        let change = |takes_it: bool| {
+        let valid_until = Timestamp::from_seconds(4_000_000_000).unwrap();
+        let change = |uses_card: bool| {
             let mut draft = trust.view().constitution().draft();
-            if takes_it {
+            if uses_card {
                 draft.members[0] = member.clone();
             }
-            ApprovedChange::new(Change::new(&trust, draft, until).unwrap())
+            ApprovedChange::new(Change::new(&trust, draft, valid_until).unwrap())
         };
         assert!(
-            matches!(next.prepare(&change(true), level), Err(Error::Change(_))),
-            "nobody has approved it"
+            matches!(preparer.prepare(&change(true), level), Err(Error::Change(_))),
+            "an unapproved change is refused"
         );
         let approve = |mut approved: ApprovedChange| {
             world.identities.iter().for_each(|key| approved.approve(&trust, key).unwrap());
             approved
         };
-        assert!(!next.prepare(&approve(change(false)), level).unwrap(), "its owner made another one");
+        assert!(!preparer.prepare(&approve(change(false)), level).unwrap(), "the change lacks the card");
         assert!(!directory.join(CONFIG).exists());
         let approved = approve(change(true));
-        assert!(next.prepare(&approved, level).unwrap() && next.prepare(&approved, level).unwrap());
-        let made = Config::load(&directory.join(CONFIG)).unwrap();
-        assert_eq!((made.name.as_str(), made.identity), ("n1", root.path().join("identity.key")));
-        assert_eq!(made.joins.unwrap().share, Some(root.path().join("share.toml")));
+        assert!(preparer.prepare(&approved, level).unwrap() && preparer.prepare(&approved, level).unwrap());
+        let prepared = Config::load(&directory.join(CONFIG)).unwrap();
+        assert_eq!((prepared.name.as_str(), prepared.identity), ("n1", root.path().join("identity.key")));
+        assert_eq!(prepared.joins.unwrap().share, Some(root.path().join("share.toml")));
 
-        // The owner's edits apply to it too, and relative paths lead to the same files.
-        let mut edited = Config { identity: "n1/identity.key".into(), ..next.config.clone() };
+        // Edits of the main configuration reach the epoch's, where relative paths still name the same files.
+        let mut edited = Config { identity: "n1/identity.key".into(), ..preparer.config.clone() };
         edited.limits.batch = 7;
-        let derived =
-            successor(&world, edited).succession.config_of(&directory, &trust, &next.config.share).unwrap();
+        let derived = new_preparer(&world, edited)
+            .succession
+            .config_of(&directory, &trust, &preparer.config.share)
+            .unwrap();
         assert_eq!(derived, Config::load(&directory.join(CONFIG)).unwrap());
         let identity = std::env::current_dir().unwrap().join("n1/identity.key");
         assert_eq!(
@@ -391,11 +399,11 @@ mod tests {
             (7, identity, directory.join("data"))
         );
 
-        // Once its epoch has begun, no other change takes its place.
+        // Once the epoch has begun, its directory is not replaced for another change.
         fs::write(directory.join(TRUST_FILE), "").unwrap();
         let mut draft = approved.change().next().draft().clone();
         draft.members[1].address = "127.0.0.1:9".into();
-        let other = approve(ApprovedChange::new(Change::new(&trust, draft, until).unwrap()));
-        assert!(matches!(next.prepare(&other, level), Err(Error::Begun { epoch: 1 })));
+        let rival_change = approve(ApprovedChange::new(Change::new(&trust, draft, valid_until).unwrap()));
+        assert!(matches!(preparer.prepare(&rival_change, level), Err(Error::Begun { epoch: 1 })));
     }
 }

@@ -54,7 +54,7 @@ fn parse_request(request: &EndEpochRequest) -> Result<(ProposedView, Timestamp),
     Ok((ProposedView::new(change, shares, (request.log_size, root)), start))
 }
 
-/// The epoch's files, during one request.
+/// Gives the witness access to the epoch's files while it handles one request to sign the next view.
 struct RequestFiles<'a>(&'a NextConfigSigner, &'a EndEpochRequest);
 
 impl NextViewStore for RequestFiles<'_> {
@@ -118,8 +118,10 @@ impl NextConfigSigner {
             past: self.witness.stored_state(),
             clock: &clock::now,
         };
-        let (permit, is_new) = match rules.chosen(Timestamp::from_millis(request.from_millis))? {
+        let stored_choice = rules.chosen(Timestamp::from_millis(request.from_millis))?;
+        let (permit, is_new) = match stored_choice {
             Some(permit) => (permit, false),
+            // An empty request only asks what this server has signed.
             None if request.change.is_empty() => return Err(Error::Nothing),
             None => {
                 let (proposed_view, start) = parse_request(request)?;
@@ -132,9 +134,9 @@ impl NextConfigSigner {
                 (rules.choose(&proposed_view, start, requester)?, true)
             }
         };
-        let successor = permit.subject().clone();
+        let choice = permit.subject().clone();
         if is_new {
-            warn!(epoch = successor.view.epoch(), from = %successor.from, "signing the new cluster configuration: its \
+            warn!(epoch = choice.view.epoch(), from = %choice.from, "signing the new cluster configuration: its \
                 members will handle the mails created after it takes effect");
         }
         let share = match self.files.signature()? {
@@ -146,39 +148,38 @@ impl NextConfigSigner {
             }
         };
         let start = self.identity.sign_permitted(permit.start());
-        let signed_request = EndEpochRequest {
-            from_millis: successor.from.millis(),
-            ..self.files.asked()?.unwrap_or_default()
-        };
-        Ok(ConfigSignatureShare { view: successor.view, share, start, asked: signed_request, is_new })
+        let signed_request =
+            EndEpochRequest { from_millis: choice.from.millis(), ..self.files.asked()?.unwrap_or_default() };
+        Ok(ConfigSignatureShare { view: choice.view, share, start, asked: signed_request, is_new })
     }
 
-    /// See [`NextViewRules::not_before`].
+    /// A future date that keeps the next epoch from starting soon: see [`NextViewRules::not_before`].
     pub fn not_before(&self) -> Result<Option<Timestamp>, Error> {
         let files = &RequestFiles(self, &EndEpochRequest::default());
         NextViewRules { trust: &self.trust, files, past: self.witness.stored_state(), clock: &clock::now }
             .not_before()
     }
 
-    /// Overrides this reconfiguration's expiry and cancellations.
+    /// Verifies and stores the operators' reinstatement of a reconfiguration, which overrides its expiry and any
+    /// cancellation.
     ///
     /// # Errors
     ///
     /// If too few operators have signed, or the disk fails.
     pub fn reinstate(
         &self,
-        approved: &ApprovedChange,
-        statements: &[Signed<Reinstatement>],
+        approved_change: &ApprovedChange,
+        reinstatements: &[Signed<Reinstatement>],
     ) -> Result<(), Error> {
-        let change = approved.agreed(&self.trust)?;
-        reinstatement::verify(statements, change, &self.trust)?;
+        let change = approved_change.agreed(&self.trust)?;
+        reinstatement::verify(reinstatements, change, &self.trust)?;
         let _guard = self.writing.lock();
         self.files.reinstate(change.digest())?;
         warn!(change = %change.digest(), "the operators have reinstated a reconfiguration");
         Ok(())
     }
 
-    /// Keeps this server from ending its epoch through this reconfiguration. Returns `true` if it is too late, because
+    /// Cancels a reconfiguration, so that this server will not sign its view. Returns `true` if it is too late, because
     /// the server has already signed the next view, or the operators have reinstated the reconfiguration.
     ///
     /// # Errors

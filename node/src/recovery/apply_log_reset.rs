@@ -95,8 +95,8 @@ fn verify_announcement(view: &View, announcement: &[u8]) -> Result<ResetStarting
     Ok(raft_log_reset::check(view, &Signed::parse(announcement)?)?)
 }
 
-/// Moves the ledger's entries after the last common one to the witness database, and restarts the Raft log in the
-/// announced era.
+/// Undoes the ledger's entries after the last one that it shares with the era's starting point, once they are saved in
+/// the witness database (`leave`). Then restarts the Raft log in the announced era.
 async fn begin_era(
     max_bytes: usize,
     announcement: Vec<u8>,
@@ -119,20 +119,20 @@ async fn begin_era(
         let read_entry = |sequence| {
             log_fork::read_forked_entry(truncate_to, sequence, view, ledger, log).map(|(entry, _)| entry)
         };
-        let (new_last, removed_entries) =
+        let (last_retained_sequence, removed_entries) =
             log_fork::read_last_entries(truncate_to, max_bytes, ledger, read_entry)?;
         witness.leave(&removed_entries).await?;
-        ledger.undo_into(new_last, &raft_state).await?;
-        if new_last == truncate_to {
+        ledger.undo_into(last_retained_sequence, &raft_state).await?;
+        if last_retained_sequence == truncate_to {
             break;
         }
     }
-    // Count this reset, and those before it that brought no new checkpoint: the wait for the next one grows with the
-    // count.
+    // Count the resets since the checkpoint last advanced, including this one. The stall timeout grows with that count.
     let unsuccessful_resets =
         if progressed_since_reset(context)? { 1 } else { log.unsuccessful_resets()?.saturating_add(1) };
     witness.reset_checkpoint(truncate_to).await?;
     if has_forked_entries {
+        // This counts as one truncation of a fork.
         witness.count_left().await?;
     }
     let last_raft_index =
@@ -147,7 +147,7 @@ pub(super) fn progressed_since_reset(context: &LogResetContext<'_>) -> Result<bo
     Ok(context.witness.checkpoint() > first(&verify_announcement(context.view, &announcement)?).sequence)
 }
 
-/// The entry after which an era begins.
+/// The entry after which an era begins: the first, and newest, of its landmarks.
 pub fn first(starting_point: &ResetStartingPoint) -> LedgerEntryId {
     let empty_ledger = LedgerEntryId { sequence: 0, history: LedgerState::empty().history };
     starting_point.landmarks.first().copied().unwrap_or(empty_ledger)

@@ -66,6 +66,7 @@ impl RetentionTask {
         Self { ledger, witness: None, retention }
     }
 
+    /// Until `stop`, periodically deletes expired evidence from the databases, and erases it from their files.
     pub async fn run(self, mut stop: watch::Receiver<bool>) {
         let mut next_scan_at = Instant::now();
         loop {
@@ -102,13 +103,15 @@ impl RetentionTask {
         Duration::from_millis(self.retention.millis() / MAX_ERASURES_PER_PERIOD).max(MIN_ERASURE_INTERVAL)
     }
 
-    /// Erases deleted data from the files, unless the last erasure is too recent. Returns whether it did. This node's
-    /// clock decides, since an idle ledger's time does not advance, and erasing early does no harm.
+    /// Rewrites the databases' files to erase deleted evidence, unless nothing was deleted since the last erasure, or
+    /// that is too recent. Returns whether it did. The interval is measured by this server's clock, because an idle
+    /// ledger's time does not advance, and erasing early does no harm.
     pub(crate) async fn erase_if_needed(&self, now: Timestamp) -> Result<bool, Error> {
         let last_erasure = self.ledger.erasure()?;
-        let first_in_witness =
+        // `kept_from` is the sequence of the first entry that may still have its evidence.
+        let first_retained_by_witness =
             self.witness.as_ref().map_or(Ok(u64::MAX), signing::store::Store::kept_from)?;
-        let first_retained = self.ledger.kept_from()?.min(first_in_witness);
+        let first_retained = self.ledger.kept_from()?.min(first_retained_by_witness);
         let is_recent =
             Duration::from_millis(now.distance(last_erasure.began).millis()) < self.erasure_interval();
         if last_erasure.kept_from == first_retained || is_recent || !self.ledger.erase_dropped().await? {
@@ -128,10 +131,10 @@ impl RetentionTask {
         let (mut dropped, mut throttle) = (0_usize, self.ledger.background_throttle());
         let result = loop {
             match self.ledger.drop_due(self.retention, batch_size).await {
-                Ok(step) => {
-                    dropped = dropped.saturating_add(step.dropped);
-                    counter!("fairpost_evidence_dropped_total").increment(step.dropped as u64);
-                    if !step.more {
+                Ok(progress) => {
+                    dropped = dropped.saturating_add(progress.dropped);
+                    counter!("fairpost_evidence_dropped_total").increment(progress.dropped as u64);
+                    if !progress.more {
                         break Ok(());
                     }
                     throttle.pause().await;
@@ -143,6 +146,7 @@ impl RetentionTask {
             info!(dropped, "deleted signed evidence whose retention period has ended");
         }
         result?;
+        // Now delete the witness database's evidence for the entries whose evidence the ledger has deleted.
         let Some(witness) = &self.witness else { return Ok(()) };
         let (mut sequence, first_retained) = (witness.kept_from()?, self.ledger.kept_from()?);
         while sequence < first_retained {
@@ -154,7 +158,8 @@ impl RetentionTask {
             }
             let mut erasable = Vec::new();
             for exchange in exchanges {
-                // The scan for exchanges without a verdict returns to those that are spared here.
+                // Keep the evidence of a bundle whose own retention period still runs. `drop_undecided` deletes it
+                // later.
                 if bundle_retention(&self.ledger, witness, self.retention, &exchange)?
                     != Some(BundleRetention::Running)
                 {
@@ -175,10 +180,10 @@ impl RetentionTask {
         let (now, Some(store)) = (self.ledger.retention_time(), &self.witness) else { return Ok(()) };
         for column in signing::store::Store::SIGNED {
             let mut next_key = Some(Vec::new());
-            while let Some(from) = next_key {
+            while let Some(first_key) = next_key {
                 let (ledger, witness, retention) = (self.ledger.clone(), store.clone(), self.retention);
                 let scan = spawn_blocking(move || {
-                    let deadlines = witness.deadlines(column, &from, batch_size)?;
+                    let deadlines = witness.deadlines(column, &first_key, batch_size)?;
                     let (mut erasable, first_retained) = (Vec::new(), ledger.kept_from()?);
                     for (exchange, deadline) in deadlines.found {
                         // Evidence can arrive after its entry was erased, and `drop_expired` visits each entry only
@@ -200,14 +205,15 @@ impl RetentionTask {
                 });
                 // Barring a panic, joining fails only at shutdown.
                 let Ok(scan_result) = scan.await else { return Ok(()) };
-                let (erasable, after) = scan_result?;
+                let (erasable, next_batch_key) = scan_result?;
                 if !erasable.is_empty() {
+                    // `kept_from: 0` makes the next check erase the files, although the ledger has deleted nothing.
                     self.ledger
                         .put_erasure(LastSecureDeletion { kept_from: 0, ..self.ledger.erasure()? })
                         .await?;
                     store.drop_signed(&erasable, store.kept_from()?).await?;
                 }
-                next_key = after;
+                next_key = next_batch_key;
             }
         }
         Ok(())
@@ -220,8 +226,9 @@ enum BundleRetention {
     Ended,
 }
 
-/// The retention period of the exchange's bundle, which runs from its certified leaf. `None` if other rules decide:
-/// there is no bundle, or a later round may have replaced it, since it has no token.
+/// At level 5, whether the retention period of the exchange's stored bundle has ended, counted from the time of its
+/// certified leaf. `None` if the caller must apply the ordinary rules: there is no bundle, or its period has ended but
+/// it has no token, so that a later round may have replaced it.
 fn bundle_retention(
     ledger: &Ledger,
     witness: &signing::store::Store,

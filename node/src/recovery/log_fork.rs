@@ -116,43 +116,45 @@ pub(crate) struct DivergentLogTruncation {
     pub(crate) position: Bytes,
 }
 
-/// Prepares the next step of a truncation to the ledger's entry `to`: about `max_bytes` bytes, or a single entry.
+/// Reads the entries that the next step of a truncation removes: about `max_bytes` bytes, or a single entry.
+/// `truncate_to` is the sequence of the ledger's last entry after all steps.
 pub(crate) fn next_truncation_step(
-    to: u64,
+    truncate_to: u64,
     max_bytes: usize,
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
 ) -> Result<DivergentLogTruncation, Error> {
-    let purged = || Error::Purged { to, missing: "a Raft log entry of the forked branch" };
+    let purged_error = || Error::Purged { to: truncate_to, missing: "a Raft log entry of the forked branch" };
     let read_entry = |sequence| {
-        let (entry, is_complete) = read_forked_entry(to, sequence, view, ledger, log)?;
-        if is_complete { Ok(entry) } else { Err(purged()) }
+        let (entry, is_complete) = read_forked_entry(truncate_to, sequence, view, ledger, log)?;
+        if is_complete { Ok(entry) } else { Err(purged_error()) }
     };
-    let (new_last, removed_entries) = read_last_entries(to, max_bytes, ledger, read_entry)?;
-    let (_, position) = raft_position_of(new_last, ledger, log)?;
-    Ok(DivergentLogTruncation { last_retained_sequence: new_last, removed_entries, position })
+    let (last_retained_sequence, removed_entries) =
+        read_last_entries(truncate_to, max_bytes, ledger, read_entry)?;
+    let (_, raft_position) = raft_position_of(last_retained_sequence, ledger, log)?;
+    Ok(DivergentLogTruncation { last_retained_sequence, removed_entries, position: raft_position })
 }
 
-/// Reads the last entries after `to`, newest first: about `max_bytes` bytes, or a single entry. Also returns the
-/// sequence of the last entry that remains.
+/// Reads the ledger's last entries after `truncate_to`, newest first: about `max_bytes` bytes, or a single entry. Also
+/// returns the sequence of the last entry that remains.
 pub(crate) fn read_last_entries(
-    to: u64,
+    truncate_to: u64,
     max_bytes: usize,
     ledger: &Ledger,
     read_entry: impl Fn(u64) -> Result<ForkedLogEntry, Error>,
 ) -> Result<(u64, Vec<ForkedLogEntry>), Error> {
-    let (mut removed_entries, mut bytes, mut new_last) = (Vec::new(), 0_usize, ledger.state().sequence);
-    while new_last > to {
-        let entry = read_entry(new_last)?;
+    let (mut removed_entries, mut bytes, mut last_retained) = (Vec::new(), 0_usize, ledger.state().sequence);
+    while last_retained > truncate_to {
+        let entry = read_entry(last_retained)?;
         bytes = bytes.saturating_add(entry.size());
         if bytes > max_bytes && !removed_entries.is_empty() {
             break;
         }
         removed_entries.push(entry);
-        new_last -= 1;
+        last_retained -= 1;
     }
-    Ok((new_last, removed_entries))
+    Ok((last_retained, removed_entries))
 }
 
 /// The Raft index of the ledger's entry `to` (`None` if `to` is 0), and the position at which the log then ends.
@@ -166,17 +168,17 @@ fn raft_position_of(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(Option<
     Ok((raft_index, position))
 }
 
-/// Reads one entry of the fork after entry `to`, and returns whether its data is complete. The commands that opened its
-/// later rounds are only in the Raft log.
+/// Reads the forked entry with this `sequence`, and returns whether its data is complete. It is not if the entry opened
+/// later voting rounds and is purged from the Raft log, which alone has those commands (`openings`).
 pub(crate) fn read_forked_entry(
-    to: u64,
+    truncate_to: u64,
     sequence: u64,
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
 ) -> Result<(ForkedLogEntry, bool), Error> {
-    let purged = |missing| Error::Purged { to, missing };
-    let block = ledger.block(sequence)?.ok_or_else(|| purged("a block of the forked branch"))?;
+    let purged_error = |missing| Error::Purged { to: truncate_to, missing };
+    let block = ledger.block(sequence)?.ok_or_else(|| purged_error("a block of the forked branch"))?;
     let first_seen_at = log.first_seen(block.index)?.unwrap_or(block.time);
     let mut exchanges = Vec::new();
     for leaf in &block.leaves {
@@ -204,18 +206,20 @@ pub(crate) fn first_index_after(sequence: u64, ledger: &Ledger) -> Result<u64, E
     Ok(ledger.block(sequence)?.map_or(0, |block| block.index.saturating_add(1)))
 }
 
-/// Syncs the ledger, and durably schedules a truncation to its entry `to` for the next start.
-pub async fn plan(to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error> {
+/// Syncs the ledger, and durably schedules a truncation to its entry `truncate_to` for the next start.
+pub async fn plan(truncate_to: u64, ledger: &Ledger, log: &LogStore) -> Result<(), Error> {
     ledger.probe().await?;
-    Ok(log.plan(to).await?)
+    Ok(log.plan(truncate_to).await?)
 }
 
 /// The ledger entry to which this node must truncate at this start, if any.
 ///
-/// The plan is dropped if the ledger has since been removed or replaced by a snapshot, because it then has the other
-/// members' data. It is also dropped if the log was purged for a snapshot that was never installed, because another
-/// will follow. Finally, it is dropped if a later entry has become a checkpoint: the data needed to truncate may have
-/// been purged, and a remaining fork will be detected again.
+/// The stored truncation plan is dropped in three cases:
+///
+/// - The ledger has since been removed or replaced by a snapshot, and so gets the other members' data.
+/// - The Raft log was purged for a snapshot that was never installed, so the leader will send another.
+/// - A later entry has become a checkpoint. The data needed to truncate may then be purged, and a remaining fork will
+///   be detected again.
 pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result<Option<u64>, Error> {
     let Some(truncate_to) = log.planned()? else { return Ok(None) };
     let is_plan_valid = match ledger.position()? {
@@ -228,47 +232,48 @@ pub async fn planned(ledger: &Ledger, log: &LogStore, witness: &Store) -> Result
     Ok(is_plan_valid.then_some(truncate_to))
 }
 
-/// Truncates to the ledger's entry `to`, as planned, and returns the number of entries removed from the Raft log. If
-/// the required data has been purged, nothing is changed. After a disk failure, the next start resumes the work.
+/// Truncates to the ledger's entry `truncate_to`, as planned, and returns the number of entries removed from the Raft
+/// log. If the required data has been purged, nothing is changed. After a disk failure, the next start resumes the
+/// work.
 pub async fn truncate_fork(
-    to: u64,
+    truncate_to: u64,
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
     witness: &Store,
 ) -> Result<usize, Error> {
-    truncate_fork_in_steps(TRUNCATION_STEP_BYTES, to, view, ledger, log, witness).await
+    truncate_fork_in_steps(TRUNCATION_STEP_BYTES, truncate_to, view, ledger, log, witness).await
 }
 
-/// Like `truncate_fork`, in steps of about `max_bytes`. Each step saves its entries in the witness database before it
-/// undoes them.
+/// Like `truncate_fork`, in steps of about `max_bytes`. Each step saves its entries in the witness database (`leave`)
+/// before it undoes them. At the end it counts the truncation (`count_left`), and truncates the Raft log.
 pub(crate) async fn truncate_fork_in_steps(
     max_bytes: usize,
-    to: u64,
+    truncate_to: u64,
     view: &View,
     ledger: &Ledger,
     log: &LogStore,
     witness: &Store,
 ) -> Result<usize, Error> {
-    let (raft_index, _) = raft_position_of(to, ledger, log)?;
-    // If the fork's first entry has been purged from the Raft log, that log cannot continue from entry `to`.
-    if let Some(first) = ledger.block(to.saturating_add(1))?
-        && log.first_seen(first.index)?.is_none()
+    let (raft_index, _) = raft_position_of(truncate_to, ledger, log)?;
+    // If the fork's first entry has been purged from the Raft log, that log cannot continue from `truncate_to`.
+    if let Some(first_forked_block) = ledger.block(truncate_to.saturating_add(1))?
+        && log.first_seen(first_forked_block.index)?.is_none()
     {
-        return Err(Error::Purged { to, missing: "a Raft log entry of the forked branch" });
+        return Err(Error::Purged { to: truncate_to, missing: "a Raft log entry of the forked branch" });
     }
     warn!(
-        entries = ledger.state().sequence.saturating_sub(to),
-        to,
+        entries = ledger.state().sequence.saturating_sub(truncate_to),
+        to = truncate_to,
         "this server's log has forked from the other members' logs: truncating it to the last checkpoint; \
          the client requests in the removed entries will be resubmitted"
     );
     loop {
-        let DivergentLogTruncation { last_retained_sequence: new_last, removed_entries, position } =
-            next_truncation_step(to, max_bytes, view, ledger, log)?;
+        let DivergentLogTruncation { last_retained_sequence, removed_entries, position } =
+            next_truncation_step(truncate_to, max_bytes, view, ledger, log)?;
         witness.leave(&removed_entries).await?;
-        ledger.undo(new_last, position).await?;
-        if new_last == to {
+        ledger.undo(last_retained_sequence, position).await?;
+        if last_retained_sequence == truncate_to {
             break;
         }
     }
@@ -292,7 +297,8 @@ pub trait CommandResubmitter: Clone + Send + Sync + 'static {
     }
 }
 
-/// Submits each revocation that direct rounds bring, until the ledger has it too. Returns only on an error.
+/// Submits to the log each revocation that has arrived outside it, in a direct round, until the ledger has it. Returns
+/// only on an error.
 pub(crate) async fn submit_direct_revocations(
     view: Arc<View>,
     ledger: Ledger,
@@ -305,7 +311,7 @@ pub(crate) async fn submit_direct_revocations(
     }
 }
 
-/// Resubmits the evidence from truncated forks, and inherited evidence, until each exchange has a verdict. If the
+/// Resubmits the evidence from truncated forks and from the previous epoch, until each exchange has a verdict. If the
 /// evidence is rejected, it submits the expiry instead. It also resubmits those forks' operator commands, and the
 /// commands that opened later rounds in them until the ledger has these rounds.
 pub async fn resubmit(
@@ -314,6 +320,7 @@ pub async fn resubmit(
     witness: Store,
     resubmitter: impl CommandResubmitter,
 ) -> Result<(), Error> {
+    // `times_left` is the number of forks that this server has truncated.
     counter!("fairpost_branches_left_total").absolute(witness.times_left()?);
     tokio::try_join!(
         operator_commands::resubmit(&view, &ledger, &witness, &resubmitter),
@@ -373,17 +380,19 @@ async fn resubmit_exchanges(
             }
             else => return Ok(()),
         };
-        let (resubmission, next) = result?;
-        if resubmission.expire_at.is_none() && next.is_none_or(|next| next.expire_at.is_some()) {
+        let (resubmission, follow_up) = result?;
+        // The gauge counts only exchanges whose evidence is still to be resubmitted, not those that await expiry.
+        if resubmission.expire_at.is_none() && follow_up.is_none_or(|follow_up| follow_up.expire_at.is_some())
+        {
             pending_count -= 1;
             pending_gauge.set(pending_count as f64);
         }
-        queue.extend(next);
+        queue.extend(follow_up);
     }
 }
 
-/// Submits an exchange's truncated (`left`) evidence once, or its expiry as soon as that is due. Returns `resubmission`
-/// together with the exchange's next one, if it needs another.
+/// Submits an exchange's saved evidence (`left`) once. With `expire_at`, waits until the exchange can expire (`due`),
+/// and submits the expiry instead. Returns `resubmission`, and the follow-up attempt if one is needed.
 async fn attempt_resubmission(
     resubmission: Resubmission,
     ledger: Ledger,
@@ -400,14 +409,14 @@ async fn attempt_resubmission(
     // The evidence is read only now, because that of all exchanges may not fit in memory. Retention may have dropped it
     // meanwhile.
     let Some(command) = witness.left(&exchange)?.into_iter().next() else { return Ok((resubmission, None)) };
-    let next = match expire_at {
+    let follow_up = match expire_at {
         None => resubmit_evidence(exchange, command, &ledger, &resubmitter).await?,
         Some(deadline) => submit_expiry(deadline, exchange, command.nro, &ledger, &resubmitter).await?,
     };
-    Ok((resubmission, next))
+    Ok((resubmission, follow_up))
 }
 
-/// Resubmits the first stored evidence for an exchange.
+/// Resubmits a party's command. Returns the follow-up attempt, if any: a retry, or the expiry if it was rejected.
 async fn resubmit_evidence(
     exchange: ExchangeId,
     command: ClientCommand,
@@ -438,7 +447,7 @@ async fn resubmit_evidence(
     }
 }
 
-/// Submits the expiry of an exchange whose deadline has passed.
+/// Submits the expiry of an exchange whose deadline has passed. Returns the retry, if one is needed.
 async fn submit_expiry(
     deadline: Timestamp,
     exchange: ExchangeId,
@@ -494,8 +503,8 @@ async fn submit_and_confirm(
     Ok(SubmitOutcome::Decided)
 }
 
-/// Resubmits the round openings from truncated forks, each once the ledger has the round before it. Another member may
-/// open the round first.
+/// Resubmits the commands that opened later voting rounds in truncated forks (`left_openings`), each once the ledger
+/// has the round before it. Skips a round that another member has reopened first.
 async fn resubmit_openings(
     ledger: &Ledger,
     witness: &Store,

@@ -43,7 +43,9 @@ use std::time::{Duration, Instant};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::raft_log_reset::{self, EraId, LANDMARKS, LedgerEntryId, ResetStartingPoint, ResetVote};
+use fairpost_proto::raft_log_reset::{
+    self, EraId, LANDMARKS as MAX_LANDMARKS, LedgerEntryId, ResetStartingPoint, ResetVote,
+};
 use fairpost_witness::keys::IdentityKey;
 use futures::future::join_all;
 use metrics::{Unit, describe_gauge, gauge};
@@ -52,7 +54,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
-use super::apply_log_reset::{first, history_digest};
+use super::apply_log_reset::{first as era_start_entry, history_digest};
 use super::stall_detection::{ClusterObservation, ResetVoteTracker, StallDetector, StallTimer};
 use crate::consensus::{self, LogStore};
 use crate::host::conditions::{ConditionKind, Conditions, ScopedCondition};
@@ -163,8 +165,8 @@ impl LogResetHandle {
         self.0.reset_votes.lock().current_era()
     }
 
-    /// Handles a member's log reset state, and returns this member's. Unless known to be healthy, this member answers
-    /// only to report a later era, because an answer counts towards the quorum that should be making progress.
+    /// Handles a peer's log reset status, and returns this member's. Returns `None` unless this member is known to be
+    /// healthy or is in a later era, because the peer counts each answer towards a healthy quorum.
     ///
     /// # Errors
     ///
@@ -215,8 +217,8 @@ impl LogResetHandle {
         let verified = Signed::<raft_log_reset::LogResetAnnouncement>::parse(announcement)
             .map_err(raft_log_reset::Error::from)
             .and_then(|signed| {
-                let number = signed.payload().era.number;
-                if number > self.current_era() {
+                let announced_era = signed.payload().era.number;
+                if announced_era > self.current_era() {
                     raft_log_reset::check(view, &signed).map(Some)
                 } else {
                     Ok(None)
@@ -229,20 +231,20 @@ impl LogResetHandle {
                 return debug!(from, %problem, "a member sent an invalid message about resetting the Raft log");
             }
         };
-        let accepted = self.tracker_at_current_level().should_begin_era(
+        let should_begin_era = self.tracker_at_current_level().should_begin_era(
             from,
             &starting_point,
             witness.checkpoint(),
             clock::now(),
         );
-        if !accepted || *restart_sender.borrow() {
+        if !should_begin_era || *restart_sender.borrow() {
             return;
         }
         match log.plan_era(announcement).await {
             Ok(()) => {
                 warn!(
                     era = starting_point.era,
-                    at = first(&starting_point).sequence,
+                    at = era_start_entry(&starting_point).sequence,
                     "the members are resetting the Raft log"
                 );
                 restart_sender.send_replace(true);
@@ -277,6 +279,7 @@ impl LogResetHandle {
     }
 
     /// Updates the stall timers, casts or withdraws this member's vote for a log reset, and polls the others if needed.
+    /// `was_paused` means that this check began late, as when the process was suspended.
     async fn check_for_stall(
         &self,
         timers: &mut StallTimers,
@@ -289,12 +292,12 @@ impl LogResetHandle {
             log,
             witness,
             consensus,
-            waiting: uncommitted,
+            waiting: uncommitted_requests,
             beginning: starting_point,
             ..
         } = &self.0.options;
         let (now, checkpoint) = (Instant::now(), witness.checkpoint());
-        let has_pending_work = uncommitted.has_pending() || witness.lacks_votes()?;
+        let has_pending_work = uncommitted_requests.has_pending() || witness.lacks_votes()?;
         let stalled_for = timers.pending_work.update(checkpoint, has_pending_work, now).unwrap_or_default();
         gauge!("fairpost_standstill_seconds").set(stalled_for.as_secs_f64());
         let (has_honest_vote, has_leader) =
@@ -311,7 +314,7 @@ impl LogResetHandle {
         *self.0.healthy_at.lock() = is_healthy.then(Instant::now);
         let era_made_no_progress = starting_point
             .as_ref()
-            .is_some_and(|starting_point| checkpoint <= first(starting_point).sequence);
+            .is_some_and(|starting_point| checkpoint <= era_start_entry(starting_point).sequence);
         let healthy_for = timers.healthy_quorum_at.take().filter(|_| is_healthy).map(|at| now - at);
         let needs_reset = timers.detector.needs_reset(ClusterObservation {
             checkpoint,
@@ -322,14 +325,15 @@ impl LogResetHandle {
             unsuccessful_resets: if era_made_no_progress { log.unsuccessful_resets()? } else { 0 },
         });
         let had_voted = self.0.own_vote.lock().is_some();
-        let joins_others = has_honest_vote && others_voting_for >= JOIN_VOTE_AFTER;
+        let should_join_vote = has_honest_vote && others_voting_for >= JOIN_VOTE_AFTER;
+        // At level 5 a member raises an alarm instead of voting.
         let abstains = self.tracker_at_current_level().abstains();
         // An epoch that has ended signs nothing, and its log no longer matters.
         alarm.update((abstains && needs_reset && witness.may_sign()).then(|| STALL_ALARM.to_owned()));
         let should_vote = !abstains
             && is_healthy
             && ledger.level(view) > FeatureLevel::FIRST
-            && (needs_reset || joins_others);
+            && (needs_reset || should_join_vote);
         if should_vote {
             self.vote_for_reset(now, stalled_for)?;
         } else {
@@ -381,15 +385,16 @@ impl LogResetHandle {
         Ok(())
     }
 
-    /// The last checkpoint, and some earlier entries at exponentially growing distances.
+    /// The ledger positions that a reset vote lists: the last checkpoint, and earlier entries at doubling distances.
     fn landmarks(&self) -> Result<Vec<LedgerEntryId>, CheckError> {
         let Options { ledger, witness, .. } = &self.0.options;
-        let last = witness.checkpoint().min(ledger.last());
+        let last_sequence = witness.checkpoint().min(ledger.last());
         let distances = std::iter::once(0).chain((0..u64::BITS).map(|power| 1_u64 << power));
-        let sequences =
-            distances.map_while(|distance| last.checked_sub(distance)).take_while(|sequence| *sequence > 0);
+        let sequences = distances
+            .map_while(|distance| last_sequence.checked_sub(distance))
+            .take_while(|sequence| *sequence > 0);
         let mut landmarks = Vec::new();
-        for sequence in sequences.take(LANDMARKS) {
+        for sequence in sequences.take(MAX_LANDMARKS) {
             if let Some(history) = history_digest(ledger, sequence)? {
                 landmarks.push(LedgerEntryId { sequence, history });
             }
@@ -397,7 +402,8 @@ impl LogResetHandle {
         Ok(landmarks)
     }
 
-    /// Announces the era that this member votes for, if it is that era's starter and a quorum has voted.
+    /// Announces the era that this member votes for, if it is that era's starter (the member whose turn it is) and a
+    /// quorum has voted.
     async fn announce_era_if_starter(&self, now: Instant) -> Result<(), CheckError> {
         let Options { index, identity, ledger, .. } = &self.0.options;
         let Some((own_vote, _)) = self.0.own_vote.lock().clone() else { return Ok(()) };
@@ -415,7 +421,8 @@ impl LogResetHandle {
         Ok(())
     }
 
-    /// Exchanges `status` for that of each other member (the `heal` call). Returns how many have responded promptly.
+    /// Sends `status` to each other member (the `heal` call), and handles the status in each response. Returns how many
+    /// have responded promptly.
     async fn broadcast_status(&self, status: LogResetStatus) -> usize {
         let Options { view, index, members, .. } = &self.0.options;
         let others = (0_u16..).zip(view.members()).map(|(member, _)| member).filter(|member| member != index);

@@ -27,7 +27,7 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::raft_log_reset::{
-    self, EraId, LAST, LedgerEntryId, LogResetAnnouncement, ResetStartingPoint, ResetVote,
+    self, EraId, LAST as MAX_ERA, LedgerEntryId, LogResetAnnouncement, ResetStartingPoint, ResetVote,
 };
 
 /// How long a stall with a sign of a fork may last before this node votes for a reset, if no earlier reset has failed.
@@ -58,7 +58,7 @@ pub(super) struct StallTimer {
 }
 
 impl StallTimer {
-    /// Updates the timer, and returns the stall's duration.
+    /// Returns for how long work has been pending without a new checkpoint; `None` if there is no such stall.
     pub(super) fn update(&mut self, checkpoint: u64, is_pending: bool, now: Instant) -> Option<Duration> {
         if self.checkpoint != checkpoint {
             (self.checkpoint, self.stalled_since) = (checkpoint, None);
@@ -198,7 +198,8 @@ impl ResetVoteTracker {
         self.fresh_votes(now).count() > self.view.quorum().f()
     }
 
-    /// The era that this member should vote for now, if it votes.
+    /// The era that this member should vote for now, if it votes. Advances to a later era that more than `f` others
+    /// vote for, or to the next one if the member that must announce the era (its starter) times out.
     pub(super) fn update_target_era(&mut self, now: Instant) -> u32 {
         // The `f` highest eras may come from Byzantine members, so follow the next highest.
         let mut voted_eras: Vec<u32> =
@@ -208,38 +209,39 @@ impl ResetVoteTracker {
         if supported_era > self.target_era.0 {
             self.target_era = (supported_era, None);
         }
-        let (era, quorum_since) = self.target_era;
+        let (era, quorum_reached_at) = self.target_era;
         // A vote for a later era counts too: its author has already timed out waiting for this one.
-        let voters = 1 + self.fresh_votes(now).filter(|(_, vote)| vote.payload().era.number >= era).count();
-        if voters < self.view.quorum().q() {
+        let voter_count =
+            1 + self.fresh_votes(now).filter(|(_, vote)| vote.payload().era.number >= era).count();
+        if voter_count < self.view.quorum().q() {
             self.target_era.1 = None;
-        } else if now.duration_since(quorum_since.unwrap_or(now)) > STARTER_TIMEOUT {
-            self.target_era = (era.saturating_add(1).min(LAST), None);
+        } else if now.duration_since(quorum_reached_at.unwrap_or(now)) > STARTER_TIMEOUT {
+            self.target_era = (era.saturating_add(1).min(MAX_ERA), None);
         } else {
-            self.target_era.1 = quorum_since.or(Some(now));
+            self.target_era.1 = quorum_reached_at.or(Some(now));
         }
         self.target_era.0
     }
 
-    /// Builds the announcement of the era that this member votes for, if it is that era's starter and has enough votes.
-    /// `has_landmark` tells whether its ledger contains an entry that a vote lists.
+    /// Builds the announcement of the era that this member votes for, if it is that era's starter (the member whose
+    /// turn it is) and has enough votes. `has_landmark` tells whether its ledger contains an entry that a vote lists.
     pub(super) fn build_announcement(
         &self,
         own_vote: &Signed<ResetVote>,
         has_landmark: impl Fn(&LedgerEntryId) -> bool,
         now: Instant,
     ) -> Option<LogResetAnnouncement> {
-        let (number, quorum_since) = self.target_era;
-        let (quorum, id) = (self.view.quorum(), own_vote.payload().era);
-        if id.number != number || raft_log_reset::starter(&self.view, number) != self.own_index {
+        let (target_era, quorum_reached_at) = self.target_era;
+        let (quorum, era_id) = (self.view.quorum(), own_vote.payload().era);
+        if era_id.number != target_era || raft_log_reset::starter(&self.view, target_era) != self.own_index {
             return None;
         }
-        let others = self.fresh_votes(now).filter(|(_, vote)| vote.payload().era == id);
-        let mut votes: BTreeMap<u16, &Signed<ResetVote>> = others.collect();
+        let other_votes = self.fresh_votes(now).filter(|(_, vote)| vote.payload().era == era_id);
+        let mut votes: BTreeMap<u16, &Signed<ResetVote>> = other_votes.collect();
         votes.insert(self.own_index, own_vote);
         let has_all_votes = votes.len() == quorum.n();
         if votes.len() < quorum.q()
-            || !has_all_votes && now.duration_since(quorum_since?) < EXTRA_VOTES_TIMEOUT
+            || !has_all_votes && now.duration_since(quorum_reached_at?) < EXTRA_VOTES_TIMEOUT
         {
             return None;
         }
@@ -251,11 +253,11 @@ impl ResetVoteTracker {
         while votes.len() > quorum.q() {
             // A checkpoint that this ledger lacks may be a Byzantine member's invention, whose entries nobody could
             // supply.
-            let highest_unknown = votes
+            let highest_unknown_checkpoint = votes
                 .iter()
                 .filter(|(_, vote)| !is_in_ledger(vote))
                 .max_by_key(|(_, vote)| sequence_of(vote));
-            let Some(voter) = highest_unknown.map(|(member, _)| *member) else { break };
+            let Some(voter) = highest_unknown_checkpoint.map(|(member, _)| *member) else { break };
             votes.remove(&voter);
         }
         let max_sequence = votes.values().map(|vote| sequence_of(vote)).max()?;
@@ -265,19 +267,20 @@ impl ResetVoteTracker {
                 .filter(|vote| checkpoint_of(vote).map(|landmark| landmark.history) == history)
                 .count()
         };
-        let (chosen, _) =
+        // The era begins at the latest checkpoint. In a tie, prefer one in this ledger, then the most common one.
+        let (chosen_index, _) =
             votes.values().enumerate().filter(|(_, vote)| sequence_of(vote) == max_sequence).max_by_key(
                 |(_, vote)| {
                     (is_in_ledger(vote), count_matching(checkpoint_of(vote).map(|landmark| landmark.history)))
                 },
             )?;
         let votes = votes.values().map(|vote| vote.bytes().to_vec()).collect();
-        Some(LogResetAnnouncement { era: id, chosen: chosen as u64, calls: votes })
+        Some(LogResetAnnouncement { era: era_id, chosen: chosen_index as u64, calls: votes })
     }
 
-    /// Whether this node should begin an era that a member announces. It should if more than `f` members have begun the
-    /// era. While it votes for resets, it also should if the votes are recent and its own `checkpoint` is not past the
-    /// era's start.
+    /// Whether this node should begin the era that member `from` announces. It should if more than `f` members have
+    /// begun that era. Below level 5, where it does not abstain, one announcement is enough if its votes were cast
+    /// recently (`called`), and the era does not start before this node's `checkpoint`.
     pub(super) fn should_begin_era(
         &mut self,
         from: u16,
@@ -305,66 +308,66 @@ mod tests {
     use super::*;
     use crate::testing::{World, after};
 
-    fn landmark(sequence: u64, kind: u8) -> LedgerEntryId {
-        LedgerEntryId { sequence, history: Digest::new([kind; 32]) }
+    fn landmark(sequence: u64, history_byte: u8) -> LedgerEntryId {
+        LedgerEntryId { sequence, history: Digest::new([history_byte; 32]) }
     }
 
-    struct Members {
+    struct TestCluster {
         world: World,
         now: Instant,
     }
 
-    impl Members {
+    impl TestCluster {
         fn new() -> Self {
             Self { world: World::new(), now: Instant::now() }
         }
 
-        fn calls(&self, own: u16) -> ResetVoteTracker {
-            ResetVoteTracker::new(Arc::new(self.world.view.clone()), own, 0)
+        fn tracker(&self, own_index: u16) -> ResetVoteTracker {
+            ResetVoteTracker::new(Arc::new(self.world.view.clone()), own_index, 0)
         }
 
-        fn call(&self, member: u16, number: u32, last: LedgerEntryId) -> Signed<ResetVote> {
-            let era = EraId::new(&self.world.view, number);
-            let call = ResetVote { era, clock: after(0), landmarks: vec![last] };
-            let member = usize::from(member);
-            Signed::sign(call, self.world.key(member), &self.world.identities[member])
+        fn vote(&self, member: u16, era: u32, checkpoint: LedgerEntryId) -> Signed<ResetVote> {
+            let era = EraId::new(&self.world.view, era);
+            self.world.sign(member.into(), ResetVote { era, clock: after(0), landmarks: vec![checkpoint] })
         }
 
-        fn says(&self, calls: &mut ResetVoteTracker, member: u16, number: u32, last: LedgerEntryId) {
-            calls.record_vote(member, self.call(member, number, last), after(1), self.now);
+        fn deliver(&self, tracker: &mut ResetVoteTracker, member: u16, era: u32, checkpoint: LedgerEntryId) {
+            tracker.record_vote(member, self.vote(member, era, checkpoint), after(1), self.now);
         }
 
-        /// The start that this member makes, as the others read it.
-        fn start(
+        /// The verified starting point that the tracker's member announces after `delay`, if any. Its ledger ends at
+        /// the checkpoint in `own_vote`.
+        fn announce(
             &self,
-            calls: &ResetVoteTracker,
-            own: &Signed<ResetVote>,
-            later: Duration,
+            tracker: &ResetVoteTracker,
+            own_vote: &Signed<ResetVote>,
+            delay: Duration,
         ) -> Option<ResetStartingPoint> {
-            let here = own.payload().landmarks[0];
-            let start = calls.build_announcement(
-                own,
-                |landmark| landmark.sequence <= here.sequence,
-                self.now + later,
+            let own_checkpoint = own_vote.payload().landmarks[0];
+            let announcement = tracker.build_announcement(
+                own_vote,
+                |landmark| landmark.sequence <= own_checkpoint.sequence,
+                self.now + delay,
             )?;
-            let member = usize::from(calls.own_index);
-            let signed = Signed::sign(start, self.world.key(member), &self.world.identities[member]);
+            let signed = self.world.sign(tracker.own_index.into(), announcement);
             Some(raft_log_reset::check(&self.world.view, &signed).unwrap())
         }
     }
 
     #[test]
     fn only_continuously_pending_work_counts_as_a_stall() {
-        let (mut still, start) = (StallTimer::default(), Instant::now());
-        let mut look = |vouched, waits, seconds| {
-            still.update(vouched, waits, start + Duration::from_secs(seconds)).map(|time| time.as_secs())
+        let (mut timer, start) = (StallTimer::default(), Instant::now());
+        let mut stalled_seconds = |checkpoint, is_pending, seconds| {
+            timer
+                .update(checkpoint, is_pending, start + Duration::from_secs(seconds))
+                .map(|time| time.as_secs())
         };
-        assert_eq!(look(7, false, 0), None);
-        assert_eq!(look(7, true, 10), Some(0));
-        assert_eq!(look(7, true, 19), Some(9));
-        assert_eq!(look(7, false, 22), Some(12), "its client may ask again");
-        assert_eq!(look(8, true, 23), Some(0), "something came about");
-        assert_eq!(look(8, false, 29), None, "nothing waits");
+        assert_eq!(stalled_seconds(7, false, 0), None);
+        assert_eq!(stalled_seconds(7, true, 10), Some(0));
+        assert_eq!(stalled_seconds(7, true, 19), Some(9));
+        assert_eq!(stalled_seconds(7, false, 22), Some(12), "a short idle gap does not end the stall");
+        assert_eq!(stalled_seconds(8, true, 23), Some(0), "a new checkpoint restarts the timer");
+        assert_eq!(stalled_seconds(8, false, 29), None, "a long idle gap ends the stall");
     }
 
     const STALLED: ClusterObservation = ClusterObservation {
@@ -376,104 +379,104 @@ mod tests {
         unsuccessful_resets: 0,
     };
 
-    /// After how many seconds of a day an era is called for, where each second looks like this.
-    fn era_after(look: impl Fn(u64) -> ClusterObservation) -> Option<u64> {
-        let mut stall = StallDetector::default();
-        (1..=86_400).find(|second| stall.needs_reset(look(*second)))
+    /// The second in which the detector first asks for a reset, given each second's observation; `None` if it does not
+    /// within a day.
+    fn seconds_until_reset(observation_at: impl Fn(u64) -> ClusterObservation) -> Option<u64> {
+        let mut detector = StallDetector::default();
+        (1..=86_400).find(|second| detector.needs_reset(observation_at(*second)))
     }
 
     #[test]
     fn slowness_and_outages_begin_no_era() {
         assert_eq!(
-            era_after(|second| ClusterObservation { checkpoint: second / 100, ..STALLED }),
+            seconds_until_reset(|second| ClusterObservation { checkpoint: second / 100, ..STALLED }),
             None,
-            "slow"
+            "slow progress is no stall"
         );
         assert_eq!(
-            era_after(|_| ClusterObservation {
+            seconds_until_reset(|_| ClusterObservation {
                 healthy_for: Duration::ZERO,
                 has_sign_of_fork: true,
                 ..STALLED
             }),
             None,
-            "outage"
+            "an outage is no stall"
         );
         let recovering = |second| ClusterObservation {
             checkpoint: second / 3600,
             healthy_for: STALLED.healthy_for * u32::from(second % 3600 > 3500),
             ..STALLED
         };
-        assert_eq!(era_after(recovering), None, "hours of outage count for nothing afterwards");
+        assert_eq!(seconds_until_reset(recovering), None, "the time of a past outage does not count");
     }
 
     #[test]
     fn a_stalled_healthy_quorum_begins_an_era() {
-        assert_eq!(era_after(|_| STALLED), Some(120));
+        assert_eq!(seconds_until_reset(|_| STALLED), Some(120));
         assert_eq!(
-            era_after(|_| ClusterObservation { progress_timeout: Duration::from_secs(96), ..STALLED }),
+            seconds_until_reset(|_| ClusterObservation {
+                progress_timeout: Duration::from_secs(96),
+                ..STALLED
+            }),
             Some(288)
         );
-        let forked = |eras_in_vain| {
-            era_after(|_| ClusterObservation {
+        let seconds_after_fork = |unsuccessful_resets| {
+            seconds_until_reset(|_| ClusterObservation {
                 has_sign_of_fork: true,
-                unsuccessful_resets: eras_in_vain,
+                unsuccessful_resets,
                 ..STALLED
             })
         };
-        assert_eq!([0, 1, 6, 7].map(forked), [8, 16, 512, 512].map(Some));
+        assert_eq!([0, 1, 6, 7].map(seconds_after_fork), [8, 16, 512, 512].map(Some));
     }
 
     #[test]
     fn a_reset_vote_can_be_withdrawn() {
-        let (members, mut calls) = (Members::new(), Members::new().calls(0));
-        (1..=2).for_each(|member| members.says(&mut calls, member, 1, landmark(8, 1)));
-        assert!(calls.has_honest_vote(members.now));
-        calls.withdraw(1);
-        assert!(!calls.has_honest_vote(members.now) && calls.has_any_vote(members.now));
-        assert!(
-            !calls.has_any_vote(members.now + VOTE_LIFETIME * 2),
-            "nor does one count that is not repeated"
-        );
+        let (cluster, mut tracker) = (TestCluster::new(), TestCluster::new().tracker(0));
+        (1..=2).for_each(|member| cluster.deliver(&mut tracker, member, 1, landmark(8, 1)));
+        assert!(tracker.has_honest_vote(cluster.now));
+        tracker.withdraw(1);
+        assert!(!tracker.has_honest_vote(cluster.now) && tracker.has_any_vote(cluster.now));
+        assert!(!tracker.has_any_vote(cluster.now + VOTE_LIFETIME * 2), "an unrepeated vote expires");
     }
 
     #[test]
     fn a_quorum_begins_at_the_furthest_entry() {
-        let (members, mut calls) = (Members::new(), Members::new().calls(1));
-        let own = members.call(1, 1, landmark(8, 1));
-        assert_eq!(calls.update_target_era(members.now), 1);
-        members.says(&mut calls, 0, 1, landmark(9, 1));
-        assert_eq!(calls.update_target_era(members.now), 1);
-        assert_eq!(members.start(&calls, &own, EXTRA_VOTES_TIMEOUT), None, "two are too few");
-        members.says(&mut calls, 2, 1, landmark(7, 1));
-        assert_eq!(calls.update_target_era(members.now), 1);
-        assert_eq!(members.start(&calls, &own, Duration::ZERO), None, "a fourth may call");
-        let beginning = members.start(&calls, &own, EXTRA_VOTES_TIMEOUT).unwrap();
-        assert_eq!((beginning.era, beginning.landmarks), (1, vec![landmark(9, 1)]));
+        let (cluster, mut tracker) = (TestCluster::new(), TestCluster::new().tracker(1));
+        let own_vote = cluster.vote(1, 1, landmark(8, 1));
+        assert_eq!(tracker.update_target_era(cluster.now), 1);
+        cluster.deliver(&mut tracker, 0, 1, landmark(9, 1));
+        assert_eq!(tracker.update_target_era(cluster.now), 1);
+        assert_eq!(cluster.announce(&tracker, &own_vote, EXTRA_VOTES_TIMEOUT), None, "no quorum yet");
+        cluster.deliver(&mut tracker, 2, 1, landmark(7, 1));
+        assert_eq!(tracker.update_target_era(cluster.now), 1);
+        assert_eq!(cluster.announce(&tracker, &own_vote, Duration::ZERO), None, "waits for a fourth vote");
+        let starting_point = cluster.announce(&tracker, &own_vote, EXTRA_VOTES_TIMEOUT).unwrap();
+        assert_eq!((starting_point.era, starting_point.landmarks), (1, vec![landmark(9, 1)]));
     }
 
     #[test]
     fn a_starter_omits_a_vote_with_an_unknown_checkpoint() {
-        let (members, mut calls) = (Members::new(), Members::new().calls(1));
-        let own = members.call(1, 1, landmark(8, 1));
-        for (member, last) in [(0, 8), (2, 7), (3, 1_000_000)] {
-            members.says(&mut calls, member, 1, landmark(last, 1));
+        let (cluster, mut tracker) = (TestCluster::new(), TestCluster::new().tracker(1));
+        let own_vote = cluster.vote(1, 1, landmark(8, 1));
+        for (member, checkpoint) in [(0, 8), (2, 7), (3, 1_000_000)] {
+            cluster.deliver(&mut tracker, member, 1, landmark(checkpoint, 1));
         }
-        calls.update_target_era(members.now);
-        let beginning = members.start(&calls, &own, Duration::ZERO).unwrap();
-        assert_eq!(beginning.landmarks, [landmark(8, 1)]);
+        tracker.update_target_era(cluster.now);
+        let starting_point = cluster.announce(&tracker, &own_vote, Duration::ZERO).unwrap();
+        assert_eq!(starting_point.landmarks, [landmark(8, 1)]);
     }
 
     /// Whether member 0 begins era 1 at second 1000, if members 1 and up have voted for it at these seconds.
     fn begins_era_with_votes_at(seconds: [u64; 3]) -> bool {
-        let Members { world, .. } = &Members::new();
+        let TestCluster { world, .. } = &TestCluster::new();
         let era = EraId::new(&world.view, 1);
         let sign_vote = |(member, second)| {
             let vote = ResetVote { era, clock: after(second), landmarks: Vec::new() };
-            Signed::sign(vote, world.key(member), &world.identities[member]).bytes().to_vec()
+            world.sign(member, vote).bytes().to_vec()
         };
-        let calls = (1..).zip(seconds).map(sign_vote).collect();
-        let announcement =
-            Signed::sign(LogResetAnnouncement { era, chosen: 0, calls }, world.key(1), &world.identities[1]);
+        let votes = (1..).zip(seconds).map(sign_vote).collect();
+        let announcement = world.sign(1, LogResetAnnouncement { era, chosen: 0, calls: votes });
         let starting_point = raft_log_reset::check(&world.view, &announcement).unwrap();
         let mut tracker = ResetVoteTracker::new(Arc::new(world.view.clone()), 0, 0);
         tracker.should_begin_era(1, &starting_point, 0, after(1000))
@@ -496,7 +499,7 @@ mod tests {
     #[test]
     fn an_abstaining_member_follows_only_f_plus_one() {
         let invented = ResetStartingPoint { era: 3, landmarks: vec![landmark(1 << 40, 9)], called: after(0) };
-        let mut tracker = Members::new().calls(0);
+        let mut tracker = TestCluster::new().tracker(0);
         assert!(tracker.should_begin_era(3, &invented, 8, after(1)), "below level 5 one announcement counts");
         tracker.abstain();
         for from in [3, 3, 0] {
@@ -507,42 +510,42 @@ mod tests {
 
     #[test]
     fn a_silent_starter_is_skipped() {
-        let (members, mut calls) = (Members::new(), Members::new().calls(2));
-        members.says(&mut calls, 0, 1, landmark(8, 1));
-        assert_eq!(calls.update_target_era(members.now + STARTER_TIMEOUT * 2), 1, "too few call");
-        members.says(&mut calls, 3, 1, landmark(8, 1));
-        assert_eq!(calls.update_target_era(members.now), 1);
-        assert_eq!(calls.update_target_era(members.now + STARTER_TIMEOUT), 1);
-        members.says(&mut calls, 3, 2, landmark(8, 1));
-        assert_eq!(calls.update_target_era(members.now + STARTER_TIMEOUT), 1, "another was faster");
-        assert_eq!(calls.update_target_era(members.now + STARTER_TIMEOUT * 2), 2);
+        let (cluster, mut tracker) = (TestCluster::new(), TestCluster::new().tracker(2));
+        cluster.deliver(&mut tracker, 0, 1, landmark(8, 1));
+        assert_eq!(tracker.update_target_era(cluster.now + STARTER_TIMEOUT * 2), 1, "no quorum yet");
+        cluster.deliver(&mut tracker, 3, 1, landmark(8, 1));
+        assert_eq!(tracker.update_target_era(cluster.now), 1);
+        assert_eq!(tracker.update_target_era(cluster.now + STARTER_TIMEOUT), 1);
+        cluster.deliver(&mut tracker, 3, 2, landmark(8, 1));
+        assert_eq!(tracker.update_target_era(cluster.now + STARTER_TIMEOUT), 1, "later eras' votes count");
+        assert_eq!(tracker.update_target_era(cluster.now + STARTER_TIMEOUT * 2), 2);
         // A member adopts a later era once more than `f` others vote for it or beyond.
-        let mut behind = members.calls(0);
-        members.says(&mut behind, 1, 9, landmark(8, 1));
-        assert_eq!(behind.update_target_era(members.now), 1, "one may lie");
-        members.says(&mut behind, 2, 2, landmark(8, 1));
-        assert_eq!(behind.update_target_era(members.now), 2);
+        let mut lagging = cluster.tracker(0);
+        cluster.deliver(&mut lagging, 1, 9, landmark(8, 1));
+        assert_eq!(lagging.update_target_era(cluster.now), 1, "one vote may be Byzantine");
+        cluster.deliver(&mut lagging, 2, 2, landmark(8, 1));
+        assert_eq!(lagging.update_target_era(cluster.now), 2);
     }
 
     #[test]
     fn f_byzantine_members_cannot_cause_a_reset() {
-        let (members, mut calls) = (Members::new(), Members::new().calls(0));
-        members.says(&mut calls, 3, 1, landmark(8, 1));
-        assert!(!calls.has_honest_vote(members.now));
-        let forged = members.call(2, 1, landmark(8, 1));
-        calls.record_vote(1, forged.clone(), after(1), members.now);
-        assert!(!calls.has_honest_vote(members.now), "another's call");
-        calls.record_vote(2, forged.clone(), after(3600), members.now);
-        assert!(!calls.has_honest_vote(members.now), "an old one");
-        calls.record_vote(2, forged, after(1), members.now);
-        assert!(calls.has_honest_vote(members.now));
-        assert!(!calls.has_honest_vote(members.now + Duration::from_secs(61)));
+        let (cluster, mut tracker) = (TestCluster::new(), TestCluster::new().tracker(0));
+        cluster.deliver(&mut tracker, 3, 1, landmark(8, 1));
+        assert!(!tracker.has_honest_vote(cluster.now));
+        let vote_of_2 = cluster.vote(2, 1, landmark(8, 1));
+        tracker.record_vote(1, vote_of_2.clone(), after(1), cluster.now);
+        assert!(!tracker.has_honest_vote(cluster.now), "member 1 cannot send member 2's vote");
+        tracker.record_vote(2, vote_of_2.clone(), after(3600), cluster.now);
+        assert!(!tracker.has_honest_vote(cluster.now), "an old vote is ignored");
+        tracker.record_vote(2, vote_of_2, after(1), cluster.now);
+        assert!(tracker.has_honest_vote(cluster.now));
+        assert!(!tracker.has_honest_vote(cluster.now + Duration::from_secs(61)));
 
-        let beginning = |era| ResetStartingPoint { era, landmarks: vec![landmark(8, 1)], called: after(0) };
-        assert!(calls.should_begin_era(1, &beginning(1), 8, after(1)));
-        assert!(!calls.should_begin_era(1, &beginning(1), 9, after(1)), "this node is further");
-        assert!(!calls.should_begin_era(1, &beginning(1), 8, after(3600)), "called for long ago");
-        assert!(calls.should_begin_era(2, &beginning(1), 9, after(3600)), "two have begun it");
-        assert!(!calls.should_begin_era(3, &beginning(0), 0, after(1)), "it runs");
+        let start_of = |era| ResetStartingPoint { era, landmarks: vec![landmark(8, 1)], called: after(0) };
+        assert!(tracker.should_begin_era(1, &start_of(1), 8, after(1)));
+        assert!(!tracker.should_begin_era(1, &start_of(1), 9, after(1)), "it starts before the checkpoint");
+        assert!(!tracker.should_begin_era(1, &start_of(1), 8, after(3600)), "the votes are too old");
+        assert!(tracker.should_begin_era(2, &start_of(1), 9, after(3600)), "f + 1 have begun the era");
+        assert!(!tracker.should_begin_era(3, &start_of(0), 0, after(1)), "era 0 is the current one");
     }
 }

@@ -1,4 +1,4 @@
-//! Creates the directory of an epoch that the cluster has begun without this member's present files.
+//! Creates the directory of an epoch that has begun in the cluster, but of which this member has no files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,8 @@ impl StateKeptAcrossEpochs {
         directory_layout::later_epochs(&self.config.data).iter().any(is_complete)
     }
 
-    /// Deactivates the epochs up to this one that were prepared and have not begun, and destroys their secrets.
+    /// Deactivates the directories of the epochs up to `epoch` that were prepared but have not begun here (they have no
+    /// trust file), and destroys their resharing secrets.
     ///
     /// # Errors
     ///
@@ -44,7 +45,8 @@ impl StateKeptAcrossEpochs {
         Ok(())
     }
 
-    /// Makes this server a member of the epoch, without a key share.
+    /// Creates the directory for an epoch that has begun without this server, so that it runs as a member without a key
+    /// share. Does nothing if the directory is in use already.
     ///
     /// # Errors
     ///

@@ -21,10 +21,12 @@ use crate::reconfiguration::backoff::Backoff;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const EPOCH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Waits until a quorum of the newest epoch has the revocation, which this member has synced in `epoch`.
+/// Waits until a quorum of the newest epoch confirms the revocation of `certificate`, and starts again whenever a newer
+/// epoch begins. This member counts without a call if the newest epoch is `own_epoch`, in which it has synced the
+/// revocation.
 pub(crate) async fn acknowledge(
     certificate: Digest,
-    (epoch, own_key): (u32, KeyId),
+    (own_epoch, own_key): (u32, KeyId),
     history: &HistoryReplicator,
     credentials: &Credentials,
 ) {
@@ -34,24 +36,24 @@ pub(crate) async fn acknowledge(
         let newest_epoch = trust.view().epoch();
         let mut confirmations = RevocationConfirmations::new(trust.view());
         for (index, member) in trust.view().members().iter().enumerate() {
-            let open_channel =
+            let existing_channel =
                 peers.iter().find(|peer| peer.member == *member).map(|peer| peer.channel.clone());
-            if (newest_epoch, member.key_id()) == (epoch, own_key) {
+            if (newest_epoch, member.key_id()) == (own_epoch, own_key) {
                 if confirmations.add(index) {
                     return;
                 }
-            } else if let Some(channel) = open_channel.or_else(|| connect(member, credentials).ok()) {
+            } else if let Some(channel) = existing_channel.or_else(|| connect(member, credentials).ok()) {
                 requests.push(wait_for_confirmation(channel, newest_epoch, certificate).map(move |()| index));
             }
         }
-        let superseded = async {
+        let newer_epoch_begins = async {
             while history.trust().view().epoch() == newest_epoch {
                 sleep(EPOCH_POLL_INTERVAL).await;
             }
         };
         tokio::select! {
             true = requests.any(|index| ready(confirmations.add(index))) => return,
-            () = superseded => {}
+            () = newer_epoch_begins => {}
         }
     }
 }

@@ -55,12 +55,12 @@ impl Collector {
         }
     }
 
-    /// Asks a member for its list, and for the revocations on it that are new here. Returns whether its answer has
-    /// changed.
+    /// Fetches a member's list of revoked certificates, unless its fingerprint is the `known` one, and then the signed
+    /// revocations that this server needs (`wants`). Returns whether the member's listing has changed.
     ///
     /// # Errors
     ///
-    /// If the member does not answer, or lists a certificate for which it shows no valid revocation.
+    /// If the member does not answer, or lists a certificate for which it sends no valid revocation.
     pub async fn fetch(
         &self,
         source: Source,
@@ -73,10 +73,10 @@ impl Collector {
         let request =
             ListRevokedRequest { epoch, only_inherited, known: previous_listing.fingerprint.clone() };
         let response = with_timeout(REQUEST_TIMEOUT, client.list_revoked(request)).await?.into_inner();
-        let mut dates = previous_listing.dates;
+        let mut revocation_dates = previous_listing.dates;
         if response.fingerprint != previous_listing.fingerprint {
-            dates = Arc::new(parse_dates(&response.revoked));
-            let mut listed_certificates = dates.keys();
+            revocation_dates = Arc::new(parse_dates(&response.revoked));
+            let mut listed_certificates = revocation_dates.keys();
             let mut to_fetch = Vec::new();
             loop {
                 let capacity = MAX_BATCH_SIZE - to_fetch.len();
@@ -106,14 +106,14 @@ impl Collector {
         }
         let (fingerprint, is_complete, has_ended) =
             (response.fingerprint, response.is_complete, response.has_ended);
-        Ok(self.put(source, Listing { dates, fingerprint, is_complete, has_ended }))
+        Ok(self.put(source, Listing { dates: revocation_dates, fingerprint, is_complete, has_ended }))
     }
 
-    /// Verifies and keeps the signed revocations of these certificates.
+    /// Verifies and records a batch of signed revocations from `source`, each paired with its certificate's digest.
     ///
     /// # Errors
     ///
-    /// If one of them was never authorized.
+    /// If no epoch's operators or CAs have authorized one of them.
     pub async fn verify(&self, source: Source, batch: Vec<(Digest, Vec<u8>)>) -> Result<(), Status> {
         let _guard = if self.is_own(source) { None } else { Some(self.verify_lock.lock().await) };
         let reports = Arc::clone(&self.reports);

@@ -29,8 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// An incomplete list is an alarm after this time.
 const ALARM_DELAY: Duration = Duration::from_secs(10);
 
-/// Puts the revocations stored in `data` into force. A damaged file is fetched again.
-pub(crate) fn load(data: &Path, inherited: &InheritedRevocations) -> Result<(), epoch_files::Error> {
+/// Loads the inherited revocations that are stored in `data`. If their file is damaged, marks the list as incomplete,
+/// so that the server fetches it again before it votes.
+pub(crate) fn load(data: &Path, in_force: &InheritedRevocations) -> Result<(), epoch_files::Error> {
     let (files, path) = (EpochFilePaths::new(data), list_file::path(data));
     let list = match list_file::read(data) {
         Err(error) if error.kind() == ErrorKind::InvalidData => {
@@ -40,7 +41,7 @@ pub(crate) fn load(data: &Path, inherited: &InheritedRevocations) -> Result<(), 
         }
         result => result.map_err(|source| epoch_files::Error::Io { path, source })?,
     };
-    inherited.set(list.unwrap_or_default(), !files.awaits_revocations());
+    in_force.set(list.unwrap_or_default(), !files.awaits_revocations());
     Ok(())
 }
 
@@ -69,11 +70,12 @@ impl RevocationImporter {
         let collector =
             Collector::new(Arc::new(trust.clone()), own_source, &self.inherited_revocations().list());
         let mut polls = Vec::new();
+        // After a disaster recovery, the previous epoch's members are gone.
         for view in
             [Some(view), (!self.signed_config.is_after_loss()).then_some(previous_view)].into_iter().flatten()
         {
             for (member, server) in (0..).zip(view.members()) {
-                polls.push(self.poll(
+                polls.push(self.poll_list(
                     &collector,
                     Source { epoch: view.epoch(), member },
                     server,
@@ -81,7 +83,7 @@ impl RevocationImporter {
                 ));
             }
         }
-        tokio::join!(join_all(polls), self.merge(&collector, previous_view, &listing_changed));
+        tokio::join!(join_all(polls), self.merge_listings(&collector, previous_view, &listing_changed));
     }
 
     fn inherited_revocations(&self) -> &InheritedRevocations {
@@ -93,11 +95,20 @@ impl RevocationImporter {
         self.inherited_revocations().is_overlap_over(&self.signed_config, clock::now())
     }
 
-    async fn poll(&self, collector: &Collector, source: Source, server: &Member, listing_changed: &Notify) {
+    /// Keeps fetching one member's list of revocations, and notifies `listing_changed`. Polling of a previous epoch's
+    /// member ends once that epoch can add no more revocations (`is_overlap_over`).
+    async fn poll_list(
+        &self,
+        collector: &Collector,
+        source: Source,
+        server: &Member,
+        listing_changed: &Notify,
+    ) {
         let Ok(channel) = connect(server, &self.credentials) else { return };
         let is_current_epoch = source.epoch == self.signed_config.trust.view().epoch();
         let backoff = Backoff::new();
-        // Always keep polling this server's own previous epoch: it retires only once all its revocations are inherited.
+        // Never stop polling this server's own engine of the previous epoch, which retires only once all its
+        // revocations are inherited.
         while is_current_epoch || server.key_id() == self.own_key || !self.is_overlap_over() {
             let has_changed = match Box::pin(collector.fetch(source, channel.clone(), is_current_epoch)).await
             {
@@ -115,10 +126,10 @@ impl RevocationImporter {
             if has_changed {
                 listing_changed.notify_one();
             }
-            let is_final = collector
+            let is_listing_final = collector
                 .listing(source)
                 .is_some_and(|listing| listing.is_complete && (is_current_epoch || listing.has_ended));
-            if is_final || self.inherited_revocations().is_complete() {
+            if is_listing_final || self.inherited_revocations().is_complete() {
                 sleep(POLL_INTERVAL).await;
             } else {
                 let _ = timeout(POLL_INTERVAL, backoff.pause()).await;
@@ -127,7 +138,7 @@ impl RevocationImporter {
     }
 
     /// Stores the merged list whenever the members' lists yield a new one, and raises an alarm while it is incomplete.
-    async fn merge(&self, collector: &Collector, previous_view: &View, listing_changed: &Notify) {
+    async fn merge_listings(&self, collector: &Collector, previous_view: &View, listing_changed: &Notify) {
         let view = self.signed_config.trust.view();
         let started_at = Instant::now();
         let is_previous_epoch_gone = self.signed_config.is_after_loss()
@@ -137,11 +148,14 @@ impl RevocationImporter {
             if timeout(POLL_INTERVAL, listing_changed.notified()).await.is_err() && was_complete {
                 continue;
             }
-            let wait_time = is_previous_epoch_gone.then(|| started_at.elapsed());
-            if let Some(list) =
-                collector.conclude(&self.signed_config, self.inherited_revocations(), wait_time, clock::now())
-            {
-                self.store(list).await;
+            let time_without_old_members = is_previous_epoch_gone.then(|| started_at.elapsed());
+            if let Some(list) = collector.conclude(
+                &self.signed_config,
+                self.inherited_revocations(),
+                time_without_old_members,
+                clock::now(),
+            ) {
+                self.store_list(list).await;
             } else if !was_complete && started_at.elapsed() > ALARM_DELAY {
                 let epoch = if is_previous_epoch_gone { view.epoch() } else { previous_view.epoch() };
                 let text = format!(
@@ -153,8 +167,9 @@ impl RevocationImporter {
         }
     }
 
-    async fn store(&self, list: RevocationList) {
-        let (data, ledger, revocations) = (self.data_directory.clone(), self.ledger.clone(), list.len());
+    /// Durably stores the complete list of inherited revocations, puts it into force, and clears the alarm.
+    async fn store_list(&self, list: RevocationList) {
+        let (data, ledger, revocation_count) = (self.data_directory.clone(), self.ledger.clone(), list.len());
         retry_blocking("storing certificate revocations", move || {
             list_file::write(&data, &list)?;
             EpochFilePaths::new(&data).set_awaits_revocations(false).map_err(io::Error::other)?;
@@ -163,7 +178,7 @@ impl RevocationImporter {
         })
         .await;
         self.conditions.clear(ConditionKind::Epoch, &self.alarm_subject());
-        info!(revocations, "the certificate revocations of earlier epochs are in force");
+        info!(revocations = revocation_count, "the certificate revocations of earlier epochs are in force");
     }
 
     fn alarm_subject(&self) -> String {

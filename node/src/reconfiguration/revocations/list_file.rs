@@ -17,7 +17,7 @@ pub fn path(directory: &Path) -> PathBuf {
     directory.join("revocations")
 }
 
-/// Reads the file in this directory, if there is one. No signature is verified.
+/// Reads the revocation file in `directory`, if there is one. No signature is verified.
 ///
 /// # Errors
 ///
@@ -31,7 +31,7 @@ pub fn read(directory: &Path) -> io::Result<Option<RevocationList>> {
     }
 }
 
-/// Durably replaces the file in this directory.
+/// Durably replaces the revocation file in `directory`.
 ///
 /// # Errors
 ///
@@ -54,7 +54,7 @@ pub fn write(directory: &Path, list: &RevocationList) -> io::Result<()> {
     atomic_file::write(&path(directory), &file.finish())
 }
 
-/// Parses each certificate's revocation time (`since`) and the operators' signed revocation (`approved`).
+/// Parses each certificate's revocation time (`since`) and its signed revocation (`approved`).
 fn parse(bytes: &[u8]) -> Result<RevocationList, cbor::Error> {
     let mut file = Reader::new(bytes);
     let mut map = file.map()?;

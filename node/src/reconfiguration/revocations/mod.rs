@@ -39,8 +39,8 @@ pub(super) use acknowledge::acknowledge;
 pub(super) use copy_to_log::copy_to_log;
 pub(crate) use inherit::{RevocationImporter, load};
 
-/// The certificates that are revoked in this ledger's epoch, each with the earliest known time. One that is stored only
-/// outside the ledger (`kept`) has no time, and gets [`Timestamp::EPOCH`].
+/// The certificates that are revoked in this ledger's epoch, each with the earliest known time. A revocation of this
+/// epoch that is synced only outside the ledger (`kept`) has no recorded time, and gets [`Timestamp::EPOCH`].
 pub(crate) fn revocation_dates(ledger: &Ledger, only_inherited: bool) -> Result<Dates, store::Error> {
     let mut dates = if only_inherited { Dates::new() } else { ledger.revocation_dates()? };
     for (certificate, inherited) in ledger.tenure().revocations().list().iter() {

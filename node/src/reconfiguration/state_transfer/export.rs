@@ -51,22 +51,23 @@ enum Cursor {
 
 impl Cursor {
     fn to_bytes(self, list_id: u64) -> Vec<u8> {
-        let (part, position): (u8, &[u8]) = match &self {
+        let (part_tag, position): (u8, &[u8]) = match &self {
             Self::Unlogged { index } => (0, &index.to_be_bytes()),
             Self::Ledger { sequence } => (1, &sequence.to_be_bytes()),
             Self::History { from } => (2, from.as_bytes()),
             Self::Claims { from } => (3, from.as_bytes()),
         };
-        [&list_id.to_be_bytes()[..], &[part], position].concat()
+        [&list_id.to_be_bytes()[..], &[part_tag], position].concat()
     }
 
+    /// An empty cursor is the first page's. `None` if the cursor is malformed, or belongs to another list.
     fn parse(bytes: &[u8], list_id: u64) -> Option<Self> {
         if bytes.is_empty() {
             return Some(Self::Unlogged { index: 0 });
         }
-        let (part, position) = bytes.strip_prefix(&list_id.to_be_bytes())?.split_first()?;
+        let (part_tag, position) = bytes.strip_prefix(&list_id.to_be_bytes())?.split_first()?;
         let number = || position.try_into().ok().map(u64::from_be_bytes);
-        Some(match part {
+        Some(match part_tag {
             0 => Self::Unlogged { index: number()? },
             1 => Self::Ledger { sequence: number()? },
             2 => Self::History { from: ExchangeId::from_slice(position)? },
@@ -92,8 +93,8 @@ impl StateExporter {
         Self { ledger, witness, history, importer, unlogged: Arc::default() }
     }
 
-    /// This member's closing (final report) for an exchange. First imports that exchange from the previous epoch, if
-    /// that is still needed and possible.
+    /// This member's closing (final report) for an exchange. If the import from the previous epoch is incomplete and
+    /// that epoch is not gone, first imports this exchange's state (`consult`).
     pub async fn closing(
         &self,
         exchange: ExchangeId,
@@ -109,6 +110,8 @@ impl StateExporter {
         closing.map_err(error::internal)?.map_err(error::internal)?.ok_or_else(not_ready_error)
     }
 
+    /// Has the witness build the closing from the history's record and the inherited state. `None` if that state is not
+    /// known yet. `nothing(time)` is an empty state, valid for mails that were created after `time`.
     fn read_closing(
         &self,
         exchange: &ExchangeId,
@@ -118,11 +121,11 @@ impl StateExporter {
             Some(importer) => {
                 importer
                     .inherited_state(exchange)?
-                    .or(unknown_until(importer, is_previous_epoch_gone).map(PreviousEpochMailState::nothing))
+                    .or(unknown_past_until(importer, is_previous_epoch_gone)
+                        .map(PreviousEpochMailState::nothing))
             }
             None => {
-                // Below level 4, earlier epochs retain the mails that they have claimed, which blocks those in this
-                // one.
+                // Below level 4, a mail that an earlier epoch has claimed stays there, and is blocked in this one.
                 let claimed_mails = self.ledger.tenure().claimed_before();
                 Some(PreviousEpochMailState {
                     is_blocked: claimed_mails.has(exchange)?,
@@ -137,8 +140,9 @@ impl StateExporter {
             .map(super::to_wire))
     }
 
-    /// Keeps the index that [`Self::list`] needs up to date, for as long as it is polled. A snapshot or a truncation
-    /// changes the ledger's edition, and causes a rebuild. The import from the previous epoch must have ended.
+    /// Lists, for [`Self::list`], the "unlogged" mails that the witness database has and the ledger lacks. Rebuilds
+    /// that list whenever a snapshot or a truncation changes the ledger's edition, and never returns. The import from
+    /// the previous epoch must have ended.
     pub async fn prepare_list(&self) {
         let mut ledger_changes = self.ledger.watch();
         let backoff = Backoff::new();
@@ -162,15 +166,17 @@ impl StateExporter {
         }
     }
 
-    /// A page of the exchanges that this member knows beyond the caller's log, and the creation time after which its
-    /// knowledge is complete. It blocks.
+    /// A page of the exchange IDs that this member has and the caller's log lacks. This member knows the past of all
+    /// mails created after `since_millis`. Blocks on disk reads.
     pub fn list(
         &self,
         request: &ListExchangeIdsRequest,
         is_previous_epoch_gone: bool,
     ) -> Result<ListExchangeIdsResponse, Status> {
         let complete_since = match &self.importer {
-            Some(importer) => importer.complete_since().or(unknown_until(importer, is_previous_epoch_gone)),
+            Some(importer) => {
+                importer.complete_since().or(unknown_past_until(importer, is_previous_epoch_gone))
+            }
             None => Some(self.ledger.tenure().claimed_before().since),
         };
         let (complete_since, unlogged) =
@@ -183,7 +189,8 @@ impl StateExporter {
             )
         };
         let cursor = Cursor::parse(&request.cursor, unlogged.list_id).ok_or_else(stale_cursor_error)?;
-        let (ids, next) = self.page(request, cursor, &unlogged.exchanges).map_err(error::internal)?;
+        let (ids, next_cursor) =
+            self.read_page(request, cursor, &unlogged.exchanges).map_err(error::internal)?;
         if self.ledger.edition() != unlogged.ledger_edition {
             return Err(Status::aborted(
                 "this server's ledger (state machine) was replaced while its mails were being listed: retry",
@@ -191,13 +198,15 @@ impl StateExporter {
         }
         Ok(ListExchangeIdsResponse {
             exchanges: ids.iter().flat_map(ExchangeId::as_bytes).copied().collect(),
-            cursor: next.map(|next| next.to_bytes(unlogged.list_id)).unwrap_or_default(),
+            cursor: next_cursor.map(|next_cursor| next_cursor.to_bytes(unlogged.list_id)).unwrap_or_default(),
             since_millis: complete_since.millis(),
         })
     }
 
-    /// The IDs at `cursor`, and the next cursor. Skips the log prefix that the caller has (`held`).
-    fn page(
+    /// The IDs at `cursor`, and the next cursor. The list has, in this order: the exchanges that are missing from the
+    /// ledger (`unlogged`), the ledger's after the log prefix that the caller has (`held`), and on request those of the
+    /// history and of earlier epochs' claims.
+    fn read_page(
         &self,
         request: &ListExchangeIdsRequest,
         cursor: Cursor,
@@ -214,10 +223,10 @@ impl StateExporter {
                 };
                 (remaining.iter().take(IdPage::SIZE).copied().collect(), Some(next))
             }
-            Cursor::Ledger { sequence: first } => {
+            Cursor::Ledger { sequence: first_sequence } => {
                 let mut ids = Vec::new();
-                for sequence in first..=self.ledger.last() {
-                    if ids.len() >= IdPage::SIZE || sequence - first >= IdPage::SIZE as u64 {
+                for sequence in first_sequence..=self.ledger.last() {
+                    if ids.len() >= IdPage::SIZE || sequence - first_sequence >= IdPage::SIZE as u64 {
                         return Ok((ids, Some(Cursor::Ledger { sequence })));
                     }
                     let block = self
@@ -229,8 +238,8 @@ impl StateExporter {
                 (ids, request.with_earlier_epochs.then_some(Cursor::History { from: IdPage::FIRST }))
             }
             Cursor::History { from } => {
-                let page = self.history.store().map(|store| store.exchange_ids(&from)).transpose()?;
-                let IdPage { ids, next } = page.unwrap_or_default();
+                let read_page = self.history.store().map(|store| store.exchange_ids(&from)).transpose()?;
+                let IdPage { ids, next } = read_page.unwrap_or_default();
                 (
                     ids,
                     Some(
@@ -246,7 +255,8 @@ impl StateExporter {
         })
     }
 
-    /// The last entry of the longest of these logs that is a prefix of the ledger's.
+    /// The sequence of the last entry that the caller's log shares with this ledger, or 0. `prefixes` are prefixes of
+    /// the caller's log, longest first.
     fn common_prefix_end(&self, prefixes: &[LogPrefix]) -> Result<u64, Error> {
         for LogPrefix { sequence, log_root } in prefixes.iter().take(MAX_PREFIXES) {
             if self
@@ -261,10 +271,9 @@ impl StateExporter {
     }
 }
 
-/// The creation time up to which this member declares that it does not know a mail's past: its epoch's start. `None`
-/// while it may still learn that past. It can't if the previous epoch is gone, or if it has completed the import and
-/// lost its history since.
-fn unknown_until(importer: &StateImporter, is_previous_epoch_gone: bool) -> Option<Timestamp> {
+/// The epoch's start, if this member can no longer learn what earlier epochs have decided on the mails created until
+/// then: the previous epoch is gone, or the history was lost after a complete import. Otherwise `None`.
+fn unknown_past_until(importer: &StateImporter, is_previous_epoch_gone: bool) -> Option<Timestamp> {
     let is_under_repair = importer.history.verdicts_before(importer.epoch()).is_none();
     (is_previous_epoch_gone || importer.are_complete() && !is_under_repair).then_some(importer.epoch_start)
 }
@@ -287,7 +296,7 @@ mod tests {
             [Cursor::Unlogged { index: 3 }, ledger, Cursor::History { from }, Cursor::Claims { from }]
         {
             let bytes = cursor.to_bytes(1);
-            assert_eq!([1, 2].map(|name| Cursor::parse(&bytes, name)), [Some(cursor), None]);
+            assert_eq!([1, 2].map(|list_id| Cursor::parse(&bytes, list_id)), [Some(cursor), None]);
             assert_eq!(Cursor::parse(&bytes[..bytes.len() - 1], 1), None);
         }
     }

@@ -39,7 +39,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 const OLD_MEMBERS_HEAD_START: Duration = Duration::from_secs(5);
 
 impl StateImporter {
-    /// Runs the backfill, and returns once the old members are no longer needed.
+    /// Waits for the epoch's start, and then imports all mails of earlier epochs that this member lacks. Returns once
+    /// the old members are no longer needed.
     pub async fn complete(self: &Arc<Self>) {
         tokio::select! {
             () = backoff::sleep_until_wall_time(self.epoch_start) => {}
@@ -50,7 +51,7 @@ impl StateImporter {
             backoff.pause().await;
             // Wait for the history's bulk replication, or the import would request the same mails one by one.
             if !self.history.is_catching_up(self.epoch())
-                && let Err(error) = Box::pin(self.try_to_complete()).await
+                && let Err(error) = Box::pin(self.try_import_all()).await
             {
                 debug!(%error, "the import of mail records from the previous cluster configuration is not complete \
                     yet");
@@ -69,12 +70,13 @@ impl StateImporter {
         }
     }
 
-    /// Imports all mails that the archived log leaves open or that enough members list, and records the completion.
-    async fn try_to_complete(self: &Arc<Self>) -> Result<(), Error> {
+    /// Imports the mails that have no token in the archived log, and those that the members list. Once enough lists are
+    /// read to their end, durably records that the import is complete.
+    async fn try_import_all(self: &Arc<Self>) -> Result<(), Error> {
         let epoch = self.previous_view.epoch();
         let store = self.history.store().ok_or(Error::Invalid("the history database is not available"))?;
-        let log_prefixes = prefixes(&store, epoch)?;
-        self.import_without_token(&store, &log_prefixes).await?;
+        let log_prefixes = archived_prefixes(&store, epoch)?;
+        self.import_logged_without_token(&store, &log_prefixes).await?;
         let mut request = ListExchangeIdsRequest { epoch, held: log_prefixes, ..Default::default() };
         // Only this server's own list from the previous epoch is sure to have every mail that it has voted on or
         // inherited.
@@ -86,6 +88,7 @@ impl StateImporter {
                 Err(error) => return Err(error),
             }
         }
+        // Skip the epochs before the previous one if this server, as an old member, has imported them completely.
         request.with_earlier_epochs =
             epoch > 0 && !(has_own_list && self.history.has_complete_closings(epoch));
         let complete_since = self
@@ -107,14 +110,15 @@ impl StateImporter {
     }
 
     /// Imports the exchanges of the archived log that have no token, since the members' lists leave that log out.
-    async fn import_without_token(
+    async fn import_logged_without_token(
         self: &Arc<Self>,
         store: &PastEpochStore,
         log_prefixes: &[LogPrefix],
     ) -> Result<(), Error> {
         let epoch = self.previous_view.epoch();
         let last_sequence = log_prefixes.first().map_or(0, |longest| longest.sequence);
-        // Skip the "regular" entries, which are known to lack no token or vote.
+        // Skip the entries that are known to have all their tokens and votes: those up to `proved_until`, and the
+        // "regular" ones after it.
         let mut next_sequence = store.skip_regular_entries(epoch, store.state(epoch).proved_until + 1)?;
         while next_sequence <= last_sequence {
             let store = store.clone();
@@ -133,7 +137,7 @@ impl StateImporter {
             self.import_missing(exchanges, false).await?;
             next_sequence = sequence;
         }
-        if prefix(store, epoch, last_sequence)?.as_ref() == log_prefixes.first() {
+        if archived_prefix(store, epoch, last_sequence)?.as_ref() == log_prefixes.first() {
             Ok(())
         } else {
             Err(Error::Invalid(
@@ -142,8 +146,8 @@ impl StateImporter {
         }
     }
 
-    /// Imports the lists of the old members and of this epoch's, until enough have been read to the end. Returns the
-    /// creation time after which they are complete.
+    /// Imports the mails that the old members and this epoch's other members list, until enough lists are read to their
+    /// end. Returns a time: the import has every mail that was created after it.
     async fn import_lists(self: &Arc<Self>, request: &ListExchangeIdsRequest) -> Option<Timestamp> {
         let old_members = (0..self.old_member_channels.len()).map(Lister::Old);
         let mut lists = FuturesUnordered::new();
@@ -166,6 +170,7 @@ impl StateImporter {
         }
     }
 
+    /// Retries [`Self::import_list`] until it succeeds. Restarts the list if the member rejects the cursor.
     async fn import_list_with_retries(
         self: &Arc<Self>,
         lister: Lister,
@@ -184,8 +189,8 @@ impl StateImporter {
         }
     }
 
-    /// Imports the mails that a member lists from the request's cursor on, and advances that cursor. Returns the
-    /// creation time after which the member says that its list is complete.
+    /// Imports the mails that a member lists from the request's cursor on, and advances that cursor. Returns a time:
+    /// according to the member, the list is complete for the mails created after it.
     async fn import_list(
         self: &Arc<Self>,
         lister: Lister,
@@ -205,12 +210,12 @@ impl StateImporter {
                     call_with_timeout(peer_client(channel).list_imported_ids(request.clone())).await?
                 }
             };
-            let is_history = match lister {
+            let is_history_page = match lister {
                 Lister::Old(_) => lists_history(&request.cursor),
                 Lister::Peer(_) => request.cursor.first() == Some(&CURSOR_TAG_DECIDED),
             };
             let exchanges = page.exchanges.as_chunks().0.iter().copied().map(ExchangeId::new).collect();
-            self.import_missing(exchanges, is_history).await?;
+            self.import_missing(exchanges, is_history_page).await?;
             if page.cursor.is_empty() {
                 return Ok(Timestamp::from_millis(page.since_millis).unwrap_or(Timestamp::MAX));
             }
@@ -218,25 +223,26 @@ impl StateImporter {
         }
     }
 
-    /// Imports those of `exchanges` that have no final record here. A member's history may list millions of erased
-    /// mails, so with `is_history` it is enough that a mail is in a local archived log.
+    /// Imports those of `exchanges` for which the local history has no final record: one with a quorum certificate, and
+    /// with evidence if it predates the previous epoch. Another member's history may list millions of erased mails, so
+    /// for such a page (`is_history_page`) a certified leaf in a local archived log is enough.
     async fn import_missing(
         self: &Arc<Self>,
         exchanges: Vec<ExchangeId>,
-        is_history: bool,
+        is_history_page: bool,
     ) -> Result<(), Error> {
         let (history, previous_epoch) = (self.history.clone(), self.previous_view.epoch());
-        let missing = background_work::spawn_for(exchanges.len() as u64 + 1, move || {
-            let missing = exchanges.into_iter().filter_map(|id| {
-                match history.has_final_record(&id, previous_epoch, is_history) {
+        let missing_ids = background_work::spawn_for(exchanges.len() as u64 + 1, move || {
+            let missing_ids = exchanges.into_iter().filter_map(|id| {
+                match history.has_final_record(&id, previous_epoch, is_history_page) {
                     Ok(has_record) => (!has_record).then_some(Ok(id)),
                     Err(error) => Some(Err(error)),
                 }
             });
-            missing.collect::<Result<Vec<_>, _>>()
+            missing_ids.collect::<Result<Vec<_>, _>>()
         });
-        let missing = stream::iter(missing.await??).map(Ok);
-        missing
+        let missing_ids = stream::iter(missing_ids.await??).map(Ok);
+        missing_ids
             .try_for_each_concurrent(MAX_CONCURRENT_IMPORTS, |exchange| Box::pin(self.import_paced(exchange)))
             .await
     }
@@ -252,13 +258,13 @@ impl StateImporter {
 }
 
 /// The archived log, and exponentially shorter prefixes of it: an old member's ledger may end earlier, or in a fork.
-fn prefixes(store: &PastEpochStore, epoch: u32) -> Result<Vec<LogPrefix>, Error> {
+fn archived_prefixes(store: &PastEpochStore, epoch: u32) -> Result<Vec<LogPrefix>, Error> {
     let last = store.state(epoch).sequence;
     let sequences = (0..u64::BITS).map_while(|doublings| last.checked_sub((1 << doublings) - 1));
-    sequences.filter_map(|sequence| prefix(store, epoch, sequence).transpose()).collect()
+    sequences.filter_map(|sequence| archived_prefix(store, epoch, sequence).transpose()).collect()
 }
 
-fn prefix(store: &PastEpochStore, epoch: u32, sequence: u64) -> Result<Option<LogPrefix>, Error> {
+fn archived_prefix(store: &PastEpochStore, epoch: u32, sequence: u64) -> Result<Option<LogPrefix>, Error> {
     let entry = store.entry(epoch, sequence)?;
     Ok(entry.map(|entry| LogPrefix { sequence, log_root: entry.log_root.as_bytes().to_vec() }))
 }

@@ -89,7 +89,7 @@ impl StateImporter {
                 .map(|member| connect(member, credentials))
                 .collect::<Result<_, _>>()?,
             own_old_index: previous_view.member_by_key(key).map(|(index, _)| index.into()),
-            // If the completion record can't be read, the import simply runs again.
+            // If the stored record of a completed import can't be read, the import runs again.
             completion: store.completion().ok().flatten().map(OnceLock::from).unwrap_or_default(),
             witness,
             store,
@@ -125,18 +125,20 @@ impl StateImporter {
     /// Imports an exchange: afterwards either the history has its token, or [`Self::inherited_state`] has its state.
     pub(super) async fn import_exchange(self: &Arc<Self>, exchange: ExchangeId) -> Result<(), Error> {
         let _guard = self.import_locks.lock(exchange).await;
-        // Require a final record: one member may have supplied a token without its quorum certificate or evidence.
+        // A token alone is not enough: a Byzantine member may have sent it without its quorum certificate or evidence.
         if self.history.has_final_record(&exchange, self.previous_view.epoch(), false)?
             || self.inherited_state(&exchange)?.is_some()
         {
             return Ok(());
         }
-        let finding =
+        let merged_closings =
             select_ok([self.ask_old_members(exchange).boxed(), self.ask_peers(exchange).boxed()]).await?.0;
-        let is_blank = finding.is_blank();
-        let Finding::Undecided { inherited: state, evidence, receipt } = finding else { return Ok(()) };
+        let has_nothing_to_store = merged_closings.is_blank();
+        let Finding::Undecided { inherited: state, evidence, receipt } = merged_closings else {
+            return Ok(());
+        };
         let PreviousEpochMailState { since: complete_since, is_blocked, certificate, .. } = &state;
-        if is_blank {
+        if has_nothing_to_store {
             self.blank_exchanges.lock().insert(exchange, *complete_since);
             return Ok(());
         }
@@ -145,7 +147,8 @@ impl StateImporter {
         Ok(self.store.inherit(&exchange, &state, &evidence, receipt).await?)
     }
 
-    /// Has the witness merge the members' closings, and stores the verdict if they have its token.
+    /// Has the witness merge the members' closings (`judge`). If they include the mail's token, stores its record in
+    /// the history.
     pub(super) async fn evaluate_closings(
         self: &Arc<Self>,
         exchange: ExchangeId,
@@ -160,19 +163,20 @@ impl StateImporter {
                 now: clock::now(),
                 tokens: &TokenVerifier::default(),
             };
-            let finding = rules.judge(exchange, &closings).map_err(|problem| Error::Invalid(problem.0))?;
-            if let Finding::Decided(record) = &finding
+            let merged_closings =
+                rules.judge(exchange, &closings).map_err(|problem| Error::Invalid(problem.0))?;
+            if let Finding::Decided(record) = &merged_closings
                 && let Some(view) = importer.trust.view_of(record.epoch)
             {
                 importer.history.put(view, record.clone())?;
             }
-            Ok::<_, Error>(finding)
+            Ok::<_, Error>(merged_closings)
         });
         task.await?
     }
 
-    /// Asks the old members until `q` or more closings are conclusive. If this server was one of them, waits for its
-    /// own closing, since only that tells how it has voted.
+    /// Collects the old members' closings until `q` or more of them determine the exchange's state. If this server was
+    /// an old member, also waits for its own closing, the only record of how it has voted.
     async fn ask_old_members(self: &Arc<Self>, exchange: ExchangeId) -> Result<Finding, Error> {
         let request =
             GetClosingRequest { epoch: self.previous_view.epoch(), exchange: exchange.as_bytes().to_vec() };
@@ -185,8 +189,8 @@ impl StateImporter {
         let quorum = self.previous_view.quorum().q();
         let mut closings = Answers::default();
         let mut awaits_own_closing = self.own_old_index.is_some();
-        let mut finding = Err(Error::TooFew { found: 0, needed: quorum });
-        while finding.is_err()
+        let mut merged_closings = Err(Error::TooFew { found: 0, needed: quorum });
+        while merged_closings.is_err()
             && let Some((index, response)) = responses.next().await
         {
             let is_own = self.own_old_index == Some(index);
@@ -202,14 +206,14 @@ impl StateImporter {
                         report the state of a mail")
                 }
             }
-            let found = closings.all.len();
-            finding = if found < quorum || awaits_own_closing {
-                Err(Error::TooFew { found, needed: quorum })
+            let closing_count = closings.all.len();
+            merged_closings = if closing_count < quorum || awaits_own_closing {
+                Err(Error::TooFew { found: closing_count, needed: quorum })
             } else {
                 self.evaluate_closings(exchange, closings.clone()).await
             };
         }
-        finding
+        merged_closings
     }
 }
 
@@ -227,20 +231,21 @@ impl PreviousEpochState for StateImporter {
         self.completion.get().is_some()
     }
 
-    /// Imports one exchange on demand. Does nothing before the epoch's start, when no old member has frozen.
+    /// Imports one exchange's state from the previous epoch, on demand. Does nothing before this epoch's start, because
+    /// no old member has frozen yet.
     fn consult(self: Arc<Self>, exchange: ExchangeId) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             if clock::now() <= self.epoch_start {
                 return;
             }
-            let slot = Arc::clone(&self.import_slots).acquire_owned().await;
+            let import_slot = Arc::clone(&self.import_slots).acquire_owned().await;
             // Spawn the import so that it outlives the caller's timeout, or a slow host would never finish one.
             let task = tokio::spawn(async move {
                 if let Err(error) = self.import_exchange(exchange).await {
                     debug!(%exchange, %error, "failed to get the state of a mail from the members of the previous \
                         cluster configuration");
                 }
-                drop(slot);
+                drop(import_slot);
             });
             let _ = task.await;
         })

@@ -40,15 +40,15 @@ impl StateImporter {
             responses
                 .push(async move { (index, call_with_timeout(peer.get_imported_closing(request)).await) });
         }
-        let mut finding =
+        let mut merged_closings =
             Err(Error::Invalid("too few members, old or new, have reported the state of a mail"));
-        while finding.is_err()
+        while merged_closings.is_err()
             && let Some((index, response)) = responses.next().await
         {
             let Ok(closing) = response.map(from_wire) else { continue };
             closings.all.insert(index, closing);
             if closings.all.len() > self.trust.view().quorum().f() {
-                // Only this server's own closing of the previous epoch tells how it has voted.
+                // If this server was an old member, also fetch its own closing, the only record of how it has voted.
                 if let Some(own_channel) =
                     self.own_old_index.and_then(|index| self.old_member_channels.get(index))
                     && closings.own.is_none()
@@ -61,13 +61,13 @@ impl StateImporter {
                             closing => closing.ok().map(from_wire),
                         };
                 }
-                finding = self.evaluate_closings(exchange, closings.clone()).await;
+                merged_closings = self.evaluate_closings(exchange, closings.clone()).await;
             }
         }
-        finding
+        merged_closings
     }
 
-    /// The closing that this member has imported for an exchange; `None` if it has not done so yet. It blocks.
+    /// The closing that this member has imported for an exchange; `None` if it has none yet. Blocks on disk reads.
     pub fn imported_closing(&self, exchange: &ExchangeId) -> Result<Option<GetClosingResponse>, Error> {
         // Read the history last: a token is stored there before the import completes, so none can be missed in between.
         let inherited_state = self.inherited_state(exchange)?;
@@ -79,29 +79,32 @@ impl StateImporter {
             .map(super::to_wire))
     }
 
-    /// A page of all exchanges of earlier epochs; `None` while the import is incomplete, or if the cursor is malformed.
-    /// It blocks.
+    /// A page of the IDs of all earlier epochs' exchanges: first the pending ones that this member has inherited, then
+    /// the decided ones in its history. `None` while the import is incomplete, or if the cursor is malformed. Blocks on
+    /// disk reads.
     pub fn imported_ids(&self, cursor: &[u8]) -> Result<Option<ListExchangeIdsResponse>, Error> {
         let position = match cursor.split_first() {
             None => Some((CURSOR_TAG_PENDING, IdPage::FIRST)),
-            Some((part, from)) => ExchangeId::from_slice(from).map(|from| (*part, from)),
+            Some((tag, first_id)) => ExchangeId::from_slice(first_id).map(|first_id| (*tag, first_id)),
         };
-        let (Some((part, from)), Some(complete_since), Some(history)) =
+        let (Some((tag, first_id)), Some(complete_since), Some(history)) =
             (position, self.complete_since(), self.history.store())
         else {
             return Ok(None);
         };
-        let (IdPage { ids, next }, next_part) = match part {
+        let (IdPage { ids, next: next_id }, start_of_next_part) = match tag {
             CURSOR_TAG_PENDING => (
-                self.store.exchange_ids(MailIndex::Inherited, &from)?,
+                self.store.exchange_ids(MailIndex::Inherited, &first_id)?,
                 Some((CURSOR_TAG_DECIDED, IdPage::FIRST)),
             ),
-            _ => (history.exchange_ids(&from)?, None),
+            _ => (history.exchange_ids(&first_id)?, None),
         };
-        let next = next.map(|from| (part, from)).or(next_part);
+        let next_position = next_id.map(|first_id| (tag, first_id)).or(start_of_next_part);
         Ok(Some(ListExchangeIdsResponse {
             exchanges: ids.iter().flat_map(ExchangeId::as_bytes).copied().collect(),
-            cursor: next.map(|(part, from)| [&[part][..], from.as_bytes()].concat()).unwrap_or_default(),
+            cursor: next_position
+                .map(|(tag, first_id)| [&[tag][..], first_id.as_bytes()].concat())
+                .unwrap_or_default(),
             since_millis: complete_since.millis(),
         }))
     }

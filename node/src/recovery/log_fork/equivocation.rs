@@ -50,10 +50,10 @@ pub struct LogHeaderLookup {
 }
 
 impl LogHeaderLookup {
-    /// Convicts any member that signed one of these headers and a different one, for the same term and sequence, that
-    /// is or was in the local log. Returns those conflicting local headers.
+    /// Compares another member's entry headers with those that are or were in the local log. Convicts a leader that has
+    /// signed two different ones for the same term and sequence. Returns the conflicting local headers.
     pub fn compare(&self, headers: &[Signed<EntryHeader>]) -> Result<Vec<Signed<EntryHeader>>, Error> {
-        let (mut conflicting, mut header_cache) = (Vec::new(), HashMap::new());
+        let (mut conflicting_headers, mut header_cache) = (Vec::new(), HashMap::new());
         for header in headers {
             if signed_by(&self.view, header).is_err() {
                 continue;
@@ -63,12 +63,12 @@ impl LogHeaderLookup {
                 Entry::Occupied(cached) => cached.into_mut(),
                 Entry::Vacant(vacant) => vacant.insert(self.header_at(sequence)?),
             };
-            if let Some(conflict) = self.log.contradicting(header, local_header.as_ref()) {
-                self.blame.entries([conflict.clone(), header.clone()]);
-                conflicting.push(conflict);
+            if let Some(conflicting_header) = self.log.contradicting(header, local_header.as_ref()) {
+                self.blame.entries([conflicting_header.clone(), header.clone()]);
+                conflicting_headers.push(conflicting_header);
             }
         }
-        Ok(conflicting)
+        Ok(conflicting_headers)
     }
 
     /// The header of the entry with this sequence, if that is in the log.
@@ -88,6 +88,7 @@ impl LogHeaderLookup {
             .await;
     }
 
+    /// Sends a member the truncated headers, until it answers, and checks the headers that it returns.
     async fn compare_with_member(
         &self,
         member: u16,

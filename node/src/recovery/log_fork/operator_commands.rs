@@ -13,23 +13,23 @@ use crate::ledger::MailOutcomeLookup as _;
 use crate::signing::store::Store;
 use crate::store::Ledger;
 
-/// The intended effect of a command.
-enum Effect {
+/// What the ledger shows once an operators' command is applied.
+enum CommandEffect {
     Level(FeatureLevel),
     /// The revocation of this certificate.
     Revoked(Digest),
 }
 
-/// The effect of a command, if enough operators have signed it.
-fn approved_effect(view: &View, command: &Command) -> Option<Effect> {
+/// The effect of an upgrade or a revocation, if its approvals verify (`agreed`). `None` for other commands.
+fn approved_effect(view: &View, command: &Command) -> Option<CommandEffect> {
     match command {
         Command::Upgrade(approved) => {
             let level = ApprovedUpgrade::parse(approved).and_then(|approved| approved.agreed(view));
-            level.ok().map(Effect::Level)
+            level.ok().map(CommandEffect::Level)
         }
         Command::Revoke(approved) => {
             let revocation = ApprovedRevocation::parse(approved).and_then(|approved| approved.agreed(view));
-            revocation.ok().map(|revocation| Effect::Revoked(revocation.certificate))
+            revocation.ok().map(|revocation| CommandEffect::Revoked(revocation.certificate))
         }
         Command::Party(_) | Command::Round(_) => None,
     }
@@ -40,24 +40,25 @@ pub(super) fn approved_in(view: &View, entry: Entry) -> Vec<Command> {
     entry.commands.into_iter().filter(|command| approved_effect(view, command).is_some()).collect()
 }
 
-/// Resubmits the operators' commands until the ledger shows their effects.
+/// Resubmits the upgrades and revocations that the witness database has saved (`left_commands`), until the ledger has
+/// applied each of them.
 pub(super) async fn resubmit(
     view: &View,
     ledger: &Ledger,
     witness: &Store,
     resubmitter: &impl CommandResubmitter,
 ) -> Result<(), Error> {
-    let truncated_commands = witness.left_commands()?.into_iter();
-    let mut pending: Vec<(Effect, Command)> =
-        truncated_commands.filter_map(|command| Some((approved_effect(view, &command)?, command))).collect();
+    let saved_commands = witness.left_commands()?.into_iter();
+    let mut pending: Vec<(CommandEffect, Command)> =
+        saved_commands.filter_map(|command| Some((approved_effect(view, &command)?, command))).collect();
     loop {
         let (level, mut still_pending) = (ledger.level(view), Vec::new());
         for (effect, command) in pending {
-            let is_done = match &effect {
-                Effect::Level(target_level) => level >= *target_level,
-                Effect::Revoked(certificate) => ledger.is_revoked(certificate)?,
+            let is_applied = match &effect {
+                CommandEffect::Level(target_level) => level >= *target_level,
+                CommandEffect::Revoked(certificate) => ledger.is_revoked(certificate)?,
             };
-            if !is_done {
+            if !is_applied {
                 still_pending.push((effect, command));
             }
         }

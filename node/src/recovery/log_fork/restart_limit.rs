@@ -2,8 +2,8 @@
 //!
 //! Below level 5 it restarts at once. At level 5 a forked member still decides mails in direct rounds, which a restart
 //! interrupts, and a Byzantine leader can fork the log again and again. So the member stores the plan for its next
-//! start and raises an alarm instead, for as long as there is an [`Obstacle`]. It drops the plan if a later checkpoint
-//! arrives meanwhile. Tests: `consensus/tests/postponed_truncation.rs`.
+//! start and raises an alarm instead, for as long as there is a [`RestartBlocker`]. It drops the plan if a later
+//! checkpoint arrives meanwhile. Tests: `consensus/tests/postponed_truncation.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,13 +27,13 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a member at level 5 does not restart now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Obstacle {
+enum RestartBlocker {
     ManualUnlock,
     LargeBranch,
     RecentRestart,
 }
 
-impl Obstacle {
+impl RestartBlocker {
     fn find(was_unlocked_by_hand: bool, branch_bytes: u64, since_last_restart: Option<Span>) -> Option<Self> {
         if was_unlocked_by_hand {
             Some(Self::ManualUnlock)
@@ -72,12 +72,13 @@ pub(crate) struct RestartLimiter {
 }
 
 impl RestartLimiter {
-    /// Runs until it has requested a restart.
+    /// Waits for the signing task to report a fork, and requests the restart that truncates it, as soon as that is
+    /// allowed. Returns after the request.
     pub(crate) async fn run(self) -> Result<(), Error> {
         let mut fork_point = self.fork_point.subscribe();
-        while let Ok(Some(to)) = fork_point.wait_for(Option::is_some).await.map(|to| *to) {
-            if !self.ledger.uses_direct_rounds(&self.view) || self.wait_until_allowed(to).await? {
-                self.restart.send_replace(Some(to));
+        while let Ok(Some(truncate_to)) = fork_point.wait_for(Option::is_some).await.map(|to| *to) {
+            if !self.ledger.uses_direct_rounds(&self.view) || self.wait_until_allowed(truncate_to).await? {
+                self.restart.send_replace(Some(truncate_to));
                 break;
             }
             self.fork_point.send_replace(None);
@@ -85,20 +86,21 @@ impl RestartLimiter {
         Ok(())
     }
 
-    /// Waits until the server may restart to truncate to entry `to`. Returns false if a later checkpoint comes first.
-    async fn wait_until_allowed(&self, to: u64) -> Result<bool, Error> {
+    /// Schedules the truncation for the next start, and waits until the server may restart, with an alarm meanwhile.
+    /// Returns false, and drops the plan, if a checkpoint after `truncate_to` comes first.
+    async fn wait_until_allowed(&self, truncate_to: u64) -> Result<bool, Error> {
         let alarm = self.conditions.scoped(ConditionKind::Epoch, format!("forked log {}", self.view.epoch()));
-        plan(to, &self.ledger, &self.log).await?;
-        while checkpoint(&self.ledger, &self.witness) <= to {
-            let branch_bytes = self.log.bytes_in(first_index_after(to, &self.ledger)?..=u64::MAX);
+        plan(truncate_to, &self.ledger, &self.log).await?;
+        while checkpoint(&self.ledger, &self.witness) <= truncate_to {
+            let branch_bytes = self.log.bytes_in(first_index_after(truncate_to, &self.ledger)?..=u64::MAX);
             let since_last_restart = self.log.since_truncation_restart()?;
-            let Some(obstacle) =
-                Obstacle::find((self.was_unlocked_by_hand)(), branch_bytes, since_last_restart)
+            let Some(blocker) =
+                RestartBlocker::find((self.was_unlocked_by_hand)(), branch_bytes, since_last_restart)
             else {
                 self.log.record_truncation_restart().await?;
                 return Ok(true);
             };
-            alarm.update(Some(obstacle.alarm_text()));
+            alarm.update(Some(blocker.alarm_text()));
             sleep(RECHECK_INTERVAL).await;
         }
         self.log.drop_plan().await?;
@@ -113,10 +115,10 @@ mod tests {
     #[test]
     fn each_restart_limit_holds_at_its_boundary() {
         let seconds = |seconds| Some(Span::from_seconds(seconds));
-        assert_eq!(Obstacle::find(false, 64 << 20, None), None);
-        assert_eq!(Obstacle::find(false, 64 << 20, seconds(3600)), None);
-        assert_eq!(Obstacle::find(false, 0, seconds(3599)), Some(Obstacle::RecentRestart));
-        assert_eq!(Obstacle::find(false, (64 << 20) + 1, None), Some(Obstacle::LargeBranch));
-        assert_eq!(Obstacle::find(true, 0, None), Some(Obstacle::ManualUnlock));
+        assert_eq!(RestartBlocker::find(false, 64 << 20, None), None);
+        assert_eq!(RestartBlocker::find(false, 64 << 20, seconds(3600)), None);
+        assert_eq!(RestartBlocker::find(false, 0, seconds(3599)), Some(RestartBlocker::RecentRestart));
+        assert_eq!(RestartBlocker::find(false, (64 << 20) + 1, None), Some(RestartBlocker::LargeBranch));
+        assert_eq!(RestartBlocker::find(true, 0, None), Some(RestartBlocker::ManualUnlock));
     }
 }

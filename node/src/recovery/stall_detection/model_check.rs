@@ -25,7 +25,7 @@ enum Attack {
     PartialAnnouncement,
     /// Votes without a log, and with the earliest clock that the receiver accepts.
     BackdatedVote,
-    /// The same with the latest clock.
+    /// Votes without a log, and with the latest clock that the receiver accepts.
     PostdatedVote,
 }
 
@@ -83,15 +83,11 @@ impl Cluster<'_> {
 
     fn sign_vote(&self, member: u16, era: u32, clock: Timestamp, log: &[u8]) -> Signed<ResetVote> {
         let vote = ResetVote { era: EraId::new(&self.view, era), clock, landmarks: landmarks(log) };
-        let member = usize::from(member);
-        Signed::sign(vote, self.world.key(member), &self.world.identities[member])
+        self.world.sign(member.into(), vote)
     }
 
     fn sign_and_verify(&self, starter: u16, announcement: LogResetAnnouncement) -> ResetStartingPoint {
-        let starter = usize::from(starter);
-        let signed_announcement =
-            Signed::sign(announcement, self.world.key(starter), &self.world.identities[starter]);
-        raft_log_reset::check(&self.view, &signed_announcement).unwrap()
+        raft_log_reset::check(&self.view, &self.world.sign(starter.into(), announcement)).unwrap()
     }
 
     /// Truncates a member's log to its last common entry with the era's starting point.
@@ -136,7 +132,7 @@ impl Cluster<'_> {
                 );
                 if let Some(announcement) = announcement {
                     if attack.misdates_vote() {
-                        // The starter omits a vote only for a checkpoint that it lacks, so this one takes effect.
+                        // The starter omits only votes whose checkpoint it lacks, and the misdated vote names none.
                         let misdated_vote = self.byzantine_vote(attack, era, member).unwrap();
                         assert!(announcement.calls.iter().any(|vote| vote == misdated_vote.bytes()));
                     }
@@ -196,7 +192,7 @@ fn check_reset(world: &World, view: &Arc<View>, mut logs: [&str; 3], attack: Att
         let tracker = &mut cluster.members[index].votes;
         let mut accepts_from =
             |from| tracker.should_begin_era(from, &starting_point, log.len() as u64, clock);
-        // The member with that vote follows once both others have begun the era.
+        // A member whose longer log was omitted begins the era once both other honest members have.
         let is_omitted = log.len() > chosen_log.len();
         assert!(
             if is_omitted { (0..BYZANTINE_INDEX).any(accepts_from) } else { accepts_from(starter) },

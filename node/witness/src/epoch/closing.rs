@@ -58,8 +58,8 @@ impl<F: Storage> SigningEngine<F> {
         !self.has_forgotten() && !lacks_share && (will_freeze || tenure.is_freeze_synced())
     }
 
-    /// This member's closing, from its best `record` and the state that it has inherited itself. `None` if it cannot
-    /// tell yet.
+    /// Builds this member's closing for an exchange. `record` is the best record of a verdict that it has, and
+    /// `inherited_state` what it has imported from the previous epoch. `None` if it cannot answer yet.
     pub fn closing(
         &self,
         exchange: &ExchangeId,
@@ -76,12 +76,13 @@ impl<F: Storage> SigningEngine<F> {
             return Ok(Some(Closing { record: record.to_bytes(), ..Default::default() }));
         }
         let record = record.map(|record| record.to_bytes()).unwrap_or_default();
-        // A token alone would let the next epoch stop looking for its certificate.
+        // Even with a token, wait for the inherited state, which may have the quorum certificate: after a closing with
+        // the token alone, the next epoch would stop looking for it.
         let Some(inherited_state) = inherited_state else { return Ok(None) };
         let UndecidedMailState { certificate, receipt, mut evidence } =
             self.undecided(exchange, &self.stored_state.storage().rounds(exchange)?)?;
-        // A crash can take the evidence out of the ledger, and a stopped Raft group never applies it again. The next
-        // epoch asks only once.
+        // A crash can cut the certified entry (whose location is `held`) off the ledger, and a stopped Raft group never
+        // applies it again. The next epoch asks only once, so the closing must not lack the evidence.
         if let Some(certificate) = &certificate
             && find_leaf_evidence(certificate.leaf(), &evidence).is_none()
             && let Some(location) = self.stored_state.storage().held(exchange)?
@@ -114,7 +115,8 @@ impl<F: Storage> SigningEngine<F> {
         }))
     }
 
-    /// The evidence for a certified leaf, if the Raft log still has the entry in which it was certified.
+    /// The evidence for a certified leaf, if the Raft log still has the entry in which it was certified. The block that
+    /// was saved with the certificate (`left_block`) has that entry's Raft index.
     fn evidence_in_raft_log(
         &self,
         leaf: &Leaf,
@@ -134,8 +136,8 @@ impl<F: Storage> SigningEngine<F> {
         Ok(find_leaf_evidence(leaf, &commands.collect::<Vec<_>>()))
     }
 
-    /// The record of a verdict whose retention period has ended, if its token is here. A reset can undo an entry whose
-    /// evidence is already erased.
+    /// Builds the record, without evidence, of a verdict whose retention period has ended; `None` without its token.
+    /// This is needed after a log reset has undone an entry whose evidence was already erased.
     fn erased_record(&self, certificate: &QuorumCertificate) -> Result<Option<VerdictRecord>, F::Error> {
         let (leaf, view) = (*certificate.leaf(), &self.stored_state.member.view);
         Ok(self.stored_state.storage().token(&leaf.exchange, leaf.verdict)?.map(|token| VerdictRecord {
@@ -149,7 +151,8 @@ impl<F: Storage> SigningEngine<F> {
         }))
     }
 
-    /// What this member has imported, for a late member of its own epoch. `None` if it cannot tell yet.
+    /// Builds a closing from what this member has imported, for a member of its own epoch that imports later. `None` if
+    /// it cannot answer yet.
     pub fn imported_closing(
         &self,
         exchange: &ExchangeId,
@@ -162,11 +165,11 @@ impl<F: Storage> SigningEngine<F> {
             .as_ref()
             .is_some_and(|record| is_final(evidence_rank(record), record.epoch, previous_epoch));
         let record = record.map(|record| record.to_bytes()).unwrap_or_default();
-        // A record that cannot be read must not pass for an undecided exchange.
+        // An unreadable record must not be reported as an undecided exchange.
         if self.has_forgotten() || is_record_unreadable || !is_record_final && imported_state.is_none() {
             return Ok(None);
         }
-        // The requester may reject the record. Blocking the exchange keeps it from being decided again in that case.
+        // `is_blocked` forbids a new verdict on the exchange, in case the requester rejects the record.
         let is_blocked = !record.is_empty();
         let Some(imported_state) = imported_state else {
             return Ok(Some(Closing { record, is_blocked, ..Default::default() }));
@@ -191,21 +194,21 @@ impl<F: Storage> SigningEngine<F> {
     }
 }
 
-/// Which epoch decides an older exchange, given its imported state, and whether the history has its token. An argument
-/// is `None` if it is unknown or unreadable.
+/// Which epoch decides an exchange that was created before this one. An argument is `None` if it is unknown or
+/// unreadable. `has_token` tells whether the history has the exchange's token.
 ///
-/// Members may disagree on how far back they know the past (`since`). A quorum certificate settles that, because its
-/// honest voters knew the exchange's past.
+/// A mail created up to `since` may have a verdict of which no record survives, so this epoch leaves it alone. The
+/// exception is a mail with a quorum certificate, whose honest voters did know its past.
 pub fn status(
     imported_state: Option<PreviousEpochMailState>,
     has_token: Option<bool>,
-    created: Timestamp,
+    created_at: Timestamp,
 ) -> InheritedMailStatus {
     match (imported_state, has_token) {
         (_, Some(true)) => InheritedMailStatus::Earlier,
         (Some(imported_state), Some(false))
             if imported_state.is_blocked
-                || created <= imported_state.since && imported_state.certificate.is_none() =>
+                || created_at <= imported_state.since && imported_state.certificate.is_none() =>
         {
             InheritedMailStatus::Earlier
         }

@@ -18,7 +18,7 @@ use fairpost_proto::vote::QuorumCertificate;
 use super::merge_mail_states::{combine, combine_imported, corroborate};
 use crate::epoch::closing::Closing;
 use crate::epoch::merge_mail_states::{MergedMailState, ReportedMailState};
-use crate::messages::EVIDENCE;
+use crate::messages::EVIDENCE as MAX_EVIDENCE_ITEMS;
 use crate::records::{TokenVerifier, assemble_proof, evidence_rank, find_leaf_evidence};
 use crate::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord};
 
@@ -74,8 +74,9 @@ impl ImportRules<'_> {
         exchange: ExchangeId,
         Answers { all: closings_by_member, own: own_closing, are_relayed }: &Answers,
     ) -> Result<Finding, Inconclusive> {
-        let needed = if *are_relayed { self.trust.view().quorum().f() + 1 } else { self.before.quorum().q() };
-        if closings_by_member.len() < needed {
+        let required_count =
+            if *are_relayed { self.trust.view().quorum().f() + 1 } else { self.before.quorum().q() };
+        if closings_by_member.len() < required_count {
             return Err(Inconclusive("too few members have reported the state of a mail"));
         }
         let closings: Vec<&Closing> = closings_by_member.values().collect();
@@ -93,12 +94,12 @@ impl ImportRules<'_> {
                 .collect();
             let mut records: Vec<_> = records.into_iter().chain(assembled_proofs).collect();
             records.sort_by_key(|record| Reverse(evidence_rank(record)));
-            let verifies = |record: &VerdictRecord| {
+            let is_valid = |record: &VerdictRecord| {
                 self.earlier_view(record.epoch)
                     .is_some_and(|view| record.verify_except_token(view, self.now).is_ok())
             };
-            if let Some(best) = records.into_iter().find(verifies) {
-                return Ok(Finding::Decided(best));
+            if let Some(best_record) = records.into_iter().find(is_valid) {
+                return Ok(Finding::Decided(best_record));
             }
             // After a disaster, a Byzantine member may be the only one with the token. Judge by the other closings, if
             // they are enough.
@@ -123,17 +124,17 @@ impl ImportRules<'_> {
             certificates.iter().map(|certificate| certificate.as_ref().map(leaf_without_round)).collect();
         let states = corroborate(&states, &leaves, self.before.epoch(), max_faults)
             .ok_or(Inconclusive("the members disagree on a quorum certificate of an earlier epoch"))?;
-        let combined = if *are_relayed {
+        let merged_state = if *are_relayed {
             self.combine_relayed(exchange, states, &evidence)?
         } else {
             combine(&states, max_faults)
         };
-        let highest_certificate = combined.highest.and_then(|index| certificates.get(index)?.as_ref());
+        let highest_certificate = merged_state.highest.and_then(|index| certificates.get(index)?.as_ref());
         let certificate = highest_certificate
             .map(|highest| self.provable_certificate(highest, &certificates, &evidence).clone());
         let own_receipt_at =
             own_closing.as_ref().and_then(|closing| Timestamp::from_millis(closing.receipt_millis?));
-        let seen_at = combined.receipt.into_iter().chain(own_receipt_at).min();
+        let seen_at = merged_state.receipt.into_iter().chain(own_receipt_at).min();
         let receipt =
             seen_at.and_then(|seen_at| Some((seen_at, self.timely_receipt(exchange, seen_at, &evidence)?)));
         let certified_command =
@@ -148,8 +149,8 @@ impl ImportRules<'_> {
             .or(presumed_round)
             .and_then(VotingRound::new);
         let inherited = PreviousEpochMailState {
-            since: combined.since,
-            is_blocked: combined.is_blocked,
+            since: merged_state.since,
+            is_blocked: merged_state.is_blocked,
             voted: voted_round,
             certificate,
         };
@@ -171,20 +172,21 @@ impl ImportRules<'_> {
         mut states: Vec<ReportedMailState>,
         evidence: &[ClientCommand],
     ) -> Result<MergedMailState, Inconclusive> {
-        let if_timely = |seen_at| self.timely_receipt(exchange, seen_at, evidence).map(|_| seen_at);
-        // Members may disagree on whether there was a receipt. That is moot if the receipt is still in time now, when
-        // this server sees it.
+        let keep_if_timely = |seen_at| self.timely_receipt(exchange, seen_at, evidence).map(|_| seen_at);
+        // Members may disagree on whether they saw a receipt. If the receipt is still in time now, the disagreement
+        // does not matter: a state without a timely receipt then gets the current time.
         let fallback_receipt_at =
-            states.iter().any(|state| state.receipt.is_some()).then_some(self.now).and_then(if_timely);
+            states.iter().any(|state| state.receipt.is_some()).then_some(self.now).and_then(keep_if_timely);
         for state in &mut states {
-            state.receipt = state.receipt.and_then(if_timely).or(fallback_receipt_at);
+            state.receipt = state.receipt.and_then(keep_if_timely).or(fallback_receipt_at);
         }
         combine_imported(&states, self.trust.view().quorum().f())
             .ok_or(Inconclusive("the other members disagree on the state of a mail"))
     }
 
-    /// Among the certificates for the leaf of `highest`, prefers one under whose view the evidence verifies. Former
-    /// members may have signed a genuine leaf again, in an epoch whose CAs do not accept that evidence.
+    /// Among the quorum certificates for the same leaf as `highest`, prefers one whose epoch's CAs accept the evidence.
+    /// Former members' keys may have certified a genuine leaf again in an epoch whose CAs do not, and such a
+    /// certificate would yield no valid proof.
     fn provable_certificate<'c>(
         &self,
         highest: &'c QuorumCertificate,
@@ -227,12 +229,13 @@ impl ImportRules<'_> {
         (certificate.leaf().exchange == exchange && certificate.check(view).is_ok()).then_some(certificate)
     }
 
-    /// The records whose tokens verify, whatever else is in them.
+    /// The closings' verdict records whose tokens verify. The rest of each record is still unverified.
     fn records_with_token(&self, exchange: ExchangeId, closings: &[&Closing]) -> Vec<VerdictRecord> {
         let mut records: Vec<_> =
             closings.iter().filter_map(|closing| VerdictRecord::parse(&closing.record).ok()).collect();
-        // Only a quorum certificate proves a record's epoch, so even an honest member may hold a record with too late
-        // an epoch. Such a record would not verify here, and the hand-over would never end.
+        // Without a quorum certificate a record's epoch is unproven, and even an honest member's record may name too
+        // late an epoch. Cap it at the previous one (`before`), or the record would never verify, and the hand-over
+        // would never end.
         for record in records.iter_mut().filter(|record| record.certificate.is_none()) {
             record.epoch = record.epoch.min(self.before.epoch());
         }
@@ -265,14 +268,16 @@ impl ImportRules<'_> {
     }
 }
 
-/// The closing's evidence for these certificates, and its first [`EVIDENCE`] receipts. Only receipts cost signature
-/// checks. A limit on all items would let a party crowd out a certificate's evidence.
+/// The closing's evidence for these certificates, and its first [`MAX_EVIDENCE_ITEMS`] receipts. Only receipts are
+/// limited, because only they cost signature checks. A limit on all items would let a party crowd out a certificate's
+/// evidence.
 fn relevant_evidence(closing: &Closing, certificates: &[Option<QuorumCertificate>]) -> Vec<ClientCommand> {
     let parse = |bytes: &Vec<u8>| {
         if let Ok(Command::Party(command)) = Command::parse(bytes) { Some(command) } else { None }
     };
     let commands: Vec<_> = closing.evidence.iter().filter_map(parse).collect();
-    let receipts = commands.iter().filter(|command| command.verdict == Verdict::Released).take(EVIDENCE);
+    let receipts =
+        commands.iter().filter(|command| command.verdict == Verdict::Released).take(MAX_EVIDENCE_ITEMS);
     let leaves = certificates.iter().flatten().map(QuorumCertificate::leaf);
     receipts.cloned().chain(leaves.filter_map(|leaf| find_leaf_evidence(leaf, &commands))).collect()
 }

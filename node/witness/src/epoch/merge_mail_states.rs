@@ -20,13 +20,14 @@ pub struct ReportedMailState {
 pub struct MergedMailState {
     /// The index of the closing with the highest quorum certificate.
     pub highest: Option<usize>,
+    /// This and the following fields are those of [`ReportedMailState`].
     pub receipt: Option<Timestamp>,
     pub is_blocked: bool,
     pub since: Timestamp,
 }
 
-/// Removes the certificates that former members may have forged: those from before `previous_epoch`, unless more than
-/// `max_faults` reports have their leaf. `leaves` has each report's leaf, without its round.
+/// Removes the quorum certificates that former members' keys may have forged: those from before `previous_epoch`,
+/// unless more than `max_faults` reports have their leaf. `leaves` has each report's leaf, without its round.
 ///
 /// If a token can exist, every honest member has inherited its leaf. So a certificate may be removed only if more than
 /// `max_faults` members that know the exchange's past lack that leaf. `None` means that more members must be asked.
@@ -37,6 +38,8 @@ pub fn corroborate<L: PartialEq>(
     max_faults: usize,
 ) -> Option<Vec<ReportedMailState>> {
     let merged = combine(reports, max_faults);
+    // A member knows the exchange's past unless it reports a later `since` than the merged state, or `is_blocked` when
+    // that does not.
     let knows_past = |report: &ReportedMailState| {
         report.since <= merged.since && (merged.is_blocked || !report.is_blocked)
     };
@@ -59,8 +62,8 @@ pub fn corroborate<L: PartialEq>(
     reports.iter().zip(leaves).map(corroborate_report).collect()
 }
 
-/// One quorum certificate that [`corroborate`] has left is enough. Everything else is unproven, and counts only if more
-/// than `max_faults` members report it.
+/// Merges the members' closings, after [`corroborate`]. The highest quorum certificate counts even if only one
+/// member reports it. The other fields are unproven, and count only if more than `max_faults` members report them.
 pub fn combine(closings: &[ReportedMailState], max_faults: usize) -> MergedMailState {
     let certificate_ranks =
         closings.iter().zip(0..).filter_map(|(closing, index)| Some((closing.certified?, index)));
@@ -88,7 +91,8 @@ pub fn agreed<T: Copy + PartialEq>(reports: &[T], max_faults: usize) -> Option<T
     reports.iter().copied().find(|value| reports.iter().filter(|other| *other == value).count() > max_faults)
 }
 
-/// The latest time until which more than `max_faults` members can't tell what was decided.
+/// Merges the members' `since`: the latest creation time up to which more than `max_faults` of them do not know what
+/// earlier epochs have decided.
 pub fn since(mut times: Vec<Timestamp>, max_faults: usize) -> Timestamp {
     times.sort_unstable();
     times.iter().rev().nth(max_faults).copied().unwrap_or(Timestamp::MAX)
@@ -104,17 +108,17 @@ mod tests {
 
     #[test]
     fn one_member_blocks_and_backdates_nothing() {
-        let false_one =
+        let byzantine =
             ReportedMailState { receipt: Some(after(1)), is_blocked: true, since: after(99), ..EMPTY };
-        let found = combine(&[EMPTY, false_one, EMPTY], 1);
+        let merged = combine(&[EMPTY, byzantine, EMPTY], 1);
         assert_eq!(
-            found,
+            merged,
             MergedMailState { highest: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH }
         );
         let honest =
             ReportedMailState { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
-        let found = combine(&[honest, false_one, EMPTY], 1);
-        assert_eq!((found.receipt, found.is_blocked, found.since), (Some(after(5)), true, after(7)));
+        let merged = combine(&[honest, byzantine, EMPTY], 1);
+        assert_eq!((merged.receipt, merged.is_blocked, merged.since), (Some(after(5)), true, after(7)));
     }
 
     #[test]
@@ -134,19 +138,24 @@ mod tests {
     #[test]
     fn old_certificates_need_agreement_either_way() {
         let old = ReportedMailState { certified: Some((0, VotingRound::FIRST)), ..EMPTY };
-        let counts = |reports: &[ReportedMailState], previous| {
-            let leaves: Vec<_> = reports.iter().map(|it| it.certified).collect();
-            corroborate(reports, &leaves, previous, 1).map(|left| combine(&left, 1).highest.is_some())
+        let keeps_certificate = |reports: &[ReportedMailState], previous_epoch| {
+            let leaves: Vec<_> = reports.iter().map(|report| report.certified).collect();
+            corroborate(reports, &leaves, previous_epoch, 1)
+                .map(|corroborated| combine(&corroborated, 1).highest.is_some())
         };
-        assert_eq!(counts(&[old, EMPTY, EMPTY], 0), Some(true));
-        assert_eq!(counts(&[old, EMPTY, EMPTY], 1), Some(false));
-        assert_eq!(counts(&[old, old, EMPTY], 1), Some(true));
-        assert_eq!(counts(&[old, EMPTY], 1), None);
+        assert_eq!(keeps_certificate(&[old, EMPTY, EMPTY], 0), Some(true));
+        assert_eq!(keeps_certificate(&[old, EMPTY, EMPTY], 1), Some(false));
+        assert_eq!(keeps_certificate(&[old, old, EMPTY], 1), Some(true));
+        assert_eq!(keeps_certificate(&[old, EMPTY], 1), None);
         for unaware in
             [ReportedMailState { since: after(1), ..EMPTY }, ReportedMailState { is_blocked: true, ..EMPTY }]
         {
-            assert_eq!(counts(&[old, unaware, EMPTY], 1), None);
-            assert_eq!(counts(&[old, unaware, unaware], 1), Some(false), "a forgery stalls no import");
+            assert_eq!(keeps_certificate(&[old, unaware, EMPTY], 1), None);
+            assert_eq!(
+                keeps_certificate(&[old, unaware, unaware], 1),
+                Some(false),
+                "a forgery stalls no import"
+            );
         }
     }
 

@@ -147,6 +147,7 @@ pub trait NextViewStore {
     fn is_cancelled(&self, change: Digest) -> Result<bool, Self::Error>;
     /// Whether a [verified](fairpost_proto::reinstatement::verify) reinstatement of this change is stored.
     fn is_reinstated(&self, change: Digest) -> Result<bool, Self::Error>;
+    /// The next view that this member has chosen, if any.
     fn successor(&self) -> Result<Option<SignedNextConfig>, Self::Error>;
     /// Returns once the choice is synced.
     fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Self::Error>;
@@ -164,7 +165,8 @@ pub struct NextViewRules<'a, D, F> {
 }
 
 impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
-    /// The view that this server has chosen, if any, with `start` as its start time if it may sign that.
+    /// The permit to sign the next view that this server has already chosen, if any. Its start time is `start` if the
+    /// server may sign that, and otherwise the stored one.
     pub fn chosen(
         &self,
         start: Option<Timestamp>,
@@ -201,6 +203,7 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         if !is_reinstated && self.files.is_cancelled(change.digest()).map_err(Error::Files)? {
             return Err(Error::Cancelled);
         }
+        // A reinstated change never expires, so check it as of its last valid second.
         let check_time = if is_reinstated { change.until() } else { (self.clock)() };
         change.check_now(trust, self.past.storage().level(trust.view()), check_time)?;
         let view = match proposal.view.get() {
@@ -216,21 +219,23 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
                 proposal.view.get_or_init(|| view)
             }
         };
-        // A change leaves parts of the view open, and members that sign different views never make a quorum.
+        // One change can result in several views, and members that sign different ones never make a quorum. So a
+        // member's request must carry an operator's signature on this view.
         if let Requester::Member { operator_start } = requester
             && !self.is_requested(view, start, operator_start)
         {
             return Err(Error::Unrequested);
         }
-        // The next epoch must repeat a certified expiry with its time, which a verifier would then find too early.
+        // The next epoch must repeat a certified expiry with its original time. With a longer grace period, verifiers
+        // would reject that time as too early.
         if view.level() >= FeatureLevel::FOURTH && view.parameters().grace > trust.view().parameters().grace {
             return Err(Error::LongerGrace);
         }
         let window = self.start_window();
         let latest_start = (self.clock)().plus(MAX_START_DELAY);
-        let refusal = Error::Start { found: start, from: window.earliest, until: latest_start };
+        let start_out_of_range = Error::Start { found: start, from: window.earliest, until: latest_start };
         if start > latest_start {
-            return Err(refusal);
+            return Err(start_out_of_range);
         }
         let uses_own_start = view.level() >= FeatureLevel::FOURTH && !window.contains(start);
         let start = if uses_own_start { window.proposal } else { start };
@@ -238,20 +243,22 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
             return Err(self
                 .latest_mail_after(window.earliest)
                 .map_err(Error::Witness)?
-                .map_or(refusal, Error::LaterMail));
+                .map_or(start_out_of_range, Error::LaterMail));
         }
-        let successor = SignedNextConfig { view: view.clone(), from: start };
-        if let Err(error) = self.files.put_successor(&successor) {
-            // A failed write may still have created the file. This server is then bound by it, so the end must stay.
+        let next_config = SignedNextConfig { view: view.clone(), from: start };
+        if let Err(error) = self.files.put_successor(&next_config) {
+            // A failed write may still have created the file, which then binds this server. So lift the epoch's end
+            // only if the file is certainly absent.
             if let Ok(None) = self.files.successor() {
                 tenure.cancel_end();
             }
             return Err(Error::Files(error));
         }
-        Ok(Permit::new(successor))
+        Ok(Permit::new(next_config))
     }
 
-    /// The date of a stored mail or start that keeps the next epoch from starting soon. Only a wrong clock leaves one.
+    /// The date of a stored mail or boundary that lies so far ahead that the next epoch cannot start soon. Only a wrong
+    /// clock causes one.
     pub fn not_before(&self) -> Result<Option<Timestamp>, Failure<D, F>> {
         let boundary = self
             .past
@@ -262,25 +269,26 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         Ok(self.latest_mail_after(self.start_window().earliest).map_err(Error::Witness)?.max(boundary))
     }
 
-    /// The view that this server has signed, with the requested start time if it may sign that too.
+    /// Returns the stored choice of the next view, with its start time (`from`) moved to `start` if this server may
+    /// sign that too.
     ///
-    /// Otherwise a reconfiguration would hang if the quorum needed a member that had voted since the first start time.
-    /// The hand-over below level 4 needs a single boundary between epochs, so the start stays fixed there.
+    /// With a fixed start, a reconfiguration would hang if the quorum needed a member that had voted on a later mail.
+    /// Below level 4 the start is fixed anyway, because that hand-over needs a single boundary between the epochs.
     fn move_start(
         &self,
         stored_choice: SignedNextConfig,
         start: Option<Timestamp>,
     ) -> Result<SignedNextConfig, Failure<D, F>> {
         let window = self.start_window();
-        // Versions before 0.4.0 may have stored a start that must not be signed again.
-        let replacement = (!self.is_after_boundary(stored_choice.from)).then_some(window.proposal);
-        let start = start.filter(|start| window.contains(*start)).or(replacement);
+        // Versions before 0.4.0 may have stored a start at or before the boundary, which must not be signed again.
+        let replacement_start = (!self.is_after_boundary(stored_choice.from)).then_some(window.proposal);
+        let start = start.filter(|start| window.contains(*start)).or(replacement_start);
         let Some(start) = start.filter(|_| stored_choice.view.level() >= FeatureLevel::FOURTH) else {
             return Ok(stored_choice);
         };
         let moved_choice = SignedNextConfig { view: stored_choice.view, from: start };
         // The stored promise to vote on no mail after the start also covers any later start. An earlier start is a new
-        // promise, which must be checked and stored.
+        // promise: make it the tenure's end (`with`), check it against this server's votes, and store it.
         if start < stored_choice.from {
             if self.past.storage().tenure().ends().is_some_and(|end| end.is_agreed) {
                 return Ok(SignedNextConfig { from: stored_choice.from, ..moved_choice });
@@ -295,12 +303,12 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         Ok(moved_choice)
     }
 
-    /// Whether `operator_start` proves that an operator has requested this view, and also this start if that cannot be
-    /// moved afterwards.
-    fn is_requested(&self, view: &View, start: Timestamp, operator_start: &[u8]) -> bool {
+    /// Whether `signed_request` proves that an operator has requested this view. Below level 4, where the start cannot
+    /// be moved afterwards, it must also name this start, unless the cluster has no operators.
+    fn is_requested(&self, view: &View, start: Timestamp, signed_request: &[u8]) -> bool {
         let operators = &self.trust.view().constitution().operators;
         let can_move_start = view.level() >= FeatureLevel::FOURTH;
-        let has_operator_signature = Signed::<EpochStart>::parse(operator_start).is_ok_and(|request| {
+        let has_operator_signature = Signed::<EpochStart>::parse(signed_request).is_ok_and(|request| {
             request.payload().view == view.digest()
                 && (can_move_start || request.payload().from == start)
                 && operators.iter().any(|key| request.verify(key).is_ok())
@@ -336,8 +344,8 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         self.past.has_any_since(start, skew)
     }
 
-    /// Stops this server from voting for mails created after `start`. Returns `false` if it may already have voted for
-    /// such a mail.
+    /// Stops this server from voting for mails created after `start`, by making that its tenure's end (`with`). Returns
+    /// `false` if it may already have voted for such a mail.
     fn stop_voting(&self, start: Timestamp) -> Result<bool, F::Error> {
         let tenure = self.past.storage().tenure();
         if self.has_voted_since(start)? {

@@ -2,7 +2,7 @@
 
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 
-use super::tenure::created;
+use super::tenure::created as creation_time;
 use crate::epoch::tenure::InheritedMailStatus;
 use crate::signing::engine::{SignedMessageRebuilder, Storage};
 
@@ -53,34 +53,37 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     pub fn latest_creation(&self, after: Timestamp, skew: Span) -> Result<Option<Timestamp>, F::Error> {
         let mut latest = after.max(self.storage().latest_direct_creation()?);
         let last_applied = self.storage().last();
-        // The ledger has lost entries if it ends before the last one that this member has voted on.
+        // The ledger has lost entries if it ends before the last one that this member has voted on (`last_chosen`).
         let mut lacks_entries = last_applied < self.storage().last_chosen()?;
         for sequence in (1..=last_applied).rev() {
             let Some(block) = self.storage().block(sequence)? else {
                 lacks_entries = true;
                 break;
             };
-            let max_created = block.time.plus(skew);
-            if max_created <= latest {
+            let max_created_at = block.time.plus(skew);
+            if max_created_at <= latest {
                 break;
             }
             for leaf in &block.leaves {
-                // An erased NRO shows no creation time.
+                // If the NRO is erased, assume the latest creation time that its entry allows.
                 let record = self.storage().exchange(&leaf.exchange)?;
-                latest = latest.max(record.and_then(|record| created(&record.nro)).unwrap_or(max_created));
+                latest = latest
+                    .max(record.and_then(|record| creation_time(&record.nro)).unwrap_or(max_created_at));
             }
         }
         if lacks_entries {
+            // Fall back on the time of the latest entry in which this member has voted.
             latest = latest.max(self.storage().latest_ballot()?.plus(skew));
         }
-        // Exchanges from truncated forks have left the ledger, but their evidence was saved.
+        // Exchanges from truncated forks are no longer in the ledger, but their evidence was saved (`left`).
         for exchange in self.storage().all_left()? {
-            // Inherited evidence is here too, and another member can supply that with any date.
+            // Count only those with a vote: inherited evidence is saved too, and another member can supply that with
+            // any date.
             if self.storage().voted_round(&exchange)?.is_some() {
                 let saved_evidence = self.storage().left(&exchange)?;
                 latest = saved_evidence
                     .iter()
-                    .filter_map(|command| created(&command.nro))
+                    .filter_map(|command| creation_time(&command.nro))
                     .fold(latest, Timestamp::max);
             }
         }

@@ -105,8 +105,8 @@ impl RevocationsInForce {
         self.are_confirmations_synced.store(true, Ordering::SeqCst);
     }
 
-    /// The name under which a certificate is revoked, given the SHA-256 of its DER or of its `tbsCertificate`, or one
-    /// of its [key digests](fairpost_proto::cert_chain::key_digests).
+    /// The digest by which a revocation names a certificate, if that is revoked. Takes the SHA-256 of its DER or of its
+    /// `tbsCertificate`, or one of its [key digests](fairpost_proto::cert_chain::key_digests).
     pub fn name(&self, digest: &Digest) -> Option<Digest> {
         self.revoked_certificates.read().revoked_as(digest)
     }
@@ -116,7 +116,7 @@ impl RevocationsInForce {
         self.synced.read().keys().copied().collect()
     }
 
-    /// The revocation, if this member cannot lose it, and so may confirm it.
+    /// The signed revocation of `certificate`, if it is synced outside the ledger, so that this member may confirm it.
     pub fn durable(&self, certificate: &Digest) -> Option<Bytes> {
         let synced = self.synced.read().get(certificate).cloned();
         synced.or_else(|| Some(self.list().get(certificate)?.approved.clone()))
@@ -195,6 +195,7 @@ pub struct Listing {
     pub dates: Arc<Dates>,
     pub fingerprint: Vec<u8>,
     pub is_complete: bool,
+    /// Whether the member knew of a later epoch before it read its list.
     pub has_ended: bool,
 }
 
@@ -207,7 +208,9 @@ pub fn authorized_in(trust: &Trust, certificate: &Digest, approved: &[u8]) -> Op
         .rfind(|epoch| trust.view_of(*epoch).is_some_and(|view| approved.agreed(view).is_ok()))
 }
 
-/// Whether `list`, into which these answers were merged, has every acknowledged revocation of earlier epochs.
+/// Whether `list`, into which these listings were merged, has every acknowledged revocation of earlier epochs. That
+/// takes complete listings from a quorum of old members that know that their epoch has ended, or from more than `f`
+/// current members.
 pub fn is_complete(
     (previous_view, current_view): (&View, &View),
     listings: &BTreeMap<Source, Listing>,
@@ -237,7 +240,7 @@ pub struct RevocationReports {
 }
 
 impl RevocationReports {
-    /// The `stored_revocations` are not fetched again.
+    /// The `stored_revocations`, from this server's own disk, count as verified, and are not fetched again.
     pub fn new(trust: Arc<Trust>, own_source: Option<Source>, stored_revocations: &RevocationList) -> Self {
         let verified = stored_revocations
             .iter()
@@ -257,12 +260,14 @@ impl RevocationReports {
         self.own_source == Some(source)
     }
 
-    /// Verifies and keeps the signed revocations of these certificates. Keeps none if one was never authorized.
+    /// Verifies and records a batch of signed revocations from `source`, each paired with its certificate's digest.
+    /// Returns `false`, and records none, if no epoch's operators or CAs have authorized one of them.
     #[must_use]
     pub fn accept(&self, source: Source, mut batch: Vec<(Digest, Vec<u8>)>) -> bool {
         let is_own = self.is_own(source);
         let revoked_by_ca = batch.iter().filter(|(_, revocation)| !self.authorities.covers_key(revocation));
         let revoked_by_ca: Vec<Digest> = revoked_by_ca.map(|(certificate, _)| *certificate).collect();
+        // Skip another member's revocations that are verified already.
         batch.retain(|(certificate, revocation)| {
             is_own
                 || self
@@ -286,7 +291,7 @@ impl RevocationReports {
         for (certificate, epoch, revocation) in authorized_batch {
             let (newest_epoch, stored_revocation) =
                 verified.entry(certificate).or_insert_with(|| (epoch, revocation.clone()));
-            // Prefer a revocation that also covers the key, and then one from a newer epoch.
+            // Prefer the operators' revocation, which also covers the certificate's key, and then a newer epoch's.
             if (self.authorities.covers_key(stored_revocation), *newest_epoch)
                 < (self.authorities.covers_key(&revocation), epoch)
             {
@@ -297,24 +302,26 @@ impl RevocationReports {
         true
     }
 
-    /// Whether to fetch this revocation from `source`. The stored one may have the approval of a CA or of former
-    /// operators, whereas `source` has that of the current operators.
+    /// Whether to fetch the revocation of `certificate` from `source`: none is stored, or `source` may have a stronger
+    /// one. That is so if the stored one was authorized only before the source's epoch, or only by a CA, whose
+    /// revocation does not cover the key.
     pub fn wants(&self, source: Source, certificate: &Digest) -> bool {
         let min_epoch = if self.own_source == Some(source) { OWN_DISK_EPOCH } else { source.epoch };
-        let Some((epoch, stored_revocation)) = self.verified_revocations.lock().get(certificate).cloned()
+        let Some((authorizing_epoch, stored_revocation)) =
+            self.verified_revocations.lock().get(certificate).cloned()
         else {
             return true;
         };
-        let is_unasked = self
+        let is_source_unasked = self
             .ca_revocation_sources
             .lock()
             .get(certificate)
             .is_some_and(|sources| !sources.contains(&source));
-        epoch < min_epoch || is_unasked && !self.authorities.covers_key(&stored_revocation)
+        authorizing_epoch < min_epoch || is_source_unasked && !self.authorities.covers_key(&stored_revocation)
     }
 
-    /// Records a member's answer, of which only [accepted](Self::accept) revocations count. Returns whether it
-    /// has changed.
+    /// Records a member's listing, and returns whether it has changed. Only [accepted](Self::accept) revocations in it
+    /// count.
     pub fn put(&self, source: Source, listing: Listing) -> bool {
         let key = |listing: &Listing| (listing.fingerprint.clone(), listing.is_complete, listing.has_ended);
         let new_key = key(&listing);
@@ -345,12 +352,13 @@ impl RevocationReports {
                     Some(epoch_reports.get(max_faults)?.1)
                 });
             let (confirmed_date, latest_date) =
-                (confirmed_dates.min(), reports.iter().map(|(_, since)| *since).max());
-            if let Some(since) = confirmed_date.or(latest_date.filter(|_| authorizing_epoch >= oldest_epoch))
+                (confirmed_dates.min(), reports.iter().map(|(_, revoked_at)| *revoked_at).max());
+            if let Some(revoked_at) =
+                confirmed_date.or(latest_date.filter(|_| authorizing_epoch >= oldest_epoch))
             {
                 let entry = list
                     .entry(certificate)
-                    .or_insert_with(|| DatedRevocation { since, approved: revocation.clone() });
+                    .or_insert_with(|| DatedRevocation { since: revoked_at, approved: revocation.clone() });
                 if entry.approved != revocation && self.authorities.covers_key(&revocation) {
                     entry.approved = revocation;
                 }
@@ -361,8 +369,9 @@ impl RevocationReports {
         listings
     }
 
-    /// The inherited revocations to store and put into force, if their list is complete and new. If the previous
-    /// epoch's members are gone, `time_without_old_members` is how long this member has waited.
+    /// Merges the listings, and returns the inherited revocations to store and put into force. `None` while their list
+    /// is incomplete, or if it is in force already. If the previous epoch's members are gone,
+    /// `time_without_old_members` is how long this member has waited.
     pub fn conclude(
         &self,
         signed_config: &ClusterSignedConfig,
@@ -372,6 +381,7 @@ impl RevocationReports {
     ) -> Option<RevocationList> {
         let view = self.trust.view();
         let previous_view = self.trust.view_of(view.epoch().checked_sub(1)?)?;
+        // The oldest epoch whose signers may still add a revocation. The previous one's may for `OVERLAP_PERIOD`.
         let oldest_epoch = match (signed_config.is_after_loss(), in_force.is_overlap_over(signed_config, now))
         {
             (true, _) => 0,

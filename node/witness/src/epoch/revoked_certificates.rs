@@ -46,7 +46,7 @@ fn approvers(revocation: &[u8]) -> Option<Vec<KeyId>> {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Revoked {
+struct RevocationRecord {
     /// The SHA-256 by which the revocation names the certificate.
     certificate: Digest,
     /// The last entry that this member had applied when it learned of the revocation.
@@ -57,10 +57,10 @@ struct Revoked {
 #[derive(Debug, Default)]
 pub(super) struct RevokedCertificates {
     /// By the digests of the whole certificate and of its signed part.
-    certificates: HashMap<Digest, Revoked>,
+    certificates: HashMap<Digest, RevocationRecord>,
     /// By [`key_digests`] and approvers. A ledger is read before the CAs are known, so this includes CAs' revocations,
     /// which lookups skip.
-    keys: HashMap<Digest, HashMap<Vec<KeyId>, Revoked>>,
+    keys: HashMap<Digest, HashMap<Vec<KeyId>, RevocationRecord>>,
     pub(super) authorities: CaKeys,
 }
 
@@ -73,7 +73,7 @@ impl RevokedCertificates {
         self.matching(digest).map(|revoked| revoked.certificate).min()
     }
 
-    fn matching(&self, digest: &Digest) -> impl Iterator<Item = &Revoked> {
+    fn matching(&self, digest: &Digest) -> impl Iterator<Item = &RevocationRecord> {
         let key_revocations = self.keys.get(digest).into_iter().flatten();
         let by_operators = key_revocations.filter(|(approvers, _)| self.authorities.has_none_of(approvers));
         by_operators.map(|(_, revoked)| revoked).chain(self.certificates.get(digest))
@@ -84,8 +84,8 @@ impl RevokedCertificates {
         // Read only the certificate: `ApprovedRevocation::parse` validates a key, which is slow for many revocations.
         let mut reader = Reader::new(revocation);
         let der = reader.array("a revocation", 3).ok().and_then(|_| reader.bytes().ok());
-        let revoked = Revoked { certificate, after_sequence };
-        for digest in der.and_then(signed_part).map(Digest::of).into_iter().chain([certificate]) {
+        let revoked = RevocationRecord { certificate, after_sequence };
+        for digest in der.and_then(tbs_certificate).map(Digest::of).into_iter().chain([certificate]) {
             let entry = self.certificates.entry(digest).or_insert(revoked);
             entry.after_sequence = entry.after_sequence.min(after_sequence);
         }
@@ -101,9 +101,10 @@ impl RevokedCertificates {
         self.certificates.values_mut().chain(key_revocations).for_each(|revoked| revoked.after_sequence = 0);
     }
 
-    /// The name under which this certificate or its key was revoked before the entry `sequence`.
+    /// If this certificate or its key was revoked before the entry `sequence`, the digest that the revocation names.
     pub(super) fn find(&self, der: &[u8], sequence: u64) -> Option<Digest> {
-        let mut digests = signed_part(der).into_iter().chain([der]).map(Digest::of).chain(key_digests(der));
+        let mut digests =
+            tbs_certificate(der).into_iter().chain([der]).map(Digest::of).chain(key_digests(der));
         digests.find_map(|digest| {
             Some(self.matching(&digest).find(|revoked| revoked.after_sequence < sequence)?.certificate)
         })
@@ -111,7 +112,7 @@ impl RevokedCertificates {
 }
 
 /// The DER of `tbsCertificate` (RFC 5280 §4.1).
-fn signed_part(certificate: &[u8]) -> Option<&[u8]> {
+fn tbs_certificate(certificate: &[u8]) -> Option<&[u8]> {
     let content = certificate.get(der_lengths(certificate)?.0..)?;
     let (header, length) = der_lengths(content)?;
     content.get(..header + length)
@@ -142,56 +143,57 @@ mod tests {
     const OPERATORS: &[u8] = &[1, 2, 3];
     const CA: u8 = 90;
 
-    fn approved(der: &[u8], signers: &[u8]) -> ApprovedRevocation {
+    fn revocation(der: &[u8], signers: &[u8]) -> ApprovedRevocation {
         let mut approved = ApprovedRevocation::new(World::new().view.cluster(), der.to_vec()).unwrap();
         signers.iter().for_each(|seed| approved.approve(&signing_key(*seed)));
         approved
     }
 
-    /// With this revocation after entry 5.
-    fn with(approved: &ApprovedRevocation) -> RevokedCertificates {
-        let mut all = RevokedCertificates::default();
-        all.add(approved.revocation().certificate, &approved.to_bytes(), 5);
-        RevokedCertificates { authorities: CaKeys::of(&World::new().trust()), ..all }
+    fn revoked_after_entry_5(approved: &ApprovedRevocation) -> RevokedCertificates {
+        let mut revoked = RevokedCertificates::default();
+        revoked.add(approved.revocation().certificate, &approved.to_bytes(), 5);
+        RevokedCertificates { authorities: CaKeys::of(&World::new().trust()), ..revoked }
     }
 
-    fn by_another_ca(address: &str, key: u8) -> Vec<u8> {
-        Authority::new("Other", 91).person(address, key, |_| {}).certificate().to_vec()
+    fn other_ca_certificate(address: &str, key_seed: u8) -> Vec<u8> {
+        Authority::new("Other", 91).person(address, key_seed, |_| {}).certificate().to_vec()
     }
 
     #[test]
     fn operators_revoke_a_key_for_its_address() {
-        let mut all = with(&approved(World::new().sender.certificate(), OPERATORS));
+        let mut revoked = revoked_after_entry_5(&revocation(World::new().sender.certificate(), OPERATORS));
         let others = [("Sender@example.org", 10), ("sender@example.org", 11), ("other@example.org", 10)];
-        let others = others.map(|(address, key)| by_another_ca(address, key));
-        assert_eq!(others.each_ref().map(|der| all.find(der, 6).is_some()), [true, false, false]);
-        assert_eq!(all.find(&others[0], 5), None);
-        all.forget_positions();
-        assert!(all.find(&others[0], 5).is_some());
+        let others = others.map(|(address, key_seed)| other_ca_certificate(address, key_seed));
+        assert_eq!(others.each_ref().map(|der| revoked.find(der, 6).is_some()), [true, false, false]);
+        assert_eq!(revoked.find(&others[0], 5), None);
+        revoked.forget_positions();
+        assert!(revoked.find(&others[0], 5).is_some());
     }
 
     #[test]
     fn operators_revoke_a_ca_key_under_every_name() {
-        let ca = |name, key| Authority::new(name, key).anchor().der().to_vec();
-        let all = with(&approved(&ca("Issuing", 50), OPERATORS));
+        let ca = |name, key_seed| Authority::new(name, key_seed).anchor().der().to_vec();
+        let revoked = revoked_after_entry_5(&revocation(&ca("Issuing", 50), OPERATORS));
         assert_eq!(
-            [ca("Renamed", 50), ca("Issuing", 51)].map(|der| all.find(&der, 6).is_some()),
+            [ca("Renamed", 50), ca("Issuing", 51)].map(|der| revoked.find(&der, 6).is_some()),
             [true, false]
         );
     }
 
     #[test]
     fn a_ca_revokes_only_its_certificate() {
-        let named = World::new().sender.certificate().to_vec();
-        let mut encoding = named.clone();
-        *encoding.last_mut().unwrap() ^= 1;
-        let successor = by_another_ca("sender@example.org", 10);
-        for approved in
-            [approved(&named, &[CA]), approved(&named, &[CA, 1]), approved(&named, &[]).with_crl(vec![0])]
-        {
-            let all = with(&approved);
+        let certificate = World::new().sender.certificate().to_vec();
+        let mut with_other_signature = certificate.clone();
+        *with_other_signature.last_mut().unwrap() ^= 1;
+        let renewed = other_ca_certificate("sender@example.org", 10);
+        for approved in [
+            revocation(&certificate, &[CA]),
+            revocation(&certificate, &[CA, 1]),
+            revocation(&certificate, &[]).with_crl(vec![0]),
+        ] {
+            let revoked = revoked_after_entry_5(&approved);
             assert_eq!(
-                [&named, &encoding, &successor].map(|der| all.find(der, 6).is_some()),
+                [&certificate, &with_other_signature, &renewed].map(|der| revoked.find(der, 6).is_some()),
                 [true, true, false]
             );
         }
@@ -201,27 +203,28 @@ mod tests {
     fn the_next_epoch_inherits_the_wider_revocation() {
         let world = World::new();
         let certificate = Digest::of(world.sender.certificate());
-        let [narrow, wide] = [&[CA], OPERATORS].map(|by| approved(world.sender.certificate(), by).to_bytes());
-        for answers in [[&narrow, &wide], [&wide, &narrow]] {
+        let [by_ca, by_operators] =
+            [&[CA], OPERATORS].map(|signers| revocation(world.sender.certificate(), signers).to_bytes());
+        for arrival_order in [[&by_ca, &by_operators], [&by_operators, &by_ca]] {
             let mut list = RevocationList::new();
             let reports = RevocationReports::new(Arc::new(world.trust_after_a_change()), None, &list);
-            for (member, answer) in (0..).zip(answers) {
+            for (member, signed_revocation) in (0..).zip(arrival_order) {
                 let source = Source { epoch: 0, member };
-                assert!(reports.wants(source, &certificate) || *answer == narrow);
-                assert!(reports.accept(source, vec![(certificate, answer.clone())]));
+                assert!(reports.wants(source, &certificate) || *signed_revocation == by_ca);
+                assert!(reports.accept(source, vec![(certificate, signed_revocation.clone())]));
                 assert!(!reports.wants(source, &certificate));
                 let dates = Arc::new([(certificate, after(1))].into());
                 reports.put(source, Listing { dates, ..Listing::default() });
                 reports.merge_into(&mut list, 0);
             }
-            assert_eq!(list[&certificate].approved, wide);
+            assert_eq!(list[&certificate].approved, by_operators);
         }
     }
 
     #[test]
     fn key_digests_match_their_vectors() {
         let digests =
-            [by_another_ca("Anna@example.org", 10), Authority::new("CA", 10).anchor().der().to_vec()]
+            [other_ca_certificate("Anna@example.org", 10), Authority::new("CA", 10).anchor().der().to_vec()]
                 .map(|der| key_digests(&der)[0].to_string());
         assert_eq!(
             digests,

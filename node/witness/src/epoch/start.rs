@@ -28,8 +28,8 @@ pub fn next_start(now: Timestamp, skew: Span) -> Timestamp {
 /// The lost servers have stopped by then, whatever time the operators have named. Their clocks were at most one `skew`
 /// ahead of this one, their entries one more, and their mails a third.
 pub fn start_after_loss(now: Timestamp, skew: Span) -> Timestamp {
-    let latest_voted_mail = now.plus(skew).plus(skew).plus(skew);
-    Timestamp::from_seconds(latest_voted_mail.seconds()).unwrap_or(latest_voted_mail)
+    let latest_creation = now.plus(skew).plus(skew).plus(skew);
+    Timestamp::from_seconds(latest_creation.seconds()).unwrap_or(latest_creation)
 }
 
 /// The starts that a member signs at one moment, from level 4 on.
@@ -43,16 +43,17 @@ pub(super) struct StartWindow {
 }
 
 impl StartWindow {
+    /// The window when the clock reads `now`: after the boundary, and after any mail that the member can have voted on.
     pub(super) fn new(now: Timestamp, skew: Span, boundary: Option<Timestamp>) -> Self {
-        // Start on a whole second, so that all mails that are created in one second belong to one epoch.
+        // Propose a start on a whole second, so that all mails that are created in one second belong to one epoch.
         let floor_to_second = |time: Timestamp| Timestamp::from_seconds(time.seconds()).unwrap_or(time);
         let after_boundary =
             boundary.map_or(Timestamp::EPOCH, |time| floor_to_second(time.plus(Span::from_seconds(1))));
         // An entry may be one skew ahead of this clock, and a mail one skew ahead of its entry.
-        let latest_voted_mail = now.plus(skew).plus(skew);
-        let proposal = floor_to_second(latest_voted_mail.plus(PROPOSAL_MARGIN)).max(after_boundary);
+        let latest_creation = now.plus(skew).plus(skew);
+        let proposal = floor_to_second(latest_creation.plus(PROPOSAL_MARGIN)).max(after_boundary);
         Self {
-            earliest: latest_voted_mail.plus(MIN_START_MARGIN).max(after_boundary),
+            earliest: latest_creation.plus(MIN_START_MARGIN).max(after_boundary),
             proposal,
             latest: proposal.plus(skew).plus(PROPOSAL_MARGIN),
         }

@@ -132,15 +132,17 @@ impl<C: Claims> Tenure<C> {
         *end_time = end_time.filter(|current| current.is_agreed);
     }
 
+    /// The epoch's end, once this server or a quorum has signed the next view.
     pub fn ends(&self) -> Option<EpochEndTime> {
         *self.end_time.read()
     }
 
-    /// Records that this server may have taken part in the epoch further than its files show.
+    /// Records that this server may have signed more in this epoch than its files show.
     pub fn forget(&self) {
         self.may_have_lost_state.store(true, Ordering::SeqCst);
     }
 
+    /// Whether this server may have signed more in this epoch than its files show.
     pub fn is_forgotten(&self) -> bool {
         self.may_have_lost_state.load(Ordering::SeqCst)
     }
@@ -150,7 +152,8 @@ impl<C: Claims> Tenure<C> {
         self.beginning.get().is_some() || self.ends().is_some()
     }
 
-    /// The epoch whose time range contains this creation time.
+    /// The epoch whose time range contains this creation time. This epoch's range ends at the next one's start
+    /// (`with`), or at an earlier start that this server has signed.
     pub fn owner(&self, created: Timestamp) -> EpochResponsibleForMail {
         if self.beginning.get().is_some_and(|beginning| created <= beginning.boundary) {
             EpochResponsibleForMail::Before
@@ -228,7 +231,7 @@ impl<C: Claims> Tenure<C> {
         }
         if let Some(agreed_config) = agreed_config {
             // A quorum may have signed several starts for this view, and other members may use the earliest. So this
-            // server's own promise stays in force.
+            // server still votes on no mail created after the start that it has signed itself.
             if let Some(own_choice) = own_choice.filter(|own_choice| {
                 agreed_config.has_closings()
                     && own_choice.view.digest() == agreed_config.trust.view().digest()
@@ -270,7 +273,7 @@ impl<C: Claims> Tenure<C> {
         matches!(*self.stage.read(), HandoverStage::Frozen)
     }
 
-    /// Reports that the freeze is on disk. No closing is given before, because a crash would lift the freeze.
+    /// Records that the freeze is on disk. No closing is given before that, because a crash would lift the freeze.
     pub fn freeze_synced(&self) {
         self.is_freeze_synced.store(self.is_frozen(), Ordering::SeqCst);
     }
