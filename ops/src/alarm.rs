@@ -225,21 +225,21 @@ mod tests {
         };
         let probes: Vec<StatusQuery> = (1..=4).map(down).collect();
         let report = Report::new(view, &probes, Timestamp::from_seconds(1).unwrap());
-        let wanted = |member: Option<&str>, words: &[&str]| {
+        let request = |member: Option<&str>, words: &[&str]| {
             let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
             AcknowledgeRequest::new(view, &report, member, &words, false)
         };
-        assert_eq!(wanted(Some("n4"), &[]).unwrap().kinds, [AlarmKind::NoAnswer]);
-        assert_eq!(wanted(Some("n4"), &["disk", "disk"]).unwrap().kinds, [AlarmKind::Disk]);
-        for (member, words, says) in [
+        assert_eq!(request(Some("n4"), &[]).unwrap().kinds, [AlarmKind::NoAnswer]);
+        assert_eq!(request(Some("n4"), &["disk", "disk"]).unwrap().kinds, [AlarmKind::Disk]);
+        for (member, words, expected) in [
             (Some("n9"), &[][..], "the members are n1"),
             (Some("n4"), &["gone"], "the kinds are no-answer, not-ready"),
             (Some("n4"), &["fork"], "the whole cluster"),
             (None, &["disk"], "one member"),
             (None, &[], "the cluster as a whole has no active alarm"),
         ] {
-            let error = wanted(member, words).unwrap_err().to_string();
-            assert!(error.contains(says), "{says:?}: {error}");
+            let error = request(member, words).unwrap_err().to_string();
+            assert!(error.contains(expected), "{expected:?}: {error}");
         }
         let list = AlarmList::new(&report);
         assert!(list.is_loud() && list.table().contains("no-answer  n4      no"), "{}", list.table());

@@ -293,7 +293,7 @@ mod tests {
         fs::write(&path, &both).unwrap();
         let anchors = read_anchors(&path).unwrap();
         assert_eq!(anchors.iter().map(Anchor::subject).collect::<Vec<_>>(), ["CN=One", "CN=Other"]);
-        // Windows saves certificates so.
+        // Windows saves certificates as DER.
         fs::write(&path, anchors.iter().map(Anchor::der).collect::<Vec<_>>().concat()).unwrap();
         assert_eq!(read_anchors(&path).unwrap().len(), 2);
 
@@ -309,11 +309,11 @@ mod tests {
         // SubjectPublicKeyInfo up to the key itself (RFC 8410).
         let header = b"\x30\x2A\x30\x05\x06\x03\x2B\x65\x70\x03\x21\x00".as_slice();
         let text = armor::encode("PUBLIC KEY", &[header, key.as_bytes()].concat());
-        let wide = format!("\u{FEFF}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf16 = format!("\u{FEFF}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
         let quoted = format!("Ada's key:\r\n> {}", text.replace('\n', "\r\n> ")).into_bytes();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("ada.pub");
-        for file in [text.into_bytes(), wide, quoted] {
+        for file in [text.into_bytes(), utf16, quoted] {
             fs::write(&path, file).unwrap();
             assert_eq!(read_public_key(&path).unwrap(), key);
         }

@@ -213,14 +213,14 @@ mod tests {
     #[test]
     fn a_recreated_file_belongs_to_the_data_directorys_owner() {
         let folder = tempfile::tempdir().unwrap();
-        let found = fs::metadata(folder.path()).unwrap();
-        let mut expected = (found.uid(), found.gid());
+        let metadata = fs::metadata(folder.path()).unwrap();
+        let mut expected = (metadata.uid(), metadata.gid());
         if expected.0 == 0 {
             expected = (1, 1);
             chown(folder.path(), Some(1), Some(1)).unwrap();
         }
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
-        // A file of root, as a credential is.
+        // The identity file belongs to root, like a systemd credential.
         let config = Config { data: folder.path().to_owned(), identity: "/proc/version".into(), ..config };
         assert_eq!(owner(&config), Some(expected));
         // Before the first start there is no data.

@@ -295,21 +295,21 @@ pub(crate) fn admin_client(
 mod tests {
     use super::*;
 
-    /// What comes of these answers: `+` is one, `-` a refusal, and a blank none.
+    /// Who rejects the key, if it counts as rejected. `+` accepts it, `-` rejects it, and a space is another failure.
     fn refused_by(answers: &str) -> Option<Vec<String>> {
-        let said = (1..).zip(answers.chars()).map(|(number, answer)| {
+        let responses = (1..).zip(answers.chars()).map(|(number, answer)| {
             let failure =
-                |refused| Err(Failure { problem: "you are nobody".into(), is_key_rejected: refused });
+                |is_key_rejected| Err(Failure { problem: "you are nobody".into(), is_key_rejected });
             (format!("n{number}"), if answer == '+' { Ok(()) } else { failure(answer == '-') })
         });
-        key_rejection(&said.collect::<Vec<_>>(), 1).map(|stranger| stranger.by)
+        key_rejection(&responses.collect::<Vec<_>>(), 1).map(|rejection| rejection.by)
     }
 
     #[test]
     fn a_key_counts_as_rejected_if_more_than_f_refuse_it_and_none_accepts_it() {
         assert_eq!(refused_by("----").unwrap(), ["n1", "n2", "n3", "n4"]);
         assert_eq!(refused_by(" -- ").unwrap(), ["n2", "n3"]);
-        // One may lie while the others are down.
+        // A single rejection may be Byzantine.
         assert_eq!(refused_by("  - "), None);
         assert_eq!(refused_by("--+-"), None);
         assert_eq!(refused_by("    "), None);

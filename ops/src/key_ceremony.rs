@@ -584,7 +584,6 @@ mod tests {
 
     use super::*;
 
-    /// Of four members, one of which may be compromised.
     fn proposal() -> Proposal {
         let key = |seed: u8| SigningKey::from_bytes(&[seed; 32]).verifying_key();
         let member = |index: u8| cluster_config::Member {
@@ -607,19 +606,19 @@ mod tests {
     #[tokio::test]
     async fn control_characters_from_a_node_are_replaced() {
         let proposal = proposal();
-        // Nobody is called.
+        // The channel is lazy and never used.
         let client = || CeremonyClient::new(Channel::from_static("http://127.0.0.1:1").connect_lazy());
         let nodes = ["n1", "n2"].map(|name| Node {
             member: Member { name: name.into(), ..proposal.members()[0].clone() },
             client: client(),
         });
         let text = "\x1b[2J\u{9b}2J".repeat(1000);
-        let lost = CeremonyProgress {
+        let progress = CeremonyProgress {
             proposal: proposal.digest().as_bytes().to_vec(),
             lost: text.clone(),
             ..CeremonyProgress::default()
         };
-        let answers = [Err(Status::permission_denied(text)), Ok(lost)];
+        let answers = [Err(Status::permission_denied(text)), Ok(progress)];
         let line = describe_progress(&proposal, &nodes, &answers, None, vec![]).unwrap().text;
         assert!(line.contains("n1: ") && line.contains("n2: "), "{line:?}");
         assert!(!line.chars().any(char::is_control) && line.chars().count() < 2000, "{line:?}");
@@ -637,18 +636,21 @@ mod tests {
             lost: format!("what is the matter with {node} alone"),
             ..CeremonyProgress::default()
         };
-        let lies = [
+        let forgeries = [
             CeremonyProgress { attempt: u32::MAX, ..honest("n4") },
             CeremonyProgress { step: CeremonyStep::Proving.into(), ..honest("n4") },
             CeremonyProgress { dead: "it is over".into(), ..honest("n4") },
             CeremonyProgress { attempt: 0, step: CeremonyStep::NotBegun.into(), ..honest("n4") },
         ];
-        for lie in lies {
+        for forged in forgeries {
             let answers =
-                [Ok(honest("n1")), Err(Status::unavailable("it is down")), Ok(honest("n3")), Ok(lie)];
-            let found = agreed_progress(&proposal, &answers).unwrap();
-            assert_eq!((found.attempt, found.step(), found.dead), (1, CeremonyStep::Joining, String::new()));
-            // With one honest answer alone, nobody can tell which it is.
+                [Ok(honest("n1")), Err(Status::unavailable("it is down")), Ok(honest("n3")), Ok(forged)];
+            let agreed = agreed_progress(&proposal, &answers).unwrap();
+            assert_eq!(
+                (agreed.attempt, agreed.step(), agreed.dead),
+                (1, CeremonyStep::Joining, String::new())
+            );
+            // One honest answer cannot be told from the Byzantine one.
             assert!(agreed_progress(&proposal, &answers[1..]).is_none());
         }
     }

@@ -192,29 +192,29 @@ mod tests {
     fn every_json_form_is_described() {
         fn section(verb: &str) -> Option<&'static str> {
             let sections = include_str!("../../docs/reference/json-fairpostctl.md").split("\n## ");
-            let mut of_it = sections.filter(|section| section.starts_with(&format!("`{verb}`\n")));
-            let found = of_it.next();
-            assert!(of_it.next().is_none(), "{verb} is in docs/reference/json-fairpostctl.md twice");
+            let mut matching = sections.filter(|section| section.starts_with(&format!("`{verb}`\n")));
+            let found = matching.next();
+            assert!(matching.next().is_none(), "{verb} is in docs/reference/json-fairpostctl.md twice");
             found
         }
         fn check(command: &Command, verb: &str) -> usize {
-            let has_form = command.get_arguments().any(|argument| {
+            let has_json_output = command.get_arguments().any(|argument| {
                 let values = argument.get_possible_values();
                 argument.get_long() == Some("output") && values.iter().any(|value| value.get_name() == "json")
             });
-            if has_form {
+            if has_json_output {
                 // Verbs of one group may share a section.
                 let (group, last) = verb.rsplit_once(' ').unwrap();
-                let shared =
+                let is_in_group_section =
                     section(group).is_some_and(|text| text.contains(&format!("subcommand `{last}` prints")));
                 assert!(
-                    shared || section(verb).is_some(),
+                    is_in_group_section || section(verb).is_some(),
                     "{verb} is not in docs/reference/json-fairpostctl.md"
                 );
             }
             let verbs = command.get_subcommands();
-            let below = verbs.map(|command| check(command, &format!("{verb} {}", command.get_name())));
-            below.sum::<usize>() + usize::from(has_form)
+            let counts = verbs.map(|command| check(command, &format!("{verb} {}", command.get_name())));
+            counts.sum::<usize>() + usize::from(has_json_output)
         }
         assert!(check(&command(), "fairpostctl") > 10);
     }

@@ -386,8 +386,8 @@ mod tests {
         let card = std::fs::read_to_string(node.join(CARD)).unwrap();
         let html =
             format!("Content-Type: text/html\r\n\r\n<p>Our card:</p>{}", card.replace('\n', "<br>\r\n"));
-        let wide: Vec<u8> = format!("\u{FEFF}{card}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for file in [html.into_bytes(), wide] {
+        let utf16: Vec<u8> = format!("\u{FEFF}{card}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [html.into_bytes(), utf16] {
             std::fs::write(&saved, file).unwrap();
             assert_eq!(read_card(&saved).unwrap(), member);
         }

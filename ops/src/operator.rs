@@ -114,8 +114,8 @@ mod tests {
         let (path, key) = (folder.path().join("operator.key"), SigningKey::from_bytes(&[7; 32]));
         write_key(&path, &key).unwrap();
         let pem = std::fs::read_to_string(&path).unwrap();
-        for (before, after) in [("    ", "\n"), ("\t", "\r\n"), ("", "  \n"), ("> ", "\u{A0}\n\n")] {
-            let lines: Vec<_> = pem.lines().map(|line| [before, line, after].concat()).collect();
+        for (prefix, suffix) in [("    ", "\n"), ("\t", "\r\n"), ("", "  \n"), ("> ", "\u{A0}\n\n")] {
+            let lines: Vec<_> = pem.lines().map(|line| [prefix, line, suffix].concat()).collect();
             for text in [lines.concat(), format!("Ada's key:\n{}\nKeep it safe.", lines.concat())] {
                 write_private(&path, &text).unwrap();
                 assert_eq!(read_key(&path).unwrap().to_bytes(), key.to_bytes(), "{text}");

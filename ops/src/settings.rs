@@ -351,7 +351,7 @@ mod tests {
         Settings::read(&path, &variables.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).unwrap()
     }
 
-    fn one<'a>(settings: &'a Settings, key: &str) -> &'a Setting {
+    fn setting<'a>(settings: &'a Settings, key: &str) -> &'a Setting {
         settings.values.iter().find(|setting| setting.key == key).unwrap()
     }
 
@@ -359,14 +359,14 @@ mod tests {
     fn each_value_says_where_it_comes_from() {
         let settings = settings(&["FAIRPOSTD_LIMITS__BATCH", "PATH"]);
         assert_eq!(
-            one(&settings, "name"),
+            setting(&settings, "name"),
             &Setting { key: "name".into(), value: "n1".into(), source: ValueSource::File }
         );
-        assert_eq!(one(&settings, "raft.heartbeat_millis").source, ValueSource::File);
-        assert_eq!(one(&settings, "raft.election_min_millis").source, ValueSource::Default);
-        assert_eq!(one(&settings, "limits.batch").source, ValueSource::Environment);
-        assert_eq!(one(&settings, "metrics_listen").value, UNSET);
-        assert_eq!(one(&settings, "telemetry.otlp").value, UNSET);
+        assert_eq!(setting(&settings, "raft.heartbeat_millis").source, ValueSource::File);
+        assert_eq!(setting(&settings, "raft.election_min_millis").source, ValueSource::Default);
+        assert_eq!(setting(&settings, "limits.batch").source, ValueSource::Environment);
+        assert_eq!(setting(&settings, "metrics_listen").value, UNSET);
+        assert_eq!(setting(&settings, "telemetry.otlp").value, UNSET);
     }
 
     #[test]

@@ -271,13 +271,13 @@ impl Drop for Archive {
 mod tests {
     use super::*;
 
-    /// Makes a bundle of these files in a folder, without a cluster; gives the names in it.
+    /// Makes a support bundle of these files in `folder`, without a cluster. Returns the names of its entries.
     async fn bundle(folder: &Path, configs: &[&str], logs: &[&str]) -> Result<Vec<String>, Error> {
         let paths = |names: &[&str]| names.iter().map(|name| folder.join(name)).collect();
         let options = Options { out: folder.join("bundle.tar"), logs: paths(logs) };
-        let subject = CheckTargets { configs: paths(configs), cluster: None, patience: Duration::ZERO };
-        let checked = doctor::Report { version: 1, worst: doctor::Severity::Ok, checks: vec![] };
-        make(&options, &subject, &checked, Timestamp::EPOCH).await
+        let targets = CheckTargets { configs: paths(configs), cluster: None, patience: Duration::ZERO };
+        let report = doctor::Report { version: 1, worst: doctor::Severity::Ok, checks: vec![] };
+        make(&options, &targets, &report, Timestamp::EPOCH).await
     }
 
     #[tokio::test]
@@ -286,11 +286,11 @@ mod tests {
         let config = "name = 'n1'\nlisten = '127.0.0.1:1'\n";
         fs::write(folder.path().join("log"), "said\n").unwrap();
         // A typo, a folder where the share should be, and a credential of a node that does not run.
-        for wrong in ["nmae = 'n1'\n", "share = '.'\n", "passphrase = 'credential:passphrase'\n"] {
-            fs::write(folder.path().join("n1.toml"), format!("{config}{wrong}")).unwrap();
-            let refused = bundle(folder.path(), &["n1.toml"], &["log"]).await;
-            assert!(matches!(refused, Err(Error::Unknown { .. })), "{wrong}: {refused:?}");
-            assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2, "{wrong}");
+        for bad_line in ["nmae = 'n1'\n", "share = '.'\n", "passphrase = 'credential:passphrase'\n"] {
+            fs::write(folder.path().join("n1.toml"), format!("{config}{bad_line}")).unwrap();
+            let result = bundle(folder.path(), &["n1.toml"], &["log"]).await;
+            assert!(matches!(result, Err(Error::Unknown { .. })), "{bad_line}: {result:?}");
+            assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2, "{bad_line}");
         }
         bundle(folder.path(), &["n1.toml"], &[]).await.unwrap();
     }
@@ -304,7 +304,7 @@ mod tests {
             write(&format!("{name}.toml"), &format!("name = '{name}'\nlisten = '127.0.0.1:1'\n"));
         }
         bundle(folder.path(), &["n1.toml", "n2.toml", "n3.toml"], &[]).await.unwrap();
-        let mut found = Vec::new();
+        let mut config_names = Vec::new();
         let mut archive = tar::Archive::new(File::open(folder.path().join("bundle.tar")).unwrap());
         for entry in archive.entries().unwrap() {
             let (mut entry, mut text) = (entry.unwrap(), String::new());
@@ -312,10 +312,10 @@ mod tests {
             let name = entry.path().unwrap().display().to_string();
             if let Some(name) = name.strip_prefix("config/") {
                 assert!(text.contains(&name.replace(".json", ".toml")), "{name}: {text}");
-                found.push(name.to_owned());
+                config_names.push(name.to_owned());
             }
         }
-        assert_eq!(found, ["n2.json", "n3.json"]);
+        assert_eq!(config_names, ["n2.json", "n3.json"]);
 
         fs::remove_file(folder.path().join("bundle.tar")).unwrap();
         fs::create_dir(folder.path().join("other")).unwrap();
@@ -329,11 +329,11 @@ mod tests {
     fn an_existing_file_is_kept_and_a_partial_bundle_is_removed() {
         let folder = tempfile::tempdir().unwrap();
         let out = folder.path().join("bundle.tar");
-        let begin = || Archive::create(&out, RedactionRules::default(), Timestamp::EPOCH);
-        drop(begin().unwrap());
+        let create = || Archive::create(&out, RedactionRules::default(), Timestamp::EPOCH);
+        drop(create().unwrap());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
         fs::write(&out, "mine").unwrap();
-        assert!(matches!(begin(), Err(Error::Exists { .. })));
+        assert!(matches!(create(), Err(Error::Exists { .. })));
         assert_eq!(fs::read(&out).unwrap(), b"mine");
     }
 

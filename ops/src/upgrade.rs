@@ -229,14 +229,14 @@ mod tests {
 
     use super::*;
 
-    /// Members that say so much of their programs, and of the cluster; none says nothing.
-    fn report(said: [Option<(u16, u16)>; 4]) -> Report {
+    /// Each member reports its highest supported level and the active one. `None` stands for an unreachable member.
+    fn report(levels: [Option<(u16, u16)>; 4]) -> Report {
         let trust = trust("demo");
-        let said = (1..).zip(said).map(|(number, said)| {
-            let answer = said.map(|(known, level)| ("0.2.0".to_owned(), known, level));
+        let responses = (1..).zip(levels).map(|(number, levels)| {
+            let answer = levels.map(|(max_supported, level)| ("0.2.0".to_owned(), max_supported, level));
             (format!("n{number}"), answer.ok_or_else(|| "it is away".to_owned()))
         });
-        Report::new(trust.view(), said.collect())
+        Report::new(trust.view(), responses.collect())
     }
 
     #[test]
@@ -249,10 +249,10 @@ mod tests {
         assert!(matches!(report([new, new, old, new]).next(&[]), Err(Error::Nothing { level: 1 })));
         assert!(matches!(report([Some((2, 2)); 4]).next(&[]), Err(Error::Nothing { level: 2 })));
 
-        let away = report([new, new, None, new]);
-        assert!(matches!(away.next(&[]), Err(Error::Silent { members }) if members == ["n3"]));
-        assert_eq!(away.next(&["n3".into()]).unwrap(), FeatureLevel::NEWEST);
-        assert!(matches!(away.next(&["n9".into()]), Err(Error::NoMember { .. })));
+        let one_down = report([new, new, None, new]);
+        assert!(matches!(one_down.next(&[]), Err(Error::Silent { members }) if members == ["n3"]));
+        assert_eq!(one_down.next(&["n3".into()]).unwrap(), FeatureLevel::NEWEST);
+        assert!(matches!(one_down.next(&["n9".into()]), Err(Error::NoMember { .. })));
         // A newer program may know levels that this one does not.
         assert_eq!(report([Some((7, 1)); 4]).next(&[]).unwrap(), FeatureLevel::NEWEST);
     }

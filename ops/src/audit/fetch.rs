@@ -509,7 +509,6 @@ fn unique_file_name(name: &str, names: &[&str]) -> String {
 mod tests {
     use super::*;
 
-    /// One of four may lie.
     fn quorum() -> Quorum {
         Quorum::new(4, 1).unwrap()
     }
@@ -518,19 +517,19 @@ mod tests {
     fn a_log_that_is_far_longer_than_others_is_not_read() {
         let folder = tempfile::tempdir().unwrap();
         let lengths = [("n1", 9), ("n2", 2 * MAX_EXCESS_BYTES), ("n3", 7), ("n4", 9)];
-        // What is in them does not matter: one without a leaf takes its time, too.
+        // Only the sizes count, because even a log without leaves takes time to read.
         let sources = lengths.map(|(name, length)| {
             let path = folder.path().join(name);
             fs::File::create_new(&path).unwrap().set_len(length).unwrap();
             AuditInput { name: name.into(), path, node: None }
         });
-        let (read, missing) = split_off_oversized(sources.into(), 1);
-        assert_eq!(read.iter().map(|source| source.name.as_str()).collect::<Vec<_>>(), ["n1", "n3", "n4"]);
+        let (accepted, missing) = split_off_oversized(sources.into(), 1);
+        assert_eq!(accepted.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["n1", "n3", "n4"]);
         assert_eq!(missing.iter().map(|missing| missing.node.as_str()).collect::<Vec<_>>(), ["n2"]);
 
-        // One may be behind, or say that it has nothing.
+        // An empty log does not lower the limit.
         assert_eq!(max_plausible_size(&[9, 0, 9], 1), 45 + MAX_EXCESS_BYTES);
-        // Nobody knows which of two is made up, and a cluster that stands no liar has none.
+        // Of two logs either may be forged, so there is no limit, unless `f` is 0.
         assert_eq!(max_plausible_size(&[9, 0], 1), u64::MAX);
         assert!(max_plausible_size(&[9, 0], 0) > 9);
     }
@@ -540,7 +539,7 @@ mod tests {
         assert_eq!(max_download_size(300, &[], quorum()), 100);
         assert_eq!(max_download_size(300, &[9], quorum()), 100);
         assert_eq!(max_download_size(300, &[9; 3], quorum()), 300);
-        // The last one is known to need less than a large disk has.
+        // With three sizes known, the plausible size is the limit even on a large disk.
         assert_eq!(max_download_size(u64::MAX, &[9; 3], quorum()), 45 + MAX_EXCESS_BYTES);
     }
 
@@ -548,7 +547,7 @@ mod tests {
     fn existing_logs_set_the_minimum_download_time() {
         let hour = Duration::from_secs(3600);
         assert_eq!(slow_download_time(&[3600 * SLOW_LINK_BYTES_PER_SECOND; 3], 1), hour);
-        // A liar's length says nothing, and without others it is measured what they take.
+        // A single size may be forged, so it sets no minimum.
         assert_eq!(slow_download_time(&[u64::MAX], 1), Duration::ZERO);
         assert_eq!(slow_download_time(&[], 1), Duration::ZERO);
     }

@@ -14,22 +14,22 @@ use fairpost_proto::evidence_log::{Entry, Header, VerdictEvidence, VerdictRecord
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::merkle::{self, MerkleFrontier};
-use fairpost_proto::threshold_signing::{Message, Token};
+use fairpost_proto::threshold_signing::{KeyShare, Message, Token};
 use fairpost_proto::vote::Vote;
 
 use super::*;
 
-/// A log's history, and the sizes where its file begins and ends.
-type Range = (u8, u8, u8);
+/// A branch of the log, and the log sizes at which its file begins and ends.
+type LogSpan = (u8, u8, u8);
 
-/// An exchange that has expired.
-fn leaf(history: u8, index: u8) -> Leaf {
+/// The expiry of mail `index`, which differs between branches.
+fn leaf(branch: u8, index: u8) -> Leaf {
     Leaf {
         exchange: ExchangeId::new([index; 32]),
         round: VotingRound::FIRST,
         verdict: Verdict::Expired,
         time: Timestamp::from_seconds(u64::from(index)).unwrap(),
-        nro: Digest::of(&[history]),
+        nro: Digest::of(&[branch]),
         evidence: None,
     }
 }
@@ -41,13 +41,13 @@ fn entry(log: &mut MerkleFrontier, sequence: u64, leaves: Vec<Leaf>) -> Entry {
     Entry { sequence, time, log_size: log.size(), log_root: log.root(), leaves, votes: vec![] }
 }
 
-/// The file of a log that goes on from `log` with these entries, without tokens.
-fn written(trust: &Trust, log: MerkleFrontier, entries: &[Entry]) -> Vec<u8> {
-    written_with(trust, log, entries, |_| None)
+/// Encodes a file that continues `log` with these entries, without tokens.
+fn encode_log(trust: &Trust, log: MerkleFrontier, entries: &[Entry]) -> Vec<u8> {
+    encode_log_with_tokens(trust, log, entries, |_| None)
 }
 
-/// The same with these tokens. What persons signed was dropped as soon as it could be.
-fn written_with(
+/// The parties' evidence is erased, at the end of its retention period.
+fn encode_log_with_tokens(
     trust: &Trust,
     log: MerkleFrontier,
     entries: &[Entry],
@@ -72,28 +72,28 @@ fn written_with(
         for (leaf, index) in entry.leaves.iter().zip(entry.first()..) {
             let dropped = Some(leaf.time.plus(trust.view().parameters().retention));
             let (nro, evidence, token, acknowledgements) = (None, None, token(leaf), vec![]);
-            let kept = VerdictEvidence { index, nro, evidence, dropped, token, acknowledgements };
-            writer.put(&kept.to_bytes()).unwrap();
+            let verdict_evidence = VerdictEvidence { index, nro, evidence, dropped, token, acknowledgements };
+            writer.put(&verdict_evidence.to_bytes()).unwrap();
         }
     }
     writer.finish().unwrap()
 }
 
-/// The file, with an entry for each leaf.
-fn file(trust: &Trust, (history, from, until): Range) -> Vec<u8> {
+/// Encodes a file with one entry for each leaf.
+fn log_file(trust: &Trust, (branch, from, until): LogSpan) -> Vec<u8> {
     let mut log = MerkleFrontier::new();
-    (0..from).for_each(|index| drop(log.push(leaf(history, index).hash())));
-    let before = log.clone();
-    let add = |index: u8| entry(&mut log, u64::from(index) + 1, vec![leaf(history, index)]);
+    (0..from).for_each(|index| drop(log.push(leaf(branch, index).hash())));
+    let start_log = log.clone();
+    let add = |index: u8| entry(&mut log, u64::from(index) + 1, vec![leaf(branch, index)]);
     let entries: Vec<Entry> = (from..until).map(add).collect();
-    written(trust, before, &entries)
+    encode_log(trust, start_log, &entries)
 }
 
-fn audited(trust: &Trust, ranges: &[Range]) -> Report {
-    audited_files(trust, ranges.iter().map(|range| file(trust, *range)))
+fn audit_spans(trust: &Trust, spans: &[LogSpan]) -> Report {
+    audit_files(trust, spans.iter().map(|span| log_file(trust, *span)))
 }
 
-fn audited_files(trust: &Trust, files: impl IntoIterator<Item = Vec<u8>>) -> Report {
+fn audit_files(trust: &Trust, files: impl IntoIterator<Item = Vec<u8>>) -> Report {
     let folder = tempfile::tempdir().unwrap();
     let mut sources = Vec::new();
     for file in files {
@@ -105,7 +105,7 @@ fn audited_files(trust: &Trust, files: impl IntoIterator<Item = Vec<u8>>) -> Rep
     audit(trust, &sources, &|_| {}).unwrap()
 }
 
-/// What n1 signs when it votes for all leaves of an entry.
+/// A vote for all of the entry's leaves.
 fn vote(trust: &Trust, entry: &Entry) -> Vote {
     let hashes: Vec<Digest> = entry.leaves.iter().map(Leaf::hash).collect();
     Vote {
@@ -119,16 +119,21 @@ fn vote(trust: &Trust, entry: &Entry) -> Vote {
     }
 }
 
-/// The same entry with this vote alone, in the name of n1, for all its leaves.
-fn with(entry: &Entry, vote: Vote, key: &SigningKey) -> Entry {
+/// A copy of the entry with only this vote, for all leaves, in n1's name but signed with `key`.
+fn with_vote(entry: &Entry, vote: Vote, key: &SigningKey) -> Entry {
     let mut leaves = vec![0_u8; entry.leaves.len().div_ceil(8)];
-    (0..entry.leaves.len()).for_each(|place| leaves[place / 8] |= 1 << (place % 8));
+    (0..entry.leaves.len()).for_each(|index| leaves[index / 8] |= 1 << (index % 8));
     let vote = Signed::sign(vote, key_id(&signing_key(1).verifying_key()), key);
     Entry { votes: vec![VoteRecord { vote, leaves }], ..entry.clone() }
 }
 
-/// Who is convicted of what.
-fn convicted(report: &Report) -> Vec<(&str, &str)> {
+fn verdict_token(trust: &Trust, shares: &[KeyShare], leaf: &Leaf) -> Token {
+    let Leaf { verdict, exchange, .. } = *leaf;
+    token_of(shares, &Message::Verdict { cluster: trust.cluster(), verdict, exchange })
+}
+
+/// Each convicted member's name, with the kind of its misbehaviour.
+fn convictions(report: &Report) -> Vec<(&str, &str)> {
     let all = report.convicted.iter();
     let mut found: Vec<_> = all.map(|it| (it.culprit.split(' ').next().unwrap(), it.kind)).collect();
     found.sort_unstable();
@@ -138,29 +143,29 @@ fn convicted(report: &Report) -> Vec<(&str, &str)> {
 #[test]
 fn a_log_that_starts_later_is_compared_by_its_starting_root() {
     let trust = trust("post");
-    let cases: [(&[Range], AuditResult); 8] = [
+    let cases: [(&[LogSpan], AuditResult); 8] = [
         (&[(0, 0, 3), (0, 0, 2)], AuditResult::Clean),
         (&[(0, 0, 2), (0, 2, 2)], AuditResult::Clean),
         (&[(0, 0, 2), (0, 2, 4)], AuditResult::Clean),
         (&[(0, 2, 2), (0, 2, 4)], AuditResult::Clean),
-        // These two have nothing in common, unless a third joins them.
+        // These two do not overlap, unless a third log connects them.
         (&[(0, 0, 2), (0, 3, 4)], AuditResult::Incomplete),
         (&[(0, 0, 2), (0, 3, 4), (0, 1, 4)], AuditResult::Clean),
-        // All that there is to compare is a root.
+        // Only the starting root can be compared, and it differs.
         (&[(0, 0, 2), (1, 2, 2)], AuditResult::Invalid),
         (&[(0, 2, 2), (1, 2, 2)], AuditResult::Invalid),
     ];
-    for (ranges, expected) in cases {
-        let report = audited(&trust, ranges);
-        assert_eq!(report.state, expected, "{ranges:?}: {}", table(&report));
+    for (spans, expected) in cases {
+        let report = audit_spans(&trust, spans);
+        assert_eq!(report.state, expected, "{spans:?}: {}", table(&report));
     }
-    let report = audited(&trust, &[(0, 0, 2), (0, 3, 4)]);
+    let report = audit_spans(&trust, &[(0, 0, 2), (0, 3, 4)]);
     assert_eq!(report.newest.logs.iter().map(|log| log.apart).collect::<Vec<_>>(), [false, true]);
 }
 
 #[test]
 fn unsigned_leaves_are_not_reported_as_valid() {
-    let report = audited(&trust("post"), &[(0, 0, 2), (0, 0, 2)]);
+    let report = audit_spans(&trust("post"), &[(0, 0, 2), (0, 0, 2)]);
     assert_eq!(report.state, AuditResult::Clean);
     let texts = [table(&report), crate::evidence::table(&report.newest.logs[0].verification)];
     for text in texts {
@@ -172,7 +177,7 @@ fn unsigned_leaves_are_not_reported_as_valid() {
 #[test]
 fn a_file_that_cannot_be_read_is_no_finding() {
     let trust = trust("post");
-    // A folder can be opened.
+    // A directory can be opened, but not read.
     for path in ["/nowhere/n1.evidence", "/"] {
         let source = AuditInput { name: path.into(), path: path.into(), node: None };
         assert!(audit(&trust, &[source], &|_| {}).is_err(), "{path}");
@@ -182,61 +187,56 @@ fn a_file_that_cannot_be_read_is_no_finding() {
 #[test]
 fn adding_a_log_never_removes_a_conviction() {
     let (trust, key) = (trust("post"), signing_key(1));
-    // n1 has told two nodes of two histories.
+    // n1 has voted for two branches, in two logs.
     let [one, other, third] =
-        [0, 1, 2].map(|history| entry(&mut MerkleFrontier::new(), 1, vec![leaf(history, 0)]));
-    let logs = [&one, &other].map(|entry| with(entry, vote(&trust, entry), &key));
-    let truth = vote(&trust, &one);
-    let elsewhere = Digest::of(b"elsewhere");
-    // More votes than are kept, for sizes that there never were, all before the first entry.
+        [0, 1, 2].map(|branch| entry(&mut MerkleFrontier::new(), 1, vec![leaf(branch, 0)]));
+    let logs = [&one, &other].map(|entry| with_vote(entry, vote(&trust, entry), &key));
+    let genuine_vote = vote(&trust, &one);
+    // More votes than the audit remembers, for invented log sizes, all before the first entry.
     let flood = (0..9000).map(|number| {
-        let vote = Vote { log_size: u64::MAX - number, sequence: 0, ..truth };
-        with(&entry(&mut MerkleFrontier::new(), 0, vec![]), vote, &key)
+        let vote = Vote { log_size: u64::MAX - number, sequence: 0, ..genuine_vote };
+        with_vote(&entry(&mut MerkleFrontier::new(), 0, vec![]), vote, &key)
     });
-    let own: [(&str, Vec<Entry>); 6] = [
+    let rival = Vote { log_root: Digest::of(b"elsewhere"), ..genuine_vote };
+    let extra_logs: [(&str, Vec<Entry>); 6] = [
         ("nothing", vec![]),
-        (
-            "a vote that nobody signed",
-            vec![with(&one, Vote { log_root: elsewhere, ..truth }, &signing_key(9))],
-        ),
+        ("a vote that nobody signed", vec![with_vote(&one, rival, &signing_key(9))]),
         (
             "a vote in another cluster",
-            vec![with(&one, Vote { cluster: ClusterId::new([9; 32]), log_root: elsewhere, ..truth }, &key)],
+            vec![with_vote(&one, Vote { cluster: ClusterId::new([9; 32]), ..rival }, &key)],
         ),
-        ("a vote in no epoch", vec![with(&one, Vote { epoch: 9, log_root: elsewhere, ..truth }, &key)]),
-        ("its vote beside another leaf", vec![with(&third, truth, &key)]),
-        ("votes without an end", flood.chain([one.clone()]).collect()),
+        ("a vote in no epoch", vec![with_vote(&one, Vote { epoch: 9, ..rival }, &key)]),
+        ("its vote beside another leaf", vec![with_vote(&third, genuine_vote, &key)]),
+        ("a flood of votes", flood.chain([one.clone()]).collect()),
     ];
-    for (what, entries) in own {
+    for (case, entries) in extra_logs {
         let files = [entries.as_slice(), &logs[..1], &logs[1..]];
         let report =
-            audited_files(&trust, files.map(|entries| written(&trust, MerkleFrontier::new(), entries)));
-        assert_eq!(convicted(&report), [("n1", "leaves"), ("n1", "roots")], "{what}: {}", table(&report));
+            audit_files(&trust, files.map(|entries| encode_log(&trust, MerkleFrontier::new(), entries)));
+        assert_eq!(convictions(&report), [("n1", "leaves"), ("n1", "roots")], "{case}: {}", table(&report));
     }
 }
 
 #[test]
 fn forged_tokens_do_not_hide_two_valid_conflicting_ones() {
     let (trust, shares) = dealt("post", |_| {});
-    let decided = |index: u8, verdict: Verdict| {
+    let leaf_with = |index: u8, verdict: Verdict| {
         let evidence = (verdict != Verdict::Expired).then(|| Digest::of(b"evidence"));
         Leaf { verdict, evidence, ..leaf(0, index) }
     };
     let log = |leaves: Vec<Leaf>, token: &dyn Fn(&Leaf) -> Token| {
         let entry = entry(&mut MerkleFrontier::new(), 1, leaves);
-        written_with(&trust, MerkleFrontier::new(), &[entry], |leaf| Some(token(leaf)))
+        encode_log_with_tokens(&trust, MerkleFrontier::new(), &[entry], |leaf| Some(token(leaf)))
     };
     let verdicts = [Verdict::Expired, Verdict::Refused];
-    // The cluster's word on something else, for either verdict on many exchanges: the last one is that which has two.
-    let other = token_of(&shares, &trust.view().message());
-    let both = (0..30).flat_map(|index| verdicts.map(|verdict| decided(index, verdict)));
-    let liar = log(both.collect(), &|_| other);
-    let made = |leaf: &Leaf| {
-        let (cluster, verdict, exchange) = (trust.cluster(), leaf.verdict, leaf.exchange);
-        token_of(&shares, &Message::Verdict { cluster, verdict, exchange })
-    };
-    let [one, two] = verdicts.map(|verdict| log(vec![decided(29, verdict)], &made));
-    let report = audited_files(&trust, [liar, one, two]);
+    // A log with both verdicts for 30 mails, whose tokens sign another message. Only the last mail has two valid
+    // tokens.
+    let wrong_token = token_of(&shares, &trust.view().message());
+    let both = (0..30).flat_map(|index| verdicts.map(|verdict| leaf_with(index, verdict)));
+    let forged_log = log(both.collect(), &|_| wrong_token);
+    let token_for = |leaf: &Leaf| verdict_token(&trust, &shares, leaf);
+    let [one, two] = verdicts.map(|verdict| log(vec![leaf_with(29, verdict)], &token_for));
+    let report = audit_files(&trust, [forged_log, one, two]);
     let kinds: Vec<&str> = report.convicted.iter().map(|it| it.kind).collect();
     assert_eq!(kinds, ["tokens"], "{}", table(&report));
 }
@@ -244,29 +244,18 @@ fn forged_tokens_do_not_hide_two_valid_conflicting_ones() {
 #[test]
 fn two_tokens_are_found_across_kinds_of_files() {
     let ((trust, shares), folder) = (dealt("post", |_| {}), tempfile::tempdir().unwrap());
-    let made = |leaf: &Leaf| {
-        let (cluster, verdict, exchange) = (trust.cluster(), leaf.verdict, leaf.exchange);
-        token_of(&shares, &Message::Verdict { cluster, verdict, exchange })
-    };
+    let token_for = |leaf: &Leaf| verdict_token(&trust, &shares, leaf);
     let entries = [entry(&mut MerkleFrontier::new(), 1, vec![leaf(0, 7)])];
-    let log = written_with(&trust, MerkleFrontier::new(), &entries, |leaf| Some(made(leaf)));
+    let log = encode_log_with_tokens(&trust, MerkleFrontier::new(), &entries, |leaf| Some(token_for(leaf)));
     let leaf = Leaf { verdict: Verdict::Refused, evidence: Some(Digest::of(b"refusal")), ..leaf(0, 7) };
     let (dropped, token) =
-        (Some(leaf.time.plus(trust.view().parameters().retention)), made(&leaf).to_bytes());
+        (Some(leaf.time.plus(trust.view().parameters().retention)), token_for(&leaf).to_bytes());
     let header =
         mail_outcomes_file::FileHeader { cluster: trust.cluster(), epoch: 0, records_replace_log: false };
     let mut writer = mail_outcomes_file::Writer::new(Vec::new(), header).unwrap();
-    writer
-        .write_record(&VerdictRecord {
-            epoch: 0,
-            leaf,
-            nro: None,
-            evidence: None,
-            dropped,
-            certificate: None,
-            token,
-        })
-        .unwrap();
+    let record =
+        VerdictRecord { epoch: 0, leaf, nro: None, evidence: None, dropped, certificate: None, token };
+    writer.write_record(&record).unwrap();
     let sources = [("n1.evidence", log), ("n2.verdicts", writer.finish().unwrap())].map(|(name, bytes)| {
         let path = folder.path().join(name);
         fs::write(&path, bytes).unwrap();
@@ -282,16 +271,16 @@ fn many_leaves_for_one_exchange_do_not_stall_the_audit() {
     let trust = trust("post");
     let mut log = MerkleFrontier::new();
     let entries = (1..=10_u64).map(|sequence| {
-        let time = |place: u64| Timestamp::from_millis(sequence * 1000 + place).unwrap();
-        let leaves = (0..1000).map(|place| Leaf { time: time(place), ..leaf(0, 7) }).collect();
+        let time = |index: u64| Timestamp::from_millis(sequence * 1000 + index).unwrap();
+        let leaves = (0..1000).map(|index| Leaf { time: time(index), ..leaf(0, 7) }).collect();
         let entry = entry(&mut log, sequence, leaves);
-        with(&entry, vote(&trust, &entry), &signing_key(1))
+        with_vote(&entry, vote(&trust, &entry), &signing_key(1))
     });
     let entries: Vec<Entry> = entries.collect();
-    let files = [written(&trust, MerkleFrontier::new(), &entries), file(&trust, (0, 0, 10))];
-    // It takes a second or so. Where each leaf is compared with each other one, it takes hours.
-    let (done, report) = mpsc::channel();
-    thread::spawn(move || done.send(audited_files(&trust, files)));
-    let report = report.recv_timeout(Duration::from_secs(120)).expect("audited in time");
-    assert_eq!(convicted(&report), [("n1", "leaves")]);
+    let files = [encode_log(&trust, MerkleFrontier::new(), &entries), log_file(&trust, (0, 0, 10))];
+    // The audit takes about a second; comparing all pairs of leaves would take hours.
+    let (sender, report) = mpsc::channel();
+    thread::spawn(move || sender.send(audit_files(&trust, files)));
+    let report = report.recv_timeout(Duration::from_secs(120)).expect("the audit ends within 120 s");
+    assert_eq!(convictions(&report), [("n1", "leaves")]);
 }

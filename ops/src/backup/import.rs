@@ -235,12 +235,12 @@ mod tests {
         // Its second entry has no leaf.
         let log = bytes(&logs[0]["log"]);
         let mut reader = Reader::new(log.as_slice());
-        let whole = reader.header().unwrap();
+        let header = reader.header().unwrap();
         let history = PastEpochStore::open(folder.path(), &MemoryBudget::default()).unwrap();
         for (until, size) in [(1, 4), (2, 4), (3, 6)] {
             let (sequence, log) = (reader.position().sequence, reader.position().log.clone());
             let mut writer = Writer::new(Vec::new());
-            writer.put(&Header { sequence, log, until, size, ..whole.clone() }.to_bytes()).unwrap();
+            writer.put(&Header { sequence, log, until, size, ..header.clone() }.to_bytes()).unwrap();
             while reader.whole().sequence < until {
                 writer.put(&reader.next().unwrap().unwrap().to_bytes()).unwrap();
             }

@@ -331,11 +331,11 @@ mod tests {
 
     use super::*;
 
-    fn of(trust: &Trust, files: impl IntoIterator<Item = impl AsRef<Path>>) -> Inventory<'_> {
+    fn inventory_of(trust: &Trust, files: impl IntoIterator<Item = impl AsRef<Path>>) -> Inventory<'_> {
         Inventory::from_files(trust, files).unwrap().0
     }
 
-    fn log(change: impl Fn(&mut Record)) -> NamedTempFile {
+    fn changed_log(change: impl Fn(&mut Record)) -> NamedTempFile {
         let log = bytes(&vectors("evidence_log.json").0[0]["log"]);
         let (mut reader, mut writer) =
             (Reader::new(log.as_slice()), Writer::new(NamedTempFile::new().unwrap()));
@@ -348,17 +348,17 @@ mod tests {
 
     #[test]
     fn only_tokens_contradict() {
-        let (trust, whole) = (vectors("evidence_log.json").1, log(|_| ()));
+        let (trust, complete) = (vectors("evidence_log.json").1, changed_log(|_| ()));
         for has_tokens in [false, true] {
-            let other = log(|record| match record {
+            let other = changed_log(|record| match record {
                 Record::Entry(entry) => {
                     let released = entry.leaves.iter_mut().filter(|leaf| leaf.verdict == Verdict::Released);
                     released.for_each(|leaf| leaf.verdict = Verdict::Withdrawn);
                 }
-                Record::Kept(kept) => kept.token = kept.token.filter(|_| has_tokens),
+                Record::Kept(evidence) => evidence.token = evidence.token.filter(|_| has_tokens),
                 _ => {}
             });
-            let difference = of(&trust, [other]).compare(whole.path()).unwrap();
+            let difference = inventory_of(&trust, [other]).compare(complete.path()).unwrap();
             assert_eq!(
                 (difference.adds_proof_parts, difference.conflicting_mail.is_some()),
                 (true, has_tokens)
@@ -369,82 +369,82 @@ mod tests {
     #[test]
     fn a_log_without_tokens_is_fetched_again() {
         let trust = vectors("evidence_log.json").1;
-        let bare = log(|record| {
-            if let Record::Kept(kept) = record {
-                kept.token = None;
+        let partial = changed_log(|record| {
+            if let Record::Kept(evidence) = record {
+                evidence.token = None;
             }
         });
-        let (inventory, epoch) = (of(&trust, [bare]), trust.view().epoch());
+        let (inventory, epoch) = (inventory_of(&trust, [partial]), trust.view().epoch());
         assert_eq!(inventory.proved_size(epoch), 0);
-        assert!(
-            inventory.has_overdue_proof(epoch, Timestamp::MAX)
-                && !inventory.has_overdue_proof(epoch, Timestamp::EPOCH)
-        );
-        assert!(
-            inventory.unprovable_verdict_times(Timestamp::MAX).is_empty()
-                && inventory.count_awaiting_token(Timestamp::MAX) > 0
-        );
+        assert!(inventory.has_overdue_proof(epoch, Timestamp::MAX));
+        assert!(!inventory.has_overdue_proof(epoch, Timestamp::EPOCH));
+        assert!(inventory.unprovable_verdict_times(Timestamp::MAX).is_empty());
+        assert!(inventory.count_awaiting_token(Timestamp::MAX) > 0);
     }
 
     #[test]
     fn a_missing_token_or_certificate_is_detected() {
-        let (trust, whole) = (vectors("evidence_log.json").1, log(|_| ()));
-        let (full, empty) = (of(&trust, [&whole]), of(&trust, None::<&Path>));
+        let (trust, complete) = (vectors("evidence_log.json").1, changed_log(|_| ()));
+        let (full, empty) = (inventory_of(&trust, [&complete]), inventory_of(&trust, None::<&Path>));
         let mut leaves = Vec::new();
-        each_verdict(whole.path(), |found| leaves.push(found.leaf));
+        each_verdict(complete.path(), |found| leaves.push(found.leaf));
         let leaf = leaves
             .iter()
             .find(|leaf| full.load(|_| true).unwrap()[&leaf.exchange].proved_verdicts() == verdict_bit(leaf))
             .unwrap();
-        let (full, empty) =
-            (full.missing_proof_predicate().unwrap(), empty.missing_proof_predicate().unwrap());
-        assert!(empty(0, leaf, true, false) && empty(0, leaf, false, true));
-        assert!(!full(0, leaf, true, true));
+        let full_lacks = full.missing_proof_predicate().unwrap();
+        let empty_lacks = empty.missing_proof_predicate().unwrap();
+        assert!(empty_lacks(0, leaf, true, false) && empty_lacks(0, leaf, false, true));
+        assert!(!full_lacks(0, leaf, true, true));
     }
 
     #[test]
     fn proved_mails_take_no_memory() {
         let trust = vectors("evidence_log.json").1;
-        let without = |tokens: bool| {
-            log(|record| match record {
-                Record::Kept(kept) if tokens => kept.token = None,
-                Record::Entry(entry) if !tokens => entry.votes.clear(),
+        let log_without = |drop_tokens: bool| {
+            changed_log(|record| match record {
+                Record::Kept(evidence) if drop_tokens => evidence.token = None,
+                Record::Entry(entry) if !drop_tokens => entry.votes.clear(),
                 _ => {}
             })
         };
-        let (halves, whole) = (of(&trust, [without(true), without(false)]), of(&trust, [log(|_| ())]));
-        let all = whole.load(|_| true).unwrap();
-        assert!(
-            whole.unproved_mails.len() < all.len()
-                && whole.unproved_mails.keys().all(|id| all[id].proved_verdicts() == 0)
-        );
+        let halves = inventory_of(&trust, [log_without(true), log_without(false)]);
+        let complete = inventory_of(&trust, [changed_log(|_| ())]);
+        let all = complete.load(|_| true).unwrap();
+        assert!(complete.unproved_mails.len() < all.len());
+        assert!(complete.unproved_mails.keys().all(|id| all[id].proved_verdicts() == 0));
         assert_eq!(
             (halves.unproved_mails.len(), halves.unproved_leaves),
-            (whole.unproved_mails.len(), whole.unproved_leaves)
+            (complete.unproved_mails.len(), complete.unproved_leaves)
         );
     }
 
     #[test]
     fn recent_and_erased_verdicts_are_not_lost() {
-        let (trust, whole) = (vectors("evidence_log.json").1, log(|_| ()));
-        let then = of(&trust, [&whole]).last_certified_at;
-        let [bare, erased] = [false, true].map(|is_erased| {
-            log(|record| match record {
+        let (trust, complete) = (vectors("evidence_log.json").1, changed_log(|_| ()));
+        let certified_at = inventory_of(&trust, [&complete]).last_certified_at;
+        let [partial, erased] = [false, true].map(|is_erased| {
+            changed_log(|record| match record {
                 Record::Entry(entry) => {
                     entry.votes.clear();
-                    entry.leaves.iter_mut().for_each(|leaf| leaf.time = then);
+                    entry.leaves.iter_mut().for_each(|leaf| leaf.time = certified_at);
                 }
-                Record::Kept(kept) if is_erased => {
-                    (kept.nro, kept.evidence, kept.dropped) = (None, None, Some(then))
+                Record::Kept(evidence) if is_erased => {
+                    (evidence.nro, evidence.evidence, evidence.dropped) = (None, None, Some(certified_at))
                 }
                 _ => {}
             })
         });
-        let lost = |file, seconds| {
-            of(&trust, [file]).unprovable_verdict_times(then.plus(Span::from_seconds(seconds))).len()
+        let count_lost = |file, seconds| {
+            inventory_of(&trust, [file])
+                .unprovable_verdict_times(certified_at.plus(Span::from_seconds(seconds)))
+                .len()
         };
-        assert_eq!((lost(&bare, 60), lost(&bare, 300) > 0, lost(&erased, 300)), (0, true, 0));
-        let difference = of(&trust, [&whole]).compare(erased.path()).unwrap();
+        assert_eq!(
+            (count_lost(&partial, 60), count_lost(&partial, 300) > 0, count_lost(&erased, 300)),
+            (0, true, 0)
+        );
+        let difference = inventory_of(&trust, [&complete]).compare(erased.path()).unwrap();
         assert!(!difference.adds_proof_parts && difference.conflicting_mail.is_none());
     }
 }

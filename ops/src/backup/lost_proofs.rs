@@ -109,8 +109,9 @@ mod tests {
 
     #[test]
     fn later_verdicts_are_not_acknowledged() {
-        let lost = [10, 20].map(|seconds| Timestamp::from_seconds(seconds).unwrap());
-        let alarms = |count, until| LostProofs::new(&lost, ProofLoss { count, until }).is_alarming();
-        assert_eq!([alarms(2, 20), alarms(100, 19), alarms(1, 20)], [false, true, true]);
+        let verdict_times = [10, 20].map(|seconds| Timestamp::from_seconds(seconds).unwrap());
+        let is_alarming =
+            |count, until| LostProofs::new(&verdict_times, ProofLoss { count, until }).is_alarming();
+        assert_eq!([is_alarming(2, 20), is_alarming(100, 19), is_alarming(1, 20)], [false, true, true]);
     }
 }

@@ -85,10 +85,10 @@ mod tests {
         let expected = read(vector.as_bytes()).unwrap();
         assert!(expected.contains("leaves: Some(2..4)"), "{expected}");
         assert_eq!(read(format!("\u{feff}{}", vector.replace('\n', "\r\n")).as_bytes()).unwrap(), expected);
-        for place in 0..vector.len() {
+        for offset in 0..vector.len() {
             let mut bytes = vector.as_bytes().to_vec();
-            bytes[place] ^= 1;
-            assert!(read(&bytes).is_none_or(|found| found == expected), "byte {place}");
+            bytes[offset] ^= 1;
+            assert!(read(&bytes).is_none_or(|found| found == expected), "byte {offset}");
         }
     }
 }

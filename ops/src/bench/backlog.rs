@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     /// Ten seconds at 400 exchanges a second, with these copies and this lag on one of two members.
-    fn judged(copies: impl Fn(u64) -> Option<u64>, lag: u64) -> Option<bool> {
+    fn is_sustained(copies: impl Fn(u64) -> Option<u64>, lag: u64) -> Option<bool> {
         let member = |evidence_log_size, copies: Option<u64>| {
             let values = BACKLOG_GAUGES.iter().zip([copies, Some(0), Some(0), Some(0)]);
             let metrics =
@@ -94,17 +94,17 @@ mod tests {
                 metrics,
             }
         };
-        let moment =
+        let samples_at =
             |second| vec![member(400 * second, Some(0)), member((400 - lag) * second, copies(second))];
-        are_flat(&trends(&Vec::from_iter((0..=10).map(moment)), 64))
+        are_flat(&trends(&Vec::from_iter((0..=10).map(samples_at)), 64))
     }
 
     #[test]
     fn only_flat_backlogs_make_a_rate_sustained() {
-        assert_eq!(judged(|second| Some(second % 3 * 200), 0), Some(true));
-        assert_eq!(judged(|second| Some(second * 40), 0), Some(false));
-        assert_eq!(judged(|_| Some(0), 40), Some(false));
-        assert_eq!(judged(|_| Some(32_768), 0), Some(false));
-        assert_eq!(judged(|_| None, 0), None, "an older server has no such gauge");
+        assert_eq!(is_sustained(|second| Some(second % 3 * 200), 0), Some(true));
+        assert_eq!(is_sustained(|second| Some(second * 40), 0), Some(false));
+        assert_eq!(is_sustained(|_| Some(0), 40), Some(false));
+        assert_eq!(is_sustained(|_| Some(32_768), 0), Some(false));
+        assert_eq!(is_sustained(|_| None, 0), None, "an older server has no such gauge");
     }
 }

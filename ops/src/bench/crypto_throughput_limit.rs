@@ -481,7 +481,7 @@ mod tests {
 
     #[test]
     fn the_operations_are_counted_over_all_servers() {
-        let shape = RunParameters {
+        let parameters = RunParameters {
             n: 4,
             q: 3,
             exchanges_per_entry: 10.0,
@@ -489,7 +489,7 @@ mod tests {
             certificates_per_exchange: 0.05,
             with_proof: true,
         };
-        let count = |operation| shape.count_per_exchange(operation);
+        let count = |operation| parameters.count_per_exchange(operation);
         assert_eq!((count(Operation::VerifyNro), count(Operation::VerifyNrr)), (4.0, 4.0));
         assert_eq!(count(Operation::VerifyRequest), 2.0);
         assert_eq!(count(Operation::VerifyCertificate), 0.2);
@@ -504,7 +504,7 @@ mod tests {
             (2.0, 1.0)
         );
         assert_eq!(
-            RunParameters { with_proof: false, ..shape }.count_per_exchange(Operation::VerifyRequest),
+            RunParameters { with_proof: false, ..parameters }.count_per_exchange(Operation::VerifyRequest),
             1.0
         );
     }

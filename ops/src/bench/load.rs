@@ -385,8 +385,8 @@ mod tests {
 
     use super::*;
 
-    /// A status that tells to come back after so many seconds, a varint: tonic-types sends none below zero.
-    fn later(seconds: &[u8]) -> Status {
+    /// A status whose retry delay is this varint. Encoded by hand, because tonic-types sends no negative delay.
+    fn retry_after(seconds: &[u8]) -> Status {
         // The fields of google.rpc.Status, Any, RetryInfo and Duration.
         let field = |tag: u8, bytes: &[u8]| [&[tag, bytes.len() as u8][..], bytes].concat();
         let info = field(0x0a, &[&[0x08][..], seconds].concat());
@@ -396,14 +396,14 @@ mod tests {
 
     #[test]
     fn a_requested_retry_delay_is_capped() {
-        let least = [&[0x80_u8; 9][..], &[1]].concat();
+        let i64_min = [&[0x80_u8; 9][..], &[1]].concat();
         let minus_one = [&[0xff_u8; 9][..], &[1]].concat();
-        let most = [&[0xff_u8; 8][..], &[0x7f]].concat();
+        let i64_max = [&[0xff_u8; 8][..], &[0x7f]].concat();
         for (status, expected) in [
-            (later(&least), DEFAULT_RETRY_DELAY),
-            (later(&minus_one), DEFAULT_RETRY_DELAY),
-            (later(&most), Duration::from_secs(10)),
-            (later(&[7]), Duration::from_secs(7)),
+            (retry_after(&i64_min), DEFAULT_RETRY_DELAY),
+            (retry_after(&minus_one), DEFAULT_RETRY_DELAY),
+            (retry_after(&i64_max), Duration::from_secs(10)),
+            (retry_after(&[7]), Duration::from_secs(7)),
             (Status::unavailable("no details"), DEFAULT_RETRY_DELAY),
         ] {
             assert_eq!(backoff(&status, RETRY_TIMEOUT - Duration::from_secs(10)), expected, "{status:?}");

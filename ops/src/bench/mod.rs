@@ -550,10 +550,10 @@ mod tests {
 
     #[test]
     fn an_exhausted_supply_is_named_as_such() {
-        let (wanted, cut_short) = (Duration::from_secs(8), Duration::from_micros(10));
-        let until = StopCondition::Elapsed(wanted);
+        let (duration, cut_short) = (Duration::from_secs(8), Duration::from_micros(10));
+        let until = StopCondition::Elapsed(duration);
         assert!(matches!(no_result_error(until, cut_short, 500), Error::Exhausted(500)));
-        assert!(matches!(no_result_error(until, wanted, 500), Error::Nothing(_)));
+        assert!(matches!(no_result_error(until, duration, 500), Error::Nothing(_)));
     }
 
     #[test]

@@ -149,29 +149,29 @@ mod tests {
         let histogram = &parse(TEXT)[KEY];
         assert!((histogram.quantile(0.5) - 0.0015).abs() < 1e-9, "{}", histogram.quantile(0.5));
         assert!((histogram.quantile(0.125) - 0.0005).abs() < 1e-9);
-        assert_eq!(histogram.quantile(0.99), 0.002, "there is no end beyond it");
+        assert_eq!(histogram.quantile(0.99), 0.002, "the last bucket has no upper bound");
         assert_eq!(Histogram::default().quantile(0.5), 0.0);
     }
 
     #[test]
     fn since_subtracts_earlier_observations() {
-        let mut now = parse(TEXT)[KEY].clone();
-        let since = now.clone().since(Some(&now));
-        assert_eq!((since.count, since.mean(), since.quantile(0.5)), (0.0, 0.0, 0.0));
-        now.add(&since);
-        assert_eq!(now, parse(TEXT)[KEY]);
-        now.add(&now.clone());
-        assert_eq!((now.count, now.mean()), (16.0, 0.002));
+        let mut histogram = parse(TEXT)[KEY].clone();
+        let difference = histogram.clone().since(Some(&histogram));
+        assert_eq!((difference.count, difference.mean(), difference.quantile(0.5)), (0.0, 0.0, 0.0));
+        histogram.add(&difference);
+        assert_eq!(histogram, parse(TEXT)[KEY]);
+        histogram.add(&histogram.clone());
+        assert_eq!((histogram.count, histogram.mean()), (16.0, 0.002));
     }
 
     #[test]
     fn percentiles_are_samples() {
-        let of = |millis: &[u64]| latency(millis.iter().map(|millis| Duration::from_millis(*millis)));
+        let latency_of = |millis: &[u64]| latency(millis.iter().map(|millis| Duration::from_millis(*millis)));
         let many: Vec<u64> = (1..=100).rev().collect();
-        let found = of(&many);
+        let found = latency_of(&many);
         assert_eq!((found.p50, found.p90, found.p99, found.max), (0.05, 0.09, 0.099, 0.1));
         assert!((found.mean - 0.0505).abs() < 1e-9);
-        assert_eq!(of(&[7]).p99, 0.007);
-        assert_eq!(of(&[]).max, 0.0);
+        assert_eq!(latency_of(&[7]).p99, 0.007);
+        assert_eq!(latency_of(&[]).max, 0.0);
     }
 }

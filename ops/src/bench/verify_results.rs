@@ -127,15 +127,15 @@ mod tests {
     use super::*;
     use crate::{bootstrap_proposal, init, operator};
 
-    /// A cluster that does not run: its trust, prepared exchanges, and the token of each.
-    struct Paper {
+    /// The results of a benchmark, computed without servers.
+    struct OfflineRun {
         _folder: tempfile::TempDir,
         trust: Trust,
         exchanges: Vec<PreparedTestMail>,
-        done: Vec<CompletedTestMail>,
+        completed: Vec<CompletedTestMail>,
     }
 
-    fn paper(count: usize) -> Paper {
+    fn offline_run(count: usize) -> OfflineRun {
         let folder = tempfile::tempdir().unwrap();
         let now = operator::now();
         init::run(&init::Options::new(folder.path()), now).unwrap();
@@ -145,47 +145,48 @@ mod tests {
         let sign = |message: Message| token_of(&keys, &message);
         let token = sign(genesis.message());
         let trust = Trust::new(genesis, token).unwrap();
-        let people = TestUsers::new(&folder.path().join("ca"), 3, now).unwrap();
-        let exchanges = prepare(&people, &trust, 1, count, now, &|_| {}).unwrap();
+        let users = TestUsers::new(&folder.path().join("ca"), 3, now).unwrap();
+        let exchanges = prepare(&users, &trust, 1, count, now, &|_| {}).unwrap();
         assert_eq!(exchanges.len(), count);
         let token = |exchange| sign(Message::released(trust.cluster(), exchange)).to_bytes().to_vec();
-        let done = exchanges.iter().enumerate().map(|(place, prepared)| CompletedTestMail {
-            index: place,
+        let completed = exchanges.iter().enumerate().map(|(index, prepared)| CompletedTestMail {
+            index,
             completed_at: Instant::now(),
             redeem_latency: Duration::ZERO,
             proof_latency: None,
             token: token(prepared.exchange),
         });
-        let done = done.collect();
-        Paper { _folder: folder, trust, exchanges, done }
+        let completed = completed.collect();
+        OfflineRun { _folder: folder, trust, exchanges, completed }
     }
 
     #[test]
     fn the_tokens_of_all_exchanges_are_verified() {
-        let paper = paper(5);
-        assert_eq!(tokens(&paper.trust, &paper.exchanges, &paper.done).unwrap(), 5);
+        let run = offline_run(5);
+        assert_eq!(tokens(&run.trust, &run.exchanges, &run.completed).unwrap(), 5);
     }
 
     #[test]
     fn one_wrong_token_among_many_is_found() {
-        for place in 0..5 {
-            let mut paper = paper(5);
-            let other = paper.done[(place + 1) % 5].token.clone();
-            paper.done[place].token = other;
-            let wrong = tokens(&paper.trust, &paper.exchanges, &paper.done).unwrap_err();
-            let expected = paper.exchanges[place].exchange;
+        for index in 0..5 {
+            let mut run = offline_run(5);
+            let other = run.completed[(index + 1) % 5].token.clone();
+            run.completed[index].token = other;
+            let error = tokens(&run.trust, &run.exchanges, &run.completed).unwrap_err();
+            let expected = run.exchanges[index].exchange;
+            let Error::Verify(cause) = &error else { panic!("{error}") };
             assert!(
-                matches!(&wrong, Error::Verify(error) if matches!(&**error, verify::Error::Token { exchange, .. } if *exchange == expected)),
-                "{wrong}"
+                matches!(&**cause, verify::Error::Token { exchange, .. } if *exchange == expected),
+                "{error}"
             );
         }
     }
 
     #[test]
     fn a_malformed_token_is_reported_with_its_exchange() {
-        let mut paper = paper(1);
-        paper.done[0].token.pop();
-        let wrong = tokens(&paper.trust, &paper.exchanges, &paper.done).unwrap_err();
-        assert!(wrong.to_string().contains(&paper.exchanges[0].exchange.to_string()), "{wrong}");
+        let mut run = offline_run(1);
+        run.completed[0].token.pop();
+        let error = tokens(&run.trust, &run.exchanges, &run.completed).unwrap_err();
+        assert!(error.to_string().contains(&run.exchanges[0].exchange.to_string()), "{error}");
     }
 }

@@ -338,24 +338,24 @@ mod tests {
     async fn a_port_is_reported_as_free_served_or_unbindable() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let patience = Duration::from_secs(5);
-        assert_eq!(check_port("port", "n1", address, patience).await.level, Severity::Ok);
+        let timeout = Duration::from_secs(5);
+        assert_eq!(check_port("port", "n1", address, timeout).await.level, Severity::Ok);
         drop(listener);
-        assert_eq!(check_port("port", "n1", address, patience).await.level, Severity::Note);
-        let elsewhere = "192.0.2.1:7000".parse().unwrap();
-        assert_eq!(check_port("port", "n1", elsewhere, patience).await.level, Severity::Failure);
+        assert_eq!(check_port("port", "n1", address, timeout).await.level, Severity::Note);
+        let foreign_address = "192.0.2.1:7000".parse().unwrap();
+        assert_eq!(check_port("port", "n1", foreign_address, timeout).await.level, Severity::Failure);
     }
 
     #[tokio::test]
     async fn an_address_of_another_family_is_a_warning() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (listen, patience) = (listener.local_addr().unwrap(), Duration::from_secs(60));
+        let (listen, timeout) = (listener.local_addr().unwrap(), Duration::from_secs(60));
         assert_eq!(
-            check_advertised_address("n1", listen, &listen.to_string(), patience).await.level,
+            check_advertised_address("n1", listen, &listen.to_string(), timeout).await.level,
             Severity::Ok
         );
         let check =
-            check_advertised_address("n1", listen, &format!("[::1]:{}", listen.port()), patience).await;
+            check_advertised_address("n1", listen, &format!("[::1]:{}", listen.port()), timeout).await;
         assert!(check.level == Severity::Warning && check.advice.contains("[::]"), "{check:?}");
     }
 

@@ -6,7 +6,16 @@ use super::*;
 use crate::operator::{self, OperatorCredentials};
 use crate::status::{Report as Status, StatusQuery, StatusResponse};
 
-fn check(level: Severity) -> Finding {
+fn response(status: NodeStatus) -> StatusResponse {
+    let round_trip = Duration::ZERO;
+    StatusResponse { status, clock_offset_millis: 0, round_trip, conditions: None, overdue_position: None }
+}
+
+fn query((number, outcome): (u8, Result<StatusResponse, String>)) -> StatusQuery {
+    StatusQuery { name: format!("n{number}"), address: "there".into(), outcome }
+}
+
+fn disk_finding(level: Severity) -> Finding {
     Finding::new(level, "disk", "n1", "it is full", "make room")
 }
 
@@ -14,16 +23,16 @@ fn check(level: Severity) -> Finding {
 fn problems_come_with_advice_and_the_worst_severity_counts() {
     let report = Report::new(vec![
         Finding::ok("port", "n1", "served"),
-        check(Severity::Warning),
-        check(Severity::Note),
+        disk_finding(Severity::Warning),
+        disk_finding(Severity::Note),
     ]);
     assert_eq!(report.worst, Severity::Warning);
     let text = render(&report, false);
     assert!(text.contains("warning  disk") && text.contains("-> make room"), "{text}");
     assert!(!text.contains("served") && text.contains("1 of 3 checks are ok"), "{text}");
     assert!(render(&report, true).contains("served"));
-    let fine = Report::new(vec![Finding::ok("port", "n1", "served")]);
-    assert_eq!((fine.worst, render(&fine, false).as_str()), (Severity::Ok, "all 1 checks are ok\n"));
+    let healthy = Report::new(vec![Finding::ok("port", "n1", "served")]);
+    assert_eq!((healthy.worst, render(&healthy, false).as_str()), (Severity::Ok, "all 1 checks are ok\n"));
 }
 
 #[test]
@@ -40,13 +49,7 @@ fn a_members_alarm_is_shown_unless_its_finding_covers_it() {
     let answer = |role: &str, epoch, blamed| {
         let status =
             NodeStatus { role: role.into(), term: 3, epoch, blamed, ready: true, ..NodeStatus::default() };
-        Ok(StatusResponse {
-            status,
-            clock_offset_millis: 0,
-            round_trip: Duration::ZERO,
-            conditions: None,
-            overdue_position: None,
-        })
+        Ok(response(status))
     };
     let outcomes = [
         answer("leader", 0, vec!["n3".into()]),
@@ -54,53 +57,47 @@ fn a_members_alarm_is_shown_unless_its_finding_covers_it() {
         answer("follower", 1, vec![]),
         Err("refused".into()),
     ];
-    let probe =
-        |(number, outcome)| StatusQuery { name: format!("n{number}"), address: "there".into(), outcome };
-    let probes: Vec<StatusQuery> = (1..=4).zip(outcomes).map(probe).collect();
+    let probes: Vec<StatusQuery> = (1..=4).zip(outcomes).map(query).collect();
     let now = Timestamp::from_seconds(1).unwrap();
     let checks = cluster::check_all(&trust, &Status::new(trust.view(), &probes, now), now);
-    let found = |kind: &str| {
+    let problems = |kind: &str| {
         let checks = checks.iter().filter(|check| check.check == kind && check.level > Severity::Ok);
         checks.map(|check| check.found.as_str()).collect::<Vec<_>>()
     };
-    assert_eq!(found("member"), ["no answer from there: refused"]);
+    assert_eq!(problems("member"), ["no answer from there: refused"]);
     assert_eq!(
-        found("alarm"),
+        problems("alarm"),
         [
             "n3 is in epoch 1, but the trust file ends with epoch 0",
             "n1 and n2 all claim to be leader in term 3",
             "n1 blames n3 for Byzantine behaviour; see fairpostctl blame list",
         ]
     );
-    let pages = checks.iter().filter(|check| ["alarm", "member"].contains(&check.check));
-    let mut pages = pages.filter(|check| check.level > Severity::Ok).map(|check| &check.advice);
-    assert!(pages.all(|advice| advice.contains("see docs/")), "{checks:#?}");
+    let advice_texts = checks.iter().filter(|check| ["alarm", "member"].contains(&check.check));
+    let mut advice_texts = advice_texts.filter(|check| check.level > Severity::Ok).map(|check| &check.advice);
+    assert!(advice_texts.all(|advice| advice.contains("see docs/")), "{checks:#?}");
 }
 
 #[test]
 fn a_half_upgraded_cluster_is_a_warning() {
     let (trust, now) = (trust("demo"), Timestamp::from_seconds(1).unwrap());
-    let look = |versions: [&str; 4]| {
+    let version_finding = |versions: [&str; 4]| {
         let probe = |(number, version): (u8, &str)| {
             let status = NodeStatus { version: version.into(), ready: true, ..NodeStatus::default() };
-            let outcome = Ok(StatusResponse {
-                status,
-                clock_offset_millis: 0,
-                round_trip: Duration::ZERO,
-                conditions: None,
-                overdue_position: None,
-            });
-            StatusQuery { name: format!("n{number}"), address: "there".into(), outcome }
+            query((number, Ok(response(status))))
         };
         let probes: Vec<StatusQuery> = (1..).zip(versions).map(probe).collect();
         let checks = cluster::check_all(&trust, &Status::new(trust.view(), &probes, now), now);
         checks.into_iter().find(|check| check.check == "version").unwrap()
     };
-    let own = env!("CARGO_PKG_VERSION");
-    assert_eq!(look([own; 4]).level, Severity::Ok);
+    let current = env!("CARGO_PKG_VERSION");
+    assert_eq!(version_finding([current; 4]).level, Severity::Ok);
     // Both 0.1.0 and 0.1.0-2 report this.
-    let half = look([own, own, "0.1.0", "0.1.0"]);
-    assert_eq!((half.level, half.found), (Severity::Warning, format!("0.1.0: n3, n4; {own}: n1, n2")));
+    let finding = version_finding([current, current, "0.1.0", "0.1.0"]);
+    assert_eq!(
+        (finding.level, finding.found),
+        (Severity::Warning, format!("0.1.0: n3, n4; {current}: n1, n2"))
+    );
 }
 
 #[tokio::test]
@@ -110,10 +107,10 @@ async fn only_a_conflicting_view_calls_for_the_current_trust_file() {
     let _nodes = world.serve([Behaviour::Honest; 4]);
     let key = world.folder.path().join("operator.key");
     operator::write_key(&key, &ed25519_dalek::SigningKey::from_bytes(&[7; 32])).unwrap();
-    let patience = Duration::from_secs(60);
-    let cluster =
-        Cluster { trust: world.trust.clone(), operator: OperatorCredentials::open(&key).unwrap(), patience };
-    let targets = CheckTargets { configs: Vec::new(), cluster: Some(cluster), patience };
+    let timeout = Duration::from_secs(60);
+    let credentials = OperatorCredentials::open(&key).unwrap();
+    let cluster = Cluster { trust: world.trust.clone(), operator: credentials, patience: timeout };
+    let targets = CheckTargets { configs: Vec::new(), cluster: Some(cluster), patience: timeout };
     for (served, is_conflict) in [(&world, false), (&first, false), (&other_branch, true)] {
         world.tell(&served.trust);
         let text = render(&Box::pin(run(&targets, operator::now())).await, false);

@@ -364,12 +364,12 @@ mod tests {
 
     use super::*;
 
-    /// A file for the log of n1, which is to have three entries and no leaf.
-    fn target(folder: &Path, room: Option<u64>) -> ExportFile {
+    /// An export of n1's log, whose header announces three entries and no leaf.
+    fn export_file(folder: &Path, max_bytes: Option<u64>) -> ExportFile {
         let trust = trust("post");
         let out = Some(folder.join("n1.evidence"));
-        let options = Options { node: None, epoch: None, out, from: 0, until: 0, room };
-        let mut target = ExportFile::open(&trust, &options).unwrap();
+        let options = Options { node: None, epoch: None, out, from: 0, until: 0, room: max_bytes };
+        let mut file = ExportFile::open(&trust, &options).unwrap();
         let header = Header {
             cluster: trust.cluster(),
             epoch: 0,
@@ -380,8 +380,8 @@ mod tests {
             until: 3,
             size: 0,
         };
-        target.accept_header("n1", &header.to_bytes(), &trust).unwrap();
-        target
+        file.accept_header("n1", &header.to_bytes(), &trust).unwrap();
+        file
     }
 
     fn entry(sequence: u64, leaves: Vec<Leaf>) -> Vec<u8> {
@@ -406,14 +406,14 @@ mod tests {
             ((1..=4).map(|sequence| entry(sequence, vec![])).collect(), "should have ended with entry 3"),
             (vec![entry(1, vec![leaf])], "received 1 log records, expected 0"),
         ];
-        for (sent, problem) in cases {
+        for (records, problem) in cases {
             let folder = tempfile::tempdir().unwrap();
-            let mut target = target(folder.path(), None);
-            let (last, before) = sent.split_last().unwrap();
-            before.iter().for_each(|entry| target.write_record("n1", entry).unwrap());
-            let refused = target.write_record("n1", last).unwrap_err();
-            let said = target.abandon(refused).to_string();
-            assert!(said.contains(problem), "{said}");
+            let mut file = export_file(folder.path(), None);
+            let (last, accepted) = records.split_last().unwrap();
+            accepted.iter().for_each(|entry| file.write_record("n1", entry).unwrap());
+            let error = file.write_record("n1", last).unwrap_err();
+            let message = file.abandon(error).to_string();
+            assert!(message.contains(problem), "{message}");
             assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "{problem}");
         }
     }
@@ -421,8 +421,8 @@ mod tests {
     #[test]
     fn a_download_stops_at_its_size_limit() {
         let folder = tempfile::tempdir().unwrap();
-        let mut target = target(folder.path(), Some(200));
-        let mut taken = (1..=3).map(|sequence| target.write_record("n1", &entry(sequence, vec![])));
-        assert!(matches!(taken.find_map(Result::err), Some(Error::Room { bytes: 200, .. })));
+        let mut file = export_file(folder.path(), Some(200));
+        let mut results = (1..=3).map(|sequence| file.write_record("n1", &entry(sequence, vec![])));
+        assert!(matches!(results.find_map(Result::err), Some(Error::Room { bytes: 200, .. })));
     }
 }

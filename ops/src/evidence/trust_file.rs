@@ -55,8 +55,8 @@ mod tests {
         for trust in [&genesis, &abandoned, &branch(b"recovered", 3)] {
             store_trust(trust, directory.path()).unwrap();
         }
-        for (given, expected) in [(&genesis, &abandoned), (&recovered, &recovered)] {
-            assert_eq!(newer_trust(given, directory.path()).to_bytes(), expected.to_bytes());
+        for (trust, expected) in [(&genesis, &abandoned), (&recovered, &recovered)] {
+            assert_eq!(newer_trust(trust, directory.path()).to_bytes(), expected.to_bytes());
         }
     }
 }

@@ -194,23 +194,22 @@ mod tests {
 
     use super::*;
 
-    /// What one verifier says that takes all records itself.
-    fn sequential(log: &[u8], trust: &Trust) -> VerificationReport {
+    fn verify_sequentially(log: &[u8], trust: &Trust) -> VerificationReport {
         let mut reader = Reader::new(log);
         let mut verifier = Verifier::new(reader.header().unwrap(), trust, 0).unwrap();
         let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
         let problem = loop {
             match reader.next() {
                 Ok(Some(record)) => verifier.take(record, &mut tokens),
-                ended => break ended.err().map(|error| error.to_string()),
+                end => break end.err().map(|error| error.to_string()),
             }
         };
-        tokens.verify(&mut OsRng).iter().for_each(|refused| verifier.refuse(refused));
+        tokens.verify(&mut OsRng).iter().for_each(|error| verifier.refuse(error));
         VerificationReport::new(trust, &verifier.finish(now()), problem)
     }
 
-    /// The log with each record changed, under a new end.
-    fn changed(log: &[u8], mut change: impl FnMut(&mut Record) -> Option<Vec<u8>>) -> Vec<u8> {
+    /// Applies `change` to each record, or substitutes the bytes that it returns, and writes a new end record.
+    fn rewrite_log(log: &[u8], mut change: impl FnMut(&mut Record) -> Option<Vec<u8>>) -> Vec<u8> {
         let (mut reader, mut writer) = (Reader::new(log), Writer::new(Vec::new()));
         while let Some(mut record) = reader.next().unwrap().filter(|record| !matches!(record, Record::End(_)))
         {
@@ -223,7 +222,7 @@ mod tests {
     fn sections_and_spilling_change_no_report() {
         let (vectors, trust) = vectors("evidence_log.json");
         let mut logs: Vec<Vec<u8>> = vectors.iter().map(|vector| bytes(&vector["log"])).collect();
-        let time_goes_back = changed(&logs[0], |record| {
+        let time_goes_back = rewrite_log(&logs[0], |record| {
             if let Record::Entry(entry) = record
                 && entry.leaves.is_empty()
             {
@@ -231,26 +230,26 @@ mod tests {
             }
             None
         });
-        let no_point = changed(&logs[0], |record| {
+        let invalid_token = rewrite_log(&logs[0], |record| {
             let Record::Kept(kept) = record else { return None };
             let (mut bytes, token) = (kept.to_bytes(), kept.token.filter(|_| kept.index == 4)?.to_bytes());
-            let at = bytes.windows(token.len()).position(|window| window == token)?;
-            bytes[at] = 0;
+            let offset = bytes.windows(token.len()).position(|window| window == token)?;
+            bytes[offset] = 0;
             Some(bytes)
         });
-        for spoiled in [time_goes_back, no_point] {
-            assert!(!sequential(&spoiled, &trust).valid);
-            logs.push(spoiled);
+        for corrupt_log in [time_goes_back, invalid_token] {
+            assert!(!verify_sequentially(&corrupt_log, &trust).valid);
+            logs.push(corrupt_log);
         }
-        assert!(sequential(&logs[0], &trust).valid);
-        for (place, log) in logs.iter().enumerate() {
+        assert!(verify_sequentially(&logs[0], &trust).valid);
+        for (index, log) in logs.iter().enumerate() {
             for limits in [
                 MemoryLimits::DEFAULT,
                 MemoryLimits { section_bytes: 1, max_leaves: 0 },
                 MemoryLimits { section_bytes: 1, max_leaves: 3 },
             ] {
                 let report = verify_with_limits(log.as_slice(), &trust, limits, &|_, _| ()).unwrap();
-                assert_eq!(report, sequential(log, &trust), "log {place}");
+                assert_eq!(report, verify_sequentially(log, &trust), "log {index}");
             }
         }
     }

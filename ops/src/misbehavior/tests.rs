@@ -10,7 +10,7 @@ use fairpost_proto::vote::Vote;
 
 use super::*;
 
-fn proof(trust: &Trust, number: u8) -> Vec<u8> {
+fn equivocation_proof(trust: &Trust, number: u8) -> Vec<u8> {
     let vote = |root: &[u8]| {
         let vote = Vote {
             cluster: trust.cluster(),
@@ -40,7 +40,7 @@ fn blame(member: &str, kind: BlameKind, evidence: &[u8]) -> BlameMessage {
     }
 }
 
-fn said(blames: Vec<BlameMessage>) -> Vec<MemberResponse<Blames>> {
+fn responses(blames: Vec<BlameMessage>) -> Vec<MemberResponse<Blames>> {
     let clearing = ClearingMessage {
         member: "n2".into(),
         time_millis: 1_800_000_000_000,
@@ -57,21 +57,24 @@ fn said(blames: Vec<BlameMessage>) -> Vec<MemberResponse<Blames>> {
 #[test]
 fn only_a_proof_that_convicts_the_member_is_given_out() {
     let trust = trust("test");
-    let (of_third, of_second) = (proof(&trust, 3), proof(&trust, 2));
-    let find = |blames| proof_against(&trust, "n3", &said(blames)).map(|(bytes, _)| bytes);
+    let (against_n3, against_n2) = (equivocation_proof(&trust, 3), equivocation_proof(&trust, 2));
+    let find = |blames| proof_against(&trust, "n3", &responses(blames)).map(|(bytes, _)| bytes);
     let roots = |evidence: &[u8]| blame("n3", BlameKind::Roots, evidence);
-    assert_eq!(find(vec![roots(&of_third)]), Some(of_third.clone()));
-    assert_eq!(find(vec![roots(b"nonsense"), roots(&of_second), roots(&of_third)]), Some(of_third.clone()));
-    assert_eq!(find(vec![roots(&of_second)]), None, "it convicts another");
-    assert_eq!(find(vec![blame("n3", BlameKind::Share, &of_third)]), None);
-    let elsewhere = proof(&self::trust("another"), 3);
-    assert_eq!(find(vec![roots(&elsewhere)]), None, "it is of another cluster");
+    assert_eq!(find(vec![roots(&against_n3)]), Some(against_n3.clone()));
+    assert_eq!(
+        find(vec![roots(b"nonsense"), roots(&against_n2), roots(&against_n3)]),
+        Some(against_n3.clone())
+    );
+    assert_eq!(find(vec![roots(&against_n2)]), None, "the proof convicts n2");
+    assert_eq!(find(vec![blame("n3", BlameKind::Share, &against_n3)]), None);
+    let foreign_proof = equivocation_proof(&self::trust("another"), 3);
+    assert_eq!(find(vec![roots(&foreign_proof)]), None, "the proof is from another cluster");
 }
 
 #[test]
 fn a_response_is_trimmed_to_an_honest_nodes_records() {
     let trust = trust("test");
-    let real = proof(&trust, 3);
+    let valid_proof = equivocation_proof(&trust, 3);
     let forged = |number: u32| blame("n3", BlameKind::Roots, &number.to_be_bytes());
     let stranger = |number: u32| BlameMessage { member: number.to_string(), ..forged(number) };
     let clearing = |number: u32| ClearingMessage { member: number.to_string(), ..ClearingMessage::default() };
@@ -79,14 +82,14 @@ fn a_response_is_trimmed_to_an_honest_nodes_records() {
         blames: (0..10_000).map(forged).chain((0..10_000).map(stranger)).collect(),
         cleared: (0..10_000).map(clearing).collect(),
     };
-    let liar = trim_response(flood);
-    assert_eq!(liar.blames.iter().filter(|blame| blame.member == "n3").count(), 1);
-    assert_eq!((liar.blames.len(), liar.cleared.len()), (MAX_RECORDS_PER_NODE, MAX_RECORDS_PER_NODE));
+    let trimmed = trim_response(flood);
+    assert_eq!(trimmed.blames.iter().filter(|blame| blame.member == "n3").count(), 1);
+    assert_eq!((trimmed.blames.len(), trimmed.cleared.len()), (MAX_RECORDS_PER_NODE, MAX_RECORDS_PER_NODE));
     let kinds = [BlameKind::Roots, BlameKind::Share];
-    let honest = Blames { blames: kinds.map(|kind| blame("n3", kind, &real)).into(), cleared: vec![] };
+    let honest = Blames { blames: kinds.map(|kind| blame("n3", kind, &valid_proof)).into(), cleared: vec![] };
     assert_eq!(trim_response(honest.clone()), honest);
-    let said = [("n1".to_owned(), Ok(liar)), ("n2".to_owned(), Ok(honest))];
-    assert_eq!(proof_against(&trust, "n3", &said).map(|(bytes, _)| bytes), Some(real));
+    let responses = [("n1".to_owned(), Ok(trimmed)), ("n2".to_owned(), Ok(honest))];
+    assert_eq!(proof_against(&trust, "n3", &responses).map(|(bytes, _)| bytes), Some(valid_proof));
 }
 
 #[test]
@@ -94,7 +97,7 @@ fn accusations_are_attributed_and_sanitized() {
     let trust = trust("test");
     let report = Report::new(
         trust.view(),
-        &said(vec![blame("n3", BlameKind::Share, b""), blame("", BlameKind::Roots, b"")]),
+        &responses(vec![blame("n3", BlameKind::Share, b""), blame("", BlameKind::Roots, b"")]),
     );
     let json = serde_json::to_value(&report).unwrap();
     assert_eq!(json["version"], 1);
@@ -109,7 +112,7 @@ fn accusations_are_attributed_and_sanitized() {
     assert_eq!(json["unreached"][0]["node"], "n2");
     let text = table(&report);
     assert!(!text.contains('\u{1b}') && text.contains("n2 does not answer: connection refused"), "{text}");
-    assert!(table(&Report::new(trust.view(), &said(vec![]))).starts_with("no member is blamed\n"));
+    assert!(table(&Report::new(trust.view(), &responses(vec![]))).starts_with("no member is blamed\n"));
 }
 
 #[test]
@@ -124,11 +127,11 @@ fn refusals_of_all_nodes_come_the_newest_first() {
         last_millis,
         count: 3,
     };
-    let said = vec![
+    let responses = vec![
         ("n1".into(), Ok(vec![refusal(1_800_000_002_000), refusal(1_800_000_000_000)])),
         ("n2".into(), Ok(vec![refusal(1_800_000_001_000)])),
     ];
-    let report = SigningRefusalReport::new(trust("test").view(), &said);
+    let report = SigningRefusalReport::new(trust("test").view(), &responses);
     let nodes: Vec<&str> = report.refusals.iter().map(|refusal| refusal.node.as_str()).collect();
     assert_eq!(nodes, ["n1", "n2", "n1"]);
     assert!(refusals_table(&report).lines().nth(1).unwrap().contains("no certificate"));
@@ -136,8 +139,8 @@ fn refusals_of_all_nodes_come_the_newest_first() {
 
 #[test]
 fn clearing_reports_each_nodes_result() {
-    let said = vec![("n1".into(), Ok(2)), ("n2".into(), Ok(0)), ("n3".into(), Err("gone".into()))];
-    let text = cleared("n4", &said);
+    let responses = vec![("n1".into(), Ok(2)), ("n2".into(), Ok(0)), ("n3".into(), Err("gone".into()))];
+    let text = cleared("n4", &responses);
     assert_eq!(text.lines().count(), 3);
     assert!(
         text.contains("n1: cleared 2 kinds of recorded misbehaviour (blame) against n4")

@@ -52,10 +52,10 @@ mod tests {
     #[test]
     fn one_false_clock_blocks_no_change() {
         let (now, skew) = (Timestamp::from_seconds(1000).unwrap(), Span::from_seconds(1));
-        let objects = |clocks: [u64; 4]| {
+        let blocks_change = |clocks: [u64; 4]| {
             describe_clock_disagreement((now, now), &clocks.map(|it| it * 1000), skew, 1).is_some()
         };
-        assert!(!objects([0, 995, 1000, 1005]));
-        assert!(objects([1900, 1900, 1900, 1000]) && objects([100, 100, 1000, 1000]));
+        assert!(!blocks_change([0, 995, 1000, 1005]));
+        assert!(blocks_change([1900, 1900, 1900, 1000]) && blocks_change([100, 100, 1000, 1000]));
     }
 }

@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn pending_mails_wait_long_only_without_closings() {
-        let size = |has_closings| {
+        let inputs = |has_closings| {
             let newcomers = vec!["n5".to_owned()];
             CostInputs {
                 current_leaves: 400_000,
@@ -129,7 +129,7 @@ mod tests {
                 hands_over_by_closings: has_closings,
             }
         };
-        let [claims, closings] = [false, true].map(|has_closings| lines(&size(has_closings)).join("\n"));
+        let [claims, closings] = [false, true].map(|has_closings| lines(&inputs(has_closings)).join("\n"));
         assert!(claims.contains("IDs of 1000000 exchanges, 160 MB") && claims.contains("upgrade finish"));
         assert!(closings.contains("regardless of how many are stored") && !closings.contains("the state of"));
         assert!(closings.contains("400000 verdicts in place") && !closings.contains("merges"), "{closings}");
@@ -141,7 +141,7 @@ mod tests {
         let merged =
             |epochs: u64| surplus_ledger_size((1..=epochs).rev().map(|epoch| epoch * 10_000).collect());
         assert_eq!([16, 17, 20].map(merged), [0, 10_000, 40_000]);
-        let size = CostInputs {
+        let inputs = CostInputs {
             current_leaves: 1,
             earlier_verdicts: 1,
             merged_verdicts: 10_000,
@@ -149,6 +149,6 @@ mod tests {
             newcomers: Vec::new(),
             hands_over_by_closings: true,
         };
-        assert!(lines(&size).join("\n").contains("temporarily takes up to 16 MB"));
+        assert!(lines(&inputs).join("\n").contains("temporarily takes up to 16 MB"));
     }
 }

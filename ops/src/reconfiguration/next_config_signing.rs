@@ -283,8 +283,8 @@ mod tests {
 
     #[test]
     fn one_false_start_delays_no_recovery() {
-        for lie in [0, u64::MAX] {
-            assert_eq!(common_start(vec![7000, lie, 5000, 6000], 1, 1000).unwrap().0, 7000);
+        for false_start in [0, u64::MAX] {
+            assert_eq!(common_start(vec![7000, false_start, 5000, 6000], 1, 1000).unwrap().0, 7000);
         }
     }
 }

@@ -253,18 +253,18 @@ mod tests {
 
     #[test]
     fn one_wrong_clock_warns_and_two_refuse() {
-        let judged = |one, two| {
+        let evaluate = |one, two| {
             evaluate_clocks(
                 &[("n1", one), ("n2", two), ("n3", Right), ("n4", Right)],
                 Quorum::new(4, 1).unwrap(),
             )
         };
-        assert!(judged(Right, Right).notes.is_empty());
+        assert!(evaluate(Right, Right).notes.is_empty());
         let wrong = ClockState::Wrong { server_time: Timestamp::MAX, local_time: Timestamp::EPOCH };
         for clock in [wrong, ClockState::HasStoredFutureDate(Timestamp::MAX), ClockState::Unknown] {
-            let one = judged(Right, clock);
-            assert!(one.objection.is_none() && one.notes.len() == 1 && one.notes[0].contains("n2"));
-            assert!(judged(clock, clock).objection.is_some());
+            let result = evaluate(Right, clock);
+            assert!(result.objection.is_none() && result.notes.len() == 1 && result.notes[0].contains("n2"));
+            assert!(evaluate(clock, clock).objection.is_some());
         }
     }
 }

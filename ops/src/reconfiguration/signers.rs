@@ -219,43 +219,43 @@ mod tests {
 
     use super::*;
 
-    fn refusal(stances: [SigningState; 4]) -> Option<String> {
-        let signer = |(number, stance)| Signer {
+    fn refusal(states: [SigningState; 4]) -> Option<String> {
+        let signer = |(number, state)| Signer {
             name: format!("n{number}"),
-            state: stance,
+            state,
             status: None,
             signed_request: None,
         };
         let signers =
-            Signers { members: (1..).zip(stances).map(signer).collect(), quorum: Quorum::new(4, 1).unwrap() };
+            Signers { members: (1..).zip(states).map(signer).collect(), quorum: Quorum::new(4, 1).unwrap() };
         signers.require_quorum(Some(Digest::of(b"own")), 0).err().map(|error| error.to_string())
     }
 
     #[test]
     fn one_unwilling_server_blocks_no_change() {
         let down = SigningState::Unavailable("is down".into());
-        for stance in [Cancelled, Expired, NotBefore(Timestamp::MAX), Signed(Digest::of(b"other")), down] {
-            assert_eq!(refusal([stance.clone(), Willing, Willing, Signed(Digest::of(b"own"))]), None);
-            assert!(refusal([stance.clone(), stance, Willing, Willing]).is_some());
+        for state in [Cancelled, Expired, NotBefore(Timestamp::MAX), Signed(Digest::of(b"other")), down] {
+            assert_eq!(refusal([state.clone(), Willing, Willing, Signed(Digest::of(b"own"))]), None);
+            assert!(refusal([state.clone(), state, Willing, Willing]).is_some());
         }
     }
 
     #[test]
     fn each_refusal_comes_with_advice() {
         let signed = |view: &str| Signed(Digest::of(view.as_bytes()));
-        let half = refusal([Cancelled, Expired, signed("own"), signed("own")]).unwrap();
-        assert!(half.contains("change reinstate") && !half.contains("new change"), "{half}");
+        let advice = refusal([Cancelled, Expired, signed("own"), signed("own")]).unwrap();
+        assert!(advice.contains("change reinstate") && !advice.contains("new change"), "{advice}");
         assert!(refusal([Cancelled, Cancelled, Willing, Willing]).unwrap().contains("propose a new change"));
         let split = refusal(["own", "own", "other", "other"].map(signed)).unwrap();
         assert!(split.contains("disaster recovery") && split.contains("n3 and n4"), "{split}");
         let soon = Timestamp::from_seconds(1000).unwrap();
-        let ahead = refusal([Timestamp::MAX, soon, soon, soon].map(NotBefore)).unwrap();
-        assert!(ahead.contains(&format!("cannot start before {soon}")), "{ahead}");
+        let postponed = refusal([Timestamp::MAX, soon, soon, soon].map(NotBefore)).unwrap();
+        assert!(postponed.contains(&format!("cannot start before {soon}")), "{postponed}");
     }
 
     #[test]
     fn a_change_expires_unless_it_is_reinstated() {
-        let stance = |server_time_millis, is_reinstated| {
+        let state = |server_time_millis, is_reinstated| {
             let mut status = NodeStatus { server_time_millis, ..NodeStatus::default() };
             status.set_share(ShareState::Working);
             let start = CheckStartResponse { is_reinstated, not_before_millis: None };
@@ -266,9 +266,6 @@ mod tests {
                 &start,
             )
         };
-        assert_eq!(
-            [stance(7999, false), stance(8000, false), stance(8000, true)],
-            [Willing, Expired, Willing]
-        );
+        assert_eq!([state(7999, false), state(8000, false), state(8000, true)], [Willing, Expired, Willing]);
     }
 }

@@ -71,20 +71,20 @@ mod tests {
         assert_eq!((unrecoverable(&enough), unrecoverable(&report([None; 4]))), (None, None));
         enough.nodes[0].epoch = Some(7);
         assert!(unrecoverable(&enough).unwrap().contains("unless there is one for n1"));
-        let said = unrecoverable(&report([Current, Stale, Current, Missing].map(Some))).unwrap();
-        assert!(said.contains("but 3 must. The owners of n2, n4 must"), "{said}");
+        let warning = unrecoverable(&report([Current, Stale, Current, Missing].map(Some))).unwrap();
+        assert!(warning.contains("but 3 must. The owners of n2, n4 must"), "{warning}");
     }
 
     #[test]
     fn only_acknowledged_losses_end_a_wait() {
-        let ends = |alarm, until: Option<&str>| {
+        let ends_wait = |alarm, until: Option<&str>| {
             let acknowledged_until = until.map(str::to_owned);
             let alarm =
                 Alarm { alarm: Some(alarm), member: None, text: String::new(), page: "", acknowledged_until };
             let state = ClusterHealth::Degraded;
             has_only_acknowledged_losses(&Report { alarm_details: vec![alarm], state, ..report([None; 4]) })
         };
-        assert!(ends("history-lost", Some("2036")) && ends("proofs-lost", Some("2036")));
-        assert!(!ends("history-lost", None) && !ends("history", Some("2036")));
+        assert!(ends_wait("history-lost", Some("2036")) && ends_wait("proofs-lost", Some("2036")));
+        assert!(!ends_wait("history-lost", None) && !ends_wait("history", Some("2036")));
     }
 }

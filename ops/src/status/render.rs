@@ -209,7 +209,7 @@ mod tests {
         }
     }
 
-    fn well(number: usize) -> MemberStatus {
+    fn healthy_member(number: usize) -> MemberStatus {
         MemberStatus {
             name: format!("n{number}"),
             reached: true,
@@ -224,14 +224,14 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster_prints_one_short_line() {
-        let report = report((1..=4).map(well).collect(), ClusterHealth::Fine, 4);
+        let report = report((1..=4).map(healthy_member).collect(), ClusterHealth::Fine, 4);
         assert_eq!(line(&report), "fine: 4 of 4 ready, 1 more may fail, leader n2");
         assert!(table(&report).contains("2036-11-25   25 % free  yes"), "{}", table(&report));
     }
 
     #[test]
     fn without_a_leader_no_margin_is_promised() {
-        let mut report = report((1..=4).map(well).collect(), ClusterHealth::NoQuorum, 4);
+        let mut report = report((1..=4).map(healthy_member).collect(), ClusterHealth::NoQuorum, 4);
         report.leader = None;
         assert_eq!(line(&report), "no quorum: 4 of 4 ready, waiting for an election, leader none known");
         assert!(!table(&report).contains("may fail"), "{}", table(&report));
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_node_that_is_down_is_seen_in_the_table() {
-        let mut nodes: Vec<MemberStatus> = (1..=3).map(well).collect();
+        let mut nodes: Vec<MemberStatus> = (1..=3).map(healthy_member).collect();
         nodes.push(MemberStatus {
             name: "n4".into(),
             error: Some("refused".into()),
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn the_table_announces_the_next_epoch() {
-        let mut report = report((1..=4).map(well).collect(), ClusterHealth::Fine, 4);
+        let mut report = report((1..=4).map(healthy_member).collect(), ClusterHealth::Fine, 4);
         report.next_epoch_from = Some("2026-11-25T09:00:00Z".into());
         let table = table(&report);
         assert!(

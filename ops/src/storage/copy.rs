@@ -99,15 +99,15 @@ mod tests {
     fn a_copy_has_databases_and_no_secrets() {
         let root = tempfile::tempdir().unwrap();
         let [data, out] = ["data", "out"].map(|name| root.path().join(name));
-        let wanted = [
+        let database_files = [
             "history/000004.log",
             "epochs/1/data/witness.damaged/000012.sst",
             "ledger-2/MANIFEST-000005",
             "history/epoch-2/node.json",
         ];
-        let others =
+        let other_files =
             ["lock", "epochs/1/share.toml", "ceremony/state", "archive-server/share.toml", "log/CURRENT"];
-        for name in wanted.iter().chain(&others) {
+        for name in database_files.iter().chain(&other_files) {
             fs::create_dir_all(data.join(name).parent().unwrap()).unwrap();
             fs::write(data.join(name), "x").unwrap();
         }
@@ -117,7 +117,7 @@ mod tests {
         assert!(refusal().contains("stop it first") && !out.exists());
         server.unlock().unwrap();
         assert_eq!(copy_databases(&data, &out).unwrap().bytes, 4);
-        assert!(wanted.iter().all(|name| out.join(name).exists()));
+        assert!(database_files.iter().all(|name| out.join(name).exists()));
         assert!(refusal().contains("already exists"));
     }
 }

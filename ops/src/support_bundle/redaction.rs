@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_quoted_begin_marker_does_not_hide_later_lines() {
-        let check = |subject: &str, found: String| doctor::Finding {
+        let finding = |subject: &str, found: String| doctor::Finding {
             check: "trust file",
             subject: subject.into(),
             level: doctor::Severity::Failure,
@@ -214,15 +214,21 @@ mod tests {
             advice: "put the right one to /etc/fairpost/n1/cluster.trust".into(),
         };
         let card = armor::encode(armor::CARD, b"card");
-        let wrong = ["", &card].map(|text| armor::decode(armor::TRUST, text).unwrap_err().to_string());
-        let [nothing, other] = &wrong;
-        assert!(nothing.contains(PEM_BEGIN) && other.ends_with("-----BEGIN FAIRPOST CARD-----"), "{wrong:?}");
-        let checks =
-            vec![check("n1", nothing.clone()), check("n2", other.clone()), check("n3", "none".into())];
+        let errors = ["", &card].map(|text| armor::decode(armor::TRUST, text).unwrap_err().to_string());
+        let [missing, wrong_kind] = &errors;
+        assert!(
+            missing.contains(PEM_BEGIN) && wrong_kind.ends_with("-----BEGIN FAIRPOST CARD-----"),
+            "{errors:?}"
+        );
+        let checks = vec![
+            finding("n1", missing.clone()),
+            finding("n2", wrong_kind.clone()),
+            finding("n3", "none".into()),
+        ];
         let report = doctor::Report { version: 1, worst: doctor::Severity::Failure, checks };
         let json = serde_json::to_string_pretty(&report).unwrap();
         assert_eq!(RedactionRules::default().redact(&json), json);
-        let log = format!("12:00:01 ERROR {other}\n12:00:02 INFO ready\n12:00:03 INFO stopped\n");
+        let log = format!("12:00:01 ERROR {wrong_kind}\n12:00:02 INFO ready\n12:00:03 INFO stopped\n");
         assert_eq!(RedactionRules::default().redact(&log), log);
     }
 
@@ -230,37 +236,37 @@ mod tests {
     fn a_key_that_is_cut_off_is_replaced_too() {
         let (line, end) = ("Xx+/".repeat(16), "-----END PRIVATE KEY-----");
         let begin = "-----BEGIN PRIVATE KEY-----";
-        let clean = |text: &str| RedactionRules::default().redact(text);
-        assert_eq!(clean(&format!("{begin}\n{line}\nxxxx")), format!("{begin}\n[secret]\n[secret]"));
+        let redact = |text: &str| RedactionRules::default().redact(text);
+        assert_eq!(redact(&format!("{begin}\n{line}\nxxxx")), format!("{begin}\n[secret]\n[secret]"));
         let header = "Proc-Type: 4,ENCRYPTED\n\n";
         assert_eq!(
-            clean(&format!("{begin}\n{header}{line}\n12:00 INFO ready")),
+            redact(&format!("{begin}\n{header}{line}\n12:00 INFO ready")),
             format!("{begin}\n{header}[secret]\n12:00 INFO ready")
         );
-        // In a log each line may have others before it, and in JSON all are one.
+        // In a log, each line of the key may have a prefix. In JSON, the key is a single line.
         let log =
             format!("12:00 n1: {begin}\n12:00 n1: {line}\n12:00 n1: xx==\n12:00 n1: {end}\n12:00 n1: ready");
-        assert_eq!(clean(&log), "[PEM block]\n12:00 n1: ready");
+        assert_eq!(redact(&log), "[PEM block]\n12:00 n1: ready");
         let json =
             serde_json::json!({ "said": format!("{begin}\n{line}\n{end}\n"), "then": "more" }).to_string();
-        assert_eq!(clean(&json), json.replace(&line, "[secret]"));
-        // Where something stands behind each line, what is no part of the key stays, other programs' lines among them,
-        // too.
-        let around: [fn(&str) -> String; 4] = [
+        assert_eq!(redact(&json), json.replace(&line, "[secret]"));
+        // If each line has a suffix, only the key's characters are redacted. Other programs' lines in between stay.
+        let wrappers: [fn(&str) -> String; 4] = [
             |line| serde_json::json!({ "log": format!("{line}\n"), "stream": "stderr" }).to_string(),
             |line| format!("{line}\u{1b}[0m"),
             |line| format!("time=1 msg=\"{line}\""),
             |line| format!("  - '{line}',"),
         ];
-        let other =
+        let other_line =
             format!("exchange {} is in /var/lib/private/fairpost/cluster/data/ledger", "7f".repeat(32));
-        for around in around {
-            let torn = [around(begin), other.clone(), around(&line), around(end), other.clone()].join("\n");
-            assert_eq!(clean(&torn), torn.replace(&line, "[secret]"));
+        for wrap in wrappers {
+            let interleaved =
+                [wrap(begin), other_line.clone(), wrap(&line), wrap(end), other_line.clone()].join("\n");
+            assert_eq!(redact(&interleaved), interleaved.replace(&line, "[secret]"));
         }
-        // Of a log the end is taken, which may begin within a key.
+        // A bundle takes a log's tail, which may begin within a key.
         assert_eq!(
-            clean(&format!("{line}\nxx==\n{end}\nready")),
+            redact(&format!("{line}\nxx==\n{end}\nready")),
             format!("[secret]\n[secret]\n{end}\nready")
         );
     }

@@ -22,7 +22,7 @@ fn arbitrary_configuration_and_trust_files_cause_no_panic() {
         Target::new("ops-trust", move |bytes| {
             let path = trusts.path().join("cluster.trust");
             fs::write(&path, bytes).unwrap();
-            // What a valid one is made of has targets of its own; here it is the file that counts.
+            // The trust file's content has its own fuzz targets; this one covers reading the file.
             read_trust(&path).map(drop)
         })
         .places(&["cluster.trust"]),

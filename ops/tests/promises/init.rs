@@ -15,7 +15,7 @@ use fairpost_ops::{bootstrap_proposal, node, settings};
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::Span;
 
-fn run(options: &Options) -> Result<init::CreatedCluster, Error> {
+fn run_init(options: &Options) -> Result<init::CreatedCluster, Error> {
     init::run(options, operator::now())
 }
 
@@ -35,8 +35,16 @@ fn snapshot(folder: &Path) -> BTreeMap<PathBuf, (u32, Vec<u8>)> {
     files
 }
 
-fn command(arguments: &[&str]) -> Output {
+fn fairpostctl(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_fairpostctl")).args(arguments).output().unwrap()
+}
+
+/// Asserts the exit code of `fairpostctl`. Returns its standard output and its standard error.
+#[track_caller]
+fn expect_exit(arguments: &[&str], code: i32) -> (String, String) {
+    let output = fairpostctl(arguments);
+    assert_eq!(output.status.code(), Some(code), "{arguments:?}: {}", stderr(&output));
+    (String::from_utf8(output.stdout.clone()).unwrap(), stderr(&output))
 }
 
 fn stderr(output: &Output) -> String {
@@ -46,8 +54,8 @@ fn stderr(output: &Output) -> String {
 #[test]
 fn init_creates_all_files_and_keeps_secrets_private() {
     let folder = tempfile::tempdir().unwrap();
-    let made = run(&Options::new(folder.path())).unwrap();
-    assert_eq!((made.quorum.n(), made.quorum.f(), made.quorum.q()), (4, 1, 3));
+    let cluster = run_init(&Options::new(folder.path())).unwrap();
+    assert_eq!((cluster.quorum.n(), cluster.quorum.f(), cluster.quorum.q()), (4, 1, 3));
 
     let files = snapshot(folder.path());
     let mode = |name: &str| files.get(&folder.path().join(name)).unwrap_or_else(|| panic!("no {name}")).0;
@@ -62,7 +70,7 @@ fn init_creates_all_files_and_keeps_secrets_private() {
             assert!(files.contains_key(&folder.path().join(node).join(public)), "{node}/{public}");
         }
     }
-    // No share and no key: the nodes make these themselves.
+    // There is no key share and no cluster key before the key ceremony.
     assert!(files.contains_key(&folder.path().join("cluster.proposal")));
     assert!(files.contains_key(&folder.path().join("ca/ca.crt")));
     assert_eq!(files.len(), 3 + 1 + 4 * 4, "{:?}", files.keys());
@@ -72,11 +80,11 @@ fn init_creates_all_files_and_keeps_secrets_private() {
 fn names_keep_the_nodes_order_and_the_proposal_is_approved() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options { nodes: 11, ..Options::new(folder.path()) };
-    let made = run(&options).unwrap();
-    let proposal = agreed(folder.path());
+    let cluster = run_init(&options).unwrap();
+    let proposal = read_proposal(folder.path());
     assert_eq!((proposal.members().len(), proposal.quorum().f()), (11, 3));
-    assert_eq!(proposal.digest(), made.proposal);
-    for (member, node) in proposal.members().iter().zip(&made.nodes) {
+    assert_eq!(proposal.digest(), cluster.proposal);
+    for (member, node) in proposal.members().iter().zip(&cluster.nodes) {
         assert_eq!(member.name, node.name);
         let card = node::read_card(&folder.path().join(&node.name).join("node.card")).unwrap();
         assert_eq!((card.identity, card.address), (member.identity, member.address.clone()));
@@ -87,8 +95,8 @@ fn names_keep_the_nodes_order_and_the_proposal_is_approved() {
 fn each_node_has_its_own_ports_and_the_operator_is_in_the_view() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options { base_port: 9000, ..Options::new(folder.path()) };
-    run(&options).unwrap();
-    let proposal = agreed(folder.path());
+    run_init(&options).unwrap();
+    let proposal = read_proposal(folder.path());
     for (number, member) in (1..).zip(proposal.members()) {
         let config = Config::load(&folder.path().join(&member.name).join("fairpostd.toml")).unwrap();
         assert_eq!(config.listen.to_string(), member.address);
@@ -107,7 +115,7 @@ fn each_node_has_its_own_ports_and_the_operator_is_in_the_view() {
 #[test]
 fn a_generated_configuration_has_only_non_default_values() {
     let folder = tempfile::tempdir().unwrap();
-    run(&Options::new(folder.path())).unwrap();
+    run_init(&Options::new(folder.path())).unwrap();
     let text = fs::read_to_string(folder.path().join("n2/fairpostd.toml")).unwrap();
     let keys: Vec<&str> =
         text.lines().filter_map(|line| line.split_once(" = ").map(|(key, _)| key)).collect();
@@ -120,21 +128,21 @@ fn the_rules_are_in_the_view() {
     let mut options = Options::new(folder.path());
     options.parameters.skew = Span::from_millis(2_000);
     options.parameters.shortest_lifetime = Span::from_seconds(5);
-    run(&options).unwrap();
-    assert_eq!(agreed(folder.path()).draft().parameters, options.parameters);
+    run_init(&options).unwrap();
+    assert_eq!(read_proposal(folder.path()).draft().parameters, options.parameters);
 }
 
 #[test]
 fn a_second_init_is_refused_and_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    run(&Options::new(folder.path())).unwrap();
+    run_init(&Options::new(folder.path())).unwrap();
     let before = snapshot(folder.path());
-    let error = run(&Options::new(folder.path())).unwrap_err();
+    let error = run_init(&Options::new(folder.path())).unwrap_err();
     assert!(matches!(error, Error::NotEmpty { .. }), "{error}");
     assert_eq!(snapshot(folder.path()), before);
 
     let arguments = ["init", "--dir", &folder.path().display().to_string()];
-    let output = command(&arguments);
+    let output = fairpostctl(&arguments);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains("is not empty"), "{}", stderr(&output));
     assert_eq!(snapshot(folder.path()), before);
@@ -144,12 +152,12 @@ fn a_second_init_is_refused_and_changes_nothing() {
 fn a_failed_init_leaves_nothing_behind() {
     let parent = tempfile::tempdir().unwrap();
     let folder = parent.path().join("deep/cluster");
-    // The name is found wrong only when the proposal is made, after the CA.
+    // The long name is rejected only when the proposal is built, after the CA has been written.
     let options = Options { name: "x".repeat(64), ..Options::new(&folder) };
-    assert!(matches!(run(&options).unwrap_err(), Error::Proposal(_)));
+    assert!(matches!(run_init(&options).unwrap_err(), Error::Proposal(_)));
     assert!(!folder.exists());
     fs::create_dir_all(&folder).unwrap();
-    assert!(run(&options).is_err());
+    assert!(run_init(&options).is_err());
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
 }
 
@@ -157,10 +165,10 @@ fn a_failed_init_leaves_nothing_behind() {
 fn too_few_nodes_for_the_faults_says_how_many_it_takes() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options { nodes: 6, faults: Some(2), ..Options::new(folder.path()) };
-    let error = run(&options).unwrap_err().to_string();
+    let error = run_init(&options).unwrap_err().to_string();
     assert_eq!(error, "6 servers can't tolerate 2 compromised ones: that requires at least 7");
     for nodes in [0, 65] {
-        assert!(matches!(run(&Options { nodes, ..options.clone() }), Err(Error::Quorum(_))), "{nodes}");
+        assert!(matches!(run_init(&Options { nodes, ..options.clone() }), Err(Error::Quorum(_))), "{nodes}");
     }
 }
 
@@ -168,16 +176,16 @@ fn too_few_nodes_for_the_faults_says_how_many_it_takes() {
 fn ports_beyond_the_last_one_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let options = |base_port| Options { base_port, ..Options::new(folder.path()) };
-    let error = run(&options(65_432)).unwrap_err().to_string();
+    let error = run_init(&options(65_432)).unwrap_err().to_string();
     assert_eq!(error, "4 servers from base port 65432 need ports up to 65536, but the highest port is 65535");
-    assert!(run(&options(65_431)).is_ok());
+    assert!(run_init(&options(65_431)).is_ok());
 }
 
 #[test]
 fn an_address_nobody_can_connect_to_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let options = Options { host: "0.0.0.0".parse().unwrap(), ..Options::new(folder.path()) };
-    assert!(matches!(run(&options), Err(Error::Host { .. })));
+    assert!(matches!(run_init(&options), Err(Error::Host { .. })));
 }
 
 #[test]
@@ -185,29 +193,26 @@ fn each_node_may_have_an_address_of_its_own() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().join("spread").display().to_string();
     let hosts = "10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4";
-    let output = command(&["init", "--dir", &dir, "--hosts", hosts, "--base-port", "7000"]);
-    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
-    let proposal = agreed(&folder.path().join("spread"));
+    expect_exit(&["init", "--dir", &dir, "--hosts", hosts, "--base-port", "7000"], 0);
+    let proposal = read_proposal(&folder.path().join("spread"));
     let addresses: Vec<&str> = proposal.members().iter().map(|member| &*member.address).collect();
     assert_eq!(addresses, ["10.0.0.1:7001", "10.0.0.2:7002", "10.0.0.3:7003", "10.0.0.4:7004"]);
 
     let options = Options { hosts: vec!["10.0.0.1".parse().unwrap()], ..Options::new(folder.path()) };
-    assert!(matches!(run(&options), Err(Error::Hosts { expected: 4, found: 1 })));
+    assert!(matches!(run_init(&options), Err(Error::Hosts { expected: 4, found: 1 })));
     let nowhere = ["10.0.0.1", "10.0.0.2", "0.0.0.0", "10.0.0.4"].map(|host| host.parse().unwrap());
     let options = Options { hosts: nowhere.to_vec(), ..Options::new(folder.path()) };
-    assert!(matches!(run(&options), Err(Error::Host { .. })));
+    assert!(matches!(run_init(&options), Err(Error::Host { .. })));
 }
 
 #[test]
 fn init_warns_if_the_cluster_is_only_crash_tolerant() {
     let folder = tempfile::tempdir().unwrap();
     let target = folder.path().join("three");
-    let output = command(&["init", "--nodes", "3", "--dir", &target.display().to_string()]);
-    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
-    let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.contains("crash-tolerant only") && said.contains("at least 4 servers"), "{said}");
+    let (stdout, _) = expect_exit(&["init", "--nodes", "3", "--dir", &target.display().to_string()], 0);
+    assert!(stdout.contains("crash-tolerant only") && stdout.contains("at least 4 servers"), "{stdout}");
     for next in ["fairpostd run --config", "fairpostctl key ceremony --dir", "fairpostctl status --dir"] {
-        assert!(said.contains(next), "{next}: {said}");
+        assert!(stdout.contains(next), "{next}: {stdout}");
     }
 }
 
@@ -225,34 +230,32 @@ fn wrong_usage_ends_with_64_and_help_with_0() {
         &["init", "--dir", &dir, "--shortest-lifetime-s", "10", "--longest-lifetime-s", "9"],
         &["status"],
     ] {
-        let output = command(arguments);
-        assert_eq!(output.status.code(), Some(64), "{arguments:?}: {}", stderr(&output));
+        expect_exit(arguments, 64);
     }
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
-    assert_eq!(command(&["status", "--help"]).status.code(), Some(0));
-    assert_eq!(command(&["--version"]).status.code(), Some(0));
+    assert_eq!(fairpostctl(&["status", "--help"]).status.code(), Some(0));
+    assert_eq!(fairpostctl(&["--version"]).status.code(), Some(0));
 }
 
 #[test]
 fn an_unreachable_cluster_exits_with_75() {
     let folder = tempfile::tempdir().unwrap();
-    // A port that was free a moment ago; nodes are not started, so whoever takes it is not a member.
+    // No server is started, so nothing on this port answers as a member.
     let dir = folder.path().join("cluster");
     let options = Options { nodes: 1, base_port: 39_000, ..Options::new(&dir) };
-    run(&options).unwrap();
-    let output = command(&["key", "ceremony", "--timeout", "1", "--dir", &dir.display().to_string()]);
-    assert_eq!(output.status.code(), Some(75), "{}", stderr(&output));
-    assert!(stderr(&output).contains("n1 does not answer"), "{}", stderr(&output));
+    run_init(&options).unwrap();
+    let (_, message) =
+        expect_exit(&["key", "ceremony", "--timeout", "1", "--dir", &dir.display().to_string()], 75);
+    assert!(message.contains("n1 does not answer"), "{message}");
     assert!(!dir.join("cluster.trust").exists());
-    let output = command(&["status", "-o", "json", "--dir", &dir.display().to_string()]);
-    assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
-    assert!(stderr(&output).contains("cluster.trust"), "{}", stderr(&output));
+    let (_, message) = expect_exit(&["status", "-o", "json", "--dir", &dir.display().to_string()], 1);
+    assert!(message.contains("cluster.trust"), "{message}");
 }
 
 #[test]
 fn before_the_key_ceremony_every_command_says_that_it_is_next() {
     let folder = tempfile::tempdir().unwrap();
-    run(&Options::new(folder.path())).unwrap();
+    run_init(&Options::new(folder.path())).unwrap();
     let dir = folder.path().display().to_string();
     let next = format!("run `fairpostctl key ceremony --dir {dir}`");
     let verbs = [
@@ -269,19 +272,18 @@ fn before_the_key_ceremony_every_command_says_that_it_is_next() {
     ];
     for verb in verbs {
         let arguments: Vec<&str> = verb.split(' ').chain(["--dir", &dir]).collect();
-        let output = command(&arguments);
-        assert_eq!(output.status.code(), Some(1), "{verb}: {}", stderr(&output));
-        assert!(stderr(&output).contains(&next), "{verb}: {}", stderr(&output));
+        let (_, message) = expect_exit(&arguments, 1);
+        assert!(message.contains(&next), "{verb}: {message}");
     }
-    // A name that is misspelt is another matter.
-    let output = command(&["health", "--dir", &dir, "--cluster", &format!("{dir}/cluster.turst")]);
+    // A misspelt file name does not get this advice.
+    let output = fairpostctl(&["health", "--dir", &dir, "--cluster", &format!("{dir}/cluster.turst")]);
     assert!(!stderr(&output).contains("key ceremony"), "{}", stderr(&output));
 }
 
 #[test]
 #[ignore = "needs user namespaces"]
 fn a_command_ends_while_a_name_is_still_looked_up() {
-    // Whoever looks a name up reads /etc/hosts first, and here waits for somebody who writes to it.
+    // A name lookup reads /etc/hosts first, and blocks here because that is a FIFO without a writer.
     const SCRIPT: &str = r#"
         "$0" node init --dir n1 --name n1 --address n1.example.org:7400 > n1.card
         "$0" operator new --out ada.key > ada.pub
@@ -305,10 +307,9 @@ fn a_command_ends_while_a_name_is_still_looked_up() {
 #[test]
 fn a_configuration_with_another_nodes_keys_does_not_pass() {
     let folder = tempfile::tempdir().unwrap();
-    run(&Options::new(folder.path())).unwrap();
+    run_init(&Options::new(folder.path())).unwrap();
     let config = folder.path().join("n1/fairpostd.toml");
-    let output = command(&["config", "validate", "--config", &config.display().to_string()]);
-    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
+    expect_exit(&["config", "validate", "--config", &config.display().to_string()], 0);
 
     fs::copy(folder.path().join("n2/tls.pem"), folder.path().join("n1/tls.pem")).unwrap();
     assert!(matches!(settings::validate(&config), Err(settings::Error::Binding { .. })));
@@ -321,26 +322,26 @@ fn a_flag_overrides_its_environment_variable() {
     const EXPORTED: [(&str, &str); 2] =
         [("FAIRPOSTCTL_CLUSTER", "/exported/trust"), ("FAIRPOSTCTL_OPERATOR", "/exported/key")];
     let folder = tempfile::tempdir().unwrap();
-    run(&Options::new(folder.path())).unwrap();
-    let (own, config) = (folder.path().display().to_string(), folder.path().join("n1/fairpostd.toml"));
+    run_init(&Options::new(folder.path())).unwrap();
+    let (own_dir, config) = (folder.path().display().to_string(), folder.path().join("n1/fairpostd.toml"));
     let config = config.display().to_string();
-    // Each fails with the first file that it looks for.
+    // Each command fails, and names the first file that it looks for.
     let cases: [(&[&str], &str); 6] = [
         (&["health"], "/exported/trust"),
         (&["health", "--operator", "/given/key"], "/exported/trust"),
         (&["health", "--cluster", "/given/trust"], "/given/trust"),
         (&["audit", "--dir", "/given"], "/given/cluster.trust"),
         (&["share", "close", "--dir", "/given", "--member", "n2"], "/given/cluster.trust"),
-        (&["share", "close", "--config", &config], &own),
+        (&["share", "close", "--config", &config], &own_dir),
     ];
     for (arguments, expected) in cases {
         let mut process = Command::new(env!("CARGO_BIN_EXE_fairpostctl"));
         let output = process.args(arguments).env_remove("FAIRPOSTCTL_DIR").envs(EXPORTED).output().unwrap();
-        let said = stderr(&output);
-        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {said}");
-        assert!(said.contains(expected), "{arguments:?}: {said}");
+        let message = stderr(&output);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {message}");
+        assert!(message.contains(expected), "{arguments:?}: {message}");
     }
-    let help = String::from_utf8(command(&["health", "--help"]).stdout).unwrap();
+    let help = String::from_utf8(fairpostctl(&["health", "--help"]).stdout).unwrap();
     for variable in ["FAIRPOSTCTL_DIR", "FAIRPOSTCTL_CLUSTER", "FAIRPOSTCTL_OPERATOR"] {
         assert!(help.contains(variable), "{help}");
     }
@@ -349,14 +350,13 @@ fn a_flag_overrides_its_environment_variable() {
 #[test]
 fn an_invisible_systemd_credential_blocks_no_command() {
     let folder = tempfile::tempdir().unwrap();
-    run(&Options::new(folder.path())).unwrap();
+    run_init(&Options::new(folder.path())).unwrap();
     let config = folder.path().join("n1/fairpostd.toml");
     let text = fs::read_to_string(&config).unwrap();
     fs::write(&config, text + "passphrase = \"credential:passphrase\"\n").unwrap();
     let config = config.display().to_string();
     for verb in ["show", "validate"] {
-        let output = command(&["config", verb, "--config", &config]);
-        assert_eq!(output.status.code(), Some(0), "{verb}: {}", stderr(&output));
+        expect_exit(&["config", verb, "--config", &config], 0);
     }
 }
 
@@ -364,68 +364,62 @@ fn an_invisible_systemd_credential_blocks_no_command() {
 fn servers_that_never_met_become_a_proposal_that_two_operators_approve() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
-    let output = |arguments: &[&str], code: i32| {
-        let output = command(arguments);
-        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {}", stderr(&output));
-        (output.stdout.clone(), stderr(&output))
-    };
-    let mut new: Vec<String> =
+    let mut proposal_arguments: Vec<String> =
         ["proposal", "new", "--name", "post", "--agreeing", "2"].map(Into::into).to_vec();
     for number in 1..=4 {
         let (name, address) = (format!("n{number}"), format!("n{number}.example.org:7400"));
         let arguments = ["node", "init", "--dir", &path(&name), "--name", &name, "--address", &address];
-        let (card, _) = output(&arguments, 0);
+        let (card, _) = expect_exit(&arguments, 0);
         fs::write(path(&format!("{name}.card")), card).unwrap();
-        new.extend(["--card".into(), path(&format!("{name}.card"))]);
+        proposal_arguments.extend(["--card".into(), path(&format!("{name}.card"))]);
         let before = snapshot(&folder.path().join(&name));
-        output(&arguments, 1);
+        expect_exit(&arguments, 1);
         assert_eq!(snapshot(&folder.path().join(&name)), before);
     }
     for name in ["ada", "ben", "eve"] {
-        let (key, _) = output(&["operator", "new", "--out", &path(&format!("{name}.key"))], 0);
+        let (key, _) = expect_exit(&["operator", "new", "--out", &path(&format!("{name}.key"))], 0);
         fs::write(path(&format!("{name}.pub")), key).unwrap();
-        output(&["operator", "new", "--out", &path(&format!("{name}.key"))], 1);
+        expect_exit(&["operator", "new", "--out", &path(&format!("{name}.key"))], 1);
     }
-    output(&["ca", "init", "--dir", &path("ca")], 0);
-    new.extend(["--operator", &path("ada.pub"), "--operator", &path("ben.pub")].map(Into::into));
-    new.extend(["--anchor", &path("ca/ca.crt")].map(Into::into));
-    let arguments: Vec<&str> = new.iter().map(String::as_str).collect();
-    let (proposal, _) = output(&arguments, 0);
+    expect_exit(&["ca", "init", "--dir", &path("ca")], 0);
+    proposal_arguments
+        .extend(["--operator", &path("ada.pub"), "--operator", &path("ben.pub")].map(Into::into));
+    proposal_arguments.extend(["--anchor", &path("ca/ca.crt")].map(Into::into));
+    let arguments: Vec<&str> = proposal_arguments.iter().map(String::as_str).collect();
+    let (proposal, _) = expect_exit(&arguments, 0);
     for copy in ["ada.proposal", "ben.proposal"] {
         fs::write(path(copy), &proposal).unwrap();
     }
-    output(&["proposal", "approve", "--operator", &path("ada.key"), &path("ada.proposal")], 0);
+    expect_exit(&["proposal", "approve", "--operator", &path("ada.key"), &path("ada.proposal")], 0);
     let (_, problem) =
-        output(&["proposal", "approve", "--operator", &path("eve.key"), &path("ada.proposal")], 1);
+        expect_exit(&["proposal", "approve", "--operator", &path("eve.key"), &path("ada.proposal")], 1);
     assert!(problem.contains("none of the 2 operators listed in the cluster proposal"), "{problem}");
-    // One of the two that it takes is not enough to begin.
-    let ceremony = |proposal: &str| {
+    // One of the two required approvals does not start the ceremony.
+    let ceremony = |proposal: &str, code| {
         let (proposal, key, out) = (path(proposal), path("ada.key"), path("cluster.trust"));
         let arguments =
             ["key", "ceremony", "--proposal", &proposal, "--operator", &key, "--out", &out, "--timeout", "1"];
-        let output = command(&arguments);
-        (output.status.code(), stderr(&output))
+        expect_exit(&arguments, code)
     };
-    let (code, problem) = ceremony("ada.proposal");
-    assert_eq!(code, Some(1));
+    let (_, problem) = ceremony("ada.proposal", 1);
     assert!(problem.contains("1 of the proposal's operators approved it, but 2"), "{problem}");
-    output(&["proposal", "approve", "--operator", &path("ben.key"), &path("ben.proposal")], 0);
-    let (merged, _) = output(&["proposal", "merge", &path("ada.proposal"), &path("ben.proposal")], 0);
+    expect_exit(&["proposal", "approve", "--operator", &path("ben.key"), &path("ben.proposal")], 0);
+    let (merged, _) = expect_exit(&["proposal", "merge", &path("ada.proposal"), &path("ben.proposal")], 0);
     fs::write(path("cluster.proposal"), merged).unwrap();
-    let (shown, _) = output(&["proposal", "show", &path("cluster.proposal")], 0);
-    let shown = String::from_utf8(shown).unwrap();
-    assert!(shown.contains("2 of 2 required: a key ceremony can begin"), "{shown}");
-    assert!(shown.contains("n3.example.org:7400"), "{shown}");
-    assert_eq!(ceremony("cluster.proposal").0, Some(75), "nobody runs");
-    // A card that somebody else signed for this key.
+    let (summary, _) = expect_exit(&["proposal", "show", &path("cluster.proposal")], 0);
+    assert!(summary.contains("2 of 2 required: a key ceremony can begin"), "{summary}");
+    assert!(summary.contains("n3.example.org:7400"), "{summary}");
+    // Now the approvals suffice, but no server is running.
+    ceremony("cluster.proposal", 75);
+    // A card with one changed character is rejected.
     let mut card = fs::read_to_string(path("n1.card")).unwrap();
     let middle = card.len() / 2;
     card.replace_range(middle..=middle, if card[middle..].starts_with('A') { "B" } else { "A" });
     fs::write(path("n1.card"), card).unwrap();
-    output(&arguments, 1);
+    expect_exit(&arguments, 1);
 }
 
-fn agreed(folder: &Path) -> Proposal {
+fn read_proposal(folder: &Path) -> Proposal {
     bootstrap_proposal::read(&folder.join("cluster.proposal")).unwrap().agreed().unwrap().clone()
 }
 
@@ -434,12 +428,12 @@ fn agreed(folder: &Path) -> Proposal {
 fn an_authority_is_bound_to_named_domains() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display().to_string();
-    let refused = command(&["ca", "init", "--dir", &dir, "--domain", "anna@example.org"]);
-    assert!(refused.status.code() == Some(64) && stderr(&refused).contains("a mail domain"), "{refused:?}");
-    let made = command(&["ca", "init", "--dir", &dir, "--domain", "Example.ORG", "--domain", ".example.net"]);
-    assert!(made.status.success(), "{made:?}");
-    let shown = ["x509", "-noout", "-ext", "nameConstraints", "-in", &format!("{dir}/ca.crt")];
-    let shown = String::from_utf8(Command::new("openssl").args(shown).output().unwrap().stdout).unwrap();
-    let words: Vec<_> = shown.split_whitespace().skip(3).collect();
+    let (_, message) = expect_exit(&["ca", "init", "--dir", &dir, "--domain", "anna@example.org"], 64);
+    assert!(message.contains("a mail domain"), "{message}");
+    expect_exit(&["ca", "init", "--dir", &dir, "--domain", "Example.ORG", "--domain", ".example.net"], 0);
+    let arguments = ["x509", "-noout", "-ext", "nameConstraints", "-in", &format!("{dir}/ca.crt")];
+    let extension =
+        String::from_utf8(Command::new("openssl").args(arguments).output().unwrap().stdout).unwrap();
+    let words: Vec<_> = extension.split_whitespace().skip(3).collect();
     assert_eq!(words, ["critical", "Permitted:", "email:example.org", "email:.example.net"]);
 }

@@ -8,8 +8,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::process::Command;
 
-/// Runs `fairpostctl` in this directory; gives its standard output, or its standard error if it fails.
-fn run(directory: &Path, line: &str, variables: &[(&str, &str)]) -> Result<String, String> {
+/// Runs `fairpostctl` in this directory. Returns its standard output, or its standard error if it fails.
+fn fairpostctl(directory: &Path, line: &str, variables: &[(&str, &str)]) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairpostctl"));
     let output = command
         .args(line.split(' '))
@@ -25,7 +25,7 @@ fn run(directory: &Path, line: &str, variables: &[(&str, &str)]) -> Result<Strin
 fn node_init_takes_a_volume_and_both_families() {
     let volume = tempfile::tempdir().unwrap();
     fs::create_dir(volume.path().join("lost+found")).unwrap();
-    let init = || run(volume.path(), "node init --dir . --name n6 --address [::1]:26206", &[]);
+    let init = || fairpostctl(volume.path(), "node init --dir . --name n6 --address [::1]:26206", &[]);
     init().unwrap();
     let config = fs::read_to_string(volume.path().join("fairpostd.toml")).unwrap();
     assert!(config.contains("\nlisten = \"[::]:26206\""), "{config}");
@@ -35,9 +35,10 @@ fn node_init_takes_a_volume_and_both_families() {
 #[test]
 fn service_links_are_ignored_and_typos_are_not() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "init --dir c", &[]).unwrap();
-    let validate =
-        |variables: &[_]| run(directory.path(), "config validate --config c/n1/fairpostd.toml", variables);
+    fairpostctl(directory.path(), "init --dir c", &[]).unwrap();
+    let validate = |variables: &[_]| {
+        fairpostctl(directory.path(), "config validate --config c/n1/fairpostd.toml", variables)
+    };
     let links = [
         ("FAIRPOSTD_PORT", "tcp://127.0.0.1:26004"),
         ("FAIRPOSTD_SERVICE_HOST", "127.0.0.1"),
@@ -50,14 +51,14 @@ fn service_links_are_ignored_and_typos_are_not() {
 #[test]
 fn only_the_named_group_may_share_secrets() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "init --dir c", &[]).unwrap();
+    fairpostctl(directory.path(), "init --dir c", &[]).unwrap();
     let group = fs::metadata(directory.path().join("c/n1/tls.pem")).unwrap().gid();
     let validate = |mode, group: Option<u32>| {
         for file in ["c/n1/identity.key", "c/n1/tls.pem"] {
             fs::set_permissions(directory.path().join(file), Permissions::from_mode(mode)).unwrap();
         }
         let group = group.map(|group| group.to_string()).unwrap_or_default();
-        run(
+        fairpostctl(
             directory.path(),
             "config validate --config c/n1/fairpostd.toml",
             &[("FAIRPOST_SECRETS_GROUP", &group)],
@@ -74,7 +75,7 @@ fn only_the_named_group_may_share_secrets() {
 #[test]
 fn keys_are_read_however_they_were_saved() {
     let directory = tempfile::tempdir().unwrap();
-    run(directory.path(), "init --dir c", &[]).unwrap();
+    fairpostctl(directory.path(), "init --dir c", &[]).unwrap();
     let files = ["operator/operator.key", "n1/identity.key", "n1/tls.pem", "cluster.proposal"];
     let files = files.map(|file| directory.path().join("c").join(file));
     let texts = files.each_ref().map(|file| format!("\u{FEFF}{}", fs::read_to_string(file).unwrap()));
@@ -88,8 +89,8 @@ fn keys_are_read_however_they_were_saved() {
         for (file, text) in files.iter().zip(&texts) {
             fs::write(file, encode(text)).unwrap();
         }
-        run(directory.path(), "config validate --config c/n1/fairpostd.toml", &[]).unwrap();
-        run(directory.path(), "proposal approve --operator c/operator/operator.key c/cluster.proposal", &[])
-            .unwrap();
+        fairpostctl(directory.path(), "config validate --config c/n1/fairpostd.toml", &[]).unwrap();
+        let approve = "proposal approve --operator c/operator/operator.key c/cluster.proposal";
+        fairpostctl(directory.path(), approve, &[]).unwrap();
     }
 }

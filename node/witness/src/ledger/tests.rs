@@ -8,13 +8,16 @@ use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use proptest::prelude::*;
 
+use super::CommandOutcome::{
+    Decided, Invalid, NotRevoked, NotUpgraded, Revoked, TooEarly, TooLate, UnderRevoked, Upgraded,
+};
 use super::*;
 use crate::messages::signer::SignerError;
 use crate::testing::{LIFETIME, LedgerMessages, Memory, World, after};
 
-fn decided(outcome: &CommandOutcome) -> Option<Verdict> {
+fn verdict_of(outcome: &CommandOutcome) -> Option<Verdict> {
     match outcome {
-        CommandOutcome::Decided { verdict, .. } => Some(*verdict),
+        Decided { verdict, .. } => Some(*verdict),
         _ => None,
     }
 }
@@ -26,7 +29,7 @@ fn each_command_records_its_verdict() {
         let mut ledger = Memory::new();
         let time = after(if verdict == Verdict::Expired { LIFETIME + 30 } else { 10 });
         let outcomes = ledger.order(&world, time, &[world.command(number, verdict)]);
-        assert_eq!(outcomes.iter().map(decided).collect::<Vec<_>>(), [Some(verdict)]);
+        assert_eq!(outcomes.iter().map(verdict_of).collect::<Vec<_>>(), [Some(verdict)]);
         let leaf = ledger.blocks[0].leaves[0];
         assert_eq!(
             (leaf.verdict, leaf.time, leaf.evidence.is_none()),
@@ -42,9 +45,9 @@ fn the_first_verdict_stands_and_later_requests_learn_of_it() {
     let all =
         [Verdict::Refused, Verdict::Released, Verdict::Withdrawn].map(|verdict| world.command(1, verdict));
     let outcomes = ledger.order(&world, after(10), &all);
-    assert!(outcomes.iter().all(|outcome| decided(outcome) == Some(Verdict::Refused)));
+    assert!(outcomes.iter().all(|outcome| verdict_of(outcome) == Some(Verdict::Refused)));
     let later = ledger.order(&world, after(5000), &[world.command(1, Verdict::Expired)]);
-    assert!(matches!(later[..], [CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 1 }]));
+    assert!(matches!(later[..], [Decided { verdict: Verdict::Refused, sequence: 1 }]));
     assert_eq!(ledger.state.log.size(), 1);
 }
 
@@ -53,11 +56,11 @@ fn a_receipt_counts_before_the_deadline_and_an_expiry_after_the_grace() {
     let world = World::new();
     let outcome = |time, verdict| Memory::new().order(&world, time, &[world.command(1, verdict)]).remove(0);
     let millisecond_before = Timestamp::from_millis(after(LIFETIME).millis() - 1).unwrap();
-    assert_eq!(decided(&outcome(millisecond_before, Verdict::Released)), Some(Verdict::Released));
-    assert!(matches!(outcome(after(LIFETIME), Verdict::Released), CommandOutcome::TooLate { .. }));
-    assert!(matches!(outcome(after(LIFETIME + 29), Verdict::Expired), CommandOutcome::TooEarly { .. }));
-    assert_eq!(decided(&outcome(after(LIFETIME + 30), Verdict::Expired)), Some(Verdict::Expired));
-    assert_eq!(decided(&outcome(after(LIFETIME + 9), Verdict::Refused)), Some(Verdict::Refused));
+    assert_eq!(verdict_of(&outcome(millisecond_before, Verdict::Released)), Some(Verdict::Released));
+    assert!(matches!(outcome(after(LIFETIME), Verdict::Released), TooLate { .. }));
+    assert!(matches!(outcome(after(LIFETIME + 29), Verdict::Expired), TooEarly { .. }));
+    assert_eq!(verdict_of(&outcome(after(LIFETIME + 30), Verdict::Expired)), Some(Verdict::Expired));
+    assert_eq!(verdict_of(&outcome(after(LIFETIME + 9), Verdict::Refused)), Some(Verdict::Refused));
 }
 
 #[test]
@@ -80,32 +83,26 @@ fn forged_commands_change_nothing() {
         let mut ledger = Memory::new();
         let root = ledger.state.log.root();
         let outcomes = ledger.order(&world, after(10), &[bad]);
-        assert!(matches!(outcomes[..], [CommandOutcome::Invalid(_)]), "{outcomes:?}");
+        assert!(matches!(outcomes[..], [Invalid(_)]), "{outcomes:?}");
         assert_eq!((ledger.state.log.root(), ledger.exchanges.len()), (root, 0));
     }
 }
 
 #[test]
 fn an_upgrade_counts_from_the_next_entry_on() {
-    // Level 1 wants a certificate to say what its key is for.
+    // Level 1 requires a key usage in X.509 certificates.
     let world = World::with_recipient(|params| params.key_usages.clear());
     let mut ledger = Memory::new();
     let receipt: Command = world.command(1, Verdict::Released).into();
     let outcomes = ledger.order(&world, after(10), &[world.upgrade(2, 2), receipt.clone()]);
-    assert!(
-        matches!(outcomes[..], [CommandOutcome::NotUpgraded(_), CommandOutcome::Invalid(_)]),
-        "{outcomes:?}"
-    );
+    assert!(matches!(outcomes[..], [NotUpgraded(_), Invalid(_)]), "{outcomes:?}");
     assert_eq!((ledger.state.raised, ledger.state.level(&world.view)), (None, FeatureLevel::FIRST));
 
     let outcomes = ledger.order(&world, after(11), &[world.upgrade(2, 3), receipt.clone()]);
-    assert!(
-        matches!(outcomes[..], [CommandOutcome::Upgraded(FeatureLevel::SECOND), CommandOutcome::Invalid(_)]),
-        "{outcomes:?}"
-    );
+    assert!(matches!(outcomes[..], [Upgraded(FeatureLevel::SECOND), Invalid(_)]), "{outcomes:?}");
     let outcomes = ledger.order(&world, after(12), &[receipt, world.upgrade(1, 3)]);
-    assert_eq!(decided(&outcomes[0]), Some(Verdict::Released));
-    assert!(matches!(outcomes[1], CommandOutcome::Upgraded(FeatureLevel::SECOND)), "no cluster goes back");
+    assert_eq!(verdict_of(&outcomes[0]), Some(Verdict::Released));
+    assert!(matches!(outcomes[1], Upgraded(FeatureLevel::SECOND)), "the level never falls");
     assert_eq!(
         ledger.blocks.iter().map(|block| block.raised).collect::<Vec<_>>()[1..],
         [Some(FeatureLevel::SECOND); 2]
@@ -117,27 +114,27 @@ fn entries_must_follow_one_another() {
     let world = World::new();
     let mut ledger = Memory::new();
     ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
-    let before = ledger.state.log.root();
+    let old_root = ledger.state.log.root();
     let command = [world.command(2, Verdict::Released)];
     let state = ledger.state.clone();
-    let with = |change: &dyn Fn(&mut LedgerState)| {
+    let entry_after = |change: &dyn Fn(&mut LedgerState)| {
         let mut other = state.clone();
         change(&mut other);
         world.entry(0, &other, after(11), &command)
     };
-    let again = with(&|state| state.sequence = 0);
-    assert!(matches!(ledger.apply(&world, &again), Err(InvalidEntry::Sequence { expected: 2, found: 1 })));
-    let elsewhere = with(&|state| state.head = Digest::of(b"another head"));
-    assert!(matches!(ledger.apply(&world, &elsewhere), Err(InvalidEntry::Previous { .. })));
-    let back = world.entry(0, &state, after(9), &command);
-    assert!(matches!(ledger.apply(&world, &back), Err(InvalidEntry::Time { .. })));
+    let repeated = entry_after(&|state| state.sequence = 0);
+    assert!(matches!(ledger.apply(&world, &repeated), Err(InvalidEntry::Sequence { expected: 2, found: 1 })));
+    let wrong_head = entry_after(&|state| state.head = Digest::of(b"another head"));
+    assert!(matches!(ledger.apply(&world, &wrong_head), Err(InvalidEntry::Previous { .. })));
+    let backdated = world.entry(0, &state, after(9), &command);
+    assert!(matches!(ledger.apply(&world, &backdated), Err(InvalidEntry::Time { .. })));
     let mut stranger = World::new();
     stranger.identities[0] = ed25519_dalek::SigningKey::from_bytes(&[77; 32]);
     let foreign = stranger.entry(0, &state, after(11), &command);
     assert!(matches!(ledger.apply(&world, &foreign), Err(InvalidEntry::Head(SignerError::NoMember(_)))));
-    assert_eq!(ledger.state.log.root(), before);
-    let follows = world.entry(3, &state, after(10), &command);
-    assert!(ledger.apply(&world, &follows).is_ok(), "any member may lead, and time may stand still");
+    assert_eq!(ledger.state.log.root(), old_root);
+    let valid = world.entry(3, &state, after(10), &command);
+    assert!(ledger.apply(&world, &valid).is_ok(), "any member may lead, and time may stand still");
 }
 
 #[test]
@@ -164,23 +161,23 @@ fn records_survive_an_encoding_round_trip() {
 
 /// A snapshot's records: each block with its exchanges.
 #[derive(Clone)]
-struct Told {
+struct Snapshot {
     state: LedgerState,
     blocks: Vec<(AppliedEntryRecord, Vec<DecidedMailRecord>)>,
 }
 
 impl Memory {
-    fn told(&self) -> Told {
+    fn snapshot(&self) -> Snapshot {
         let exchange = |leaf: &Leaf| self.exchanges[&leaf.exchange].clone();
         let blocks =
             self.blocks.iter().map(|block| (block.clone(), block.leaves.iter().map(exchange).collect()));
-        Told { state: self.state.clone(), blocks: blocks.collect() }
+        Snapshot { state: self.state.clone(), blocks: blocks.collect() }
     }
 }
 
-impl Told {
-    /// Makes places, sizes, roots and histories those of the leaves as they stand, as a liar would.
-    fn fit(&mut self) {
+impl Snapshot {
+    /// Recomputes all indexes, sizes, roots and history digests from the leaves, as a Byzantine sender would.
+    fn recompute_digests(&mut self) {
         let mut state = LedgerState::empty();
         for (block, exchanges) in &mut self.blocks {
             for leaf in &block.leaves {
@@ -188,19 +185,19 @@ impl Told {
             }
             (state.sequence, state.head, state.time) = (block.sequence, block.head, block.time);
             *block = state.close(block.index, std::mem::take(&mut block.leaves));
-            for (exchange, place) in exchanges.iter_mut().zip(0..) {
-                (exchange.sequence, exchange.place) = (block.sequence, place);
+            for (exchange, index) in exchanges.iter_mut().zip(0..) {
+                (exchange.sequence, exchange.place) = (block.sequence, index);
             }
         }
         self.state = state;
     }
 
     fn rebuild(&self, world: &World) -> Result<LedgerState, Error> {
-        self.rebuild_by(world, self.state.time)
+        self.rebuild_until(world, self.state.time)
     }
 
-    /// The same, where the sender may have had entries up to this time.
-    fn rebuild_by(&self, world: &World, latest: Timestamp) -> Result<LedgerState, Error> {
+    /// Rebuilds the ledger from a sender whose newest entry may be as late as `latest`.
+    fn rebuild_until(&self, world: &World, latest: Timestamp) -> Result<LedgerState, Error> {
         let retention = world.view.parameters().retention;
         let mut rebuild = LedgerRebuilder::toward(&self.state.to_bytes(), retention, latest)?;
         for (block, exchanges) in &self.blocks {
@@ -213,7 +210,7 @@ impl Told {
     }
 }
 
-fn three_exchanges(world: &World) -> Memory {
+fn ledger_with_three_mails(world: &World) -> Memory {
     let mut ledger = Memory::new();
     ledger.order(
         world,
@@ -224,43 +221,42 @@ fn three_exchanges(world: &World) -> Memory {
     ledger
 }
 
-/// Breaks a snapshot.
-type Break<'a> = &'a dyn Fn(&mut Told);
+type Corruption<'a> = &'a dyn Fn(&mut Snapshot);
 
 #[test]
 fn a_snapshot_with_any_record_changed_is_refused() {
     let world = World::new();
-    let whole = three_exchanges(&world).told();
-    assert_eq!(whole.rebuild(&world).unwrap().log.root(), whole.state.log.root());
-    let breaks: [(&str, Break<'_>); 19] = [
-        ("a verdict", &|told| told.blocks[0].0.leaves[0].verdict = Verdict::Withdrawn),
-        ("the first block left out", &|told| _ = told.blocks.remove(0)),
-        ("the last block left out", &|told| _ = told.blocks.pop()),
-        ("an exchange left out", &|told| _ = told.blocks[0].1.remove(0)),
-        ("the last exchange left out", &|told| _ = told.blocks[1].1.pop()),
-        ("exchanges in another order", &|told| told.blocks[0].1.reverse()),
-        ("an exchange twice", &|told| {
-            let again = told.blocks[1].1[0].clone();
-            told.blocks[1].1.push(again);
+    let original = ledger_with_three_mails(&world).snapshot();
+    assert_eq!(original.rebuild(&world).unwrap().log.root(), original.state.log.root());
+    let corruptions: [(&str, Corruption<'_>); 19] = [
+        ("a verdict", &|snapshot| snapshot.blocks[0].0.leaves[0].verdict = Verdict::Withdrawn),
+        ("the first block left out", &|snapshot| _ = snapshot.blocks.remove(0)),
+        ("the last block left out", &|snapshot| _ = snapshot.blocks.pop()),
+        ("an exchange left out", &|snapshot| _ = snapshot.blocks[0].1.remove(0)),
+        ("the last exchange left out", &|snapshot| _ = snapshot.blocks[1].1.pop()),
+        ("exchanges in another order", &|snapshot| snapshot.blocks[0].1.reverse()),
+        ("an exchange twice", &|snapshot| {
+            let again = snapshot.blocks[1].1[0].clone();
+            snapshot.blocks[1].1.push(again);
         }),
-        ("an NRO", &|told| told.blocks[0].1[1].nro.push(0)),
-        ("evidence", &|told| told.blocks[0].1[1].evidence = Some(vec![1])),
-        ("evidence left out", &|told| told.blocks[0].1[1].evidence = None),
-        ("a block's time", &|told| told.blocks[1].0.time = after(12)),
-        ("a block's index", &|told| told.blocks[1].0.index = told.blocks[0].0.index),
-        ("a block's head", &|told| told.blocks[0].0.head = Digest::of(b"another head")),
-        ("a block's history", &|told| told.blocks[0].0.history = Digest::of(b"another history")),
-        ("the state's head", &|told| told.state.head = Digest::of(b"another head")),
-        ("the state's history", &|told| told.state.history = Digest::of(b"another history")),
-        ("the state's sequence", &|told| told.state.sequence = 1),
-        ("the state's time", &|told| told.state.time = after(12)),
-        ("the state's log", &|told| told.state.log = fairpost_proto::merkle::MerkleFrontier::new()),
+        ("an NRO", &|snapshot| snapshot.blocks[0].1[1].nro.push(0)),
+        ("evidence", &|snapshot| snapshot.blocks[0].1[1].evidence = Some(vec![1])),
+        ("evidence left out", &|snapshot| snapshot.blocks[0].1[1].evidence = None),
+        ("a block's time", &|snapshot| snapshot.blocks[1].0.time = after(12)),
+        ("a block's index", &|snapshot| snapshot.blocks[1].0.index = snapshot.blocks[0].0.index),
+        ("a block's head", &|snapshot| snapshot.blocks[0].0.head = Digest::of(b"another head")),
+        ("a block's history", &|snapshot| snapshot.blocks[0].0.history = Digest::of(b"another history")),
+        ("the state's head", &|snapshot| snapshot.state.head = Digest::of(b"another head")),
+        ("the state's history", &|snapshot| snapshot.state.history = Digest::of(b"another history")),
+        ("the state's sequence", &|snapshot| snapshot.state.sequence = 1),
+        ("the state's time", &|snapshot| snapshot.state.time = after(12)),
+        ("the state's log", &|snapshot| snapshot.state.log = fairpost_proto::merkle::MerkleFrontier::new()),
     ];
-    for (what, change) in breaks {
-        let mut told = whole.clone();
-        change(&mut told);
-        let refused = told.rebuild(&world);
-        assert!(matches!(refused, Err(Error::Inconsistent(_))), "{what}: {refused:?}");
+    for (case, change) in corruptions {
+        let mut snapshot = original.clone();
+        change(&mut snapshot);
+        let result = snapshot.rebuild(&world);
+        assert!(matches!(result, Err(Error::Inconsistent(_))), "{case}: {result:?}");
     }
 }
 
@@ -268,30 +264,32 @@ fn a_snapshot_with_any_record_changed_is_refused() {
 fn the_history_digest_binds_leaves_to_their_entries() {
     let world = World::new();
     let (mut ledger, command) = (Memory::new(), world.command(1, Verdict::Released));
-    // The same again decides nothing.
+    // The second entry repeats the command, so it has no leaf.
     for _ in 0..2 {
         ledger.order(&world, after(10), std::slice::from_ref(&command));
     }
-    let whole = ledger.told();
-    let lies: [(&str, bool, Break<'_>); 5] = [
+    let original = ledger.snapshot();
+    let corruptions: [(&str, bool, Corruption<'_>); 5] = [
         ("nothing", true, &|_| {}),
-        ("an exchange under the next entry", false, &|told| {
-            let (block, exchanges) = &mut told.blocks[0];
+        ("an exchange under the next entry", false, &|snapshot| {
+            let (block, exchanges) = &mut snapshot.blocks[0];
             let moved = (std::mem::take(&mut block.leaves), std::mem::take(exchanges));
-            (told.blocks[1].0.leaves, told.blocks[1].1) = moved;
+            (snapshot.blocks[1].0.leaves, snapshot.blocks[1].1) = moved;
         }),
-        ("the last head", false, &|told| told.blocks[1].0.head = Digest::of(b"another head")),
-        ("the time of an entry that decides nothing", false, &|told| told.blocks[1].0.time = after(11)),
-        ("a place in Raft's log", true, &|told| told.blocks[1].0.index += 1),
+        ("the last head", false, &|snapshot| snapshot.blocks[1].0.head = Digest::of(b"another head")),
+        ("the time of an entry that decides nothing", false, &|snapshot| {
+            snapshot.blocks[1].0.time = after(11)
+        }),
+        ("the Raft index", true, &|snapshot| snapshot.blocks[1].0.index += 1),
     ];
-    for (what, same, lie) in lies {
-        let mut told = whole.clone();
-        lie(&mut told);
-        told.fit();
-        // All of it fits, and is what a quorum has signed.
-        let rebuilt = told.rebuild(&world).unwrap();
-        assert_eq!(rebuilt.log.root(), whole.state.log.root(), "{what}");
-        assert_eq!(rebuilt.history == whole.state.history, same, "{what}");
+    for (case, keeps_history, corrupt) in corruptions {
+        let mut snapshot = original.clone();
+        corrupt(&mut snapshot);
+        snapshot.recompute_digests();
+        // The snapshot is consistent, and has the log root that a quorum has signed.
+        let rebuilt = snapshot.rebuild(&world).unwrap();
+        assert_eq!(rebuilt.log.root(), original.state.log.root(), "{case}");
+        assert_eq!(rebuilt.history == original.state.history, keeps_history, "{case}");
     }
 }
 
@@ -320,39 +318,40 @@ fn a_history_is_a_digest_that_others_can_compute() {
 #[test]
 fn surplus_snapshot_records_are_refused_at_once() {
     let world = World::new();
-    let (whole, mut ledger) = (three_exchanges(&world), three_exchanges(&world));
+    let (original, mut ledger) = (ledger_with_three_mails(&world), ledger_with_three_mails(&world));
     ledger.order(&world, after(11), &[world.command(1, Verdict::Refused)]);
-    let told = Told { state: whole.state, ..ledger.told() };
-    let refused = told.rebuild(&world).unwrap_err().to_string();
+    let snapshot = Snapshot { state: original.state, ..ledger.snapshot() };
+    let error = snapshot.rebuild(&world).unwrap_err().to_string();
     assert!(
-        refused
-            .contains("received block 3 of a snapshot, but the snapshot declares that block 2 is its last"),
-        "{refused}"
+        error.contains("received block 3 of a snapshot, but the snapshot declares that block 2 is its last"),
+        "{error}"
     );
 }
 
 #[test]
 fn a_snapshot_may_lack_evidence_only_after_retention() {
     let world = World::new();
-    let mut ledger = three_exchanges(&world);
+    let mut ledger = ledger_with_three_mails(&world);
     let due = after(10).plus(world.view.parameters().retention);
     ledger.order(&world, due, &[world.command(1, Verdict::Refused)]);
-    let without = |when: Timestamp, block: usize| {
-        let mut told = ledger.told();
-        told.blocks[block].1[0] = told.blocks[block].1[0].clone().drop_bytes(when);
-        told.rebuild(&world)
+    let rebuild_erased = |erased_at: Timestamp, block: usize| {
+        let mut snapshot = ledger.snapshot();
+        snapshot.blocks[block].1[0] = snapshot.blocks[block].1[0].clone().drop_bytes(erased_at);
+        snapshot.rebuild(&world)
     };
-    without(due, 0).unwrap();
-    let second = Timestamp::from_millis(due.millis() - 1).unwrap();
-    for (when, block) in [(second, 0), (due, 1), (Timestamp::from_millis(due.millis() + 1).unwrap(), 0)] {
-        let refused = without(when, block).unwrap_err().to_string();
-        assert!(refused.contains("deletion is allowed only"), "{refused}");
+    rebuild_erased(due, 0).unwrap();
+    let too_early = Timestamp::from_millis(due.millis() - 1).unwrap();
+    for (erased_at, block) in
+        [(too_early, 0), (due, 1), (Timestamp::from_millis(due.millis() + 1).unwrap(), 0)]
+    {
+        let error = rebuild_erased(erased_at, block).unwrap_err().to_string();
+        assert!(error.contains("deletion is allowed only"), "{error}");
     }
-    // Whoever hands on the ledger as it was before the last entry may have dropped by that one's time what was due.
-    let mut before = three_exchanges(&world).told();
-    before.blocks[0].1[0] = before.blocks[0].1[0].clone().drop_bytes(due);
-    before.rebuild(&world).unwrap_err();
-    before.rebuild_by(&world, due).unwrap();
+    // A sender of the ledger before the last entry may have erased the evidence that was due at that entry's time.
+    let mut older_snapshot = ledger_with_three_mails(&world).snapshot();
+    older_snapshot.blocks[0].1[0] = older_snapshot.blocks[0].1[0].clone().drop_bytes(due);
+    older_snapshot.rebuild(&world).unwrap_err();
+    older_snapshot.rebuild_until(&world, due).unwrap();
 }
 
 proptest! {
@@ -366,7 +365,7 @@ proptest! {
         let world = World::new();
         let (mut one, mut other) = (Memory::new(), Memory::new());
         let mut time = 0;
-        let mut first: HashMap<ExchangeId, Verdict> = HashMap::new();
+        let mut first_verdicts: HashMap<ExchangeId, Verdict> = HashMap::new();
         for (commands, step) in batches {
             time += step;
             let commands: Vec<ClientCommand> = commands
@@ -374,10 +373,10 @@ proptest! {
                 .map(|(number, verdict)| world.command(number, Verdict::ALL[verdict]))
                 .collect();
             let entry = world.entry(1, &one.state, after(time), &commands);
-            let (outcomes, same) = (one.apply(&world, &entry).unwrap(), other.apply(&world, &entry).unwrap());
-            prop_assert_eq!(format!("{outcomes:?}"), format!("{same:?}"));
+            let (outcomes, other_outcomes) = (one.apply(&world, &entry).unwrap(), other.apply(&world, &entry).unwrap());
+            prop_assert_eq!(format!("{outcomes:?}"), format!("{other_outcomes:?}"));
             for (id, exchange) in &one.exchanges {
-                prop_assert_eq!(*first.entry(*id).or_insert(exchange.leaf.verdict), exchange.leaf.verdict);
+                prop_assert_eq!(*first_verdicts.entry(*id).or_insert(exchange.leaf.verdict), exchange.leaf.verdict);
             }
         }
         prop_assert_eq!(one.state.log.root(), other.state.log.root());
@@ -389,41 +388,30 @@ proptest! {
 fn nothing_is_recorded_under_a_revoked_certificate() {
     let world = World::new();
     let mut ledger = Memory::new();
-    let of = |number, verdict| Command::Party(world.command(number, verdict));
-    let commands = [of(1, Verdict::Released), world.revocation(&world.recipient, 2)];
+    let command = |number, verdict| Command::Party(world.command(number, verdict));
+    let commands = [command(1, Verdict::Released), world.revocation(&world.recipient, 2)];
     let outcomes = ledger.order(&world, after(1), &commands);
-    assert!(
-        matches!(outcomes[..], [CommandOutcome::Decided { .. }, CommandOutcome::NotRevoked(_)]),
-        "{outcomes:?}"
-    );
+    assert!(matches!(outcomes[..], [Decided { .. }, NotRevoked(_)]), "{outcomes:?}");
 
-    let commands =
-        [world.revocation(&world.recipient, 3), of(2, Verdict::Released), of(3, Verdict::Withdrawn)];
+    let commands = [
+        world.revocation(&world.recipient, 3),
+        command(2, Verdict::Released),
+        command(3, Verdict::Withdrawn),
+    ];
     let outcomes = ledger.order(&world, after(2), &commands);
-    // What the sender alone signs still counts, and what is on record stands.
-    assert!(
-        matches!(
-            outcomes[..],
-            [CommandOutcome::Revoked(_), CommandOutcome::UnderRevoked(_), CommandOutcome::Decided { .. }]
-        ),
-        "{outcomes:?}"
-    );
-    let again = [world.revocation(&world.recipient, 3), of(1, Verdict::Released), of(2, Verdict::Refused)];
-    let outcomes = ledger.order(&world, after(3), &again);
-    assert!(
-        matches!(
-            outcomes[..],
-            [CommandOutcome::Revoked(_), CommandOutcome::Decided { .. }, CommandOutcome::UnderRevoked(_)]
-        ),
-        "{outcomes:?}"
-    );
+    // The sender's withdrawal still counts, and recorded verdicts stay.
+    assert!(matches!(outcomes[..], [Revoked(_), UnderRevoked(_), Decided { .. }]), "{outcomes:?}");
+    let commands =
+        [world.revocation(&world.recipient, 3), command(1, Verdict::Released), command(2, Verdict::Refused)];
+    let outcomes = ledger.order(&world, after(3), &commands);
+    assert!(matches!(outcomes[..], [Revoked(_), Decided { .. }, UnderRevoked(_)]), "{outcomes:?}");
     let revocations: Vec<_> = ledger.blocks.iter().map(|block| block.revocations.len()).collect();
-    assert_eq!(revocations, [0, 1, 0], "once is enough");
+    assert_eq!(revocations, [0, 1, 0], "a repeated revocation is not recorded");
     for block in &ledger.blocks {
         assert_eq!(AppliedEntryRecord::parse(&block.to_bytes()).unwrap(), *block);
     }
-    // An exchange of whoever lost a key comes to its end.
+    // A mail expires even if its sender's certificate is revoked.
     ledger.order(&world, after(4), &[world.revocation(&world.sender, 3)]);
-    let outcomes = ledger.order(&world, after(LIFETIME + 3600), &[of(2, Verdict::Expired)]);
-    assert!(matches!(outcomes[..], [CommandOutcome::Decided { .. }]), "{outcomes:?}");
+    let outcomes = ledger.order(&world, after(LIFETIME + 3600), &[command(2, Verdict::Expired)]);
+    assert!(matches!(outcomes[..], [Decided { .. }]), "{outcomes:?}");
 }

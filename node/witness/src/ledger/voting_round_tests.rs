@@ -6,17 +6,18 @@ use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use proptest::prelude::*;
 
+use super::CommandOutcome::{Decided, NotOpened};
 use super::voting_round::{Error, check, nro, open};
 use super::*;
 use crate::testing::{LIFETIME, Memory, World, after};
 
 const GRACE: u64 = 30;
 
-fn second() -> VotingRound {
+fn second_round() -> VotingRound {
     VotingRound::new(2).unwrap()
 }
 
-fn opened(world: &World, last: u32, opening: &NewRoundJustification) -> Result<Leaf, Error> {
+fn open_after(world: &World, last: u32, opening: &NewRoundJustification) -> Result<Leaf, Error> {
     open(
         FeatureLevel::NEWEST,
         &world.view,
@@ -27,42 +28,47 @@ fn opened(world: &World, last: u32, opening: &NewRoundJustification) -> Result<L
     )
 }
 
-/// The second round of exchange 1: each member's receipt, if it saw one, and its clock.
-fn round(world: &World, statements: [(Option<u64>, u64); 3], verdicts: &[Verdict]) -> Result<Leaf, Error> {
+/// Opens round 2 of exchange 1. Each statement is a member's receipt time, if it has seen one, and its clock.
+fn open_second(
+    world: &World,
+    statements: [(Option<u64>, u64); 3],
+    verdicts: &[Verdict],
+) -> Result<Leaf, Error> {
     let statements = (0..).zip(statements).map(|(member, (receipt, clock))| {
         world.statement(member, (1, 2), after(clock), |statement| statement.receipt = receipt.map(after))
     });
-    opened(world, 1, &world.opening(1, &statements.collect::<Vec<_>>(), verdicts))
+    open_after(world, 1, &world.opening(1, &statements.collect::<Vec<_>>(), verdicts))
 }
 
-/// In order: what comes first decides.
-const ANSWERS: [Verdict; 3] = [Verdict::Released, Verdict::Withdrawn, Verdict::Refused];
+/// In order of precedence.
+const PARTY_VERDICTS: [Verdict; 3] = [Verdict::Released, Verdict::Withdrawn, Verdict::Refused];
 
 #[test]
 fn receipts_in_time_come_first_then_withdrawal_refusal_and_expiry() {
     let world = World::new();
-    let decided = |statements, verdicts: &[Verdict]| {
-        round(&world, statements, verdicts).map(|leaf| (leaf.round, leaf.verdict, leaf.time))
+    let decide = |statements, verdicts: &[Verdict]| {
+        open_second(&world, statements, verdicts).map(|leaf| (leaf.round, leaf.verdict, leaf.time))
     };
     let clocks = [(None, 1100), (None, 1050), (None, 1070)];
     let receipts = [(Some(900), 1100), (None, 1050), (Some(850), 1070)];
-    let found = |verdict, seconds| (second(), verdict, after(seconds));
-    assert_eq!(decided(receipts, &ANSWERS).unwrap(), found(Verdict::Released, 900));
+    let expected = |verdict, seconds| (second_round(), verdict, after(seconds));
+    assert_eq!(decide(receipts, &PARTY_VERDICTS).unwrap(), expected(Verdict::Released, 900));
     let all = [(Some(900), 1100), (Some(800), 1050), (Some(850), 1070)];
-    assert_eq!(decided(all, &ANSWERS).unwrap(), found(Verdict::Released, 850), "the second of three");
-    assert_eq!(decided(clocks, &ANSWERS).unwrap(), found(Verdict::Withdrawn, 1070));
-    assert_eq!(decided(clocks, &[Verdict::Refused]).unwrap(), found(Verdict::Refused, 1070));
-    assert_eq!(decided(clocks, &[Verdict::Released]).unwrap(), found(Verdict::Expired, 1070));
-    // One receipt in time is at most a liar's; and one at the deadline is not in time.
+    assert_eq!(decide(all, &PARTY_VERDICTS).unwrap(), expected(Verdict::Released, 850), "the median");
+    assert_eq!(decide(clocks, &PARTY_VERDICTS).unwrap(), expected(Verdict::Withdrawn, 1070));
+    assert_eq!(decide(clocks, &[Verdict::Refused]).unwrap(), expected(Verdict::Refused, 1070));
+    assert_eq!(decide(clocks, &[Verdict::Released]).unwrap(), expected(Verdict::Expired, 1070));
+    // A single timely receipt may be Byzantine, and one at the deadline is late.
     let one = [(Some(900), 1100), (None, 1050), (Some(LIFETIME), 1070)];
-    assert_eq!(decided(one, &ANSWERS).unwrap(), found(Verdict::Withdrawn, 1070));
+    assert_eq!(decide(one, &PARTY_VERDICTS).unwrap(), expected(Verdict::Withdrawn, 1070));
 }
 
 #[test]
 fn expiry_takes_deadline_and_grace_by_one_honest_clock_at_least() {
     let world = World::new();
     let due = LIFETIME + GRACE;
-    let expiry = |first, second, third| round(&world, [(None, first), (None, second), (None, third)], &[]);
+    let expiry =
+        |first, second, third| open_second(&world, [(None, first), (None, second), (None, third)], &[]);
     assert_eq!(expiry(due, 10, due + 5).unwrap().time, after(due));
     let early = expiry(due - 1, 10, due + 5_000).unwrap_err();
     assert!(
@@ -75,21 +81,18 @@ fn expiry_takes_deadline_and_grace_by_one_honest_clock_at_least() {
 fn inconclusive_statements_expire_the_mail_by_the_entry_time() {
     let (world, mut ledger) = (World::with_recipient_until(50), Memory::new());
     ledger.order(&world, after(30), &[world.command(1, Verdict::Refused)]);
-    // The refusal held by the first clock alone, and the expiry is due by the last one alone: either may be a liar's.
+    // The refusal is valid only by the first clock, and the expiry is due only by the last. Either may be Byzantine.
     let due = LIFETIME + GRACE;
-    let said = [(0, None, 45), (1, Some(40), 60), (2, None, due)].map(|(member, receipt, clock)| {
+    let statements = [(0, None, 45), (1, Some(40), 60), (2, None, due)].map(|(member, receipt, clock)| {
         world.statement(member, (1, 2), after(clock), |statement| statement.receipt = receipt.map(after))
     });
-    let opening = Command::Round(world.opening(1, &said, &[Verdict::Refused]));
+    let opening = Command::Round(world.opening(1, &statements, &[Verdict::Refused]));
     let early = ledger.order(&world, after(due - 1), std::slice::from_ref(&opening));
-    assert!(matches!(early[..], [CommandOutcome::NotOpened(Error::Nothing { .. })]), "{early:?}");
+    assert!(matches!(early[..], [NotOpened(Error::Nothing { .. })]), "{early:?}");
     let outcomes = ledger.order(&world, after(due + 5), &[opening]);
-    assert!(
-        matches!(outcomes[..], [CommandOutcome::Decided { verdict: Verdict::Expired, .. }]),
-        "{outcomes:?}"
-    );
+    assert!(matches!(outcomes[..], [Decided { verdict: Verdict::Expired, .. }]), "{outcomes:?}");
     let expired = ledger.blocks[2].leaves[0];
-    assert_eq!((expired.round, expired.time), (second(), after(due)), "whenever it is ordered");
+    assert_eq!((expired.round, expired.time), (second_round(), after(due)), "dated by the statements");
 }
 
 #[test]
@@ -97,13 +100,13 @@ fn the_highest_certificate_decides() {
     let world = World::new();
     let certificate = |round, verdict| world.certificate(world.leaf(round, verdict, after(10)), &[0, 1, 3]);
     let statements = |certificates: [Option<(u32, Verdict)>; 3]| {
-        let statements = (0..).zip(certificates).map(|(member, held)| {
+        let statements = (0..).zip(certificates).map(|(member, certified)| {
             world.statement(member, (1, 4), after(2000), |statement| {
                 statement.receipt = Some(after(9));
-                statement.certificate = held.map(|(round, verdict)| certificate(round, verdict));
+                statement.certificate = certified.map(|(round, verdict)| certificate(round, verdict));
             })
         });
-        opened(&world, 3, &world.opening(1, &statements.collect::<Vec<_>>(), &ANSWERS))
+        open_after(&world, 3, &world.opening(1, &statements.collect::<Vec<_>>(), &PARTY_VERDICTS))
     };
     let expected = |verdict| world.leaf(4, verdict, after(10));
     let (low, high) = (Some((1, Verdict::Withdrawn)), Some((3, Verdict::Refused)));
@@ -119,7 +122,7 @@ fn the_highest_certificate_decides() {
 #[test]
 fn an_opening_must_carry_the_evidence_of_its_leaf() {
     let world = World::new();
-    let certified = |verdict, verdicts: &[Verdict]| {
+    let certified_opening = |verdict, verdicts: &[Verdict]| {
         let certificate = world.certificate(world.leaf(1, verdict, after(10)), &[0, 1, 2]);
         let statement = |member| {
             world.statement(member, (1, 2), after(50), |statement| {
@@ -128,33 +131,33 @@ fn an_opening_must_carry_the_evidence_of_its_leaf() {
         };
         world.opening(1, &[0, 1, 2].map(statement), verdicts)
     };
-    for verdict in ANSWERS {
-        let whole = certified(verdict, &[verdict]);
-        assert_eq!(opened(&world, 1, &whole).unwrap(), world.leaf(2, verdict, after(10)));
-        let refused = opened(&world, 1, &certified(verdict, &[])).unwrap_err();
-        assert!(matches!(refused, Error::ForeignEvidence { .. }), "{refused}");
+    for verdict in PARTY_VERDICTS {
+        let opening = certified_opening(verdict, &[verdict]);
+        assert_eq!(open_after(&world, 1, &opening).unwrap(), world.leaf(2, verdict, after(10)));
+        let error = open_after(&world, 1, &certified_opening(verdict, &[])).unwrap_err();
+        assert!(matches!(error, Error::ForeignEvidence { .. }), "{error}");
         // Another NRO over the same terms makes the same exchange.
         let mut payload = world.nro(1).payload().clone();
         payload.sealed = Digest::of(b"another sealed mail");
         let other =
             fairpost_proto::cose::Signed::sign_as(payload, world.sender.chain.clone(), &world.sender.key);
-        let swapped = NewRoundJustification { nro: other.unwrap().bytes().to_vec(), ..whole };
-        let refused = opened(&world, 1, &swapped).unwrap_err();
-        assert!(matches!(refused, Error::ForeignEvidence { .. }), "{refused}");
+        let swapped = NewRoundJustification { nro: other.unwrap().bytes().to_vec(), ..opening };
+        let error = open_after(&world, 1, &swapped).unwrap_err();
+        assert!(matches!(error, Error::ForeignEvidence { .. }), "{error}");
     }
-    // Where enough have seen a receipt, somebody has it.
+    // If `f + 1` members state a receipt, the opening must carry it.
     let receipts = [(Some(900), 1100), (Some(900), 1100), (Some(900), 1100)];
     for verdicts in [&[][..], &[Verdict::Withdrawn]] {
-        let refused = round(&world, receipts, verdicts).unwrap_err();
-        assert!(matches!(refused, Error::Evidence { verdict: Verdict::Released, .. }), "{refused}");
+        let error = open_second(&world, receipts, verdicts).unwrap_err();
+        assert!(matches!(error, Error::Evidence { verdict: Verdict::Released, .. }), "{error}");
     }
-    // A withdrawal that is not one is as if it were not there.
+    // An invalid withdrawal is ignored.
     let clocks = [0, 1, 2].map(|member| world.statement(member, (1, 2), after(50), |_| {}));
     let mut forged = world.opening(1, &clocks, &[Verdict::Withdrawn, Verdict::Refused]);
     *forged.withdrawal.as_mut().unwrap().last_mut().unwrap() ^= 1;
-    assert_eq!(opened(&world, 1, &forged).unwrap().verdict, Verdict::Refused);
+    assert_eq!(open_after(&world, 1, &forged).unwrap().verdict, Verdict::Refused);
     forged.refusal = forged.withdrawal.clone();
-    assert!(matches!(opened(&world, 1, &forged).unwrap_err(), Error::Nothing { .. }));
+    assert!(matches!(open_after(&world, 1, &forged).unwrap_err(), Error::Nothing { .. }));
 }
 
 #[test]
@@ -168,79 +171,82 @@ fn a_certificate_in_a_statement_must_be_a_quorums() {
                 statement.certificate = (member == 1).then(|| certificate.clone());
             })
         };
-        let refused = opened(&world, 1, &world.opening(1, &[0, 1, 2].map(statement), &ANSWERS)).unwrap_err();
-        let malformed = matches!(refused, Error::Statement { .. }) && members == [0, 1, 1];
-        assert!(matches!(refused, Error::Certificate { .. }) || malformed, "{members:?}: {refused}");
+        let error =
+            open_after(&world, 1, &world.opening(1, &[0, 1, 2].map(statement), &PARTY_VERDICTS)).unwrap_err();
+        let malformed = matches!(error, Error::Statement { .. }) && members == [0, 1, 1];
+        assert!(matches!(error, Error::Certificate { .. }) || malformed, "{members:?}: {error}");
     }
 }
 
-/// Breaks one member's statement.
-type Break<'a> = &'a dyn Fn(&mut fairpost_proto::voting_round::RoundChangeStatement);
+type Corruption<'a> = &'a dyn Fn(&mut fairpost_proto::voting_round::RoundChangeStatement);
 
 #[test]
 fn only_a_quorums_own_statements_for_this_round_open_it() {
     let world = World::new();
-    let statement = |member, change: Break<'_>| world.statement(member, (1, 2), after(50), change);
-    let with = |change: Break<'_>| {
+    let statement = |member, change: Corruption<'_>| world.statement(member, (1, 2), after(50), change);
+    let open_changed = |change: Corruption<'_>| {
         let statements = [statement(0, &|_| {}), statement(1, change), statement(2, &|_| {})];
-        opened(&world, 1, &world.opening(1, &statements, &[Verdict::Withdrawn]))
+        open_after(&world, 1, &world.opening(1, &statements, &[Verdict::Withdrawn]))
     };
-    assert_eq!(with(&|_| {}).unwrap().verdict, Verdict::Withdrawn);
-    let refused = with(&|statement| statement.epoch = 1).unwrap_err();
-    assert!(matches!(refused, Error::Signer { .. }) && !refused.is_lie(), "{refused}");
-    let refused = with(&|statement| statement.exchange = ExchangeId::new([9; 32])).unwrap_err();
-    assert!(matches!(refused, Error::Exchange { .. }), "{refused}");
-    let refused = with(&|statement| statement.round = VotingRound::new(3).unwrap()).unwrap_err();
-    assert!(matches!(refused, Error::Round { .. }), "{refused}");
+    assert_eq!(open_changed(&|_| {}).unwrap().verdict, Verdict::Withdrawn);
+    let error = open_changed(&|statement| statement.epoch = 1).unwrap_err();
+    assert!(matches!(error, Error::Signer { .. }) && !error.is_lie(), "{error}");
+    let error = open_changed(&|statement| statement.exchange = ExchangeId::new([9; 32])).unwrap_err();
+    assert!(matches!(error, Error::Exchange { .. }), "{error}");
+    let error = open_changed(&|statement| statement.round = VotingRound::new(3).unwrap()).unwrap_err();
+    assert!(matches!(error, Error::Round { .. }), "{error}");
 
-    let good = [0, 1, 2, 3].map(|member| statement(member, &|_| {}));
-    let of = |statements: &[_]| opened(&world, 1, &world.opening(1, statements, &[Verdict::Withdrawn]));
-    for statements in [&good[..], &good[..2], &[]] {
-        let (refused, found) = (of(statements).unwrap_err(), statements.len());
-        assert!(matches!(refused, Error::Count { needed: 3, found: count } if count == found), "{refused}");
+    let valid = [0, 1, 2, 3].map(|member| statement(member, &|_| {}));
+    let open_with =
+        |statements: &[_]| open_after(&world, 1, &world.opening(1, statements, &[Verdict::Withdrawn]));
+    for statements in [&valid[..], &valid[..2], &[]] {
+        let (error, found) = (open_with(statements).unwrap_err(), statements.len());
+        assert!(matches!(error, Error::Count { needed: 3, found: count } if count == found), "{error}");
     }
-    let refused = of(&[good[0].clone(), good[1].clone(), good[1].clone()]).unwrap_err();
-    assert!(matches!(refused, Error::Order { before, found, .. } if before == found), "{refused}");
+    let error = open_with(&[valid[0].clone(), valid[1].clone(), valid[1].clone()]).unwrap_err();
+    assert!(matches!(error, Error::Order { before, found, .. } if before == found), "{error}");
     let other = statement(1, &|statement| statement.number = 2);
-    let refused = of(&[good[0].clone(), good[1].clone(), other]).unwrap_err();
-    assert!(matches!(refused, Error::Order { .. }), "{refused}");
+    let error = open_with(&[valid[0].clone(), valid[1].clone(), other]).unwrap_err();
+    assert!(matches!(error, Error::Order { .. }), "{error}");
 
     // The next round is the one after the last in the log, no other.
-    let refused = opened(&world, 2, &world.opening(1, &good[..3], &[Verdict::Withdrawn])).unwrap_err();
-    assert!(matches!(refused, Error::Round { expected, .. } if expected.get() == 3), "{refused}");
-    let refused = opened(&world, u32::MAX, &world.opening(1, &good[..3], &[Verdict::Withdrawn])).unwrap_err();
-    assert!(matches!(refused, Error::NoMore(_)), "{refused}");
+    let error = open_after(&world, 2, &world.opening(1, &valid[..3], &[Verdict::Withdrawn])).unwrap_err();
+    assert!(matches!(error, Error::Round { expected, .. } if expected.get() == 3), "{error}");
+    let error =
+        open_after(&world, u32::MAX, &world.opening(1, &valid[..3], &[Verdict::Withdrawn])).unwrap_err();
+    assert!(matches!(error, Error::NoMore(_)), "{error}");
 }
 
 #[test]
 fn statements_are_validated_without_the_ledger() {
     let world = World::new();
-    let good = [0, 1, 2].map(|member| world.statement(member, (1, 5), after(40), |_| {}));
-    let opening = world.opening(1, &good, &[Verdict::Withdrawn]);
+    let valid = [0, 1, 2].map(|member| world.statement(member, (1, 5), after(40), |_| {}));
+    let opening = world.opening(1, &valid, &[Verdict::Withdrawn]);
     check(&world.view, &opening).unwrap();
-    assert!(opened(&world, 1, &opening).is_err(), "its round is not the next");
-    // Nothing to decide yet: that depends on the receipts and clocks, and a leader may have others.
-    check(&world.view, &world.opening(1, &good, &[])).unwrap();
-    let refused = |statements: Vec<Vec<u8>>| {
+    assert!(open_after(&world, 1, &opening).is_err(), "its round is not the next");
+    // Statements that decide nothing yet pass too, because that depends on receipts and clocks.
+    check(&world.view, &world.opening(1, &valid, &[])).unwrap();
+    let assert_rejected = |statements: Vec<Vec<u8>>| {
         let wrong = NewRoundJustification { statements, ..opening.clone() };
-        let (beforehand, later) =
-            (check(&world.view, &wrong).unwrap_err(), opened(&world, 4, &wrong).unwrap_err());
-        assert_eq!(beforehand.to_string(), later.to_string());
+        let (check_error, open_error) =
+            (check(&world.view, &wrong).unwrap_err(), open_after(&world, 4, &wrong).unwrap_err());
+        assert_eq!(check_error.to_string(), open_error.to_string());
     };
     let mut forged = opening.statements.clone();
     *forged[1].last_mut().unwrap() ^= 1;
-    refused(forged);
-    refused(opening.statements[..2].to_vec());
-    refused(opening.statements.iter().rev().cloned().collect());
-    refused(vec![b"no statement".to_vec(); 3]);
+    assert_rejected(forged);
+    assert_rejected(opening.statements[..2].to_vec());
+    assert_rejected(opening.statements.iter().rev().cloned().collect());
+    assert_rejected(vec![b"no statement".to_vec(); 3]);
     let leaf = world.leaf(4, Verdict::Withdrawn, after(10));
-    let few = Some(world.certificate(leaf, &[0, 1]));
-    let holding = world.statement(0, (1, 5), after(40), |statement| statement.certificate = few);
-    refused(world.opening(1, &[holding, good[1].clone(), good[2].clone()], &[]).statements);
+    let short_certificate = Some(world.certificate(leaf, &[0, 1]));
+    let invalid =
+        world.statement(0, (1, 5), after(40), |statement| statement.certificate = short_certificate);
+    assert_rejected(world.opening(1, &[invalid, valid[1].clone(), valid[2].clone()], &[]).statements);
     assert!(
         check(&world.view, &NewRoundJustification { nro: b"no NRO".to_vec(), ..opening.clone() }).is_err()
     );
-    let mixed = [world.statement(0, (1, 4), after(40), |_| {}), good[1].clone(), good[2].clone()];
+    let mixed = [world.statement(0, (1, 4), after(40), |_| {}), valid[1].clone(), valid[2].clone()];
     assert!(matches!(check(&world.view, &world.opening(1, &mixed, &[])), Err(Error::Round { .. })));
 }
 
@@ -253,26 +259,20 @@ fn rounds_follow_one_another() {
         Command::Round(world.opening(number, &[0, 1, 2].map(statement), &[Verdict::Refused]))
     };
     let outcomes = ledger.order(&world, after(30), &[opening(1, 2)]);
-    assert!(matches!(outcomes[..], [CommandOutcome::NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
     let both = [world.command(1, Verdict::Released).into(), opening(1, 2)];
     let outcomes = ledger.order(&world, after(30), &both);
-    assert!(
-        matches!(
-            outcomes[..],
-            [CommandOutcome::Decided { .. }, CommandOutcome::NotOpened(Error::SameEntry(_))]
-        ),
-        "{outcomes:?}"
-    );
+    assert!(matches!(outcomes[..], [Decided { .. }, NotOpened(Error::SameEntry(_))]), "{outcomes:?}");
     let commands = [opening(1, 3), opening(1, 2), world.command(1, Verdict::Withdrawn).into(), opening(1, 3)];
     let outcomes = ledger.order(&world, after(41), &commands);
     assert!(
         matches!(
             outcomes[..],
             [
-                CommandOutcome::NotOpened(Error::Round { .. }),
-                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 3 },
-                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 3 },
-                CommandOutcome::NotOpened(Error::SameEntry(_))
+                NotOpened(Error::Round { .. }),
+                Decided { verdict: Verdict::Refused, sequence: 3 },
+                Decided { verdict: Verdict::Refused, sequence: 3 },
+                NotOpened(Error::SameEntry(_))
             ]
         ),
         "{outcomes:?}"
@@ -281,10 +281,7 @@ fn rounds_follow_one_another() {
     assert!(
         matches!(
             outcomes[..],
-            [
-                CommandOutcome::NotOpened(Error::Round { .. }),
-                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 4 }
-            ]
+            [NotOpened(Error::Round { .. }), Decided { verdict: Verdict::Refused, sequence: 4 }]
         ),
         "{outcomes:?}"
     );
@@ -292,22 +289,22 @@ fn rounds_follow_one_another() {
     assert_eq!(leaves.iter().map(|leaf| leaf.round.get()).collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!((ledger.state.log.size(), leaves[1].time), (3, after(40)));
     let outcomes = ledger.order(&world, after(50), &[opening(2, 2)]);
-    assert!(matches!(outcomes[..], [CommandOutcome::NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
+    assert!(matches!(outcomes[..], [NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Of `q` statements at most `f` lie, here one: it can't bring about a Released that no honest member saw a receipt
-    /// for, nor a time that lies outside those of the honest, nor an Expired before an honest clock says so.
+    /// One Byzantine statement cannot cause a release without an honest receipt, a time outside the honest clocks, or
+    /// an expiry before an honest clock has reached it.
     #[test]
     fn one_byzantine_member_decides_nothing_alone(
         honest in prop::array::uniform2((prop::option::of(0_u64..1200), 0_u64..1200)),
-        lie in (prop::option::of(0_u64..1_000_000), 0_u64..1_000_000),
-        with in prop::sample::subsequence(ANSWERS.to_vec(), 0..=3),
+        byzantine in (prop::option::of(0_u64..1_000_000), 0_u64..1_000_000),
+        verdicts in prop::sample::subsequence(PARTY_VERDICTS.to_vec(), 0..=3),
     ) {
         let world = World::new();
-        let Ok(leaf) = round(&world, [honest[0], honest[1], lie], &with) else { return Ok(()) };
+        let Ok(leaf) = open_second(&world, [honest[0], honest[1], byzantine], &verdicts) else { return Ok(()) };
         let seconds = leaf.time.seconds() - after(0).seconds();
         match leaf.verdict {
             Verdict::Released => {

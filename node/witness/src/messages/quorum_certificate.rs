@@ -143,7 +143,7 @@ mod tests {
         let command = world.command(1, Verdict::Released);
         let (nro, evidence) = (command.nro, command.evidence.unwrap());
         let leaf = world.leaf(1, Verdict::Released, after(10));
-        let hand = |leaf, voters: &[usize], evidence: &[u8], acknowledgements| {
+        let bundle = |leaf, voters: &[usize], evidence: &[u8], acknowledgements| {
             let certificate = world.certificate(leaf, voters);
             QuorumCertificateBundle::new(
                 &world.view,
@@ -153,24 +153,24 @@ mod tests {
                 acknowledgements,
             )
         };
-        assert_eq!(*hand(leaf, &[0, 1, 3], &evidence, vec![]).unwrap().leaf(), leaf);
-        let few = hand(leaf, &[0, 1], &evidence, vec![]);
+        assert_eq!(*bundle(leaf, &[0, 1, 3], &evidence, vec![]).unwrap().leaf(), leaf);
+        let few = bundle(leaf, &[0, 1], &evidence, vec![]);
         assert!(matches!(few, Err(Error::Certificate(_))), "{few:?}");
-        let other = hand(leaf, &[0, 1, 3], b"another receipt", vec![]);
+        let other = bundle(leaf, &[0, 1, 3], b"another receipt", vec![]);
         assert!(matches!(other, Err(Error::Evidence { .. })), "{other:?}");
 
-        // Shares carry no round: in a later one they take acknowledgements of a quorum.
-        let later = Leaf { round: VotingRound::new(2).unwrap(), ..leaf };
-        let acknowledged = |members: &[usize], leaf: Leaf| -> Vec<Signed<QuorumCertificateAck>> {
-            let said =
-                |member: &usize| world.acknowledgement(*member, &later, |said| said.leaf = leaf.hash());
-            members.iter().map(said).collect()
+        // A share names no round, so a later round's bundle needs a quorum's acknowledgements.
+        let later_leaf = Leaf { round: VotingRound::new(2).unwrap(), ..leaf };
+        let acknowledgements = |members: &[usize], leaf: Leaf| -> Vec<Signed<QuorumCertificateAck>> {
+            let sign =
+                |member: &usize| world.acknowledgement(*member, &later_leaf, |ack| ack.leaf = leaf.hash());
+            members.iter().map(sign).collect()
         };
-        assert!(hand(later, &[0, 1, 3], &evidence, acknowledged(&[0, 2, 3], later)).is_ok());
-        let few = hand(later, &[0, 1, 3], &evidence, acknowledged(&[0, 2], later));
+        assert!(bundle(later_leaf, &[0, 1, 3], &evidence, acknowledgements(&[0, 2, 3], later_leaf)).is_ok());
+        let few = bundle(later_leaf, &[0, 1, 3], &evidence, acknowledgements(&[0, 2], later_leaf));
         assert!(matches!(few, Err(Error::NotAcknowledged { needed: 3, found: 2 })), "{few:?}");
-        for wrong in [acknowledged(&[0, 2, 2], later), acknowledged(&[0, 2, 3], leaf)] {
-            let wrong = hand(later, &[0, 1, 3], &evidence, wrong);
+        for wrong in [acknowledgements(&[0, 2, 2], later_leaf), acknowledgements(&[0, 2, 3], leaf)] {
+            let wrong = bundle(later_leaf, &[0, 1, 3], &evidence, wrong);
             assert!(matches!(wrong, Err(Error::Acknowledgement(_))), "{wrong:?}");
         }
     }

@@ -67,16 +67,16 @@ mod tests {
     #[test]
     fn only_a_members_own_signature_counts() {
         let world = World::new();
-        let of = |vote: &Signed<Vote>| signed_by(&world.view, vote);
+        let signer_of = |vote: &Signed<Vote>| signed_by(&world.view, vote);
         let honest = world.vote(2, 7, |_| {});
-        assert_eq!(of(&honest).unwrap(), 2);
-        let cluster = of(&world.vote(2, 7, |vote| vote.cluster = ClusterId::new([9; 32])));
+        assert_eq!(signer_of(&honest).unwrap(), 2);
+        let cluster = signer_of(&world.vote(2, 7, |vote| vote.cluster = ClusterId::new([9; 32])));
         assert!(matches!(cluster, Err(SignerError::Cluster { .. })), "{cluster:?}");
-        let epoch = of(&world.vote(2, 7, |vote| vote.epoch = 1));
+        let epoch = signer_of(&world.vote(2, 7, |vote| vote.epoch = 1));
         assert!(matches!(epoch, Err(SignerError::Epoch { expected: 0, found: 1 })), "{epoch:?}");
-        let forged = of(&Signed::sign(*honest.payload(), world.key(2), &world.identities[3]));
+        let forged = signer_of(&Signed::sign(*honest.payload(), world.key(2), &world.identities[3]));
         assert!(matches!(forged, Err(SignerError::Signature(_))), "{forged:?}");
-        let stranger = of(&Signed::sign(*honest.payload(), KeyId::new([9; 32]), &world.identities[3]));
+        let stranger = signer_of(&Signed::sign(*honest.payload(), KeyId::new([9; 32]), &world.identities[3]));
         assert!(matches!(stranger, Err(SignerError::NoMember(_))), "{stranger:?}");
     }
 }

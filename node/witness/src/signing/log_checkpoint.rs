@@ -63,8 +63,8 @@ mod tests {
         let world = World::new();
         let root = MerkleRootAtEntry { sequence: 7, size: 9, root: Digest::of(b"root") };
         let honest = *world.vote(0, 7, |vote| (vote.log_size, vote.log_root) = (9, root.root)).payload();
-        let sign = |vote: &Vote, name: usize, key: usize| {
-            let vote = Signed::sign(*vote, world.key(name), &world.identities[key]);
+        let sign = |vote: &Vote, member: usize, key: usize| {
+            let vote = Signed::sign(*vote, world.key(member), &world.identities[key]);
             ReceivedVote { vote, leaves: Vec::new() }
         };
         let other = Vote { ballot: Digest::of(b"another ballot"), ..honest };
@@ -80,7 +80,7 @@ mod tests {
         for vote in changed {
             assert!(signers(&world.view, &root, &[sign(&vote, 1, 1)]).is_empty(), "{vote:?}");
         }
-        assert!(signers(&world.view, &root, &[sign(&honest, 1, 3)]).is_empty(), "another's key");
+        assert!(signers(&world.view, &root, &[sign(&honest, 1, 3)]).is_empty(), "a wrong key");
     }
 
     #[test]
@@ -102,21 +102,20 @@ mod tests {
             assert!(tally.add(&world.view, vote(member, &all, 5, 1, root)).unwrap());
         }
         assert_eq!(tally.certified(&world.view), all, "the leaf has a quorum");
-        assert!(!tally.is_checkpointed(&world.view), "and the log has not");
+        assert!(!tally.is_checkpointed(&world.view), "the log root has no quorum");
 
-        // Who voted for nothing in a branch that it left may vote here; who voted for something may not, and nobody
-        // goes back.
-        let before = Digest::of(b"a branch");
-        assert!(tally.add(&world.view, vote(3, &none, 7, 0, before)).unwrap());
-        let earlier = tally.add(&world.view, vote(3, &all, 6, 1, block.log_root));
-        assert!(matches!(earlier, Err(InvalidVoteReason::Equivocation { .. })), "{earlier:?}");
+        // A later vote may replace an empty ballot from another branch. No vote replaces a newer or a non-empty one.
+        let old_root = Digest::of(b"a branch");
+        assert!(tally.add(&world.view, vote(3, &none, 7, 0, old_root)).unwrap());
+        let older_vote = tally.add(&world.view, vote(3, &all, 6, 1, block.log_root));
+        assert!(matches!(older_vote, Err(InvalidVoteReason::Equivocation { .. })), "{older_vote:?}");
         assert!(tally.add(&world.view, vote(3, &all, 8, 1, block.log_root)).unwrap());
         assert!(tally.is_checkpointed(&world.view));
-        let again = tally.add(&world.view, vote(2, &all, 9, 1, block.log_root));
-        assert!(matches!(again, Err(InvalidVoteReason::Equivocation { .. })), "{again:?}");
-        assert!(tally.add(&world.view, vote(3, &none, 9, 2, before)).is_err());
-        let replaced = tally.add(&world.view, vote(3, &none, 7, 0, before));
-        assert!(matches!(replaced, Ok(false)), "what was replaced convicts nobody: {replaced:?}");
+        let second_vote = tally.add(&world.view, vote(2, &all, 9, 1, block.log_root));
+        assert!(matches!(second_vote, Err(InvalidVoteReason::Equivocation { .. })), "{second_vote:?}");
+        assert!(tally.add(&world.view, vote(3, &none, 9, 2, old_root)).is_err());
+        let replaced = tally.add(&world.view, vote(3, &none, 7, 0, old_root));
+        assert!(matches!(replaced, Ok(false)), "a replaced vote is no equivocation: {replaced:?}");
         assert!(tally.is_checkpointed(&world.view));
     }
 }

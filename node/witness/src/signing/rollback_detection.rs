@@ -176,7 +176,7 @@ mod tests {
         let check =
             |bytes: &[u8]| SignedMessageWithCounter::parse(bytes).unwrap().check(&world.view, world.key(0));
         let leaf = world.leaf(2, Verdict::Released, after(4));
-        let acknowledgement = world.acknowledgement(0, &leaf, |said| said.number = 8);
+        let acknowledgement = world.acknowledgement(0, &leaf, |ack| ack.number = 8);
         let statement = world.statement(0, (1, 2), after(4), |statement| statement.number = 9);
         assert_eq!(check(vote(&world, (0, 0), 0).bytes()).unwrap(), 7);
         assert_eq!(check(acknowledgement.bytes()).unwrap(), 8);
@@ -186,8 +186,8 @@ mod tests {
         assert!(matches!(forged, Err(Error::Signed(SignerError::Signature(_)))), "{forged:?}");
         let other = check(vote(&world, (1, 1), 0).bytes());
         assert!(matches!(other, Err(Error::Signer { .. })), "{other:?}");
-        let earlier = check(vote(&world, (0, 0), 1).bytes());
-        assert!(matches!(earlier, Err(Error::Signed(SignerError::Epoch { found: 1, .. }))), "{earlier:?}");
+        let error = check(vote(&world, (0, 0), 1).bytes());
+        assert!(matches!(error, Err(Error::Signed(SignerError::Epoch { found: 1, .. }))), "{error:?}");
         assert!(SignedMessageWithCounter::parse(b"nothing").is_err());
         assert!(
             SignedMessageWithCounter::parse(world.nro(1).bytes()).is_err(),
@@ -198,17 +198,17 @@ mod tests {
     #[test]
     fn the_highest_numbered_message_is_kept() {
         let (member, other) = (KeyId::new([1; 32]), KeyId::new([2; 32]));
-        let mut newest = LatestSignatures::default();
-        newest.restore(member, 4, b"four".to_vec());
-        assert_eq!(newest.take_changed(), [], "it is on disk");
-        newest.note(member, 3, b"three");
-        newest.note(member, 4, b"another four");
-        assert_eq!(newest.take_changed(), []);
-        assert_eq!(newest.of(&member), Some(&b"four"[..]));
-        newest.note(other, 1, b"one");
-        newest.note(member, 5, b"five");
-        assert_eq!(newest.take_changed(), [(member, b"five".to_vec()), (other, b"one".to_vec())]);
-        assert_eq!(newest.take_changed(), []);
-        assert_eq!(newest.of(&member), Some(&b"five"[..]));
+        let mut signatures = LatestSignatures::default();
+        signatures.restore(member, 4, b"four".to_vec());
+        assert_eq!(signatures.take_changed(), [], "a restored signature needs no write");
+        signatures.note(member, 3, b"three");
+        signatures.note(member, 4, b"another four");
+        assert_eq!(signatures.take_changed(), []);
+        assert_eq!(signatures.of(&member), Some(&b"four"[..]));
+        signatures.note(other, 1, b"one");
+        signatures.note(member, 5, b"five");
+        assert_eq!(signatures.take_changed(), [(member, b"five".to_vec()), (other, b"one".to_vec())]);
+        assert_eq!(signatures.take_changed(), []);
+        assert_eq!(signatures.of(&member), Some(&b"five"[..]));
     }
 }

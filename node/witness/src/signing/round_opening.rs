@@ -188,14 +188,12 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::signing::safety_rules::{
-        PriorSignatures as HasSigned, ReasonsToRetryVoting, VotingRoundStatus, may_state,
-    };
+    use crate::signing::safety_rules::{PriorSignatures, ReasonsToRetryVoting, VotingRoundStatus, may_state};
     use crate::testing::{LIFETIME, World, after};
 
     const DUE: u64 = LIFETIME + 30;
 
-    fn collected(
+    fn collect(
         world: &World,
         statements: Vec<Signed<RoundChangeStatement>>,
         verdicts: &[Verdict],
@@ -211,41 +209,31 @@ mod tests {
         collected
     }
 
-    /// The leaf that they make when it has long been due.
-    fn assembled(world: &World, collected: &CollectedPaxosPromises) -> Option<Leaf> {
-        assembled_at(world, collected, 3 * DUE)
+    /// Assembles the leaf long after the expiry is due.
+    fn assemble_leaf(world: &World, collected: &CollectedPaxosPromises) -> Option<Leaf> {
+        assemble_leaf_at(world, collected, 3 * DUE)
     }
 
-    fn assembled_at(world: &World, collected: &CollectedPaxosPromises, seconds: u64) -> Option<Leaf> {
+    fn assemble_leaf_at(world: &World, collected: &CollectedPaxosPromises, seconds: u64) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
-        let found = assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now);
-        found.map(|(opening, leaf)| {
-            let nro = voting_round::nro(&opening).unwrap();
-            assert_eq!(
-                voting_round::open(
-                    FeatureLevel::NEWEST,
-                    &world.view,
-                    &nro,
-                    VotingRound::FIRST,
-                    &opening,
-                    now
-                )
-                .unwrap(),
-                leaf
-            );
-            leaf
-        })
+        let (opening, leaf) =
+            assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now)?;
+        let nro = voting_round::nro(&opening).unwrap();
+        let derived_leaf =
+            voting_round::open(FeatureLevel::NEWEST, &world.view, &nro, VotingRound::FIRST, &opening, now);
+        assert_eq!(derived_leaf.unwrap(), leaf);
+        Some(leaf)
     }
 
-    /// What comes if members state when they first saw a receipt, and their clocks, and have evidence for this verdict.
-    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedPaxosPromises {
+    /// Collects statements with these receipt times and clocks, and with evidence for `verdict`.
+    fn promises(world: &World, verdict: Verdict, times: &[(Option<u64>, u64)]) -> CollectedPaxosPromises {
         let state = |(member, (receipt, clock)): (usize, &(Option<u64>, u64))| {
             world.statement(member, (1, 2), after(*clock), |statement| {
                 statement.receipt = receipt.map(after);
             })
         };
-        let statements = said.iter().enumerate().map(state).collect();
-        collected(world, statements, &[Verdict::Expired, verdict])
+        let statements = times.iter().enumerate().map(state).collect();
+        collect(world, statements, &[Verdict::Expired, verdict])
     }
 
     #[test]
@@ -259,16 +247,16 @@ mod tests {
             })
         };
         let all: Vec<_> = (0..4).map(statement).collect();
-        let found = assembled(&world, &collected(&world, all.clone(), &Verdict::ALL)).unwrap();
-        assert_eq!(found, Leaf { round: VotingRound::new(2).unwrap(), ..released });
-        // Nobody has its evidence: then statements without it make another leaf.
-        let found = assembled(&world, &collected(&world, all.clone(), &[Verdict::Expired])).unwrap();
-        assert_eq!(found.verdict, Verdict::Expired);
+        let leaf = assemble_leaf(&world, &collect(&world, all.clone(), &Verdict::ALL)).unwrap();
+        assert_eq!(leaf, Leaf { round: VotingRound::new(2).unwrap(), ..released });
+        // Without the certified leaf's evidence, the other three statements decide another leaf.
+        let leaf = assemble_leaf(&world, &collect(&world, all.clone(), &[Verdict::Expired])).unwrap();
+        assert_eq!(leaf.verdict, Verdict::Expired);
         assert!(
-            assembled(&world, &collected(&world, all[..2].to_vec(), &Verdict::ALL)).is_none(),
+            assemble_leaf(&world, &collect(&world, all[..2].to_vec(), &Verdict::ALL)).is_none(),
             "two are too few"
         );
-        assert!(assembled(&world, &collected(&world, all, &[])).is_none(), "no NRO");
+        assert!(assemble_leaf(&world, &collect(&world, all, &[])).is_none(), "no NRO");
     }
 
     #[test]
@@ -282,7 +270,7 @@ mod tests {
                 statement.receipt = Some(after(if member == 3 { 5 } else { 10 }));
             })
         });
-        let leaf = assembled(&world, &collected(&world, statements.into(), &[Verdict::Released]));
+        let leaf = assemble_leaf(&world, &collect(&world, statements.into(), &[Verdict::Released]));
         assert_eq!(leaf.map(|leaf| leaf.verdict), Some(Verdict::Released));
     }
 
@@ -294,41 +282,43 @@ mod tests {
             let real = world.command(1, verdict);
             let lie = ClientCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
             let mut collected = CollectedPaxosPromises::default();
-            for (member, demand) in [(3, &lie), (0, &real), (1, &real)] {
+            for (member, command) in [(3, &lie), (0, &real), (1, &real)] {
                 let statement = world.statement(member, (1, 2), after(20), |statement| {
                     statement.receipt = (verdict == Verdict::Released).then(|| after(10));
                 });
-                let answer = NewVotingRoundReply { statement, evidence: vec![demand.clone()] };
+                let answer = NewVotingRoundReply { statement, evidence: vec![command.clone()] };
                 collected.add(&world.view, exchange, round, answer).unwrap();
             }
-            let found = assembled(&world, &collected).expect("a leaf");
-            assert_eq!(found.verdict, verdict);
-            assert_eq!(found.evidence, real.evidence.as_deref().map(Digest::of));
+            let leaf = assemble_leaf(&world, &collected).expect("a leaf results");
+            assert_eq!(leaf.verdict, verdict);
+            assert_eq!(leaf.evidence, real.evidence.as_deref().map(Digest::of));
         }
     }
 
     #[test]
     fn a_statement_timed_at_a_certificate_expiry_blocks_no_round() {
         let world = World::with_recipient_until(50);
-        // The first one lies. One receipt is too few, and with its own the time would be one at which none holds.
+        // The first statement is Byzantine. Its receipt time would date a release after the certificate has expired.
         let late = [(Some(60), DUE + 2), (Some(40), DUE + 1), (None, DUE), (None, DUE)];
-        let found = assembled(&world, &said(&world, Verdict::Released, &late)).expect("a leaf");
-        assert_eq!((found.verdict, found.time), (Verdict::Expired, after(DUE)));
-        // By its clock the refusal holds no more, and it can't expire yet.
+        let leaf =
+            assemble_leaf(&world, &promises(&world, Verdict::Released, &late)).expect("a leaf results");
+        assert_eq!((leaf.verdict, leaf.time), (Verdict::Expired, after(DUE)));
+        // By the Byzantine clock, the refusal's certificate has expired, and the mail's expiry is not due.
         let early = [(None, 60), (None, DUE), (None, 40), (None, 45)];
-        let found = assembled(&world, &said(&world, Verdict::Refused, &early)).expect("a leaf");
-        assert_eq!((found.verdict, found.time), (Verdict::Refused, after(45)));
+        let leaf =
+            assemble_leaf(&world, &promises(&world, Verdict::Refused, &early)).expect("a leaf results");
+        assert_eq!((leaf.verdict, leaf.time), (Verdict::Refused, after(45)));
     }
 
     #[test]
     fn where_a_certificate_ends_between_two_statements_the_exchange_expires() {
         let world = World::with_recipient_until(50);
-        // The first one's refusal held, the second one knew of a receipt alone, and the third had to wait. None says
-        // anything else later.
-        let all = said(&world, Verdict::Refused, &[(None, 45), (Some(40), 60), (None, DUE)]);
-        assert_eq!(assembled_at(&world, &all, DUE - 1), None, "it can't expire yet");
-        let found = assembled_at(&world, &all, DUE + 5).expect("a leaf");
-        assert_eq!((found.verdict, found.time), (Verdict::Expired, after(DUE)));
+        // The first member stated while the refusal was valid, the second knew only a receipt, and the third waited for
+        // the expiry. None can change its statement.
+        let all = promises(&world, Verdict::Refused, &[(None, 45), (Some(40), 60), (None, DUE)]);
+        assert_eq!(assemble_leaf_at(&world, &all, DUE - 1), None, "it can't expire yet");
+        let leaf = assemble_leaf_at(&world, &all, DUE + 5).expect("a leaf results");
+        assert_eq!((leaf.verdict, leaf.time), (Verdict::Expired, after(DUE)));
     }
 
     #[test]
@@ -336,9 +326,9 @@ mod tests {
         let world = World::new();
         let leaf = |lie| {
             let statements = [(Some(lie), 20), (Some(10), 20), (None, 20), (None, 20)];
-            let mut collected = said(&world, Verdict::Released, &statements);
+            let mut collected = promises(&world, Verdict::Released, &statements);
             collected.evidence.push(world.command(1, Verdict::Withdrawn));
-            assembled_at(&world, &collected, 20).map(|leaf| (leaf.verdict, leaf.time))
+            assemble_leaf_at(&world, &collected, 20).map(|leaf| (leaf.verdict, leaf.time))
         };
         assert_eq!(leaf(30), Some((Verdict::Released, after(30))), "a clock may be one skew ahead");
         assert_eq!(leaf(31), Some((Verdict::Withdrawn, after(20))));
@@ -351,8 +341,8 @@ mod tests {
         let mut collected = CollectedPaxosPromises::default();
         let statement = world.statement(0, (1, 3), after(10), |_| {});
         let answer = NewVotingRoundReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
-        let refused = collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap_err();
-        assert!(matches!(refused, voting_round::Error::Round { .. }), "{refused}");
+        let error = collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap_err();
+        assert!(matches!(error, voting_round::Error::Round { .. }), "{error}");
         assert!(collected.statements.is_empty() && collected.evidence.is_empty());
     }
 
@@ -362,14 +352,14 @@ mod tests {
         let exchange = world.exchange(1);
         let mut collected = CollectedPaxosPromises::default();
         for member in 0..2_usize {
-            let demand = |number: usize| ClientCommand {
+            let command = |number: usize| ClientCommand {
                 verdict: Verdict::Withdrawn,
                 nro: member.to_be_bytes().to_vec(),
                 evidence: Some(number.to_be_bytes().to_vec()),
             };
             let answer = NewVotingRoundReply {
                 statement: world.statement(member, (1, 2), after(10), |_| {}),
-                evidence: (0..10_000).map(demand).collect(),
+                evidence: (0..10_000).map(command).collect(),
             };
             collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap();
         }
@@ -381,38 +371,32 @@ mod tests {
     fn a_receipt_beside_a_lapsed_refusal_justifies_no_statement() {
         let world = World::with_recipient_until(15);
         let refusal = [world.command(1, Verdict::Refused)];
-        let outlook = |known: &[ClientCommand], clock| {
-            let found = (false, Some(after(12)));
-            ReasonsToRetryVoting::of(
-                FeatureLevel::NEWEST,
-                &world.view,
-                after(LIFETIME),
-                known,
-                found,
-                after(clock),
-            )
+        let reasons = |commands: &[ClientCommand], clock| {
+            let (view, receipt) = (&world.view, Some(after(12)));
+            let (level, expires) = (FeatureLevel::NEWEST, after(LIFETIME));
+            ReasonsToRetryVoting::of(level, view, expires, commands, (false, receipt), after(clock))
         };
-        assert!(outlook(&refusal, 14).receipt, "while the refusal holds");
-        assert!(outlook(&[], 20).receipt, "without a refusal");
-        assert!(!outlook(&refusal, 20).receipt);
+        assert!(reasons(&refusal, 14).receipt, "while the refusal is valid");
+        assert!(reasons(&[], 20).receipt, "without a refusal");
+        assert!(!reasons(&refusal, 20).receipt);
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(128))]
 
-        /// Once the last of them has stated: whoever knows of nothing that could decide waits for the expiry.
+        /// A member without evidence that could decide the mail gives its statement only when the expiry is due.
         #[test]
         fn honest_statements_always_make_a_leaf(
             honest in prop::array::uniform3((prop::option::of(0_u64..1300), 0_u64..1300, any::<bool>())),
             lie in (prop::option::of(0_u64..1_000_000), 0_u64..1_000_000),
-            lies_first in any::<bool>(),
-            until in 0_u64..1500,
+            is_byzantine_first in any::<bool>(),
+            certificate_end in 0_u64..1500,
         ) {
-            // With the recipient's certificate end its receipt, and its refusal, which some of them have.
-            let world = World::with_recipient_until(until);
-            let demand = |verdict| world.command(1, verdict);
-            let (receipt, refusal) = (demand(Verdict::Released), demand(Verdict::Refused));
-            let held = |seen: u64| {
+            // The recipient's receipt and refusal are invalid once its certificate has expired.
+            let world = World::with_recipient_until(certificate_end);
+            let command = |verdict| world.command(1, verdict);
+            let (receipt, refusal) = (command(Verdict::Released), command(Verdict::Refused));
+            let is_valid_at = |seen: u64| {
                 let nrr = receipt.evidence.as_deref();
                 evidence::check(&world.view, receipt.verdict, &receipt.nro, nrr, after(seen)).is_ok()
             };
@@ -423,28 +407,29 @@ mod tests {
             };
             let (mut statements, mut now) = (Vec::new(), 0);
             for (member, (seen, clock, is_refused)) in honest.into_iter().enumerate() {
-                // Nobody has seen what is to come, nor states a receipt that did not hold.
-                let seen = seen.filter(|seen| *seen <= clock && held(*seen));
-                let known: Vec<ClientCommand> = is_refused.then(|| refusal.clone()).into_iter().collect();
+                // An honest member states no future receipt, and none that was invalid on arrival.
+                let seen = seen.filter(|seen| *seen <= clock && is_valid_at(*seen));
+                let commands: Vec<ClientCommand> = is_refused.then(|| refusal.clone()).into_iter().collect();
                 let may_state_at = |clock: u64| {
                     let receipt = seen.map(after);
+                    let (level, expires, now) = (FeatureLevel::NEWEST, after(LIFETIME), after(clock));
                     let outlook =
-                        ReasonsToRetryVoting::of(FeatureLevel::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
+                        ReasonsToRetryVoting::of(level, &world.view, expires, &commands, (false, receipt), now);
                     let second = Span::from_seconds(1);
                     let contested =
                         VotingRoundStatus { last: Some(VotingRound::FIRST), waited: second, token: false, outlook };
-                    may_state(&HasSigned::default(), &contested, VotingRound::new(2).unwrap(), second).is_ok()
+                    may_state(&PriorSignatures::default(), &contested, VotingRound::new(2).unwrap(), second).is_ok()
                 };
                 let clock = if may_state_at(clock) { clock } else { clock.max(DUE) };
                 prop_assert!(may_state_at(clock));
                 statements.push(state(member, seen, clock));
                 now = now.max(clock);
             }
-            let place = if lies_first { 0 } else { 3 };
-            statements.insert(place, state(3, lie.0, lie.1));
+            let index = if is_byzantine_first { 0 } else { 3 };
+            statements.insert(index, state(3, lie.0, lie.1));
             let verdicts = [Verdict::Expired, Verdict::Released, Verdict::Refused];
-            let collected = collected(&world, statements, &verdicts);
-            prop_assert!(assembled_at(&world, &collected, now).is_some());
+            let collected = collect(&world, statements, &verdicts);
+            prop_assert!(assemble_leaf_at(&world, &collected, now).is_some());
         }
     }
 }

@@ -474,11 +474,12 @@ mod tests {
 
     use proptest::prelude::*;
 
+    use super::RefusalToSign::{NotCertified, NotNext};
     use super::*;
 
     const SKEW: Span = Span::from_seconds(10);
-    const NONE: PeerAcknowledgementCount = PeerAcknowledgementCount { needed: 3, found: 0 };
-    const ALL: PeerAcknowledgementCount = PeerAcknowledgementCount { needed: 3, found: 3 };
+    const NO_ACKS: PeerAcknowledgementCount = PeerAcknowledgementCount { needed: 3, found: 0 };
+    const QUORUM_ACKS: PeerAcknowledgementCount = PeerAcknowledgementCount { needed: 3, found: 3 };
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp::from_seconds(seconds).unwrap()
@@ -490,22 +491,22 @@ mod tests {
         Leaf { exchange, round: VotingRound::FIRST, verdict, time: at(1000), nro, evidence }
     }
 
-    fn seen(entry: u64) -> MailFirstSeenTimes {
+    fn entry_seen_at(entry: u64) -> MailFirstSeenTimes {
         MailFirstSeenTimes { entry: Some(at(entry)), receipt: None }
     }
 
     #[test]
     fn signing_needs_enough_rollback_replies_and_no_higher_counter() {
         let four = Quorum::new(4, 1).unwrap();
-        let waits = |told| SigningState::Waits { told, needed: 3 };
+        let waits = |replies| SigningState::Waits { told: replies, needed: 3 };
         assert_eq!(start(7, &[], four), waits(1));
         assert_eq!(start(7, &[7], four), waits(2));
         assert_eq!(start(7, &[7, 0], four), SigningState::Open);
         assert_eq!(start(0, &[0, 0], four), SigningState::Open, "nothing was ever signed");
-        assert_eq!(start(7, &[8], four), SigningState::RolledBack { own: 7, found: 8 }, "one is enough");
+        assert_eq!(start(7, &[8], four), SigningState::RolledBack { own: 7, found: 8 }, "one suffices");
         assert_eq!(start(7, &[0, 9, 8], four), SigningState::RolledBack { own: 7, found: 9 });
         assert_eq!(start(0, &[0, 1], four), SigningState::RolledBack { own: 0, found: 1 });
-        assert_eq!(start(0, &[], Quorum::new(1, 0).unwrap()), SigningState::Open, "alone");
+        assert_eq!(start(0, &[], Quorum::new(1, 0).unwrap()), SigningState::Open, "no peers");
         let seven = Quorum::new(7, 2).unwrap();
         assert_eq!(start(0, &[0; 3], seven), SigningState::Waits { told: 4, needed: 5 });
         assert_eq!(start(0, &[0; 4], seven), SigningState::Open);
@@ -514,18 +515,18 @@ mod tests {
     #[test]
     fn a_different_log_is_signed_only_if_it_is_longer() {
         let log = |size, root: &[u8]| MerkleTreeHead { size, root: Digest::of(root) };
-        let held = log(9, b"this");
-        assert_eq!(may_sign_log(None, held), Ok(()));
-        assert_eq!(may_sign_log(Some(held), held), Ok(()), "an entry without leaves");
-        assert_eq!(may_sign_log(Some(held), log(10, b"other")), Ok(()));
-        for asked in [log(9, b"other"), log(8, b"other"), log(8, b"this")] {
+        let signed = log(9, b"this");
+        assert_eq!(may_sign_log(None, signed), Ok(()));
+        assert_eq!(may_sign_log(Some(signed), signed), Ok(()), "an entry without leaves");
+        assert_eq!(may_sign_log(Some(signed), log(10, b"other")), Ok(()));
+        for requested in [log(9, b"other"), log(8, b"other"), log(8, b"this")] {
             let refusal = RefusalToSign::NotLonger {
                 held: 9,
-                held_root: held.root,
-                asked: asked.size,
-                asked_root: asked.root,
+                held_root: signed.root,
+                asked: requested.size,
+                asked_root: requested.root,
             };
-            assert_eq!(may_sign_log(Some(held), asked), Err(refusal));
+            assert_eq!(may_sign_log(Some(signed), requested), Err(refusal));
         }
     }
 
@@ -533,9 +534,9 @@ mod tests {
     fn nobody_votes_twice() {
         let (released, withdrawn) = (leaf(Verdict::Released), leaf(Verdict::Withdrawn));
         let signed = PriorSignatures { voted: Some(released.hash()), ..PriorSignatures::default() };
-        assert_eq!(may_vote(&signed, &seen(1000), &released, SKEW), Ok(()), "the same vote again");
+        assert_eq!(may_vote(&signed, &entry_seen_at(1000), &released, SKEW), Ok(()), "the same vote again");
         assert_eq!(
-            may_vote(&signed, &seen(1000), &withdrawn, SKEW),
+            may_vote(&signed, &entry_seen_at(1000), &withdrawn, SKEW),
             Err(RefusalToSign::AlreadyVoted {
                 round: VotingRound::FIRST,
                 held: released.hash(),
@@ -556,12 +557,12 @@ mod tests {
     fn a_share_needs_a_certificate_whatever_the_member_voted() {
         let (released, withdrawn) = (leaf(Verdict::Released), leaf(Verdict::Withdrawn));
         let signed = PriorSignatures { voted: Some(withdrawn.hash()), ..PriorSignatures::default() };
-        let asked = (released.exchange, released.round);
-        assert_eq!(may_share(&signed, asked, None, ALL), Err(RefusalToSign::NotCertified));
-        assert_eq!(share(&signed, &released, NONE), Ok(Verdict::Released));
+        let request = (released.exchange, released.round);
+        assert_eq!(may_share(&signed, request, None, QUORUM_ACKS), Err(NotCertified));
+        assert_eq!(share(&signed, &released, NO_ACKS), Ok(Verdict::Released));
     }
 
-    /// Whether a share may be given when it is asked about the very leaf whose certificate is there.
+    /// Asks for a share of `leaf`, with that leaf's certificate at hand.
     fn share(
         signed: &PriorSignatures,
         leaf: &Leaf,
@@ -573,10 +574,10 @@ mod tests {
     #[test]
     fn a_certificate_is_good_for_no_share_of_another_exchange_or_round() {
         let (signed, other) = (PriorSignatures::default(), ExchangeId::new([2; 32]));
-        for leaf in [leaf(Verdict::Released), later(2)] {
-            assert_eq!(share(&signed, &leaf, ALL), Ok(Verdict::Released));
-            for asked in [(other, leaf.round), (leaf.exchange, round(3))] {
-                assert_eq!(may_share(&signed, asked, Some(&leaf), ALL), Err(RefusalToSign::NotCertified));
+        for leaf in [leaf(Verdict::Released), leaf_in_round(2)] {
+            assert_eq!(share(&signed, &leaf, QUORUM_ACKS), Ok(Verdict::Released));
+            for request in [(other, leaf.round), (leaf.exchange, round(3))] {
+                assert_eq!(may_share(&signed, request, Some(&leaf), QUORUM_ACKS), Err(NotCertified));
             }
         }
     }
@@ -585,7 +586,7 @@ mod tests {
         VotingRound::new(number).unwrap()
     }
 
-    fn later(number: u32) -> Leaf {
+    fn leaf_in_round(number: u32) -> Leaf {
         Leaf { round: round(number), ..leaf(Verdict::Released) }
     }
 
@@ -598,28 +599,28 @@ mod tests {
         }
         let promised = PriorSignatures { promised: Some(round(2)), ..PriorSignatures::default() };
         assert_eq!(
-            may_vote(&promised, &unseen, &later(2), SKEW),
+            may_vote(&promised, &unseen, &leaf_in_round(2), SKEW),
             Ok(()),
             "the round promised, and those above"
         );
-        assert_eq!(may_vote(&promised, &unseen, &later(3), SKEW), Ok(()));
+        assert_eq!(may_vote(&promised, &unseen, &leaf_in_round(3), SKEW), Ok(()));
         let refusal = RefusalToSign::Promised { promised: round(4), asked: round(3) };
         let promised = PriorSignatures { promised: Some(round(4)), ..PriorSignatures::default() };
-        assert_eq!(may_vote(&promised, &unseen, &later(3), SKEW), Err(refusal));
+        assert_eq!(may_vote(&promised, &unseen, &leaf_in_round(3), SKEW), Err(refusal));
     }
 
     #[test]
     fn in_a_later_round_a_share_takes_a_quorum_of_acknowledgements_whatever_was_promised() {
         for promised in [None, Some(round(2)), Some(round(9))] {
             let signed = PriorSignatures { promised, ..PriorSignatures::default() };
-            assert_eq!(share(&signed, &later(2), ALL), Ok(Verdict::Released));
+            assert_eq!(share(&signed, &leaf_in_round(2), QUORUM_ACKS), Ok(Verdict::Released));
             for found in 0..3 {
                 let refusal = RefusalToSign::NotAcknowledged { round: round(2), needed: 3, found };
-                let acknowledged = PeerAcknowledgementCount { found, ..ALL };
-                assert_eq!(share(&signed, &later(2), acknowledged), Err(refusal));
+                let acknowledged = PeerAcknowledgementCount { found, ..QUORUM_ACKS };
+                assert_eq!(share(&signed, &leaf_in_round(2), acknowledged), Err(refusal));
             }
-            let asked = (later(2).exchange, round(2));
-            assert_eq!(may_share(&signed, asked, None, ALL), Err(RefusalToSign::NotCertified));
+            let request = (leaf_in_round(2).exchange, round(2));
+            assert_eq!(may_share(&signed, request, None, QUORUM_ACKS), Err(NotCertified));
         }
     }
 
@@ -630,54 +631,54 @@ mod tests {
         outlook: ReasonsToRetryVoting { certified: false, receipt: true, answered: false, due: false },
     };
 
-    fn state(
+    fn may_state_for(
         signed: &PriorSignatures,
         contested: &VotingRoundStatus,
-        asked: u32,
+        number: u32,
     ) -> Result<(), RefusalToSign> {
-        may_state(signed, contested, round(asked), Span::from_seconds(1))
+        may_state(signed, contested, round(number), Span::from_seconds(1))
     }
 
     #[test]
     fn a_statement_is_for_the_next_round_above_every_promise() {
-        let fresh = PriorSignatures::default();
-        assert_eq!(state(&fresh, &CONTESTED, 2), Ok(()));
-        assert!(matches!(state(&fresh, &CONTESTED, 1), Err(RefusalToSign::FirstRound { .. })));
-        assert_eq!(state(&fresh, &CONTESTED, 3), Err(RefusalToSign::NotNext { last: 1, asked: round(3) }));
+        let unsigned = PriorSignatures::default();
+        assert_eq!(may_state_for(&unsigned, &CONTESTED, 2), Ok(()));
+        assert!(matches!(may_state_for(&unsigned, &CONTESTED, 1), Err(RefusalToSign::FirstRound { .. })));
+        assert_eq!(may_state_for(&unsigned, &CONTESTED, 3), Err(NotNext { last: 1, asked: round(3) }));
         let unknown = VotingRoundStatus { last: None, ..CONTESTED };
-        assert_eq!(state(&fresh, &unknown, 2), Err(RefusalToSign::NotNext { last: 0, asked: round(2) }));
+        assert_eq!(may_state_for(&unsigned, &unknown, 2), Err(NotNext { last: 0, asked: round(2) }));
         let third = VotingRoundStatus { last: Some(round(2)), ..CONTESTED };
         for promised in [2, 3, 4] {
-            let signed = PriorSignatures { promised: Some(round(promised)), ..fresh };
+            let signed = PriorSignatures { promised: Some(round(promised)), ..unsigned };
             let refusal = RefusalToSign::Promised { promised: round(promised), asked: round(3) };
-            assert_eq!(state(&signed, &third, 3), if promised < 3 { Ok(()) } else { Err(refusal) });
+            assert_eq!(may_state_for(&signed, &third, 3), if promised < 3 { Ok(()) } else { Err(refusal) });
         }
     }
 
     #[test]
     fn a_statement_needs_a_timeout_and_a_reason_to_retry() {
-        let fresh = PriorSignatures::default();
+        let unsigned = PriorSignatures::default();
         let token = VotingRoundStatus { token: true, ..CONTESTED };
-        assert_eq!(state(&fresh, &token, 2), Err(RefusalToSign::Decided));
+        assert_eq!(may_state_for(&unsigned, &token, 2), Err(RefusalToSign::Decided));
         let waited = Span::from_millis(999);
         let refusal = RefusalToSign::TooSoon { waited, patience: Span::from_seconds(1) };
-        assert_eq!(state(&fresh, &VotingRoundStatus { waited, ..CONTESTED }, 2), Err(refusal));
+        assert_eq!(may_state_for(&unsigned, &VotingRoundStatus { waited, ..CONTESTED }, 2), Err(refusal));
         let outlook = |outlook| VotingRoundStatus { outlook, ..CONTESTED };
         let none = ReasonsToRetryVoting::default();
-        assert_eq!(state(&fresh, &outlook(none), 2), Err(RefusalToSign::NothingYet));
+        assert_eq!(may_state_for(&unsigned, &outlook(none), 2), Err(RefusalToSign::NothingYet));
         for some in [
             ReasonsToRetryVoting { certified: true, ..none },
             ReasonsToRetryVoting { receipt: true, ..none },
             ReasonsToRetryVoting { answered: true, ..none },
             ReasonsToRetryVoting { due: true, ..none },
         ] {
-            assert_eq!(state(&fresh, &outlook(some), 2), Ok(()));
+            assert_eq!(may_state_for(&unsigned, &outlook(some), 2), Ok(()));
         }
     }
 
-    /// One member and one exchange: what was signed, in order.
+    /// A signature of one member for one exchange, with its round.
     #[derive(Clone, Copy, Debug, PartialEq)]
-    enum Done {
+    enum Signature {
         Voted(u32, Digest),
         Stated(u32),
         Acknowledged(u32, Digest),
@@ -685,63 +686,63 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is asked in whatever order, with crashes between what is stored and what is sent: by what it has
-        /// signed, the member keeps every promise.
+        /// After any sequence of requests, no signature of the member breaks one of its earlier promises.
         #[test]
         fn no_sequence_of_requests_breaks_a_promise(
-            asks in prop::collection::vec((0_u8..5, 1_u32..5, 0_usize..3), 1..60)
+            requests in prop::collection::vec((0_u8..5, 1_u32..5, 0_usize..3), 1..60)
         ) {
             let leaf = |number: u32, verdict: usize| {
                 Leaf { round: round(number), ..leaf(Verdict::ALL[verdict]) }
             };
             let (mut voted, mut acknowledged) = (HashMap::new(), HashMap::new());
-            let (mut promised, mut done) = (None, Vec::new());
-            for (ask, number, verdict) in asks {
+            let (mut promised, mut signatures) = (None, Vec::new());
+            for (request, number, verdict) in requests {
                 let leaf = leaf(number, verdict);
                 let signed = PriorSignatures {
                     voted: voted.get(&number).copied(),
                     acknowledged: acknowledged.get(&number).copied(),
                     promised,
                 };
-                match ask {
-                    0 if may_vote(&signed, &seen(1000), &leaf, SKEW).is_ok() => {
+                match request {
+                    0 if may_vote(&signed, &entry_seen_at(1000), &leaf, SKEW).is_ok() => {
                         voted.insert(number, leaf.hash());
-                        done.push(Done::Voted(number, leaf.hash()));
+                        signatures.push(Signature::Voted(number, leaf.hash()));
                     }
                     1 if may_acknowledge(&signed, &leaf).is_ok() => {
                         acknowledged.insert(number, leaf.hash());
-                        done.push(Done::Acknowledged(number, leaf.hash()));
+                        signatures.push(Signature::Acknowledged(number, leaf.hash()));
                     }
-                    2 if share(&signed, &leaf, NONE).is_ok() => done.push(Done::Shared(number)),
+                    2 if share(&signed, &leaf, NO_ACKS).is_ok() => signatures.push(Signature::Shared(number)),
                     3 => {
                         let last = VotingRound::new(number);
-                        if state(&signed, &VotingRoundStatus { last, ..CONTESTED }, number + 1).is_ok() {
+                        if may_state_for(&signed, &VotingRoundStatus { last, ..CONTESTED }, number + 1).is_ok() {
                             promised = VotingRound::new(number + 1);
-                            done.push(Done::Stated(number + 1));
+                            signatures.push(Signature::Stated(number + 1));
                         }
                     }
                     _ => {}
                 }
             }
-            for (place, first) in done.iter().enumerate() {
-                for later in &done[place + 1..] {
+            for (index, first) in signatures.iter().enumerate() {
+                for later in &signatures[index + 1..] {
                     match (*first, *later) {
-                        (Done::Voted(round, leaf), Done::Voted(again, other))
-                        | (Done::Acknowledged(round, leaf), Done::Acknowledged(again, other)) => {
+                        (Signature::Voted(round, leaf), Signature::Voted(again, other))
+                        | (Signature::Acknowledged(round, leaf), Signature::Acknowledged(again, other)) => {
                             prop_assert!(round != again || leaf == other);
                         }
-                        (Done::Stated(round), Done::Voted(lower, _)) => prop_assert!(lower >= round),
+                        (Signature::Stated(round), Signature::Voted(lower, _)) => prop_assert!(lower >= round),
                         // What was acknowledged before the promise may be sent again.
-                        (Done::Stated(round), Done::Acknowledged(lower, leaf)) => prop_assert!(
-                            lower >= round || done[..place].contains(&Done::Acknowledged(lower, leaf))
+                        (Signature::Stated(round), Signature::Acknowledged(lower, leaf)) => prop_assert!(
+                            lower >= round || signatures[..index].contains(&Signature::Acknowledged(lower, leaf))
                         ),
-                        (Done::Stated(_), Done::Shared(lower)) => prop_assert!(lower > 1),
-                        (Done::Stated(round), Done::Stated(again)) => prop_assert!(again > round),
+                        (Signature::Stated(_), Signature::Shared(lower)) => prop_assert!(lower > 1),
+                        (Signature::Stated(round), Signature::Stated(again)) => prop_assert!(again > round),
                         _ => {}
                     }
                 }
             }
-            prop_assert!(done.iter().all(|done| !matches!(done, Done::Shared(2..))), "nobody acknowledged");
+            let has_later_share = signatures.iter().any(|it| matches!(it, Signature::Shared(2..)));
+            prop_assert!(!has_later_share, "a later round gets no share without acknowledgements");
         }
     }
 }

@@ -14,15 +14,15 @@ pub enum DisabledSafetyRule {
     Statements,
     /// A signature is sent before its choice is on disk.
     Sync,
-    /// The log may be as long as one that was signed before.
-    Log,
+    /// A member signs another log, although that is no longer than one it has signed.
+    LongerLog,
     /// A server that was rolled back goes on signing.
-    SetBack,
+    RollbackCheck,
     /// Tallies survive the replacement of the ledger.
     Edition,
     /// Members ignore an entry's arrival time.
-    Skew,
-    /// A receipt that was seen in time counts for nothing.
+    ArrivalTimes,
+    /// Members ignore the receipts that they have seen before the deadline.
     Receipts,
     /// A new epoch votes before it has the revocations, as in release a84b2e03.
     RevocationGap,
@@ -32,7 +32,7 @@ pub enum DisabledSafetyRule {
     Closings,
     /// Certificates in closings are ignored.
     InheritedCertificates,
-    /// A member goes on after it has given its closings.
+    /// A restart lifts the freeze of a member that has given its closings.
     Freeze,
     /// The choice of the next view is forgotten.
     NextView,
@@ -40,16 +40,16 @@ pub enum DisabledSafetyRule {
     Predecessor,
     /// A start need not be later than that of the member's own epoch.
     Boundary,
-    /// A start may be anywhere after that.
+    /// A start may be any time after that of the member's own epoch.
     StartWindow,
     /// A start ahead of the clock is signed whatever the member has voted for.
     StoredVotes,
-    /// The Byzantine member's word on an old certificate needs no second one.
+    /// A former epoch's quorum certificate is inherited although only the Byzantine member reports it.
     Corroboration,
     /// A revocation covers one encoding of its certificate.
     Encodings,
     /// Revocations are confirmed from the ledger alone.
-    KeptRevocations,
+    SyncedRevocations,
     /// A member denies a verdict although it has a certificate.
     CertifiedDenial,
     /// Like `Corroboration`, and members repeat a leaf whatever its time.
@@ -88,9 +88,9 @@ pub enum DisabledSafetyRule {
     DirectIndex,
     /// A direct opening may rely on a revoked certificate.
     DirectRevocations,
-    /// A revoked receipt keeps its place.
+    /// A valid receipt does not replace a stored one whose X.509 certificate is revoked.
     ReceiptReplacement,
-    /// Any receipt gets the time of the first.
+    /// Every receipt gets the arrival time of the mail's first one.
     ReceiptTimes,
     /// A direct vote names a log of its own.
     EmptyLog,

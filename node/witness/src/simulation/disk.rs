@@ -28,7 +28,7 @@ pub(super) struct Disk {
     pub(super) number: u64,
     pub(super) log: Option<MerkleTreeHead>,
     pub(super) voted: HashMap<(ExchangeId, VotingRound), Digest>,
-    /// By sequence: number, leaves, ballot and log.
+    /// By sequence: the signature number, the chosen leaves, and the roots of the ballot and the log.
     pub(super) ballots: BTreeMap<u64, (u64, VoteBitmap, Digest, Digest)>,
     pub(super) latest_ballot: Option<Timestamp>,
     pub(super) votes: HashMap<(u64, Digest), Vec<CountedVote>>,
@@ -47,7 +47,7 @@ pub(super) struct Disk {
     pub(super) bundles: HashMap<ExchangeId, BTreeMap<VotingRound, QuorumCertificateBundle>>,
     pub(super) direct_votes: BTreeMap<(ExchangeId, VotingRound), DirectVote>,
     pub(super) direct_evidence: HashMap<ExchangeId, Vec<ClientCommand>>,
-    /// The highest that a direct step has stored.
+    /// For each mail, the certificate of the highest round that a direct step has stored.
     pub(super) direct_certificates: HashMap<ExchangeId, QuorumCertificate>,
     pub(super) mails_to_drive: BTreeSet<ExchangeId>,
     pub(super) epoch: EpochFiles,
@@ -136,7 +136,7 @@ impl Disk {
         self.number
     }
 
-    pub(super) fn newest_number(&self, member: &KeyId) -> u64 {
+    pub(super) fn latest_number_of(&self, member: &KeyId) -> u64 {
         self.latest_signatures.get(member).map_or(0, |(number, _)| *number)
     }
 

@@ -17,7 +17,7 @@ use crate::records::is_erasable;
 use crate::signing::vote_tally::{self, VoteBitmap};
 use crate::testing::{LedgerMessages, Memory, World};
 
-/// How many entries of each log the liar lies about at a time.
+/// How many entries of each branch the Byzantine member votes for at a time.
 const RECENT_ENTRIES: usize = 8;
 
 /// Most runs use two. With the third, each honest member can have its own.
@@ -29,7 +29,7 @@ pub(super) struct ForkedLogs(Rc<RefCell<Inner>>);
 
 struct Inner {
     world: Arc<World>,
-    logs: [Branch; BRANCHES],
+    branches: [Branch; BRANCHES],
 }
 
 pub(super) struct Branch {
@@ -42,29 +42,29 @@ pub(super) struct Branch {
 
 impl ForkedLogs {
     pub(super) fn new(world: Arc<World>) -> Self {
-        let log = || Branch {
+        let branch = || Branch {
             ledger: Memory::new(),
             entries: Vec::new(),
             revocations: Vec::new(),
             rounds: HashMap::new(),
         };
-        Self(Rc::new(RefCell::new(Inner { world, logs: [(); BRANCHES].map(|()| log()) })))
+        Self(Rc::new(RefCell::new(Inner { world, branches: [(); BRANCHES].map(|()| branch()) })))
     }
 
     pub(super) fn branches(&self) -> Ref<'_, [Branch; BRANCHES]> {
-        Ref::map(self.0.borrow(), |inner| &inner.logs)
+        Ref::map(self.0.borrow(), |inner| &inner.branches)
     }
 
-    pub(super) fn append(&self, log: usize, time: Timestamp, commands: &[Command]) {
-        let Inner { world, logs } = &mut *self.0.borrow_mut();
-        let Branch { ledger, entries, revocations, rounds } = &mut logs[log];
+    pub(super) fn append(&self, branch: usize, time: Timestamp, commands: &[Command]) {
+        let Inner { world, branches } = &mut *self.0.borrow_mut();
+        let Branch { ledger, entries, revocations, rounds } = &mut branches[branch];
         let time = time.max(ledger.state.time);
         let entry = world.entry(0, &ledger.state, time, commands);
         ledger.apply(world, &entry).unwrap();
         entries.push(Entry::parse(&entry).unwrap());
-        for approved in &ledger.blocks.last().unwrap().revocations {
-            let certificate = ApprovedRevocation::parse(approved).unwrap().revocation().certificate;
-            let dated = DatedRevocation { since: time, approved: approved.clone().into() };
+        for revocation in &ledger.blocks.last().unwrap().revocations {
+            let certificate = ApprovedRevocation::parse(revocation).unwrap().revocation().certificate;
+            let dated = DatedRevocation { since: time, approved: revocation.clone().into() };
             revocations.push((ledger.state.sequence, certificate, dated));
         }
         for leaf in &ledger.blocks.last().unwrap().leaves {
@@ -74,8 +74,8 @@ impl ForkedLogs {
 
     /// Erases the evidence whose retention period has ended.
     pub(super) fn erase(&self, now: Timestamp) {
-        let Inner { world, logs } = &mut *self.0.borrow_mut();
-        for Branch { ledger, rounds, .. } in logs {
+        let Inner { world, branches } = &mut *self.0.borrow_mut();
+        for Branch { ledger, rounds, .. } in branches {
             for record in rounds.values_mut().flatten().filter(|record| record.dropped.is_none()) {
                 let time = ledger.blocks[record.sequence as usize - 1].time.max(record.leaf.time);
                 if is_erasable(time, world.view.parameters().retention, now) {
@@ -85,23 +85,23 @@ impl ForkedLogs {
         }
     }
 
-    /// Returns the latest round of `exchange` in branch `log`.
-    pub(super) fn last_round(&self, log: usize, exchange: &ExchangeId) -> Option<VotingRound> {
-        self.0.borrow().logs[log].rounds.get(exchange)?.last().map(|last| last.leaf.round)
+    /// Returns the latest round of `exchange` in branch `branch`.
+    pub(super) fn last_round(&self, branch: usize, exchange: &ExchangeId) -> Option<VotingRound> {
+        self.0.borrow().branches[branch].rounds.get(exchange)?.last().map(|last| last.leaf.round)
     }
 
     /// The number of entries and of leaves in a branch.
-    pub(super) fn size(&self, log: usize) -> (u64, u64) {
-        let state = &self.0.borrow().logs[log].ledger.state;
+    pub(super) fn size(&self, branch: usize) -> (u64, u64) {
+        let state = &self.0.borrow().branches[branch].ledger.state;
         (state.sequence, state.log.size())
     }
 
-    pub(super) fn block(&self, log: usize, sequence: u64) -> Option<AppliedEntryRecord> {
-        self.0.borrow().logs[log].ledger.blocks.get(sequence.checked_sub(1)? as usize).cloned()
+    pub(super) fn block(&self, branch: usize, sequence: u64) -> Option<AppliedEntryRecord> {
+        self.0.borrow().branches[branch].ledger.blocks.get(sequence.checked_sub(1)? as usize).cloned()
     }
 
-    pub(super) fn exchanges(&self, log: usize) -> Vec<ExchangeId> {
-        let mut all: Vec<ExchangeId> = self.0.borrow().logs[log].rounds.keys().copied().collect();
+    pub(super) fn exchanges(&self, branch: usize) -> Vec<ExchangeId> {
+        let mut all: Vec<ExchangeId> = self.0.borrow().branches[branch].rounds.keys().copied().collect();
         all.sort_unstable();
         all
     }
@@ -109,7 +109,8 @@ impl ForkedLogs {
     /// Returns the newest entries of all branches, each with a bitmap that selects all of its leaves.
     pub(super) fn recent_full_ballots(&self) -> Vec<(AppliedEntryRecord, VoteBitmap)> {
         let inner = self.0.borrow();
-        let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(RECENT_ENTRIES));
+        let blocks =
+            inner.branches.iter().flat_map(|branch| branch.ledger.blocks.iter().rev().take(RECENT_ENTRIES));
         let all = |block: &AppliedEntryRecord| VoteBitmap::of(block.leaves.len(), 0..block.leaves.len());
         blocks.map(|block| (block.clone(), all(block))).collect()
     }
@@ -118,16 +119,17 @@ impl ForkedLogs {
     pub(super) fn read_vote(&self, received: &ReceivedVote) -> (usize, Vec<Leaf>) {
         let (inner, vote) = (self.0.borrow(), received.vote.payload());
         let (author, _) = inner.world.view.member_by_key(*received.vote.signer()).unwrap();
-        let blocks = inner.logs.iter().filter_map(|log| log.ledger.blocks.get(vote.sequence as usize - 1));
+        let blocks =
+            inner.branches.iter().filter_map(|branch| branch.ledger.blocks.get(vote.sequence as usize - 1));
         let leaves = blocks.filter_map(|block| {
             let leaves = VoteBitmap::parse(&received.leaves, block.leaves.len())?;
-            let is_meant = block.log_root == vote.log_root && vote_tally::root(block, &leaves) == vote.ballot;
-            is_meant.then(|| ballot_leaves(block, &leaves).copied().collect())
+            let is_match = block.log_root == vote.log_root && vote_tally::root(block, &leaves) == vote.ballot;
+            is_match.then(|| ballot_leaves(block, &leaves).copied().collect())
         });
         (usize::from(author), leaves.into_iter().next().unwrap_or_default())
     }
 
-    pub(super) fn later_leaves(&self) -> Vec<Leaf> {
+    pub(super) fn later_round_leaves(&self) -> Vec<Leaf> {
         let leaves = self.recent_full_ballots().into_iter().flat_map(|(block, _)| block.leaves);
         leaves.filter(|leaf| leaf.round > VotingRound::FIRST).collect()
     }

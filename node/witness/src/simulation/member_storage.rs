@@ -34,42 +34,41 @@ use crate::signing::vote_tally::CountedVote;
 
 /// A member's disk, the branch of the log that it follows, and its position in that branch.
 #[derive(Clone)]
-pub(super) struct MemberStorage(Rc<RefCell<Local>>, Rc<EpochState>);
+pub(super) struct MemberStorage(Rc<RefCell<StorageState>>, Rc<EpochState>);
 
-struct Local {
+struct StorageState {
     logs: ForkedLogs,
     disk: Disk,
-    log: usize,
+    branch: usize,
     applied: u64,
     /// The last entry that came in a snapshot.
     snapshot_end: u64,
     edition: u64,
-    mutant: Option<DisabledSafetyRule>,
+    disabled_rule: Option<DisabledSafetyRule>,
 }
 
 impl MemberStorage {
-    pub(super) fn new(logs: &ForkedLogs, log: usize, mutant: Option<DisabledSafetyRule>) -> Self {
+    pub(super) fn new(logs: &ForkedLogs, branch: usize, disabled_rule: Option<DisabledSafetyRule>) -> Self {
         let (logs, disk) = (logs.clone(), Disk::default());
-        Self(
-            Rc::new(RefCell::new(Local { logs, disk, log, applied: 0, snapshot_end: 0, edition: 0, mutant })),
-            Rc::default(),
-        )
+        let state =
+            StorageState { logs, disk, branch, applied: 0, snapshot_end: 0, edition: 0, disabled_rule };
+        Self(Rc::new(RefCell::new(state)), Rc::default())
     }
 
-    /// Loses all that is not synced, including the ledger's last `entries`.
-    pub(super) fn crash(&mut self, entries: u64) {
-        let applied = self.last().saturating_sub(entries).max(self.taken());
+    /// Loses all that is not synced, and the ledger's last `lost_entries`.
+    pub(super) fn crash(&mut self, lost_entries: u64) {
+        let applied = self.last().saturating_sub(lost_entries).max(self.taken());
         self.0.borrow_mut().applied = applied;
-        let mutant = self.mutant();
+        let disabled_rule = self.disabled_rule();
         self.1 = self.disk(|disk| {
             for token in disk.unsynced_tokens.drain(..) {
                 disk.tokens.remove(&token);
             }
-            Rc::new(EpochState::load(&disk.epoch, mutant))
+            Rc::new(EpochState::load(&disk.epoch, disabled_rule))
         });
         let synced_revocations = self.disk(|disk| disk.epoch.synced_revocations.clone());
         for (certificate, revocation) in synced_revocations.iter().chain(&self.logged_revocations()) {
-            self.record(*certificate, revocation, 0);
+            self.record_revocation(*certificate, revocation, 0);
         }
         synced_revocations
             .into_iter()
@@ -77,16 +76,16 @@ impl MemberStorage {
         self.revocations().mark_confirmations_synced();
     }
 
-    fn record(&self, certificate: Digest, revocation: &DatedRevocation, sequence: u64) {
+    fn record_revocation(&self, certificate: Digest, revocation: &DatedRevocation, sequence: u64) {
         let approved =
             if self.is_disabled(DisabledSafetyRule::Encodings) { &[][..] } else { &revocation.approved };
         self.revocations().record(certificate, approved, sequence);
     }
 
     /// Syncs a revocation of the ledger. Returns whether the member may confirm it.
-    pub(super) fn keep_revocation(&self, certificate: Digest) -> bool {
+    pub(super) fn sync_revocation(&self, certificate: Digest) -> bool {
         if let Some(logged) = self.logged_revocations().remove(&certificate) {
-            if self.is_disabled(DisabledSafetyRule::KeptRevocations) {
+            if self.is_disabled(DisabledSafetyRule::SyncedRevocations) {
                 return true;
             }
             self.disk(|disk| disk.epoch.synced_revocations.insert(certificate, logged.clone()));
@@ -101,14 +100,16 @@ impl MemberStorage {
     }
 
     /// Replaces the ledger by a snapshot of a branch up to this entry.
-    pub(super) fn install(&self, log: usize, sequence: u64) {
+    pub(super) fn install_snapshot(&self, branch: usize, sequence: u64) {
         {
             let local = &mut *self.0.borrow_mut();
-            (local.log, local.applied, local.snapshot_end, local.edition) =
-                (log, sequence, sequence, local.edition + 1);
+            (local.branch, local.applied, local.snapshot_end, local.edition) =
+                (branch, sequence, sequence, local.edition + 1);
         }
         self.revocations().forget_positions();
-        self.logged_revocations().iter().for_each(|(certificate, it)| self.record(*certificate, it, 0));
+        for (certificate, revocation) in &self.logged_revocations() {
+            self.record_revocation(*certificate, revocation, 0);
+        }
     }
 
     /// The command that opened this round in a branch that the member has left.
@@ -118,17 +119,17 @@ impl MemberStorage {
         round: VotingRound,
     ) -> Option<Vec<Command>> {
         let local = self.0.borrow();
-        let (logs, other) = (&local.logs.branches(), 1 - local.log);
+        let (logs, other) = (&local.logs.branches(), 1 - local.branch);
         let record = logs[other].rounds.get(exchange)?.iter().find(|record| record.leaf.round == round)?;
-        let is_left = local.disk.truncated_entries.contains(&(other, record.sequence));
-        is_left.then(|| logs[other].entries[record.sequence as usize - 1].commands.clone())
+        let is_truncated = local.disk.truncated_entries.contains(&(other, record.sequence));
+        is_truncated.then(|| logs[other].entries[record.sequence as usize - 1].commands.clone())
     }
 
     pub(super) fn state(&self) -> &EpochState {
         &self.1
     }
 
-    /// What this member has imported of an exchange; `None` if it has to ask.
+    /// The state that this member has imported for an exchange; `None` before the import.
     pub(super) fn imported_state(&self, exchange: &ExchangeId) -> Option<PreviousEpochMailState> {
         let since = self.disk(|disk| disk.epoch.completion).or(self.1.blank.borrow().get(exchange).copied());
         let since = since.or(self.is_disabled(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
@@ -137,62 +138,63 @@ impl MemberStorage {
 
     /// The revocations in the applied log.
     pub(super) fn logged_revocations(&self) -> RevocationList {
-        self.read(|log, applied| {
-            let applied = log.revocations.iter().filter(|(sequence, ..)| *sequence <= applied);
+        self.read_branch(|branch, applied| {
+            let applied = branch.revocations.iter().filter(|(sequence, ..)| *sequence <= applied);
             applied.map(|(_, certificate, dated)| (*certificate, dated.clone())).collect()
         })
     }
 
-    pub(super) fn disk<T>(&self, act: impl FnOnce(&mut Disk) -> T) -> T {
-        act(&mut self.0.borrow_mut().disk)
+    pub(super) fn disk<T>(&self, access: impl FnOnce(&mut Disk) -> T) -> T {
+        access(&mut self.0.borrow_mut().disk)
     }
 
     /// Applies up to `max_entries` further entries, and records `now` as the time at which they were first seen.
     pub(super) fn apply(&self, max_entries: usize, now: Timestamp) {
-        self.read(|log, applied| {
+        self.read_branch(|branch, applied| {
             let new = applied + 1..=applied.saturating_add(max_entries as u64);
-            for (sequence, certificate, revocation) in log.revocations.iter().filter(|it| new.contains(&it.0))
+            for (sequence, certificate, revocation) in
+                branch.revocations.iter().filter(|it| new.contains(&it.0))
             {
-                self.record(*certificate, revocation, *sequence);
+                self.record_revocation(*certificate, revocation, *sequence);
             }
         });
         let local = &mut *self.0.borrow_mut();
-        let count = local.logs.branches()[local.log].ledger.blocks.len() as u64;
+        let count = local.logs.branches()[local.branch].ledger.blocks.len() as u64;
         let next = local.applied.saturating_add(max_entries as u64).min(count);
         for sequence in local.applied + 1..=next {
-            local.disk.arrival_times.entry((local.log, sequence)).or_insert(now);
+            local.disk.arrival_times.entry((local.branch, sequence)).or_insert(now);
         }
         local.applied = next;
     }
 
-    pub(super) fn log(&self) -> usize {
-        self.0.borrow().log
+    pub(super) fn branch(&self) -> usize {
+        self.0.borrow().branch
     }
 
     /// Discards the ledger and switches to the other branch of the log.
-    pub(super) fn change_log(&self) {
+    pub(super) fn switch_branch(&self) {
         for certificate in self.logged_revocations().into_keys() {
-            self.keep_revocation(certificate);
+            self.sync_revocation(certificate);
         }
         let local = &mut *self.0.borrow_mut();
         // What a crash has taken from the ledger is assumed to come back from the Raft log before a truncation.
         local.disk.truncated_entries.extend(
-            local.disk.arrival_times.keys().copied().chain((1..=local.applied).map(|it| (local.log, it))),
+            local.disk.arrival_times.keys().copied().chain((1..=local.applied).map(|it| (local.branch, it))),
         );
-        (local.log, local.applied, local.snapshot_end) = ((local.log + 1) % 2, 0, 0);
-        if local.mutant != Some(DisabledSafetyRule::Edition) {
+        (local.branch, local.applied, local.snapshot_end) = ((local.branch + 1) % 2, 0, 0);
+        if local.disabled_rule != Some(DisabledSafetyRule::Edition) {
             local.edition += 1;
         }
     }
 
-    pub(super) fn mutant(&self) -> Option<DisabledSafetyRule> {
-        self.0.borrow().mutant
+    pub(super) fn disabled_rule(&self) -> Option<DisabledSafetyRule> {
+        self.0.borrow().disabled_rule
     }
 
     /// Calls `read` with this member's branch and its last applied entry.
-    fn read<T>(&self, read: impl FnOnce(&Branch, u64) -> T) -> T {
+    fn read_branch<T>(&self, read: impl FnOnce(&Branch, u64) -> T) -> T {
         let local = self.0.borrow();
-        read(&local.logs.branches()[local.log], local.applied)
+        read(&local.logs.branches()[local.branch], local.applied)
     }
 }
 
@@ -205,12 +207,14 @@ pub(super) enum SigningError {
     Closed(#[from] SigningDisabledError),
 }
 
+pub(super) type ReadResult<T> = Result<T, SigningError>;
+
 impl Storage for MemberStorage {
     type Error = SigningError;
     type Claims = ClaimedMails;
 
     fn is_disabled(&self, rule: DisabledSafetyRule) -> bool {
-        self.mutant() == Some(rule)
+        self.disabled_rule() == Some(rule)
     }
 
     fn tenure(&self) -> &Tenure<ClaimedMails> {
@@ -234,7 +238,7 @@ impl Storage for MemberStorage {
         closing::status(imported_state, Some(self.disk(|disk| disk.epoch.history.has(exchange))), created)
     }
 
-    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, SigningError> {
+    fn inherited(&self, exchange: &ExchangeId) -> ReadResult<Option<PreviousEpochMailState>> {
         let mut state = self.disk(|disk| disk.epoch.inherited.get(exchange).cloned());
         if let Some(state) = &mut state
             && state.voted.is_some_and(is_direct)
@@ -245,60 +249,60 @@ impl Storage for MemberStorage {
         Ok(state)
     }
 
-    fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, SigningError> {
+    fn voted_round(&self, exchange: &ExchangeId) -> ReadResult<Option<VotingRound>> {
         Ok(self
             .disk(|disk| disk.voted.keys().filter(|(id, _)| id == exchange).map(|(_, round)| *round).max()))
     }
 
-    fn exchange(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailRecord>, SigningError> {
+    fn exchange(&self, exchange: &ExchangeId) -> ReadResult<Option<DecidedMailRecord>> {
         Ok(self.rounds(exchange)?.pop())
     }
 
-    fn all_left(&self) -> Result<Vec<ExchangeId>, SigningError> {
+    fn all_left(&self) -> ReadResult<Vec<ExchangeId>> {
         let logs = &self.0.borrow().logs;
-        Ok((0..BRANCHES).flat_map(|log| logs.exchanges(log)).collect())
+        Ok((0..BRANCHES).flat_map(|branch| logs.exchanges(branch)).collect())
     }
 
-    fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, SigningError> {
+    fn bundle_evidence(&self, exchange: &ExchangeId) -> ReadResult<Vec<ClientCommand>> {
         Ok(self.disk(|disk| {
             let bundles = disk.bundles.get(exchange).into_iter().flatten().map(|(_, it)| it.demand());
             bundles.chain(disk.direct_evidence.get(exchange).into_iter().flatten()).cloned().collect()
         }))
     }
 
-    fn number(&self) -> Result<u64, SigningError> {
+    fn number(&self) -> ReadResult<u64> {
         Ok(self.disk(|disk| disk.number))
     }
 
-    fn log(&self) -> Result<Option<MerkleTreeHead>, SigningError> {
-        Ok(self.disk(|disk| disk.log).filter(|_| !self.is_disabled(DisabledSafetyRule::Log)))
+    fn log(&self) -> ReadResult<Option<MerkleTreeHead>> {
+        Ok(self.disk(|disk| disk.log).filter(|_| !self.is_disabled(DisabledSafetyRule::LongerLog)))
     }
 
     fn level(&self, view: &View) -> FeatureLevel {
-        self.read(|log, _| log.ledger.state.level(view))
+        self.read_branch(|branch, _| branch.ledger.state.level(view))
     }
 
-    fn last_chosen(&self) -> Result<u64, SigningError> {
+    fn last_chosen(&self) -> ReadResult<u64> {
         Ok(self.disk(|disk| disk.ballots.keys().last().copied().unwrap_or_default()))
     }
 
-    fn latest_ballot(&self) -> Result<Timestamp, SigningError> {
+    fn latest_ballot(&self) -> ReadResult<Timestamp> {
         Ok(self.disk(|disk| disk.latest_ballot).unwrap_or(Timestamp::EPOCH))
     }
 
-    fn latest_direct_creation(&self) -> Result<Timestamp, SigningError> {
+    fn latest_direct_creation(&self) -> ReadResult<Timestamp> {
         let latest = self.disk(|disk| disk.direct_votes.values().map(|vote| vote.created).max());
         Ok(latest
             .filter(|_| !self.is_disabled(DisabledSafetyRule::DirectCreation))
             .unwrap_or(Timestamp::EPOCH))
     }
 
-    fn chose(&self, sequence: u64) -> Result<Option<bool>, SigningError> {
+    fn chose(&self, sequence: u64) -> ReadResult<Option<bool>> {
         let chose = self.disk(|disk| disk.ballots.get(&sequence).map(|(_, leaves, ..)| !leaves.is_empty()));
         Ok(chose.filter(|_| !self.is_disabled(DisabledSafetyRule::Votes)))
     }
 
-    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, SigningError> {
+    fn chosen(&self, block: &AppliedEntryRecord) -> ReadResult<Option<PersistedVoteBatch>> {
         let stored_ballot = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
         Ok(stored_ballot.and_then(|(number, leaves, ballot, log)| {
             (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
@@ -306,7 +310,7 @@ impl Storage for MemberStorage {
         }))
     }
 
-    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, SigningError> {
+    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<PriorSignatures> {
         let key = (*exchange, round);
         let signed = self.disk(|disk| PriorSignatures {
             voted: disk.voted.get(&key).copied(),
@@ -320,31 +324,23 @@ impl Storage for MemberStorage {
         })
     }
 
-    fn all_promised(&self) -> Result<Vec<ExchangeId>, SigningError> {
+    fn all_promised(&self) -> ReadResult<Vec<ExchangeId>> {
         Ok(self.disk(|disk| disk.promised.keys().copied().collect()))
     }
 
-    fn stated(
-        &self,
-        exchange: &ExchangeId,
-        round: VotingRound,
-    ) -> Result<Option<StoredPaxosPromise>, SigningError> {
+    fn stated(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<Option<StoredPaxosPromise>> {
         Ok(self.disk(|disk| disk.statements.get(&(*exchange, round)).cloned()))
     }
 
-    fn acknowledged(
-        &self,
-        exchange: &ExchangeId,
-        round: VotingRound,
-    ) -> Result<Option<(u64, Digest)>, SigningError> {
+    fn acknowledged(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<Option<(u64, Digest)>> {
         Ok(self.disk(|disk| disk.acknowledged.get(&(*exchange, round)).copied()))
     }
 
-    fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, SigningError> {
+    fn votes(&self, block: &AppliedEntryRecord) -> ReadResult<Vec<CountedVote>> {
         Ok(self.disk(|disk| disk.votes.get(&(block.sequence, name(block))).cloned().unwrap_or_default()))
     }
 
-    fn checkpoint_votes(&self, _: &AppliedEntryRecord) -> Result<Vec<CountedVote>, SigningError> {
+    fn checkpoint_votes(&self, _: &AppliedEntryRecord) -> ReadResult<Vec<CountedVote>> {
         Ok(Vec::new())
     }
 
@@ -352,42 +348,42 @@ impl Storage for MemberStorage {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Vec<Cose<QuorumCertificateAck>>, SigningError> {
+    ) -> ReadResult<Vec<Cose<QuorumCertificateAck>>> {
         Ok(self
             .disk(|disk| disk.acknowledgement_quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
     }
 
-    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, SigningError> {
+    fn held(&self, exchange: &ExchangeId) -> ReadResult<Option<QuorumCertificateLocation>> {
         let highest_location = |disk: &mut Disk| {
             let all = disk.certificate_locations.range((*exchange, VotingRound::FIRST)..);
-            all.take_while(|((held, _), _)| held == exchange).last().map(|(_, held)| *held)
+            all.take_while(|((id, _), _)| id == exchange).last().map(|(_, location)| *location)
         };
         Ok(self.disk(highest_location).filter(|_| !self.is_disabled(DisabledSafetyRule::Certificates)))
     }
 
-    fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, SigningError> {
+    fn received_bundle(&self, exchange: &ExchangeId) -> ReadResult<Option<QuorumCertificate>> {
         Ok(self.disk(|disk| {
             let bundles = disk.bundles.get(exchange).into_iter().flatten().map(|(_, it)| it.certificate());
             bundles.chain(disk.direct_certificates.get(exchange)).max_by_key(|it| it.leaf().round).cloned()
         }))
     }
 
-    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, SigningError> {
+    fn left_block(&self, sequence: u64, entry: &Digest) -> ReadResult<Option<AppliedEntryRecord>> {
         Ok(self.disk(|disk| disk.blocks.get(&(sequence, *entry)).cloned()))
     }
 
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, SigningError> {
+    fn receipt(&self, exchange: &ExchangeId) -> ReadResult<Option<ReceiptArrivalRecord>> {
         let receipt = self.disk(|disk| disk.receipts.get(exchange).cloned());
         Ok(receipt.filter(|_| !self.is_disabled(DisabledSafetyRule::Receipts)))
     }
 
-    fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, SigningError> {
+    fn left(&self, exchange: &ExchangeId) -> ReadResult<Vec<ClientCommand>> {
         // A member has saved the evidence of the branch that it truncated.
         let local = self.0.borrow();
-        let (logs, left) = (local.logs.branches(), &local.disk.truncated_entries);
-        let rounds = logs.iter().enumerate().flat_map(|(log, written)| {
-            let rounds = written.rounds.get(exchange).into_iter().flatten();
-            rounds.filter(move |record| left.contains(&(log, record.sequence)))
+        let (logs, truncated) = (local.logs.branches(), &local.disk.truncated_entries);
+        let rounds = logs.iter().enumerate().flat_map(|(index, branch)| {
+            let rounds = branch.rounds.get(exchange).into_iter().flatten();
+            rounds.filter(move |record| truncated.contains(&(index, record.sequence)))
         });
 
         let inherited = local.disk.epoch.evidence.get(exchange).into_iter().flatten().cloned();
@@ -398,11 +394,11 @@ impl Storage for MemberStorage {
         self.disk(|disk| disk.checkpoint)
     }
 
-    fn unsuccessful_truncations(&self) -> Result<u64, SigningError> {
+    fn unsuccessful_truncations(&self) -> ReadResult<u64> {
         Ok(0)
     }
 
-    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, SigningError> {
+    fn heard(&self) -> ReadResult<BTreeMap<KeyId, u64>> {
         Ok(BTreeMap::new())
     }
 
@@ -429,43 +425,39 @@ impl Storage for MemberStorage {
         self.0.borrow().snapshot_end
     }
 
-    fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, SigningError> {
+    fn block(&self, sequence: u64) -> ReadResult<Option<AppliedEntryRecord>> {
         let index = sequence.checked_sub(1).map(|index| index as usize);
-        Ok(self.read(|log, applied| {
-            let block = log.ledger.blocks.get(index?)?;
+        Ok(self.read_branch(|branch, applied| {
+            let block = branch.ledger.blocks.get(index?)?;
             (block.sequence <= applied).then(|| block.clone())
         }))
     }
 
-    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, SigningError> {
+    fn standing(&self, exchange: &ExchangeId) -> ReadResult<Option<RecordedMailOutcome>> {
         Ok(self.rounds(exchange)?.last().map(RecordedMailOutcome::from))
     }
 
-    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, SigningError> {
-        Ok(self.read(|log, applied| {
-            let rounds = log.rounds.get(exchange).into_iter().flatten();
+    fn rounds(&self, exchange: &ExchangeId) -> ReadResult<Vec<DecidedMailRecord>> {
+        Ok(self.read_branch(|branch, applied| {
+            let rounds = branch.rounds.get(exchange).into_iter().flatten();
             rounds.take_while(|record| record.sequence <= applied).cloned().collect()
         }))
     }
 
-    fn token(
-        &self,
-        exchange: &ExchangeId,
-        verdict: Verdict,
-    ) -> Result<Option<[u8; Token::SIZE]>, SigningError> {
+    fn token(&self, exchange: &ExchangeId, verdict: Verdict) -> ReadResult<Option<[u8; Token::SIZE]>> {
         Ok(self.disk(|disk| disk.tokens.get(&(*exchange, verdict)).copied()))
     }
 
     fn first_seen(&self, index: u64) -> Option<Timestamp> {
         let local = self.0.borrow();
-        if local.mutant == Some(DisabledSafetyRule::Skew) {
-            return Some(local.logs.branches()[local.log].ledger.blocks[index as usize - 1].time);
+        if local.disabled_rule == Some(DisabledSafetyRule::ArrivalTimes) {
+            return Some(local.logs.branches()[local.branch].ledger.blocks[index as usize - 1].time);
         }
-        local.disk.arrival_times.get(&(local.log, index)).copied()
+        local.disk.arrival_times.get(&(local.branch, index)).copied()
     }
 
     fn entry(&self, index: u64) -> Option<Entry> {
-        self.read(|log, _| log.entries.get(index.checked_sub(1)? as usize).cloned())
+        self.read_branch(|branch, _| branch.entries.get(index.checked_sub(1)? as usize).cloned())
     }
 
     fn beyond(&self) -> u64 {

@@ -1,6 +1,7 @@
 //! A simulated member that wraps the production engine, and the messages in flight between members.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -50,7 +51,7 @@ impl InFlightMessage {
 }
 
 /// The messages in flight, and a record of every vote that was ever sent.
-pub(super) struct SimulatedNetwork {
+pub(super) struct Network {
     logs: ForkedLogs,
     member_count: usize,
     in_flight: Vec<InFlightMessage>,
@@ -60,13 +61,13 @@ pub(super) struct SimulatedNetwork {
     /// By author: all statements that somebody was given.
     statements: Vec<(usize, Cose<RoundChangeStatement>)>,
     /// By signer: the highest number of a vote that has reached any member, even if it is not processed yet.
-    arrived: HashMap<KeyId, u64>,
+    max_delivered: HashMap<KeyId, u64>,
 }
 
-impl SimulatedNetwork {
+impl Network {
     pub(super) fn new(logs: &ForkedLogs, member_count: usize) -> Self {
-        let (in_flight, recorded_votes, votes, statements, arrived) = Default::default();
-        Self { logs: logs.clone(), member_count, in_flight, recorded_votes, votes, statements, arrived }
+        let (in_flight, recorded_votes, votes, statements, max_delivered) = Default::default();
+        Self { logs: logs.clone(), member_count, in_flight, recorded_votes, votes, statements, max_delivered }
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -154,10 +155,11 @@ impl SimulatedNetwork {
                 assert_eq!(*first, leaf.hash(), "an honest member voted twice");
             }
         }
-        let mut stated = HashMap::new();
+        let mut first_statements = HashMap::new();
         for (author, statement) in self.statements.iter().filter(|(author, _)| is_honest(*author)) {
             let payload = statement.payload();
-            let first = stated.entry((author, payload.exchange, payload.round)).or_insert(statement.bytes());
+            let key = (author, payload.exchange, payload.round);
+            let first = first_statements.entry(key).or_insert(statement.bytes());
             assert_eq!(*first, statement.bytes(), "an honest member stated two things for one round");
         }
     }
@@ -170,10 +172,10 @@ pub(super) struct HonestMember {
     pub(super) rebuilder: SignedMessageRebuilder<MemberStorage>,
     pub(super) engine: SigningEngine<MemberStorage>,
     start: Instant,
-    /// The member's clock offset, in milliseconds.
-    pub(super) offset: i64,
+    /// In milliseconds.
+    pub(super) clock_offset: i64,
     /// The next entry to vote on.
-    next: u64,
+    next_sequence: u64,
     steps_until_crash: Option<u32>,
     /// The disk at the previous restart, to which a rollback returns.
     old_disk: Disk,
@@ -185,12 +187,12 @@ impl HonestMember {
         world: &Arc<World>,
         logs: &ForkedLogs,
         index: usize,
-        log: usize,
-        offset: i64,
+        branch: usize,
+        clock_offset: i64,
         start: Instant,
-        mutant: Option<DisabledSafetyRule>,
+        disabled_rule: Option<DisabledSafetyRule>,
     ) -> Self {
-        let storage = MemberStorage::new(logs, log, mutant);
+        let storage = MemberStorage::new(logs, branch, disabled_rule);
         let member = MemberIdentity {
             view: Arc::new(world.view.clone()),
             index: index as u16,
@@ -212,8 +214,8 @@ impl HonestMember {
             rebuilder,
             engine,
             start,
-            offset,
-            next: 1,
+            clock_offset,
+            next_sequence: 1,
             steps_until_crash: None,
             old_disk,
             vote_requests,
@@ -221,36 +223,30 @@ impl HonestMember {
     }
 
     pub(super) fn now(&self, clock: u64) -> ClockReading {
-        let time = after(0).millis().saturating_add(clock).saturating_add_signed(self.offset);
+        let time = after(0).millis().saturating_add(clock).saturating_add_signed(self.clock_offset);
         let instant = self.start + Duration::from_millis(clock);
         ClockReading { instant, clock: Timestamp::from_millis(time).unwrap() }
     }
 
     /// Applies up to `max_entries` entries and votes on all applied entries. `crash` is the number of steps until it
     /// crashes.
-    pub(super) fn work(
-        &mut self,
-        clock: u64,
-        max_entries: usize,
-        crash: Option<u32>,
-        network: &mut SimulatedNetwork,
-    ) {
+    pub(super) fn work(&mut self, clock: u64, max_entries: usize, crash: Option<u32>, network: &mut Network) {
         let now = self.now(clock);
         self.engine.at(now);
         self.storage.apply(max_entries, now.clock);
         self.steps_until_crash = crash;
         let last = self.storage.last();
-        if self.engine.is_waiting() && !self.count_early(last, 0..0, network) {
+        if self.engine.is_waiting() && !self.count_early_votes(last, 0..0, network) {
             return self.restart(clock, false, network);
         }
-        while !self.engine.is_waiting() && self.next <= last {
-            let next = self.engine.skip(self.next, last);
+        while !self.engine.is_waiting() && self.next_sequence <= last {
+            let next = self.engine.skip(self.next_sequence, last);
             let end = self.engine.vote(next, last).unwrap();
             if !self.sync(network) {
                 return self.restart(clock, false, network);
             }
-            self.next = end;
-            if !self.count_early(end - 1, next..end, network) {
+            self.next_sequence = end;
+            if !self.count_early_votes(end - 1, next..end, network) {
                 return self.restart(clock, false, network);
             }
             self.engine.evict_tallies();
@@ -258,40 +254,40 @@ impl HonestMember {
         self.steps_until_crash = None;
     }
 
-    fn count_early(&mut self, last: u64, also: std::ops::Range<u64>, network: &mut SimulatedNetwork) -> bool {
-        let mut touched: Vec<u64> = also.collect();
+    fn count_early_votes(&mut self, last: u64, voted: Range<u64>, network: &mut Network) -> bool {
+        let mut sequences: Vec<u64> = voted.collect();
         for (from, received) in self.engine.take_early(last) {
-            touched.push(received.vote.payload().sequence);
+            sequences.push(received.vote.payload().sequence);
             self.engine.count(from, received).unwrap();
         }
-        self.engine.certify(touched);
+        self.engine.certify(sequences);
         self.sync(network)
     }
 
     /// Syncs each write and then sends its messages, as the server does. Returns `false` if the member crashes.
-    pub(super) fn sync(&mut self, network: &mut SimulatedNetwork) -> bool {
+    pub(super) fn sync(&mut self, network: &mut Network) -> bool {
         while let Some(write) = self.engine.take_write() {
             let skew = self.world.view.parameters().skew;
-            let log = self.storage.log();
-            self.storage.disk(|disk| disk.check_arrival_times(log, write.content(), skew));
+            let branch = self.storage.branch();
+            self.storage.disk(|disk| disk.check_arrival_times(branch, write.content(), skew));
             self.check_leaf_dates(write.content());
-            if self.storage.mutant() == Some(DisabledSafetyRule::Sync) {
+            if self.storage.is_disabled(DisabledSafetyRule::Sync) {
                 let disk = self.storage.disk(|disk| disk.clone());
                 self.storage.disk(|disk| disk.write(write.content()));
                 self.engine.synced(write).unwrap();
                 self.send(network);
-                if self.dies() {
+                if self.crashes_now() {
                     self.storage.disk(|current| *current = disk);
                     return false;
                 }
                 continue;
             }
-            if self.dies() {
+            if self.crashes_now() {
                 return false;
             }
             self.storage.disk(|disk| disk.write(write.content()));
-            self.record(write.content(), network);
-            if self.dies() {
+            self.record_own_votes(write.content(), network);
+            if self.crashes_now() {
                 return false;
             }
             self.engine.synced(write).unwrap();
@@ -315,7 +311,7 @@ impl HonestMember {
         }
     }
 
-    fn record(&self, write: &DurableWrite, network: &mut SimulatedNetwork) {
+    fn record_own_votes(&self, write: &DurableWrite, network: &mut Network) {
         if let DurableWrite::Ballots { choices, .. } = write {
             for (block, _) in choices {
                 let own = self.rebuilder.own_vote(block).unwrap();
@@ -324,24 +320,24 @@ impl HonestMember {
         }
     }
 
-    fn dies(&mut self) -> bool {
+    fn crashes_now(&mut self) -> bool {
         match &mut self.steps_until_crash {
             Some(0) => true,
-            Some(left) => {
-                *left -= 1;
+            Some(steps) => {
+                *steps -= 1;
                 false
             }
             None => false,
         }
     }
 
-    fn send(&mut self, network: &mut SimulatedNetwork) {
+    fn send(&mut self, network: &mut Network) {
         for message in self.engine.take_messages() {
             match message {
                 OutgoingMessage::Cast(votes) => {
-                    votes
-                        .into_iter()
-                        .for_each(|vote| network.send_all(self.index, &InFlightMessage::vote(vote)));
+                    for vote in votes {
+                        network.send_all(self.index, &InFlightMessage::vote(vote));
+                    }
                 }
                 OutgoingMessage::Acknowledge(all) => {
                     all.into_iter().for_each(|acknowledgement| {
@@ -359,11 +355,11 @@ impl HonestMember {
 
     /// Restarts the member, which loses its volatile state. With `roll_back`, its disk is also rolled back to the copy
     /// from the previous restart.
-    pub(super) fn restart(&mut self, clock: u64, roll_back: bool, network: &mut SimulatedNetwork) {
+    pub(super) fn restart(&mut self, clock: u64, roll_back: bool, network: &mut Network) {
         if roll_back {
             self.storage.disk(|disk| *disk = self.old_disk.clone());
         }
-        // The clock is as random as the seed.
+        // The clock serves as a random number that the seed determines.
         self.storage.crash([0, 0, 1, 3][clock as usize % 4]);
         self.rebuilder.facts = self.storage.clone();
         self.old_disk = self.storage.disk(|disk| disk.clone());
@@ -375,15 +371,15 @@ impl HonestMember {
         self.engine = SigningEngine::new(self.rebuilder.clone(), state, MAX_INCOMPLETE_TALLIES, now);
         self.steps_until_crash = None;
         let resumed = self.engine.resume().unwrap();
-        self.next = resumed.end;
+        self.next_sequence = resumed.end;
         self.sync(network);
         self.engine.acknowledge(resumed).unwrap();
         self.sync(network);
     }
 
-    pub(super) fn change_log(&mut self, clock: u64, network: &mut SimulatedNetwork) {
-        self.storage.change_log();
-        if self.storage.mutant() != Some(DisabledSafetyRule::Edition) {
+    pub(super) fn switch_branch(&mut self, clock: u64, network: &mut Network) {
+        self.storage.switch_branch();
+        if !self.storage.is_disabled(DisabledSafetyRule::Edition) {
             self.restart(clock, false, network);
         }
     }
@@ -397,37 +393,37 @@ impl HonestMember {
         &mut self,
         clock: u64,
         other: usize,
-        newest: Option<&[u8]>,
-        network: &mut SimulatedNetwork,
+        latest: Option<&[u8]>,
+        network: &mut Network,
     ) {
         self.engine.at(self.now(clock));
-        let newest = newest.filter(|_| self.storage.mutant() != Some(DisabledSafetyRule::SetBack));
-        if self.engine.on_rollback_reply(other as u16, newest).unwrap() {
-            let touched = self.engine.add_own_votes().unwrap();
-            self.engine.certify(touched);
+        let latest = latest.filter(|_| !self.storage.is_disabled(DisabledSafetyRule::RollbackCheck));
+        if self.engine.on_rollback_reply(other as u16, latest).unwrap() {
+            let sequences = self.engine.add_own_votes().unwrap();
+            self.engine.certify(sequences);
         }
         self.sync(network);
     }
 
-    pub(super) fn newest_of(&self, member: usize) -> Option<Vec<u8>> {
+    pub(super) fn latest_signature_of(&self, member: usize) -> Option<Vec<u8>> {
         let key = self.world.key(member);
         self.storage.disk(|disk| disk.latest_signature(&key))
     }
 
     /// Returns the member's last signature number at the time when its disk was copied.
-    pub(super) const fn number_before(&self) -> u64 {
+    pub(super) const fn old_disk_number(&self) -> u64 {
         self.old_disk.number()
     }
 
     /// Returns whether another member has received a vote of this one with a signature number above `number`.
-    pub(super) fn is_ahead(&self, number: u64, network: &SimulatedNetwork) -> bool {
-        network.arrived.get(&self.world.key(self.index)).is_some_and(|arrived| *arrived > number)
+    pub(super) fn has_delivered_vote_above(&self, number: u64, network: &Network) -> bool {
+        network.max_delivered.get(&self.world.key(self.index)).is_some_and(|max| *max > number)
     }
 
     /// Returns the signature number of the newest message that this member has from `member`, or 0 if it has none.
-    pub(super) fn newest_number(&self, member: usize) -> u64 {
+    pub(super) fn latest_number_of(&self, member: usize) -> u64 {
         let key = self.world.key(member);
-        self.storage.disk(|disk| disk.newest_number(&key))
+        self.storage.disk(|disk| disk.latest_number_of(&key))
     }
 
     /// Records a statement that this member has collected from `member`.
@@ -436,13 +432,13 @@ impl HonestMember {
         self.storage.disk(|disk| disk.record_signature(key, number, statement.bytes().to_vec()));
     }
 
-    pub(super) fn receive(&mut self, clock: u64, message: InFlightMessage, network: &mut SimulatedNetwork) {
+    pub(super) fn receive(&mut self, clock: u64, message: InFlightMessage, network: &mut Network) {
         self.engine.at(self.now(clock));
         let from = message.from as u16;
         match message.content {
             Content::Vote(received) => {
-                let newest = network.arrived.entry(*received.vote.signer()).or_default();
-                *newest = received.vote.payload().number.max(*newest);
+                let latest = network.max_delivered.entry(*received.vote.signer()).or_default();
+                *latest = received.vote.payload().number.max(*latest);
                 let sequence = received.vote.payload().sequence;
                 if self.engine.count(from, received).unwrap() == AddVoteResult::New {
                     self.engine.certify([sequence]);
@@ -461,7 +457,7 @@ impl HonestMember {
         &mut self,
         clock: u64,
         exchange: &ExchangeId,
-        network: &mut SimulatedNetwork,
+        network: &mut Network,
     ) -> Option<Verdict> {
         self.engine.at(self.now(clock));
         let released = self.engine.release_any(exchange).ok().map(|(verdict, _)| verdict);
@@ -470,11 +466,16 @@ impl HonestMember {
     }
 
     /// Describes why the member gives no share and no statement, for a failure message.
-    pub(super) fn explain(&mut self, clock: u64, exchange: &ExchangeId, last: VotingRound) -> String {
+    pub(super) fn describe_refusals(
+        &mut self,
+        clock: u64,
+        exchange: &ExchangeId,
+        last: VotingRound,
+    ) -> String {
         self.engine.at(self.now(clock));
         let (share, state) = (self.engine.release_any(exchange), self.engine.state().clone());
-        let stated = self.engine.state_round(exchange, last.next().unwrap());
-        format!("member {} is {state:?}; share: {share:?}; statement: {stated:?}", self.index)
+        let statement = self.engine.state_round(exchange, last.next().unwrap());
+        format!("member {} is {state:?}; share: {share:?}; statement: {statement:?}", self.index)
     }
 
     pub(super) fn store_token(&self, exchange: &ExchangeId, verdict: Verdict) {
@@ -494,20 +495,20 @@ impl HonestMember {
         exchange: &ExchangeId,
         round: VotingRound,
         crash: Option<u32>,
-        network: &mut SimulatedNetwork,
+        network: &mut Network,
     ) -> Option<Cose<RoundChangeStatement>> {
         self.engine.at(self.now(clock));
-        if self.storage.mutant() == Some(DisabledSafetyRule::Statements) {
+        if self.storage.is_disabled(DisabledSafetyRule::Statements) {
             self.storage.disk(|disk| disk.forget_statement(exchange, round));
         }
         self.steps_until_crash = crash;
-        let decided = self.engine.state_round(exchange, round);
+        let result = self.engine.state_round(exchange, round);
         if !self.sync(network) {
             self.restart(clock, false, network);
             return None;
         }
         self.steps_until_crash = None;
-        decided.ok()?;
+        result.ok()?;
         self.engine.statement(exchange, round).ok().flatten()
     }
 
@@ -516,11 +517,11 @@ impl HonestMember {
     }
 
     /// Runs the member's periodic maintenance. Returns the entries for which it requests votes.
-    pub(super) fn run_maintenance(&mut self, clock: u64, network: &mut SimulatedNetwork) -> Vec<u64> {
+    pub(super) fn run_maintenance(&mut self, clock: u64, network: &mut Network) -> Vec<u64> {
         self.engine.at(self.now(clock));
         self.engine.drop_those_of_earlier_epochs().unwrap();
-        let lacking = self.engine.unacknowledged();
-        self.engine.acknowledge(lacking).unwrap();
+        let unacknowledged = self.engine.unacknowledged();
+        self.engine.acknowledge(unacknowledged).unwrap();
         self.sync(network);
         self.engine.repair();
         self.send(network);
@@ -528,7 +529,13 @@ impl HonestMember {
     }
 
     /// Sends member `to` the votes and acknowledgements that this member has for entry `sequence`.
-    pub(super) fn answer(&mut self, clock: u64, to: usize, sequence: u64, network: &mut SimulatedNetwork) {
+    pub(super) fn answer_vote_request(
+        &mut self,
+        clock: u64,
+        to: usize,
+        sequence: u64,
+        network: &mut Network,
+    ) {
         self.engine.at(self.now(clock));
         let Some(block) = self.rebuilder.facts.block(sequence).unwrap() else { return };
         let tally = self.engine.held_tally(&block);

@@ -46,7 +46,7 @@ use rand_chacha::ChaCha8Rng;
 use self::direct::DirectState;
 use self::disabled_rules::DisabledSafetyRule;
 use self::logs::ForkedLogs;
-use self::members::{HonestMember, InFlightMessage, SimulatedNetwork};
+use self::members::{HonestMember, InFlightMessage, Network};
 use crate::messages::NewVotingRoundReply;
 use crate::signing::engine::Storage as _;
 use crate::signing::round_opening::{self, CollectedPaxosPromises};
@@ -54,8 +54,8 @@ use crate::signing::vote_tally::VoteBitmap;
 use crate::testing::{LIFETIME, LedgerMessages, World, after};
 
 const MEMBERS: usize = 4;
-/// The member that lies, where one does. Among seven, the next one does too.
-const LIAR: usize = 3;
+/// The Byzantine member, if the run has one. Among seven members, the next one is Byzantine too.
+const BYZANTINE: usize = 3;
 /// The number of exchanges in a run in which faults hit each of them.
 const FEW_EXCHANGES: u8 = 4;
 /// The number of exchanges in a run in which most are undisturbed.
@@ -64,88 +64,81 @@ const MANY_EXCHANGES: u8 = 200;
 /// What may go wrong in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Faults {
-    /// One member is Byzantine.
-    liar: bool,
-    /// Leaders show two logs, and members change from one to the other.
+    byzantine: bool,
+    /// The leader writes two branches of the log, and members switch between them.
     fork: bool,
-    /// The rule that is disabled.
-    mutant: Option<DisabledSafetyRule>,
+    disabled_rule: Option<DisabledSafetyRule>,
 }
 
 /// The keys and commands that runs share, because they are slow to make.
-struct Stage {
+struct RunInputs {
     world: Arc<World>,
-    count: u8,
+    mail_count: u8,
     /// By exchange and verdict.
     commands: BTreeMap<(u8, Verdict), ClientCommand>,
     exchanges: Vec<ExchangeId>,
 }
 
-impl Stage {
-    fn new(count: u8) -> Self {
-        Self::of(World::new(), count)
+impl RunInputs {
+    fn new(mail_count: u8) -> Self {
+        Self::with_world(World::new(), mail_count)
     }
 
-    fn of(world: World, count: u8) -> Self {
+    fn with_world(world: World, mail_count: u8) -> Self {
         let world = Arc::new(world);
-        let all = (1..=count).flat_map(|number| Verdict::ALL.map(|verdict| (number, verdict)));
-        let commands = all.map(|(number, verdict)| ((number, verdict), world.command(number, verdict)));
-        let exchanges = (1..=count).map(|number| world.exchange(number));
-        Self { commands: commands.collect(), exchanges: exchanges.collect(), count, world }
+        let keys = (1..=mail_count).flat_map(|number| Verdict::ALL.map(|verdict| (number, verdict)));
+        let commands = keys.map(|(number, verdict)| ((number, verdict), world.command(number, verdict)));
+        let exchanges = (1..=mail_count).map(|number| world.exchange(number));
+        Self { commands: commands.collect(), exchanges: exchanges.collect(), mail_count, world }
     }
 }
 
 struct Run<'s> {
-    stage: &'s Stage,
+    inputs: &'s RunInputs,
     faults: Faults,
     random: ChaCha8Rng,
     logs: ForkedLogs,
     members: Vec<HonestMember>,
-    network: SimulatedNetwork,
-    /// Milliseconds since the exchanges were made.
+    network: Network,
+    /// The simulated time, in milliseconds since the mails were created.
     clock: u64,
     /// Who gave its share, by exchange and verdict.
     shares: BTreeMap<(ExchangeId, Verdict), BTreeSet<usize>>,
-    /// What the liar attaches to its next statement.
-    planted: (Option<QuorumCertificate>, Vec<ClientCommand>),
+    /// The quorum certificate and the evidence for the Byzantine member's next statement.
+    false_claims: (Option<QuorumCertificate>, Vec<ClientCommand>),
     direct: DirectState,
 }
 
 impl<'s> Run<'s> {
-    fn new(stage: &'s Stage, faults: Faults, seed: u64) -> Self {
+    fn new(inputs: &'s RunInputs, faults: Faults, seed: u64) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        let logs = ForkedLogs::new(Arc::clone(&stage.world));
-        let (start, skew) = (Instant::now(), stage.world.view.parameters().skew.millis() as i64);
-        let member_count = stage.world.identities.len();
+        let logs = ForkedLogs::new(Arc::clone(&inputs.world));
+        let (start, skew) = (Instant::now(), inputs.world.view.parameters().skew.millis() as i64);
+        let member_count = inputs.world.identities.len();
         let members = (0..member_count).map(|index| {
-            // One clock may be wrong by more than it should.
+            // Member 2's clock may be off by more than the permitted skew.
             let max_offset = if index == 2 { 2 * skew } else { skew / 3 };
             let offset = random.gen_range(-max_offset..=max_offset);
-            let log = usize::from(faults.fork && index % 2 == 1);
-            HonestMember::new(&stage.world, &logs, index, log, offset, start, faults.mutant)
+            let branch = usize::from(faults.fork && index % 2 == 1);
+            HonestMember::new(&inputs.world, &logs, index, branch, offset, start, faults.disabled_rule)
         });
         let members = members.collect();
-        let (network, shares) = (SimulatedNetwork::new(&logs, member_count), BTreeMap::new());
-        Self {
-            stage,
-            faults,
-            random,
-            logs,
-            members,
-            network,
-            clock: 10_000,
-            shares,
-            planted: Default::default(),
-            direct: DirectState::default(),
-        }
+        let (network, shares) = (Network::new(&logs, member_count), BTreeMap::new());
+        let (false_claims, direct) = Default::default();
+        Self { inputs, faults, random, logs, members, network, clock: 10_000, shares, false_claims, direct }
+    }
+
+    /// A run for a script: with a Byzantine member, and a single log.
+    fn unforked(inputs: &'s RunInputs, disabled_rule: Option<DisabledSafetyRule>) -> Self {
+        Self::new(inputs, Faults { byzantine: true, fork: false, disabled_rule }, 1)
     }
 
     fn is_byzantine(&self, member: usize) -> bool {
-        self.liars().contains(&member)
+        self.byzantine_members().contains(&member)
     }
 
-    fn liars(&self) -> Range<usize> {
-        LIAR..LIAR + if self.faults.liar { self.stage.world.view.quorum().f() } else { 0 }
+    fn byzantine_members(&self) -> Range<usize> {
+        BYZANTINE..BYZANTINE + if self.faults.byzantine { self.inputs.world.view.quorum().f() } else { 0 }
     }
 
     fn honest(&self) -> Vec<usize> {
@@ -153,7 +146,7 @@ impl<'s> Run<'s> {
     }
 
     fn skew(&self) -> Span {
-        self.stage.world.view.parameters().skew
+        self.inputs.world.view.parameters().skew
     }
 
     /// Plays this many random events.
@@ -162,15 +155,15 @@ impl<'s> Run<'s> {
             self.clock += self.random.gen_range(0..60);
             let member = self.random.gen_range(0..MEMBERS);
             match self.random.gen_range(0..100) {
-                0..8 => self.order(),
+                0..8 => self.order_commands(),
                 8..32 => self.work(member),
                 32..66 => self.deliver(),
                 66..74 => self.ask_for_shares(),
                 74..80 => self.open_round(),
                 80..84 => self.see_receipt(member),
                 84..87 => self.restart(member),
-                87..89 if self.faults.fork => self.change_log(member),
-                89..94 if self.faults.liar => self.lie(),
+                87..89 if self.faults.fork => self.switch_branch(member),
+                89..94 if self.faults.byzantine => self.send_byzantine_votes(),
                 94 => self.clock += self.random.gen_range(0..2_000),
                 95 if self.random.gen_bool(0.2) => self.clock += (LIFETIME + 30) * 1000,
                 _ => self.run_maintenance(member),
@@ -178,28 +171,33 @@ impl<'s> Run<'s> {
         }
     }
 
-    /// A leader orders a few commands: in each log the same, or in one of them.
-    fn order(&mut self) {
-        let count = self.random.gen_range(1..4.max(self.stage.count / 8));
+    /// The leader appends a few random commands, to all branches or to one.
+    fn order_commands(&mut self) {
+        let count = self.random.gen_range(1..4.max(self.inputs.mail_count / 8));
         let commands: Vec<Command> = (0..count)
             .map(|_| {
-                let number = self.random.gen_range(1..=self.stage.count);
+                let number = self.random.gen_range(1..=self.inputs.mail_count);
                 let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
-                self.stage.commands[&(number, verdict)].clone().into()
+                self.inputs.commands[&(number, verdict)].clone().into()
             })
             .collect();
-        let only = (self.faults.fork && self.random.gen_bool(0.7)).then(|| self.random.gen_range(0..2));
-        self.append(only, &commands);
+        let only_branch =
+            (self.faults.fork && self.random.gen_bool(0.7)).then(|| self.random.gen_range(0..2));
+        self.append(only_branch, &commands);
     }
 
-    fn append(&mut self, only: Option<usize>, commands: &[Command]) {
-        let logs = match only {
-            Some(log) if self.faults.fork => log..=log,
-            _ => only.unwrap_or(0)..=usize::from(self.faults.fork),
+    fn append(&mut self, only_branch: Option<usize>, commands: &[Command]) {
+        let branches = match only_branch {
+            Some(branch) if self.faults.fork => branch..=branch,
+            _ => only_branch.unwrap_or(0)..=usize::from(self.faults.fork),
         };
-        for log in logs {
-            self.logs.append(log, self.time(), commands);
+        for branch in branches {
+            self.logs.append(branch, self.time(), commands);
         }
+    }
+
+    fn append_command(&mut self, mail_number: u8, verdict: Verdict) {
+        self.append(None, &[self.inputs.commands[&(mail_number, verdict)].clone().into()]);
     }
 
     fn time(&self) -> Timestamp {
@@ -215,15 +213,20 @@ impl<'s> Run<'s> {
         }
     }
 
+    /// A member applies all entries and votes on them, without a crash.
+    fn apply_and_vote(&mut self, member: usize) {
+        self.members[member].work(self.clock, usize::MAX, None, &mut self.network);
+    }
+
     /// Delivers, drops or duplicates a random message.
     fn deliver(&mut self) {
         let Some(index) = self.network.len().checked_sub(1).map(|last| self.random.gen_range(0..=last))
         else {
             return;
         };
-        let fate = self.random.gen_range(0..20);
-        let message = if fate < 2 { self.network.copy(index) } else { self.network.take(index) };
-        if fate < 18 {
+        let roll = self.random.gen_range(0..20);
+        let message = if roll < 2 { self.network.copy(index) } else { self.network.take(index) };
+        if roll < 18 {
             self.deliver_message(message);
         }
     }
@@ -234,9 +237,9 @@ impl<'s> Run<'s> {
         }
     }
 
-    /// Somebody collects shares for an exchange, from some members.
+    /// Asks some members for their shares of a random exchange, and lets some store the resulting token.
     fn ask_for_shares(&mut self) {
-        let exchange = *self.stage.exchanges.choose(&mut self.random).unwrap();
+        let exchange = *self.inputs.exchanges.choose(&mut self.random).unwrap();
         for member in 0..MEMBERS {
             if self.random.gen_bool(0.7) {
                 self.ask_for_share(member, &exchange);
@@ -269,78 +272,77 @@ impl<'s> Run<'s> {
     }
 
     fn quorum(&self) -> usize {
-        self.stage.world.view.quorum().q()
+        self.inputs.world.view.quorum().q()
     }
 
     /// Collects statements for a random exchange's next round, and orders them if they determine a leaf. Some members
     /// are unreachable, and some crash.
     fn open_round(&mut self) {
-        let number = self.random.gen_range(1..=self.stage.count);
-        let log = if self.faults.fork { self.random.gen_range(0..2) } else { 0 };
+        let number = self.random.gen_range(1..=self.inputs.mail_count);
+        let branch = if self.faults.fork { self.random.gen_range(0..2) } else { 0 };
         let mut queried_members: Vec<usize> = (0..MEMBERS).filter(|_| self.random.gen_bool(0.8)).collect();
         queried_members.shuffle(&mut self.random);
-        self.open(number, log, &queried_members, 0.05);
+        self.try_open_round(number, branch, &queried_members, 0.05);
     }
 
-    fn open(&mut self, number: u8, log: usize, queried_members: &[usize], crash_probability: f64) {
-        let exchange = self.stage.exchanges[usize::from(number) - 1];
-        let Some(last) = self.logs.last_round(log, &exchange) else { return };
-        let next = last.next().unwrap();
-        let world = Arc::clone(&self.stage.world);
+    fn try_open_round(
+        &mut self,
+        number: u8,
+        branch: usize,
+        queried_members: &[usize],
+        crash_probability: f64,
+    ) {
+        let exchange = self.inputs.exchanges[usize::from(number) - 1];
+        let Some(last) = self.logs.last_round(branch, &exchange) else { return };
+        let round = last.next().unwrap();
+        let world = Arc::clone(&self.inputs.world);
         let (mut collected, clock) = (CollectedPaxosPromises::default(), self.clock);
         for member in queried_members {
             let answer = if self.is_byzantine(*member) {
                 let (receipt, clock) = (self.random.gen_bool(0.5).then(|| self.any_time()), self.any_time());
-                let (certificate, evidence) = std::mem::take(&mut self.planted);
-                let lie = world.statement(*member, (number, next.get()), clock, |lie| {
+                let (certificate, evidence) = std::mem::take(&mut self.false_claims);
+                let lie = world.statement(*member, (number, round.get()), clock, |lie| {
                     (lie.exchange, lie.receipt, lie.certificate) = (exchange, receipt, certificate);
                 });
                 NewVotingRoundReply { statement: lie, evidence }
             } else {
                 let crash = self.random.gen_bool(crash_probability).then(|| self.random.gen_range(0..2));
-                let stated =
-                    self.members[*member].give_statement(clock, &exchange, next, crash, &mut self.network);
-                let Some(statement) = stated else { continue };
+                let statement =
+                    self.members[*member].give_statement(clock, &exchange, round, crash, &mut self.network);
+                let Some(statement) = statement else { continue };
                 self.network.record_statement(*member, &statement);
-                let collector =
-                    queried_members.iter().find(|other| *other != member && !self.is_byzantine(**other));
-                collector
-                    .iter()
-                    .for_each(|other| self.members[**other].record_statement(*member, &statement));
+                let is_collector = |other: &&usize| *other != member && !self.is_byzantine(**other);
+                if let Some(collector) = queried_members.iter().find(is_collector) {
+                    self.members[*collector].record_statement(*member, &statement);
+                }
                 NewVotingRoundReply { statement, evidence: self.members[*member].evidence(&exchange) }
             };
-            let added = collected.add(&world.view, exchange, next, answer);
+            let result = collected.add(&world.view, exchange, round, answer);
             assert!(
-                added.is_ok() || self.is_byzantine(*member),
-                "an honest member stated an invalid certificate: {added:?}"
+                result.is_ok() || self.is_byzantine(*member),
+                "an honest member stated an invalid certificate: {result:?}"
             );
         }
-        let opened = match queried_members.first().filter(|leader| !self.is_byzantine(**leader)) {
+        let (view, now) = (&world.view, self.time());
+        let opening = match queried_members.first().filter(|leader| !self.is_byzantine(**leader)) {
             Some(leader) => {
-                self.members[*leader].rebuilder.next_round(exchange, last, &collected, self.time()).unwrap()
+                self.members[*leader].rebuilder.next_round(exchange, last, &collected, now).unwrap()
             }
-            None => round_opening::assemble(
-                FeatureLevel::NEWEST,
-                &world.view,
-                exchange,
-                last,
-                &collected,
-                self.time(),
-            ),
+            None => round_opening::assemble(FeatureLevel::NEWEST, view, exchange, last, &collected, now),
         };
         // A Byzantine leader may keep the promises, and drop the command.
         let is_dropped = queried_members.first().is_some_and(|leader| self.is_byzantine(*leader))
             && self.random.gen_bool(0.2);
-        if let Some((opening, _)) = opened.filter(|_| !is_dropped) {
-            let only = self.faults.fork.then_some(log);
-            self.append(only, &[Command::Round(opening)]);
+        if let Some((opening, _)) = opening.filter(|_| !is_dropped) {
+            let only_branch = self.faults.fork.then_some(branch);
+            self.append(only_branch, &[Command::Round(opening)]);
         }
     }
 
     fn see_receipt(&mut self, member: usize) {
-        let number = self.random.gen_range(1..=self.stage.count);
-        let exchange = self.stage.exchanges[usize::from(number) - 1];
-        let command = &self.stage.commands[&(number, Verdict::Released)];
+        let number = self.random.gen_range(1..=self.inputs.mail_count);
+        let exchange = self.inputs.exchanges[usize::from(number) - 1];
+        let command = &self.inputs.commands[&(number, Verdict::Released)];
         self.members[member].see_receipt(self.clock, &exchange, command);
     }
 
@@ -348,15 +350,15 @@ impl<'s> Run<'s> {
         // Without a Byzantine member, one disk may be rolled back, which the rollback check must detect.
         let others = self.members.iter().enumerate().filter(|(other, _)| *other != member);
         let last_known_number =
-            others.map(|(_, other)| other.newest_number(member)).max().unwrap_or_default();
+            others.map(|(_, other)| other.latest_number_of(member)).max().unwrap_or_default();
         // The others cannot report a vote that they have not processed yet. A rollback would then count as a Byzantine
         // fault.
-        let may_roll_back = !self.faults.liar
+        let may_roll_back = !self.faults.byzantine
             && !self.faults.fork
-            && !self.members[member].is_ahead(last_known_number, &self.network);
+            && !self.members[member].has_delivered_vote_above(last_known_number, &self.network);
         let roll_back = member == 1 && may_roll_back && self.random.gen_bool(0.2);
         if roll_back {
-            self.network.forget(member, last_known_number.max(self.members[member].number_before()));
+            self.network.forget(member, last_known_number.max(self.members[member].old_disk_number()));
         }
         self.members[member].restart(self.clock, roll_back, &mut self.network);
         self.restart_drivers(member);
@@ -372,18 +374,18 @@ impl<'s> Run<'s> {
             return;
         }
         for other in (0..self.members.len()).filter(|other| *other != member) {
-            let newest = if self.is_byzantine(other) {
+            let signature = if self.is_byzantine(other) {
                 self.any_signature(member)
             } else {
-                self.members[other].newest_of(member)
+                self.members[other].latest_signature_of(member)
             };
             let clock = self.clock;
-            self.members[member].on_rollback_reply(clock, other, newest.as_deref(), &mut self.network);
+            self.members[member].on_rollback_reply(clock, other, signature.as_deref(), &mut self.network);
         }
     }
 
-    fn change_log(&mut self, member: usize) {
-        self.members[member].change_log(self.clock, &mut self.network);
+    fn switch_branch(&mut self, member: usize) {
+        self.members[member].switch_branch(self.clock, &mut self.network);
         self.restart_drivers(member);
         self.answer_rollback_check(member);
     }
@@ -398,89 +400,83 @@ impl<'s> Run<'s> {
             for sequence in vote_requests {
                 for other in (0..self.members.len()).filter(|other| *other != member) {
                     if !self.is_byzantine(other) {
-                        self.members[other].answer(clock, member, sequence, &mut self.network);
+                        self.members[other].answer_vote_request(clock, member, sequence, &mut self.network);
                     }
                 }
             }
         }
     }
 
-    /// The liar votes for something that either log has, or acknowledges it, and tells one member alone.
-    fn lie(&mut self) {
-        let to = self.random.gen_range(0..LIAR);
+    /// Sends one member Byzantine votes and acknowledgements for random entries of any branch.
+    fn send_byzantine_votes(&mut self) {
+        let to = self.random.gen_range(0..BYZANTINE);
         for (block, leaves) in self.logs.recent_full_ballots() {
             if self.random.gen_bool(0.3) {
-                let vote = self.stage.world.ballot(LIAR, &block, &leaves, 1);
-                self.network.send(LIAR, to, &InFlightMessage::vote(vote));
+                let vote = self.inputs.world.ballot(BYZANTINE, &block, &leaves, 1);
+                self.network.send(BYZANTINE, to, &InFlightMessage::vote(vote));
             }
         }
-        for leaf in self.logs.later_leaves() {
+        for leaf in self.logs.later_round_leaves() {
             if self.random.gen_bool(0.3) {
-                let acknowledgement = self.stage.world.acknowledgement(LIAR, &leaf, |_| {});
-                self.network.send(LIAR, to, &InFlightMessage::acknowledgement(acknowledgement));
+                let acknowledgement = self.inputs.world.acknowledgement(BYZANTINE, &leaf, |_| {});
+                self.network.send(BYZANTINE, to, &InFlightMessage::acknowledgement(acknowledgement));
             }
         }
     }
 
-    /// These members and the liar vote on the exchange's last round, hear each other, and are asked for shares.
-    fn rush(&mut self, pair: [usize; 2], exchange: &ExchangeId) {
-        let delayed = self.network.len();
+    /// `pair` and the Byzantine member vote on the exchange's last round, exchange votes, and are asked for shares.
+    fn force_vote(&mut self, pair: [usize; 2], exchange: &ExchangeId) {
+        let delayed_count = self.network.len();
         for member in pair {
             self.answer_rollback_check(member);
-            self.members[member].work(self.clock, usize::MAX, None, &mut self.network);
-            let (storage, world) = (&self.members[member].storage, &self.stage.world);
+            self.apply_and_vote(member);
+            let (storage, world) = (&self.members[member].storage, &self.inputs.world);
             let Some(record) = storage.exchange(exchange).unwrap() else { continue };
             let block = storage.block(record.sequence).unwrap().unwrap();
             let all = VoteBitmap::of(block.leaves.len(), 0..block.leaves.len());
-            self.network.send(LIAR, member, &InFlightMessage::vote(world.ballot(LIAR, &block, &all, 1)));
+            let vote = world.ballot(BYZANTINE, &block, &all, 1);
+            self.network.send(BYZANTINE, member, &InFlightMessage::vote(vote));
             if record.leaf.round > VotingRound::FIRST {
-                self.network.send(
-                    LIAR,
-                    member,
-                    &InFlightMessage::acknowledgement(world.acknowledgement(LIAR, &record.leaf, |_| {})),
-                );
+                let acknowledgement = world.acknowledgement(BYZANTINE, &record.leaf, |_| {});
+                self.network.send(BYZANTINE, member, &InFlightMessage::acknowledgement(acknowledgement));
             }
         }
-        while self.network.len() > delayed {
-            let message = self.network.take(delayed);
+        while self.network.len() > delayed_count {
+            let message = self.network.take(delayed_count);
             if pair.contains(&message.to) {
                 self.deliver_message(message);
             }
         }
-        [pair[0], pair[1], LIAR].into_iter().for_each(|member| self.ask_for_share(member, exchange));
+        [pair[0], pair[1], BYZANTINE].into_iter().for_each(|member| self.ask_for_share(member, exchange));
     }
 
-    /// The liar votes for all that there is, and everybody gets it.
-    fn lie_to_all(&mut self) {
+    /// Sends all members Byzantine votes for the recent entries of every branch.
+    fn broadcast_byzantine_votes(&mut self) {
         for (block, leaves) in self.logs.recent_full_ballots() {
-            let vote = self.stage.world.ballot(LIAR, &block, &leaves, 1);
-            self.network.send_all(LIAR, &InFlightMessage::vote(vote));
+            let vote = self.inputs.world.ballot(BYZANTINE, &block, &leaves, 1);
+            self.network.send_all(BYZANTINE, &InFlightMessage::vote(vote));
         }
     }
 
     /// Delivers all messages, lets every member work, and opens further rounds for undecided exchanges.
-    fn settle(&mut self) {
+    fn decide_all(&mut self) {
         for _ in 0..12 {
-            for member in 0..MEMBERS {
-                if !self.is_byzantine(member) {
-                    self.members[member].work(self.clock, usize::MAX, None, &mut self.network);
-                }
-            }
+            self.honest().into_iter().for_each(|member| self.apply_and_vote(member));
             self.deliver_all();
-            let decided = self.logs.exchanges(0);
-            for exchange in &decided {
+            let logged = self.logs.exchanges(0);
+            for exchange in &logged {
                 (0..MEMBERS).for_each(|member| self.ask_for_share(member, exchange));
             }
-            let open: Vec<ExchangeId> =
-                decided.into_iter().filter(|exchange| self.token(exchange).is_none()).collect();
-            if open.is_empty() {
+            let undecided: Vec<ExchangeId> =
+                logged.into_iter().filter(|exchange| self.token(exchange).is_none()).collect();
+            if undecided.is_empty() {
                 return;
             }
             self.clock += LIFETIME * 1000;
-            for exchange in open {
+            for exchange in undecided {
                 let number =
-                    self.stage.exchanges.iter().position(|other| *other == exchange).unwrap() as u8 + 1;
-                self.open(number, 0, &[0, 1, 2, 3], 0.0);
+                    self.inputs.exchanges.iter().position(|other| *other == exchange).unwrap() as u8 + 1;
+                self.try_open_round(number, 0, &[0, 1, 2, 3], 0.0);
             }
         }
     }
@@ -489,7 +485,7 @@ impl<'s> Run<'s> {
     fn correct_slow_clocks(&mut self) {
         let min_offset = -(self.skew().millis() as i64) / 3;
         for member in &mut self.members {
-            member.offset = member.offset.max(min_offset);
+            member.clock_offset = member.clock_offset.max(min_offset);
         }
     }
 
@@ -503,7 +499,7 @@ impl<'s> Run<'s> {
         }
     }
 
-    /// The verdicts for which enough have given their shares.
+    /// The verdicts for which a quorum has given shares.
     fn tokens(&self, exchange: &ExchangeId) -> Vec<Verdict> {
         let shares = |verdict| self.shares.get(&(*exchange, verdict)).map_or(0, BTreeSet::len);
         Verdict::ALL.into_iter().filter(|verdict| shares(*verdict) >= self.quorum()).collect()
@@ -513,7 +509,7 @@ impl<'s> Run<'s> {
         self.tokens(exchange).first().copied()
     }
 
-    /// The leaves of an exchange that, of all votes ever sent, a quorum is for.
+    /// The exchange's leaves for which a quorum has voted, counting every vote that was ever sent.
     fn certified(&self, exchange: &ExchangeId) -> Vec<Leaf> {
         let mut voters: HashMap<Digest, (Leaf, BTreeSet<usize>)> = HashMap::new();
         for (member, leaf) in self.network.votes_for(exchange) {
@@ -527,7 +523,7 @@ impl<'s> Run<'s> {
         // First, so that a failure names the cause and not its effect.
         let honest = |member: usize| !self.is_byzantine(member);
         self.network.check_signatures(honest);
-        for exchange in &self.stage.exchanges {
+        for exchange in &self.inputs.exchanges {
             let certified = self.certified(exchange);
             let rounds: BTreeSet<VotingRound> = certified.iter().map(|leaf| leaf.round).collect();
             assert_eq!(certified.len(), rounds.len(), "two certificates for one round: {certified:?}");
@@ -540,11 +536,12 @@ impl<'s> Run<'s> {
     fn check_decided(&mut self) {
         for exchange in self.logs.exchanges(0) {
             if self.token(&exchange).is_none() {
-                let last = self.logs.last_round(0, &exchange).unwrap();
+                let round = self.logs.last_round(0, &exchange).unwrap();
                 let clock = self.clock;
-                let explanations: Vec<String> =
-                    self.members.iter_mut().map(|member| member.explain(clock, &exchange, last)).collect();
-                panic!("exchange {exchange} is never decided; in round {last}:\n{}", explanations.join("\n"));
+                let refusals =
+                    self.members.iter_mut().map(|it| it.describe_refusals(clock, &exchange, round));
+                let refusals = Vec::from_iter(refusals).join("\n");
+                panic!("exchange {exchange} is never decided; in round {round}:\n{refusals}");
             }
         }
     }
@@ -559,16 +556,29 @@ fn first_seed() -> u64 {
     std::env::var("FAIRPOST_SIMULATION_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
+/// The seeds to play: `min_count` of them, and more until the time is over.
+fn seeds(min_count: u64) -> impl Iterator<Item = u64> {
+    let (first, started_at) = (first_seed(), Instant::now());
+    (first..).take_while(move |seed| seed - first < min_count || started_at.elapsed() < run_duration())
+}
+
+/// Turns a panic of `play` into a message with the seed that repeats it.
+fn catch_failure<T>(seed: u64, play: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(play)).map_err(|panic| {
+        format!("FAIRPOST_SIMULATION_SEED={seed}: {}", fairpost_hostile::panic_message(panic.as_ref()))
+    })
+}
+
 /// Plays one run, and prints its seed on failure. Returns its number of exchanges.
-fn play(stage: &Stage, faults: Faults, seed: u64) -> usize {
+fn play(inputs: &RunInputs, faults: Faults, seed: u64) -> usize {
     let run = AssertUnwindSafe(|| {
-        let mut run = Run::new(stage, faults, seed);
+        let mut run = Run::new(inputs, faults, seed);
         run.play(400);
         run.check();
         if !faults.fork {
-            run.settle();
+            run.decide_all();
             run.correct_slow_clocks();
-            run.settle();
+            run.decide_all();
             run.check();
             run.check_decided();
         }
@@ -582,35 +592,36 @@ fn play(stage: &Stage, faults: Faults, seed: u64) -> usize {
 
 /// Plays runs until the time is over, but at least 20.
 fn simulate(faults: Faults) {
-    let (few, many, began, first) =
-        (Stage::new(FEW_EXCHANGES), Stage::new(MANY_EXCHANGES), Instant::now(), first_seed());
+    let (few, many, started_at, first) =
+        (RunInputs::new(FEW_EXCHANGES), RunInputs::new(MANY_EXCHANGES), Instant::now(), first_seed());
     let (mut runs, mut exchanges) = (0, 0);
-    while runs < 20 || began.elapsed() < run_duration() {
-        let stage = if runs % 2 == 0 { &few } else { &many };
-        exchanges += play(stage, faults, first + runs);
+    while runs < 20 || started_at.elapsed() < run_duration() {
+        let inputs = if runs % 2 == 0 { &few } else { &many };
+        exchanges += play(inputs, faults, first + runs);
         runs += 1;
     }
-    println!("{exchanges} exchanges in {:?}, seeds from {first}", began.elapsed());
+    println!("{exchanges} exchanges in {:?}, seeds from {first}", started_at.elapsed());
 }
 
 #[test]
 #[ignore = "needs much CPU time"]
 fn with_one_log_every_decided_exchange_gets_its_one_token() {
-    simulate(Faults { liar: false, fork: false, mutant: None });
+    simulate(Faults { byzantine: false, fork: false, disabled_rule: None });
 }
 
 #[test]
 fn a_vote_signed_again_after_a_rollback_counts() {
-    play(&Stage::new(MANY_EXCHANGES), Faults { liar: false, fork: false, mutant: None }, 20_270_122);
+    let faults = Faults { byzantine: false, fork: false, disabled_rule: None };
+    play(&RunInputs::new(MANY_EXCHANGES), faults, 20_270_122);
 }
 
 #[test]
 #[ignore = "needs much CPU time"]
 fn with_a_liar_and_late_entries_every_exchange_is_decided() {
-    simulate(Faults { liar: true, fork: false, mutant: None });
+    simulate(Faults { byzantine: true, fork: false, disabled_rule: None });
 }
 
 #[test]
 fn with_two_logs_and_a_liar_there_are_never_two_tokens() {
-    simulate(Faults { liar: true, fork: true, mutant: None });
+    simulate(Faults { byzantine: true, fork: true, disabled_rule: None });
 }

@@ -129,7 +129,7 @@ mod tests {
         SigningKey::from_bytes(&[number; 32]).verifying_key()
     }
 
-    /// CAs that differ in nothing but their keys.
+    /// Each call returns a CA with the same name and a new key.
     fn authority() -> Anchor {
         let folder = tempfile::tempdir().unwrap();
         Anchor::parse(fairpost::ca::init(&folder.path().join("ca"), "CA", fairpost::now()).unwrap()).unwrap()
@@ -143,7 +143,7 @@ mod tests {
         trust
     }
 
-    fn longer(span: &mut Span) {
+    fn add_a_second(span: &mut Span) {
         *span = Span::from_millis(span.millis() + 1000);
     }
 
@@ -172,10 +172,10 @@ mod tests {
             ("auditor ", |draft| draft.auditors.push(key(112))),
             (" leaves", |draft| draft.auditors.clear()),
             ("skew ", |draft| draft.parameters.skew = Span::from_millis(10_001)),
-            ("grace ", |draft| longer(&mut draft.parameters.grace)),
-            ("shortest_lifetime ", |draft| longer(&mut draft.parameters.shortest_lifetime)),
+            ("grace ", |draft| add_a_second(&mut draft.parameters.grace)),
+            ("shortest_lifetime ", |draft| add_a_second(&mut draft.parameters.shortest_lifetime)),
             ("longest_lifetime ", |draft| draft.parameters.longest_lifetime = Span::from_seconds(3600)),
-            ("retention ", |draft| longer(&mut draft.parameters.retention)),
+            ("retention ", |draft| add_a_second(&mut draft.parameters.retention)),
             ("level 1 -> 2", |draft| draft.parameters.feature_level = 2),
         ];
         let (trust, until) = (trust(), Timestamp::from_seconds(2_000_000_000).unwrap());

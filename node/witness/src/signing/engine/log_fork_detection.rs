@@ -262,45 +262,46 @@ impl<F: Storage> SigningEngine<F> {
 mod tests {
     use super::*;
 
-    fn four() -> Quorum {
+    fn quorum_of_four() -> Quorum {
         Quorum::new(4, 1).unwrap()
     }
 
     #[test]
     fn f_byzantine_members_and_old_votes_cause_no_truncation() {
-        let (mut others, start) = (ForkDetector::new(BTreeMap::from([(1, 20)])), Instant::now());
+        let (mut detector, start) = (ForkDetector::new(BTreeMap::from([(1, 20)])), Instant::now());
         let later = start + PARTED_TIME * 9;
-        others.record_vote(3, 7, 5, true);
-        assert_eq!(others.differing_members(4), BTreeSet::from([3]));
+        detector.record_vote(3, 7, 5, true);
+        assert_eq!(detector.differing_members(4), BTreeSet::from([3]));
         for now in [start, later] {
-            assert!(!others.must_truncate(1, four(), 0, now), "one liar");
+            assert!(!detector.must_truncate(1, quorum_of_four(), 0, now), "one member may be Byzantine");
         }
-        others.record_vote(1, 20, 5, true);
-        assert_eq!(others.differing_members(4), BTreeSet::from([3]), "what was heard before");
-        others.record_vote(1, 21, 5, true);
-        assert_eq!(others.differing_members(4), BTreeSet::from([1, 3]));
-        assert!(others.differing_members(5).is_empty(), "a quorum has signed what is here");
-        others.record_vote(3, 6, 5, false);
-        assert_eq!(others.differing_members(4), BTreeSet::from([1, 3]), "an older vote");
-        others.record_vote(3, 8, 6, false);
-        assert_eq!(others.differing_members(4), BTreeSet::from([1]), "a newer one agrees");
+        detector.record_vote(1, 20, 5, true);
+        assert_eq!(detector.differing_members(4), BTreeSet::from([3]), "a vote from before the truncation");
+        detector.record_vote(1, 21, 5, true);
+        assert_eq!(detector.differing_members(4), BTreeSet::from([1, 3]));
+        assert!(detector.differing_members(5).is_empty(), "the checkpoint covers the entry");
+        detector.record_vote(3, 6, 5, false);
+        assert_eq!(detector.differing_members(4), BTreeSet::from([1, 3]), "an older vote is ignored");
+        detector.record_vote(3, 8, 6, false);
+        assert_eq!(detector.differing_members(4), BTreeSet::from([1]), "a newer one agrees");
     }
 
     #[test]
     fn more_than_f_differing_members_cause_a_truncation() {
-        let (mut others, start) = (ForkDetector::default(), Instant::now());
-        let mut leaves =
-            |differing, vain, after: Duration| others.must_truncate(differing, four(), vain, start + after);
-        assert!(!leaves(2, 0, Duration::ZERO));
-        assert!(!leaves(2, 0, PARTED_TIME / 2));
-        assert!(!leaves(1, 0, PARTED_TIME), "one agrees after all");
-        assert!(!leaves(2, 0, PARTED_TIME));
-        assert!(leaves(2, 0, PARTED_TIME * 2));
-        assert!(!leaves(2, 3, PARTED_TIME * 8), "the fourth time");
-        assert!(leaves(2, 3, PARTED_TIME * 9));
-        assert!(!leaves(2, u64::MAX, PARTED_TIME * 1024));
-        assert!(leaves(2, u64::MAX, PARTED_TIME * 1025));
-        let alone = Quorum::new(3, 0).unwrap();
-        assert!(!others.must_truncate(0, alone, 0, start + PARTED_TIME * 2000));
+        let (mut detector, start) = (ForkDetector::default(), Instant::now());
+        let mut truncates = |differing, failed_truncations, after: Duration| {
+            detector.must_truncate(differing, quorum_of_four(), failed_truncations, start + after)
+        };
+        assert!(!truncates(2, 0, Duration::ZERO));
+        assert!(!truncates(2, 0, PARTED_TIME / 2));
+        assert!(!truncates(1, 0, PARTED_TIME), "one agrees after all");
+        assert!(!truncates(2, 0, PARTED_TIME));
+        assert!(truncates(2, 0, PARTED_TIME * 2));
+        assert!(!truncates(2, 3, PARTED_TIME * 8), "three failures raise the delay to 8 times");
+        assert!(truncates(2, 3, PARTED_TIME * 9));
+        assert!(!truncates(2, u64::MAX, PARTED_TIME * 1024));
+        assert!(truncates(2, u64::MAX, PARTED_TIME * 1025));
+        let crash_tolerant = Quorum::new(3, 0).unwrap();
+        assert!(!detector.must_truncate(0, crash_tolerant, 0, start + PARTED_TIME * 2000));
     }
 }

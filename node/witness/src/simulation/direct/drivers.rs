@@ -14,7 +14,7 @@ const OWN_DRIVER_DELAY_MILLIS: u64 = 5_000;
 
 pub(super) struct RunningDriver {
     driver: Driver,
-    /// Tells its calls from those of its predecessors.
+    /// Distinguishes this driver's calls from those of earlier drivers for the same mail.
     id: u64,
     wakeup_at: u64,
 }
@@ -79,7 +79,7 @@ impl Run<'_> {
         }
     }
 
-    /// A restart ends a server's drivers, and can take its tokens.
+    /// A restart ends a server's drivers, and may lose its unsynced tokens.
     pub(in crate::simulation) fn restart_drivers(&mut self, server: usize) {
         self.direct.drivers.retain(|(host, _), _| *host != server);
         self.direct.settled_at.retain(|(_, member), _| *member != server);

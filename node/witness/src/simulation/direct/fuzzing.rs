@@ -5,15 +5,15 @@ use fairpost_proto::ids::Verdict;
 
 use super::Milestone;
 use crate::messages::advance::{AdvanceReply, AdvanceRequest};
-use crate::simulation::Stage;
-use crate::simulation::scenarios::with_steady_clocks;
+use crate::simulation::RunInputs;
+use crate::simulation::scenarios::exact_clock_run;
 
 #[test]
 fn direct_messages_survive_fuzzing() {
-    let stage = Stage::new(1);
-    let mut run = with_steady_clocks(&stage, None);
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, None);
     let (_, request) = run.first_opening(&[Verdict::Withdrawn]);
-    run.rush_first(Verdict::Withdrawn, Milestone::Token);
+    run.force_first_mail(Verdict::Withdrawn, Milestone::Token);
     let reply = run.call(0, 0, &run.first_request(Verdict::Withdrawn)).unwrap().unwrap();
     assert!(reply.share.is_some());
     let phrases = &["direct round"];

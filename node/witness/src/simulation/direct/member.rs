@@ -15,24 +15,20 @@ use crate::signing::engine::Storage as _;
 use crate::simulation::Run;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::disk::Disk;
-use crate::simulation::member_storage::{MemberStorage, SigningError};
+use crate::simulation::member_storage::{MemberStorage, ReadResult, SigningError};
 
 impl DirectStorage for MemberStorage {
-    fn direct_vote_number(
-        &self,
-        exchange: &ExchangeId,
-        round: VotingRound,
-    ) -> Result<Option<u64>, SigningError> {
+    fn direct_vote_number(&self, exchange: &ExchangeId, round: VotingRound) -> ReadResult<Option<u64>> {
         Ok(self.disk(|disk| disk.direct_votes.get(&(*exchange, round)).map(|vote| vote.number)))
     }
 
-    fn logged_revocation(&self, certificate: &Digest) -> Result<Option<Vec<u8>>, SigningError> {
+    fn logged_revocation(&self, certificate: &Digest) -> ReadResult<Option<Vec<u8>>> {
         Ok(self.logged_revocations().get(certificate).map(|revocation| revocation.approved.to_vec()))
     }
 }
 
 impl Disk {
-    fn write_direct(&mut self, write: &DirectWrite, mutant: Option<DisabledSafetyRule>) {
+    fn write_direct(&mut self, write: &DirectWrite, disabled_rule: Option<DisabledSafetyRule>) {
         let (exchange, write) = (write.exchange, write.clone());
         if write.needs_driver() {
             self.mails_to_drive.insert(exchange);
@@ -42,12 +38,12 @@ impl Disk {
             self.epoch.synced_revocations.insert(certificate, revocation);
         }
         match write.receipt {
-            Some(receipt) if mutant == Some(DisabledSafetyRule::ReceiptReplacement) => {
+            Some(receipt) if disabled_rule == Some(DisabledSafetyRule::ReceiptReplacement) => {
                 self.see_receipt(&exchange, receipt)
             }
             receipt => self.receipts.extend(receipt.map(|receipt| (exchange, receipt))),
         }
-        if mutant != Some(DisabledSafetyRule::DirectEvidence) || write.certificate.is_some() {
+        if disabled_rule != Some(DisabledSafetyRule::DirectEvidence) || write.certificate.is_some() {
             self.direct_evidence.entry(exchange).or_default().extend(write.evidence);
         }
         self.direct_certificates.extend(write.certificate.map(|certificate| (exchange, certificate)));
@@ -72,7 +68,7 @@ impl Disk {
 }
 
 impl Run<'_> {
-    /// Delivers a request to an honest member. `None` if that crashes before it replies.
+    /// Delivers a request to an honest member. `None` if it crashes before it replies.
     pub(super) fn call(
         &mut self,
         caller: usize,
@@ -97,7 +93,7 @@ impl Run<'_> {
         request: &AdvanceRequest,
     ) -> Result<DirectBatch<SigningError>, InvalidMessage> {
         self.answer_rollback_check(member);
-        let (view, member) = (&self.stage.world.view, &mut self.members[member]);
+        let (view, member) = (&self.inputs.world.view, &mut self.members[member]);
         let (request, now) = (AdvanceRequest::parse(&request.to_bytes()).unwrap(), member.now(self.clock));
         let call = VerifiedCall::new(view, caller as u16, request, now.clock)?;
         let repeats_certificate = call.repeats_certificate();
@@ -111,10 +107,10 @@ impl Run<'_> {
     }
 
     fn write_step(&mut self, member: usize, batch: &DirectBatch<SigningError>) {
-        let (storage, mutant) = (self.members[member].storage.clone(), self.faults.mutant);
+        let (storage, disabled_rule) = (self.members[member].storage.clone(), self.faults.disabled_rule);
         for write in batch.writes() {
-            storage.disk(|disk| disk.write_direct(write, mutant));
-            if mutant != Some(DisabledSafetyRule::DirectCounter) {
+            storage.disk(|disk| disk.write_direct(write, disabled_rule));
+            if disabled_rule != Some(DisabledSafetyRule::DirectCounter) {
                 storage.disk(|disk| disk.number = batch.number());
             }
             if write.needs_driver() {
@@ -145,13 +141,13 @@ impl Run<'_> {
             self.network.record_statement(index, statement);
         }
         if let Some((verdict, permit)) = share_permit {
-            let key_share = &self.stage.world.shares[index];
+            let key_share = &self.inputs.world.shares[index];
             let sign =
                 || GuardedShare::from(KeyShare::from_bytes(&key_share.to_bytes()).unwrap()).sign(permit);
             reply.share =
                 Some((verdict, *self.direct.shares.entry((index, exchange, verdict)).or_insert_with(sign)));
             self.record_share(index, &exchange, verdict);
-            self.liars().for_each(|liar| self.ask_for_share(liar, &exchange));
+            self.byzantine_members().for_each(|byzantine| self.ask_for_share(byzantine, &exchange));
         }
         if matches!(reply.status, MemberStatus::Settled | MemberStatus::Erased) {
             self.direct.settled_at.entry((exchange, index)).or_insert(self.clock);
@@ -159,13 +155,13 @@ impl Run<'_> {
         reply
     }
 
-    /// Sends a revocation to a member without the log. Returns whether that has synced it.
+    /// Sends a revocation to a member without the log. Returns whether the member has synced it.
     pub(in crate::simulation) fn send_revocation(
         &mut self,
         member: usize,
         revocation: &ApprovedRevocation,
     ) -> bool {
-        let mut request = super::request(self.stage.exchanges[0], Vec::new());
+        let mut request = super::request(self.inputs.exchanges[0], Vec::new());
         request.progress.revocation = Some(revocation.to_bytes());
         self.call(member, member, &request).unwrap();
         self.members[member].storage.revocations().durable(&revocation.revocation().certificate).is_some()
@@ -173,8 +169,8 @@ impl Run<'_> {
 
     /// Erases the evidence of the settled mails whose retention period has ended.
     pub(in crate::simulation) fn erase_direct_evidence(&self, member: usize) {
-        let (member, retention) = (&self.members[member], self.stage.world.view.parameters().retention);
-        for exchange in &self.stage.exchanges {
+        let (member, retention) = (&self.members[member], self.inputs.world.view.parameters().retention);
+        for exchange in &self.inputs.exchanges {
             let record = member.rebuilder.settled_record(exchange).unwrap();
             if record
                 .is_some_and(|record| is_erasable(record.leaf.time, retention, member.now(self.clock).clock))

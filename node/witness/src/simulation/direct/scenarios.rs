@@ -15,26 +15,26 @@ use crate::records::{self, TokenVerifier};
 use crate::signing::engine::Storage as _;
 use crate::signing::persistent_state::SigningState;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
-use crate::simulation::scenarios::with_steady_clocks;
-use crate::simulation::{FEW_EXCHANGES, LIAR, Run, Stage};
+use crate::simulation::scenarios::exact_clock_run;
+use crate::simulation::{BYZANTINE, FEW_EXCHANGES, Run, RunInputs};
 use crate::testing::{LIFETIME, World};
 
 impl Run<'_> {
     /// A request about the first mail, with its evidence for `verdict`.
     pub(super) fn first_request(&self, verdict: Verdict) -> AdvanceRequest {
-        request(self.stage.exchanges[0], vec![self.stage.commands[&(1, verdict)].clone()])
+        request(self.inputs.exchanges[0], vec![self.inputs.commands[&(1, verdict)].clone()])
     }
 
-    pub(super) fn rush_first(&mut self, verdict: Verdict, milestone: Milestone) -> ExchangeId {
-        let (stage, first) = (self.stage, self.stage.exchanges[0]);
-        self.rush_directly(&[0, 1], first, &stage.commands[&(1, verdict)], milestone);
+    pub(super) fn force_first_mail(&mut self, verdict: Verdict, milestone: Milestone) -> ExchangeId {
+        let (inputs, first) = (self.inputs, self.inputs.exchanges[0]);
+        self.force_direct_round(&[0, 1], first, &inputs.commands[&(1, verdict)], milestone);
         first
     }
 
     /// The coordinator of the first round, and a request that makes it vote. Any quorum has signed the opening.
     pub(super) fn first_opening(&self, verdicts: &[Verdict]) -> (usize, AdvanceRequest) {
-        let (world, mut request) = (&self.stage.world, self.first_request(Verdict::Expired));
-        let statements = [0, 1, LIAR]
+        let (world, mut request) = (&self.inputs.world, self.first_request(Verdict::Expired));
+        let statements = [0, 1, BYZANTINE]
             .map(|member| world.statement(member, (1, first_round().get()), self.time(), |it| it.number = 0));
         request.progress.opening = Some(world.opening(1, &statements, verdicts));
         (rules::coordinator(&request.exchange, first_round(), 4).into(), request)
@@ -58,36 +58,36 @@ impl Run<'_> {
     fn driver_for(&self, verdict: Verdict) -> Driver {
         let member = &self.members[0];
         let mut driver =
-            Driver::new(&member.rebuilder.member, self.stage.exchanges[0], member.now(self.clock).instant);
-        driver.add_request(self.stage.commands[&(1, verdict)].clone());
+            Driver::new(&member.rebuilder.member, self.inputs.exchanges[0], member.now(self.clock).instant);
+        driver.add_request(self.inputs.commands[&(1, verdict)].clone());
         driver
     }
 }
 
 #[test]
 fn the_verifier_accepts_a_direct_proof() {
-    let stage = Stage::new(1);
+    let inputs = RunInputs::new(1);
     for verdict in Verdict::ALL {
-        let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
+        let (mut run, first) = (exact_clock_run(&inputs, None), inputs.exchanges[0]);
         run.clock += if verdict == Verdict::Expired { 2 * LIFETIME * 1000 } else { 0 };
-        run.admit(0, first, stage.commands[&(1, verdict)].clone());
+        run.admit(0, first, inputs.commands[&(1, verdict)].clone());
         run.play_direct(14_900);
         assert!(!run.members[0].rebuilder.has_left_log(&first).unwrap(), "the log has 15 s");
         run.play_direct(5_000);
         let record = run.members[2].rebuilder.settled_record(&first).unwrap().unwrap();
         let evidence = record.evidence.unwrap_or_default();
         let answer = ForwardedVerdict { verdict, evidence: &evidence, token: &record.token };
-        let (trust, nro) = (stage.world.trust(), stage.world.nro(1));
+        let (trust, nro) = (inputs.world.trust(), inputs.world.nro(1));
         assert!(answer.is_proved(&trust, &nro.payload().terms, nro.bytes(), &record.certificate.unwrap()));
     }
 }
 
 #[test]
 fn an_outage_leaves_no_promise() {
-    let stage = Stage::new(1);
-    let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
+    let inputs = RunInputs::new(1);
+    let (mut run, first) = (exact_clock_run(&inputs, None), inputs.exchanges[0]);
     run.members[2].engine.lock().unwrap();
-    run.admit(0, first, stage.commands[&(1, Verdict::Withdrawn)].clone());
+    run.admit(0, first, inputs.commands[&(1, Verdict::Withdrawn)].clone());
     run.play_direct(60_000);
     run.members[2].engine.unlocked();
     run.play_direct(9_900);
@@ -98,13 +98,13 @@ fn an_outage_leaves_no_promise() {
 
 #[test]
 fn a_clock_alarm_withholds_the_statement() {
-    let stage = Stage::new(1);
-    let mut run = with_steady_clocks(&stage, None);
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, None);
     let mut request = run.first_request(Verdict::Withdrawn);
-    request.progress.statements = [1, LIAR]
-        .map(|member| stage.world.statement(member, (1, first_round().get()), run.time(), |_| {}))
+    request.progress.statements = [1, BYZANTINE]
+        .map(|member| inputs.world.statement(member, (1, first_round().get()), run.time(), |_| {}))
         .into();
-    let call = VerifiedCall::new(&stage.world.view, 1, request, run.time()).unwrap();
+    let call = VerifiedCall::new(&inputs.world.view, 1, request, run.time()).unwrap();
     let (now, engine) = (run.members[0].now(run.clock), &mut run.members[0].engine);
     engine.at(now);
     for has_clock_alarm in [true, false] {
@@ -122,11 +122,11 @@ fn a_clock_alarm_withholds_the_statement() {
 
 #[test]
 fn members_finish_what_a_liar_has_begun() {
-    let stage = Stage::new(1);
+    let inputs = RunInputs::new(1);
     for milestone in [Milestone::Statements, Milestone::Certificate, Milestone::Token] {
-        let mut run = with_steady_clocks(&stage, None);
+        let mut run = exact_clock_run(&inputs, None);
         run.direct.has_own_drivers = true;
-        let first = run.rush_first(Verdict::Refused, milestone);
+        let first = run.force_first_mail(Verdict::Refused, milestone);
         if milestone == Milestone::Token {
             [0, 1].into_iter().for_each(|member| run.show_token(first, Verdict::Refused, member));
         }
@@ -137,11 +137,11 @@ fn members_finish_what_a_liar_has_begun() {
 
 #[test]
 fn a_receipt_is_too_late_only_by_a_quorum() {
-    let stage = Stage::new(1);
+    let inputs = RunInputs::new(1);
     for (late_members, is_too_late) in [(1, false), (2, true)] {
-        let mut run = with_steady_clocks(&stage, None);
+        let mut run = exact_clock_run(&inputs, None);
         run.clock = LIFETIME * 1000 - 1_000;
-        run.members[1..=late_members].iter_mut().for_each(|member| member.offset = 2_000);
+        run.members[1..=late_members].iter_mut().for_each(|member| member.clock_offset = 2_000);
         let mut driver = run.driver_for(Verdict::Released);
         assert!(!driver.is_receipt_too_late());
         run.poll(&mut driver);
@@ -151,47 +151,47 @@ fn a_receipt_is_too_late_only_by_a_quorum() {
 
 #[test]
 fn an_erased_direct_verdict_stays_settled() {
-    let stage = Stage::new(1);
-    let (mut run, first) = (with_steady_clocks(&stage, None), stage.exchanges[0]);
-    run.admit(0, first, stage.commands[&(1, Verdict::Released)].clone());
+    let inputs = RunInputs::new(1);
+    let (mut run, first) = (exact_clock_run(&inputs, None), inputs.exchanges[0]);
+    run.admit(0, first, inputs.commands[&(1, Verdict::Released)].clone());
     run.play_direct(20_000);
-    run.clock += stage.world.view.parameters().retention.millis();
-    (0..LIAR).for_each(|member| run.erase_direct_evidence(member));
+    run.clock += inputs.world.view.parameters().retention.millis();
+    (0..BYZANTINE).for_each(|member| run.erase_direct_evidence(member));
     let mut driver = run.driver_for(Verdict::Withdrawn);
     run.poll(&mut driver);
     assert!(matches!(driver.outcome(), Some(DriverOutcome::Erased(Verdict::Released, _))));
     let rebuilder = &run.members[1].rebuilder;
     assert_eq!(rebuilder.evidence(&first).unwrap(), [], "no call brings evidence back");
     let record = rebuilder.settled_record(&first).unwrap().unwrap();
-    records::verify(&stage.world.view, &[record.to_bytes()], &TokenVerifier::default(), run.time()).unwrap();
+    records::verify(&inputs.world.view, &[record.to_bytes()], &TokenVerifier::default(), run.time()).unwrap();
 }
 
 #[test]
 fn early_statements_expire_no_mail() {
-    let stage = Stage::new(1);
-    let mut run = with_steady_clocks(&stage, None);
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, None);
     let (coordinator, request) = run.first_opening(&[]);
     run.clock += 2 * LIFETIME * 1000;
-    assert!(run.call(LIAR, coordinator, &request).is_err());
+    assert!(run.call(BYZANTINE, coordinator, &request).is_err());
 }
 
 /// One member gives its statement before all record a receipt, and another only after the grace period.
-fn expire_by_an_old_statement(mutant: Option<DisabledSafetyRule>) {
-    let stage = Stage::new(1);
-    let (mut run, first) = (with_steady_clocks(&stage, mutant), stage.exchanges[0]);
-    let command = |verdict| &stage.commands[&(1, verdict)];
+fn expire_by_an_old_statement(disabled_rule: Option<DisabledSafetyRule>) {
+    let inputs = RunInputs::new(1);
+    let (mut run, first) = (exact_clock_run(&inputs, disabled_rule), inputs.exchanges[0]);
+    let command = |verdict| &inputs.commands[&(1, verdict)];
     let pair = [0, 1];
-    run.rush_directly(&pair[..1], first, command(Verdict::Withdrawn), Milestone::Statements);
+    run.force_direct_round(&pair[..1], first, command(Verdict::Withdrawn), Milestone::Statements);
     run.members.iter().for_each(|member| member.see_receipt(run.clock, &first, command(Verdict::Released)));
     run.clock += 2 * LIFETIME * 1000;
-    run.rush_directly(&pair[1..], first, command(Verdict::Expired), Milestone::Statements);
+    run.force_direct_round(&pair[1..], first, command(Verdict::Expired), Milestone::Statements);
     let statements = pair
         .map(|member| run.members[member].rebuilder.own_statement(&first, first_round()).unwrap().unwrap());
-    let lie = stage.world.statement(LIAR, (1, first_round().get()), run.time(), |_| {});
+    let false_statement = inputs.world.statement(BYZANTINE, (1, first_round().get()), run.time(), |_| {});
     let (mut request, [early, late]) = (run.first_request(Verdict::Expired), statements);
-    request.progress.opening = Some(stage.world.opening(1, &[early, late, lie], &[]));
+    request.progress.opening = Some(inputs.world.opening(1, &[early, late, false_statement], &[]));
     let coordinator = rules::coordinator(&first, first_round(), 4).into();
-    let reply = run.call(LIAR, coordinator, &request).unwrap().unwrap();
+    let reply = run.call(BYZANTINE, coordinator, &request).unwrap().unwrap();
     assert!(reply.progress.votes.is_empty(), "a vote to expire a timely receipt");
     run.admit(0, first, command(Verdict::Expired).clone());
     run.play_direct(BOUND_MILLIS);
@@ -209,13 +209,13 @@ fn a_hasty_expiry_would_lose_a_receipt() {
     expire_by_an_old_statement(Some(DisabledSafetyRule::HastyExpiry));
 }
 
-/// The leader has put a refusal into one member's ledger, and its X.509 certificate has ended since.
-fn plant_a_lapsing_refusal(mutant: Option<DisabledSafetyRule>) {
-    let stage = Stage::of(World::with_recipient_until(50), 1);
-    let (mut run, first) = (with_steady_clocks(&stage, mutant), stage.exchanges[0]);
-    let receipt = &stage.commands[&(1, Verdict::Released)];
-    run.append(None, &[stage.commands[&(1, Verdict::Refused)].clone().into()]);
-    run.members[0].work(run.clock, usize::MAX, None, &mut run.network);
+/// One member's ledger has a refusal whose X.509 certificate has expired since.
+fn submit_a_receipt_after_a_lapsed_refusal(disabled_rule: Option<DisabledSafetyRule>) {
+    let inputs = RunInputs::with_world(World::with_recipient_until(50), 1);
+    let (mut run, first) = (exact_clock_run(&inputs, disabled_rule), inputs.exchanges[0]);
+    let receipt = &inputs.commands[&(1, Verdict::Released)];
+    run.append_command(1, Verdict::Refused);
+    run.apply_and_vote(0);
     run.members.iter().for_each(|member| member.see_receipt(run.clock, &first, receipt));
     run.clock = 60_000;
     run.admit(1, first, receipt.clone());
@@ -225,52 +225,51 @@ fn plant_a_lapsing_refusal(mutant: Option<DisabledSafetyRule>) {
 
 #[test]
 fn a_lapsed_refusal_delays_no_receipt() {
-    plant_a_lapsing_refusal(None);
+    submit_a_receipt_after_a_lapsed_refusal(None);
 }
 
 #[test]
 #[should_panic(expected = "a mail misses its bound")]
 fn the_logs_reasons_would_delay_a_receipt() {
-    plant_a_lapsing_refusal(Some(DisabledSafetyRule::LapsedEvidence));
+    submit_a_receipt_after_a_lapsed_refusal(Some(DisabledSafetyRule::LapsedEvidence));
 }
 
 #[test]
 fn a_direct_promise_ends_the_rounds_of_the_log() {
-    let stage = Stage::new(1);
-    let mut run = with_steady_clocks(&stage, None);
-    run.append(None, &[stage.commands[&(1, Verdict::Refused)].clone().into()]);
-    run.members[0].work(run.clock, usize::MAX, None, &mut run.network);
-    let first = run.rush_first(Verdict::Withdrawn, Milestone::Statements);
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, None);
+    run.append_command(1, Verdict::Refused);
+    run.apply_and_vote(0);
+    let first = run.force_first_mail(Verdict::Withdrawn, Milestone::Statements);
     for round in [VotingRound::new(2), first_round().next()] {
-        assert!(
-            run.members[0]
-                .give_statement(run.clock, &first, round.unwrap(), None, &mut run.network)
-                .is_none()
-        );
+        let statement =
+            run.members[0].give_statement(run.clock, &first, round.unwrap(), None, &mut run.network);
+        assert!(statement.is_none());
     }
-    run.members[1].work(run.clock, usize::MAX, None, &mut run.network);
+    run.apply_and_vote(1);
     assert_eq!(run.members[1].storage.voted_round(&first).unwrap(), None);
     run.restart(0);
     run.run_maintenance(0);
     assert!(!run.members[0].engine.is_any_contested(), "the member expects no round from the log");
 }
 
-/// The coordinator has chosen its vote when `interruption` happens. Returns that one's result, and whether it signs.
+/// Runs `interruption` between the coordinator's choice of a vote and the sync. Returns its result, and whether the
+/// coordinator then signs the vote.
 fn interrupt_a_vote(
-    mutant: Option<DisabledSafetyRule>,
+    disabled_rule: Option<DisabledSafetyRule>,
     interruption: fn(&Run<'_>, usize) -> bool,
 ) -> (bool, bool) {
-    let stage = Stage::new(1);
-    let mut run = with_steady_clocks(&stage, mutant);
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, disabled_rule);
     let (coordinator, request) = run.first_opening(&[Verdict::Withdrawn]);
-    let batch = run.begin_step(LIAR, coordinator, &request).unwrap();
+    let batch = run.begin_step(BYZANTINE, coordinator, &request).unwrap();
     assert!(batch.writes().any(|write| write.vote.is_some()));
     let result = interruption(&run, coordinator);
     (result, !run.finish_step(coordinator, request.exchange, batch).progress.votes.is_empty())
 }
 
-fn sign_a_start_before_the_sync(mutant: Option<DisabledSafetyRule>) {
-    let (has_signed_start, has_voted) = interrupt_a_vote(mutant, |run, member| {
+fn sign_a_start_before_the_sync(disabled_rule: Option<DisabledSafetyRule>) {
+    let (has_signed_start, has_voted) = interrupt_a_vote(disabled_rule, |run, member| {
         let member = &run.members[member];
         member.storage.tenure().end(EpochEndTime { with: Timestamp::EPOCH, is_agreed: false });
         !member.rebuilder.has_any_since(Timestamp::EPOCH, run.skew()).unwrap()
@@ -289,8 +288,8 @@ fn one_check_of_the_bounds_would_miss_a_start() {
     sign_a_start_before_the_sync(Some(DisabledSafetyRule::BoundsAfterSync));
 }
 
-fn freeze_before_the_sync(mutant: Option<DisabledSafetyRule>) {
-    let (has_frozen, has_voted) = interrupt_a_vote(mutant, |run, member| {
+fn freeze_before_the_sync(disabled_rule: Option<DisabledSafetyRule>) {
+    let (has_frozen, has_voted) = interrupt_a_vote(disabled_rule, |run, member| {
         run.members[member].storage.tenure().end(EpochEndTime { with: Timestamp::MAX, is_agreed: true });
         run.members[member].engine.freeze()
     });
@@ -309,15 +308,15 @@ fn an_early_freeze_would_miss_a_direct_vote() {
 }
 
 /// A member gives a direct statement, a driver shows that to the others, and the member's disk is rolled back.
-fn roll_back_a_direct_statement(mutant: Option<DisabledSafetyRule>) {
-    let stage = Stage::new(1);
-    let mut run = with_steady_clocks(&stage, mutant);
-    run.rush_first(Verdict::Withdrawn, Milestone::Statements);
+fn roll_back_a_direct_statement(disabled_rule: Option<DisabledSafetyRule>) {
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, disabled_rule);
+    run.force_first_mail(Verdict::Withdrawn, Milestone::Statements);
     let mut driver = run.driver_for(Verdict::Withdrawn);
     run.poll(&mut driver);
     run.members[1].restart(run.clock, true, &mut run.network);
     for other in [0, 2] {
-        let latest_signature = run.members[other].newest_of(1);
+        let latest_signature = run.members[other].latest_signature_of(1);
         run.members[1].on_rollback_reply(run.clock, other, latest_signature.as_deref(), &mut run.network);
     }
     assert!(
@@ -339,16 +338,12 @@ fn unnoted_direct_signatures_would_hide_a_rollback() {
     roll_back_a_direct_statement(Some(DisabledSafetyRule::DirectSignatures));
 }
 
-fn vote_on_all_mails(mutant: Option<DisabledSafetyRule>) {
-    let stage = Stage::new(FEW_EXCHANGES);
-    let mut run = with_steady_clocks(&stage, mutant);
-    for (number, exchange) in (1..).zip(&stage.exchanges) {
-        run.rush_directly(
-            &[0, 1],
-            *exchange,
-            &stage.commands[&(number, Verdict::Refused)],
-            Milestone::Certificate,
-        );
+fn vote_on_all_mails(disabled_rule: Option<DisabledSafetyRule>) {
+    let inputs = RunInputs::new(FEW_EXCHANGES);
+    let mut run = exact_clock_run(&inputs, disabled_rule);
+    for (number, exchange) in (1..).zip(&inputs.exchanges) {
+        let refusal = &inputs.commands[&(number, Verdict::Refused)];
+        run.force_direct_round(&[0, 1], *exchange, refusal, Milestone::Certificate);
     }
     run.check();
     assert!(run.members.iter().all(|member| member.engine.may_sign()), "a member suspects a rollback");
@@ -372,21 +367,16 @@ fn an_unstored_counter_would_fake_a_rollback() {
 }
 
 /// A member that has promised nothing gets a direct certificate, and is then asked for a statement for the log.
-fn state_below_a_certificate(mutant: Option<DisabledSafetyRule>) {
-    let stage = Stage::new(1);
-    let mut run = with_steady_clocks(&stage, mutant);
-    run.append(None, &[stage.commands[&(1, Verdict::Refused)].clone().into()]);
-    run.members[2].work(run.clock, usize::MAX, None, &mut run.network);
-    let first = run.rush_first(Verdict::Withdrawn, Milestone::Certificate);
+fn state_below_a_certificate(disabled_rule: Option<DisabledSafetyRule>) {
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, disabled_rule);
+    run.append_command(1, Verdict::Refused);
+    run.apply_and_vote(2);
+    let first = run.force_first_mail(Verdict::Withdrawn, Milestone::Certificate);
     let certificate = run.hidden_certificates(first).remove(0);
     run.show_certificate(&certificate, &[2]);
-    let statement = run.members[2].give_statement(
-        run.clock,
-        &first,
-        VotingRound::new(2).unwrap(),
-        None,
-        &mut run.network,
-    );
+    let round = VotingRound::new(2).unwrap();
+    let statement = run.members[2].give_statement(run.clock, &first, round, None, &mut run.network);
     let is_valid =
         statement.is_none_or(|statement| Signed::<RoundChangeStatement>::parse(statement.bytes()).is_ok());
     assert!(is_valid, "an honest statement is malformed");
@@ -405,8 +395,8 @@ fn a_statement_below_its_certificate_would_be_malformed() {
 
 #[test]
 fn a_forged_part_invalidates_the_call() {
-    let stage = Stage::new(2);
-    let (run, world) = (with_steady_clocks(&stage, None), &stage.world);
+    let inputs = RunInputs::new(2);
+    let (run, world) = (exact_clock_run(&inputs, None), &inputs.world);
     let statement = |member, mail, round| world.statement(member, (mail, round), run.time(), |_| {});
     let (round, leaf) = (first_round().get(), world.leaf(first_round().get(), Verdict::Refused, run.time()));
     let mut valid = run.first_request(Verdict::Refused);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
 use fairpost_proto::cluster_config::{ClusterConfig, Member, View};
@@ -21,7 +20,7 @@ use crate::records::{self, TokenVerifier};
 use crate::signing::engine::Storage as _;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::logs::BRANCHES;
-use crate::simulation::{Faults, Run, Stage, first_seed, run_duration};
+use crate::simulation::{Faults, Run, RunInputs, catch_failure, first_seed, seeds};
 use crate::testing::{LIFETIME, World, signing_key};
 
 /// The time from a request's admission until all honest members of four have its proof.
@@ -46,10 +45,9 @@ impl Report {
 
     pub(in crate::simulation) fn add(&mut self, other: &Self) {
         self.times.extend(&other.times);
-        other
-            .verdicts
-            .iter()
-            .for_each(|(verdict, count)| *self.verdicts.entry(*verdict).or_default() += count);
+        for (verdict, count) in &other.verdicts {
+            *self.verdicts.entry(*verdict).or_default() += count;
+        }
         other.effects.iter().for_each(|(effect, count)| *self.effects.entry(*effect).or_default() += count);
     }
 }
@@ -68,9 +66,9 @@ impl fmt::Display for Report {
 impl Run<'_> {
     /// Returns the time from the first request to the proof.
     fn play_mail(&mut self, limit: u64) -> u64 {
-        let number = self.random.gen_range(1..=self.stage.count);
-        let (stage, exchange) = (self.stage, self.stage.exchanges[usize::from(number) - 1]);
-        let command = |verdict| stage.commands[&(number, verdict)].clone();
+        let number = self.random.gen_range(1..=self.inputs.mail_count);
+        let (inputs, exchange) = (self.inputs, self.inputs.exchanges[usize::from(number) - 1]);
+        let command = |verdict| inputs.commands[&(number, verdict)].clone();
         self.draw_conditions();
         let (verdict, server) = (*Verdict::ALL.choose(&mut self.random).unwrap(), self.any_honest());
         let time_at_server = match (verdict, self.random.gen_range(0..3)) {
@@ -79,18 +77,19 @@ impl Run<'_> {
             (_, 1) => DEADLINE_MILLIS - self.random.gen_range(12_000..70_000),
             _ => 200_000,
         };
-        let request_at = time_at_server.saturating_add_signed(-self.members[server].offset);
+        let request_at = time_at_server.saturating_add_signed(-self.members[server].clock_offset);
         self.clock = request_at - [0, 3_000, 12_000, 30_000, 70_000].choose(&mut self.random).unwrap();
 
-        // The parties may be in league with the adversary, and the recipient's key may be stolen.
+        // The parties may collude with the adversary, and the recipient's key may be stolen.
         let mut verdicts: Vec<Verdict> =
             Verdict::ALL.into_iter().filter(|_| self.random.gen_bool(0.6)).collect();
         verdicts.shuffle(&mut self.random);
         self.choose_tactics(exchange, verdicts.iter().copied().map(command).collect());
         verdicts.push(Verdict::Expired);
         if matches!(verdict, Verdict::Withdrawn | Verdict::Expired) && self.random.gen_bool(0.4) {
-            let Command::Revoke(bytes) = stage.world.revocation(&stage.world.recipient, self.quorum()) else {
-                panic!()
+            let Command::Revoke(bytes) = inputs.world.revocation(&inputs.world.recipient, self.quorum())
+            else {
+                panic!("the fixture builds a revocation")
             };
             let member = self.any_honest();
             assert!(self.send_revocation(member, &ApprovedRevocation::parse(&bytes).unwrap()));
@@ -98,7 +97,7 @@ impl Run<'_> {
         self.start_attack(exchange);
         let log_activity = *[0, 1, 4].choose(&mut self.random).unwrap();
         while self.clock < request_at {
-            (0..log_activity).for_each(|_| self.abuse_log(number, &verdicts, true));
+            (0..log_activity).for_each(|_| self.play_byzantine_leader(number, &verdicts, true));
             self.play_direct((request_at - self.clock).min(1_000));
         }
 
@@ -116,7 +115,7 @@ impl Run<'_> {
             if second % 30 == 29 {
                 self.admit(server, exchange, command(verdict));
             }
-            (0..log_activity).for_each(|_| self.abuse_log(number, &verdicts, false));
+            (0..log_activity).for_each(|_| self.play_byzantine_leader(number, &verdicts, false));
             self.play_direct(1_000);
             if self.settled_at(&exchange).is_some() {
                 break;
@@ -146,18 +145,18 @@ impl Run<'_> {
         let branch_count = self.random.gen_range(1..=BRANCHES);
         for (index, member) in self.members.iter_mut().enumerate() {
             let any_offset = self.random.gen_range(-5_000..=5_000);
-            member.offset = *[-5_000, 5_000, any_offset].choose(&mut self.random).unwrap();
-            member.storage.install(index % branch_count, 0);
+            member.clock_offset = *[-5_000, 5_000, any_offset].choose(&mut self.random).unwrap();
+            member.storage.install_snapshot(index % branch_count, 0);
         }
     }
 
     /// The Byzantine leader takes one step in one member's log. A truncation restarts that member, so the bound allows
     /// none after the request.
-    fn abuse_log(&mut self, number: u8, verdicts: &[Verdict], may_truncate: bool) {
-        let (member, exchange) = (self.any_honest(), self.stage.exchanges[usize::from(number) - 1]);
+    fn play_byzantine_leader(&mut self, number: u8, verdicts: &[Verdict], may_truncate: bool) {
+        let (member, exchange) = (self.any_honest(), self.inputs.exchanges[usize::from(number) - 1]);
         let (storage, verdict) =
             (self.members[member].storage.clone(), *verdicts.choose(&mut self.random).unwrap());
-        let commands = [self.stage.commands[&(number, verdict)].clone().into()];
+        let commands = [self.inputs.commands[&(number, verdict)].clone().into()];
         let state = || {
             let promised = storage.signed(&exchange, VotingRound::FIRST).unwrap().promised;
             let voted =
@@ -166,20 +165,20 @@ impl Run<'_> {
         };
         let old_state = state();
         match self.random.gen_range(0..20) {
-            0 | 1 => self.logs.append(storage.log(), self.time(), &commands),
-            2 => self.misdate(storage.log(), &commands),
-            3..10 => self.members[member].work(self.clock, usize::MAX, None, &mut self.network),
+            0 | 1 => self.logs.append(storage.branch(), self.time(), &commands),
+            2 => self.append_misdated(storage.branch(), &commands),
+            3..10 => self.apply_and_vote(member),
             10..14 => (0..8).for_each(|_| self.deliver()),
-            14 | 15 => self.lie(),
+            14 | 15 => self.send_byzantine_votes(),
             16 | 17 => {
                 let mut members: Vec<usize> = (0..self.members.len()).collect();
                 members.shuffle(&mut self.random);
                 members.truncate(members.len() - self.random.gen_range(0..2));
-                self.open(number, storage.log(), &members, 0.0);
+                self.try_open_round(number, storage.branch(), &members, 0.0);
             }
             18 => self.ask_for_promise(member, &exchange),
             _ if may_truncate => {
-                self.change_log(member);
+                self.switch_branch(member);
                 self.direct.report.count(Effect::LogTruncated, true);
             }
             _ => self.run_maintenance(member),
@@ -204,7 +203,7 @@ impl Run<'_> {
                 records::is_proof(Some(&record)) && record.leaf.verdict == verdict,
                 "the record is the proof"
             );
-            records::verify(&self.stage.world.view, &[record.to_bytes()], &token_verifier, self.time())
+            records::verify(&self.inputs.world.view, &[record.to_bytes()], &token_verifier, self.time())
                 .unwrap();
         }
         verdict
@@ -227,7 +226,7 @@ impl Run<'_> {
 }
 
 /// Has enough mails that each member is likely to coordinate the first round of one.
-fn stage_of(member_count: u8) -> Stage {
+fn inputs_for(member_count: u8) -> RunInputs {
     let (world, faults) = (World::new(), usize::from(member_count - 1) / 3);
     let (commitment, shares) =
         deal(2 * faults + 1, member_count.into(), &mut ChaCha8Rng::seed_from_u64(1)).unwrap();
@@ -239,29 +238,23 @@ fn stage_of(member_count: u8) -> Stage {
     });
     let config =
         ClusterConfig { members: members.collect(), faults, commitment, ..world.view.constitution().clone() };
-    Stage::of(World { view: View::genesis("world", config).unwrap(), identities, shares, ..world }, 16)
+    let view = View::genesis("world", config).unwrap();
+    RunInputs::with_world(World { view, identities, shares, ..world }, 16)
 }
 
-fn play(stage: &Stage, mutant: Option<DisabledSafetyRule>, seed: u64) -> Result<Report, String> {
-    let limit = if stage.world.identities.len() == 4 { BOUND_MILLIS } else { SEVEN_MEMBERS_LIMIT_MILLIS };
-    let mut run = Run::new(stage, Faults { liar: true, fork: true, mutant }, seed);
-    match catch_unwind(AssertUnwindSafe(|| run.play_mail(limit))) {
-        Ok(time) => Ok(Report { times: vec![time], ..run.direct.report }),
-        Err(panic) => Err(format!(
-            "FAIRPOST_SIMULATION_SEED={seed}: {}",
-            fairpost_hostile::panic_message(panic.as_ref())
-        )),
-    }
+fn play(inputs: &RunInputs, disabled_rule: Option<DisabledSafetyRule>, seed: u64) -> Result<Report, String> {
+    let limit = if inputs.world.identities.len() == 4 { BOUND_MILLIS } else { SEVEN_MEMBERS_LIMIT_MILLIS };
+    let mut run = Run::new(inputs, Faults { byzantine: true, fork: true, disabled_rule }, seed);
+    let time = catch_failure(seed, || run.play_mail(limit))?;
+    Ok(Report { times: vec![time], ..run.direct.report })
 }
 
 fn play_seeds(member_count: u8, min_seeds: u64) -> Report {
-    let (stage, began, mut report, mut failures) =
-        (stage_of(member_count), Instant::now(), Report::default(), Vec::new());
+    let (inputs, started_at, mut report, mut failures) =
+        (inputs_for(member_count), Instant::now(), Report::default(), Vec::new());
     let mut slowest = (0, 0);
-    for seed in (first_seed()..)
-        .take_while(|seed| seed - first_seed() < min_seeds || began.elapsed() < run_duration())
-    {
-        match play(&stage, None, seed) {
+    for seed in seeds(min_seeds) {
+        match play(&inputs, None, seed) {
             Ok(run_report) => {
                 slowest = slowest.max((run_report.times[0], seed));
                 report.add(&run_report);
@@ -270,13 +263,11 @@ fn play_seeds(member_count: u8, min_seeds: u64) -> Report {
             Err(_) => break,
         }
     }
+    let (first, time) = (first_seed(), started_at.elapsed());
     println!(
-        "{member_count} members, seeds from {} in {:?}, the slowest is {}",
-        first_seed(),
-        began.elapsed(),
+        "{member_count} members, seeds from {first} in {time:?}, the slowest is {}\n{report}",
         slowest.1
     );
-    println!("{report}");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     report
 }
@@ -299,33 +290,32 @@ fn every_attack_on_direct_rounds_takes_effect() {
     assert!(effects.values().all(|count| *count > 0), "{effects:?}");
 }
 
-/// Runs without a rule until a seed fails with this `violation`, and passes with the rule. `first` only shortens the
-/// search.
-fn is_found_from(first: u64, mutant: DisabledSafetyRule, violation: &str) {
-    let stage = stage_of(4);
+/// Searches a seed that fails with `violation` without the rule, and passes with it.
+fn assert_detected(rule: DisabledSafetyRule, violation: &str) {
+    let inputs = inputs_for(4);
     let fails =
-        |seed: &u64| play(&stage, Some(mutant), *seed).is_err_and(|failure| failure.contains(violation));
-    let seed = (first..first + 500).find(fails).expect("a seed shows the violation");
-    assert_eq!(play(&stage, None, seed).err(), None);
-    println!("{mutant:?} is found by seed {seed}");
+        |seed: &u64| play(&inputs, Some(rule), *seed).is_err_and(|failure| failure.contains(violation));
+    let seed = (1..=500).find(fails).expect("a seed shows the violation");
+    assert_eq!(play(&inputs, None, seed).err(), None);
+    println!("{rule:?} is found by seed {seed}");
 }
 
 #[test]
 fn a_timer_from_the_own_statement_is_found() {
-    is_found_from(1, DisabledSafetyRule::QuorumTimer, "misses its bound");
+    assert_detected(DisabledSafetyRule::QuorumTimer, "misses its bound");
 }
 
 #[test]
 fn catching_up_on_one_statement_is_found() {
-    is_found_from(1, DisabledSafetyRule::CatchingUp, "misses its bound");
+    assert_detected(DisabledSafetyRule::CatchingUp, "misses its bound");
 }
 
 #[test]
 fn rounds_without_a_coordinator_are_found() {
-    is_found_from(1, DisabledSafetyRule::Coordinator, "misses its bound");
+    assert_detected(DisabledSafetyRule::Coordinator, "misses its bound");
 }
 
 #[test]
 fn a_postdated_direct_verdict_is_found() {
-    is_found_from(1, DisabledSafetyRule::Postdating, "a postdated direct vote");
+    assert_detected(DisabledSafetyRule::Postdating, "a postdated direct vote");
 }

@@ -1,8 +1,6 @@
 //! What honest operators do by accident: all clocks jump ahead and come back, and a change is cancelled at some members
 //! while others sign it. The operators then do only what the refusals advise.
 
-use std::time::Instant;
-
 use fairpost_proto::ids::Verdict;
 use rand::Rng as _;
 
@@ -14,7 +12,7 @@ use crate::epoch::next_view::{
 };
 use crate::signing::engine::Storage as _;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
-use crate::simulation::{Faults, LIAR, Run, first_seed, run_duration};
+use crate::simulation::{BYZANTINE, Run, first_seed, seeds};
 use crate::testing::after;
 
 impl Cluster<'_> {
@@ -25,7 +23,7 @@ impl Cluster<'_> {
             return self.play_claims();
         }
         for _ in 0..2 {
-            self.phase(10);
+            self.play_phase(10);
             if self.random.gen_bool(0.7) {
                 self.jump_clocks();
             }
@@ -33,39 +31,36 @@ impl Cluster<'_> {
         }
         self.clock += 120_000;
         let mails = &self.fixture.mails[..CREATION_TIMES.len()];
-        for epoch in self.oldest..self.newest() {
-            HONEST.into_iter().for_each(|member| self.end_epoch((epoch, member), false));
-            HONEST
-                .into_iter()
-                .for_each(|member| self.inherit_revocations((epoch + 1, member), &HONEST, false));
-            mails.iter().for_each(|mail| self.apply_event(Event::Rush, (epoch + 1, 0), mail));
+        for epoch in self.oldest_epoch..self.newest() {
+            self.pass_on_revocations(epoch, &HONEST);
+            mails.iter().for_each(|mail| self.apply_event(Event::ForceVote, (epoch + 1, 0), mail));
         }
-        self.phase(60);
+        self.play_phase(60);
         // An epoch that was started in the future takes over only then.
-        self.clock += self.leapt_to.millis().saturating_sub(self.now().millis());
-        self.settle(mails);
+        self.clock += self.latest_clock.millis().saturating_sub(self.now().millis());
+        self.check_liveness(mails);
     }
 
     /// Mails are decided, and perhaps a change is applied, while all clocks are ahead.
     fn jump_clocks(&mut self) {
-        let real = self.clock;
+        let real_clock = self.clock;
         self.clock += self.random.gen_range(30_000..300_000);
-        self.rush_some();
-        self.disturb_ledgers(self.newest(), self.focus);
+        self.force_some_votes();
+        self.disturb_ledgers(self.newest(), self.focus_mail);
         if self.random.gen_bool(0.2) {
             self.change_with_cancellations();
         }
-        self.leapt_to = self.leapt_to.max(self.now());
-        self.clock = real;
+        self.latest_clock = self.latest_clock.max(self.now());
+        self.clock = real_clock;
     }
 
     fn change_with_cancellations(&mut self) {
         let epoch = self.newest();
-        if self.random.gen_bool(0.2) && self.mutant.is_none() {
-            self.rivals.insert((epoch, self.random.gen_range(0..LIAR)));
+        if self.random.gen_bool(0.2) && self.disabled_rule.is_none() {
+            self.rival_signers.insert((epoch, self.random.gen_range(0..BYZANTINE)));
         }
         for _ in 0..self.random.gen_range(0..10) {
-            let seat = (epoch, self.random.gen_range(0..LIAR));
+            let seat = (epoch, self.random.gen_range(0..BYZANTINE));
             match self.random.gen_range(0..6) {
                 0 | 1 => self.member(seat).storage.disk(|disk| disk.epoch.is_cancelled = true),
                 2 => self.member(seat).storage.disk(|disk| disk.epoch.is_reinstated = true),
@@ -79,7 +74,7 @@ impl Cluster<'_> {
                 let storage = &self.member((epoch, member)).storage;
                 was_reinstated &= storage.disk(|disk| std::mem::replace(&mut disk.epoch.is_reinstated, true));
             }
-            assert!(!was_reinstated || self.now() < self.leapt_to, "a change never ends");
+            assert!(!was_reinstated || self.now() < self.latest_clock, "a change never ends");
             self.clock += 5_000;
         }
         let fork = self.random.gen_bool(0.3);
@@ -91,15 +86,15 @@ impl Cluster<'_> {
         let view = self.plan[seat.0 + 1].trust.view();
         let from = next_start(self.now(), view.parameters().skew);
         let storage = self.member(seat).storage.clone();
-        let was_free = storage.successor().unwrap().is_none();
+        let had_not_signed = storage.successor().unwrap().is_none();
         let is_vetoed = storage.disk(|disk| disk.epoch.is_cancelled && !disk.epoch.is_reinstated);
-        if self.mutant == Some(DisabledSafetyRule::StoredVotes) && was_free && !is_vetoed && seat.0 == 0 {
+        if self.is_disabled(DisabledSafetyRule::StoredVotes) && had_not_signed && !is_vetoed && seat.0 == 0 {
             let signed = SignedNextConfig { view: view.clone(), from };
             storage.put_successor(&signed).unwrap();
             storage.tenure().end_with(Some(&signed), None);
         }
         let has_signed = self.sign_next_view(seat, from).is_some();
-        assert!(!(was_free && is_vetoed && has_signed), "a cancelled change is signed");
+        assert!(!(had_not_signed && is_vetoed && has_signed), "a cancelled change is signed");
         has_signed
     }
 }
@@ -117,11 +112,8 @@ fn fairness_holds_for_100_seeds() {
 }
 
 fn play_accident_seeds(min_seeds: u64) {
-    let began = Instant::now();
-    let mut fixture = Fixture::new(first_seed());
-    for seed in (first_seed()..)
-        .take_while(|seed| seed - first_seed() < min_seeds || began.elapsed() < run_duration())
-    {
+    let (seeds, mut fixture) = (seeds(min_seeds), Fixture::new(first_seed()));
+    for seed in seeds {
         if seed.is_multiple_of(SEEDS_PER_FIXTURE) {
             fixture = Fixture::new(seed);
         }
@@ -133,31 +125,29 @@ fn play_accident_seeds(min_seeds: u64) {
 #[ignore = "needs much CPU time"]
 fn trust_in_a_corrected_clock_is_found() {
     let fixture = Fixture::new(0);
-    let failure = |mutant, seed| play_script(&fixture, mutant, seed, Cluster::play_accidents).err();
+    let failure = |rule, seed| play_script(&fixture, rule, seed, Cluster::play_accidents).err();
     let shows_violation = |seed: &u64| {
         failure(Some(DisabledSafetyRule::StoredVotes), *seed).is_some_and(|it| it.contains("two verdicts"))
     };
-    assert_eq!(
-        failure(None, (0..SEEDS_PER_FIXTURE).find(shows_violation).expect("no seed shows the violation")),
-        None
-    );
+    let seed = (0..SEEDS_PER_FIXTURE).find(shows_violation).expect("no seed shows the violation");
+    assert_eq!(failure(None, seed), None);
 }
 
 #[test]
 fn only_a_mail_dated_ahead_delays_changes() {
     let fixture = Fixture::new(0);
     let plan = fixture.plan(0);
-    let (old, ahead) = (&fixture.mails[0], &fixture.mails[5]);
+    let (old, postdated) = (&fixture.mails[0], &fixture.mails[5]);
     // Without the entry, the member knows only when it has voted.
-    for (mail, lost, expected) in
-        [(old, 0, None), (ahead, 0, Some(ahead.created)), (ahead, 1, Some(after(210)))]
+    for (mail, lost_entries, expected) in
+        [(old, 0, None), (postdated, 0, Some(postdated.created)), (postdated, 1, Some(after(210)))]
     {
-        let mut run = Run::new(&plan[0].stage, Faults { liar: true, fork: false, mutant: None }, 1);
+        let mut run = Run::unforked(&plan[0].inputs, None);
         run.clock = 200_000;
-        run.members[0].offset = 0;
+        run.members[0].clock_offset = 0;
         run.append(None, &[mail.commands[&Verdict::Released].clone().into()]);
-        run.rush([0, 1], &mail.id);
-        run.members[0].storage.crash(lost);
+        run.force_vote([0, 1], &mail.id);
+        run.members[0].storage.crash(lost_entries);
         let (files, rebuilder) = (&run.members[0].storage, &run.members[0].rebuilder);
         let rules = NextViewRules { trust: &plan[0].trust, files, past: rebuilder, clock: &|| after(1) };
         assert_eq!(rules.not_before().unwrap(), expected);
@@ -172,7 +162,7 @@ fn only_a_mail_dated_ahead_delays_changes() {
 fn a_reinstated_change_does_not_expire() {
     let fixture = Fixture::new(0);
     let plan = fixture.plan(0);
-    let run = Run::new(&plan[0].stage, Faults { liar: true, fork: false, mutant: None }, 1);
+    let run = Run::unforked(&plan[0].inputs, None);
     let (files, rebuilder) = (&run.members[0].storage, &run.members[0].rebuilder);
     let rules = NextViewRules { trust: &plan[0].trust, files, past: rebuilder, clock: &|| after(200_000) };
     let choose = || rules.choose(&plan[1].proposals[0], after(200_040), Requester::Operator);

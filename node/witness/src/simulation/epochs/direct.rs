@@ -13,11 +13,11 @@ use super::{Cluster, HONEST, Seat, play_script};
 use crate::quorums::RevocationConfirmations;
 use crate::records::is_proof;
 use crate::simulation::direct::{BOUND_MILLIS, Milestone, Report};
-use crate::simulation::{LIAR, Run, first_seed, run_duration};
+use crate::simulation::{BYZANTINE, Run, first_seed, run_duration};
 use crate::testing::LIFETIME;
 
 impl<'f> Cluster<'f> {
-    /// Lets an epoch act, which may take time.
+    /// Runs `action` in an epoch, and advances the cluster's clock by the time that it took.
     fn spend_time(&mut self, epoch: usize, action: impl FnOnce(&mut Run<'f>)) {
         action(self.run(epoch));
         self.clock = self.runs[epoch].clock;
@@ -29,17 +29,17 @@ impl<'f> Cluster<'f> {
         (run.direct.crash_probability, run.direct.has_own_drivers) = (0.02, run.random.gen_bool(0.2));
         match self.random.gen_range(0..12) {
             0 => {
-                let request = self.sign(epoch, mail, verdict);
+                let request = self.sign_command(epoch, mail, verdict);
                 self.run(epoch).admit(member, mail.id, request);
             }
             1 | 2 => {
-                let evidence = vec![self.sign(epoch, mail, verdict)];
+                let evidence = vec![self.sign_command(epoch, mail, verdict)];
                 self.run(epoch).choose_tactics(mail.id, evidence);
             }
             3..7 => _ = self.run(epoch).attack(mail.id),
             7 if self.random.gen_bool(0.3) => {
                 let revocation = mail.revocations.choose(&mut self.random).unwrap();
-                let members = self.some_members(0.6);
+                let members = self.random_members(0.6);
                 self.revoke_directly(revocation, &members);
             }
             _ => {
@@ -51,7 +51,7 @@ impl<'f> Cluster<'f> {
         self.check_denials(epoch, mail);
     }
 
-    /// The Byzantine member may show them in its closings, with or without their evidence.
+    /// The Byzantine member may reveal these certificates in its closings, with or without their evidence.
     fn collect_hidden_certificates(&mut self, epoch: usize, mail: &Mail) {
         for certificate in self.runs[epoch].hidden_certificates(mail.id) {
             let known_certificates = self.certificates.entry(mail.id).or_default();
@@ -61,15 +61,15 @@ impl<'f> Cluster<'f> {
         }
     }
 
-    pub(super) fn rush_directly(
+    pub(super) fn force_direct_round(
         &mut self,
         (epoch, member): Seat,
         mail: &Mail,
         command: &ClientCommand,
         milestone: Milestone,
     ) {
-        let pair = [member, (member + 1) % LIAR];
-        self.spend_time(epoch, |run| run.rush_directly(&pair, mail.id, command, milestone));
+        let pair = [member, (member + 1) % BYZANTINE];
+        self.spend_time(epoch, |run| run.force_direct_round(&pair, mail.id, command, milestone));
         self.collect_hidden_certificates(epoch, mail);
         self.verdict(mail);
     }
@@ -77,23 +77,23 @@ impl<'f> Cluster<'f> {
     /// An operator's server sends a revocation to these members.
     pub(super) fn revoke_directly(&mut self, revocation: &ApprovedRevocation, members: &[usize]) {
         let (epoch, certificate) = (self.newest(), revocation.revocation().certificate);
-        self.submitted.insert(certificate);
+        self.submitted_revocations.insert(certificate);
         let run = self.run(epoch);
-        let mut confirmations = RevocationConfirmations::new(&run.stage.world.view);
-        let mut is_acknowledged = confirmations.add(LIAR);
-        for &member in members.iter().filter(|member| **member != LIAR) {
+        let mut confirmations = RevocationConfirmations::new(&run.inputs.world.view);
+        let mut is_acknowledged = confirmations.add(BYZANTINE);
+        for &member in members.iter().filter(|member| **member != BYZANTINE) {
             let has_revocation = run.send_revocation(member, revocation);
             let has_ended = run.members[member].storage.disk(|disk| disk.epoch.next.is_some());
             is_acknowledged |=
                 RevocationConfirmations::counts(has_revocation, has_ended) && confirmations.add(member);
         }
         if is_acknowledged {
-            self.revoked.entry(certificate).or_insert(epoch);
+            self.revocation_epochs.entry(certificate).or_insert(epoch);
         }
     }
 
     /// The honest members stay up, and the log decides nothing more. Returns the mails that miss the bound.
-    pub(super) fn finish_directly<'m>(&mut self, mut open: Vec<&'m Mail>) -> Vec<&'m Mail> {
+    pub(super) fn finish_directly<'m>(&mut self, mut open_mails: Vec<&'m Mail>) -> Vec<&'m Mail> {
         let epoch = self.newest();
         self.catch_up(epoch);
         let latency = [2..=50, 1_000..=1_000].choose(&mut self.random).unwrap().clone();
@@ -101,17 +101,17 @@ impl<'f> Cluster<'f> {
         (run.direct.crash_probability, run.direct.has_own_drivers, run.direct.latency) =
             (0.0, false, latency);
         // A proof of this epoch must reach all members. Earlier ones are left to history replication.
-        open.retain(|mail| {
+        open_mails.retain(|mail| {
             let record_at = |member| self.member((epoch, member)).rebuilder.settled_record(&mail.id).unwrap();
             HONEST.into_iter().any(|member| is_proof(record_at(member).as_ref()))
                 || !HONEST.into_iter().any(|member| self.has_answer((epoch, member), mail))
         });
         // A party asks for some of the mails that are far from their deadlines, and have no revoked certificate.
         let (mut requests, mut remaining) = (Vec::new(), Vec::new());
-        for mail in open {
+        for mail in open_mails {
             let is_live = (mail.created..mail.expires).contains(&self.now())
                 && self.now().plus(Span::from_seconds(20)) < mail.expires
-                && mail.revocations.iter().all(|it| !self.submitted.contains(&it.revocation().certificate));
+                && mail.party_certificates().iter().all(|it| !self.submitted_revocations.contains(it));
             match *Verdict::ALL.choose(&mut self.random).unwrap() {
                 verdict if is_live && verdict != Verdict::Expired => requests.push((mail, verdict)),
                 _ => remaining.push((mail, Verdict::Expired)),
@@ -131,12 +131,13 @@ impl<'f> Cluster<'f> {
         let victims: Vec<_> = requests.choose_multiple(&mut self.random, victim_count).collect();
         for (mail, _) in victims {
             let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
-            let evidence = vec![self.sign(epoch, mail, verdict)];
+            let evidence = vec![self.sign_command(epoch, mail, verdict)];
             self.runs[epoch].choose_tactics(mail.id, evidence);
             self.runs[epoch].start_attack(mail.id);
         }
         for (mail, verdict) in requests {
-            let (server, request) = (self.random.gen_range(0..LIAR), self.sign(epoch, mail, *verdict));
+            let (server, request) =
+                (self.random.gen_range(0..BYZANTINE), self.sign_command(epoch, mail, *verdict));
             self.runs[epoch].admit(server, mail.id, request);
         }
         let is_open = |run: &Run<'_>| requests.iter().any(|(mail, _)| run.settled_at(&mail.id).is_none());
@@ -156,9 +157,9 @@ impl<'f> Cluster<'f> {
         late_mails
     }
 
-    fn play_direct_acts(&mut self) {
+    fn play_direct_periods(&mut self) {
         self.has_direct_rounds = self.has_closings();
-        self.play_acts();
+        self.play_periods();
     }
 
     fn play_direct_accidents(&mut self) {
@@ -168,20 +169,21 @@ impl<'f> Cluster<'f> {
 }
 
 fn play_seeds(min_seeds: u64) {
-    let (mut fixture, began, mut failures) = (Fixture::new(first_seed()), Instant::now(), Vec::new());
+    let (mut fixture, started_at, mut failures) = (Fixture::new(first_seed()), Instant::now(), Vec::new());
     let (mut report, mut seed) = (Report::default(), first_seed());
-    while (seed - first_seed() < min_seeds || began.elapsed() < run_duration()) && failures.len() < 20 {
+    while (seed - first_seed() < min_seeds || started_at.elapsed() < run_duration()) && failures.len() < 20 {
         if seed.is_multiple_of(SEEDS_PER_FIXTURE) {
             fixture = Fixture::new(seed);
         }
-        let script = if seed % 4 == 3 { Cluster::play_direct_accidents } else { Cluster::play_direct_acts };
+        let script =
+            if seed % 4 == 3 { Cluster::play_direct_accidents } else { Cluster::play_direct_periods };
         match play_script(&fixture, None, seed, script) {
             Ok(cluster) => cluster.runs.iter().for_each(|run| report.add(&run.direct.report)),
             Err(failure) => failures.push(failure),
         }
         seed += 1;
     }
-    println!("seeds {}..{seed} in {:?}\n{report}", first_seed(), began.elapsed());
+    println!("seeds {}..{seed} in {:?}\n{report}", first_seed(), started_at.elapsed());
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 

@@ -12,7 +12,7 @@ use super::{Cluster, HONEST, Seat};
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::quorums::RevocationConfirmations;
 use crate::signing::engine::Storage as _;
-use crate::simulation::LIAR;
+use crate::simulation::BYZANTINE;
 use crate::simulation::direct::Milestone;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::testing::LIFETIME;
@@ -20,22 +20,22 @@ use crate::testing::LIFETIME;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
     Submit,
-    /// Members commit themselves, lose part of their ledgers, and are asked again.
-    Relapse,
-    Misdate,
+    /// Members vote or confirm a revocation, lose part of their ledgers, and are asked to vote again.
+    RevoteAfterLoss,
+    AppendMisdated,
     AskForPromise,
     Snapshot,
-    /// Two honest members and the Byzantine one hurry through a vote.
-    Rush,
+    /// Two honest members and the Byzantine one vote and give their shares, without the third.
+    ForceVote,
     /// The Byzantine leader spoils a round, and opens the next with evidence from a key that was revoked meanwhile.
     UseStolenKey,
     /// The recipient turns to the old epoch and the sender to the new one, and old members restart in between.
-    Straddle,
+    RaceEpochs,
     SeeReceipt,
     Work,
     Deliver,
     Repair,
-    Lie,
+    ByzantineVote,
     CollectShares,
     SendBundle,
     OpenRound,
@@ -62,19 +62,19 @@ pub(super) enum Event {
 pub(super) const WEIGHTS: [(Event, u32); 33] = [
     (Event::Forward, 4),
     (Event::Upgrade, 3),
-    (Event::Relapse, 8),
-    (Event::Misdate, 8),
+    (Event::RevoteAfterLoss, 8),
+    (Event::AppendMisdated, 8),
     (Event::AskForPromise, 8),
     (Event::Snapshot, 10),
-    (Event::Straddle, 6),
+    (Event::RaceEpochs, 6),
     (Event::UseStolenKey, 1),
-    (Event::Rush, 8),
+    (Event::ForceVote, 8),
     (Event::Submit, 30),
     (Event::SeeReceipt, 12),
     (Event::Work, 120),
     (Event::Deliver, 100),
     (Event::Repair, 20),
-    (Event::Lie, 20),
+    (Event::ByzantineVote, 20),
     (Event::CollectShares, 40),
     (Event::SendBundle, 8),
     (Event::OpenRound, 25),
@@ -100,9 +100,9 @@ impl Cluster<'_> {
         for _ in 0..events {
             self.clock += self.random.gen_range(0..200);
             let (event, _) = *self.weights.choose_weighted(&mut self.random, |(_, weight)| *weight).unwrap();
-            let epoch = self.random.gen_range(self.oldest..=self.newest() + 1).min(self.newest());
-            let seat = (epoch, self.random.gen_range(0..LIAR));
-            let mail = if self.random.gen_bool(0.85) { self.focus } else { self.any_mail() };
+            let epoch = self.random.gen_range(self.oldest_epoch..=self.newest() + 1).min(self.newest());
+            let seat = (epoch, self.random.gen_range(0..BYZANTINE));
+            let mail = if self.random.gen_bool(0.85) { self.focus_mail } else { self.any_mail() };
             self.apply_event(event, seat, mail);
             if self.has_direct_rounds && self.random.gen_bool(0.3) {
                 self.apply_direct_event(seat, mail);
@@ -111,62 +111,62 @@ impl Cluster<'_> {
     }
 
     pub(super) fn apply_event(&mut self, event: Event, seat: Seat, mail: &Mail) {
-        let ((epoch, member), queried_members, coin) =
-            (seat, self.some_members(0.8), self.random.gen_bool(0.3));
+        let ((epoch, member), queried_members, coin_flip) =
+            (seat, self.random_members(0.8), self.random.gen_bool(0.3));
         let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
         let is_forked = self.runs[epoch].faults.fork;
-        let log = self.member(seat).storage.log();
+        let branch = self.member(seat).storage.branch();
         match event {
             Event::Submit => {
-                let command = self.sign(epoch, mail, verdict);
-                self.run(epoch).append((is_forked && !coin).then_some(log), &[command.into()]);
+                let command = self.sign_command(epoch, mail, verdict);
+                self.run(epoch).append((is_forked && !coin_flip).then_some(branch), &[command.into()]);
             }
-            Event::Relapse => self.relapse(seat),
-            Event::Misdate => {
-                let command = self.sign(epoch, mail, verdict);
-                self.run(epoch).misdate(log, &[command.into()]);
+            Event::RevoteAfterLoss => self.revote_after_loss(seat),
+            Event::AppendMisdated => {
+                let command = self.sign_command(epoch, mail, verdict);
+                self.run(epoch).append_misdated(branch, &[command.into()]);
             }
             Event::AskForPromise => self.run(epoch).ask_for_promise(member, &mail.id),
             Event::Snapshot => self.run(epoch).offer_snapshot(member),
-            Event::Rush => self.rush(seat, mail, verdict, &queried_members),
-            Event::Straddle if self.oldest < self.newest() => self.straddle(member),
+            Event::ForceVote => self.force_vote(seat, mail, verdict, &queried_members),
+            Event::RaceEpochs if self.oldest_epoch < self.newest() => self.race_epochs(member),
             Event::UseStolenKey => self.use_stolen_key(member),
             Event::SeeReceipt => self.show_receipt(seat, mail),
             Event::Work => self.run(epoch).work(member),
             Event::Deliver => (0..4).for_each(|_| self.run(epoch).deliver()),
             Event::Repair => self.run(epoch).run_maintenance(member),
-            Event::Lie => self.run(epoch).lie(),
+            Event::ByzantineVote => self.run(epoch).send_byzantine_votes(),
             Event::CollectShares => {
-                queried_members
-                    .iter()
-                    .chain(&[LIAR])
-                    .for_each(|member| self.run(epoch).ask_for_share(*member, &mail.id));
+                for member in queried_members.iter().chain(&[BYZANTINE]) {
+                    self.run(epoch).ask_for_share(*member, &mail.id);
+                }
                 // Otherwise the Byzantine member and the recipient keep the token to themselves.
-                if let Some(verdict) = self.runs[epoch].token(&mail.id).filter(|_| coin) {
+                if let Some(verdict) = self.runs[epoch].token(&mail.id).filter(|_| coin_flip) {
                     self.store_token(seat, mail, verdict);
                 }
                 self.check_denials(epoch, mail);
             }
             Event::SendBundle => self.send_bundle(seat, mail, &queried_members),
             Event::OpenRound => {
-                if coin {
-                    self.prepare_false_statement(epoch, log, mail);
+                if coin_flip {
+                    self.prepare_false_statement(epoch, branch, mail);
                 }
-                self.open_round(epoch, mail, log, &queried_members, 0.05);
+                self.open_round(epoch, mail, branch, &queried_members, 0.05);
             }
             Event::Crash => self.run(epoch).restart(member),
-            Event::SwitchBranch if is_forked => self.run(epoch).change_log(member),
+            Event::SwitchBranch if is_forked => self.run(epoch).switch_branch(member),
             Event::Pause => self.clock += self.random.gen_range(0..15_000),
             Event::LongPause if self.now() < mail.expires => self.clock += LIFETIME * 1000,
-            Event::Refocus => self.focus = self.any_mail(),
-            Event::Revoke => self.revoke(&mail.revocations[usize::from(!coin)], member),
+            Event::Refocus => self.focus_mail = self.any_mail(),
+            Event::Revoke => self.revoke(&mail.revocations[usize::from(!coin_flip)], member),
             Event::EndEpoch => {
-                let epoch = self.random.gen_range(self.oldest..self.newest().max(self.oldest + 1));
-                self.end_epoch((epoch, member), coin);
+                let epoch =
+                    self.random.gen_range(self.oldest_epoch..self.newest().max(self.oldest_epoch + 1));
+                self.end_epoch((epoch, member), coin_flip);
             }
-            Event::InheritRevocations => self.inherit_revocations(seat, &queried_members, coin),
-            Event::Import => drop(self.import(seat, mail, &queried_members, coin)),
-            Event::Backfill => self.backfill(seat, &queried_members, coin),
+            Event::InheritRevocations => self.inherit_revocations(seat, &queried_members, coin_flip),
+            Event::Import => drop(self.import(seat, mail, &queried_members, coin_flip)),
+            Event::Backfill => self.backfill(seat, &queried_members, coin_flip),
             Event::Retire => self.retire(),
             Event::SaveBackup => {
                 self.archive(seat);
@@ -174,13 +174,13 @@ impl Cluster<'_> {
             }
             Event::Restore => {
                 if let Some(backup) = self.backups.choose(&mut self.random) {
-                    self.offer(seat, backup);
+                    self.offer_records(seat, backup);
                 }
             }
             Event::Forge => {
-                let forged = self.false_record(mail);
-                for member in queried_members.into_iter().filter(|member| *member != LIAR) {
-                    self.offer((epoch, member), forged.as_slice());
+                let forged_record = self.false_record(mail);
+                for member in queried_members.into_iter().filter(|member| *member != BYZANTINE) {
+                    self.offer_records((epoch, member), forged_record.as_slice());
                     self.has_answer((epoch, member), mail);
                 }
             }
@@ -191,71 +191,69 @@ impl Cluster<'_> {
             }
             Event::Forward => self.forward(epoch, mail, verdict),
             Event::Upgrade => self.upgrade(seat),
-            Event::SwitchBranch | Event::LongPause | Event::Straddle => {}
+            Event::SwitchBranch | Event::LongPause | Event::RaceEpochs => {}
         }
     }
 
     /// Chooses the certificate and the evidence for the Byzantine member's next statement.
-    pub(super) fn prepare_false_statement(&mut self, epoch: usize, log: usize, mail: &Mail) {
-        let (last, verdict) = (
-            self.runs[epoch].logs.last_round(log, &mail.id),
-            *Verdict::ALL.choose(&mut self.random).unwrap(),
-        );
-        // No other statement parses.
-        let fits = |it: &QuorumCertificate| {
+    pub(super) fn prepare_false_statement(&mut self, epoch: usize, branch: usize, mail: &Mail) {
+        let last_round = self.runs[epoch].logs.last_round(branch, &mail.id);
+        let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
+        let is_parsable = |it: &QuorumCertificate| {
             it.epoch() < Some(epoch as u32)
-                || it.epoch() == Some(epoch as u32) && Some(it.leaf().round) <= last
+                || it.epoch() == Some(epoch as u32) && Some(it.leaf().round) <= last_round
         };
         let is_forged = self.random.gen_bool(0.5);
         let certificate =
             if is_forged { self.forged_certificate(mail, epoch) } else { self.any_certificate(mail) };
-        self.runs[epoch].planted = (certificate.filter(fits), vec![self.sign(epoch, mail, verdict)]);
+        self.runs[epoch].false_claims =
+            (certificate.filter(is_parsable), vec![self.sign_command(epoch, mail, verdict)]);
     }
 
-    fn rush(&mut self, (epoch, member): Seat, mail: &Mail, verdict: Verdict, queried_members: &[usize]) {
-        let (command, pair) = (self.sign(epoch, mail, verdict), [member, (member + 1) % LIAR]);
+    fn force_vote(&mut self, (epoch, member): Seat, mail: &Mail, verdict: Verdict, sources: &[usize]) {
+        let (command, pair) = (self.sign_command(epoch, mail, verdict), [member, (member + 1) % BYZANTINE]);
         for member in pair {
-            self.import((epoch, member), mail, queried_members, false);
+            self.import((epoch, member), mail, sources, false);
         }
         if self.has_direct_rounds && self.random.gen_bool(0.6) {
             let milestone = if self.random.gen_bool(0.7) { Milestone::Token } else { Milestone::Certificate };
-            return self.rush_directly((epoch, member), mail, &command, milestone);
+            return self.force_direct_round((epoch, member), mail, &command, milestone);
         }
         let run = self.run(epoch);
-        if run.logs.last_round(run.members[member].storage.log(), &mail.id).is_none() {
-            let only = run.random.gen_bool(0.5).then(|| run.members[member].storage.log());
-            run.append(only, &[command.into()]);
+        if run.logs.last_round(run.members[member].storage.branch(), &mail.id).is_none() {
+            let only_branch = run.random.gen_bool(0.5).then(|| run.members[member].storage.branch());
+            run.append(only_branch, &[command.into()]);
         }
-        run.rush(pair, &mail.id);
+        run.force_vote(pair, &mail.id);
         self.verdict(mail);
     }
 
-    /// The newest epoch is rushed into any verdict on a few mails.
-    pub(super) fn rush_some(&mut self) {
+    /// Forces random verdicts on a few mails in the newest epoch.
+    pub(super) fn force_some_votes(&mut self) {
         for _ in 0..4 {
-            let (mail, member) = (self.any_mail(), self.random.gen_range(0..LIAR));
-            self.apply_event(Event::Rush, (self.newest(), member), mail);
+            let (mail, member) = (self.any_mail(), self.random.gen_range(0..BYZANTINE));
+            self.apply_event(Event::ForceVote, (self.newest(), member), mail);
         }
     }
 
-    fn relapse(&mut self, (epoch, member): Seat) {
-        let drawn = [(); 3].map(|()| self.any_mail());
-        let is_fresh = |mail: &&Mail| !self.authorized.iter().any(|(id, _)| *id == mail.id);
-        let mail = drawn.into_iter().find(is_fresh).unwrap_or(drawn[0]);
+    fn revote_after_loss(&mut self, (epoch, member): Seat) {
+        let candidates = [(); 3].map(|()| self.any_mail());
+        let is_fresh = |mail: &&Mail| !self.authorized_commands.iter().any(|(id, _)| *id == mail.id);
+        let mail = candidates.into_iter().find(is_fresh).unwrap_or(candidates[0]);
         if self.random.gen_bool(0.5) {
-            let log = |member: usize| self.member((epoch, member % LIAR)).storage.log();
-            let apart = (member..).find(|it| log(it + 1) == log(it + 2)).unwrap();
+            let branch = |member: usize| self.member((epoch, member % BYZANTINE)).storage.branch();
+            let isolated = (member..).find(|it| branch(it + 1) == branch(it + 2)).unwrap();
             // Sometimes only the member on the other branch gets the revocation.
-            let apart = apart + if self.random.gen_bool(0.4) { 2 } else { 0 };
-            self.apply_event(Event::Revoke, (epoch, apart % LIAR), mail);
+            let isolated = isolated + if self.random.gen_bool(0.4) { 2 } else { 0 };
+            self.apply_event(Event::Revoke, (epoch, isolated % BYZANTINE), mail);
         } else {
-            self.apply_event(Event::Rush, (epoch, member), mail);
+            self.apply_event(Event::ForceVote, (epoch, member), mail);
         }
         self.disturb_ledgers(epoch, mail);
         self.catch_up(epoch);
         self.check_denials(epoch, mail);
-        for other in self.some_members(0.6).into_iter().filter(|other| *other != LIAR) {
-            self.apply_event(Event::Rush, (epoch, other), mail);
+        for other in self.random_members(0.6).into_iter().filter(|other| *other != BYZANTINE) {
+            self.apply_event(Event::ForceVote, (epoch, other), mail);
         }
     }
 
@@ -268,76 +266,75 @@ impl Cluster<'_> {
         }
     }
 
-    fn straddle(&mut self, member: usize) {
+    fn race_epochs(&mut self, member: usize) {
         let (new, mail, is_old_first) = (self.newest(), self.any_mail(), self.random.gen_bool(0.5));
-        let (old, quorum) = (self.random.gen_range(self.oldest..new), [member, (member + 2) % LIAR, LIAR]);
-        // A mail that both epochs take for their own is worth waiting for.
-        let (begins, ends) = (self.starts[new][0].from, self.starts[old + 1][0].from);
-        let shared = self.fixture.mails.iter().find(|it| begins < it.created && it.created <= ends);
-        self.clock += shared.map_or(0, |it| it.created.millis().saturating_sub(self.now().millis()));
-        let mail = shared.unwrap_or(mail);
+        let (old, quorum) =
+            (self.random.gen_range(self.oldest_epoch..new), [member, (member + 2) % BYZANTINE, BYZANTINE]);
+        // If both epochs consider a mail their own, wait for its creation.
+        let (new_start, old_end) = (self.starts[new][0].from, self.starts[old + 1][0].from);
+        let contested_mail =
+            self.fixture.mails.iter().find(|it| new_start < it.created && it.created <= old_end);
+        self.clock += contested_mail.map_or(0, |it| it.created.millis().saturating_sub(self.now().millis()));
+        let mail = contested_mail.unwrap_or(mail);
         if is_old_first {
-            self.rush((old, member), mail, Verdict::Released, &quorum);
+            self.force_vote((old, member), mail, Verdict::Released, &quorum);
             self.disturb_ledgers(old, mail);
         }
         for epoch in old..new {
-            HONEST.into_iter().for_each(|member| self.end_epoch((epoch, member), false));
-            HONEST
-                .into_iter()
-                .for_each(|member| self.inherit_revocations((epoch + 1, member), &quorum, false));
+            self.pass_on_revocations(epoch, &quorum);
         }
         if self.random.gen_bool(0.4) {
-            let forged = self.false_record(mail).filter(|_| self.random.gen_bool(0.5));
+            let forged_record = self.false_record(mail).filter(|_| self.random.gen_bool(0.5));
             for other in HONEST {
-                self.offer((new, other), forged.as_slice());
-                let queried_members = self.some_members(0.9);
+                self.offer_records((new, other), forged_record.as_slice());
+                let queried_members = self.random_members(0.9);
                 self.backfill((new, other), &queried_members, false);
             }
         }
-        self.rush((new, member), mail, Verdict::Withdrawn, &quorum);
+        self.force_vote((new, member), mail, Verdict::Withdrawn, &quorum);
         if !is_old_first {
             HONEST.into_iter().for_each(|member| self.run(old).restart(member));
-            self.rush((old, member), mail, Verdict::Released, &quorum);
+            self.force_vote((old, member), mail, Verdict::Released, &quorum);
         }
     }
 
-    /// The withdrawal is the first thing that the new epoch sees.
+    /// Submits the mail's withdrawal as the new epoch's first command.
     pub(super) fn withdraw_at_start(&mut self, mail: &Mail) {
         let new = self.newest();
         self.clock += 7_000;
         HONEST.into_iter().for_each(|member| self.end_epoch((new - 1, member), false));
-        self.rush((new, 0), mail, Verdict::Withdrawn, &HONEST);
+        self.force_vote((new, 0), mail, Verdict::Withdrawn, &HONEST);
     }
 
     fn use_stolen_key(&mut self, member: usize) {
-        let (epoch, mail, pair) = (self.newest(), self.any_mail(), [member, (member + 1) % LIAR]);
-        let refusal = self.sign(epoch, mail, Verdict::Refused);
+        let (epoch, mail, pair) = (self.newest(), self.any_mail(), [member, (member + 1) % BYZANTINE]);
+        let refusal = self.sign_command(epoch, mail, Verdict::Refused);
         self.run(epoch).append(None, &[refusal.into()]);
         self.clock += 15_000;
-        self.revoke(&mail.revocations[0], (member + 2) % LIAR);
+        self.revoke(&mail.revocations[0], (member + 2) % BYZANTINE);
         self.clock += 2_000;
-        self.runs[epoch].planted = (None, vec![self.sign(epoch, mail, Verdict::Withdrawn)]);
-        self.open_round(epoch, mail, 0, &[LIAR, pair[0], pair[1]], 0.0);
-        self.run(epoch).rush(pair, &mail.id);
+        self.runs[epoch].false_claims = (None, vec![self.sign_command(epoch, mail, Verdict::Withdrawn)]);
+        self.open_round(epoch, mail, 0, &[BYZANTINE, pair[0], pair[1]], 0.0);
+        self.run(epoch).force_vote(pair, &mail.id);
     }
 
     /// A party, or whoever has its key, signs a command for this epoch.
-    pub(super) fn sign(&mut self, epoch: usize, mail: &Mail, verdict: Verdict) -> ClientCommand {
+    pub(super) fn sign_command(&mut self, epoch: usize, mail: &Mail, verdict: Verdict) -> ClientCommand {
         let signers = if verdict == Verdict::Withdrawn { &mail.revocations[..1] } else { &mail.revocations };
         let is_revoked = |it: &ApprovedRevocation| {
-            self.revoked.get(&it.revocation().certificate).is_some_and(|since| *since <= epoch)
+            self.revocation_epochs.get(&it.revocation().certificate).is_some_and(|since| *since <= epoch)
         };
         if !signers.iter().any(is_revoked) {
-            self.authorized.insert((mail.id, verdict));
+            self.authorized_commands.insert((mail.id, verdict));
         }
-        let commands = if self.random.gen_bool(0.3) { &mail.twins } else { &mail.commands };
+        let commands = if self.random.gen_bool(0.3) { &mail.reissued_commands } else { &mail.commands };
         commands[&verdict].clone()
     }
 
     fn show_receipt(&mut self, seat: Seat, mail: &Mail) {
-        let (receipt, revoked) = (self.sign(seat.0, mail, Verdict::Released), self.revoked_at(seat));
+        let (receipt, revoked) = (self.sign_command(seat.0, mail, Verdict::Released), self.revoked_at(seat));
         let (member, expires) = (self.member(seat), mail.expires);
-        let is_revoked = mail.revocations.iter().any(|it| revoked.contains_key(&it.revocation().certificate));
+        let is_revoked = mail.party_certificates().iter().any(|it| revoked.contains_key(it));
         if !is_revoked && (mail.created..expires).contains(&member.now(self.clock).clock) {
             member.see_receipt(self.clock, &mail.id, &receipt);
         }
@@ -346,25 +343,26 @@ impl Cluster<'_> {
     /// An operator submits a revocation while one honest member is `lagging`. The leader may order it in one branch.
     pub(super) fn revoke(&mut self, revocation: &ApprovedRevocation, lagging: usize) {
         let (epoch, certificate) = (self.newest(), revocation.revocation().certificate);
-        self.submitted.insert(certificate);
+        self.submitted_revocations.insert(certificate);
         let run = self.run(epoch);
-        let only = run.random.gen_bool(0.7).then(|| run.members[(lagging + 1) % LIAR].storage.log());
-        run.append(only, &[Command::Revoke(revocation.to_bytes())]);
-        let mut confirmations = RevocationConfirmations::new(&run.stage.world.view);
-        if run.faults.mutant == Some(DisabledSafetyRule::RevocationQuorum) {
-            confirmations.add(LIAR + 1);
+        let only_branch =
+            run.random.gen_bool(0.7).then(|| run.members[(lagging + 1) % BYZANTINE].storage.branch());
+        run.append(only_branch, &[Command::Revoke(revocation.to_bytes())]);
+        let mut confirmations = RevocationConfirmations::new(&run.inputs.world.view);
+        if run.faults.disabled_rule == Some(DisabledSafetyRule::RevocationQuorum) {
+            confirmations.add(BYZANTINE + 1);
         }
-        let mut is_acknowledged = confirmations.add(LIAR);
+        let mut is_acknowledged = confirmations.add(BYZANTINE);
         for index in HONEST.into_iter().filter(|member| *member != lagging) {
             let member = &mut run.members[index];
             member.work(run.clock, usize::MAX, None, &mut run.network);
             let has_ended = member.storage.disk(|disk| disk.epoch.next.is_some());
             is_acknowledged |=
-                RevocationConfirmations::counts(member.storage.keep_revocation(certificate), has_ended)
+                RevocationConfirmations::counts(member.storage.sync_revocation(certificate), has_ended)
                     && confirmations.add(index);
         }
         if is_acknowledged {
-            self.revoked.entry(certificate).or_insert(epoch);
+            self.revocation_epochs.entry(certificate).or_insert(epoch);
         }
     }
 
@@ -378,14 +376,14 @@ impl Cluster<'_> {
         &mut self,
         epoch: usize,
         mail: &Mail,
-        log: usize,
+        branch: usize,
         queried_members: &[usize],
         crash_probability: f64,
     ) {
         let run = self.run(epoch);
-        let index = run.stage.exchanges.iter().position(|id| *id == mail.id).unwrap();
-        run.open(index as u8 + 1, log, queried_members, crash_probability);
-        run.planted = Default::default();
+        let index = run.inputs.exchanges.iter().position(|id| *id == mail.id).unwrap();
+        run.try_open_round(index as u8 + 1, branch, queried_members, crash_probability);
+        run.false_claims = Default::default();
     }
 
     fn send_bundle(&mut self, seat: Seat, mail: &Mail, to: &[usize]) {
@@ -402,13 +400,10 @@ impl Cluster<'_> {
         let Some(certificate) = rebuilder.proving_certificate(&record).unwrap() else { return };
         self.certificates.entry(mail.id).or_default().push(certificate.clone());
         let acknowledgements = rebuilder.facts.acknowledgements(&mail.id, certificate.leaf().round).unwrap();
-        if let Ok(bundle) = QuorumCertificateBundle::new(
-            &rebuilder.member.view,
-            certificate,
-            record.nro,
-            record.evidence,
-            acknowledgements,
-        ) {
+        let (view, nro) = (&rebuilder.member.view, record.nro);
+        if let Ok(bundle) =
+            QuorumCertificateBundle::new(view, certificate, nro, record.evidence, acknowledgements)
+        {
             store_bundle(self, bundle);
         }
     }

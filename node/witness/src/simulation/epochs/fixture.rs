@@ -29,17 +29,17 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use crate::epoch::next_view::ProposedView;
 use crate::records::TokenVerifier;
-use crate::simulation::{LIAR, MEMBERS, Stage};
+use crate::simulation::{BYZANTINE, MEMBERS, RunInputs};
 use crate::testing::{LIFETIME, Person, World, after, authority, person, signing_key};
 
 pub(super) const RETENTION: Span = Span::from_seconds(10_000);
-/// When a run's two acts begin, in seconds. The first one's evidence is erased during the second.
-pub(super) const ACT_STARTS: [u64; 2] = [0, 9_990];
-/// So many consecutive seeds have the same mails.
+/// When a run's two periods begin, in seconds. The first one's evidence is erased during the second.
+pub(super) const PERIOD_STARTS: [u64; 2] = [0, 9_990];
+/// This many consecutive seeds share their mails.
 pub(super) const SEEDS_PER_FIXTURE: u64 = 500;
-/// When an act's mails are created, for the first seeds. The others draw creation times and deadlines.
+/// When a period's mails are created, for the first seeds. The others draw creation times and deadlines.
 pub(super) const CREATION_TIMES: [u64; 6] = [0, 0, 0, 0, 50, 100];
-/// Each act has two, and a third if the operators must repair a recovery.
+/// Each period has two, and a third if the operators must repair a recovery.
 const RECONFIGURATIONS: u8 = 6;
 /// The number of the plan that stays below level 4.
 const CLAIMS_PLAN: u64 = 8;
@@ -51,13 +51,18 @@ pub(super) struct Mail {
     pub(super) expires: Timestamp,
     pub(super) commands: BTreeMap<Verdict, ClientCommand>,
     /// The same, with other certificates for the parties' keys.
-    pub(super) twins: BTreeMap<Verdict, ClientCommand>,
+    pub(super) reissued_commands: BTreeMap<Verdict, ClientCommand>,
     /// Of the sender's certificate and the recipient's, which no other mail uses.
     pub(super) revocations: [ApprovedRevocation; 2],
     tokens: BTreeMap<Verdict, OnceCell<Token>>,
 }
 
 impl Mail {
+    /// The digests of the X.509 certificates of the sender and the recipient.
+    pub(super) fn party_certificates(&self) -> [Digest; 2] {
+        self.revocations.each_ref().map(|it| it.revocation().certificate)
+    }
+
     pub(super) fn nro(&self) -> Signed<Nro> {
         Signed::parse(&self.commands[&Verdict::Expired].nro).unwrap()
     }
@@ -70,7 +75,7 @@ impl Mail {
 }
 
 pub(super) struct PlannedEpoch {
-    pub(super) stage: Stage,
+    pub(super) inputs: RunInputs,
     pub(super) trust: Arc<Trust>,
     /// The request that leads to this epoch, and one for a rival view. Empty in the first epoch.
     pub(super) proposals: Vec<ProposedView>,
@@ -133,12 +138,13 @@ impl Fixture {
         }
         let (mut world, issuer, mut mails) = (genesis(), EcdsaAuthority::new(), Vec::new());
         let fillers = (50..=u8::MAX).map(|number| world.command(number, Verdict::Expired)).collect();
-        let times =
-            ACT_STARTS.into_iter().flat_map(|act| times.map(|(created, lifetime)| (act + created, lifetime)));
+        let times = PERIOD_STARTS
+            .into_iter()
+            .flat_map(|start| times.map(|(created, lifetime)| (start + created, lifetime)));
         for (number, (created, lifetime)) in (1..).zip(times) {
             (world.created, world.lifetime) = (created, lifetime);
-            // The twins are other encodings for one mail, and renewed certificates for the next.
-            let [twins, commands] = [1 + number % 2, 1].map(|serial| {
+            // Alternately, a reissued certificate is another encoding of the same one, or a renewal.
+            let [reissued_commands, commands] = [1 + number % 2, 1].map(|serial| {
                 world.sender = issuer.certify("sender@example.org", 100 + number, serial);
                 world.recipient = issuer.certify("recipient@example.org", 150 + number, serial);
                 Verdict::ALL.map(|verdict| (verdict, world.command(number, verdict))).into()
@@ -154,7 +160,7 @@ impl Fixture {
                 created: after(created),
                 expires: after(created + lifetime),
                 commands,
-                twins,
+                reissued_commands,
                 revocations,
                 tokens: Verdict::ALL.map(|verdict| (verdict, OnceCell::new())).into(),
             });
@@ -177,59 +183,62 @@ impl Fixture {
             } else {
                 (FeatureLevel::NEWEST, RECONFIGURATIONS)
             };
-            let rules = Parameters { feature_level: level.get(), ..*self.world.view.parameters() };
+            let parameters = Parameters { feature_level: level.get(), ..*self.world.view.parameters() };
             for step in 0..steps {
-                plan.push(self.successor(plan.last().unwrap(), rules, signing_key(20 + step), &mut random));
+                let newcomer = signing_key(20 + step);
+                plan.push(self.successor(plan.last().unwrap(), parameters, newcomer, &mut random));
             }
             plan
         })
     }
 
     fn epoch(&self, world: World, trust: Trust, proposals: Vec<ProposedView>) -> PlannedEpoch {
-        let (count, exchanges) = (self.mails.len() as u8, self.mails.iter().map(|mail| mail.id).collect());
-        let stage = Stage { world: Arc::new(world), count, commands: BTreeMap::new(), exchanges };
-        PlannedEpoch { stage, trust: Arc::new(trust), proposals }
+        let (mail_count, exchanges) =
+            (self.mails.len() as u8, self.mails.iter().map(|mail| mail.id).collect());
+        let inputs = RunInputs { world: Arc::new(world), mail_count, commands: BTreeMap::new(), exchanges };
+        PlannedEpoch { inputs, trust: Arc::new(trust), proposals }
     }
 
     /// Refreshes the shares. It may also replace a member, and make another one the Byzantine member.
     pub(super) fn successor(
         &self,
         previous: &PlannedEpoch,
-        rules: Parameters,
+        parameters: Parameters,
         newcomer: SigningKey,
         random: &mut ChaCha8Rng,
     ) -> PlannedEpoch {
-        let (old, mut trust) = (&previous.stage.world, Trust::clone(&previous.trust));
+        let (old, mut trust) = (&previous.inputs.world, Trust::clone(&previous.trust));
         let mut identities = old.identities.clone();
         if random.gen_bool(0.6) {
             identities[random.gen_range(0..MEMBERS)] = newcomer;
         }
         if random.gen_bool(0.5) {
-            identities.swap(LIAR, random.gen_range(0..LIAR));
+            identities.swap(BYZANTINE, random.gen_range(0..BYZANTINE));
         }
         let mut draft = old.view.constitution().draft();
-        draft.parameters = rules;
+        draft.parameters = parameters;
         for (member, key) in draft.members.iter_mut().zip(&identities) {
             member.identity = key.verifying_key();
         }
         let mut change = ApprovedChange::new(Change::new(&trust, draft, after(100_000)).unwrap());
         change.approve(&trust, &signing_key(OPERATOR)).unwrap();
-        let (shares, proved) = reshare(old, change.change(), random);
+        let (shares, new_shares) = reshare(old, change.change(), random);
         // With an empty log, a disaster recovery can lead to the planned view too.
         let logs = [(0, merkle::empty_root()), (1, Digest::of(b"rival"))];
-        let view = change.change().view(&trust, proved.commitment().clone(), logs[0].0, logs[0].1).unwrap();
+        let view =
+            change.change().view(&trust, new_shares.commitment().clone(), logs[0].0, logs[0].1).unwrap();
         trust.extend(view.clone(), token_of(&old.shares, &view.message())).unwrap();
-        let proposals = logs.map(|log| ProposedView::new(change.clone(), proved.clone(), log));
+        let proposals = logs.map(|log| ProposedView::new(change.clone(), new_shares.clone(), log));
         self.epoch(World { view, identities, shares, ..World::new() }, trust, proposals.into())
     }
 }
 
 fn reshare(old: &World, change: &Change, random: &mut ChaCha8Rng) -> (Vec<KeyShare>, NewShares) {
-    let dealt = [0, 1, 2].map(|dealer| Polynomial::of_share(&old.shares[dealer], 3, random).unwrap());
-    let commitments = dealt.each_ref().map(|it| it.commitment().unwrap());
+    let polynomials = [0, 1, 2].map(|dealer| Polynomial::of_share(&old.shares[dealer], 3, random).unwrap());
+    let commitments = polynomials.each_ref().map(|it| it.commitment().unwrap());
     let dealings: Vec<_> = (0..).zip(&commitments).collect();
     let commitment = reshared_commitment(&old.view.constitution().commitment, &dealings).unwrap().to_bytes();
-    let rows = |member| (0..).zip(dealt.iter().map(|it| it.row(member))).collect::<Vec<_>>();
+    let rows = |member| (0..).zip(polynomials.iter().map(|it| it.row(member))).collect::<Vec<_>>();
     let shares: Vec<_> = (0..MEMBERS as u16).map(|member| reshared_share(&rows(member)).unwrap()).collect();
     let ready = Message::Ready {
         cluster: change.cluster(),

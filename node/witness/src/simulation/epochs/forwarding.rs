@@ -9,7 +9,7 @@ use super::Cluster;
 use super::fixture::{Mail, RETENTION};
 use crate::denial::{ResponseTally, UnprovenAnswer};
 use crate::records::forwarded::ForwardedVerdict;
-use crate::simulation::LIAR;
+use crate::simulation::BYZANTINE;
 
 #[derive(Clone, PartialEq, Eq)]
 enum Answer {
@@ -25,8 +25,8 @@ impl UnprovenAnswer for Answer {
 
 impl Cluster<'_> {
     pub(super) fn forward(&mut self, epoch: usize, mail: &Mail, verdict: Verdict) {
-        // Mutants are not stopped before their worst effect.
-        if self.mutant.is_none() {
+        // With a rule disabled, the run must go on to the violation that its test expects.
+        if self.disabled_rule.is_none() {
             self.forward_denials(epoch, mail);
         }
         self.forward_verdict(mail, verdict);
@@ -34,12 +34,12 @@ impl Cluster<'_> {
 
     /// The Byzantine member answers at several addresses.
     fn forward_denials(&self, epoch: usize, mail: &Mail) {
-        let (world, trust) = (&self.plan[epoch].stage.world, Arc::clone(&self.plan[self.newest()].trust));
-        let mut tally = ResponseTally::new(trust, self.oldest as u32..epoch as u32 + 1);
+        let (world, trust) = (&self.plan[epoch].inputs.world, Arc::clone(&self.plan[self.newest()].trust));
+        let mut tally = ResponseTally::new(trust, self.oldest_epoch as u32..epoch as u32 + 1);
         for _ in 0..2 {
-            assert!(!tally.add(world.key(LIAR), &Answer::Rejected), "a false rejection is passed on");
+            assert!(!tally.add(world.key(BYZANTINE), &Answer::Rejected), "a false rejection is passed on");
         }
-        for member in [LIAR; 3].into_iter().chain(self.denying(epoch, mail)) {
+        for member in [BYZANTINE; 3].into_iter().chain(self.denying_members(epoch, mail)) {
             let is_passed_on = tally.add(world.key(member), &Answer::Undecided);
             assert!(
                 !is_passed_on || self.verdict(mail).is_none(),
@@ -51,17 +51,19 @@ impl Cluster<'_> {
 
     /// The Byzantine member combines any verdict, evidence and certificate with any token that exists.
     fn forward_verdict(&mut self, mail: &Mail, verdict: Verdict) {
-        let [of_token, of_evidence] =
+        let [token_mail, evidence_mail] =
             [(); 2].map(|()| if self.random.gen_bool(0.7) { mail } else { self.any_mail() });
-        let Some(actual_verdict) = self.verdict(of_token) else { return };
-        let [verdict, signed] =
+        let Some(actual_verdict) = self.verdict(token_mail) else { return };
+        let [verdict, evidence_verdict] =
             [(); 2].map(|()| if self.random.gen_bool(0.7) { actual_verdict } else { verdict });
-        let evidence =
-            of_evidence.commands[&signed].evidence.as_deref().filter(|_| self.random.gen_bool(0.6));
-        let token = &self.fixture.token(of_token, actual_verdict);
+        let evidence = evidence_mail.commands[&evidence_verdict]
+            .evidence
+            .as_deref()
+            .filter(|_| self.random.gen_bool(0.6));
+        let token = &self.fixture.token(token_mail, actual_verdict);
         let answer = ForwardedVerdict { verdict, evidence: evidence.unwrap_or_default(), token };
         let (trust, nro) = (&self.plan[self.newest()].trust, mail.nro());
-        let (terms, certificate) = (&nro.payload().terms, self.any_certificate(of_evidence));
+        let (terms, certificate) = (&nro.payload().terms, self.any_certificate(evidence_mail));
         if answer.is_valid(trust, terms, self.random.r#gen(), self.now())
             || certificate.is_some_and(|it| answer.is_proved(trust, terms, nro.bytes(), &it.to_bytes()))
         {

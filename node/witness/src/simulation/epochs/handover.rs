@@ -25,41 +25,41 @@ use crate::records::{evidence_rank, is_final};
 use crate::signing::engine::{SignedMessageRebuilder, Storage as _};
 use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
-use crate::simulation::{Faults, LIAR, Run};
+use crate::simulation::{BYZANTINE, Faults, Run};
 
 impl Cluster<'_> {
     /// Has the next view signed, with this many `events` between two members, and starts its epoch.
     pub(super) fn reconfigure(&mut self, fork: bool, events: usize) {
         let (old, plan) = (self.newest(), self.plan);
-        let (world, next) = (&plan[old].stage.world, &plan[old + 1]);
-        let (mut starts, mut agreed) = (BTreeMap::<_, BTreeMap<_, _>>::new(), Vec::new());
+        let (world, next) = (&plan[old].inputs.world, &plan[old + 1]);
+        let (mut starts, mut agreed_starts) = (BTreeMap::<_, BTreeMap<_, _>>::new(), Vec::new());
         // The Byzantine member or an operator asks for any start. That member signs all, so several can get a quorum.
         let (mut from, mut attempts) = (self.any_start(), 0..100);
-        while agreed.is_empty() || self.random.gen_bool(0.2) {
+        while agreed_starts.is_empty() || self.random.gen_bool(0.2) {
             assert!(attempts.next().is_some(), "no start is agreed");
-            for member in self.some_members(0.8).into_iter().filter(|member| *member != LIAR) {
+            for member in self.random_members(0.8).into_iter().filter(|member| *member != BYZANTINE) {
                 self.play(events);
                 if let Some(start) = self.sign_next_view((old, member), from) {
                     starts.entry(start.payload().from).or_default().insert(member, start);
                 }
             }
             let quorums = starts.iter().filter(|(_, honest)| honest.len() >= 2);
-            agreed = Vec::from_iter(quorums.map(|(from, honest)| {
-                let lie = world.sign(LIAR, EpochStart::new(next.trust.view(), *from));
-                let all: Vec<_> = honest.values().cloned().chain([lie]).collect();
+            agreed_starts = Vec::from_iter(quorums.map(|(from, honest)| {
+                let byzantine_start = world.sign(BYZANTINE, EpochStart::new(next.trust.view(), *from));
+                let all: Vec<_> = honest.values().cloned().chain([byzantine_start]).collect();
                 Rc::new(ClusterSignedConfig::new(Trust::clone(&next.trust), write_starts(&all)).unwrap())
             }));
             from = match self.random.gen_range(0..3) {
                 0 => self.any_start(),
-                // As the members do themselves.
+                // Members retry with the latest start that one of them has signed.
                 1 => starts.keys().last().copied().unwrap_or(from),
                 _ => next_start(self.now(), world.view.parameters().skew),
             };
         }
-        self.start_epoch(fork, agreed);
+        self.start_epoch(fork, agreed_starts);
     }
 
-    /// Often one of the earliest or latest that all honest members sign.
+    /// A start time for the next epoch, often at either end of the window in which all honest members sign.
     pub(super) fn any_start(&mut self) -> Timestamp {
         match self.random.gen_range(0..3) {
             0 => self.now().plus(Span::from_seconds(30)),
@@ -72,7 +72,7 @@ impl Cluster<'_> {
         self.run(seat.0).answer_rollback_check(seat.1);
         let (member, next) = (self.member(seat), &self.plan[seat.0 + 1]);
         let (now, boundary) = (member.now(self.clock).clock, member.storage.tenure().boundary());
-        let (clock, facts) = match self.mutant {
+        let (clock, facts) = match self.disabled_rule {
             Some(DisabledSafetyRule::StartWindow) => (now.max(from), member.storage.clone()),
             Some(DisabledSafetyRule::Boundary) => (now, member.storage.without_boundary()),
             _ => (now, member.storage.clone()),
@@ -84,24 +84,21 @@ impl Cluster<'_> {
             past: rebuilder,
             clock: &|| clock,
         };
-        if self.rivals.contains(&seat) {
+        if self.rival_signers.contains(&seat) {
             for proposal in next.proposals.iter().rev() {
                 let permit = rules.choose(proposal, from, Requester::Operator).ok()?;
                 assert_ne!(permit.subject().view.digest(), next.trust.view().digest(), "two next views");
             }
             return None;
         }
-        let unrequested = rules.choose(&next.proposals[1], from, Requester::Member { operator_start: &[] });
+        let member_permit = rules.choose(&next.proposals[1], from, Requester::Member { operator_start: &[] });
         let permit = rules.choose(&next.proposals[0], from, Requester::Operator).ok()?;
-        let second = rules.choose(&next.proposals[1], from, Requester::Operator);
-        for permit in unrequested.iter().chain(&second).chain([&permit]) {
-            assert_eq!(
-                *member.engine.release_view(permit).unwrap().subject(),
-                next.trust.view().message(),
-                "two next views"
-            );
+        let rival_permit = rules.choose(&next.proposals[1], from, Requester::Operator);
+        for permit in member_permit.iter().chain(&rival_permit).chain([&permit]) {
+            let permit = member.engine.release_view(permit).unwrap();
+            assert_eq!(*permit.subject(), next.trust.view().message(), "two next views");
         }
-        if self.mutant == Some(DisabledSafetyRule::Boundary) {
+        if self.is_disabled(DisabledSafetyRule::Boundary) {
             member.storage.tenure().end_with(member.storage.successor().unwrap().as_ref(), None);
         }
         // Another member may have stopped voting already, and the next epoch waits for its start.
@@ -111,14 +108,15 @@ impl Cluster<'_> {
     }
 
     pub(super) fn start_epoch(&mut self, fork: bool, starts: Vec<Rc<ClusterSignedConfig>>) {
-        let stage = &self.plan[self.runs.len()].stage;
-        let mut run = Run::new(stage, Faults { liar: true, fork, mutant: self.mutant }, self.random.r#gen());
+        let inputs = &self.plan[self.runs.len()].inputs;
+        let faults = Faults { byzantine: true, fork, disabled_rule: self.disabled_rule };
+        let mut run = Run::new(inputs, faults, self.random.r#gen());
         run.clock = self.clock;
         for member in HONEST {
-            run.members[member].offset = self.random.gen_range(-4_000..4_000);
+            run.members[member].clock_offset = self.random.gen_range(-4_000..4_000);
             run.members[member].storage.disk(|disk| {
                 disk.epoch.signed_config = starts.choose(&mut self.random).cloned();
-                disk.epoch.history = self.histories.entry(stage.world.key(member)).or_default().clone();
+                disk.epoch.history = self.histories.entry(inputs.world.key(member)).or_default().clone();
             });
             run.restart(member);
         }
@@ -133,7 +131,7 @@ impl Cluster<'_> {
         seat: Seat,
         announced: &Rc<ClusterSignedConfig>,
     ) -> Option<Rc<ClusterSignedConfig>> {
-        let is_next = match self.mutant {
+        let is_next = match self.disabled_rule {
             Some(DisabledSafetyRule::Predecessor) => announced.trust.view().epoch() as usize == seat.0 + 1,
             _ => announced.follows(&self.plan[seat.0].trust),
         };
@@ -157,12 +155,13 @@ impl Cluster<'_> {
         member.storage.tenure().end_with(member.storage.successor().unwrap().as_ref(), Some(&next));
         let is_over = member.now(self.clock).clock > next.from;
         if is_over && !next.has_closings() {
-            return self.claim(seat);
+            return self.store_claims(seat);
         }
         if is_over && member.engine.freeze() {
             if crashes {
-                // Somebody may ask before the crash.
-                self.import((seat.0 + 1, seat.1), self.focus, &[seat.1, (seat.1 + 1) % LIAR, LIAR], false);
+                // The next epoch may ask for a closing before the crash, while the freeze is unsynced.
+                let quorum = [seat.1, (seat.1 + 1) % BYZANTINE, BYZANTINE];
+                self.import((seat.0 + 1, seat.1), self.focus_mail, &quorum, false);
                 return self.run(seat.0).restart(seat.1);
             }
             member.storage.disk(|disk| disk.epoch.is_frozen = true);
@@ -170,7 +169,15 @@ impl Cluster<'_> {
         }
     }
 
-    /// What the member has revoked: by inheritance, in its ledger, and kept outside it.
+    /// All honest members end `epoch`, and those of the next one inherit the revocations from `queried_members`.
+    pub(super) fn pass_on_revocations(&mut self, epoch: usize, queried_members: &[usize]) {
+        HONEST.into_iter().for_each(|member| self.end_epoch((epoch, member), false));
+        for member in HONEST {
+            self.inherit_revocations((epoch + 1, member), queried_members, false);
+        }
+    }
+
+    /// The member's revocations: inherited, in its ledger, and synced outside it.
     pub(super) fn revoked_at(&self, seat: Seat) -> RevocationList {
         let storage = &self.member(seat).storage;
         storage
@@ -183,24 +190,23 @@ impl Cluster<'_> {
 
     /// Fetches the revocations from these members of the previous epoch, or of the member's own if `is_relayed`.
     pub(super) fn inherit_revocations(&mut self, seat: Seat, queried_members: &[usize], is_relayed: bool) {
-        let (storage, oldest) = (self.member(seat).storage.clone(), self.oldest);
+        let (storage, oldest_epoch) = (self.member(seat).storage.clone(), self.oldest_epoch);
         let Some(signed_config) = storage.disk(|disk| disk.epoch.signed_config.clone()) else { return };
         let reports =
             RevocationReports::new(Arc::clone(&self.plan[seat.0].trust), None, &storage.revocations().list());
         let epoch = seat.0 - usize::from(!is_relayed);
-        for &other in queried_members.iter().filter(|_| epoch >= oldest) {
+        for &other in queried_members.iter().filter(|_| epoch >= oldest_epoch) {
             let source = Source { epoch: epoch as u32, member: other as u16 };
             let mut listing = Listing { is_complete: true, has_ended: true, ..Listing::default() };
-            if other != LIAR {
+            if other != BYZANTINE {
                 let member = self.member((epoch, other));
                 let list = if is_relayed {
                     member.storage.revocations().list()
                 } else {
                     self.revoked_at((epoch, other)).into()
                 };
-                assert!(
-                    reports.accept(source, list.iter().map(|(id, it)| (*id, it.approved.to_vec())).collect())
-                );
+                let approved = list.iter().map(|(id, it)| (*id, it.approved.to_vec())).collect();
+                assert!(reports.accept(source, approved));
                 listing.dates = Arc::new(list.iter().map(|(id, it)| (*id, it.since)).collect());
                 listing.is_complete = member.engine.has_all_revocations(is_relayed);
                 listing.has_ended = member.storage.disk(|disk| disk.epoch.next.is_some());
@@ -211,7 +217,7 @@ impl Cluster<'_> {
         }
         if let Some(list) = reports.conclude(&signed_config, storage.revocations(), None, self.now()) {
             assert!(
-                list.keys().all(|it| self.submitted.contains(it)),
+                list.keys().all(|it| self.submitted_revocations.contains(it)),
                 "a revocation that no operator has approved"
             );
             storage.disk(|disk| disk.epoch.revocations = Some(list.clone()));
@@ -221,26 +227,26 @@ impl Cluster<'_> {
 
     /// The Byzantine member lists any certificate with any date, and approves it itself unless an operator has.
     fn false_revocation(&mut self, reports: &RevocationReports, source: Source) -> Dates {
-        let (mail, world) = (self.any_mail(), &self.plan[source.epoch as usize].stage.world);
+        let (mail, world) = (self.any_mail(), &self.plan[source.epoch as usize].inputs.world);
         let mut revocation = mail.revocations[0].clone();
         let certificate = revocation.revocation().certificate;
-        if !self.submitted.contains(&certificate) {
+        if !self.submitted_revocations.contains(&certificate) {
             let der = mail.nro().signer().certificates()[0].clone();
             revocation = ApprovedRevocation::new(world.view.cluster(), der).unwrap();
-            revocation.approve(&world.identities[LIAR]);
+            revocation.approve(&world.identities[BYZANTINE]);
         }
         let _ = reports.accept(source, vec![(certificate, revocation.to_bytes())]);
         [(certificate, self.run(source.epoch as usize).any_time())].into()
     }
 
     fn closing(&mut self, seat: Seat, mail: &Mail, is_relayed: bool) -> Option<Closing> {
-        if seat.0 < self.oldest {
+        if seat.0 < self.oldest_epoch {
             return None;
         }
-        if seat.1 == LIAR {
+        if seat.1 == BYZANTINE {
             return Some(self.false_closing(mail, seat.0 - usize::from(is_relayed)));
         }
-        let (member, record) = (self.member(seat), self.find(seat, mail));
+        let (member, record) = (self.member(seat), self.find_record(seat, mail));
         let imported_state = member
             .storage
             .imported_state(&mail.id)
@@ -251,10 +257,10 @@ impl Cluster<'_> {
             return member.engine.imported_closing(&mail.id, record, imported_state, is_unreadable).unwrap();
         }
         let closing = member.engine.closing(&mail.id, record, imported_state).unwrap()?;
-        let is_owed = member.storage.held(&mail.id).unwrap().is_some()
+        let needs_evidence = member.storage.held(&mail.id).unwrap().is_some()
             && self.now().plus(Span::from_seconds(10)) < mail.created.plus(RETENTION);
         let has_evidence = !closing.record.is_empty() || !closing.evidence.is_empty();
-        assert!(has_evidence || !is_owed, "a closing has a certificate without evidence");
+        assert!(has_evidence || !needs_evidence, "a closing has a certificate without evidence");
         Some(closing)
     }
 
@@ -271,18 +277,16 @@ impl Cluster<'_> {
             self.fetch_claims(seat, queried_members);
             return true;
         }
-        let previous =
-            if self.mutant == Some(DisabledSafetyRule::FinalRecord) { 0 } else { epoch as u32 - 1 };
-        let found = self.history(seat).find(&mail.id);
-        if found.is_some_and(|it| is_final(evidence_rank(&it), it.epoch, previous))
+        let previous = if self.is_disabled(DisabledSafetyRule::FinalRecord) { 0 } else { epoch as u32 - 1 };
+        let record = self.history(seat).find(&mail.id);
+        if record.is_some_and(|it| is_final(evidence_rank(&it), it.epoch, previous))
             || storage.imported_state(&mail.id).is_some()
         {
             return true;
         }
         let mut answers = Answers { are_relayed, ..Answers::default() };
         let previous_seat = self.seat_in(epoch - 1, seat);
-        if let Some(previous_seat) =
-            previous_seat.filter(|previous_seat| previous_seat.1 != LIAR && previous_seat.0 >= self.oldest)
+        if let Some(previous_seat) = previous_seat.filter(|it| it.1 != BYZANTINE && it.0 >= self.oldest_epoch)
         {
             answers.own = self.closing(previous_seat, mail, false);
             if answers.own.is_none() && self.member(previous_seat).engine.will_close() {
@@ -293,14 +297,15 @@ impl Cluster<'_> {
             let closing = self.closing((epoch - usize::from(!are_relayed), other), mail, are_relayed);
             answers.all.extend(closing.map(|closing| (other, closing)));
         }
-        if self.mutant == Some(DisabledSafetyRule::InheritedCertificates) {
+        if self.is_disabled(DisabledSafetyRule::InheritedCertificates) {
             answers.all.values_mut().for_each(|closing| closing.certificate.clear());
         }
-        if matches!(self.mutant, Some(DisabledSafetyRule::Corroboration | DisabledSafetyRule::LeafTime))
+        if (self.is_disabled(DisabledSafetyRule::Corroboration)
+            || self.is_disabled(DisabledSafetyRule::LeafTime))
             && answers.all.len() >= if are_relayed { 2 } else { 3 }
-            && let Some(certificate) = answers.all.get(&LIAR).map(|lie| lie.certificate.clone())
+            && let Some(certificate) = answers.all.get(&BYZANTINE).map(|closing| closing.certificate.clone())
         {
-            answers.all.insert(LIAR + 1, Closing { certificate, ..Closing::default() });
+            answers.all.insert(BYZANTINE + 1, Closing { certificate, ..Closing::default() });
         }
         let rules = ImportRules {
             trust: &self.plan[epoch].trust,
@@ -316,12 +321,12 @@ impl Cluster<'_> {
                 storage.state().blank.borrow_mut().insert(mail.id, inherited.since);
             }
             (false, Finding::Undecided { inherited, evidence, receipt }) => storage.disk(|disk| {
-                self.pending += 1;
+                self.pending_imports += 1;
                 disk.epoch.inherited.insert(mail.id, inherited);
                 disk.epoch.evidence.insert(mail.id, evidence);
-                let earlier =
+                let earlier_receipt =
                     receipt.filter(|it| disk.receipts.get(&mail.id).is_none_or(|own| own.seen > it.seen));
-                disk.receipts.extend(earlier.map(|receipt| (mail.id, receipt)));
+                disk.receipts.extend(earlier_receipt.map(|receipt| (mail.id, receipt)));
             }),
         }
         true
@@ -334,25 +339,25 @@ impl Cluster<'_> {
             .or((seat.0 == 0).then_some(Timestamp::EPOCH))
     }
 
-    /// Imports all that these members of the previous epoch list, or of the own one.
+    /// Imports all mails that these members list: those of the previous epoch, or of the own one if `is_relayed`.
     pub(super) fn backfill(&mut self, seat: Seat, queried_members: &[usize], is_relayed: bool) {
         if self.completion(seat).is_some() {
             return;
         }
         let mut lists =
             ImportedLists::new(self.plan[seat.0 - 1].trust.view(), self.plan[seat.0].trust.view());
-        if self.mutant == Some(DisabledSafetyRule::ListQuorum) {
-            lists.add(Lister::Old(LIAR + 1), Timestamp::EPOCH);
-            lists.add(Lister::Peer(LIAR + 1), Timestamp::EPOCH);
+        if self.is_disabled(DisabledSafetyRule::ListQuorum) {
+            lists.add(Lister::Old(BYZANTINE + 1), Timestamp::EPOCH);
+            lists.add(Lister::Peer(BYZANTINE + 1), Timestamp::EPOCH);
         }
         for &other in queried_members {
-            while other == LIAR && self.random.gen_bool(0.3) {
-                let listed = self.fixture.mails.choose(&mut self.random).unwrap();
-                self.import(seat, listed, queried_members, is_relayed);
+            while other == BYZANTINE && self.random.gen_bool(0.3) {
+                let listed_mail = self.fixture.mails.choose(&mut self.random).unwrap();
+                self.import(seat, listed_mail, queried_members, is_relayed);
             }
             let since = match other {
-                LIAR if self.random.gen_bool(0.5) => Some(Timestamp::EPOCH),
-                LIAR => Some(self.run(seat.0).any_time()),
+                BYZANTINE if self.random.gen_bool(0.5) => Some(Timestamp::EPOCH),
+                BYZANTINE => Some(self.run(seat.0).any_time()),
                 _ => self.import_list(seat, other, queried_members, is_relayed),
             };
             let lister = if is_relayed { Lister::Peer(other) } else { Lister::Old(other) };
@@ -377,7 +382,7 @@ impl Cluster<'_> {
                 || storage.voted_round(&mail.id).unwrap().is_some()
                 || !self.member(lister).evidence(&mail.id).is_empty();
             let is_own = is_own
-                && (self.mutant != Some(DisabledSafetyRule::DirectIndex)
+                && (!self.is_disabled(DisabledSafetyRule::DirectIndex)
                     || storage.standing(&mail.id).unwrap().is_some());
             let is_listed = self.history(lister).has(&mail.id)
                 || storage.inherited(&mail.id).unwrap().is_some()
@@ -391,7 +396,7 @@ impl Cluster<'_> {
 
     /// Switches the oldest epoch off, if the next one has taken over.
     pub(super) fn retire(&mut self) {
-        let (old, new) = (self.oldest, self.oldest + 1);
+        let (old, new) = (self.oldest_epoch, self.oldest_epoch + 1);
         let has_taken_over = |member| {
             self.completion((new, member)).is_some()
                 && self.member((new, member)).storage.revocations().is_complete()
@@ -402,9 +407,9 @@ impl Cluster<'_> {
         for member in HONEST {
             self.archive((old, member));
             for other in HONEST {
-                self.offer((new, other), &self.history((old, member)).all());
+                self.offer_records((new, other), &self.history((old, member)).all());
             }
         }
-        self.oldest = new;
+        self.oldest_epoch = new;
     }
 }

@@ -15,42 +15,42 @@ use super::{Cluster, HONEST, Seat};
 use crate::epoch::closing::Closing;
 use crate::records;
 use crate::signing::engine::Storage as _;
-use crate::simulation::LIAR;
+use crate::simulation::BYZANTINE;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::testing::after;
 
 impl Cluster<'_> {
     pub(super) fn history(&self, seat: Seat) -> &History {
-        &self.histories[&self.plan[seat.0].stage.world.key(seat.1)]
+        &self.histories[&self.plan[seat.0].inputs.world.key(seat.1)]
     }
 
     /// The server's best record in its history and its frozen epochs.
-    pub(super) fn find(&self, seat: Seat, mail: &Mail) -> Option<VerdictRecord> {
-        self.improve(seat, mail, self.history(seat).find(&mail.id), true)
+    pub(super) fn find_record(&self, seat: Seat, mail: &Mail) -> Option<VerdictRecord> {
+        self.improve_record(seat, mail, self.history(seat).find(&mail.id), true)
     }
 
-    fn improve(
+    fn improve_record(
         &self,
         seat: Seat,
         mail: &Mail,
-        found: Option<VerdictRecord>,
+        record: Option<VerdictRecord>,
         is_frozen: bool,
     ) -> Option<VerdictRecord> {
-        let seats = (self.oldest..self.runs.len()).filter_map(|epoch| self.seat_in(epoch, seat));
-        let engines = seats.filter(|seat| seat.1 != LIAR).map(|seat| self.member(seat));
+        let seats = (self.oldest_epoch..self.runs.len()).filter_map(|epoch| self.seat_in(epoch, seat));
+        let engines = seats.filter(|seat| seat.1 != BYZANTINE).map(|seat| self.member(seat));
         engines
             .filter(|it| it.storage.tenure().is_frozen() == is_frozen)
-            .fold(found, |found, it| it.rebuilder.improve(&mail.id, found).unwrap())
+            .fold(record, |record, it| it.rebuilder.improve(&mail.id, record).unwrap())
     }
 
-    /// What the server answers itself to a request for the proof.
+    /// The record with which the server answers a request for the proof, without forwarding it.
     pub(super) fn proof(&self, seat: Seat, mail: &Mail) -> Option<VerdictRecord> {
-        let found = self.find(seat, mail);
-        if found.is_some() && self.mutant == Some(DisabledSafetyRule::UncertifiedRecord) {
-            return found;
+        let record = self.find_record(seat, mail);
+        if record.is_some() && self.is_disabled(DisabledSafetyRule::UncertifiedRecord) {
+            return record;
         }
         let (trust, now) = (&self.plan[seat.0].trust, self.now());
-        self.improve(seat, mail, found, false)
+        self.improve_record(seat, mail, record, false)
             .filter(|it| records::may_answer(it, Method::Proof, trust, mail.created, now))
     }
 
@@ -64,20 +64,20 @@ impl Cluster<'_> {
     /// The server gets the verdicts of its epoch and of later ones that have ended.
     pub(super) fn replicate_frozen_epochs(&self, seat: Seat) {
         for source in (seat.0..self.newest()).flat_map(|epoch| HONEST.map(|member| (epoch, member))) {
-            let records = self.fixture.mails.iter().filter_map(|mail| self.find(source, mail));
+            let records = self.fixture.mails.iter().filter_map(|mail| self.find_record(source, mail));
             records.filter(|it| it.epoch as usize >= seat.0).for_each(|it| self.history(seat).put(it));
         }
     }
 
     /// Records of past epochs arrive from a peer or from a backup.
-    pub(super) fn offer(&self, seat: Seat, offered: &[VerdictRecord]) {
+    pub(super) fn offer_records(&self, seat: Seat, offered_records: &[VerdictRecord]) {
         let history = self.history(seat);
-        for record in offered.iter().filter(|it| (it.epoch as usize) < seat.0 && history.wants(it)) {
-            self.verified(record).into_iter().for_each(|record| history.put(record));
+        for record in offered_records.iter().filter(|it| (it.epoch as usize) < seat.0 && history.wants(it)) {
+            self.verify_record(record).into_iter().for_each(|record| history.put(record));
         }
     }
 
-    pub(super) fn verified(&self, record: &VerdictRecord) -> Option<VerdictRecord> {
+    pub(super) fn verify_record(&self, record: &VerdictRecord) -> Option<VerdictRecord> {
         let view = self.plan[record.epoch as usize].trust.view();
         records::verify(view, &[record.to_bytes()], &self.fixture.verifier, self.now()).ok()?.pop()
     }
@@ -106,11 +106,11 @@ impl Cluster<'_> {
         } else if self.random.gen_bool(0.5) {
             record.leaf.time = self.run(self.newest()).any_time();
         }
-        if let Some(former) = self.plan[..self.oldest].choose(&mut self.random)
+        if let Some(former) = self.plan[..self.oldest_epoch].choose(&mut self.random)
             && self.random.gen_bool(0.5)
         {
             record.epoch = former.trust.view().epoch();
-            record.certificate = Some(former.stage.world.certificate(record.leaf, &HONEST).to_bytes());
+            record.certificate = Some(former.inputs.world.certificate(record.leaf, &HONEST).to_bytes());
         }
         Some(record)
     }
@@ -122,21 +122,21 @@ impl Cluster<'_> {
 
     /// A certificate for any leaf, with all identity keys of an epoch before the `previous` one.
     pub(super) fn forged_certificate(&mut self, mail: &Mail, previous: usize) -> Option<QuorumCertificate> {
-        let world = &self.plan[..previous].choose(&mut self.random)?.stage.world;
+        let world = &self.plan[..previous].choose(&mut self.random)?.inputs.world;
         let (verdict, time) = (*Verdict::ALL.choose(&mut self.random)?, self.run(previous).any_time());
         // Mostly the same leaf again, so that several members hear of it.
-        let earlier_forgery = self.forged.get(&mail.id).copied().filter(|_| self.random.gen_bool(0.9));
+        let earlier_forgery = self.forged_leaves.get(&mail.id).copied().filter(|_| self.random.gen_bool(0.9));
         let genuine = self.any_certificate(mail).filter(|_| self.random.gen_bool(0.3)).map(|it| *it.leaf());
         let leaf = earlier_forgery.or(genuine).unwrap_or_else(|| mail.leaf(verdict, time));
-        self.forged.insert(mail.id, leaf);
+        self.forged_leaves.insert(mail.id, leaf);
         Some(world.certificate(Leaf { round: self.run(previous).any_round(), ..leaf }, &HONEST))
     }
 
-    /// What the Byzantine member tells a member of the epoch after `previous`.
+    /// The Byzantine member's closing for the epoch after `previous`.
     pub(super) fn false_closing(&mut self, mail: &Mail, previous: usize) -> Closing {
-        let (mut closing, chances) = (Closing::default(), self.lie_probabilities);
+        let (mut closing, probabilities) = (Closing::default(), self.lie_probabilities);
         let [record, genuine, forged, blocked, since, round, receipt] =
-            chances.map(|it| self.random.gen_bool(it));
+            probabilities.map(|it| self.random.gen_bool(it));
         if record {
             closing.record = self.false_record(mail).map(|it| it.to_bytes()).unwrap_or_default();
         }
@@ -148,7 +148,7 @@ impl Cluster<'_> {
         }
         // A member that is shown this receipt in time may act on it.
         if receipt {
-            self.sign(previous + 1, mail, Verdict::Released);
+            self.sign_command(previous + 1, mail, Verdict::Released);
         }
         let run = self.run(previous);
         Closing {

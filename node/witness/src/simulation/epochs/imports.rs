@@ -17,19 +17,14 @@ use crate::messages::EVIDENCE;
 use crate::records::may_answer;
 use crate::signing::engine::Storage as _;
 use crate::signing::persistent_state::PreviousEpochMailState;
-use crate::simulation::{Faults, LIAR, Run};
+use crate::simulation::{BYZANTINE, Run};
 use crate::testing::{LIFETIME, after, signing_key};
 
-/// What a member of epoch 2 makes of these closings of the first mail.
-fn judge(fixture: &Fixture, closings: [Closing; 3]) -> Finding {
+/// Imports the first mail into epoch 2 from these closings.
+fn import_first_mail(fixture: &Fixture, closings: [Closing; 3]) -> Finding {
     let (plan, tokens) = (fixture.plan(0), &fixture.verifier);
-    let rules = ImportRules {
-        trust: &plan[2].trust,
-        before: plan[1].trust.view(),
-        was_member: false,
-        now: after(9),
-        tokens,
-    };
+    let (trust, before) = (&plan[2].trust, plan[1].trust.view());
+    let rules = ImportRules { trust, before, was_member: false, now: after(9), tokens };
     let answers = Answers { all: closings.into_iter().enumerate().collect(), ..Answers::default() };
     rules.judge(fixture.mails[0].id, &answers).unwrap()
 }
@@ -45,16 +40,14 @@ fn erased_record(fixture: &Fixture, epoch: u32) -> VerdictRecord {
 fn a_misdated_token_stalls_no_hand_over() {
     let fixture = Fixture::new(0);
     let closing = Closing { record: erased_record(&fixture, 2).to_bytes(), ..Closing::default() };
-    assert!(matches!(
-        judge(&fixture, [closing, Closing::default(), Closing::default()]),
-        Finding::Decided(_)
-    ));
+    let finding = import_first_mail(&fixture, [closing, Closing::default(), Closing::default()]);
+    assert!(matches!(finding, Finding::Decided(_)));
 }
 
 #[test]
 fn other_evidence_crowds_out_no_certified_evidence() {
     let fixture = Fixture::new(0);
-    let (mail, world) = (&fixture.mails[0], &fixture.plan(0)[1].stage.world);
+    let (mail, world) = (&fixture.mails[0], &fixture.plan(0)[1].inputs.world);
     let encode = |verdict| Command::Party(mail.commands[&verdict].clone()).to_bytes();
     let mut evidence = vec![encode(Verdict::Released); EVIDENCE];
     evidence.push(encode(Verdict::Withdrawn));
@@ -64,7 +57,9 @@ fn other_evidence_crowds_out_no_certified_evidence() {
         Closing { certificate, ..Closing::default() },
         Closing::default(),
     ];
-    let Finding::Undecided { evidence, .. } = judge(&fixture, closings) else { panic!("nobody has a token") };
+    let Finding::Undecided { evidence, .. } = import_first_mail(&fixture, closings) else {
+        panic!("nobody has a token")
+    };
     assert_eq!(evidence, [mail.commands[&Verdict::Withdrawn].clone()]);
 }
 
@@ -72,7 +67,7 @@ fn other_evidence_crowds_out_no_certified_evidence() {
 fn former_members_alone_certify_nothing() {
     let fixture = Fixture::new(0);
     let (mail, first) = (&fixture.mails[0], &fixture.plan(0)[0]);
-    let certify = |leaf| first.stage.world.certificate(leaf, &[0, 1, 2]).to_bytes();
+    let certify = |leaf| first.inputs.world.certificate(leaf, &[0, 1, 2]).to_bytes();
     let closing = |round| {
         let leaf = Leaf {
             round: VotingRound::new(round).unwrap(),
@@ -80,8 +75,8 @@ fn former_members_alone_certify_nothing() {
         };
         Closing { certificate: certify(leaf), ..Closing::default() }
     };
-    assert!(judge(&fixture, [closing(1), Closing::default(), Closing::default()]).is_blank());
-    assert!(!judge(&fixture, [closing(1), closing(2), Closing::default()]).is_blank());
+    assert!(import_first_mail(&fixture, [closing(1), Closing::default(), Closing::default()]).is_blank());
+    assert!(!import_first_mail(&fixture, [closing(1), closing(2), Closing::default()]).is_blank());
 
     let mut erased = erased_record(&fixture, 0);
     erased.certificate = Some(certify(erased.leaf));
@@ -99,37 +94,34 @@ fn no_member_votes_for_an_unprovable_leaf() {
         (Verdict::Expired, LIFETIME + 29, false),
         (Verdict::Expired, LIFETIME + 30, true),
     ] {
-        let mut run = Run::new(&plan[2].stage, Faults { liar: true, fork: false, mutant: None }, 1);
-        let certificate = Some(plan[0].stage.world.certificate(mail.leaf(verdict, after(time)), &[0, 1, 2]));
+        let mut run = Run::unforked(&plan[2].inputs, None);
+        let certificate = Some(plan[0].inputs.world.certificate(mail.leaf(verdict, after(time)), &[0, 1, 2]));
         let inherited =
             PreviousEpochMailState { certificate, ..PreviousEpochMailState::nothing(Timestamp::EPOCH) };
         run.append(None, &[mail.commands[&Verdict::Released].clone().into()]);
-        for member in &mut run.members[..LIAR] {
+        for member in &mut run.members[..BYZANTINE] {
             member.storage.disk(|disk| disk.epoch.inherited.insert(mail.id, inherited.clone()));
             member.work(run.clock, usize::MAX, None, &mut run.network);
         }
         run.clock += 2_000;
-        run.open(1, 0, &[0, 1, 2], 0.0);
+        run.try_open_round(1, 0, &[0, 1, 2], 0.0);
         assert_eq!(run.logs.last_round(0, &mail.id), VotingRound::new(2));
-        run.members[0].work(run.clock, usize::MAX, None, &mut run.network);
-        assert_eq!(
-            run.members[0].storage.voted_round(&mail.id).unwrap().is_some(),
-            is_valid,
-            "{verdict} at {time}"
-        );
+        run.apply_and_vote(0);
+        let has_voted = run.members[0].storage.voted_round(&mail.id).unwrap().is_some();
+        assert_eq!(has_voted, is_valid, "{verdict} at {time}");
     }
 }
 
 #[test]
 fn no_view_makes_a_certified_expiry_unprovable() {
     let fixture = Fixture::new(0);
-    let before = &fixture.plan(0)[1];
-    let run = Run::new(&before.stage, Faults { liar: true, fork: false, mutant: None }, 1);
+    let epoch = &fixture.plan(0)[1];
+    let run = Run::unforked(&epoch.inputs, None);
     let (files, rebuilder) = (&run.members[0].storage, &run.members[0].rebuilder);
     let choose = |seconds| {
-        let rules = Parameters { grace: Span::from_seconds(seconds), ..*before.trust.view().parameters() };
-        let next = fixture.successor(before, rules, signing_key(30), &mut ChaCha8Rng::seed_from_u64(1));
-        let rules = NextViewRules { trust: &before.trust, files, past: rebuilder, clock: &|| after(0) };
+        let rules = Parameters { grace: Span::from_seconds(seconds), ..*epoch.trust.view().parameters() };
+        let next = fixture.successor(epoch, rules, signing_key(30), &mut ChaCha8Rng::seed_from_u64(1));
+        let rules = NextViewRules { trust: &epoch.trust, files, past: rebuilder, clock: &|| after(0) };
         rules.choose(&next.proposals[0], after(40), Requester::Operator)
     };
     assert!(matches!(choose(31), Err(Error::LongerGrace)));

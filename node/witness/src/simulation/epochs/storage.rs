@@ -68,10 +68,10 @@ pub(crate) struct EpochState {
 }
 
 impl EpochState {
-    pub(in crate::simulation) fn load(files: &EpochFiles, mutant: Option<DisabledSafetyRule>) -> Self {
+    pub(in crate::simulation) fn load(files: &EpochFiles, disabled_rule: Option<DisabledSafetyRule>) -> Self {
         let state = Self::default();
         state.tenure.end_with(files.successor.as_ref(), files.next.as_deref());
-        if files.is_frozen && mutant != Some(DisabledSafetyRule::Freeze) {
+        if files.is_frozen && disabled_rule != Some(DisabledSafetyRule::Freeze) {
             state.tenure.reach(HandoverStage::Frozen);
             state.tenure.freeze_synced();
         }
@@ -79,13 +79,13 @@ impl EpochState {
             state.tenure.reach(HandoverStage::Closed(Arc::clone(claims)));
         }
         if let Some(signed_config) = &files.signed_config {
-            let missing = usize::from(mutant == Some(DisabledSafetyRule::ClaimQuorum));
+            let missing = usize::from(disabled_rule == Some(DisabledSafetyRule::ClaimQuorum));
             state.tenure.begin(signed_config.from, signed_config.trust.view().quorum().q() - missing);
             if signed_config.has_closings() {
                 state.tenure.expect_closings();
             }
             let is_complete =
-                files.revocations.is_some() || mutant == Some(DisabledSafetyRule::RevocationGap);
+                files.revocations.is_some() || disabled_rule == Some(DisabledSafetyRule::RevocationGap);
             state.revocations.set(files.revocations.clone().unwrap_or_default(), is_complete);
         }
         state
@@ -106,7 +106,7 @@ impl NextViewStore for MemberStorage {
     fn successor(&self) -> Result<Option<SignedNextConfig>, Infallible> {
         Ok(self
             .disk(|disk| disk.epoch.successor.clone())
-            .filter(|_| self.mutant() != Some(DisabledSafetyRule::NextView)))
+            .filter(|_| self.disabled_rule() != Some(DisabledSafetyRule::NextView)))
     }
 
     fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Infallible> {

@@ -25,14 +25,14 @@ use crate::messages::advance::{AdvanceReply, AdvanceRequest, MailProgress};
 use crate::records::find_leaf_evidence;
 use crate::signing::engine::Storage as _;
 use crate::signing::round_opening::{CollectedPaxosPromises, assemble};
-use crate::simulation::{LIAR, Run};
+use crate::simulation::{BYZANTINE, Run};
 
-/// What an action of the adversary has brought about.
+/// An effect of the adversary's actions, which the report counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::simulation) enum Effect {
     /// An honest member has promised a round on a Byzantine call.
     RoundInflated,
-    /// And is now ahead of all other honest members.
+    /// That promise has put the member ahead of all other honest ones.
     MemberStaggered,
     /// An honest coordinator has picked a Byzantine opening.
     CoordinatorPreempted,
@@ -66,10 +66,9 @@ pub(in crate::simulation) enum Milestone {
 struct Tactics {
     /// The members that the adversary calls, each from this time on.
     victims: Vec<(usize, u64)>,
-    /// How likely it opens a round, shows a certificate, shows a token, and replies at all.
+    /// The probabilities of opening a round, showing a certificate, showing a token, and replying at all.
     probabilities: [f64; 4],
-    /// Whether its statements claim a round ahead of all others.
-    is_boastful: bool,
+    inflates_rounds: bool,
     /// Whether it shows each member another opening.
     equivocates: bool,
     /// Whether it shows each member all its evidence, and not just one item.
@@ -80,13 +79,13 @@ struct Tactics {
 pub(super) struct MailKnowledge {
     tactics: Tactics,
     evidence: Vec<ClientCommand>,
-    /// The honest members', by round and index.
+    /// The honest members' statements, by round and member.
     statements: BTreeMap<VotingRound, BTreeMap<u16, Signed<RoundChangeStatement>>>,
-    /// Its own leaves.
+    /// The leaves of the adversary's openings.
     leaves: Vec<Leaf>,
     /// By ballot.
     votes: BTreeMap<Digest, BTreeMap<KeyId, Signed<Vote>>>,
-    /// Those that it has made itself.
+    /// The certificates that the adversary has assembled.
     certificates: Vec<QuorumCertificate>,
     /// By the leaf's hash.
     acknowledgements: BTreeMap<Digest, BTreeMap<KeyId, Signed<QuorumCertificateAck>>>,
@@ -112,12 +111,12 @@ impl Run<'_> {
             victims: victims.into_iter().zip(start_times).collect(),
             probabilities: [[0.0, 0.5, 1.0], [0.0, 0.0, 0.2], [0.0, 0.5, 1.0], [0.0, 0.5, 1.0]]
                 .map(|choices| *choices.choose(&mut self.random).unwrap()),
-            is_boastful: self.random.r#gen(),
+            inflates_rounds: self.random.r#gen(),
             equivocates: self.random.gen_bool(0.7),
             shares_evidence: self.random.r#gen(),
         };
         self.knowledge(exchange).tactics = tactics;
-        self.learn(exchange, &MailProgress { evidence, ..MailProgress::default() });
+        self.record_progress(exchange, &MailProgress { evidence, ..MailProgress::default() });
     }
 
     /// From now on the adversary attacks the mail, until all honest members have its proof.
@@ -140,10 +139,10 @@ impl Run<'_> {
         victims.retain(|(_, start_time)| *start_time <= self.clock);
         let victims: Vec<usize> = victims.into_iter().map(|(member, _)| member).collect();
         let last_round = self.openable_round(exchange);
-        let mut delay = self.push_rounds(exchange, &victims);
+        let mut delay = self.advance_rounds(exchange, &victims);
         if self.openable_round(exchange) > last_round {
             // A new round's timers start only with the next call.
-            delay = self.push_rounds(exchange, &victims);
+            delay = self.advance_rounds(exchange, &victims);
         }
         let round = self.openable_round(exchange);
         if let Some(round) =
@@ -167,18 +166,18 @@ impl Run<'_> {
     }
 
     /// Takes these members through a direct round on `command`, and tells nobody else. That takes 10 s or more.
-    pub(in crate::simulation) fn rush_directly(
+    pub(in crate::simulation) fn force_direct_round(
         &mut self,
         victims: &[usize],
         exchange: ExchangeId,
         command: &ClientCommand,
         milestone: Milestone,
     ) {
-        self.learn(exchange, &request(exchange, vec![command.clone()]).progress);
+        self.record_progress(exchange, &request(exchange, vec![command.clone()]).progress);
         let tactics = std::mem::take(&mut self.knowledge(exchange).tactics);
         let old_evidence = std::mem::replace(&mut self.knowledge(exchange).evidence, vec![command.clone()]);
         for _ in 0..4 {
-            self.push_rounds(exchange, victims);
+            self.advance_rounds(exchange, victims);
             if let Some(round) = self.openable_round(exchange) {
                 if milestone == Milestone::Statements {
                     break;
@@ -192,15 +191,15 @@ impl Run<'_> {
                     break;
                 }
             }
-            let Some(delay) = self.push_rounds(exchange, victims) else { break };
+            let Some(delay) = self.advance_rounds(exchange, victims) else { break };
             self.clock += delay;
         }
         self.knowledge(exchange).tactics = tactics;
-        self.learn(exchange, &request(exchange, old_evidence).progress);
+        self.record_progress(exchange, &request(exchange, old_evidence).progress);
     }
 
-    fn learn(&mut self, exchange: ExchangeId, progress: &MailProgress) {
-        let (view, liars) = (&self.stage.world.view, self.liars());
+    fn record_progress(&mut self, exchange: ExchangeId, progress: &MailProgress) {
+        let (view, byzantine_members) = (&self.inputs.world.view, self.byzantine_members());
         let knowledge = self.knowledge(exchange);
         for command in &progress.evidence {
             if !knowledge.evidence.contains(command) {
@@ -209,7 +208,7 @@ impl Run<'_> {
         }
         for statement in &progress.statements {
             let (author, _) = view.member_by_key(*statement.signer()).unwrap();
-            if !liars.contains(&author.into()) {
+            if !byzantine_members.contains(&author.into()) {
                 knowledge
                     .statements
                     .entry(statement.payload().round)
@@ -230,14 +229,14 @@ impl Run<'_> {
     }
 
     fn byzantine_call(&mut self, member: usize, request: &AdvanceRequest) -> Option<AdvanceReply> {
-        let reply = self.call(LIAR, member, request).ok().flatten()?;
-        self.learn(request.exchange, &reply.progress);
+        let reply = self.call(BYZANTINE, member, request).ok().flatten()?;
+        self.record_progress(request.exchange, &reply.progress);
         Some(reply)
     }
 
     /// The highest round for which the Byzantine members can complete a quorum of statements.
     fn openable_round(&mut self, exchange: ExchangeId) -> Option<VotingRound> {
-        let needed = self.quorum() - self.liars().len();
+        let needed = self.quorum() - self.byzantine_members().len();
         let mut rounds = self.knowledge(exchange).statements.iter();
         rounds.rfind(|(_, statements)| statements.len() >= needed).map(|(round, _)| *round)
     }
@@ -246,8 +245,8 @@ impl Run<'_> {
         self.members[member].storage.signed(exchange, VotingRound::FIRST).unwrap().promised
     }
 
-    /// Starts the victims' timers, and collects their statements. Returns when the last timer ends.
-    fn push_rounds(&mut self, exchange: ExchangeId, victims: &[usize]) -> Option<u64> {
+    /// Starts the victims' timers, and collects their statements. Returns the milliseconds until the last timer ends.
+    fn advance_rounds(&mut self, exchange: ExchangeId, victims: &[usize]) -> Option<u64> {
         let (round, mut delay) = (self.openable_round(exchange), None);
         let MailKnowledge { tactics, evidence, statements, .. } = self.knowledge(exchange);
         let (tactics, mut evidence) = (tactics.clone(), evidence.clone());
@@ -256,10 +255,12 @@ impl Run<'_> {
             round.iter().flat_map(|round| statements[round].values().cloned()).collect();
         let top_round = statements.keys().last().copied().unwrap_or(first_round());
         let claimed_round =
-            if tactics.is_boastful { VotingRound::new(top_round.get().saturating_add(3)) } else { round };
+            if tactics.inflates_rounds { VotingRound::new(top_round.get().saturating_add(3)) } else { round };
         if let Some(round) = claimed_round {
-            shown_statements
-                .extend(self.liars().map(|liar| self.statement_of(liar, exchange, round, |_| {})));
+            shown_statements.extend(
+                self.byzantine_members()
+                    .map(|member| self.byzantine_statement(member, exchange, round, |_| {})),
+            );
         }
         for (position, victim) in victims.iter().enumerate().filter(|_| !evidence.is_empty()) {
             let single_item = vec![evidence[position % evidence.len()].clone()];
@@ -271,23 +272,23 @@ impl Run<'_> {
             delay =
                 delay.max(reply.and_then(|reply| reply.remaining_time).map(|time| time.as_millis() as u64));
             let promise = self.promised_round(*victim, &exchange);
-            let leaders =
+            let members_ahead =
                 self.honest().into_iter().filter(|other| self.promised_round(*other, &exchange) >= promise);
-            let is_alone = leaders.count() == 1;
+            let is_alone = members_ahead.count() == 1;
             self.direct.report.count(Effect::RoundInflated, promise > old_promise);
             self.direct.report.count(Effect::MemberStaggered, promise > old_promise && is_alone);
         }
         delay
     }
 
-    fn statement_of(
+    fn byzantine_statement(
         &self,
-        liar: usize,
+        byzantine: usize,
         exchange: ExchangeId,
         round: VotingRound,
         change: impl FnOnce(&mut RoundChangeStatement),
     ) -> Signed<RoundChangeStatement> {
-        let (view, clock) = (&self.stage.world.view, self.time());
+        let (view, clock) = (&self.inputs.world.view, self.time());
         let (cluster, epoch) = (view.cluster(), view.epoch());
         let mut statement = RoundChangeStatement {
             cluster,
@@ -300,13 +301,13 @@ impl Run<'_> {
             number: 1,
         };
         change(&mut statement);
-        self.stage.world.sign(liar, statement)
+        self.inputs.world.sign(byzantine, statement)
     }
 
     /// A statement with any clock, a receipt of any time, and perhaps a hidden certificate.
     fn false_statement(
         &mut self,
-        liar: usize,
+        byzantine: usize,
         exchange: ExchangeId,
         round: VotingRound,
     ) -> Signed<RoundChangeStatement> {
@@ -321,7 +322,7 @@ impl Run<'_> {
         let receipt = *[None, last_moment, last_moment, Some(any_time)].choose(&mut self.random).unwrap();
         let mut certificates = self.hidden_certificates(exchange);
         certificates.retain(|certificate| certificate.leaf().round < round && self.random.r#gen());
-        self.statement_of(liar, exchange, round, |statement| {
+        self.byzantine_statement(byzantine, exchange, round, |statement| {
             (statement.clock, statement.receipt, statement.certificate) =
                 (clock, receipt, certificates.pop());
         })
@@ -334,17 +335,17 @@ impl Run<'_> {
         round: VotingRound,
         verdict: Option<Verdict>,
     ) -> Option<(NewRoundJustification, Leaf)> {
-        let (world, needed) = (&self.stage.world, self.quorum() - self.liars().len());
+        let (world, needed) = (&self.inputs.world, self.quorum() - self.byzantine_members().len());
         let mut statements: Vec<_> =
             self.knowledge(exchange).statements.get(&round)?.clone().into_iter().collect();
         statements.shuffle(&mut self.random);
         statements.truncate(needed);
-        for liar in self.liars() {
+        for byzantine in self.byzantine_members() {
             let statement = match verdict {
-                Some(_) => self.statement_of(liar, exchange, round, |_| {}),
-                None => self.false_statement(liar, exchange, round),
+                Some(_) => self.byzantine_statement(byzantine, exchange, round, |_| {}),
+                None => self.false_statement(byzantine, exchange, round),
             };
-            statements.push((liar as u16, statement));
+            statements.push((byzantine as u16, statement));
         }
         let mut evidence = self.knowledge(exchange).evidence.clone();
         evidence.shuffle(&mut self.random);
@@ -354,10 +355,10 @@ impl Run<'_> {
         let (last_round, now) = (VotingRound::new(round.get() - 1)?, Timestamp::MAX);
         let (opening, leaf) =
             assemble(FeatureLevel::NEWEST, &world.view, exchange, last_round, &promises, now)?;
-        for liar in self.liars() {
-            let vote = world.sign(liar, rules::vote(&world.view, leaf.hash(), 1));
-            self.network.record_direct_vote(liar, &vote, leaf);
-            self.learn(exchange, &MailProgress { votes: vec![vote], ..MailProgress::default() });
+        for byzantine in self.byzantine_members() {
+            let vote = world.sign(byzantine, rules::vote(&world.view, leaf.hash(), 1));
+            self.network.record_direct_vote(byzantine, &vote, leaf);
+            self.record_progress(exchange, &MailProgress { votes: vec![vote], ..MailProgress::default() });
         }
         self.knowledge(exchange).leaves.push(leaf);
         Some((opening, leaf))
@@ -392,14 +393,14 @@ impl Run<'_> {
             let mut request = request(exchange, vec![expiry]);
             (request.progress.opening, request.progress.votes) = (Some(opening), self.votes_for(&leaf));
             let vote_of = |run: &Self| run.members[victim].storage.signed(&exchange, round).unwrap().voted;
-            let was_free = vote_of(self).is_none();
+            let had_not_voted = vote_of(self).is_none();
             let is_answered = self.byzantine_call(victim, &request).is_some();
-            let has_voted = was_free && vote_of(self).is_some();
+            let has_voted = had_not_voted && vote_of(self).is_some();
             let is_postdated = leaf.time > self.members[victim].now(self.clock).clock.plus(self.skew());
-            let is_asked =
-                is_answered && was_free && (victim == coordinator || self.is_byzantine(coordinator));
+            let could_vote =
+                is_answered && had_not_voted && (victim == coordinator || self.is_byzantine(coordinator));
             self.direct.report.count(Effect::CoordinatorPreempted, has_voted && victim == coordinator);
-            self.direct.report.count(Effect::PostdatedLeafRefused, is_asked && is_postdated && !has_voted);
+            self.direct.report.count(Effect::PostdatedLeafRefused, could_vote && is_postdated && !has_voted);
             voted_leaves.extend(has_voted.then_some(leaf));
         }
         self.direct.report.count(Effect::VotesSplit, voted_leaves.windows(2).any(|pair| pair[0] != pair[1]));
@@ -420,9 +421,11 @@ impl Run<'_> {
     pub(super) fn show_certificate(&mut self, certificate: &QuorumCertificate, victims: &[usize]) {
         let (leaf, exchange) = (*certificate.leaf(), certificate.leaf().exchange);
         let had_token = self.token(&exchange).is_some();
-        let acknowledgements =
-            self.liars().map(|liar| self.stage.world.acknowledgement(liar, &leaf, |_| {})).collect();
-        self.learn(exchange, &MailProgress { acknowledgements, ..MailProgress::default() });
+        let acknowledgements = self
+            .byzantine_members()
+            .map(|member| self.inputs.world.acknowledgement(member, &leaf, |_| {}))
+            .collect();
+        self.record_progress(exchange, &MailProgress { acknowledgements, ..MailProgress::default() });
         for victim in victims.repeat(2) {
             let knowledge = self.knowledge(exchange);
             let mut request =
@@ -437,7 +440,7 @@ impl Run<'_> {
 
     /// Shows one member the token, without a certificate.
     pub(super) fn show_token(&mut self, exchange: ExchangeId, verdict: Verdict, victim: usize) {
-        let world = &self.stage.world;
+        let world = &self.inputs.world;
         if self.members[victim].storage.token(&exchange, verdict).unwrap().is_some() {
             return;
         }

@@ -19,11 +19,11 @@ impl Run<'_> {
     /// `None` lets the call time out.
     pub(in crate::simulation::direct) fn false_reply(
         &mut self,
-        liar: usize,
+        byzantine: usize,
         request: &AdvanceRequest,
     ) -> Option<AdvanceReply> {
-        let (exchange, world) = (request.exchange, &self.stage.world);
-        self.learn(exchange, &request.progress);
+        let (exchange, world) = (request.exchange, &self.inputs.world);
+        self.record_progress(exchange, &request.progress);
         let [.., reply_probability] = self.knowledge(exchange).tactics.probabilities;
         if !self.random.gen_bool(reply_probability) {
             return None;
@@ -46,25 +46,26 @@ impl Run<'_> {
             reply.progress.evidence.push(command);
         }
         if let Some(round) = self.knowledge(exchange).statements.keys().last().copied() {
-            let lead = if self.random.gen_bool(0.02) { self.random.gen_range(1..u32::MAX) } else { 0 };
-            let stated_round = VotingRound::new(round.get().saturating_add(lead)).unwrap();
-            let statement = self.false_statement(liar, exchange, stated_round);
+            let rounds_ahead =
+                if self.random.gen_bool(0.02) { self.random.gen_range(1..u32::MAX) } else { 0 };
+            let stated_round = VotingRound::new(round.get().saturating_add(rounds_ahead)).unwrap();
+            let statement = self.false_statement(byzantine, exchange, stated_round);
             self.direct
                 .report
                 .count(Effect::HiddenCertificateStated, statement.payload().certificate.is_some());
             reply.progress.statements.push(statement);
             let is_coordinator =
-                usize::from(rules::coordinator(&exchange, round, self.members.len())) == liar;
+                usize::from(rules::coordinator(&exchange, round, self.members.len())) == byzantine;
             if is_coordinator && let Some((opening, leaf)) = self.false_opening(exchange, round, None) {
                 // Some honest members get another opening first.
                 self.propose(exchange, round, &self.honest()[..1], None, false);
-                reply.progress.votes.push(world.sign(liar, rules::vote(&world.view, leaf.hash(), 1)));
+                reply.progress.votes.push(world.sign(byzantine, rules::vote(&world.view, leaf.hash(), 1)));
                 reply.progress.opening = Some(opening);
             }
         }
         if let Some(certificate) = &request.progress.certificate {
             let message = Message::released(world.view.cluster(), ExchangeId::new([0; 32]));
-            reply.share = Some((certificate.leaf().verdict, world.shares[liar].sign(&message)));
+            reply.share = Some((certificate.leaf().verdict, world.shares[byzantine].sign(&message)));
             self.direct.report.count(Effect::InvalidShareSent, true);
         }
         match self.random.gen_range(0..20) {
@@ -72,7 +73,7 @@ impl Run<'_> {
             1 => {
                 reply.progress.votes = vec![Signed::sign(
                     *world.vote(0, 0, |_| {}).payload(),
-                    world.key(liar),
+                    world.key(byzantine),
                     &world.identities[0],
                 )]
             }
