@@ -196,7 +196,10 @@ mod tests {
 
     async fn call(connection: Connection) {
         let mut client = HealthClient::new(connection);
-        timeout(HANG_TIMEOUT, client.check(HealthCheckRequest::default())).await.unwrap().unwrap();
+        timeout(HANG_TIMEOUT, client.check(HealthCheckRequest::default()))
+            .await
+            .expect("the health check ends")
+            .unwrap();
     }
 
     #[tokio::test]
@@ -206,7 +209,7 @@ mod tests {
         let (connection, _redials) = connect(first, later);
         let replaced = connection.wait_until_replaced();
         let first_call = tokio::spawn(call(connection.clone()));
-        timeout(HANG_TIMEOUT, replaced).await.unwrap();
+        timeout(HANG_TIMEOUT, replaced).await.expect("the connection is replaced");
         call(connection).await;
         assert!(!first_call.is_finished());
         serve(silent_port);
@@ -222,7 +225,7 @@ mod tests {
         let started_at = Instant::now();
         tokio::spawn(join_all((0..20).map(|_| call(connection.clone()))));
         for delays in [1, 3, 7, 15, 31] {
-            let dialled_at = timeout(HANG_TIMEOUT, redials.recv()).await.unwrap().unwrap();
+            let dialled_at = timeout(HANG_TIMEOUT, redials.recv()).await.expect("a redial").unwrap();
             assert!(dialled_at - started_at >= delays * PROBE_DELAY, "{delays}");
         }
         assert!(replaced.now_or_never().is_none());

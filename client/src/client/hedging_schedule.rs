@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(schedule.pick_server(&ORDER, now), None);
         assert_eq!(schedule.next_wake_at(), Some(now + HEDGE));
         assert_eq!(schedule.pick_server(&ORDER, now + HEDGE), Some(3));
-        assert_eq!(schedule.next_wake_at(), None, "two are under way, and that is all");
+        assert_eq!(schedule.next_wake_at(), None, "the limit of two requests is reached");
         assert_eq!(schedule.pick_server(&ORDER, now + 9 * HEDGE), None);
         assert_eq!(schedule.in_flight().collect::<Vec<_>>(), [2, 3]);
         let slow = |now| schedule.in_flight_for(HEDGE, now).collect::<Vec<_>>();
@@ -174,13 +174,13 @@ mod tests {
         assert_eq!(schedule.pick_server(&[0, 1], now + MILLI), Some(1));
         schedule.record_failure(1, now + MILLI, Duration::ZERO, 0.5);
         assert_eq!(schedule.next_wake_at(), Some(now + MILLI + INITIAL_BACKOFF / 2));
-        assert_eq!(schedule.pick_server(&[0, 1], now + INITIAL_BACKOFF), Some(1), "0 has told to wait");
+        assert_eq!(schedule.pick_server(&[0, 1], now + INITIAL_BACKOFF), Some(1), "0 is in backoff");
         schedule.record_failure(1, now + INITIAL_BACKOFF, Duration::ZERO, 1.0);
-        assert_eq!(schedule.next_wake_at(), Some(now + 3 * INITIAL_BACKOFF), "its pause has doubled");
+        assert_eq!(schedule.next_wake_at(), Some(now + 3 * INITIAL_BACKOFF), "the backoff has doubled");
         assert_eq!(
             schedule.pick_server(&[0, 1], now + 2 * Duration::from_secs(1)),
             Some(0),
-            "it was asked less often"
+            "server 0 has had fewer requests"
         );
     }
 

@@ -180,35 +180,35 @@ mod tests {
 
     #[test]
     fn the_last_responder_is_asked_first_and_a_byzantine_server_last() {
-        let mut record =
+        let mut stats =
             ServerStats { preferred_index: 2, health: vec![Health::Healthy; 4], latencies: Vec::new() };
-        assert_eq!(record.preference_order(), [2, 3, 0, 1]);
-        record.set_health(2, Health::Byzantine);
-        record.set_health(3, Health::Failed);
-        assert_eq!(record.preference_order(), [0, 1, 3, 2]);
-        record.set_health(2, Health::Healthy);
-        record.set_health(3, Health::Healthy);
-        assert_eq!(record.preference_order(), [3, 0, 1, 2], "a failure is forgiven, a lie is not");
+        assert_eq!(stats.preference_order(), [2, 3, 0, 1]);
+        stats.set_health(2, Health::Byzantine);
+        stats.set_health(3, Health::Failed);
+        assert_eq!(stats.preference_order(), [0, 1, 3, 2]);
+        stats.set_health(2, Health::Healthy);
+        stats.set_health(3, Health::Healthy);
+        assert_eq!(stats.preference_order(), [3, 0, 1, 2], "a Byzantine server stays last");
     }
 
     #[test]
     fn the_median_latency_is_per_method_and_drops_old_samples() {
-        let mut record = ServerStats { preferred_index: 0, health: Vec::new(), latencies: Vec::new() };
-        assert_eq!(record.median_latency(Method::Redeem), None);
-        let milli = Duration::from_millis;
-        for took in [7, 90, 8] {
-            record.record_latency(Method::Redeem, milli(took));
+        let mut stats = ServerStats { preferred_index: 0, health: Vec::new(), latencies: Vec::new() };
+        assert_eq!(stats.median_latency(Method::Redeem), None);
+        let millis = Duration::from_millis;
+        for latency in [7, 90, 8] {
+            stats.record_latency(Method::Redeem, millis(latency));
         }
-        record.record_latency(Method::Status, milli(1));
+        stats.record_latency(Method::Status, millis(1));
         assert_eq!(
-            record.median_latency(Method::Redeem),
-            Some(milli(8)),
-            "one slow answer is not what is usual"
+            stats.median_latency(Method::Redeem),
+            Some(millis(8)),
+            "an outlier does not move the median"
         );
         for _ in 0..MAX_LATENCY_SAMPLES {
-            record.record_latency(Method::Redeem, milli(200));
+            stats.record_latency(Method::Redeem, millis(200));
         }
-        assert_eq!(record.median_latency(Method::Redeem), Some(milli(200)));
-        assert_eq!(record.latencies[0].1.len(), MAX_LATENCY_SAMPLES);
+        assert_eq!(stats.median_latency(Method::Redeem), Some(millis(200)));
+        assert_eq!(stats.latencies[0].1.len(), MAX_LATENCY_SAMPLES);
     }
 }

@@ -182,10 +182,7 @@ mod tests {
     fn a_rejection_needs_two_of_four_servers() {
         let mut tally = tally();
         assert!(tally.record_response(0, rejected("CLOCK")).is_none());
-        assert!(
-            tally.record_response(0, rejected("CLOCK")).is_none(),
-            "one node is one voice, however often it speaks"
-        );
+        assert!(tally.record_response(0, rejected("CLOCK")).is_none(), "a server counts only once");
         assert!(tally.record_response(1, rejected("LIFETIME")).is_none());
         assert!(matches!(
             tally.record_response(2, rejected("CLOCK")),
@@ -200,7 +197,7 @@ mod tests {
             assert!(tally.record_response(0, rejected(reason)).is_none());
             assert!(
                 tally.record_response(1, rejected(reason)).is_none(),
-                "a liar, and an honest one that is behind"
+                "one may be Byzantine and the other lagging"
             );
             assert!(
                 matches!(tally.record_response(2, rejected(reason)), Some(AgreedResponse::Rejected(..))),
@@ -215,7 +212,7 @@ mod tests {
         assert!(tally.record_response(3, UnverifiableResponse::Undecided).is_none());
         assert!(
             tally.record_response(1, UnverifiableResponse::Undecided).is_none(),
-            "a liar, and an honest one that is behind"
+            "one may be Byzantine and the other lagging"
         );
         assert!(matches!(
             tally.record_response(0, UnverifiableResponse::Undecided),
@@ -240,9 +237,9 @@ mod tests {
     fn a_call_timeout_keeps_a_servers_earlier_response() {
         let mut tally = tally();
         tally.record_response(0, UnverifiableResponse::Undecided);
-        for place in [0, 1] {
+        for index in [0, 1] {
             tally.record_call_timeout(
-                place,
+                index,
                 UnverifiableResponse::Failed(FailureKind::Silent, "silent".into()),
             );
         }
@@ -251,21 +248,21 @@ mod tests {
 
     #[test]
     fn errors_distinguish_unreachable_no_quorum_and_invalid_responses() {
-        let failed = |fault| {
+        let error_for = |fault| {
             let mut tally = tally();
             tally
                 .record_response(0, UnverifiableResponse::Failed(FailureKind::Unreachable, "refused".into()));
             tally.record_response(1, UnverifiableResponse::Failed(fault, "why".into()));
             tally.into_error(&["n1", "n2"])
         };
-        assert!(matches!(failed(FailureKind::Silent), Error::NotReached { .. }));
-        assert!(matches!(failed(FailureKind::Unavailable), Error::NoQuorum { .. }));
-        assert!(matches!(failed(FailureKind::Lied), Error::NotBelieved { .. }));
+        assert!(matches!(error_for(FailureKind::Silent), Error::NotReached { .. }));
+        assert!(matches!(error_for(FailureKind::Unavailable), Error::NoQuorum { .. }));
+        assert!(matches!(error_for(FailureKind::Lied), Error::NotBelieved { .. }));
         let mut tally = tally();
         tally.record_response(2, UnverifiableResponse::Undecided);
         assert!(matches!(tally.into_error(&["n1"]), Error::NotEnough { needed: 3, found: 1, .. }));
         assert_eq!(
-            failed(FailureKind::Silent).to_string(),
+            error_for(FailureKind::Silent).to_string(),
             "no server could be reached: n1: refused; n2: why"
         );
     }

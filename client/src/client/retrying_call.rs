@@ -471,18 +471,17 @@ mod tests {
 
     use super::*;
 
-    /// A status that tells to come back after so many seconds.
-    fn later(seconds: i64) -> Status {
-        // The fields of google.rpc.Status, Any, RetryInfo and Duration, written by hand: tonic-types sends none below
-        // zero.
+    fn retry_status(seconds: i64) -> Status {
+        // google.rpc.Status, Any, RetryInfo and Duration are encoded by hand, because tonic-types sends no negative
+        // delay.
         let field = |tag: u8, bytes: &[u8]| [&[tag, bytes.len() as u8][..], bytes].concat();
-        let (mut number, mut left) = (vec![0x08], seconds as u64);
-        while left >= 0x80 {
-            number.push(left as u8 | 0x80);
-            left >>= 7;
+        let (mut varint, mut rest) = (vec![0x08], seconds as u64);
+        while rest >= 0x80 {
+            varint.push(rest as u8 | 0x80);
+            rest >>= 7;
         }
-        number.push(left as u8);
-        let any = [field(0x0a, RetryInfo::TYPE_URL.as_bytes()), field(0x12, &field(0x0a, &number))].concat();
+        varint.push(rest as u8);
+        let any = [field(0x0a, RetryInfo::TYPE_URL.as_bytes()), field(0x12, &field(0x0a, &varint))].concat();
         Status::with_details(Code::Unavailable, "later", field(0x1a, &any).into())
     }
 
@@ -491,22 +490,22 @@ mod tests {
         for (seconds, expected) in
             [(0, 0), (7, 7), (60, 60), (61, 60), (i64::MAX, 60), (-1, 0), (i64::MIN, 0)]
         {
-            assert_eq!(retry_delay(&later(seconds)), Duration::from_secs(expected), "{seconds}");
+            assert_eq!(retry_delay(&retry_status(seconds)), Duration::from_secs(expected), "{seconds}");
         }
         assert_eq!(retry_delay(&Status::unavailable("no details")), Duration::ZERO);
     }
 
     #[test]
     fn a_servers_message_is_sanitized_and_truncated() {
-        let said = format!("\x1b[2J\u{9b}no\r\n{}", "ä".repeat(1000));
-        for status in [Status::internal(&said), Status::unavailable(&said), Status::invalid_argument(&said)] {
-            let shown = match classify_status(&status) {
+        let text = format!("\x1b[2J\u{9b}no\r\n{}", "ä".repeat(1000));
+        for status in [Status::internal(&text), Status::unavailable(&text), Status::invalid_argument(&text)] {
+            let sanitized = match classify_status(&status) {
                 UnverifiableResponse::Failed(_, message) => message,
                 UnverifiableResponse::Rejected(rejection) => rejection.message,
                 UnverifiableResponse::Undecided => panic!("{status:?}"),
             };
-            assert!(shown.contains("[2Jnoä") && !shown.contains(char::is_control), "{shown:?}");
-            assert!(shown.chars().count() <= MAX_MESSAGE_CHARS + "Internal: ".len(), "{shown:?}");
+            assert!(sanitized.contains("[2Jnoä") && !sanitized.contains(char::is_control), "{sanitized:?}");
+            assert!(sanitized.chars().count() <= MAX_MESSAGE_CHARS + "Internal: ".len(), "{sanitized:?}");
         }
     }
 }

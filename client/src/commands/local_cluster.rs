@@ -229,10 +229,10 @@ mod tests {
         let process = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let reaper = Reaper::of(process.id()).unwrap();
         let mut server = Server { name: member.name.clone(), process, log: PathBuf::new(), _reaper: reaper };
-        let twice = async { (listener.accept().await.unwrap(), listener.accept().await.unwrap()) };
+        let two_connections = async { (listener.accept().await.unwrap(), listener.accept().await.unwrap()) };
         tokio::select! {
             ready = Box::pin(server.wait_until_ready(&member)) => panic!("{ready:?}"),
-            _ = twice => {}
+            _ = two_connections => {}
         }
         server.kill();
     }

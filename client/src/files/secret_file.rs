@@ -289,7 +289,7 @@ mod tests {
             set_permissions(&path, Permissions::from_mode(mode)).unwrap();
             assert!(matches!(read(&path), Err(Error::Mode { mode: found, .. }) if found == mode));
         }
-        // It needs no other mode.
+        // A directory is an I/O error, not a wrong mode.
         set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
         assert!(matches!(read(folder.path()), Err(Error::Io { .. })));
     }
@@ -299,11 +299,11 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
         create(&path, "").unwrap();
-        let wide = |unit: fn(u16) -> [u8; 2]| {
+        let utf16 = |unit: fn(u16) -> [u8; 2]| {
             "\u{FEFF}a\r\nü\r\n".encode_utf16().flat_map(unit).collect::<Vec<u8>>()
         };
-        let narrow = ["a\nü\n", "a\r\nü\r\n", "\u{FEFF}a\rü\r"].map(|text| text.as_bytes().to_vec());
-        for saved in narrow.into_iter().chain([wide(u16::to_le_bytes), wide(u16::to_be_bytes)]) {
+        let utf8 = ["a\nü\n", "a\r\nü\r\n", "\u{FEFF}a\rü\r"].map(|text| text.as_bytes().to_vec());
+        for saved in utf8.into_iter().chain([utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]) {
             fs::write(&path, &saved).unwrap();
             assert_eq!(read(&path).unwrap().as_str(), "a\nü\n", "{saved:?}");
         }
@@ -339,13 +339,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let pipe = folder.path().join("pipe");
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        let (reader, (tell, told)) = (pipe.clone(), channel());
-        thread::spawn(move || tell.send(fs::read(reader)));
+        let (reader, (sender, receiver)) = (pipe.clone(), channel());
+        thread::spawn(move || sender.send(fs::read(reader)));
         // More than a pipe holds.
         let text = "secret".repeat(100_000);
         replace(&pipe, &text).unwrap();
         assert!(fs::metadata(&pipe).unwrap().file_type().is_fifo());
-        assert!(told.recv_timeout(Duration::from_secs(60)).unwrap().unwrap() == text.as_bytes());
+        let received = receiver.recv_timeout(Duration::from_secs(60)).expect("the pipe is read to its end");
+        assert!(received.unwrap() == text.as_bytes());
     }
 
     #[test]
@@ -354,12 +355,12 @@ mod tests {
         let path = folder.path().join("log");
         fs::write(&path, "one, ").unwrap();
         let log = File::open(&path).unwrap();
-        let open = PathBuf::from(format!("/proc/self/fd/{}", log.as_raw_fd()));
-        replace(&open, "two, ").unwrap();
+        let fd_path = PathBuf::from(format!("/proc/self/fd/{}", log.as_raw_fd()));
+        replace(&fd_path, "two, ").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "one, two, ");
         // From now on the link leads to "log (deleted)".
         fs::remove_file(&path).unwrap();
-        replace(&open, "three").unwrap();
+        replace(&fd_path, "three").unwrap();
         assert_eq!(io::read_to_string(log).unwrap(), "one, two, three");
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }

@@ -118,7 +118,7 @@ mod tests {
             ("Anna.Muster@Example.ORG", "Anna.Muster@example.org"),
             ("anna@bücher.example", "anna@xn--bcher-kva.example"),
             ("anna@BÜCHER.example", "anna@xn--bcher-kva.example"),
-            // As macOS writes it: u and a mark.
+            // As macOS writes it: u and a combining diaeresis.
             ("anna@bu\u{308}cher.example", "anna@xn--bcher-kva.example"),
             ("anna@XN--BCHER-KVA.example", "anna@xn--bcher-kva.example"),
             (" Anna Muster <anna@Example.org>\n", "anna@example.org"),

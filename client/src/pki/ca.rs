@@ -397,7 +397,7 @@ mod tests {
         Address::parse(text).unwrap()
     }
 
-    fn ca() -> (tempfile::TempDir, Anchor, Timestamp) {
+    fn init_ca() -> (tempfile::TempDir, Anchor, Timestamp) {
         let (folder, now) = (tempfile::tempdir().unwrap(), crate::now());
         let anchor = Anchor::parse(init(folder.path(), "Test CA", now).unwrap()).unwrap();
         (folder, anchor, now)
@@ -405,7 +405,7 @@ mod tests {
 
     #[test]
     fn an_issued_certificate_verifies_only_for_its_address_and_period() {
-        let (folder, anchor, now) = ca();
+        let (folder, anchor, now) = init_ca();
         let alice = Identity::generate(address("alice@example.org"));
         let request = alice.request_csr().unwrap();
         let certificate = issue(folder.path(), alice.address(), &request, 30, now).unwrap();
@@ -417,7 +417,7 @@ mod tests {
         verify("alice@example.org", now.plus(days_span(30))).unwrap();
         assert!(verify("alice@example.org", now.plus(Span::from_seconds(30 * 86_400 + 1))).is_err());
         assert!(verify("bob@example.org", now).is_err());
-        let (_other, anchor, _) = self::ca();
+        let (_other, anchor, _) = init_ca();
         assert!(chain.verify(&[anchor], "alice@example.org", now).is_err());
     }
 
@@ -428,7 +428,7 @@ mod tests {
         let anchors =
             [Anchor::parse(init_for_domains(folder.path(), "Bound CA", &domains, now).unwrap()).unwrap()];
         let key = SigningKey::generate(&mut OsRng).verifying_key();
-        for (text, is_believed) in [
+        for (text, is_valid) in [
             ("anna@example.org", true),
             ("anna@post.example.net", true),
             ("anna@example.net", false),
@@ -437,13 +437,13 @@ mod tests {
         ] {
             let chain =
                 parse_chain(&issue_for_key(folder.path(), &address(text), &key, 1, now).unwrap()).unwrap();
-            assert_eq!(chain.verify(&anchors, text, now).is_ok(), is_believed, "{text}");
+            assert_eq!(chain.verify(&anchors, text, now).is_ok(), is_valid, "{text}");
         }
     }
 
     #[test]
     fn a_request_for_another_address_is_refused() {
-        let (folder, _, now) = ca();
+        let (folder, _, now) = init_ca();
         let request = Identity::generate(address("alice@example.org")).request_csr().unwrap();
         let refused = issue(folder.path(), &address("bob@example.org"), &request, 30, now);
         assert!(matches!(refused, Err(Error::Address { found, .. }) if found == ["alice@example.org"]));
@@ -451,7 +451,7 @@ mod tests {
 
     #[test]
     fn a_request_that_was_changed_is_refused() {
-        let (folder, _, now) = ca();
+        let (folder, _, now) = init_ca();
         let alice = address("alice@example.org");
         let request = Identity::generate(alice.clone()).request_csr().unwrap();
         let (_, blocks) = pem::parse(&request).unwrap();
@@ -463,7 +463,7 @@ mod tests {
 
     #[test]
     fn a_key_of_another_kind_is_refused() {
-        let (folder, _, now) = ca();
+        let (folder, _, now) = init_ca();
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let request = CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
         let refused = issue(folder.path(), &address("alice@example.org"), &request, 30, now);
@@ -472,18 +472,18 @@ mod tests {
 
     #[test]
     fn nothing_outlives_the_ca_and_a_second_ca_does_not_replace_the_first() {
-        let (folder, anchor, now) = ca();
+        let (folder, anchor, now) = init_ca();
         let key = SigningKey::generate(&mut OsRng).verifying_key();
-        let asked =
+        let result =
             issue_for_key(folder.path(), &address("alice@example.org"), &key, CA_VALIDITY_DAYS + 1, now);
-        assert!(matches!(asked, Err(Error::Days { not_after, .. }) if not_after == anchor.not_after()));
+        assert!(matches!(result, Err(Error::Days { not_after, .. }) if not_after == anchor.not_after()));
         assert!(matches!(init(folder.path(), "Test CA", now), Err(Error::Exists { .. })));
         assert!(issue_for_key(folder.path(), &address("alice@example.org"), &key, 1, now).is_ok());
     }
 
     #[test]
     fn a_ca_whose_key_is_kept_elsewhere_keeps_its_certificate() {
-        let (folder, _, now) = ca();
+        let (folder, _, now) = init_ca();
         let (certificate, key) = (folder.path().join(CERTIFICATE), folder.path().join(KEY));
         let before = fs::read(&certificate).unwrap();
         fs::remove_file(&key).unwrap();

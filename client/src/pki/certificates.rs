@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn revocation_lists_are_read_as_people_save_them() {
-        // Longer than any that counts: whoever reads it is to say so.
+        // The list is larger than a cluster accepts. Reading it must succeed, so that the caller can report that.
         let value = |tag: u8, content: &[u8]| {
             let length = u32::try_from(content.len()).unwrap().to_be_bytes();
             [&[tag, 0x84][..], &length, content].concat()

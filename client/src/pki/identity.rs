@@ -369,11 +369,10 @@ mod tests {
         Identity::generate(Address::parse(address).unwrap())
     }
 
-    /// A certificate for `who`.
-    fn certificate(who: &Identity) -> String {
+    fn issue_certificate(subject: &Identity) -> String {
         let (folder, now) = (tempfile::tempdir().unwrap(), crate::now());
         ca::init(folder.path(), "Test CA", now).unwrap();
-        ca::issue_for_key(folder.path(), who.address(), &who.verifying_key(), 30, now).unwrap()
+        ca::issue_for_key(folder.path(), subject.address(), &subject.verifying_key(), 30, now).unwrap()
     }
 
     #[test]
@@ -397,19 +396,19 @@ mod tests {
         let mut alice = identity("alice@example.org");
         alice.create(&path).unwrap();
         assert!(Identity::load(&path).unwrap().chain().is_err());
-        alice.install(&certificate(&alice), crate::now()).unwrap();
+        alice.install(&issue_certificate(&alice), crate::now()).unwrap();
         alice.save(&path).unwrap();
-        let read = Identity::load(&path).unwrap();
-        assert_eq!((read.address(), read.key_id()), (alice.address(), alice.key_id()));
-        assert!(read.sealing_key().to_bytes() == alice.sealing_key().to_bytes());
-        assert_eq!(read.chain().unwrap().certificates(), alice.chain().unwrap().certificates());
+        let loaded = Identity::load(&path).unwrap();
+        assert_eq!((loaded.address(), loaded.key_id()), (alice.address(), alice.key_id()));
+        assert!(loaded.sealing_key().to_bytes() == alice.sealing_key().to_bytes());
+        assert_eq!(loaded.chain().unwrap().certificates(), alice.chain().unwrap().certificates());
     }
 
     #[test]
     fn a_certificate_for_another_key_or_address_is_rejected() {
         let (mut alice, bob) = (identity("alice@example.org"), identity("bob@example.org"));
         let (expected, found) = (alice.key_id(), bob.key_id());
-        let refused = alice.install(&certificate(&bob), crate::now());
+        let refused = alice.install(&issue_certificate(&bob), crate::now());
         assert!(
             matches!(refused, Err(Error::ForeignKey { expected: e, found: f }) if (e, f) == (expected, found))
         );
@@ -424,7 +423,7 @@ mod tests {
     #[test]
     fn a_card_is_signed_and_read_back() {
         let mut alice = identity("alice@example.org");
-        alice.install(&certificate(&alice), crate::now()).unwrap();
+        alice.install(&issue_certificate(&alice), crate::now()).unwrap();
         let card = Card::parse(&alice.card(crate::now()).unwrap()).unwrap();
         assert_eq!((card.address(), card.key_id()), (alice.address(), alice.key_id()));
         assert_eq!(card.sealing_key(), alice.sealing_key().public());

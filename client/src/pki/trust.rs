@@ -119,17 +119,17 @@ mod tests {
         let trust = |name: &str| {
             let vector = vectors.iter().find(|vector| vector["name"] == name).unwrap();
             let digits = vector["trust"].as_str().unwrap();
-            let byte = |place| u8::from_str_radix(&digits[place..place + 2], 16).unwrap();
+            let byte = |offset| u8::from_str_radix(&digits[offset..offset + 2], 16).unwrap();
             Trust::parse(&(0..digits.len()).step_by(2).map(byte).collect::<Vec<_>>()).unwrap()
         };
         let folder = tempfile::tempdir().unwrap();
         let epoch = |name: &str| newest(folder.path(), trust(name)).view().epoch();
-        assert_eq!(epoch("genesis"), 0, "nothing is kept");
+        assert_eq!(epoch("genesis"), 0, "the cache is empty");
         keep(folder.path(), &trust("two-views")).unwrap();
         assert_eq!(["genesis", "two-views", "three-views"].map(epoch), [1, 1, 2]);
         std::fs::write(kept(folder.path(), &trust("genesis")), "damaged").unwrap();
         assert_eq!(epoch("genesis"), 0);
-        let gone = keep(&folder.path().join("gone"), &trust("genesis")).unwrap_err();
-        assert!(gone.to_string().contains("gone"), "{gone}");
+        let error = keep(&folder.path().join("gone"), &trust("genesis")).unwrap_err();
+        assert!(error.to_string().contains("gone"), "{error}");
     }
 }

@@ -161,12 +161,12 @@ fn classify_offsets(offsets: &mut [i64], max_faulty: usize, tolerance: Span) -> 
 mod tests {
     use super::*;
 
-    const MOST: Span = Span::from_seconds(10);
+    const TOLERANCE: Span = Span::from_seconds(10);
 
     #[test]
     fn one_lying_node_moves_no_clock() {
         let hour = 3_600_000;
-        for (mut answers, expected) in [
+        for (mut offsets, expected) in [
             (vec![], ClockSkew::Unknown),
             (vec![0], ClockSkew::Unknown),
             (vec![hour], ClockSkew::Unknown),
@@ -177,16 +177,16 @@ mod tests {
             (vec![-hour, -9 * hour], ClockSkew::Slow(Span::from_seconds(3600))),
             (vec![i64::MIN, i64::MAX], ClockSkew::Unknown),
         ] {
-            assert_eq!(classify_offsets(&mut answers, 1, MOST), expected, "{answers:?}");
+            assert_eq!(classify_offsets(&mut offsets, 1, TOLERANCE), expected, "{offsets:?}");
         }
     }
 
     #[test]
     fn offsets_are_displayed_in_suitable_units() {
-        let said = |seconds| ClockSkew::Fast(Span::from_seconds(seconds)).to_string();
-        assert_eq!(said(60), "this machine's clock is 60 seconds fast");
-        assert_eq!(said(3600), "this machine's clock is 60 minutes fast");
-        assert_eq!(said(7200), "this machine's clock is 2 hours fast");
-        assert_eq!(said(400 * 86_400), "this machine's clock is 400 days fast");
+        let message = |seconds| ClockSkew::Fast(Span::from_seconds(seconds)).to_string();
+        assert_eq!(message(60), "this machine's clock is 60 seconds fast");
+        assert_eq!(message(3600), "this machine's clock is 60 minutes fast");
+        assert_eq!(message(7200), "this machine's clock is 2 hours fast");
+        assert_eq!(message(400 * 86_400), "this machine's clock is 400 days fast");
     }
 }

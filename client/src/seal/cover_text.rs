@@ -152,7 +152,7 @@ mod tests {
 
     const SEALED: &[u8] = b"FPSEAL1\nsealed bytes";
 
-    fn packed(wording: &CoverText) -> Vec<u8> {
+    fn cover_mail(cover_text: &CoverText) -> Vec<u8> {
         let cover = CoverMail {
             from: &Address::parse("o'neil&co@example.org").unwrap(),
             to: &Address::parse("ben@example.net").unwrap(),
@@ -163,12 +163,11 @@ mod tests {
             date: Timestamp::from_seconds(1_795_391_999).unwrap(),
         };
         let mut mail = Vec::new();
-        wording.pack(&cover, SEALED, &mut mail).unwrap();
+        cover_text.pack(&cover, SEALED, &mut mail).unwrap();
         mail
     }
 
-    /// Subject, text and HTML, as a mail program reads them.
-    fn read(mail: &[u8]) -> [String; 3] {
+    fn subject_text_and_html(mail: &[u8]) -> [String; 3] {
         let parsed = MessageParser::new().parse(mail).unwrap();
         assert_eq!(parsed.attachment(0).unwrap().contents(), SEALED);
         let subject = parsed.subject().unwrap().to_owned();
@@ -178,36 +177,37 @@ mod tests {
     #[test]
     fn every_cover_text_has_deadline_and_exchange_id() {
         let exchange = ExchangeId::new([7; 32]).to_string();
-        let silent = CoverText::new("簡易書留", "開封するには受領書に署名してください。");
-        let full =
+        let without_placeholders = CoverText::new("簡易書留", "開封するには受領書に署名してください。");
+        let with_placeholders =
             CoverText::new("Von {from}", "Grüße! Bis {expires}, Vorgang {exchange}. {anderes} bleibt.");
-        let document = silent.clone().html("<html><body><h1>書留</h1></BODY></html>");
-        for wording in [silent, full, document] {
-            let [subject, text, html] = read(&packed(&wording));
+        let with_html = without_placeholders.clone().html("<html><body><h1>書留</h1></BODY></html>");
+        for cover_text in [without_placeholders, with_placeholders, with_html] {
+            let [subject, text, html] = subject_text_and_html(&cover_mail(&cover_text));
             assert!(!subject.contains('{'), "{subject}");
-            for shown in [&text, &html] {
-                assert!(shown.contains("2026-11-23 23:59:59 UTC") && shown.contains(&exchange), "{shown}");
+            for body in [&text, &html] {
+                assert!(body.contains("2026-11-23 23:59:59 UTC") && body.contains(&exchange), "{body}");
             }
             assert!(html.find(&exchange) < html.to_lowercase().find("</body>"), "{html}");
         }
-        let [_, text, _] = read(&packed(&CoverText::new("x", "{anderes} {expires} {exchange}")));
+        let [_, text, _] =
+            subject_text_and_html(&cover_mail(&CoverText::new("x", "{anderes} {expires} {exchange}")));
         assert!(text.starts_with("{anderes} 2026"), "{text}");
     }
 
     #[test]
     fn a_cover_text_cannot_inject_a_header() {
-        let wording = CoverText::new("Post\r\nBcc: all@example.org\r\n\r\nbody", "<script> & {from}");
-        let mail = packed(&wording);
+        let cover_text = CoverText::new("Post\r\nBcc: all@example.org\r\n\r\nbody", "<script> & {from}");
+        let mail = cover_mail(&cover_text);
         let parsed = MessageParser::new().parse(&mail).unwrap();
         assert!(parsed.bcc().is_none());
-        let [_, text, html] = read(&mail);
+        let [_, text, html] = subject_text_and_html(&mail);
         assert!(text.contains("<script> & o'neil&co@example.org"), "{text}");
         assert!(html.contains("&lt;script&gt; &amp; o&#39;neil&amp;co@example.org"), "{html}");
     }
 
     #[test]
     fn the_sealed_part_is_found_again() {
-        let mail = packed(&CoverText::new("Einschreiben", "Öffnen Sie es."));
+        let mail = cover_mail(&CoverText::new("Einschreiben", "Öffnen Sie es."));
         let mut found = Vec::new();
         mail::find(mail.as_slice(), &mut found).unwrap();
         assert_eq!(found, SEALED);

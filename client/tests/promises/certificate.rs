@@ -1,6 +1,5 @@
 //! Tests the PDF delivery certificate: its text, its embedded files, and how `fairpost verify` treats it after it has
 //! been mailed, printed or saved again.
-#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::fs;
 use std::io::{Cursor, Write as _};
@@ -21,28 +20,29 @@ use lopdf::{
     Stream, dictionary,
 };
 
-/// What a test says that misses one of its programs.
-const POPPLER: &str = "this needs poppler-utils, which tools/setup installs";
+use crate::workdir::fairpost_command;
+
+const NO_POPPLER: &str = "this needs poppler-utils, which tools/setup installs";
 
 const VERDICTS: [Verdict; 4] = [Verdict::Released, Verdict::Refused, Verdict::Expired, Verdict::Withdrawn];
 
-/// A sealed mail with a proof of what became of it.
-struct Case {
+/// A sealed mail with a proof of its verdict.
+struct DecidedMail {
     world: Arc<World>,
     sealed: Vec<u8>,
     proof: Proof,
 }
 
-impl Case {
+impl DecidedMail {
     fn new(verdict: Verdict) -> Self {
-        Self::under(Protocol::Cmp2, verdict)
+        Self::with_protocol(Protocol::Cmp2, verdict)
     }
 
-    fn under(protocol: Protocol, verdict: Verdict) -> Self {
+    fn with_protocol(protocol: Protocol, verdict: Verdict) -> Self {
         let world = World::new();
         let (_, sealed) = world.seal(protocol);
-        let mail = SealedMail::read(sealed.as_slice()).unwrap();
-        let proof = world.proof(&mail, verdict, Claim::Verdict);
+        let parsed = SealedMail::read(sealed.as_slice()).unwrap();
+        let proof = world.proof(&parsed, verdict, Claim::Verdict);
         Self { world, sealed, proof }
     }
 
@@ -54,7 +54,7 @@ impl Case {
         self.certificate().write_with_mail(Cursor::new(&self.sealed)).unwrap()
     }
 
-    /// Writes certificate, proof and sealed part, and gives their folder.
+    /// Writes the delivery certificate, the proof and the sealed part, and returns their directory.
     fn write_files(&self, pdf: &[u8]) -> PathBuf {
         let folder = self.world.write_files();
         fs::write(folder.join("certificate.pdf"), pdf).unwrap();
@@ -64,21 +64,14 @@ impl Case {
     }
 
     fn run(&self, line: &str) -> Output {
-        let child = Command::new(env!("CARGO_BIN_EXE_fairpost"))
-            .args(line.split_whitespace())
-            .current_dir(self.world.folder.path())
-            .env_clear()
-            .envs(crate::fake_clock::variables())
-            .stdin(Stdio::null())
-            .output();
-        child.unwrap()
+        fairpost_command(self.world.folder.path(), line).stdin(Stdio::null()).output().unwrap()
     }
 
-    /// Judges this PDF, and says what is wrong with it.
-    fn judge(&self, pdf: &[u8]) -> (Option<i32>, String) {
+    /// Runs `fairpost verify` on `pdf`, and returns the exit code and standard error.
+    fn verify(&self, pdf: &[u8]) -> (Option<i32>, String) {
         fs::write(self.world.folder.path().join("certificate.pdf"), pdf).unwrap();
-        let judged = self.run("verify --cluster cluster.trust certificate.pdf");
-        (judged.status.code(), String::from_utf8(judged.stderr).unwrap())
+        let output = self.run("verify --cluster cluster.trust certificate.pdf");
+        (output.status.code(), String::from_utf8(output.stderr).unwrap())
     }
 
     fn contents(&self) -> Contents {
@@ -86,25 +79,25 @@ impl Case {
     }
 }
 
-/// The words on the page, without the places where lines end.
-fn words(pdf: &[u8]) -> String {
+/// The PDF's text, with whitespace collapsed.
+fn page_text(pdf: &[u8]) -> String {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(pdf).unwrap();
-    let text = Command::new("pdftotext").arg("-raw").arg(file.path()).arg("-").output().expect(POPPLER);
+    let text = Command::new("pdftotext").arg("-raw").arg(file.path()).arg("-").output().expect(NO_POPPLER);
     let text = String::from_utf8(text.stdout).unwrap();
     assert!(text.matches('\u{C}').count() <= 2, "at most one sheet: {text}");
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// The same PDF as one is that was printed to a file.
-fn printed(pdf: &[u8]) -> Vec<u8> {
+/// Removes the embedded files, as printing to a file does.
+fn printed_to_file(pdf: &[u8]) -> Vec<u8> {
     let mut document = Document::load_mem(pdf).unwrap();
     let catalog = document.catalog_mut().unwrap();
     for name in ["Names", "AF"] {
         catalog.remove(name.as_bytes());
     }
     document.prune_objects();
-    document.bytes()
+    document.into_bytes()
 }
 
 #[test]
@@ -120,35 +113,36 @@ fn the_page_says_what_was_proved() {
         (Verdict::Withdrawn, ["Withdrawn", "Zurückgezogen", "Ritirata"]),
     ];
     for (verdict, headings) in headings {
-        let case = Case::new(verdict);
+        let mail = DecidedMail::new(verdict);
         for (language, heading) in Language::ALL.iter().zip(headings) {
-            let pdf = case.certificate().language(*language).write().unwrap();
-            let page = words(&pdf);
-            let signed = matches!(verdict, Verdict::Released | Verdict::Refused);
-            // Of who certified the recipient, only what the recipient signed can tell.
-            assert_eq!(page.matches("Test CA").count(), if signed { 3 } else { 2 }, "{page}");
+            let pdf = mail.certificate().language(*language).write().unwrap();
+            let page = page_text(&pdf);
+            let recipient_has_signed = matches!(verdict, Verdict::Released | Verdict::Refused);
+            // The recipient's CA is known only from a message that the recipient has signed.
+            assert_eq!(page.matches("Test CA").count(), if recipient_has_signed { 3 } else { 2 }, "{page}");
             for expected in
                 [heading, "sender@example.org", "recipient@example.org", "n1, n2, n3", "fairpost verify"]
             {
                 assert!(page.contains(expected), "{expected} is missing: {page}");
             }
-            let unbroken = page.replace(' ', "");
-            let exchange = case.proof.certificate.leaf().exchange.to_string();
+            let without_spaces = page.replace(' ', "");
+            let exchange = mail.proof.certificate.leaf().exchange.to_string();
             assert!(
-                unbroken.contains(&exchange) && unbroken.contains(&case.world.trust.cluster().to_string())
+                without_spaces.contains(&exchange)
+                    && without_spaces.contains(&mail.world.trust.cluster().to_string())
             );
             assert!(!page.contains("Grüße"), "{page}");
         }
     }
-    let case = Case::new(Verdict::Released);
-    let page = words(&case.certificate().subject("Kündigung zum 31. März").write().unwrap());
+    let mail = DecidedMail::new(Verdict::Released);
+    let page = page_text(&mail.certificate().subject("Kündigung zum 31. März").write().unwrap());
     assert!(page.contains("(as the sender states it; not proved) Kündigung zum 31. März"), "{page}");
 }
 
 #[test]
 #[ignore = "needs Poppler"]
 fn any_subject_fits_on_the_page() {
-    let case = Case::new(Verdict::Expired);
+    let mail = DecidedMail::new(Verdict::Expired);
     let all: Vec<char> = (0..=0xFFFF).filter_map(char::from_u32).collect();
     let mut subjects: Vec<String> = all.chunks(400).map(|chunk| chunk.iter().collect()).collect();
     subjects.extend([
@@ -160,25 +154,25 @@ fn any_subject_fits_on_the_page() {
         "\u{202E}gnp.exe\u{0}\u{FEFF}\u{FFFE}\u{E000}".to_owned(),
     ]);
     for subject in subjects {
-        let pdf = case.certificate().subject(&subject).write();
+        let pdf = mail.certificate().subject(&subject).write();
         assert!(pdf.is_ok(), "{subject:?}: {pdf:?}");
     }
 }
 
 #[test]
 fn the_same_proof_makes_the_same_file() {
-    let case = Case::new(Verdict::Released);
-    assert!(case.pdf() == case.pdf());
+    let mail = DecidedMail::new(Verdict::Released);
+    assert!(mail.pdf() == mail.pdf());
 }
 
 #[test]
 fn invalid_proofs_get_no_certificate() {
-    let (case, other) = (Case::new(Verdict::Released), Case::new(Verdict::Released));
-    assert!(Certificate::new(&case.proof, &other.world.trust).write().is_err());
-    assert!(case.certificate().write_with_mail(Cursor::new(&other.sealed)).is_err());
-    let fraud = Proof { claim: Claim::Fraud, ..case.proof.clone() };
+    let (mail, other) = (DecidedMail::new(Verdict::Released), DecidedMail::new(Verdict::Released));
+    assert!(Certificate::new(&mail.proof, &other.world.trust).write().is_err());
+    assert!(mail.certificate().write_with_mail(Cursor::new(&other.sealed)).is_err());
+    let fraud = Proof { claim: Claim::Fraud, ..mail.proof.clone() };
     assert!(matches!(
-        Certificate::new(&fraud, &case.world.trust).write(),
+        Certificate::new(&fraud, &mail.world.trust).write(),
         Err(delivery_certificate::Error::Fraud)
     ));
 }
@@ -186,44 +180,45 @@ fn invalid_proofs_get_no_certificate() {
 #[test]
 #[ignore = "needs Poppler"]
 fn pdfdetach_takes_the_files_out() {
-    let case = Case::new(Verdict::Released);
-    let folder = case.write_files(&case.pdf());
+    let mail = DecidedMail::new(Verdict::Released);
+    let folder = mail.write_files(&mail.pdf());
     let detached = Command::new("pdfdetach")
         .args(["-saveall", "certificate.pdf"])
         .current_dir(&folder)
         .status()
-        .expect(POPPLER);
+        .expect(NO_POPPLER);
     assert!(detached.success());
-    assert!(fs::read(folder.join("proof.cbor")).unwrap() == case.proof.to_bytes());
-    assert!(fs::read(folder.join("message.fairpost")).unwrap() == case.sealed);
+    assert!(fs::read(folder.join("proof.cbor")).unwrap() == mail.proof.to_bytes());
+    assert!(fs::read(folder.join("message.fairpost")).unwrap() == mail.sealed);
 }
 
 #[test]
 fn verify_treats_a_certificate_as_proof_and_mail() {
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
         for verdict in VERDICTS {
-            let case = Case::under(protocol, verdict);
-            case.write_files(&case.pdf());
-            fs::write(case.world.folder.path().join("bare.pdf"), case.certificate().write().unwrap())
+            let mail = DecidedMail::with_protocol(protocol, verdict);
+            mail.write_files(&mail.pdf());
+            fs::write(mail.world.folder.path().join("bare.pdf"), mail.certificate().write().unwrap())
                 .unwrap();
-            for (given, bare) in [("certificate.pdf", "proof --mail sealed"), ("bare.pdf", "proof")] {
-                for form in ["table", "json"] {
-                    let judge = |what| case.run(&format!("verify --cluster cluster.trust -o {form} {what}"));
-                    let (found, expected) = (judge(given), judge(bare));
-                    let told = String::from_utf8(found.stderr).unwrap();
-                    assert_eq!(found.status.code(), expected.status.code(), "{told}");
+            for (pdf, plain_files) in [("certificate.pdf", "proof --mail sealed"), ("bare.pdf", "proof")] {
+                for format in ["table", "json"] {
+                    let verify =
+                        |files| mail.run(&format!("verify --cluster cluster.trust -o {format} {files}"));
+                    let (found, expected) = (verify(pdf), verify(plain_files));
+                    let stderr = String::from_utf8(found.stderr).unwrap();
+                    assert_eq!(found.status.code(), expected.status.code(), "{stderr}");
                     let (found, expected) = (
                         String::from_utf8(found.stdout).unwrap(),
                         String::from_utf8(expected.stdout).unwrap(),
                     );
                     // The seal comes last, and only a PDF can have one.
                     let (proof, seal) =
-                        found.split_once(if form == "json" { "\"seal\": " } else { "\nSeal " }).unwrap();
+                        found.split_once(if format == "json" { "\"seal\": " } else { "\nSeal " }).unwrap();
                     assert!(seal.contains("none"), "{seal}");
                     let proof: String =
                         proof.split_inclusive('\n').filter(|line| !line.starts_with("Pages ")).collect();
                     assert_eq!(expected.trim_end_matches("\"seal\": null\n}\n"), proof);
-                    assert!(told.contains("The printed page is ignored"), "{told}");
+                    assert!(stderr.contains("The printed page is ignored"), "{stderr}");
                 }
             }
         }
@@ -232,21 +227,21 @@ fn verify_treats_a_certificate_as_proof_and_mail() {
 
 #[test]
 fn verify_writes_the_mail_inside() {
-    let case = Case::new(Verdict::Released);
-    let folder = case.write_files(&case.pdf());
-    let judge = "verify --cluster cluster.trust --output shown.eml";
-    assert_eq!(case.run(&format!("{judge} certificate.pdf")).status.code(), Some(0));
+    let mail = DecidedMail::new(Verdict::Released);
+    let folder = mail.write_files(&mail.pdf());
+    let verify = "verify --cluster cluster.trust --output shown.eml";
+    assert_eq!(mail.run(&format!("{verify} certificate.pdf")).status.code(), Some(0));
     assert!(fs::read(folder.join("shown.eml")).unwrap() == MAIL);
-    fs::write(folder.join("bare.pdf"), case.certificate().write().unwrap()).unwrap();
+    fs::write(folder.join("bare.pdf"), mail.certificate().write().unwrap()).unwrap();
     for without_mail in ["proof", "bare.pdf"] {
-        assert_eq!(case.run(&format!("{judge} {without_mail}")).status.code(), Some(64));
+        assert_eq!(mail.run(&format!("{verify} {without_mail}")).status.code(), Some(64));
     }
-    let in_place = case.run("verify --cluster cluster.trust --output certificate.pdf certificate.pdf");
+    let in_place = mail.run("verify --cluster cluster.trust --output certificate.pdf certificate.pdf");
     assert_eq!(in_place.status.code(), Some(64));
 }
 
-/// A PDF as viewers and other programs save it.
-fn saved_again(pdf: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
+/// The forms in which viewers and other programs save a PDF.
+fn resaved_variants(pdf: &[u8]) -> Vec<(&'static str, Vec<u8>)> {
     let saved = |save: &dyn Fn(&mut Document, &mut Vec<u8>)| {
         let (mut document, mut bytes) = (Document::load_mem(pdf).unwrap(), Vec::new());
         save(&mut document, &mut bytes);
@@ -303,70 +298,71 @@ fn encrypted(pdf: &[u8], password: &str) -> Vec<u8> {
 
 #[test]
 fn a_certificate_verifies_after_it_was_saved_again() {
-    let case = Case::new(Verdict::Released);
-    let expected = case.contents();
-    assert!(expected.proof == case.proof.to_bytes());
-    assert!(expected.sealed.as_ref() == Some(&case.sealed));
-    for (how, pdf) in saved_again(&case.pdf()) {
+    let mail = DecidedMail::new(Verdict::Released);
+    let expected = mail.contents();
+    assert!(expected.proof == mail.proof.to_bytes());
+    assert!(expected.sealed.as_ref() == Some(&mail.sealed));
+    for (variant, pdf) in resaved_variants(&mail.pdf()) {
         let found = delivery_certificate::read(pdf.as_slice());
-        assert!(matches!(&found, Ok(Some(found)) if *found == expected), "{how}: {:?}", found.err());
+        assert!(matches!(&found, Ok(Some(found)) if *found == expected), "{variant}: {:?}", found.err());
     }
 }
 
 #[test]
 fn a_certificate_verifies_inside_a_saved_mail() {
-    let case = Case::new(Verdict::Released);
-    let lines = |bytes: &[u8]| {
+    let mail = DecidedMail::new(Verdict::Released);
+    let base64_lines = |bytes: &[u8]| {
         let text = STANDARD.encode(bytes);
         let lines: Vec<&str> =
             text.as_bytes().chunks(76).map(|line| std::str::from_utf8(line).unwrap()).collect();
         lines.join("\r\n")
     };
-    let (pdf, other) = (lines(&case.pdf()), lines(&printed(&case.pdf())));
+    let (pdf, other) = (base64_lines(&mail.pdf()), base64_lines(&printed_to_file(&mail.pdf())));
     let part = |name: &str, base64: &str| {
         format!(
             "--b\r\nContent-Type: application/pdf; name=\"{name}\"\r\nContent-Transfer-Encoding: base64\r\n\r\n{base64}\r\n"
         )
     };
     let header = "Subject: Re: x\r\nMIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n";
-    let mail = format!("{header}{}{}--b--\r\n", part("bill.pdf", &other), part("certificate.pdf", &pdf));
+    let eml = format!("{header}{}{}--b--\r\n", part("bill.pdf", &other), part("certificate.pdf", &pdf));
     let quoted: String = pdf.lines().map(|line| format!("> {line}\n")).collect();
-    for saved in [mail.clone(), pdf.clone(), quoted, format!("\u{FEFF}{mail}")] {
-        let (code, told) = case.judge_as(saved.as_bytes());
-        assert_eq!(code, Some(0), "{told}");
+    mail.write_files(b"");
+    for saved in [eml.clone(), pdf.clone(), quoted, format!("\u{FEFF}{eml}")] {
+        let (code, stderr) = mail.verify(saved.as_bytes());
+        assert_eq!(code, Some(0), "{stderr}");
     }
-    let alone = format!("{header}{}--b--\r\n", part("bill.pdf", &other));
-    let (code, told) = case.judge_as(alone.as_bytes());
-    assert!(code == Some(4) && told.contains("this PDF has no embedded proof"), "{told}");
+    let without_certificate = format!("{header}{}--b--\r\n", part("bill.pdf", &other));
+    let (code, stderr) = mail.verify(without_certificate.as_bytes());
+    assert!(code == Some(4) && stderr.contains("this PDF has no embedded proof"), "{stderr}");
 }
 
 #[test]
 fn verify_says_what_is_wrong_with_a_pdf() {
-    let case = Case::new(Verdict::Released);
-    case.write_files(b"");
-    let pdf = case.pdf();
-    let mut two = Document::load_mem(&pdf).unwrap();
-    let other = Case::new(Verdict::Refused).proof.to_bytes();
-    let file = two.add_object(Stream::new(dictionary! {}, other));
-    two.add_object(dictionary! { "Type" => "Filespec", "EF" => dictionary! { "F" => file } });
+    let mail = DecidedMail::new(Verdict::Released);
+    mail.write_files(b"");
+    let pdf = mail.pdf();
+    let mut two_proofs = Document::load_mem(&pdf).unwrap();
+    let other = DecidedMail::new(Verdict::Refused).proof.to_bytes();
+    let file = two_proofs.add_object(Stream::new(dictionary! {}, other));
+    two_proofs.add_object(dictionary! { "Type" => "Filespec", "EF" => dictionary! { "F" => file } });
     let half = pdf.len() / 2;
     for (pdf, code, expected) in [
-        (printed(&pdf), 4, "this PDF has no embedded proof"),
+        (printed_to_file(&pdf), 4, "this PDF has no embedded proof"),
         (encrypted(&pdf, "secret"), 4, "protected with a password"),
         (pdf.get(..half).unwrap().to_vec(), 4, "damaged, or its end is missing"),
-        (two.bytes(), 1, "the file contains 2 delivery certificates"),
+        (two_proofs.into_bytes(), 1, "the file contains 2 delivery certificates"),
     ] {
-        let (found, told) = case.judge(&pdf);
-        assert!(found == Some(code) && told.contains(expected), "{found:?}: {told}");
+        let (found, stderr) = mail.verify(&pdf);
+        assert!(found == Some(code) && stderr.contains(expected), "{found:?}: {stderr}");
     }
-    let json = case.run("verify -o json --cluster cluster.trust certificate.pdf");
+    let json = mail.run("verify -o json --cluster cluster.trust certificate.pdf");
     assert_eq!(json.status.code(), Some(1));
 }
 
 #[test]
 fn a_decompression_bomb_is_refused() {
-    let case = Case::new(Verdict::Released);
-    let mut bomb = Document::load_mem(&case.pdf()).unwrap();
+    let mail = DecidedMail::new(Verdict::Released);
+    let mut bomb = Document::load_mem(&mail.pdf()).unwrap();
     for _ in 0..40 {
         let mut stream =
             Stream::new(dictionary! { "Type" => "ObjStx", "N" => 0, "First" => 0 }, vec![b' '; 3 << 20]);
@@ -374,18 +370,18 @@ fn a_decompression_bomb_is_refused() {
         bomb.add_object(stream);
     }
     // `lopdf` would not write a stream of type ObjStm, so the type is corrected in the bytes.
-    let mut bomb = bomb.bytes();
-    while let Some(place) = bomb.windows(6).position(|name| name == b"ObjStx") {
-        bomb.splice(place..place + 6, *b"ObjStm");
+    let mut bomb = bomb.into_bytes();
+    while let Some(offset) = bomb.windows(6).position(|name| name == b"ObjStx") {
+        bomb.splice(offset..offset + 6, *b"ObjStm");
     }
-    let many = {
-        let mut many = Document::load_mem(&case.pdf()).unwrap();
+    let many_objects = {
+        let mut many_objects = Document::load_mem(&mail.pdf()).unwrap();
         for _ in 0..100_000 {
-            many.add_object(Object::Null);
+            many_objects.add_object(Object::Null);
         }
-        many.bytes()
+        many_objects.into_bytes()
     };
-    for pdf in [bomb, many] {
+    for pdf in [bomb, many_objects] {
         let read = delivery_certificate::read(pdf.as_slice());
         assert!(matches!(read, Err(ReadError::TooLarge)), "{:?}", read.err());
     }
@@ -394,18 +390,18 @@ fn a_decompression_bomb_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn proof_makes_a_certificate() {
-    let case = Case::new(Verdict::Released);
-    let _nodes = case.world.serve([Honest; 4]);
-    let folder = case.write_files(b"");
+    let mail = DecidedMail::new(Verdict::Released);
+    let _nodes = mail.world.serve([Honest; 4]);
+    let folder = mail.write_files(b"");
     let run = |line: &str, code: i32| {
-        let output = tokio::task::block_in_place(|| case.run(line));
+        let output = tokio::task::block_in_place(|| mail.run(line));
         assert_eq!(output.status.code(), Some(code), "{line}: {}", String::from_utf8_lossy(&output.stderr));
         output.stdout
     };
     run("open --identity recipient.id --cluster cluster.trust --output mail.eml sealed", 0);
     let proof = "proof --identity sender.id --cluster cluster.trust";
     let pdf = run(&format!("{proof} --pdf --language it --subject Disdetta sealed"), 0);
-    let page = words(&pdf);
+    let page = page_text(&pdf);
     assert!(page.contains("Consegnata") && page.contains("Disdetta"), "{page}");
     fs::write(folder.join("certificate.pdf"), pdf).unwrap();
     run("verify --cluster cluster.trust certificate.pdf", 0);
@@ -415,23 +411,12 @@ async fn proof_makes_a_certificate() {
     run(&format!("{proof} --pdf --language tlh sealed"), 64);
 }
 
-impl Case {
-    /// [`Case::judge`] with the files that it takes.
-    fn judge_as(&self, saved: &[u8]) -> (Option<i32>, String) {
-        if !self.world.folder.path().join("cluster.trust").exists() {
-            self.write_files(b"");
-        }
-        self.judge(saved)
-    }
+trait IntoBytes {
+    fn into_bytes(self) -> Vec<u8>;
 }
 
-/// What `lopdf` writes.
-trait Bytes {
-    fn bytes(self) -> Vec<u8>;
-}
-
-impl Bytes for Document {
-    fn bytes(mut self) -> Vec<u8> {
+impl IntoBytes for Document {
+    fn into_bytes(mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.save_to(&mut bytes).unwrap();
         bytes

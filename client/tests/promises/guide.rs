@@ -4,28 +4,21 @@
 //! Every block must be a whole example, or one or more whole items of an example, and the examples are compiled. If a
 //! block consists of items, their example may have imports only inside its functions, and no item may call a function
 //! of another block. So a block lacks nothing when it is pasted alone.
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test's helpers fail as tests do: by a panic that names the line"
-)]
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-fn folder() -> PathBuf {
+fn crate_dir() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The text of all examples.
 fn examples() -> Vec<String> {
-    let files = fs::read_dir(folder().join("examples")).unwrap().map(|file| file.unwrap().path());
+    let files = fs::read_dir(crate_dir().join("examples")).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.is_file()).map(|path| fs::read_to_string(path).unwrap()).collect()
 }
 
-/// An example without what it says of itself at its beginning.
-fn code(example: &str) -> String {
+fn without_header(example: &str) -> String {
     example.split_inclusive('\n').skip_while(|line| line.starts_with("//!")).collect()
 }
 
@@ -36,7 +29,7 @@ fn items(example: &str) -> Vec<String> {
         let item = items.last_mut().unwrap();
         item.push_str(line);
         item.push('\n');
-        // What is formatted ends an item so.
+        // In rustfmt's layout, such a line ends an item.
         if line == "}" || line.starts_with(|first: char| first.is_alphabetic()) && line.ends_with(';') {
             items.push(String::new());
         }
@@ -44,8 +37,7 @@ fn items(example: &str) -> Vec<String> {
     items.into_iter().map(|item| item.trim().to_owned()).filter(|item| !item.is_empty()).collect()
 }
 
-/// The functions that an item defines.
-fn functions(item: &str) -> Vec<&str> {
+fn defined_functions(item: &str) -> Vec<&str> {
     let lines = item.lines().map(|line| line.strip_prefix("async ").unwrap_or(line));
     lines.filter_map(|line| Some(line.strip_prefix("fn ")?.split_once('(')?.0)).collect()
 }
@@ -53,27 +45,31 @@ fn functions(item: &str) -> Vec<&str> {
 #[test]
 fn rust_code_in_the_guide_compiles_as_pasted() {
     let examples = examples();
-    // An import outside of a function would be missing elsewhere.
-    let complete = examples.iter().filter(|example| !example.lines().any(|line| line.starts_with("use ")));
-    let items: Vec<String> = complete.flat_map(|example| items(&code(example))).collect();
-    let all: BTreeSet<&str> = items.iter().flat_map(|item| functions(item)).collect();
-    let guide = fs::read_to_string(folder().join("../docs/developing/rust.md")).unwrap();
+    // An item that relies on a top-level import would not compile when pasted alone.
+    let self_contained =
+        examples.iter().filter(|example| !example.lines().any(|line| line.starts_with("use ")));
+    let items: Vec<String> = self_contained.flat_map(|example| items(&without_header(example))).collect();
+    let all_functions: BTreeSet<&str> = items.iter().flat_map(|item| defined_functions(item)).collect();
+    let guide = fs::read_to_string(crate_dir().join("../docs/developing/rust.md")).unwrap();
     let blocks: Vec<&str> =
         guide.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
-    assert!(blocks.len() >= 2, "{}", blocks.len());
+    assert!(blocks.len() >= 2, "the guide has only {} Rust blocks", blocks.len());
     for block in blocks {
-        if examples.iter().any(|example| [example.trim(), code(example).trim()].contains(&block.trim())) {
+        if examples
+            .iter()
+            .any(|example| [example.trim(), without_header(example).trim()].contains(&block.trim()))
+        {
             continue;
         }
         let mut rest = block.trim().to_owned();
-        let own: BTreeSet<&str> = functions(block).into_iter().collect();
+        let own_functions: BTreeSet<&str> = defined_functions(block).into_iter().collect();
         while !rest.is_empty() {
             let Some(item) = items.iter().find(|item| rest.starts_with(item.as_str())) else {
                 panic!("this is in the guide, and is no whole item of an example without imports:\n{rest}");
             };
             rest = rest.split_off(item.len()).trim().to_owned();
         }
-        for other in all.difference(&own) {
+        for other in all_functions.difference(&own_functions) {
             assert!(
                 !block.contains(&format!(" {other}(")),
                 "{other} is missing where this is pasted:\n{block}"
@@ -84,8 +80,8 @@ fn rust_code_in_the_guide_compiles_as_pasted() {
 
 #[test]
 fn front_pages_show_the_quick_start() {
-    let read = |name: &str| fs::read_to_string(folder().join(name)).unwrap();
-    let example = code(&read("examples/quick_start.rs"));
+    let read = |name: &str| fs::read_to_string(crate_dir().join(name)).unwrap();
+    let example = without_header(&read("examples/quick_start.rs"));
     for page in ["src/lib.rs", "README.md", "../docs/developing/rust.md"] {
         assert!(read(page).replace("//! ", "").replace("//!", "").contains(example.trim()), "{page}");
     }

@@ -1,12 +1,6 @@
 //! Tests which operations need only a sealed mail's header, and which also require its content.
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test's helpers fail as tests do: by a panic that names the line"
-)]
 
 use std::io::{self, Cursor};
-use std::process::{Command, Output, Stdio};
 
 use fairpost::client::{Client, ContentDisclosure, Error, Event, Options};
 use fairpost::mail::{self, CoverMail};
@@ -16,17 +10,19 @@ use fairpost_fixtures::mock_cluster::{MAIL, World};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::verify::{self, ContentCheck};
 
-/// A sealed part so long that a cut can be far from header and end.
-fn sealed(world: &World, protocol: Protocol) -> Vec<u8> {
+use crate::workdir::fairpost_command;
+
+/// Long enough to be truncated far from both its header and its end.
+fn long_sealed_part(world: &World, protocol: Protocol) -> Vec<u8> {
     let options = fairpost::seal::Options { protocol, ..Default::default() };
-    let (card, long) = (world.card(), Cursor::new(MAIL.repeat(20_000)));
+    let (card, long_mail) = (world.card(), Cursor::new(MAIL.repeat(20_000)));
     let mut sealed = Vec::new();
-    fairpost::seal::seal(&world.sender, &card, &world.trust, options, long, &mut sealed).unwrap();
+    fairpost::seal::seal(&world.sender, &card, &world.trust, options, long_mail, &mut sealed).unwrap();
     sealed
 }
 
-/// What is restored after a restart.
-fn restored(sealed: &[u8]) -> SealedMail {
+/// Saves only the header and reads it back, as a program does across a restart.
+fn restore_from_header(sealed: &[u8]) -> SealedMail {
     let saved = SealedMail::read(sealed).unwrap().without_part().header();
     assert!(saved.len() < 8192 && sealed.starts_with(&saved), "{} bytes", saved.len());
     let restored = SealedMail::read_header(saved.as_slice()).unwrap();
@@ -41,18 +37,19 @@ async fn a_saved_header_suffices_for_status_and_proof() {
     let _nodes = world.serve([Honest; 4]);
     let client = Client::new(world.trust.clone(), Options::default()).unwrap();
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
-        let sealed = sealed(&world, protocol);
-        let pending = restored(&sealed);
+        let sealed = long_sealed_part(&world, protocol);
+        let pending = restore_from_header(&sealed);
         assert!(client.status(&world.sender, &pending).await.unwrap().is_none());
         client.redeem(&world.recipient, &SealedMail::read(sealed.as_slice()).unwrap()).await.unwrap();
         let mut watch = client.watch(&world.sender, &pending).unwrap();
-        let seen = watch.next().await.unwrap();
-        assert!(matches!(seen, Some(Event::Decided(outcome)) if outcome.verdict == Verdict::Released));
+        let event = watch.next().await.unwrap();
+        assert!(matches!(event, Some(Event::Decided(outcome)) if outcome.verdict == Verdict::Released));
         let (proof, _) = client.proof(&world.sender, &pending, ContentDisclosure::Content).await.unwrap();
-        let shown = verify::verify_with_mail(&proof, &world.trust, Cursor::new(&sealed), io::sink()).unwrap();
-        assert!(matches!(shown.opening, ContentCheck::Shown { .. }), "{protocol}: {:?}", shown.opening);
+        let report =
+            verify::verify_with_mail(&proof, &world.trust, Cursor::new(&sealed), io::sink()).unwrap();
+        assert!(matches!(report.opening, ContentCheck::Shown { .. }), "{protocol}: {:?}", report.opening);
 
-        let withdrawn = restored(&self::sealed(&world, protocol));
+        let withdrawn = restore_from_header(&long_sealed_part(&world, protocol));
         let outcome = client.withdraw(&world.sender, &withdrawn).await.unwrap();
         assert_eq!(outcome.verdict, Verdict::Withdrawn);
     }
@@ -63,11 +60,12 @@ async fn operations_that_need_the_content_fail_with_only_the_header() {
     let world = World::new();
     let _nodes = world.serve([Honest; 4]);
     let client = Client::new(world.trust.clone(), Options::default()).unwrap();
-    let mut pending = restored(&sealed(&world, Protocol::Cmp2));
-    let says = |error: String| assert!(error.contains("requires the whole sealed mail"), "{error}");
-    says(client.open(&world.recipient, &mut pending).await.unwrap_err().to_string());
-    says(client.redeem(&world.recipient, &pending).await.unwrap_err().to_string());
-    says(pending.part().unwrap_err().to_string());
+    let mut pending = restore_from_header(&long_sealed_part(&world, Protocol::Cmp2));
+    let assert_needs_content =
+        |error: String| assert!(error.contains("requires the whole sealed mail"), "{error}");
+    assert_needs_content(client.open(&world.recipient, &mut pending).await.unwrap_err().to_string());
+    assert_needs_content(client.redeem(&world.recipient, &pending).await.unwrap_err().to_string());
+    assert_needs_content(pending.part().unwrap_err().to_string());
     assert!(client.status(&world.sender, &pending).await.unwrap().is_none(), "nothing was signed");
 }
 
@@ -76,37 +74,25 @@ async fn a_mail_truncated_after_its_nro_is_still_identified() {
     let world = World::new();
     let _nodes = world.serve([Honest; 4]);
     let client = Client::new(world.trust.clone(), Options::default()).unwrap();
-    let sealed = sealed(&world, Protocol::Cmp2);
-    let header = SealedMail::read(sealed.as_slice()).unwrap().header().len();
+    let sealed = long_sealed_part(&world, Protocol::Cmp2);
+    let header_end = SealedMail::read(sealed.as_slice()).unwrap().header().len();
     let body = sealed.windows(4).position(|bytes| bytes == b"age-").unwrap();
     for cut in 0..body {
         assert!(SealedMail::read_header(&sealed[..cut]).is_err(), "{cut}");
     }
-    for cut in [body, body + 1, body + 30, header - 1, header, header + 1, sealed.len() - 1] {
+    for cut in [body, body + 1, body + 30, header_end - 1, header_end, header_end + 1, sealed.len() - 1] {
         let mail = SealedMail::read_header(&sealed[..cut]).unwrap();
-        assert_eq!(mail.lock_for(world.sender.sealing_key()).is_ok(), cut >= header, "{cut}");
+        assert_eq!(mail.lock_for(world.sender.sealing_key()).is_ok(), cut >= header_end, "{cut}");
         assert!(matches!(SealedMail::read(&sealed[..cut]), Err(sealed_mail::Error::Body { .. })), "{cut}");
     }
-    // Without the lock there is a proof all the same.
+    // A proof of acceptance needs no lock.
     let whole = SealedMail::read(sealed.as_slice()).unwrap();
     client.redeem(&world.recipient, &whole).await.unwrap();
-    let cut = SealedMail::read_header(&sealed[..header - 1]).unwrap();
+    let cut = SealedMail::read_header(&sealed[..header_end - 1]).unwrap();
     let refused = client.proof(&world.sender, &cut, ContentDisclosure::Content).await.unwrap_err();
     assert!(matches!(&refused, Error::Sealed(_)) && refused.to_string().contains("truncated"), "{refused}");
     let (_, report) = client.proof(&world.sender, &cut, ContentDisclosure::Acceptance).await.unwrap();
     assert_eq!(report.verdict, Verdict::Released);
-}
-
-/// Runs `fairpost` in the world's folder.
-fn run(world: &World, line: &str, input: Stdio) -> Output {
-    let command = Command::new(env!("CARGO_BIN_EXE_fairpost"))
-        .args(line.split_whitespace())
-        .current_dir(world.folder.path())
-        .env_clear()
-        .envs(crate::fake_clock::variables())
-        .stdin(input)
-        .output();
-    command.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -116,7 +102,7 @@ async fn commands_accept_a_mail_truncated_after_its_header() {
     let world = World::new();
     let _nodes = world.serve([Honest; 4]);
     let folder = world.write_files();
-    let part = sealed(&world, Protocol::Cmp2);
+    let part = long_sealed_part(&world, Protocol::Cmp2);
     let whole = SealedMail::read(part.as_slice()).unwrap();
     let terms = whole.terms();
     let cover = CoverMail {
@@ -130,41 +116,41 @@ async fn commands_accept_a_mail_truncated_after_its_header() {
     };
     let mut packed = Vec::new();
     mail::pack(&cover, part.as_slice(), &mut packed).unwrap();
-    let long = packed.len() / 2;
-    let ends = |code: i32, line: &str| {
-        let ended = run(&world, line, Stdio::null());
-        assert_eq!(ended.status.code(), Some(code), "{line}: {ended:?}");
-        String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).to_lowercase()
+    let half = packed.len() / 2;
+    let expect = |code: i32, line: &str| {
+        let output = fairpost_command(&folder, line).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).to_lowercase()
     };
-    for (name, bytes) in [("part", &part[..20_000]), ("mail.eml", &packed[..long])] {
+    for (name, bytes) in [("part", &part[..20_000]), ("mail.eml", &packed[..half])] {
         std::fs::write(folder.join(name), bytes).unwrap();
-        assert!(ends(0, &format!("status {SENDER} {name}")).contains("undecided"));
-        for verb in ["open", "refuse"] {
-            let told = ends(4, &format!("{verb} {RECIPIENT} {name}"));
-            assert!(told.contains("save it again"), "{told}");
+        assert!(expect(0, &format!("status {SENDER} {name}")).contains("undecided"));
+        for subcommand in ["open", "refuse"] {
+            let message = expect(4, &format!("{subcommand} {RECIPIENT} {name}"));
+            assert!(message.contains("save it again"), "{message}");
         }
     }
-    assert!(ends(0, &format!("withdraw {SENDER} part")).contains("withdrawn"));
-    assert!(ends(0, &format!("watch {SENDER} mail.eml")).contains("withdrawn"));
-    ends(0, &format!("proof {SENDER} --output proof mail.eml"));
-    ends(0, "verify --cluster cluster.trust proof");
+    assert!(expect(0, &format!("withdraw {SENDER} part")).contains("withdrawn"));
+    assert!(expect(0, &format!("watch {SENDER} mail.eml")).contains("withdrawn"));
+    expect(0, &format!("proof {SENDER} --output proof mail.eml"));
+    expect(0, "verify --cluster cluster.trust proof");
 
-    // Who writes the rest into the pipe does not fail.
-    let (input, mut output) = io::pipe().unwrap();
-    let writing = std::thread::spawn(move || io::copy(&mut part.as_slice(), &mut output));
-    let ended = run(&world, &format!("status {SENDER}"), input.into());
-    assert!(ended.status.success(), "{ended:?}");
-    writing.join().unwrap().unwrap();
+    // The command drains its input, so the writer gets no broken pipe.
+    let (input, mut pipe) = io::pipe().unwrap();
+    let writer = std::thread::spawn(move || io::copy(&mut part.as_slice(), &mut pipe));
+    let output = fairpost_command(&folder, &format!("status {SENDER}")).stdin(input).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    writer.join().unwrap().unwrap();
 }
 
 #[test]
 fn read_header_reads_little_beyond_the_header() {
     let world = World::new();
-    let sealed = sealed(&world, Protocol::Cmp1);
+    let sealed = long_sealed_part(&world, Protocol::Cmp1);
     let mut rest = sealed.as_slice();
     SealedMail::read_header(&mut rest).unwrap();
     assert!(rest.len() > sealed.len() - 64 * 1024, "{} of {}", rest.len(), sealed.len());
-    // What is no sealed mail is none by its header either.
+    // An ordinary mail is rejected here too.
     let plain = b"Subject: x\r\n\r\nbody".as_slice();
     assert!(matches!(SealedMail::read_header(plain), Err(sealed_mail::Error::Mail(_))));
 }

@@ -1,5 +1,4 @@
 //! Fuzzes the parsers of everything that a sender, a recipient or a verifier reads.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of a test may fail it")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +11,7 @@ use fairpost_hostile::{Target, run};
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 
-fn packed(sealed: &[u8]) -> Vec<u8> {
+fn cover_mail(sealed: &[u8]) -> Vec<u8> {
     let (from, to) = (Address::parse("a@example.org").unwrap(), Address::parse("b@example.net").unwrap());
     let cover = CoverMail {
         from: &from,
@@ -28,10 +27,10 @@ fn packed(sealed: &[u8]) -> Vec<u8> {
     mail
 }
 
-/// The mail within a mail, in base64 if `encoded`.
-fn forwarded(mail: &[u8], encoded: bool) -> Vec<u8> {
+/// A mail with `mail` attached.
+fn forwarded(mail: &[u8], is_base64: bool) -> Vec<u8> {
     use base64::Engine as _;
-    let (encoding, body) = if encoded {
+    let (encoding, body) = if is_base64 {
         let text = base64::engine::general_purpose::STANDARD.encode(mail);
         let lines: Vec<&[u8]> = text.as_bytes().chunks(76).collect();
         ("base64", lines.join(&b"\r\n"[..]))
@@ -49,7 +48,7 @@ fn forwarded(mail: &[u8], encoded: bool) -> Vec<u8> {
 #[test]
 fn the_sealed_part_search_survives_fuzzing() {
     let sealed = [MAGIC, &(0..=255).collect::<Vec<u8>>(), b"\r\n--\r\n\n\r"].concat();
-    let mail = packed(&sealed);
+    let mail = cover_mail(&sealed);
     let quoted = format!(
         "From x Mon Nov 23 12:00:00 2026\n{}: application/octet-stream; name=\"=?utf-8?B?w7w=?= x.fairpost\"\n\
          Content-Transfer-Encoding: quoted-printable\n\n=46PSEAL1=0A=\n=C3=BC  \nend\n",
@@ -64,7 +63,7 @@ fn the_sealed_part_search_survives_fuzzing() {
             .seed(quoted)
             .seed(sealed)
             .places(&["the mail", "no sealed part", "a header of the mail"])
-            // Buffers of 64 KiB, one more for each mail within a mail that is encoded, and a header's fields.
+            // Buffers of 64 KiB, one more for each encoded nested mail, and a header's fields.
             .memory(1, 1 << 20)
             .longest(2 << 20),
     ]);
@@ -76,7 +75,7 @@ fn the_sealed_mail_parser_survives_fuzzing() {
     let (_, part) = world.seal(Protocol::Cmp2);
     run(vec![
         Target::new("sealed-mail", |bytes: &[u8]| SealedMail::read(bytes).map(drop))
-            .seed(packed(&part))
+            .seed(cover_mail(&part))
             .seed(part)
             .places(&[
                 "the mail",
@@ -97,8 +96,8 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// A secret file that `read` reads.
-fn secret<T, E: std::fmt::Display>(
+/// A fuzz target that writes its input to a secret file, and calls `read` on it.
+fn secret_file_target<T, E: std::fmt::Display>(
     name: &'static str,
     file: &'static str,
     read: impl Fn(&Path) -> Result<T, E> + 'static,
@@ -116,9 +115,9 @@ fn secret<T, E: std::fmt::Display>(
 fn the_parsers_of_users_files_survive_fuzzing() {
     let world = World::new();
     let folder = world.write_files();
-    let installed = |bytes: &[u8]| {
+    let install = |bytes: &[u8]| {
         let mut identity = Identity::generate(Address::parse("carol@example.org").unwrap());
-        // The key is another one, so that nothing is installed; all of it is read before.
+        // The certificate is for another key, which is noticed only after the whole input has been parsed.
         match identity.install(&text(bytes), fairpost::now()) {
             Err(fairpost::identity::Error::ForeignKey { .. }) => Ok(()),
             other => other,
@@ -132,12 +131,12 @@ fn the_parsers_of_users_files_survive_fuzzing() {
     let identity = fs::read(folder.join("sender.id")).unwrap();
     let start = identity.windows(27).position(|window| window == b"-----BEGIN CERTIFICATE-----").unwrap();
     run(vec![
-        secret("identity-file", "sender.id", Identity::load)
+        secret_file_target("identity-file", "sender.id", Identity::load)
             .seed(identity.clone())
             .places(&["identity", "certificate", "sender.id", "signing"])
-            // The file's text lies in one piece of 64 KiB, which is the most that is read.
+            // The file is read into one buffer of 64 KiB, its maximum size.
             .memory(24, 512 << 10),
-        Target::new("certificate-chain-pem", installed)
+        Target::new("certificate-chain-pem", install)
             .seed(&identity[start..])
             .places(&["certificate", "block"])
             .memory(24, 512 << 10),

@@ -1,7 +1,6 @@
 //! Tests that the library processes a mail of 1 GiB in bounded memory.
 //!
 //! The test needs about 4 GiB in the temporary directory, and frees it at the end.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of a test may fail it")]
 
 use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 
@@ -12,38 +11,38 @@ use fairpost_proto::ids::{Protocol, Verdict};
 
 use crate::own_process::{in_own_process, peak_memory};
 
-/// All that the process may ever hold, its own code included.
-const MEMORY: u64 = 64 << 20;
+/// The limit on the process's peak memory.
+const MAX_MEMORY: u64 = 64 << 20;
 
-const MAIL: u64 = 1 << 30;
+const MAIL_BYTES: u64 = 1 << 30;
 
-/// A mail that is never whole anywhere: a pattern whose period is no power of two, and which changes along the way.
-struct Pattern {
+/// A mail that is generated as it is read, from a block whose length is no power of two.
+struct GeneratedMail {
     block: Vec<u8>,
     position: u64,
 }
 
-impl Pattern {
+impl GeneratedMail {
     fn new() -> Self {
         Self {
-            block: (0..1_000_003_u32).map(|place| (place % 251) as u8 ^ (place >> 9) as u8).collect(),
+            block: (0..1_000_003_u32).map(|index| (index % 251) as u8 ^ (index >> 9) as u8).collect(),
             position: 0,
         }
     }
 }
 
-impl Read for Pattern {
+impl Read for GeneratedMail {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let start = (self.position % self.block.len() as u64) as usize;
-        let left = usize::try_from(MAIL - self.position).unwrap();
-        let count = buffer.len().min(self.block.len() - start).min(left);
+        let remaining = usize::try_from(MAIL_BYTES - self.position).unwrap();
+        let count = buffer.len().min(self.block.len() - start).min(remaining);
         buffer[..count].copy_from_slice(&self.block[start..start + count]);
         self.position += count as u64;
         Ok(count)
     }
 }
 
-impl Seek for Pattern {
+impl Seek for GeneratedMail {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.position = match to {
             SeekFrom::Start(position) => position,
@@ -56,10 +55,10 @@ impl Seek for Pattern {
     }
 }
 
-/// Takes only the bytes of [`Pattern`].
-struct Same(Pattern);
+/// Asserts that it is given the bytes of [`GeneratedMail`].
+struct ComparingSink(GeneratedMail);
 
-impl Write for Same {
+impl Write for ComparingSink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let start = (self.0.position % self.0.block.len() as u64) as usize;
         let count = bytes.len().min(self.0.block.len() - start);
@@ -78,13 +77,14 @@ impl Write for Same {
 fn a_gibibyte_is_sealed_mailed_read_and_opened_in_64_mib() {
     in_own_process(|| {
         let world = World::new();
-        // Sealed as a part, and that part as a mail.
+        // The sender seals the mail, and packs the sealed part into a cover mail.
         let mut part = Spool::new().unwrap();
         let options = seal::Options { protocol: Protocol::Cmp2, ..seal::Options::default() };
         let out = BufWriter::new(&mut part);
         let sealed =
-            seal::seal(&world.sender, &world.card(), &world.trust, options, Pattern::new(), out).unwrap();
-        assert!(sealed.length > MAIL);
+            seal::seal(&world.sender, &world.card(), &world.trust, options, GeneratedMail::new(), out)
+                .unwrap();
+        assert!(sealed.length > MAIL_BYTES);
         part.rewind().unwrap();
         let cover = mail::CoverMail {
             from: &sealed.terms.sender.address,
@@ -99,16 +99,16 @@ fn a_gibibyte_is_sealed_mailed_read_and_opened_in_64_mib() {
         mail::pack(&cover, BufReader::new(part), BufWriter::new(&mut packed)).unwrap();
         packed.rewind().unwrap();
 
-        // The recipient has that mail, and all that is checked before anything is signed holds.
+        // The recipient reads the cover mail, runs the checks that precede a receipt, and decrypts.
         let mut received = SealedMail::read(packed).unwrap();
         received.check(&world.trust, fairpost::now()).unwrap();
         let lock = received.lock_for(world.recipient.sealing_key()).unwrap();
         let token = world.token(Verdict::Released, sealed.exchange);
-        let mut same = Same(Pattern::new());
-        assert_eq!(received.unlock(&lock, &token, &mut same).unwrap(), MAIL);
-        assert_eq!(same.0.position, MAIL);
-        let held = peak_memory();
-        assert!(held < MEMORY, "{} MiB", held >> 20);
-        eprintln!("{} MiB for 1 GiB", held >> 20);
+        let mut sink = ComparingSink(GeneratedMail::new());
+        assert_eq!(received.unlock(&lock, &token, &mut sink).unwrap(), MAIL_BYTES);
+        assert_eq!(sink.0.position, MAIL_BYTES);
+        let peak = peak_memory();
+        assert!(peak < MAX_MEMORY, "the peak memory is {} MiB", peak >> 20);
+        eprintln!("{} MiB for 1 GiB", peak >> 20);
     });
 }

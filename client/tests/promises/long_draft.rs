@@ -1,5 +1,4 @@
 //! Tests that private headers are stripped from a draft of 300 MiB in bounded memory.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of a test may fail it")]
 
 use std::io::{self, Read, Seek, SeekFrom};
 
@@ -7,22 +6,21 @@ use fairpost::draft::{Draft, Warning};
 
 use crate::own_process::{in_own_process, peak_memory};
 
-/// So much more than before may be held at once.
-const MEMORY: u64 = 8 << 20;
+const MAX_MEMORY_GROWTH: u64 = 8 << 20;
 
 /// Lines of an attachment, 78 bytes each.
 const LINES: u64 = (300 << 20) / 78;
 
 const LINE: &[u8; 78] = b"TG9yZW0gaXBzdW0gZG9sb3Igc2l0IGFtZXQsIGNvbnNlY3RldHVyIGFkaXBpc2NpbmcgZWxpdCwg\r\n";
 
-/// A mail with a long attachment and a forwarded mail behind it, never whole anywhere.
-struct Mail {
+/// A mail with a long attachment and then a forwarded mail, generated as it is read.
+struct GeneratedMail {
     position: u64,
     head: String,
     tail: String,
 }
 
-impl Mail {
+impl GeneratedMail {
     fn new(private: &str) -> Self {
         let head = format!(
             "From: anna@example.org\r\n{private}To: ben@example.net\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\
@@ -39,7 +37,7 @@ impl Mail {
     }
 }
 
-impl Read for Mail {
+impl Read for GeneratedMail {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let (head, lines) = (self.head.len() as u64, LINES * LINE.len() as u64);
         let rest = if self.position < head {
@@ -56,12 +54,12 @@ impl Read for Mail {
     }
 }
 
-impl Seek for Mail {
+impl Seek for GeneratedMail {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         self.position = match to {
-            SeekFrom::Start(place) => place,
-            SeekFrom::Current(by) => self.position.checked_add_signed(by).unwrap(),
-            SeekFrom::End(by) => self.length().checked_add_signed(by).unwrap(),
+            SeekFrom::Start(offset) => offset,
+            SeekFrom::Current(offset) => self.position.checked_add_signed(offset).unwrap(),
+            SeekFrom::End(offset) => self.length().checked_add_signed(offset).unwrap(),
         };
         Ok(self.position)
     }
@@ -72,20 +70,20 @@ fn a_long_mail_loses_its_private_lines() {
     in_own_process(|| {
         let (mut found, mut expected) = (vec![0; 1 << 20], vec![0; 1 << 20]);
         let before = peak_memory();
-        let mut draft = Draft::read(Mail::new("Bcc: lawyer@example.com\r\n")).unwrap();
+        let mut draft = Draft::read(GeneratedMail::new("Bcc: lawyer@example.com\r\n")).unwrap();
         let ben = fairpost::Address::parse("ben@example.net").unwrap();
         assert_eq!(draft.warnings(&ben), [Warning::LeftOut { fields: vec!["Bcc".to_owned()] }]);
-        let mut clean = Mail::new("");
+        let mut clean = GeneratedMail::new("");
         loop {
             let count = (&mut draft).take(1 << 20).read(&mut found).unwrap();
             if count == 0 {
                 break;
             }
             clean.read_exact(&mut expected[..count]).unwrap();
-            assert!(found[..count] == expected[..count], "before {}", clean.position);
+            assert!(found[..count] == expected[..count], "the bytes differ before offset {}", clean.position);
         }
         assert_eq!(clean.position, clean.length());
-        let more = peak_memory().saturating_sub(before);
-        assert!(more < MEMORY, "{more} bytes more than before");
+        let growth = peak_memory().saturating_sub(before);
+        assert!(growth < MAX_MEMORY_GROWTH, "the peak memory grew by {growth} bytes");
     });
 }

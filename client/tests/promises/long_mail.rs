@@ -1,5 +1,4 @@
 //! Tests that a MIME message of 150 MiB is written, and its sealed part extracted again, in bounded memory.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of a test may fail it")]
 
 use std::io::{self, BufReader, Read, Write};
 
@@ -9,45 +8,44 @@ use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 
 use crate::own_process::{in_own_process, peak_memory};
 
-/// So much more than before may be held at once.
-const MEMORY: u64 = 8 << 20;
+const MAX_MEMORY_GROWTH: u64 = 8 << 20;
 
-/// The longest mail that most providers would take, and then some.
-const MAIL: u64 = 150 << 20;
+/// More than most providers accept.
+const MAIL_BYTES: u64 = 150 << 20;
 
-/// The bytes of the sealed part: any that repeat with no power of two.
-fn byte(position: u64) -> u8 {
+/// The sealed part's content: the magic, then a pattern whose period is no power of two.
+fn byte_at(position: u64) -> u8 {
     match MAGIC.get(position as usize) {
         Some(magic) => *magic,
         None => (position % 251) as u8 ^ (position >> 16) as u8,
     }
 }
 
-struct Sealed {
+struct GeneratedPart {
     position: u64,
     size: u64,
 }
 
-impl Read for Sealed {
+impl Read for GeneratedPart {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = buffer.len().min((self.size - self.position) as usize);
         for slot in &mut buffer[..count] {
-            *slot = byte(self.position);
+            *slot = byte_at(self.position);
             self.position += 1;
         }
         Ok(count)
     }
 }
 
-/// Takes only the bytes that [`Sealed`] gives.
-struct Same {
+/// Asserts that it is given the bytes of [`GeneratedPart`].
+struct ComparingSink {
     position: u64,
 }
 
-impl Write for Same {
+impl Write for ComparingSink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         for found in bytes {
-            assert_eq!(*found, byte(self.position), "at {}", self.position);
+            assert_eq!(*found, byte_at(self.position), "at {}", self.position);
             self.position += 1;
         }
         Ok(bytes.len())
@@ -62,7 +60,7 @@ impl Write for Same {
 #[ignore = "needs much CPU time"]
 fn a_long_mail_is_never_held_in_memory() {
     in_own_process(|| {
-        let size = MAIL / 78 * 57;
+        let size = MAIL_BYTES / 78 * 57;
         let from = Address::parse("alice@example.org").unwrap();
         let to = Address::parse("bob@example.net").unwrap();
         let cover = CoverMail {
@@ -76,13 +74,13 @@ fn a_long_mail_is_never_held_in_memory() {
         };
         let mut out = tempfile::tempfile().unwrap();
         let before = peak_memory();
-        mail::pack(&cover, Sealed { position: 0, size }, &mut out).unwrap();
-        assert!(out.metadata().unwrap().len() > MAIL - 100);
+        mail::pack(&cover, GeneratedPart { position: 0, size }, &mut out).unwrap();
+        assert!(out.metadata().unwrap().len() > MAIL_BYTES - 100);
         io::Seek::rewind(&mut out).unwrap();
-        let mut same = Same { position: 0 };
-        let found = mail::find(BufReader::new(out), &mut same).unwrap();
-        assert_eq!((found.size, same.position), (size, size));
-        let more = peak_memory().saturating_sub(before);
-        assert!(more < MEMORY, "{more} bytes more than before");
+        let mut sink = ComparingSink { position: 0 };
+        let found = mail::find(BufReader::new(out), &mut sink).unwrap();
+        assert_eq!((found.size, sink.position), (size, size));
+        let growth = peak_memory().saturating_sub(before);
+        assert!(growth < MAX_MEMORY_GROWTH, "the peak memory grew by {growth} bytes");
     });
 }

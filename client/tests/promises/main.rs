@@ -60,3 +60,12 @@ mod sealing;
 mod shares;
 #[cfg(test)]
 mod watching;
+#[cfg(test)]
+mod workdir;
+
+use std::time::Duration;
+
+/// Ends a test that hangs. No step takes so long, however slow the machine is.
+const HANG_TIMEOUT: Duration = Duration::from_secs(180);
+/// A timeout or delay that does not elapse in a test: whatever waits for it runs into [`HANG_TIMEOUT`].
+const NEVER: Duration = Duration::from_secs(3600);

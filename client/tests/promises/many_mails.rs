@@ -1,5 +1,4 @@
 //! Tests that waiting for many mails does not require a file descriptor for each.
-#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use fairpost::SealedMail;
 use fairpost::client::{Client, Error, Options};
@@ -22,17 +21,17 @@ fn open_files() -> usize {
 fn many_mails_are_followed_with_few_open_files() {
     in_own_process(|| {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(all_are_asked_about());
+        runtime.block_on(query_all_mails());
     });
 }
 
-async fn all_are_asked_about() {
+async fn query_all_mails() {
     let world = World::new();
     let before = open_files();
     let mut mails: Vec<SealedMail> =
         (0..MAILS).map(|_| world.sealed_mail(Protocol::Cmp2).without_part()).collect();
-    let more = open_files().saturating_sub(before);
-    assert!(more < MAILS / 2, "{more} more open files for {MAILS} mails");
+    let growth = open_files().saturating_sub(before);
+    assert!(growth < MAILS / 2, "{growth} more open files for {MAILS} mails");
 
     let _nodes = world.serve([Honest; 4]);
     let client = Client::new(world.trust.clone(), Options::default()).unwrap();
@@ -40,7 +39,7 @@ async fn all_are_asked_about() {
         assert!(status.unwrap().is_none());
     }
 
-    // What can't be opened here is not signed for.
+    // No receipt is signed for a mail whose content is missing.
     let mail = &mut mails[0];
     assert!(mail.part().is_err());
     let opened = client.open(&world.recipient, mail).await;

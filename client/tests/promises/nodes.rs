@@ -1,5 +1,4 @@
 //! Tests the client against nodes that are down, unresponsive, without a quorum, or Byzantine.
-#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,38 +13,37 @@ use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World, client};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::Claim;
 use fairpost_proto::request::Method;
-use fairpost_proto::verify::{self, ContentCheck as Seen};
+use fairpost_proto::verify::{self, ContentCheck};
 use futures::future::join_all;
 use std::io::Read as _;
 use tokio::task::JoinSet;
 
-/// So long that no test waits for it: one node is asked at a time.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::patience::asked_nodes;
+use crate::{HANG_TIMEOUT, NEVER};
 
-/// Asks the first node first, and soon loses patience.
+/// Starts at node 0, with short attempts. The hedge delay is so long that only one request is in flight.
 fn options() -> Options {
     Options {
         attempt: Duration::from_millis(600),
-        deadline: 3 * PATIENCE,
+        deadline: HANG_TIMEOUT,
         first: Some(0),
-        hedge: Some(PATIENCE),
+        hedge: Some(Duration::from_secs(60)),
         ..Options::default()
     }
 }
 
-/// So patient that a busy machine changes nothing of who is asked.
-fn unhurried() -> Options {
-    let long = Duration::from_secs(3600);
-    Options { attempt: long, hedge: Some(long), ..options() }
+/// No attempt times out, so a busy machine does not change which nodes are asked.
+fn long_attempts() -> Options {
+    Options { attempt: NEVER, hedge: Some(NEVER), ..options() }
 }
 
-/// Gives up, but not so soon that a busy machine is taken for a silent node.
-fn hasty() -> Options {
-    Options { deadline: Duration::from_secs(4), hedge: Some(Duration::from_secs(1)), ..unhurried() }
+/// The call times out, but late enough that a busy machine is not mistaken for a silent node.
+fn short_deadline() -> Options {
+    Options { deadline: Duration::from_secs(4), hedge: Some(Duration::from_secs(1)), ..long_attempts() }
 }
 
-/// A cluster in which this node is the only one that is not dead, and a mail. Made before any time runs out.
-fn alone(first: Behaviour) -> (Behaviour, Arc<World>, JoinSet<()>, SealedMail) {
+/// A cluster in which only node 0 is alive, and a mail that is sealed before any call's timeout starts.
+fn start_one_node(first: Behaviour) -> (Behaviour, Arc<World>, JoinSet<()>, SealedMail) {
     let world = World::new();
     let nodes = world.serve([first, Dead, Dead, Dead]);
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -81,23 +79,24 @@ async fn a_mail_opens_and_is_proved_although_the_first_nodes_fail() {
         let (proof, report) = client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released, "{first:?}");
         let part = mail.part().unwrap();
-        let shown = verify::verify_with_mail(&proof, &world.trust, part, std::io::sink()).unwrap();
-        assert_eq!(shown.opening, Seen::Shown { bytes: length }, "{first:?}");
+        let content_report = verify::verify_with_mail(&proof, &world.trust, part, std::io::sink()).unwrap();
+        assert_eq!(content_report.opening, ContentCheck::Shown { bytes: length }, "{first:?}");
     }
 }
 
 #[tokio::test]
 async fn a_response_with_a_wrong_token_is_rejected() {
-    // Each waits until its time is over: all at once. What a liar has said stands, also while it is asked again.
-    let options = Options { deadline: hasty().deadline, ..unhurried() };
-    let worlds = [WrongToken, SwappedVerdict, ForgedEvidence, LiesOnce].map(alone);
-    join_all(worlds.iter().map(|(liar, world, _, mail)| async move {
-        let failed = client(world, options).redeem(&world.recipient, mail).await;
-        let Err(Error::NotBelieved { failures }) = failed else { panic!("{liar:?}: {failed:?}") };
+    // The calls run concurrently, because each lasts until its timeout. An invalid response still counts while its node
+    // is retried.
+    let options = Options { deadline: short_deadline().deadline, ..long_attempts() };
+    let clusters = [WrongToken, SwappedVerdict, ForgedEvidence, LiesOnce].map(start_one_node);
+    join_all(clusters.iter().map(|(byzantine, world, _, mail)| async move {
+        let result = client(world, options).redeem(&world.recipient, mail).await;
+        let Err(Error::NotBelieved { failures }) = result else { panic!("{byzantine:?}: {result:?}") };
         let faults: Vec<_> = failures.iter().map(|failure| failure.fault).collect();
         let expected =
             [FailureKind::Lied, FailureKind::Unreachable, FailureKind::Unreachable, FailureKind::Unreachable];
-        assert_eq!(faults, expected, "{liar:?}");
+        assert_eq!(faults, expected, "{byzantine:?}");
     }))
     .await;
 }
@@ -108,30 +107,32 @@ async fn a_proof_that_contradicts_the_reported_verdict_is_rejected() {
     let _nodes = world.serve([SwappedVerdict, Honest, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     client(&world, Options { first: Some(1), ..options() }).redeem(&world.recipient, &mail).await.unwrap();
-    // A client that has not met the liar yet, and asks it first.
-    let (_, report) =
-        client(&world, unhurried()).proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
+    // A new client, which asks the Byzantine node first.
+    let (_, report) = client(&world, long_attempts())
+        .proof(&world.sender, &mail, ContentDisclosure::Content)
+        .await
+        .unwrap();
     assert_eq!(report.verdict, Verdict::Released);
-    let asked: Vec<usize> = world
+    let proof_nodes: Vec<usize> = world
         .asked()
         .iter()
         .filter(|(_, method)| *method == Method::Proof)
-        .map(|(place, _)| *place)
+        .map(|(index, _)| *index)
         .collect();
-    assert_eq!(asked, [0, 1]);
+    assert_eq!(proof_nodes, [0, 1]);
 }
 
 #[tokio::test]
 async fn no_node_withholds_the_receipt_from_the_sender_or_gives_another() {
-    for liar in [Withholding, InventedNro] {
+    for byzantine in [Withholding, InventedNro] {
         let world = World::new();
-        let _nodes = world.serve([liar, Honest, Honest, Honest]);
+        let _nodes = world.serve([byzantine, Honest, Honest, Honest]);
         let mail = world.sealed_mail(Protocol::Cmp2);
-        let other = client(&world, Options { first: Some(1), ..unhurried() });
+        let other = client(&world, Options { first: Some(1), ..long_attempts() });
         other.redeem(&world.recipient, &mail).await.unwrap();
-        // A client that has not met the liar yet, and asks it first.
-        let outcome = client(&world, unhurried()).status(&world.sender, &mail).await.unwrap().unwrap();
-        assert_eq!(outcome.evidence, world.evidence(mail.nro(), Verdict::Released), "{liar:?}");
+        // A new client, which asks the Byzantine node first.
+        let outcome = client(&world, long_attempts()).status(&world.sender, &mail).await.unwrap().unwrap();
+        assert_eq!(outcome.evidence, world.evidence(mail.nro(), Verdict::Released), "{byzantine:?}");
     }
 }
 
@@ -140,21 +141,26 @@ async fn a_premature_claim_of_erased_evidence_is_rejected() {
     let world = World::new();
     let _nodes = world.serve([Withholding, Withholding, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp2);
-    client(&world, Options { first: Some(2), ..unhurried() }).redeem(&world.recipient, &mail).await.unwrap();
-    let (_, report) =
-        client(&world, unhurried()).proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
+    client(&world, Options { first: Some(2), ..long_attempts() })
+        .redeem(&world.recipient, &mail)
+        .await
+        .unwrap();
+    let (_, report) = client(&world, long_attempts())
+        .proof(&world.sender, &mail, ContentDisclosure::Content)
+        .await
+        .unwrap();
     assert_eq!(report.verdict, Verdict::Released);
 }
 
 #[tokio::test]
 async fn a_recipient_gets_the_verdict_without_evidence_that_is_for_another_mail_with_the_same_terms() {
     let world = World::new();
-    // Honest nodes say the same if the sender has signed two.
+    // Honest nodes respond like this too, if the sender has signed two NROs.
     let _nodes = world.serve([InventedNro, Honest, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp2);
-    let other = client(&world, Options { first: Some(1), ..unhurried() });
+    let other = client(&world, Options { first: Some(1), ..long_attempts() });
     other.redeem(&world.recipient, &mail).await.unwrap();
-    let outcome = client(&world, unhurried()).status(&world.recipient, &mail).await.unwrap().unwrap();
+    let outcome = client(&world, long_attempts()).status(&world.recipient, &mail).await.unwrap().unwrap();
     assert_eq!((outcome.verdict, outcome.evidence), (Verdict::Released, None));
 }
 
@@ -162,24 +168,23 @@ async fn a_recipient_gets_the_verdict_without_evidence_that_is_for_another_mail_
 async fn a_byzantine_node_is_asked_last_and_the_last_responder_first() {
     let world = World::new();
     let _nodes = world.serve([WrongToken, Honest, Honest, Honest]);
-    let client = client(&world, unhurried());
+    let client = client(&world, long_attempts());
     let mail = world.sealed_mail(Protocol::Cmp1);
     for _ in 0..3 {
         client.redeem(&world.recipient, &mail).await.unwrap();
     }
-    let asked: Vec<usize> = world.asked().iter().map(|(place, _)| *place).collect();
-    assert_eq!(asked, [0, 1, 1, 1]);
+    assert_eq!(asked_nodes(&world), [0, 1, 1, 1]);
 }
 
 #[tokio::test]
 async fn undecided_or_a_rejection_from_one_node_is_not_trusted() {
-    for liar in [Undecided, Rejecting] {
+    for byzantine in [Undecided, Rejecting] {
         let world = World::new();
-        let _nodes = world.serve([liar, Honest, Honest, Honest]);
+        let _nodes = world.serve([byzantine, Honest, Honest, Honest]);
         let mail = world.sealed_mail(Protocol::Cmp1);
         client(&world, options()).redeem(&world.recipient, &mail).await.unwrap();
         let status = client(&world, options()).status(&world.sender, &mail).await.unwrap();
-        assert_eq!(status.map(|outcome| outcome.verdict), Some(Verdict::Released), "{liar:?}");
+        assert_eq!(status.map(|outcome| outcome.verdict), Some(Verdict::Released), "{byzantine:?}");
     }
 }
 
@@ -193,8 +198,8 @@ async fn an_unverifiable_response_is_trusted_if_enough_nodes_agree() {
     assert_eq!(rejection.reason, Reason::TooLate);
     let (message, deadline) = (rejection.message, mail.terms().expires.to_string());
     assert!(message.contains(&deadline), "{message:?}");
-    assert!(message.contains("Released"), "it counts if enough nodes saw it in time: {message:?}");
-    assert!(!message.contains('\x1b') && !message.contains("https"), "a liar's words: {message:?}");
+    assert!(message.contains("Released"), "a timely receipt still counts: {message:?}");
+    assert!(!message.contains('\x1b') && !message.contains("https"), "no text from a node: {message:?}");
 
     let world = World::new();
     let _nodes = world.serve([Undecided, Dead, Honest, Honest]);
@@ -210,23 +215,22 @@ async fn too_late_from_a_byzantine_and_a_lagging_node_is_not_trusted() {
     let world = World::new();
     let _nodes = world.serve([Rejecting, Rejecting, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
-    // The answer to this was lost.
-    let other = client(&world, Options { first: Some(2), ..unhurried() });
+    // The recipient has accepted the mail before, but the response was lost.
+    let other = client(&world, Options { first: Some(2), ..long_attempts() });
     other.redeem(&world.recipient, &mail).await.unwrap();
-    let outcome = client(&world, unhurried()).redeem(&world.recipient, &mail).await.unwrap();
+    let outcome = client(&world, long_attempts()).redeem(&world.recipient, &mail).await.unwrap();
     assert_eq!(outcome.verdict, Verdict::Released);
-    let asked: Vec<usize> = world.asked().iter().map(|(place, _)| *place).collect();
-    assert_eq!(asked, [2, 0, 1, 2]);
+    assert_eq!(asked_nodes(&world), [2, 0, 1, 2]);
 }
 
 #[tokio::test]
 async fn unreachable_nodes_and_no_quorum_are_different_errors() {
-    // Each waits until its time is over: all at once.
-    let worlds = [Dead, Silent, Unavailable, Hanging, Impostor].map(alone);
-    let errors = join_all(worlds.iter().map(|(_, world, _, mail)| async move {
-        let client = client(world, hasty());
-        let ended = tokio::time::timeout(PATIENCE * 3, client.redeem(&world.recipient, mail)).await;
-        ended.expect("the deadline holds").unwrap_err()
+    // The calls run concurrently, because each lasts until its timeout.
+    let clusters = [Dead, Silent, Unavailable, Hanging, Impostor].map(start_one_node);
+    let errors = join_all(clusters.iter().map(|(_, world, _, mail)| async move {
+        let client = client(world, short_deadline());
+        let result = tokio::time::timeout(HANG_TIMEOUT, client.redeem(&world.recipient, mail)).await;
+        result.expect("the call ends at its own timeout").unwrap_err()
     }));
     let errors: [Error; 5] = errors.await.try_into().unwrap();
     let [dead, silent, unavailable, hanging, impostor] = errors;
@@ -256,7 +260,7 @@ async fn a_late_request_returns_the_existing_verdict() {
         assert_eq!(outcome.evidence, world.evidence(mail.nro(), verdict));
         let (proof, report) =
             client.proof(&world.recipient, &mail, ContentDisclosure::Content).await.unwrap();
-        assert_eq!((report.verdict, proof.disclosure), (verdict, None), "what stays shut is not disclosed");
+        assert_eq!((report.verdict, proof.disclosure), (verdict, None), "the lock is not disclosed");
     }
 }
 
@@ -265,16 +269,16 @@ async fn a_query_after_the_deadline_expires_the_mail() {
     let world = World::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
-    let made = fairpost::seal::Options { lifetime: Span::from_seconds(1), ..Default::default() };
-    let mail = SealedMail::read(world.seal_with(made).1.as_slice()).unwrap();
-    let asking = async {
+    let seal_options = fairpost::seal::Options { lifetime: Span::from_seconds(1), ..Default::default() };
+    let mail = SealedMail::read(world.seal_with(seal_options).1.as_slice()).unwrap();
+    let polling = async {
         loop {
             if let Some(outcome) = client.status(&world.sender, &mail).await.unwrap() {
                 return outcome;
             }
         }
     };
-    let outcome = tokio::time::timeout(PATIENCE * 3, asking).await.unwrap();
+    let outcome = tokio::time::timeout(HANG_TIMEOUT, polling).await.expect("the status reports a verdict");
     assert_eq!((outcome.verdict, outcome.evidence), (Verdict::Expired, None));
     let (_, report) = client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
     assert_eq!(report.verdict, Verdict::Expired);
@@ -293,7 +297,7 @@ async fn garbage_under_a_valid_lock_gives_a_fraud_proof_that_verifies() {
         assert_eq!(proof.claim, Claim::Fraud);
         let report =
             verify::verify_with_mail(&proof, &world.trust, mail.part().unwrap(), std::io::sink()).unwrap();
-        assert_eq!(report.opening, Seen::Fraud(fraud.garbage));
+        assert_eq!(report.opening, ContentCheck::Fraud(fraud.garbage));
     }
 }
 
@@ -310,10 +314,10 @@ async fn no_receipt_is_signed_for_an_invalid_mail() {
     assert!(matches!(client.withdraw(&world.recipient, &mail).await, Err(Error::Stranger { .. })));
     assert!(matches!(client.status(&other.sender, &mail).await, Err(Error::Stranger { .. })));
     // The recipient's copy of the lock is the sender's.
-    let locked = world.garbage_for(Protocol::Cmp2, [&world.sender, &world.sender]);
-    let locked = SealedMail::read(locked.as_slice()).unwrap();
-    assert!(matches!(client.redeem(&world.recipient, &locked).await, Err(Error::Sealed(_))));
-    assert_eq!(world.asked(), [], "nothing left this machine");
+    let wrong_lock = world.garbage_for(Protocol::Cmp2, [&world.sender, &world.sender]);
+    let wrong_lock = SealedMail::read(wrong_lock.as_slice()).unwrap();
+    assert!(matches!(client.redeem(&world.recipient, &wrong_lock).await, Err(Error::Sealed(_))));
+    assert_eq!(world.asked(), [], "no request was sent");
 }
 
 #[tokio::test]
@@ -326,7 +330,7 @@ async fn in_cmp2_a_proof_can_show_acceptance_without_content() {
     let (proof, _) = client.proof(&world.sender, &mail, ContentDisclosure::Acceptance).await.unwrap();
     let report =
         verify::verify_with_mail(&proof, &world.trust, mail.part().unwrap(), std::io::sink()).unwrap();
-    assert_eq!((report.verdict, report.opening), (Verdict::Released, Seen::NotShown));
+    assert_eq!((report.verdict, report.opening), (Verdict::Released, ContentCheck::NotShown));
 }
 
 #[tokio::test]
@@ -335,8 +339,8 @@ async fn an_invalid_lock_fails_only_a_proof_that_discloses_it() {
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
     let (sender, recipient) = (&world.sender, &world.recipient);
-    let locked_for = |one| {
-        let sealed = world.garbage_for(Protocol::Cmp2, [one, one]);
+    let locked_for = |party| {
+        let sealed = world.garbage_for(Protocol::Cmp2, [party, party]);
         SealedMail::read(sealed.as_slice()).unwrap()
     };
 
@@ -348,8 +352,8 @@ async fn an_invalid_lock_fails_only_a_proof_that_discloses_it() {
 
     let mail = locked_for(recipient);
     client.redeem(recipient, &mail).await.unwrap();
-    let shown = client.proof(sender, &mail, ContentDisclosure::Content).await;
-    assert!(matches!(shown, Err(Error::Sealed(_))), "{shown:?}");
+    let result = client.proof(sender, &mail, ContentDisclosure::Content).await;
+    assert!(matches!(result, Err(Error::Sealed(_))), "{result:?}");
     let (_, report) = client.proof(sender, &mail, ContentDisclosure::Acceptance).await.unwrap();
     assert_eq!(report.verdict, Verdict::Released);
 }
@@ -370,10 +374,10 @@ async fn a_call_may_be_dropped_at_any_moment_and_made_again() {
 #[test]
 fn calls_can_be_spawned() {
     fn is_send<T: Send>(_: &T) {}
-    fn never(client: &Client, identity: &fairpost::identity::Identity, mail: &mut SealedMail) {
+    fn check_calls(client: &Client, identity: &fairpost::identity::Identity, mail: &mut SealedMail) {
         is_send(&client.redeem(identity, mail));
         is_send(&client.proof(identity, mail, ContentDisclosure::Content));
         is_send(&client.open(identity, mail));
     }
-    let _ = never;
+    let _ = check_calls;
 }

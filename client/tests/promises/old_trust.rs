@@ -1,6 +1,5 @@
 //! Tests that an outdated trust file of a cluster gives the same results as the newest one, and that no client
 //! moves to another branch of views.
-#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,27 +11,29 @@ use fairpost_fixtures::mock_cluster::{MAIL, World};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
-/// Of the first members one answers, and only that it has left.
-const ONE_LEFT: [Behaviour; 4] = [Dead, Silent, Unavailable, Dead];
+use crate::workdir::fairpost_command;
+
+/// Of an old epoch's members only one responds, and only with "unavailable".
+const RETIRED_MEMBERS: [Behaviour; 4] = [Dead, Silent, Unavailable, Dead];
 
 fn client(trust: &Trust) -> Client {
     Client::new(trust.clone(), Options { deadline: Duration::from_secs(120), ..Options::default() }).unwrap()
 }
 
-/// The first day's trust, and the cluster after two changes that replaced all servers and the CA.
-fn changed_twice(first_members: [Behaviour; 4]) -> (Trust, Arc<World>, [JoinSet<()>; 3]) {
+/// The genesis trust file, and the cluster after two reconfigurations that replaced all servers and the CA.
+fn reconfigure_twice(first_members: [Behaviour; 4]) -> (Trust, Arc<World>, [JoinSet<()>; 3]) {
     let first = World::new();
     let second = first.successor();
     let third = second.successor();
-    let nodes = [first.serve(first_members), second.serve(ONE_LEFT), third.serve([Honest; 4])];
+    let nodes = [first.serve(first_members), second.serve(RETIRED_MEMBERS), third.serve([Honest; 4])];
     (first.trust.clone(), third, nodes)
 }
 
 #[tokio::test]
 async fn every_call_works_with_the_first_trust() {
-    // Servers that go on in their own epoch say "undecided" and confirm postings.
-    for first_members in [ONE_LEFT, [Honest; 4]] {
-        let (first, world, _nodes) = changed_twice(first_members);
+    // Old servers that keep running their own epoch report "undecided" and confirm postings.
+    for first_members in [RETIRED_MEMBERS, [Honest; 4]] {
+        let (first, world, _nodes) = reconfigure_twice(first_members);
         let (sender, recipient) = (&world.sender, &world.recipient);
         let seal = || world.sealed_mail(Protocol::Cmp2);
         let mail = seal();
@@ -63,7 +64,7 @@ async fn only_present_members_confirm_a_posting() {
         assert_eq!(client.post(&first.sender, &mail).await.unwrap().verify(&first.trust).unwrap().epoch, 0);
         let next = first.successor();
         let _new = next.serve([Honest; 4]);
-        // The members before would still sign for this mail, and the present ones have removed its CA.
+        // The old members would still sign for this mail, but the current ones have removed its CA.
         let refused = client.post(&first.sender, &mail).await.unwrap_err();
         assert_eq!(client.known_trust().view().epoch(), 1, "{refused}");
     }
@@ -78,7 +79,7 @@ async fn a_running_watch_moves_to_the_new_members() {
     let mut watch = client.watch(&first.sender, &mail).unwrap();
     let next = first.successor();
     let _new = next.serve([Honest; 4]);
-    // Their answer is that they have removed the sender's CA.
+    // The new members reject the watch, because they have removed the sender's CA.
     let refused = watch.next().await.unwrap_err();
     assert!(!refused.is_retryable() && !next.watched.lock().unwrap().is_empty(), "{refused}");
 }
@@ -108,18 +109,13 @@ async fn shares_of_the_epoch_before_make_a_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_command_works_with_the_first_trust() {
-    let (first, world, _nodes) = changed_twice(ONE_LEFT);
+    let (first, world, _nodes) = reconfigure_twice(RETIRED_MEMBERS);
     let folder = world.write_files();
     trust::save(&folder.join("cluster.trust"), &first).unwrap();
     std::fs::write(folder.join("mail.eml"), MAIL).unwrap();
     let run = async |line: &str, state: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_fairpost"));
-        command
-            .args(line.split(' '))
-            .current_dir(&folder)
-            .env_clear()
-            .envs(crate::fake_clock::variables())
-            .env("FAIRPOST_CLUSTER", "cluster.trust");
+        let mut command = Command::from(fairpost_command(&folder, line));
+        command.env("FAIRPOST_CLUSTER", "cluster.trust");
         command.env("XDG_STATE_HOME", folder.join(state)).output().await.unwrap()
     };
     let lines = [
@@ -133,7 +129,7 @@ async fn every_command_works_with_the_first_trust() {
         "proof --identity sender.id --output proof sealed.eml",
     ];
     for (number, line) in lines.into_iter().enumerate() {
-        // Each starts without a cache.
+        // Each command starts without a cached trust file.
         let state = format!("state-{number}");
         let output = run(line, &state).await;
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
@@ -193,12 +189,9 @@ async fn an_installed_trust_file_replaces_the_abandoned() {
     std::fs::write(folder.join("sealed"), recovered.seal(Protocol::Cmp2).1).unwrap();
     let open_with = async |trust: &Trust| {
         trust::save(&folder.join("cluster.trust"), trust).unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_fairpost"));
-        command
-            .args("open --cluster cluster.trust --identity recipient.id sealed".split(' '))
-            .current_dir(&folder);
-        command.env_clear().envs(crate::fake_clock::variables()).env("XDG_STATE_HOME", &folder);
-        let output = command.output().await.unwrap();
+        let line = "open --cluster cluster.trust --identity recipient.id sealed";
+        let mut command = Command::from(fairpost_command(&folder, line));
+        let output = command.env("XDG_STATE_HOME", &folder).output().await.unwrap();
         (output.status.success(), String::from_utf8_lossy(&output.stderr).contains(ADVICE))
     };
     assert_eq!(open_with(&abandoned.trust).await, (false, true));
@@ -219,12 +212,8 @@ async fn an_identity_check_advises_only_if_it_fails_after_a_conflict() {
         (&other_branch, &folder, 0, false),
     ] {
         world.tell(&served.trust);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_fairpost"));
-        command
-            .args(["identity", "check", "--cluster", "cluster.trust"])
-            .arg(identity_folder.join("recipient.id"));
-        command.current_dir(&folder).env_clear().envs(crate::fake_clock::variables());
-        let output = command.output().await.unwrap();
+        let mut command = Command::from(fairpost_command(&folder, "identity check --cluster cluster.trust"));
+        let output = command.arg(identity_folder.join("recipient.id")).output().await.unwrap();
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert_eq!(String::from_utf8_lossy(&output.stderr).contains(ADVICE), has_advice, "{output:?}");
     }

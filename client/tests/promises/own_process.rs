@@ -1,16 +1,15 @@
 //! Helpers for tests that measure their whole process: its memory or its open files.
-#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::any::type_name;
 use std::env::{current_exe, var_os};
 use std::process::Command;
 
-/// Set in a process that was made for one test.
-const ALONE: &str = "FAIRPOST_TEST_ALONE";
+/// Set in the child process that runs a single test.
+const CHILD_VARIABLE: &str = "FAIRPOST_TEST_ALONE";
 
 /// Runs the rest of the calling test in a process where no other test runs.
 pub(crate) fn in_own_process<Test: FnOnce()>(rest: Test) {
-    if var_os(ALONE).is_some() {
+    if var_os(CHILD_VARIABLE).is_some() {
         return rest();
     }
     // The closure is named after the function that it stands in: promises::long_mail::a_long_mail::{{closure}}.
@@ -18,11 +17,11 @@ pub(crate) fn in_own_process<Test: FnOnce()>(rest: Test) {
     let name = name.collect::<Vec<_>>().join("::");
     let output = Command::new(current_exe().unwrap())
         .args(["--include-ignored", "--exact", &name])
-        .env(ALONE, "1")
+        .env(CHILD_VARIABLE, "1")
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains("1 passed"), "{name} in its own process:\n{said}");
+    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && text.contains("1 passed"), "{name} in its own process:\n{text}");
 }
 
 /// Returns the peak resident memory of this process in bytes, without its code, which is paged in as it runs (proc(5)).

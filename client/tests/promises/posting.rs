@@ -9,6 +9,8 @@ use fairpost::{PostingProof, Protocol};
 use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Far, Honest, WrongToken};
 use fairpost_fixtures::mock_cluster::World;
 
+use crate::NEVER;
+
 #[tokio::test]
 async fn a_quorum_proves_when_a_mail_was_posted() {
     let world = World::new();
@@ -21,16 +23,16 @@ async fn a_quorum_proves_when_a_mail_was_posted() {
     let posted = proof.verify(&world.trust).unwrap();
     assert_eq!((posted.exchange, posted.witnesses.len()), (mail.exchange(), 3), "{:?}", posted.witnesses);
     assert!((before..=fairpost::now()).contains(&posted.time));
-    // It decides nothing.
+    // A posting gives the mail no verdict.
     assert!(client.status(&world.sender, &mail).await.unwrap().is_none());
 
-    let stranger = client.post(&world.recipient, &mail).await.unwrap_err();
-    assert!(matches!(stranger, client::Error::Stranger { .. }), "{stranger}");
+    let error = client.post(&world.recipient, &mail).await.unwrap_err();
+    assert!(matches!(error, client::Error::Stranger { .. }), "{error}");
 }
 
 fn client_without_timeouts(world: &World) -> Client {
-    let hour = Duration::from_secs(3600);
-    Client::new(world.trust.clone(), Options { deadline: hour, attempt: hour, ..Options::default() }).unwrap()
+    let options = Options { deadline: NEVER, attempt: NEVER, ..Options::default() };
+    Client::new(world.trust.clone(), options).unwrap()
 }
 
 #[tokio::test]
@@ -40,7 +42,7 @@ async fn a_posting_in_the_newest_view_waits_for_no_trust_file() {
     let _nodes = world.serve([Honest, Honest, Honest, Dead]);
     let (client, mail) = (client_without_timeouts(&world), world.sealed_mail(Protocol::Cmp2));
     let result = tokio::time::timeout(Duration::from_secs(60), client.post(&world.sender, &mail)).await;
-    result.expect("the client waits for a trust file").unwrap().verify(&world.trust).unwrap();
+    result.expect("the posting ends without a trust file").unwrap().verify(&world.trust).unwrap();
     // A second round would end at the servers' own timeout. Only the background poll may ask each of the three.
     assert!(*world.withheld_trust_requests.borrow() <= 3);
 }
@@ -84,7 +86,7 @@ async fn too_few_servers_prove_no_posting() {
     let world = World::new();
     let _nodes = world.serve([Honest, Dead, Honest, WrongToken]);
     let mail = world.sealed_mail(Protocol::Cmp2);
-    // The call always takes its whole time, in which a busy machine must have heard the nodes.
+    // The call lasts until its timeout, which must leave a busy machine time to get the nodes' responses.
     let options = Options { deadline: Duration::from_secs(10), ..Options::default() };
     let client = Client::new(world.trust.clone(), options).unwrap();
     let error = client.post(&world.sender, &mail).await.unwrap_err().to_string();
@@ -109,42 +111,44 @@ async fn the_command_proves_and_judges_a_posting() {
     let folder = world.write_files();
     std::fs::write(folder.join("mail.eml"), "Subject: Notice\r\n\r\nYour lease ends.\r\n").unwrap();
     let run = move || {
-        let who = ["--identity", "sender.id", "--cluster", "cluster.trust"];
-        let done = |arguments: &[&str]| {
+        let sender = ["--identity", "sender.id", "--cluster", "cluster.trust"];
+        let run_command = |arguments: &[&str]| {
             let output = fairpost(&folder, arguments);
             (
                 output.status.code().unwrap(),
                 String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
             )
         };
-        let seal = |output: &str, more: &[&str]| {
+        let seal = |output: &str, flags: &[&str]| {
             let to = ["--to", "recipient.card", "--output", output, "mail.eml"];
-            done(&[&["seal"][..], &who, more, &to].concat())
+            run_command(&[&["seal"][..], &sender, flags, &to].concat())
         };
-        let (code, said) = seal("sealed.eml", &["--post", "posting"]);
-        assert!(code == 0 && said.contains("existed no later than 2"), "{said}");
+        let (code, text) = seal("sealed.eml", &["--post", "posting"]);
+        assert!(code == 0 && text.contains("existed no later than 2"), "{text}");
         assert_eq!(seal("other.eml", &[]).0, 0);
-        let (code, said) = done(&[&["post"][..], &who, &["--output", "later", "sealed.eml"]].concat());
-        assert_eq!(code, 0, "{said}");
+        let (code, text) =
+            run_command(&[&["post"][..], &sender, &["--output", "later", "sealed.eml"]].concat());
+        assert_eq!(code, 0, "{text}");
 
-        let verify = |more: &[&str]| done(&[&["verify", "--cluster", "cluster.trust"][..], more].concat());
+        let verify =
+            |flags: &[&str]| run_command(&[&["verify", "--cluster", "cluster.trust"][..], flags].concat());
         for proof in ["posting", "later"] {
-            let (code, said) = verify(&["--mail", "sealed.eml", proof]);
+            let (code, text) = verify(&["--mail", "sealed.eml", proof]);
             assert!(
                 code == 0
-                    && said.contains("recipient@example.org")
-                    && said.contains("that the mail was sent"),
-                "{said}"
+                    && text.contains("recipient@example.org")
+                    && text.contains("that the mail was sent"),
+                "{text}"
             );
         }
-        let (code, said) = verify(&["-o", "json", "posting"]);
-        let found: serde_json::Value = serde_json::from_str(&said).unwrap();
+        let (code, text) = verify(&["-o", "json", "posting"]);
+        let found: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!((code, &found["valid"], &found["claim"]), (0, &true.into(), &"posting".into()));
-        let (code, said) = verify(&["--mail", "other.eml", "posting"]);
-        assert!(code == 4 && said.contains("other.eml"), "{said}");
-        let mut spoiled = std::fs::read(folder.join("posting")).unwrap();
-        *spoiled.last_mut().unwrap() ^= 1;
-        std::fs::write(folder.join("spoiled"), spoiled).unwrap();
+        let (code, text) = verify(&["--mail", "other.eml", "posting"]);
+        assert!(code == 4 && text.contains("other.eml"), "{text}");
+        let mut corrupted = std::fs::read(folder.join("posting")).unwrap();
+        *corrupted.last_mut().unwrap() ^= 1;
+        std::fs::write(folder.join("spoiled"), corrupted).unwrap();
         assert_eq!(verify(&["spoiled"]).0, 4);
     };
     tokio::task::spawn_blocking(run).await.unwrap();

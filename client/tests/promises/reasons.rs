@@ -1,10 +1,5 @@
 //! Tests that the .proto files list exactly the error reasons with which a node rejects calls, because clients in other
 //! languages look them up there.
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test's helpers fail as tests do: by a panic that names the line"
-)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +7,7 @@ use std::path::Path;
 
 use fairpost_fixtures::files::root;
 
-/// What a node says under load, whichever service is asked.
+/// Every service may give this reason.
 const OVERLOADED: &str = "OVERLOADED";
 
 /// The services that clients ask, and the sources below node/src/api that reject their calls.
@@ -35,21 +30,22 @@ const SERVICES: [(&str, &[&str]); 6] = [
     ("epoch", &["reconfiguration.rs"]),
 ];
 
-/// What members hear of each other, and of tokens that are handed in.
-const MEMBERS: [&str; 5] = ["epoch_routing.rs", "peer.rs", "peers.rs", "raft.rs", "signature_replication.rs"];
+/// The sources that reject only calls between members, and submitted tokens.
+const PEER_SOURCES: [&str; 5] =
+    ["epoch_routing.rs", "peer.rs", "peers.rs", "raft.rs", "signature_replication.rs"];
 
 /// The reasons that the Rust sources at this path put into an ErrorInfo.
-fn given(path: &Path) -> BTreeSet<String> {
+fn source_reasons(path: &Path) -> BTreeSet<String> {
     if path.is_dir() {
         let files = fs::read_dir(path).unwrap();
-        return files.flat_map(|file| given(&file.unwrap().path())).collect();
+        return files.flat_map(|file| source_reasons(&file.unwrap().path())).collect();
     }
-    // A file that has another name by now is found below.
+    // A renamed file reads as empty here; the test's last loop catches it.
     let text: String = fs::read_to_string(path).unwrap_or_default().split_whitespace().collect();
     let mut found = BTreeSet::new();
-    for (call, before) in [("bad_field(", 1), ("precondition(", 0), ("_error_info(", 0)] {
+    for (call, argument_index) in [("bad_field(", 1), ("precondition(", 0), ("_error_info(", 0)] {
         for rest in text.split(call).skip(1) {
-            let reason = rest.split(',').nth(before).and_then(|reason| reason.strip_prefix('"'));
+            let reason = rest.split(',').nth(argument_index).and_then(|reason| reason.strip_prefix('"'));
             found.extend(reason.and_then(|reason| Some(reason.split_once('"')?.0.to_uppercase())));
         }
     }
@@ -57,7 +53,7 @@ fn given(path: &Path) -> BTreeSet<String> {
 }
 
 /// The reasons in the comment on a service.
-fn described(service: &str) -> BTreeSet<String> {
+fn proto_reasons(service: &str) -> BTreeSet<String> {
     let path = root().join(format!("proto/api/fairpost/v1/{service}.proto"));
     let text = fs::read_to_string(path).unwrap();
     let lines = text.lines().filter_map(|line| line.strip_prefix("// - ")?.split_once(": "));
@@ -67,19 +63,22 @@ fn described(service: &str) -> BTreeSet<String> {
 #[test]
 fn proto_files_have_every_reason_and_no_other() {
     let sources = root().join("node/src/api");
-    let mut known: BTreeSet<&str> = MEMBERS.into();
+    let mut listed: BTreeSet<&str> = PEER_SOURCES.into();
     for (service, files) in SERVICES {
-        known.extend(files);
+        listed.extend(files);
         let mut expected: BTreeSet<String> =
-            files.iter().flat_map(|file| given(&sources.join(file))).collect();
+            files.iter().flat_map(|file| source_reasons(&sources.join(file))).collect();
         expected.insert(OVERLOADED.to_owned());
-        assert_eq!(described(service), expected, "{service}.proto, and what the sources give");
+        assert_eq!(proto_reasons(service), expected, "{service}.proto, and what the sources give");
     }
     // A new file with reasons belongs to one of the services.
     let files = fs::read_dir(&sources).unwrap().map(|file| file.unwrap());
     let reasons: BTreeMap<String, BTreeSet<String>> =
-        files.map(|file| (file.file_name().into_string().unwrap(), given(&file.path()))).collect();
+        files.map(|file| (file.file_name().into_string().unwrap(), source_reasons(&file.path()))).collect();
     for (file, found) in reasons {
-        assert!(known.contains(file.as_str()) || found.is_empty(), "{file} gives {found:?}: to whom?");
+        assert!(
+            listed.contains(file.as_str()) || found.is_empty(),
+            "{file} gives {found:?}, but belongs to no service"
+        );
     }
 }

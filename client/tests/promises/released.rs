@@ -25,7 +25,7 @@ fn a_released_program_still_creates_certified_identities() {
     let trust = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released/8b220a6/people/cluster.trust");
     let copy = folder.path().join("cluster.trust");
     std::fs::copy(trust, &copy).unwrap();
-    // The authority that it makes is none of that cluster's: all before the card's check succeeds.
+    // The cluster does not trust the CA that the program creates, so every step before the card's check succeeds.
     let refused = sdk_8b220a6::sender(&copy, folder.path(), b"Subject: hello\r\n\r\n").unwrap_err();
     assert!(refused.to_string().contains("is not a trust anchor"), "{refused}");
 }
@@ -34,13 +34,13 @@ fn a_released_program_still_creates_certified_identities() {
 fn every_released_sdk_source_is_compiled() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released");
     let list = |path: &Path| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
-    let mut left: Vec<_> = list(&releases).map(|release| release.join("sdk/src")).collect();
+    let mut pending_paths: Vec<_> = list(&releases).map(|release| release.join("sdk/src")).collect();
     // Not every release comes with a program.
-    left.retain(|path| path.exists());
-    assert!(!left.is_empty());
-    while let Some(path) = left.pop() {
+    pending_paths.retain(|path| path.exists());
+    assert!(!pending_paths.is_empty());
+    while let Some(path) = pending_paths.pop() {
         if path.is_dir() {
-            left.extend(list(&path));
+            pending_paths.extend(list(&path));
         } else {
             let name = path.strip_prefix(&releases).unwrap().to_str().unwrap();
             assert!(include_str!("released.rs").contains(name), "{name} is not compiled");

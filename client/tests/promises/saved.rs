@@ -1,12 +1,10 @@
 //! Tests that cards, trust files and sealed parts are found in what users save from a mail, however mail clients and
 //! Windows have transformed it.
-#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::fs;
 use std::io::{self, Read as _};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
-use std::sync::Arc;
+use std::path::Path;
+use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,8 +14,9 @@ use fairpost_fixtures::mock_cluster::World;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::Claim;
 
-/// In lines of 76 characters.
-fn base64(bytes: &[u8]) -> String {
+use crate::workdir::Workdir;
+
+fn base64_lines(bytes: &[u8]) -> String {
     let text = STANDARD.encode(bytes);
     text.as_bytes().chunks(76).map(|line| format!("{}\r\n", std::str::from_utf8(line).unwrap())).collect()
 }
@@ -34,29 +33,30 @@ fn multipart(parts: &[&str]) -> String {
     )
 }
 
-/// A picture of 300 KB, as signatures of companies have them.
-fn logo() -> String {
+/// A picture of 300 KB, as in a company's mail signature.
+fn logo_part() -> String {
     format!(
         "Content-Type: image/png\r\nContent-Transfer-Encoding: base64\r\n\r\n{}",
-        base64(&[0x5A; 300_000])
+        base64_lines(&[0x5A; 300_000])
     )
 }
 
-/// A file, beside a logo.
-fn attached(bytes: &[u8], name: &str) -> Vec<u8> {
+/// The mail also has a text and a large logo.
+fn mail_with_attachment(bytes: &[u8], name: &str) -> Vec<u8> {
     let header = format!(
         "Content-Type: application/octet-stream; name=\"{name}\"\r\nContent-Transfer-Encoding: base64"
     );
-    multipart(&["\r\nSee below.", &logo(), &format!("{header}\r\n\r\n{}", base64(bytes))]).into_bytes()
+    multipart(&["\r\nSee below.", &logo_part(), &format!("{header}\r\n\r\n{}", base64_lines(bytes))])
+        .into_bytes()
 }
 
-/// How a text that stands in a mail, or came with it, may be saved.
-fn forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
+/// The forms in which users save a text that came in a mail's body or attachment.
+fn saved_forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
     let crlf = text.replace('\n', "\r\n");
     let greeting = format!("Grüße! Hier ist es:\r\n\r\n{crlf}");
     let encoded = format!(
         "Content-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: base64\r\n\r\n{}",
-        base64(greeting.as_bytes())
+        base64_lines(greeting.as_bytes())
     );
     let quoted = format!(
         "Content-Transfer-Encoding: quoted-printable\r\n\r\nGr=C3=BC=C3=9Fe=\r\n!\r\n{}",
@@ -72,11 +72,11 @@ fn forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
         ("in base64, for an umlaut", encoded.clone().into_bytes()),
         ("in quoted-printable", quoted.into_bytes()),
         ("in HTML alone", html.clone().into_bytes()),
-        ("in HTML beside a logo", multipart(&[&html, &logo()]).into_bytes()),
-        ("attached", attached(text.as_bytes(), "it")),
-        ("attached, in UTF-16", attached(&in_utf16(&crlf), "it")),
+        ("in HTML beside a logo", multipart(&[&html, &logo_part()]).into_bytes()),
+        ("attached", mail_with_attachment(text.as_bytes(), "it")),
+        ("attached, in UTF-16", mail_with_attachment(&in_utf16(&crlf), "it")),
         ("forwarded", multipart(&["\r\nSee below.", &forwarded]).into_bytes()),
-        ("forwarded as a text", attached(forwarded.as_bytes(), "ATT00001.txt")),
+        ("forwarded as a text", mail_with_attachment(forwarded.as_bytes(), "ATT00001.txt")),
         ("twice", multipart(&[&encoded, &html]).into_bytes()),
         ("quoted", format!("Did you mean this?\n\n> > {}", text.replace('\n', "\n> > ")).into_bytes()),
         ("copied with no-break spaces", text.replace('\n', "\u{A0}\n\u{A0} ").into_bytes()),
@@ -93,7 +93,7 @@ fn forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
 fn a_card_is_found_however_it_was_saved() {
     let world = World::new();
     let text = world.recipient.card(fairpost::now()).unwrap();
-    for (form, file) in forms(&text) {
+    for (form, file) in saved_forms(&text) {
         let card = Card::parse(&file_import::text(file.as_slice()).unwrap());
         assert_eq!(
             card.unwrap_or_else(|error| panic!("{form}: {error}")).key_id(),
@@ -107,15 +107,15 @@ fn a_card_is_found_however_it_was_saved() {
 fn trust_files_are_found_however_saved() {
     let world = World::new();
     let path = world.folder.path().join("saved");
-    for (form, file) in forms(&trust::to_text(&world.trust)) {
+    for (form, file) in saved_forms(&trust::to_text(&world.trust)) {
         fs::write(&path, file).unwrap();
         let found = trust::load(&path).unwrap_or_else(|error| panic!("{form}: {error}"));
         assert_eq!(found.cluster(), world.trust.cluster(), "{form}");
     }
 }
 
-/// The mail that a sealed part travels in.
-fn packed(world: &World) -> (String, Vec<u8>) {
+/// A cover mail, and the sealed part in it.
+fn cover_mail(world: &World) -> (String, Vec<u8>) {
     let (sealed, part) = world.seal(Protocol::Cmp2);
     let cover = mail::CoverMail {
         from: &sealed.terms.sender.address,
@@ -138,11 +138,11 @@ fn find(file: &[u8]) -> Result<Vec<u8>, mail::Error> {
 
 #[test]
 fn sealed_parts_are_found_however_saved() {
-    let (mail, part) = packed(&World::new());
+    let (mail, part) = cover_mail(&World::new());
     let body = &mail[mail.find("RlBTRUFMMQ").unwrap()..];
     let as_text = format!(
         "Content-Type: text/plain; name=\"ATT00001.txt\"\r\nContent-Transfer-Encoding: base64\r\n\r\n{}",
-        base64(mail.as_bytes())
+        base64_lines(mail.as_bytes())
     );
     for (form, file) in [
         ("with LF", mail.replace("\r\n", "\n").into_bytes()),
@@ -161,9 +161,9 @@ fn sealed_parts_are_found_however_saved() {
         ("without empty lines", mail.replace("\r\n\r\n", "\r\n").into_bytes()),
         ("with dashes escaped, as PGP signs texts", mail.replace("\r\n--", "\r\n- --").into_bytes()),
         ("as a text attachment", multipart(&["\r\nSee below.", &as_text]).into_bytes()),
-        ("as a text in UTF-16", attached(&in_utf16(&mail), "mail.txt")),
-        ("as base64 in a file", attached(body.as_bytes(), "message.txt")),
-        ("attached twice", multipart(&[&attachment(&part), &attachment(&part)]).into_bytes()),
+        ("as a text in UTF-16", mail_with_attachment(&in_utf16(&mail), "mail.txt")),
+        ("as base64 in a file", mail_with_attachment(body.as_bytes(), "message.txt")),
+        ("attached twice", multipart(&[&sealed_attachment(&part), &sealed_attachment(&part)]).into_bytes()),
         ("in an mbox twice", format!("From a@b Mon Dec 21 10:00:00 2026\n{mail}\n").repeat(2).into_bytes()),
     ] {
         let found = find(&file).unwrap_or_else(|error| panic!("{form}: {error}"));
@@ -171,50 +171,50 @@ fn sealed_parts_are_found_however_saved() {
     }
 }
 
-fn attachment(part: &[u8]) -> String {
+fn sealed_attachment(part: &[u8]) -> String {
     let header = "Content-Type: application/octet-stream; name=\"message.fairpost\"\r\nContent-Transfer-Encoding: base64";
-    format!("{header}\r\n\r\n{}", base64(part))
+    format!("{header}\r\n\r\n{}", base64_lines(part))
 }
 
 #[test]
 fn two_different_sealed_parts_are_reported() {
     let world = World::new();
-    let parts = [packed(&world).1, packed(&world).1];
-    let [one, two] = parts.each_ref().map(|part| attachment(part));
+    let parts = [cover_mail(&world).1, cover_mail(&world).1];
+    let [one, two] = parts.each_ref().map(|part| sealed_attachment(part));
     let error = find(multipart(&[&one, &two, &one]).as_bytes()).unwrap_err().to_string();
     assert!(error.contains("different sealed parts"), "{error}");
 }
 
-fn fixture(name: &str) -> Vec<u8> {
+fn read_sample(name: &str) -> Vec<u8> {
     fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/promises/saved").join(name)).unwrap()
 }
 
 #[test]
 fn containers_of_other_programs_are_unpacked() {
-    let part = find(&fixture("sealed.eml")).unwrap();
+    let part = find(&read_sample("sealed.eml")).unwrap();
     // By Outlook, by a gateway that signs, and by SpamAssassin.
     for name in ["winmail.eml", "gateway-signed.eml", "spam-report.eml"] {
-        let found = find(&fixture(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
+        let found = find(&read_sample(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert!(found == part, "{name}: {} of {} bytes", found.len(), part.len());
     }
 }
 
-/// What can't be looked into, and how it is called.
-fn closed() -> [(Vec<u8>, &'static str); 4] {
+/// Files that the parser can't unpack, each with the name that the error gives it.
+fn opaque_containers() -> [(Vec<u8>, &'static str); 4] {
     let outlook = [b"\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1".as_slice(), &[0; 5000]].concat();
     let zip = [b"PK\x03\x04".as_slice(), &[0; 100]].concat();
     let enveloped = b"\x30\x80\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x03\xA0\x80";
     [
-        (attached(&outlook, "Certified mail.msg"), "an Outlook .msg file"),
+        (mail_with_attachment(&outlook, "Certified mail.msg"), "an Outlook .msg file"),
         (outlook, "an Outlook .msg file"),
         (zip, "a zip archive"),
-        (attached(enveloped, "smime.p7m"), "an encrypted mail"),
+        (mail_with_attachment(enveloped, "smime.p7m"), "an encrypted mail"),
     ]
 }
 
 #[test]
 fn opaque_containers_are_reported_with_advice() {
-    for (file, name) in closed() {
+    for (file, name) in opaque_containers() {
         for error in [
             find(&file).unwrap_err().to_string(),
             file_import::text(file.as_slice()).unwrap_err().to_string(),
@@ -222,14 +222,14 @@ fn opaque_containers_are_reported_with_advice() {
             assert!(error.contains(name) && error.contains(", and give "), "{error}");
         }
     }
-    // A document of Office begins like a .msg file, and hides nothing.
-    let document = attached(b"\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1", "contract.doc");
+    // A Word document begins like a .msg file, but contains no mail.
+    let document = mail_with_attachment(b"\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1", "contract.doc");
     assert!(!find(&document).unwrap_err().to_string().contains("Outlook"));
 }
 
 #[test]
 fn an_attachment_without_its_content_is_named() {
-    let (mail, _) = packed(&World::new());
+    let (mail, _) = cover_mail(&World::new());
     let (header, content) = mail.split_at(mail.find("RlBTRUFMMQ").unwrap());
     let stripped = [header, &content[content.find("\r\n--").unwrap()..]].concat();
     for read in [SealedMail::read(stripped.as_bytes()), SealedMail::read_header(stripped.as_bytes())] {
@@ -249,84 +249,46 @@ fn oversized_input_is_refused() {
     assert_eq!(limit(file_import::text(mail).unwrap_err()), file_import::MAX_MAIL);
 }
 
-/// A folder with all that the commands need.
-struct Desk {
-    world: Arc<World>,
-    folder: PathBuf,
-}
-
-impl Desk {
-    fn new() -> Self {
-        let world = World::new();
-        let folder = world.write_files();
-        fs::write(folder.join("mail.eml"), fairpost_fixtures::mock_cluster::MAIL).unwrap();
-        Self { world, folder }
-    }
-
-    fn write(&self, name: &str, bytes: &[u8]) {
-        fs::write(self.folder.join(name), bytes).unwrap();
-    }
-
-    fn run(&self, line: &str) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_fairpost"));
-        command
-            .args(line.split_whitespace())
-            .current_dir(&self.folder)
-            .env_clear()
-            .envs(crate::fake_clock::variables())
-            .output()
-            .unwrap()
-    }
-
-    /// Runs a command that must end with this code; gives what it said.
-    fn says(&self, code: i32, line: &str) -> String {
-        let output = self.run(line);
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{line}: {said}");
-        said
-    }
-}
-
 #[test]
 fn commands_accept_a_saved_mail_in_place_of_its_attachment() {
-    let desk = Desk::new();
+    let dir = Workdir::online();
     for name in ["recipient.card", "cluster.trust"] {
-        desk.write(&format!("{name}.eml"), &attached(&fs::read(desk.folder.join(name)).unwrap(), name));
+        dir.write(&format!("{name}.eml"), &mail_with_attachment(&dir.read(name), name));
     }
     let line = "seal --identity sender.id --to recipient.card.eml --cluster cluster.trust.eml --output sealed.eml mail.eml";
-    desk.says(0, line);
+    dir.expect(0, line);
 
-    let world = &desk.world;
+    let world = &dir.world;
     let certificate = ca::issue_for_key(
-        &desk.folder.join("ca"),
+        &dir.folder.join("ca"),
         world.sender.address(),
         &world.sender.verifying_key(),
         30,
         fairpost::now(),
     );
-    desk.write("answer.eml", &attached(certificate.unwrap().as_bytes(), "sender.crt"));
-    desk.says(0, "identity install sender.id answer.eml");
+    dir.write("answer.eml", &mail_with_attachment(certificate.unwrap().as_bytes(), "sender.crt"));
+    dir.expect(0, "identity install sender.id answer.eml");
 
-    let sealed = SealedMail::read(fs::File::open(desk.folder.join("sealed.eml")).unwrap()).unwrap();
+    let sealed = SealedMail::read(fs::File::open(dir.folder.join("sealed.eml")).unwrap()).unwrap();
     let proof = world.proof(&sealed, Verdict::Released, Claim::Verdict).to_bytes();
-    desk.write("proof.eml", &attached(&proof, "proof"));
-    desk.says(0, "verify --cluster cluster.trust proof.eml --mail sealed.eml");
+    dir.write("proof.eml", &mail_with_attachment(&proof, "proof"));
+    dir.expect(0, "verify --cluster cluster.trust proof.eml --mail sealed.eml");
 }
 
 #[test]
 fn the_error_names_the_type_of_a_wrong_file() {
-    let desk = Desk::new();
-    desk.says(
+    let dir = Workdir::online();
+    dir.expect(
         0,
         "seal --identity sender.id --to recipient.card --cluster cluster.trust --output sealed.eml mail.eml",
     );
-    let sealed = SealedMail::read(fs::File::open(desk.folder.join("sealed.eml")).unwrap()).unwrap();
-    desk.write("proof", &desk.world.proof(&sealed, Verdict::Released, Claim::Verdict).to_bytes());
-    desk.says(
+    let sealed = SealedMail::read(fs::File::open(dir.folder.join("sealed.eml")).unwrap()).unwrap();
+    dir.write("proof", &dir.world.proof(&sealed, Verdict::Released, Claim::Verdict).to_bytes());
+    dir.expect(
         0,
         "seal --identity sender.id --to recipient.card --cluster cluster.trust --output other.eml mail.eml",
     );
-    desk.write("redirected", &in_utf16("\u{A7}\0qfairpost/proof/v1"));
+    dir.write("redirected", &in_utf16("\u{A7}\0qfairpost/proof/v1"));
     for (code, line, expected) in [
         (
             1,
@@ -356,19 +318,18 @@ fn the_error_names_the_type_of_a_wrong_file() {
         (4, "verify --cluster cluster.trust redirected", "damaged by being redirected as text"),
         (1, "show recipient.card", "only a card"),
     ] {
-        let said = desk.says(code, line);
-        assert!(said.contains(expected), "{line}: {said}");
+        dir.expect_stderr(code, line, expected);
     }
 }
 
 #[test]
 fn a_wrong_file_in_a_pipe_does_not_block_the_command() {
-    let desk = Desk::new();
-    let pipe = desk.folder.join("pipe");
+    let dir = Workdir::online();
+    let pipe = dir.folder.join("pipe");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-    let card = fs::read(desk.folder.join("recipient.card")).unwrap();
+    let card = dir.read("recipient.card");
     let writer = std::thread::spawn(move || fs::write(pipe, card));
-    let said = desk.says(1, "seal --identity sender.id --to recipient.card --cluster pipe mail.eml");
+    let line = "seal --identity sender.id --to recipient.card --cluster pipe mail.eml";
+    dir.expect_stderr(1, line, "the trust file");
     writer.join().unwrap().unwrap();
-    assert!(said.contains("the trust file"), "{said}");
 }

@@ -1,5 +1,4 @@
 //! Tests sealing a mail and reading it back, without a running cluster.
-#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::time::Duration;
 
@@ -26,9 +25,9 @@ fn a_sealed_mail_is_read_back_and_opens_only_with_the_release_token() {
                 mail.unlock(&lock, &world.token(Verdict::Released, sealed.exchange), &mut out).unwrap();
             assert_eq!((out.as_slice(), length), (MAIL, MAIL.len() as u64));
             for verdict in [Verdict::Withdrawn, Verdict::Refused, Verdict::Expired] {
-                let mut nothing = Vec::new();
-                assert!(mail.unlock(&lock, &world.token(verdict, sealed.exchange), &mut nothing).is_err());
-                assert_eq!(nothing, b"");
+                let mut output = Vec::new();
+                assert!(mail.unlock(&lock, &world.token(verdict, sealed.exchange), &mut output).is_err());
+                assert_eq!(output, b"");
             }
         }
     }
@@ -47,14 +46,14 @@ fn an_address_alone_opens_for_any_valid_certificate() {
     let mut mail = SealedMail::read(bytes.as_slice()).unwrap();
     mail.check(&world.trust, fairpost::now()).unwrap();
     let view = world.trust.view();
-    // Somebody who got keys and certificate when the mail was there already.
-    let newcomer = certified(&world, recipient);
+    // A recipient whose keys and certificate were created after the mail.
+    let newcomer = new_certified_identity(&world, recipient);
     assert_ne!(newcomer.key_id(), world.recipient.key_id());
-    for (who, may) in [(&newcomer, true), (&world.recipient, true), (&world.sender, false)] {
-        let receipt = who.sign(evidence::Nrr(evidence::MailReference::to(&sealed.nro))).unwrap();
+    for (signer, is_valid) in [(&newcomer, true), (&world.recipient, true), (&world.sender, false)] {
+        let receipt = signer.sign(evidence::Nrr(evidence::MailReference::to(&sealed.nro))).unwrap();
         let (released, receipt) = (Verdict::Released, Some(receipt.bytes()));
         let checked = evidence::check_evidence(view, released, &sealed.nro, receipt, fairpost::now());
-        assert_eq!(checked.is_ok(), may, "{checked:?}");
+        assert_eq!(checked.is_ok(), is_valid, "{checked:?}");
     }
 
     let lock = mail.lock_for(newcomer.sealing_key()).unwrap();
@@ -63,8 +62,7 @@ fn an_address_alone_opens_for_any_valid_certificate() {
     assert_eq!(out, MAIL);
 }
 
-/// Somebody new at this address, with a certificate of the cluster's authority.
-fn certified(world: &World, address: &Address) -> Identity {
+fn new_certified_identity(world: &World, address: &Address) -> Identity {
     with_certificate(
         Identity::generate(address.clone()),
         &world.folder.path().join("ca"),
@@ -79,8 +77,8 @@ fn an_address_alone_has_no_cmp2() {
     let (mail, mut out) = (std::io::Cursor::new(MAIL), Vec::new());
     let (recipient, options) = (world.recipient.address(), seal::Options::default());
     let refused = seal::seal_to_address(&world.sender, recipient, &world.trust, options, mail, &mut out);
-    let said = refused.unwrap_err().to_string();
-    assert!(said.contains("card") && said.contains("CMP1"), "{said}");
+    let message = refused.unwrap_err().to_string();
+    assert!(message.contains("card") && message.contains("CMP1"), "{message}");
     assert_eq!(out, b"", "nothing may be written");
 }
 
@@ -96,10 +94,10 @@ fn in_cmp2_a_stranger_finds_no_lock_to_open() {
 fn any_changed_byte_is_rejected() {
     let world = World::new();
     let (_, bytes) = world.seal(Protocol::Cmp2);
-    for at in (0..bytes.len()).step_by(7).chain([bytes.len() - 1]) {
+    for offset in (0..bytes.len()).step_by(7).chain([bytes.len() - 1]) {
         let mut changed = bytes.clone();
-        changed[at] ^= 1;
-        assert!(SealedMail::read(changed.as_slice()).is_err(), "byte {at}");
+        changed[offset] ^= 1;
+        assert!(SealedMail::read(changed.as_slice()).is_err(), "byte {offset}");
     }
     let cut = &bytes[..bytes.len() - 1];
     assert!(matches!(SealedMail::read(cut), Err(sealed_mail::Error::Body { .. })));
@@ -116,12 +114,12 @@ fn a_mail_for_another_cluster_is_refused() {
 fn a_valid_mail_passes_the_check_on_a_clock_five_minutes_slow() {
     let world = World::new();
     let mail = world.sealed_mail(Protocol::Cmp1);
-    let check = |slow: u64| {
-        let now = mail.terms().created.seconds() - slow;
+    let check = |seconds_slow: u64| {
+        let now = mail.terms().created.seconds() - seconds_slow;
         mail.check(&world.trust, Timestamp::from_seconds(now).unwrap())
     };
-    for slow in [0, 60, 300] {
-        check(slow).unwrap();
+    for seconds_slow in [0, 60, 300] {
+        check(seconds_slow).unwrap();
     }
     assert!(matches!(check(301), Err(evidence::Error::CreatedLater { .. })));
 }
@@ -129,7 +127,7 @@ fn a_valid_mail_passes_the_check_on_a_clock_five_minutes_slow() {
 #[test]
 fn a_mail_that_the_cluster_would_reject_is_not_sealed() {
     let world = World::new();
-    let refused = |options: seal::Options| {
+    let error_for = |options: seal::Options| {
         let mut out = Vec::new();
         let mail = std::io::Cursor::new(MAIL);
         let error =
@@ -140,9 +138,9 @@ fn a_mail_that_the_cluster_would_reject_is_not_sealed() {
     let days =
         |days: u64| seal::Options { lifetime: Span::from_seconds(days * 86_400), ..seal::Options::default() };
     // The certificate lasts 30 days, the cluster allows 90.
-    assert!(matches!(refused(days(31)), seal::Error::Refused(evidence::Error::CertificateTooShort { .. })));
-    assert!(matches!(refused(days(91)), seal::Error::Refused(evidence::Error::Lifetime { .. })));
-    assert!(matches!(refused(days(0)), seal::Error::Terms(_)));
+    assert!(matches!(error_for(days(31)), seal::Error::Refused(evidence::Error::CertificateTooShort { .. })));
+    assert!(matches!(error_for(days(91)), seal::Error::Refused(evidence::Error::Lifetime { .. })));
+    assert!(matches!(error_for(days(0)), seal::Error::Terms(_)));
 }
 
 #[test]
@@ -157,12 +155,16 @@ fn a_card_from_an_untrusted_ca_is_refused() {
 #[test]
 fn reused_options_date_each_mail_when_it_is_sealed() {
     let world = World::new();
-    let kept = seal::Options::default();
-    let made = fairpost::now().seconds();
+    let options = seal::Options::default();
+    let started_at = fairpost::now().seconds();
     // Terms have whole seconds.
-    while fairpost::now().seconds() == made {
+    while fairpost::now().seconds() == started_at {
         std::thread::sleep(Duration::from_millis(10));
     }
-    let (sealed, _) = world.seal_with(kept);
-    assert!(sealed.terms.created.seconds() > made, "{} is when the options were made", sealed.terms.created);
+    let (sealed, _) = world.seal_with(options);
+    assert!(
+        sealed.terms.created.seconds() > started_at,
+        "{} is when the options were made",
+        sealed.terms.created
+    );
 }

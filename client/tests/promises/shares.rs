@@ -1,6 +1,5 @@
 //! Tests that the client combines signature shares itself when the nodes that it contacts are unresponsive, slow or
 //! Byzantine.
-#![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::io::Read as _;
 use std::time::{Duration, Instant};
@@ -17,24 +16,27 @@ use fairpost_proto::request::Method;
 use futures::future::{join, join_all};
 use tokio::time::sleep;
 
-/// So long that a call that waits for it fails: its own time, [`ENOUGH`], is over before.
-const LONG: Duration = Duration::from_secs(3600);
-/// How long anything else may take, however slow the machine is.
-const ENOUGH: Duration = Duration::from_secs(180);
+use crate::{HANG_TIMEOUT, NEVER};
+
 const HEDGE: Duration = Duration::from_millis(100);
 
-/// Asks the first node first.
 fn options() -> Options {
-    Options { attempt: LONG, deadline: ENOUGH, first: Some(0), hedge: Some(HEDGE), ..Options::default() }
+    Options {
+        attempt: NEVER,
+        deadline: HANG_TIMEOUT,
+        first: Some(0),
+        hedge: Some(HEDGE),
+        ..Options::default()
+    }
 }
 
-/// Gives up, but not so soon that a busy machine is taken for a silent node.
-fn hasty() -> Options {
+/// The call times out, but late enough that a busy machine is not mistaken for a silent node.
+fn short_deadline() -> Options {
     Options { deadline: Duration::from_secs(4), ..options() }
 }
 
-fn places(world: &World, mail: &SealedMail, method: Method) -> Vec<usize> {
-    world.asked_of(mail).iter().filter(|(_, asked)| *asked == method).map(|(place, _)| *place).collect()
+fn asked_nodes(world: &World, mail: &SealedMail, method: Method) -> Vec<usize> {
+    world.asked_of(mail).iter().filter(|(_, other)| *other == method).map(|(node, _)| *node).collect()
 }
 
 #[tokio::test]
@@ -63,8 +65,8 @@ async fn a_mail_opens_and_its_delivery_is_proved_although_no_node_collects_share
         let mut bytes = Vec::new();
         content.read_to_end(&mut bytes).unwrap();
         assert_eq!(bytes, MAIL, "{nodes:?}");
-        let same = (Verdict::Released, world.token(Verdict::Released, mail.exchange()).to_bytes());
-        assert_eq!((outcome.verdict, outcome.token.to_bytes()), same, "{nodes:?}");
+        let expected = (Verdict::Released, world.token(Verdict::Released, mail.exchange()).to_bytes());
+        assert_eq!((outcome.verdict, outcome.token.to_bytes()), expected, "{nodes:?}");
         assert!(outcome.evidence.is_some(), "{nodes:?}");
 
         let (_, report) = client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
@@ -91,14 +93,14 @@ async fn shares_are_collected_for_any_existing_verdict() {
 async fn a_call_that_goes_well_asks_for_no_share() {
     let world = World::new();
     let _nodes = world.serve([Honest; 4]);
-    let client = client(&world, Options { hedge: Some(LONG / 4), ..options() });
+    let client = client(&world, Options { hedge: Some(NEVER / 4), ..options() });
     let mail = world.sealed_mail(Protocol::Cmp2);
     assert!(client.status(&world.sender, &mail).await.unwrap().is_none());
     client.redeem(&world.recipient, &mail).await.unwrap();
     client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
     assert!(world.asked_shares_of(&mail).is_empty());
     assert_eq!(
-        (places(&world, &mail, Method::Redeem).len(), places(&world, &mail, Method::Proof).len()),
+        (asked_nodes(&world, &mail, Method::Redeem).len(), asked_nodes(&world, &mail, Method::Proof).len()),
         (1, 1)
     );
 }
@@ -108,61 +110,65 @@ async fn an_unavailable_node_starts_share_collection_at_once() {
     let world = World::new();
     let _nodes = world.serve([Cut; 4]);
     let mail = world.sealed_mail(Protocol::Cmp1);
-    client(&world, Options { hedge: Some(LONG), ..options() }).redeem(&world.recipient, &mail).await.unwrap();
+    client(&world, Options { hedge: Some(NEVER), ..options() })
+        .redeem(&world.recipient, &mail)
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
 async fn an_invalid_share_is_discarded_and_its_sender_asked_last() {
     let world = World::new();
-    // The last one's share is needed once the first one's is found to be wrong.
+    // Node 3's late share is needed once node 0's turns out to be invalid.
     let _nodes = world.serve([WrongShare, Cut, Cut, Late]);
-    // Shares are asked for once a node has refused, and not before: one that knows no verdict yet would be asked again.
-    let client = client(&world, Options { hedge: Some(LONG), ..options() });
+    // Without hedging, shares are requested only after a node has reported its failure. Earlier, a node might know no
+    // verdict yet, and would be asked twice.
+    let client = client(&world, Options { hedge: Some(NEVER), ..options() });
     let started = Instant::now();
     let mail = world.sealed_mail(Protocol::Cmp1);
     assert_eq!(client.redeem(&world.recipient, &mail).await.unwrap().verdict, Verdict::Released);
     assert!(started.elapsed() >= LATE, "{:?}", started.elapsed());
-    assert_eq!(places(&world, &mail, Method::Redeem)[0], 0);
+    assert_eq!(asked_nodes(&world, &mail, Method::Redeem)[0], 0);
 
     let (mail, started) = (world.sealed_mail(Protocol::Cmp1), Instant::now());
     assert_eq!(client.redeem(&world.recipient, &mail).await.unwrap().verdict, Verdict::Released);
-    assert_ne!(places(&world, &mail, Method::Redeem)[0], 0);
-    let (mut asked, took) = (world.asked_shares_of(&mail), started.elapsed());
-    // Where the others take longer than a second, it is asked as well.
-    asked.retain(|place| *place != 0 || took < Duration::from_secs(1));
-    asked.sort_unstable();
-    assert_eq!(asked, [1, 2, 3], "the others' shares are enough");
+    assert_ne!(asked_nodes(&world, &mail, Method::Redeem)[0], 0);
+    let (mut indices, elapsed) = (world.asked_shares_of(&mail), started.elapsed());
+    // Node 0 is asked too if the others take longer than a second.
+    indices.retain(|index| *index != 0 || elapsed < Duration::from_secs(1));
+    indices.sort_unstable();
+    assert_eq!(indices, [1, 2, 3], "the others' shares are enough");
 }
 
 #[tokio::test]
 async fn too_few_shares_are_an_error_that_says_how_many_and_why_the_others_are_missing() {
-    let liars = [WrongShare, WrongToken, SwappedVerdict, ForgedEvidence, FewVotes];
-    let worlds = liars.map(|liar| {
+    let behaviours = [WrongShare, WrongToken, SwappedVerdict, ForgedEvidence, FewVotes];
+    let clusters = behaviours.map(|byzantine| {
         let world = World::new();
-        let nodes = world.serve([Cut, liar, Cut, Dead]);
+        let nodes = world.serve([Cut, byzantine, Cut, Dead]);
         let mail = world.sealed_mail(Protocol::Cmp1);
-        (liar, world, nodes, mail)
+        (byzantine, world, nodes, mail)
     });
-    // Each waits until its time is over: all at once.
-    let errors = join_all(worlds.iter().map(|(liar, world, _, mail)| async move {
-        let client = client(world, hasty());
+    // The calls run concurrently, because each lasts until its timeout.
+    let errors = join_all(clusters.iter().map(|(byzantine, world, _, mail)| async move {
+        let client = client(world, short_deadline());
         let first = client.redeem(&world.recipient, mail).await.err();
         let second = client.proof(&world.sender, mail, ContentDisclosure::Content).await.err();
-        [(liar, first), (liar, second)]
+        [(byzantine, first), (byzantine, second)]
     }));
-    let mut wrong: Vec<_> = errors.await.into_iter().flatten().collect();
-    wrong.retain(|(_, error)| {
+    let mut unexpected: Vec<_> = errors.await.into_iter().flatten().collect();
+    unexpected.retain(|(_, error)| {
         let expected = [("n2", FailureKind::Lied), ("n4", FailureKind::Unreachable)];
-        let is_right = match error {
+        let is_expected = match error {
             Some(Error::TooFewShares { needed: 3, found: 2, failures }) => {
                 let faults = failures.iter().map(|Failure { node, fault, .. }| (node.as_str(), *fault));
                 faults.eq(expected)
             }
             _ => false,
         };
-        !is_right || !error.as_ref().is_some_and(Error::is_retryable)
+        !is_expected || !error.as_ref().is_some_and(Error::is_retryable)
     });
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(unexpected.is_empty(), "{unexpected:#?}");
 }
 
 #[tokio::test]
@@ -174,31 +180,31 @@ async fn a_node_that_is_silent_during_collection_is_asked_later_next_time() {
     for mail in &mails {
         client.redeem(&world.recipient, mail).await.unwrap();
     }
-    // The first one had time enough on any machine: shares are asked for after twice the hedge delay. Of the next
-    // call's nodes, two at once, none fails and makes place for it.
-    let asked = places(&world, &mails[1], Method::Redeem);
-    assert!(!asked.is_empty() && !asked.contains(&0), "{asked:?}");
+    // Node 0 counts as silent on any machine, because shares are requested only after twice the hedge delay. The second
+    // call asks two other nodes at once, and neither fails, so node 0 gets no turn.
+    let indices = asked_nodes(&world, &mails[1], Method::Redeem);
+    assert!(!indices.is_empty() && !indices.contains(&0), "{indices:?}");
 }
 
-/// What comes of a call, unless it asks others again and again, and the last node never.
-async fn asks_the_last<T>(
+/// Returns the result of `call`. Panics if it sends 20 requests, and none of them to node 3.
+async fn expect_last_node_asked<T>(
     world: &World,
     mail: &SealedMail,
     method: Method,
     call: impl Future<Output = T>,
 ) -> T {
-    let never = async {
+    let last_node_starved = async {
         loop {
-            let asked = places(world, mail, method);
-            if asked.len() >= 20 && !asked.contains(&3) {
-                break asked;
+            let indices = asked_nodes(world, mail, method);
+            if indices.len() >= 20 && !indices.contains(&3) {
+                break indices;
             }
             sleep(HEDGE).await;
         }
     };
     tokio::select! {
-        given = call => given,
-        asked = never => panic!("the last is not asked: {asked:?}"),
+        result = call => result,
+        indices = last_node_starved => panic!("node 3 is never asked: {indices:?}"),
     }
 }
 
@@ -214,12 +220,12 @@ async fn one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_oth
             .unwrap();
         let sender = client(&world, options());
         let status = sender.status(&world.sender, &mail);
-        let status = asks_the_last(&world, &mail, Method::Status, status).await.unwrap();
+        let status = expect_last_node_asked(&world, &mail, Method::Status, status).await.unwrap();
         assert_eq!(status.map(|outcome| outcome.verdict), Some(Verdict::Released), "{nodes:?}");
-        // One that has not met the holder yet.
+        // A new client, which does not know that node 3 has the evidence.
         let sender = client(&world, options());
         let proof = sender.proof(&world.sender, &mail, ContentDisclosure::Content);
-        let (_, report) = asks_the_last(&world, &mail, Method::Proof, proof).await.unwrap();
+        let (_, report) = expect_last_node_asked(&world, &mail, Method::Proof, proof).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released, "{nodes:?}");
     }
 }
@@ -229,17 +235,17 @@ async fn undecided_from_too_few_nodes_is_not_trusted() {
     let world = World::new();
     let _nodes = world.serve([Undecided, Honest, Dead, Silent]);
     let mail = world.sealed_mail(Protocol::Cmp1);
-    let sender = client(&world, hasty());
+    let sender = client(&world, short_deadline());
     let proof = sender.proof(&world.sender, &mail, ContentDisclosure::Content);
-    let (known, proof) = join(sender.status(&world.sender, &mail), proof).await;
-    let Err(Error::NotEnough { needed: 3, found: 2, failures }) = known else { panic!("{known:?}") };
+    let (status, proof) = join(sender.status(&world.sender, &mail), proof).await;
+    let Err(Error::NotEnough { needed: 3, found: 2, failures }) = status else { panic!("{status:?}") };
     assert_eq!(failures.len(), 4, "{failures:?}");
     assert!(matches!(proof, Err(Error::NotEnough { needed: 3, found: 2, .. })), "{proof:?}");
 
     let world = World::new();
     let _nodes = world.serve([Undecided, Honest, Dead, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
-    let sender = client(&world, hasty());
+    let sender = client(&world, short_deadline());
     assert!(sender.status(&world.sender, &mail).await.unwrap().is_none());
     let proof = sender.proof(&world.sender, &mail, ContentDisclosure::Content).await;
     assert!(matches!(proof, Err(Error::Undecided)), "{proof:?}");
@@ -254,9 +260,9 @@ async fn a_locally_combined_token_is_submitted_to_the_nodes() {
     assert_eq!(outcome.verdict, Verdict::Released);
     assert_eq!(world.handed(&mail, Verdict::Released), [0, 2, 3]);
 
-    // Whoever watches makes it as well.
-    let hurried = Options { second_opinion: HEDGE, ..options() };
-    let client = Client::new(world.trust.clone(), hurried).unwrap();
+    // A watch combines and submits the token too.
+    let fast_polling = Options { second_opinion: HEDGE, ..options() };
+    let client = Client::new(world.trust.clone(), fast_polling).unwrap();
     let mut watch = client.watch(&world.sender, &mail).unwrap();
     while !matches!(watch.next().await.unwrap().unwrap(), Event::Decided(_)) {}
     assert!(watch.next().await.unwrap().is_none());

@@ -1,9 +1,4 @@
 //! Tests watching an exchange on nodes that are down, unresponsive or Byzantine, or that fail during the watch.
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    reason = "a test's helpers fail as tests do: by a panic that names the line"
-)]
 
 use std::time::{Duration, Instant};
 
@@ -19,35 +14,36 @@ use fairpost_proto::request::Method;
 use futures::FutureExt as _;
 use tokio::time::{sleep, timeout};
 
-/// How long anything may take, however slow the machine is.
-const ENOUGH: Duration = Duration::from_secs(180);
-/// So long that whoever waits for it does not come back within [`ENOUGH`].
-const LONG: Duration = Duration::from_secs(3600);
+use crate::{HANG_TIMEOUT, NEVER};
 
-/// Asks the first node first, soon loses patience, and relies on the watched node alone.
+/// Starts at node 0, with short attempts, and polls no node but the watched one.
 fn options() -> Options {
     Options {
         attempt: Duration::from_millis(500),
-        deadline: ENOUGH,
+        deadline: HANG_TIMEOUT,
         first: Some(0),
-        silence: LONG,
-        second_opinion: ENOUGH,
+        silence: NEVER,
+        second_opinion: HANG_TIMEOUT,
         ..Options::default()
     }
 }
 
-/// So patient that a busy machine changes nothing of who is watched.
-fn patient() -> Options {
-    Options { attempt: ENOUGH, ..options() }
+/// No attempt times out, so a busy machine does not change which node is watched.
+fn long_attempts() -> Options {
+    Options { attempt: HANG_TIMEOUT, ..options() }
 }
 
-async fn undecided(watch: &mut Watch<'_>) {
-    let event = timeout(ENOUGH, watch.next()).await.unwrap().unwrap();
+async fn redeem_at_node_3(world: &World, mail: &SealedMail, options: Options) {
+    client(world, Options { first: Some(3), ..options }).redeem(&world.recipient, mail).await.unwrap();
+}
+
+async fn expect_undecided(watch: &mut Watch<'_>) {
+    let event = timeout(HANG_TIMEOUT, watch.next()).await.expect("the watch reports \"undecided\"").unwrap();
     assert!(matches!(event, Some(Event::Undecided)), "{event:?}");
 }
 
-/// The verdict, whatever comes before it; and nothing comes after it.
-async fn decided(watch: &mut Watch<'_>) -> Outcome {
+/// Skips "undecided" events, and asserts that the verdict is the last event.
+async fn wait_for_verdict(watch: &mut Watch<'_>) -> Outcome {
     let waiting = async {
         loop {
             match watch.next().await.unwrap() {
@@ -60,7 +56,7 @@ async fn decided(watch: &mut Watch<'_>) -> Outcome {
             }
         }
     };
-    timeout(ENOUGH, waiting).await.unwrap()
+    timeout(HANG_TIMEOUT, waiting).await.expect("the watch reports a verdict")
 }
 
 #[tokio::test]
@@ -68,16 +64,16 @@ async fn a_watch_reports_undecided_at_once_and_then_the_verdict() {
     let world = World::new();
     let _nodes = world.serve([Honest; 4]);
     let (client, other) =
-        (client(&world, patient()), client(&world, Options { first: Some(2), ..patient() }));
+        (client(&world, long_attempts()), client(&world, Options { first: Some(2), ..long_attempts() }));
     let mail = world.sealed_mail(Protocol::Cmp2);
     let mut watch = client.watch(&world.sender, &mail).unwrap();
-    undecided(&mut watch).await;
-    assert!(watch.next().now_or_never().is_none(), "nothing new");
+    expect_undecided(&mut watch).await;
+    assert!(watch.next().now_or_never().is_none(), "no further event");
     let outcome = other.redeem(&world.recipient, &mail).await.unwrap();
-    let seen = decided(&mut watch).await;
-    assert_eq!((seen.verdict, seen.token.to_bytes()), (Verdict::Released, outcome.token.to_bytes()));
+    let reported = wait_for_verdict(&mut watch).await;
+    assert_eq!((reported.verdict, reported.token.to_bytes()), (Verdict::Released, outcome.token.to_bytes()));
     assert_eq!(*world.watched.lock().unwrap(), [0]);
-    // Whoever comes late is told at once.
+    // A watch that starts after the verdict gets it at once.
     let mut late = client.watch(&world.recipient, &mail).unwrap();
     assert!(matches!(late.next().await.unwrap(), Some(Event::Decided(_))));
 }
@@ -99,19 +95,19 @@ async fn a_watch_fails_over_to_the_next_node() {
         let world = World::new();
         let _nodes = world.serve([first, Honest, Honest, Honest]);
         let mail = world.sealed_mail(Protocol::Cmp1);
-        // Where time tells that a node is of no use, a slow machine can make the next one look so, too.
-        let by_time = matches!(first, Silent | Hanging);
-        let watching = client(&world, if by_time { options() } else { patient() });
-        let mut watch = watching.watch(&world.sender, &mail).unwrap();
-        undecided(&mut watch).await;
+        // If only a timeout reveals the failure, a slow machine can make the next node time out too.
+        let fails_by_timeout = matches!(first, Silent | Hanging);
+        let watcher = client(&world, if fails_by_timeout { options() } else { long_attempts() });
+        let mut watch = watcher.watch(&world.sender, &mail).unwrap();
+        expect_undecided(&mut watch).await;
         if first == Dropping {
-            undecided(&mut watch).await;
+            expect_undecided(&mut watch).await;
         }
-        let redeeming = client(&world, Options { first: Some(3), ..options() });
-        redeeming.redeem(&world.recipient, &mail).await.unwrap();
-        assert_eq!(decided(&mut watch).await.verdict, Verdict::Released, "{first:?}");
+        let redeemer = client(&world, Options { first: Some(3), ..options() });
+        redeemer.redeem(&world.recipient, &mail).await.unwrap();
+        assert_eq!(wait_for_verdict(&mut watch).await.verdict, Verdict::Released, "{first:?}");
         let last = world.watched.lock().unwrap().last().copied().unwrap();
-        assert!(last == 1 || by_time && last > 1, "{first:?}: {last}");
+        assert!(last == 1 || fails_by_timeout && last > 1, "{first:?}: {last}");
     }
 }
 
@@ -119,63 +115,64 @@ async fn a_watch_fails_over_to_the_next_node() {
 async fn a_refused_watch_polls_the_status() {
     let world = World::new();
     let _nodes = world.serve([Full; 4]);
-    let watching = client(&world, Options { deadline: ENOUGH / 3, ..patient() });
+    let watcher = client(&world, Options { deadline: HANG_TIMEOUT / 3, ..long_attempts() });
     let mail = world.sealed_mail(Protocol::Cmp2);
-    let mut watch = watching.watch(&world.sender, &mail).unwrap();
-    undecided(&mut watch).await;
-    client(&world, Options { first: Some(3), ..patient() }).redeem(&world.recipient, &mail).await.unwrap();
-    assert_eq!(decided(&mut watch).await.verdict, Verdict::Released);
+    let mut watch = watcher.watch(&world.sender, &mail).unwrap();
+    expect_undecided(&mut watch).await;
+    redeem_at_node_3(&world, &mail, long_attempts()).await;
+    assert_eq!(wait_for_verdict(&mut watch).await.verdict, Verdict::Released);
 }
 
 #[tokio::test]
 async fn a_refused_watch_gets_the_status_although_one_node_is_down() {
     let world = World::new();
-    // The first one is the first that is asked for the status.
+    // The dead node is the first to be polled for the status.
     let _nodes = world.serve([Dead, Full, Full, Full]);
-    // Others are asked again only when the test has lost patience.
-    let long = 8 * ENOUGH;
-    let watching = client(&world, Options { deadline: long, second_opinion: long, ..patient() });
+    // A second poll would come only after the test's timeout.
+    let long_timeout = 8 * HANG_TIMEOUT;
+    let watcher =
+        client(&world, Options { deadline: long_timeout, second_opinion: long_timeout, ..long_attempts() });
     let mail = world.sealed_mail(Protocol::Cmp2);
-    undecided(&mut watching.watch(&world.sender, &mail).unwrap()).await;
+    expect_undecided(&mut watcher.watch(&world.sender, &mail).unwrap()).await;
 }
 
 #[tokio::test]
 async fn a_refused_watch_polls_again_well_before_its_timeout() {
     let world = World::new();
     let _nodes = world.serve([Full; 4]);
-    let deadline = ENOUGH / 3;
-    let watching = client(&world, Options { deadline, ..patient() });
+    let deadline = HANG_TIMEOUT / 3;
+    let watcher = client(&world, Options { deadline, ..long_attempts() });
     let mail = world.sealed_mail(Protocol::Cmp2);
-    let mut watch = watching.watch(&world.sender, &mail).unwrap();
-    // Two are asked at once.
+    let mut watch = watcher.watch(&world.sender, &mail).unwrap();
+    // The first poll goes to two nodes.
     for _ in 0..2 {
-        undecided(&mut watch).await;
+        expect_undecided(&mut watch).await;
     }
-    // The third answer is to the next question: were it lost, there must be time for another. What counts is how often
-    // a twentieth of the time passes: where the machine stalls for longer, that is once.
-    let (mut third, mut passed) = (Box::pin(undecided(&mut watch)), 0);
-    while timeout(deadline / 20, &mut third).await.is_err() {
-        passed += 1;
+    // The third event comes from the second poll, which must leave time for another in case it is lost. The wait is
+    // counted in twentieths of the timeout, so that a stall of the machine counts only once.
+    let (mut third_event, mut intervals) = (Box::pin(expect_undecided(&mut watch)), 0);
+    while timeout(deadline / 20, &mut third_event).await.is_err() {
+        intervals += 1;
     }
-    assert!(passed < 8, "{passed} twentieths of {deadline:?}");
+    assert!(intervals < 8, "{intervals} twentieths of {deadline:?}");
 }
 
 #[tokio::test]
 async fn a_watched_node_that_lies_hides_nothing_for_long() {
     let world = World::new();
     let _nodes = world.serve([Undecided, Honest, Honest, Honest]);
-    // Who waits for an attempt, or for the Byzantine member's silence, before it asks others gets no verdict in time.
+    // A client that polled others only after an attempt's timeout or the idle timeout would get no verdict in time.
     let second_opinion = Duration::from_millis(400);
-    let watching = client(&world, Options { second_opinion, attempt: LONG, ..options() });
+    let watcher = client(&world, Options { second_opinion, attempt: NEVER, ..options() });
     let mail = world.sealed_mail(Protocol::Cmp1);
-    let mut watch = watching.watch(&world.sender, &mail).unwrap();
-    undecided(&mut watch).await;
-    client(&world, Options { first: Some(3), ..options() }).redeem(&world.recipient, &mail).await.unwrap();
-    assert_eq!(decided(&mut watch).await.verdict, Verdict::Released);
-    assert_eq!(*world.watched.lock().unwrap(), [0], "it was not left: it gave its signs of life");
-    let asked = world.asked();
-    let of_it = asked.iter().filter(|asked| **asked == (0, Method::Status)).count();
-    assert_eq!(of_it, 1, "it was watched, and gives no second opinion on itself: {asked:?}");
+    let mut watch = watcher.watch(&world.sender, &mail).unwrap();
+    expect_undecided(&mut watch).await;
+    redeem_at_node_3(&world, &mail, options()).await;
+    assert_eq!(wait_for_verdict(&mut watch).await.verdict, Verdict::Released);
+    assert_eq!(*world.watched.lock().unwrap(), [0], "node 0 sends keepalives, so it stays the watched node");
+    let requests = world.asked();
+    let polls_of_node_0 = requests.iter().filter(|request| **request == (0, Method::Status)).count();
+    assert_eq!(polls_of_node_0, 1, "node 0 gets the watch request, and no poll: {requests:?}");
 }
 
 #[tokio::test]
@@ -190,13 +187,13 @@ async fn a_watch_combines_shares_if_no_node_has_the_token() {
         let world = World::new();
         let _nodes = world.serve(nodes);
         let second_opinion = Duration::from_millis(400);
-        let watching = client(&world, Options { second_opinion, ..options() });
+        let watcher = client(&world, Options { second_opinion, ..options() });
         let mail = world.sealed_mail(Protocol::Cmp2);
-        let mut watch = watching.watch(&world.sender, &mail).unwrap();
-        undecided(&mut watch).await;
-        let redeeming = client(&world, Options { first: Some(3), ..options() });
-        redeeming.redeem(&world.recipient, &mail).await.unwrap();
-        let outcome = decided(&mut watch).await;
+        let mut watch = watcher.watch(&world.sender, &mail).unwrap();
+        expect_undecided(&mut watch).await;
+        let redeemer = client(&world, Options { first: Some(3), ..options() });
+        redeemer.redeem(&world.recipient, &mail).await.unwrap();
+        let outcome = wait_for_verdict(&mut watch).await;
         assert_eq!(outcome.verdict, Verdict::Released, "{nodes:?}");
         assert_eq!(outcome.evidence, world.evidence(mail.nro(), Verdict::Released), "{nodes:?}");
     }
@@ -208,34 +205,34 @@ async fn nodes_are_asked_for_shares_after_a_quiet_time_and_ever_more_rarely() {
     let _nodes = world.serve([Honest; 4]);
     let second_opinion = Duration::from_millis(600);
     let mail = world.sealed_mail(Protocol::Cmp1);
-    let quiet = client(&world, patient());
+    let quiet = client(&world, long_attempts());
     let mut watch = quiet.watch(&world.sender, &mail).unwrap();
-    undecided(&mut watch).await;
-    assert!(timeout(second_opinion, watch.next()).await.is_err(), "nothing new");
-    assert!(world.asked_shares_of(&mail).is_empty(), "it goes well");
+    expect_undecided(&mut watch).await;
+    assert!(timeout(second_opinion, watch.next()).await.is_err(), "no further event");
+    assert!(world.asked_shares_of(&mail).is_empty(), "no share is requested before the polling interval");
 
-    let watching = client(&world, Options { second_opinion, ..patient() });
+    let watcher = client(&world, Options { second_opinion, ..long_attempts() });
     let started = Instant::now();
-    let mut watch = watching.watch(&world.sender, &mail).unwrap();
+    let mut watch = watcher.watch(&world.sender, &mail).unwrap();
     let all_asked = async {
-        while (0..4).any(|place| !world.asked_shares_of(&mail).contains(&place)) {
+        while (0..4).any(|index| !world.asked_shares_of(&mail).contains(&index)) {
             let _event = timeout(second_opinion / 10, watch.next()).await;
         }
     };
-    timeout(ENOUGH, all_asked).await.unwrap();
-    let long = async { while watch.next().await.is_ok() {} };
-    assert!(timeout(5 * second_opinion / 2, long).await.is_err(), "there is no verdict");
-    let (asked, took) = (world.asked_shares_of(&mail), started.elapsed());
-    // Half of each pause passes at least: again after 0.5, 1.5, 3.5 and 5.5 times as long, and so on. That is three
-    // times, if the machine does not stall meanwhile. A call would ask five times.
-    let (mut most, mut next) = (0_usize, second_opinion);
-    while next <= took {
-        next += second_opinion * [1, 2].get(most).copied().unwrap_or(4) / 2;
-        most += 1;
+    timeout(HANG_TIMEOUT, all_asked).await.expect("every node is asked for its share");
+    let watch_forever = async { while watch.next().await.is_ok() {} };
+    assert!(timeout(5 * second_opinion / 2, watch_forever).await.is_err(), "there is no verdict");
+    let (requests, elapsed) = (world.asked_shares_of(&mail), started.elapsed());
+    // With jitter, at least half of each backoff passes: retries come after 0.5, 1.5, 3.5 and 5.5 polling intervals,
+    // and so on. That makes three requests unless the machine stalls. An ordinary call would send five.
+    let (mut max_requests, mut next_request_at) = (0_usize, second_opinion);
+    while next_request_at <= elapsed {
+        next_request_at += second_opinion * [1, 2].get(max_requests).copied().unwrap_or(4) / 2;
+        max_requests += 1;
     }
-    for place in 0..4 {
-        let times = asked.iter().filter(|asked| **asked == place).count();
-        assert!(times <= most, "{most} times in {took:?} at most: {asked:?}");
+    for index in 0..4 {
+        let count = requests.iter().filter(|node| **node == index).count();
+        assert!(count <= max_requests, "{max_requests} times in {elapsed:?} at most: {requests:?}");
     }
 }
 
@@ -243,22 +240,22 @@ async fn nodes_are_asked_for_shares_after_a_quiet_time_and_ever_more_rarely() {
 async fn a_flooding_node_is_reported_once_and_replaced() {
     let world = World::new();
     let _nodes = world.serve([Babbling, Honest, Honest, Honest]);
-    let watching = client(&world, patient());
+    let watcher = client(&world, long_attempts());
     let mail = world.sealed_mail(Protocol::Cmp1);
-    let mut watch = watching.watch(&world.sender, &mail).unwrap();
+    let mut watch = watcher.watch(&world.sender, &mail).unwrap();
     let started = Instant::now();
-    undecided(&mut watch).await;
+    expect_undecided(&mut watch).await;
     assert_eq!(*world.watched.lock().unwrap(), [0]);
-    // The next node says so, too. Before that the first one is heard again only if a second has passed.
-    let mut heard = 0;
+    // Node 1 reports "undecided" too. Until then, node 0's flood yields at most one event per second.
+    let mut reports = 0;
     while *world.watched.lock().unwrap() != [0, 1] {
-        undecided(&mut watch).await;
-        heard += 1;
-        assert!(heard <= 1 + started.elapsed().as_secs(), "{heard} times in {:?}", started.elapsed());
-        assert!(started.elapsed() < ENOUGH, "it is not left");
+        expect_undecided(&mut watch).await;
+        reports += 1;
+        assert!(reports <= 1 + started.elapsed().as_secs(), "{reports} times in {:?}", started.elapsed());
+        assert!(started.elapsed() < HANG_TIMEOUT, "the watch fails over to node 1");
     }
-    client(&world, Options { first: Some(3), ..patient() }).redeem(&world.recipient, &mail).await.unwrap();
-    assert_eq!(decided(&mut watch).await.verdict, Verdict::Released);
+    redeem_at_node_3(&world, &mail, long_attempts()).await;
+    assert_eq!(wait_for_verdict(&mut watch).await.verdict, Verdict::Released);
 }
 
 #[tokio::test]
@@ -266,12 +263,12 @@ async fn a_watched_node_that_falls_silent_is_left() {
     let world = World::new();
     let _nodes = world.serve([Undecided, Honest, Honest, Honest]);
     let silence = Duration::from_millis(300);
-    let watching = client(&world, Options { silence, ..patient() });
+    let watcher = client(&world, Options { silence, ..long_attempts() });
     let mail = world.sealed_mail(Protocol::Cmp1);
-    let mut watch = watching.watch(&world.sender, &mail).unwrap();
-    undecided(&mut watch).await;
-    // The next node says so, too: the first one has said nothing for too long.
-    undecided(&mut watch).await;
+    let mut watch = watcher.watch(&world.sender, &mail).unwrap();
+    expect_undecided(&mut watch).await;
+    // This event is from node 1, because node 0 has been silent for too long.
+    expect_undecided(&mut watch).await;
     assert_eq!(*world.watched.lock().unwrap(), [0, 1]);
 }
 
@@ -282,8 +279,8 @@ async fn a_watch_trusts_a_rejection_only_from_several_nodes() {
     let client = client(&world, options());
     let mail = world.sealed_mail(Protocol::Cmp1);
     let mut watch = client.watch(&world.sender, &mail).unwrap();
-    let ended = timeout(ENOUGH, watch.next()).await.unwrap();
-    assert!(matches!(ended, Err(Error::Rejected(_))), "{ended:?}");
+    let result = timeout(HANG_TIMEOUT, watch.next()).await.expect("the watch reports an error");
+    assert!(matches!(result, Err(Error::Rejected(_))), "{result:?}");
     assert!(watch.next().await.unwrap().is_none());
 }
 
@@ -291,17 +288,17 @@ async fn a_watch_trusts_a_rejection_only_from_several_nodes() {
 async fn a_retryable_rejection_does_not_end_a_watch() {
     let world = World::new();
     let _nodes = world.serve([Behind, Behind, Honest, Honest]);
-    let watching = client(&world, patient());
+    let watcher = client(&world, long_attempts());
     let mail = world.sealed_mail(Protocol::Cmp1);
-    let mut watch = watching.watch(&world.sender, &mail).unwrap();
-    let early = timeout(ENOUGH, watch.next()).await.unwrap();
-    let Err(Error::Rejected(rejection)) = early else { panic!("{early:?}") };
+    let mut watch = watcher.watch(&world.sender, &mail).unwrap();
+    let result = timeout(HANG_TIMEOUT, watch.next()).await.expect("the watch reports an error");
+    let Err(Error::Rejected(rejection)) = result else { panic!("{result:?}") };
     assert_eq!(rejection.reason, Reason::CreatedLater);
-    undecided(&mut watch).await;
-    // However long the last node takes, the first two are not asked: they would reject it.
-    let redeeming = client(&world, Options { first: Some(3), hedge: Some(ENOUGH), ..patient() });
-    redeeming.redeem(&world.recipient, &mail).await.unwrap();
-    assert_eq!(decided(&mut watch).await.verdict, Verdict::Released);
+    expect_undecided(&mut watch).await;
+    // No hedged request may go to the first two nodes, which would reject it.
+    let redeemer = client(&world, Options { first: Some(3), hedge: Some(HANG_TIMEOUT), ..long_attempts() });
+    redeemer.redeem(&world.recipient, &mail).await.unwrap();
+    assert_eq!(wait_for_verdict(&mut watch).await.verdict, Verdict::Released);
 }
 
 #[tokio::test]
@@ -309,21 +306,21 @@ async fn a_watch_reports_unreachable_nodes_and_can_be_resumed() {
     let world = World::new();
     let _nodes = world.serve([Dead, Dead, Dead, Hanging]);
     let deadline = Duration::from_millis(400);
-    // Each time the last one is still being asked.
-    let client = client(&world, Options { deadline, ..patient() });
+    // At each timeout, the request to node 3 is still in flight.
+    let client = client(&world, Options { deadline, ..long_attempts() });
     let mail = world.sealed_mail(Protocol::Cmp1);
     let mut watch = client.watch(&world.sender, &mail).unwrap();
-    // On a busy machine time may run out before it has come to the last one.
-    let come_to_it = async {
+    // On a busy machine, the watch may time out before it reaches node 3.
+    let reach_last_node = async {
         while *world.watched.lock().unwrap() != [3] {
             assert!(watch.next().await.is_err());
         }
     };
-    timeout(ENOUGH, come_to_it).await.unwrap();
+    timeout(HANG_TIMEOUT, reach_last_node).await.expect("the watch reaches node 3");
     for _ in 0..2 {
         let started = Instant::now();
-        let ended = timeout(ENOUGH, watch.next()).await.unwrap();
-        assert!(matches!(ended, Err(Error::NoQuorum { .. })), "{ended:?}");
+        let result = timeout(HANG_TIMEOUT, watch.next()).await.expect("the watch reports an error");
+        assert!(matches!(result, Err(Error::NoQuorum { .. })), "{result:?}");
         assert!(started.elapsed() >= deadline, "{:?}", started.elapsed());
     }
 }
@@ -338,8 +335,8 @@ async fn the_watch_timeout_runs_only_during_next() {
     let mut watch = client.watch(&world.sender, &mail).unwrap();
     // Before the first call, after calls that were dropped, and after an error.
     for _ in 0..2 {
-        let (mut waited, mut times) = (Duration::ZERO, 0);
-        let ended = loop {
+        let (mut waited, mut dropped_calls) = (Duration::ZERO, 0);
+        let result = loop {
             sleep(deadline).await;
             let started = Instant::now();
             let event = timeout(deadline / 4, watch.next()).await;
@@ -347,10 +344,10 @@ async fn the_watch_timeout_runs_only_during_next() {
             if let Ok(event) = event {
                 break event;
             }
-            times += 1;
-            assert!(times < 40, "what dropped calls have waited counts");
+            dropped_calls += 1;
+            assert!(dropped_calls < 40, "the time in dropped calls counts towards the timeout");
         };
-        assert!(matches!(ended, Err(Error::NotReached { .. })), "{ended:?}");
+        assert!(matches!(result, Err(Error::NotReached { .. })), "{result:?}");
         assert!(waited > deadline / 2, "{waited:?}");
     }
 }
@@ -363,7 +360,7 @@ async fn after_the_deadline_a_watch_ends_with_expired() {
     let made = fairpost::seal::Options { lifetime: Span::from_seconds(1), ..Default::default() };
     let mail = SealedMail::read(world.seal_with(made).1.as_slice()).unwrap();
     let mut watch = client.watch(&world.sender, &mail).unwrap();
-    let outcome = decided(&mut watch).await;
+    let outcome = wait_for_verdict(&mut watch).await;
     assert_eq!((outcome.verdict, outcome.evidence), (Verdict::Expired, None));
 }
 
@@ -371,25 +368,25 @@ async fn after_the_deadline_a_watch_ends_with_expired() {
 async fn a_watch_whose_next_is_dropped_again_and_again_misses_nothing() {
     let world = World::new();
     let _nodes = world.serve([Silent, Honest, Honest, Honest]);
-    let watching = client(&world, options());
+    let watcher = client(&world, options());
     let mail = world.sealed_mail(Protocol::Cmp2);
-    let mut watch = watching.watch(&world.sender, &mail).unwrap();
-    let patiently = async |watch: &mut Watch<'_>| {
+    let mut watch = watcher.watch(&world.sender, &mail).unwrap();
+    let poll_and_drop = async |watch: &mut Watch<'_>| {
         let started = Instant::now();
-        while started.elapsed() < ENOUGH {
+        while started.elapsed() < HANG_TIMEOUT {
             if let Ok(event) = timeout(Duration::from_millis(3), watch.next()).await {
                 return event.unwrap();
             }
         }
-        panic!("no event, although it was asked for again and again")
+        panic!("repeated short calls of `next` got no event")
     };
-    assert!(matches!(patiently(&mut watch).await, Some(Event::Undecided)));
-    client(&world, Options { first: Some(3), ..options() }).redeem(&world.recipient, &mail).await.unwrap();
-    assert!(matches!(patiently(&mut watch).await, Some(Event::Decided(_))));
+    assert!(matches!(poll_and_drop(&mut watch).await, Some(Event::Undecided)));
+    redeem_at_node_3(&world, &mail, options()).await;
+    assert!(matches!(poll_and_drop(&mut watch).await, Some(Event::Decided(_))));
     let watched = world.watched.lock().unwrap().clone();
-    let times = |place: &usize| watched.iter().filter(|other| *other == place).count();
-    let is_once = watched.iter().all(|place| times(place) == 1);
-    assert!(is_once, "the way there was not begun anew each time: {watched:?}");
+    let watch_count = |index: &usize| watched.iter().filter(|other| *other == index).count();
+    let is_once = watched.iter().all(|index| watch_count(index) == 1);
+    assert!(is_once, "a dropped `next` does not restart the watch: {watched:?}");
 }
 
 #[tokio::test]

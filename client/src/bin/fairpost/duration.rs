@@ -75,11 +75,11 @@ mod tests {
 
     #[test]
     fn invalid_durations_are_rejected() {
-        let (huge, century) = ("99999999999999999999d", "36600000d");
-        for bad in ["", "d", "3", "-1d", "0s", "1.5h", "1d 2h", "5µ", "1дн", "3 dogs", huge, century] {
+        let (huge, too_long) = ("99999999999999999999d", "36600000d");
+        for bad in ["", "d", "3", "-1d", "0s", "1.5h", "1d 2h", "5µ", "1дн", "3 dogs", huge, too_long] {
             assert!(span(bad).is_err(), "{bad}");
         }
-        // A month is no minute.
+        // A month must not be read as a minute.
         for month in ["1M", "1 month", "3 Months"] {
             assert!(span(month).unwrap_err().contains("30d"), "{month}");
         }

@@ -393,18 +393,18 @@ mod tests {
 
     #[test]
     fn control_characters_are_replaced_on_a_terminal() {
-        let shown = |mail: &[u8]| {
+        let displayed = |mail: &[u8]| {
             let (mut mail, mut out) = (mail, Vec::new());
             display(&mut mail, &mut out).unwrap();
             String::from_utf8(out).unwrap()
         };
-        assert_eq!(shown("Subject: x\r\n\r\n\tGrüße\n".as_bytes()), "Subject: x\n\n\tGrüße\n");
-        assert_eq!(shown(b"\x1b[2J\x07\x7fforged"), "\u{FFFD}[2J\u{FFFD}\u{FFFD}forged");
-        assert_eq!(shown(b"true\rforged\r\r\n"), "true\u{FFFD}forged\u{FFFD}\n");
+        assert_eq!(displayed("Subject: x\r\n\r\n\tGrüße\n".as_bytes()), "Subject: x\n\n\tGrüße\n");
+        assert_eq!(displayed(b"\x1b[2J\x07\x7fforged"), "\u{FFFD}[2J\u{FFFD}\u{FFFD}forged");
+        assert_eq!(displayed(b"true\rforged\r\r\n"), "true\u{FFFD}forged\u{FFFD}\n");
         // The same as ESC [, in UTF-8 and as one byte.
-        assert_eq!(shown(b"\xc2\x9b2J\x9b2J"), "\u{FFFD}2J\u{FFFD}2J");
-        // Its two bytes come in two pieces.
+        assert_eq!(displayed(b"\xc2\x9b2J\x9b2J"), "\u{FFFD}2J\u{FFFD}2J");
+        // The character's two bytes straddle two chunks.
         let long = "x".repeat(MAX_DISPLAY_CHUNK_BYTES as usize - 1);
-        assert_eq!(shown(format!("{long}\u{9b}2J").as_bytes()), format!("{long}\u{FFFD}\u{FFFD}2J"));
+        assert_eq!(displayed(format!("{long}\u{9b}2J").as_bytes()), format!("{long}\u{FFFD}\u{FFFD}2J"));
     }
 }

@@ -8,7 +8,7 @@ use lopdf::{Document, Object, Stream, dictionary};
 
 use super::algorithm::Algorithm;
 use super::cms::{self, SignedContent, SignedDataBuilder};
-use super::lifetime::tests::{Holder, year};
+use super::lifetime::tests::{CertifiedKey, year};
 use super::{PdfSigningKey, Status, TrustedCas, generate, revocation, timestamp, x509};
 use crate::evidence::delivery_certificate::{self, pdf_loader};
 
@@ -126,22 +126,22 @@ fn later_revisions() {
 /// complete or not.
 #[test]
 fn renewals() {
-    let root = Holder::root("Root");
-    let services = [6, 12, 18, 24].map(|end| (root.service(year(end)), end));
-    let untrusted_service = (Holder::root("Stranger").service(year(24)), 24);
+    let root = CertifiedKey::root("Root");
+    let services = [6, 12, 18, 24].map(|end| (root.issue_tsa(year(end)), end));
+    let untrusted_service = (CertifiedKey::root("Stranger").issue_tsa(year(24)), 24);
     let target = Target::lenient("pdf-renewals", move |bytes| {
         let (mut stamps, mut until, mut has_gap) = (Vec::new(), 6, false);
         for (index, byte) in bytes.iter().take(4).enumerate() {
             let trusted_service = services.get(usize::from(byte % 5));
             let (service, end) = trusted_service.unwrap_or(&untrusted_service);
             let (time, is_complete) = (u64::from(byte / 10).min(*end), byte % 7 != 0);
-            stamps.push(service.matching(year(time), is_complete.then_some(index..index + 1)));
+            stamps.push(service.verified_stamp(year(time), is_complete.then_some(index..index + 1)));
             if trusted_service.is_some() && is_complete {
                 has_gap |= time > until;
                 until = if has_gap { until } else { until.max(*end) };
             }
         }
-        let lifetime = services[0].0.lifetime().with_renewals(&stamps, 0, &[], &root.trusted());
+        let lifetime = services[0].0.lifetime().with_renewals(&stamps, 0, &[], &root.as_trusted_cas());
         assert_eq!((lifetime.until(), lifetime.gap().is_some()), (year(until), has_gap));
     });
     run(vec![target.seed([51, 117, 173]).seed([54, 71, 52]).longest(64)]);

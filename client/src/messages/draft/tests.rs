@@ -14,20 +14,20 @@ fn draft(mail: impl AsRef<[u8]>) -> Draft<Cursor<Vec<u8>>> {
     Draft::read(Cursor::new(mail.as_ref().to_vec())).unwrap()
 }
 
-fn bytes(draft: &mut Draft<Cursor<Vec<u8>>>) -> Vec<u8> {
+fn read_all(draft: &mut Draft<Cursor<Vec<u8>>>) -> Vec<u8> {
     let mut bytes = Vec::new();
     draft.read_to_end(&mut bytes).unwrap();
     bytes
 }
 
-/// What the recipient gets of a mail, and the names of what is left out.
-fn sealed(mail: impl AsRef<[u8]>) -> (String, Vec<String>) {
+/// Returns the mail without its private fields, and their names.
+fn strip(mail: impl AsRef<[u8]>) -> (String, Vec<String>) {
     let mut draft = draft(mail);
     let left_out = draft.warnings(&ben()).into_iter().find_map(|warning| match warning {
         Warning::LeftOut { fields } => Some(fields),
         _ => None,
     });
-    (String::from_utf8_lossy(&bytes(&mut draft)).into_owned(), left_out.unwrap_or_default())
+    (String::from_utf8_lossy(&read_all(&mut draft)).into_owned(), left_out.unwrap_or_default())
 }
 
 fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -38,28 +38,29 @@ fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
 fn private_fields_are_removed_in_every_file_format() {
     let private =
         "BCC : lawyer@example.com,\n\tpress@example.com\n wife@example.com\nX-Mozilla-Status: 0001\n";
-    let kept = "From: anna@example.org\nTo: ben@example.net\n";
+    let public = "From: anna@example.org\nTo: ben@example.net\n";
     let rest = "x-identity-key: id1\nSubject: Notice\n\nBcc: is a word here.\n";
     let names = ["BCC", "X-Mozilla-Status", "x-identity-key"];
-    let above = ["", "\u{feff}", "\n\n", "From - Thu Dec 24 10:00:00 2026\n", "1234      \n"];
+    let prefix = ["", "\u{feff}", "\n\n", "From - Thu Dec 24 10:00:00 2026\n", "1234      \n"];
     let line_ends = ["\n", "\r\n", "\r", "\r\r\n"];
-    for (above, line_end) in above.iter().flat_map(|above| line_ends.map(|end| (above, end))) {
-        let written = |text: &str| text.replace('\n', line_end);
-        let first = written(&format!("{above}{private}{kept}{rest}"));
-        let middle = written(&format!("{above}{kept}{private}{rest}"));
-        let expected = written(&format!("{above}{CLEAN}"));
+    for (prefix, line_end) in prefix.iter().flat_map(|prefix| line_ends.map(|end| (prefix, end))) {
+        let with_line_ends = |text: &str| text.replace('\n', line_end);
+        let first = with_line_ends(&format!("{prefix}{private}{public}{rest}"));
+        let middle = with_line_ends(&format!("{prefix}{public}{private}{rest}"));
+        let expected = with_line_ends(&format!("{prefix}{CLEAN}"));
         for mail in [&first, &middle] {
-            let (found, left_out) = sealed(mail);
+            let (found, left_out) = strip(mail);
             assert_eq!(found, expected, "{mail:?}");
             assert_eq!(left_out, names, "{mail:?}");
-            for (unit, mark) in [(u16::to_le_bytes as fn(u16) -> [u8; 2], true), (u16::to_be_bytes, false)] {
-                let marked = |text: &str| {
-                    let mark = if mark && !text.starts_with('\u{feff}') { "\u{feff}" } else { "" };
-                    utf16(&format!("{mark}{text}"), unit)
+            for (unit, has_bom) in [(u16::to_le_bytes as fn(u16) -> [u8; 2], true), (u16::to_be_bytes, false)]
+            {
+                let to_utf16 = |text: &str| {
+                    let bom = if has_bom && !text.starts_with('\u{feff}') { "\u{feff}" } else { "" };
+                    utf16(&format!("{bom}{text}"), unit)
                 };
-                // Without a mark, UTF-16 is known by letters, not by line ends.
-                if mark || above.starts_with(|char: char| char.is_alphanumeric()) {
-                    assert_eq!(bytes(&mut draft(marked(mail))), marked(&expected), "{mail:?}");
+                // Without a BOM, UTF-16 is detected only if the file begins with letters or digits.
+                if has_bom || prefix.starts_with(|char: char| char.is_alphanumeric()) {
+                    assert_eq!(read_all(&mut draft(to_utf16(mail))), to_utf16(&expected), "{mail:?}");
                 }
             }
         }
@@ -78,7 +79,7 @@ fn other_content_is_kept_byte_for_byte() {
         b"Content-Type: multipart/mixed; boundary=\"\r\n\r\n--\r\nBcc: x\r\n",
     ];
     for mail in mails {
-        assert!(bytes(&mut draft(mail)) == mail, "{}", String::from_utf8_lossy(mail));
+        assert!(read_all(&mut draft(mail)) == mail, "{}", String::from_utf8_lossy(mail));
     }
 }
 
@@ -86,7 +87,7 @@ fn other_content_is_kept_byte_for_byte() {
 fn the_envelope_of_a_queued_mail_is_removed() {
     let queued =
         "S:anna@example.org\nR:<ben@example.net>,<lawyer@example.com>\nX-Claws-End-Special-Headers: 1\n";
-    let (found, left_out) = sealed(format!("{queued}{CLEAN}"));
+    let (found, left_out) = strip(format!("{queued}{CLEAN}"));
     assert_eq!((found.as_str(), left_out.len()), (CLEAN, 1));
 }
 
@@ -100,27 +101,27 @@ fn forward(media: &str, boundary: &str, mail: &str) -> String {
 
 #[test]
 fn bcc_is_removed_from_forwarded_mails() {
-    let blind = CLEAN.replace("To:", "Bcc: lawyer@example.com\nTo:");
+    let with_bcc = CLEAN.replace("To:", "Bcc: lawyer@example.com\nTo:");
     let left_out = vec!["Bcc".to_owned()];
     for depth in 1..5 {
         let forwarded = |mail: &str| {
             (0..depth).fold(mail.to_owned(), |mail, level| forward("mixed", &format!("level {level}"), &mail))
         };
-        assert_eq!(sealed(forwarded(&blind)), (forwarded(CLEAN), left_out.clone()));
+        assert_eq!(strip(forwarded(&with_bcc)), (forwarded(CLEAN), left_out.clone()));
     }
     let digest = "Subject: x\nContent-Type: multipart/digest; boundary=d\n\n--d\n\nBcc: x@example.org\nSubject: y\n\n--d--\n";
-    assert_eq!(sealed(digest).0, digest.replace("Bcc: x@example.org\n", ""));
-    // The signature over it would break.
-    let signed = forward("signed", "b", &blind);
+    assert_eq!(strip(digest).0, digest.replace("Bcc: x@example.org\n", ""));
+    // Removing a field from a signed part would break its signature.
+    let signed = forward("signed", "b", &with_bcc);
     let mut found = draft(&signed);
-    assert_eq!(bytes(&mut found), signed.as_bytes());
+    assert_eq!(read_all(&mut found), signed.as_bytes());
     assert_eq!(found.warnings(&ben()), [Warning::Kept { fields: left_out }]);
 }
 
 #[test]
 fn an_mbox_with_several_mails_gets_a_warning() {
     let mail = format!("From - Thu Dec 24 10:00:00 2026\nBcc: x@example.org\n{CLEAN}\n");
-    let (found, left_out) = sealed(mail.repeat(3));
+    let (found, left_out) = strip(mail.repeat(3));
     assert_eq!((found, left_out.len()), (mail.replace("Bcc: x@example.org\n", "").repeat(3), 1));
     assert!(draft(mail.repeat(3)).warnings(&ben()).contains(&Warning::Several { mails: 3 }));
     assert_eq!(draft(&mail).warnings(&ben()).len(), 1);
@@ -142,7 +143,7 @@ fn a_file_that_is_not_a_mail_gets_a_warning() {
 
 #[test]
 fn a_mail_to_other_recipients_gets_a_warning() {
-    let warned = |header: &str| !draft(format!("{header}\nSubject: x\n\n")).warnings(&ben()).is_empty();
+    let has_warning = |header: &str| !draft(format!("{header}\nSubject: x\n\n")).warnings(&ben()).is_empty();
     for to_ben in [
         "To: Ben <BEN@example.net>",
         "To: carol@example.com\nCc: \"Ben, the lawyer\" (at work)\n <ben@example.net>",
@@ -152,37 +153,37 @@ fn a_mail_to_other_recipients_gets_a_warning() {
         "To: ben@bücher.example",
         "From: carol@example.com",
     ] {
-        assert!(!warned(to_ben), "{to_ben}");
+        assert!(!has_warning(to_ben), "{to_ben}");
     }
-    assert!(warned("From: carol@example.com\nTo: dave@example.com"));
-    assert!(warned("To: ben@example.net.example.com"));
-    // A blind copy for Ben is for Ben.
-    let blind = draft("To: carol@example.com\nBcc: ben@example.net\n\n").warnings(&ben());
-    assert_eq!(blind, [Warning::LeftOut { fields: vec!["Bcc".to_owned()] }]);
+    assert!(has_warning("From: carol@example.com\nTo: dave@example.com"));
+    assert!(has_warning("To: ben@example.net.example.com"));
+    // A Bcc field that names Ben counts as addressing him.
+    let with_bcc = draft("To: carol@example.com\nBcc: ben@example.net\n\n").warnings(&ben());
+    assert_eq!(with_bcc, [Warning::LeftOut { fields: vec!["Bcc".to_owned()] }]);
 }
 
 #[test]
 fn an_empty_mail_is_rejected() {
-    for nothing in [&b""[..], b"Bcc: x@example.org\n", b" \r\n\r\n", b"\xEF\xBB\xBF", b"\xFF\xFE\r\0\n\0"] {
-        assert!(matches!(Draft::read(Cursor::new(nothing)), Err(Error::Empty)), "{nothing:?}");
+    for empty in [&b""[..], b"Bcc: x@example.org\n", b" \r\n\r\n", b"\xEF\xBB\xBF", b"\xFF\xFE\r\0\n\0"] {
+        assert!(matches!(Draft::read(Cursor::new(empty)), Err(Error::Empty)), "{empty:?}");
     }
 }
 
 #[test]
 fn a_draft_can_be_read_from_any_offset() {
     let mail = CLEAN.replace("To:", "Bcc: x@example.org\nTo:").replace("Subject:", "Fcc: Sent\nSubject:");
-    // It begins where the mail stands.
+    // The draft starts at the reader's current position.
     let mut file = Cursor::new(format!("above{mail}").into_bytes());
     file.set_position(5);
     let mut draft = Draft::read(file).unwrap();
-    for place in 0..=CLEAN.len() {
-        let expected = &CLEAN.as_bytes()[place..];
-        assert_eq!(draft.seek(SeekFrom::Start(place as u64)).unwrap(), place as u64);
-        assert_eq!(draft.stream_position().unwrap(), place as u64);
-        assert_eq!(bytes(&mut draft), expected);
+    for offset in 0..=CLEAN.len() {
+        let expected = &CLEAN.as_bytes()[offset..];
+        assert_eq!(draft.seek(SeekFrom::Start(offset as u64)).unwrap(), offset as u64);
+        assert_eq!(draft.stream_position().unwrap(), offset as u64);
+        assert_eq!(read_all(&mut draft), expected);
         draft.seek(SeekFrom::End(-(expected.len() as i64))).unwrap();
-        assert_eq!(bytes(&mut draft), expected);
+        assert_eq!(read_all(&mut draft), expected);
     }
     assert!(draft.seek(SeekFrom::Current(-1000)).is_err());
-    assert_eq!(bytes(&mut draft.as_is().unwrap()), mail.as_bytes());
+    assert_eq!(read_all(&mut draft.as_is().unwrap()), mail.as_bytes());
 }

@@ -120,14 +120,14 @@ mod tests {
 
     #[test]
     fn a_long_utf16_text_is_converted_completely() {
-        // The two halves of a character fall into two chunks, for one of these.
+        // For one of these shifts, a surrogate pair straddles two chunks.
         for shift in 0..4 {
             let text = format!("{}{}", "x".repeat(4 + shift), "𝔊rüße\n".repeat(5000));
             for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-                let wide: Vec<u8> = text.encode_utf16().flat_map(unit).collect();
-                assert!(read(&wide) == text.as_bytes());
-                let marked: Vec<u8> = format!("\u{FEFF}{text}").encode_utf16().flat_map(unit).collect();
-                assert!(read(&marked) == text.as_bytes());
+                let utf16: Vec<u8> = text.encode_utf16().flat_map(unit).collect();
+                assert!(read(&utf16) == text.as_bytes());
+                let with_bom: Vec<u8> = format!("\u{FEFF}{text}").encode_utf16().flat_map(unit).collect();
+                assert!(read(&with_bom) == text.as_bytes());
             }
         }
     }

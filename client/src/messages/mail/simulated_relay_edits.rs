@@ -43,10 +43,10 @@ pub(super) fn encoded(sealed: &[u8], encoding: TransferEncoding) -> (&'static st
 pub(super) fn recoded(mail: &[u8], sealed: &[u8], encoding: TransferEncoding) -> Vec<u8> {
     let (name, body) = encoded(sealed, encoding);
     let marker = b"Content-Disposition: attachment; filename=\"message.fairpost\"\r\n\r\n";
-    let at = mail.windows(marker.len()).position(|window| window == marker).unwrap() + marker.len();
+    let offset = mail.windows(marker.len()).position(|window| window == marker).unwrap() + marker.len();
     let end = mail.len() - mail.rsplitn(2, |byte| *byte == b'=').next().unwrap().len() - 3;
     assert!(mail[end..].starts_with(b"--=_fairpost_"));
-    let mail = [&mail[..at], &body, &mail[end..]].concat();
+    let mail = [&mail[..offset], &body, &mail[end..]].concat();
     replaced(
         &mail,
         "Content-Transfer-Encoding: base64",
@@ -54,7 +54,6 @@ pub(super) fn recoded(mail: &[u8], sealed: &[u8], encoding: TransferEncoding) ->
     )
 }
 
-/// What happens to a mail on its way.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum MtaRewrite {
     RefoldHeaders,
@@ -81,7 +80,7 @@ pub(super) const FILE_NAMES: [&str; 5] = [
     "filename=\"=?utf-8?B?RndkOiBLw7xuZGlndW5nLmU=?= =?utf-8?Q?ml?=\"",
 ];
 
-pub(super) fn mangled(mail: &[u8], rewrite: MtaRewrite) -> Vec<u8> {
+pub(super) fn rewritten(mail: &[u8], rewrite: MtaRewrite) -> Vec<u8> {
     let map_lines = |change: &dyn Fn(&[u8]) -> Vec<u8>| -> Vec<u8> {
         mail.split_inclusive(|byte| *byte == b'\n').flat_map(change).collect()
     };
@@ -91,10 +90,10 @@ pub(super) fn mangled(mail: &[u8], rewrite: MtaRewrite) -> Vec<u8> {
     let replace_all = |from: &str, to: &str| -> Vec<u8> {
         let mut rest = mail;
         let mut out = Vec::new();
-        while let Some(at) = rest.windows(from.len()).position(|window| window == from.as_bytes()) {
-            out.extend_from_slice(&rest[..at]);
+        while let Some(offset) = rest.windows(from.len()).position(|window| window == from.as_bytes()) {
+            out.extend_from_slice(&rest[..offset]);
             out.extend_from_slice(to.as_bytes());
-            rest = &rest[at + from.len()..];
+            rest = &rest[offset + from.len()..];
         }
         [&out, rest].concat()
     };
@@ -131,12 +130,12 @@ pub(super) fn mangled(mail: &[u8], rewrite: MtaRewrite) -> Vec<u8> {
         MtaRewrite::LineFeedsOnly => replace_all("\r\n", "\n"),
         MtaRewrite::FooterPart => {
             let tail = b"\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: 8bit\r\n\r\nScanned \xC3\xBC\r\n";
-            let Some(at) = mail.windows(3).rposition(|window| window == b"\n--") else {
+            let Some(offset) = mail.windows(3).rposition(|window| window == b"\n--") else {
                 return mail.to_vec();
             };
-            let last = mail[at + 1..].trim_ascii_end();
+            let last = mail[offset + 1..].trim_ascii_end();
             let boundary = last.strip_suffix(b"--").unwrap_or(last);
-            [&mail[..=at], boundary, tail, last, b"\r\n"].concat()
+            [&mail[..=offset], boundary, tail, last, b"\r\n"].concat()
         }
         MtaRewrite::FooterText => [mail, b"\r\n-- \r\nThis list is run by nobody.\r\n"].concat(),
         MtaRewrite::NewBoundary => replace_all("=_fairpost_", "----=_Part 7?/'_"),
@@ -159,7 +158,7 @@ pub(super) fn mangled(mail: &[u8], rewrite: MtaRewrite) -> Vec<u8> {
     }
 }
 
-pub(super) fn any_mangle() -> impl Strategy<Value = MtaRewrite> {
+pub(super) fn any_rewrite() -> impl Strategy<Value = MtaRewrite> {
     prop_oneof![
         Just(MtaRewrite::RefoldHeaders),
         Just(MtaRewrite::RewriteMessageId),
@@ -187,9 +186,9 @@ pub(super) fn any_recoding() -> impl Strategy<Value = TransferEncoding> {
 }
 
 fn replaced(mail: &[u8], from: &str, to: &[u8]) -> Vec<u8> {
-    let at = mail
+    let offset = mail
         .windows(from.len())
         .position(|window| window == from.as_bytes())
         .unwrap_or_else(|| panic!("no {from}"));
-    [&mail[..at], to, &mail[at + from.len()..]].concat()
+    [&mail[..offset], to, &mail[offset + from.len()..]].concat()
 }

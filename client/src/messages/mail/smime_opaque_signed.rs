@@ -123,8 +123,7 @@ impl Read for SignedContentReader<'_> {
 mod tests {
     use super::*;
 
-    /// A value with its tag and length.
-    fn value(tag: u8, content: &[u8]) -> Vec<u8> {
+    fn tlv(tag: u8, content: &[u8]) -> Vec<u8> {
         let length = u32::try_from(content.len()).unwrap().to_be_bytes();
         [&[tag, 0x84][..], &length, content].concat()
     }
@@ -132,17 +131,17 @@ mod tests {
     #[test]
     fn chunked_signed_content_is_read() {
         let content: Vec<u8> = (0..=255).cycle().take(10_000).collect();
-        let whole = value(OCTET_STRING, &content);
-        let pieces: Vec<u8> = content.chunks(1000).flat_map(|piece| value(OCTET_STRING, piece)).collect();
-        let endless = [&[CONSTRUCTED_OCTET_STRING, 0x80][..], &pieces, &[0, 0]].concat();
-        for octets in [whole, value(CONSTRUCTED_OCTET_STRING, &pieces), endless] {
+        let primitive = tlv(OCTET_STRING, &content);
+        let chunks: Vec<u8> = content.chunks(1000).flat_map(|chunk| tlv(OCTET_STRING, chunk)).collect();
+        let indefinite_length = [&[CONSTRUCTED_OCTET_STRING, 0x80][..], &chunks, &[0, 0]].concat();
+        for octets in [primitive, tlv(CONSTRUCTED_OCTET_STRING, &chunks), indefinite_length] {
             let data =
-                [&b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x01"[..], &value(CONTEXT_0, &octets)].concat();
-            let signature = value(SET, &[7; 300]);
+                [&b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x01"[..], &tlv(CONTEXT_0, &octets)].concat();
+            let signature = tlv(SET, &[7; 300]);
             let fields =
-                [&[INTEGER, 1, 1][..], &value(SET, &[5, 0]), &value(SEQUENCE, &data), &signature].concat();
-            let signed = [SIGNED_DATA.as_slice(), &value(CONTEXT_0, &value(SEQUENCE, &fields))].concat();
-            let signed = value(SEQUENCE, &signed);
+                [&[INTEGER, 1, 1][..], &tlv(SET, &[5, 0]), &tlv(SEQUENCE, &data), &signature].concat();
+            let signed = [SIGNED_DATA.as_slice(), &tlv(CONTEXT_0, &tlv(SEQUENCE, &fields))].concat();
+            let signed = tlv(SEQUENCE, &signed);
             assert!(is_signed_data(&signed));
             let (mut input, mut found) = (signed.as_slice(), Vec::new());
             SignedContentReader::new(&mut input).read_to_end(&mut found).unwrap();

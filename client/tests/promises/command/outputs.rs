@@ -1,4 +1,4 @@
-//! Tests every option that writes a file against the files that can't be made again, and slips with file names.
+//! Tests that no option overwrites a file that can't be recreated, and that mistaken file names are caught.
 
 use std::fs;
 use std::io::{self, Cursor, Write as _};
@@ -9,58 +9,51 @@ use fairpost::secret_file::OutputPath;
 use fairpost::{armor, content_proof, output_guard, trust};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 
-use super::{Desk, RECIPIENT, SENDER, served};
+use super::{RECIPIENT, SENDER, Workdir, start_cluster};
 
 const SEAL: &str = "seal --identity sender.id --to recipient.card --cluster cluster.trust";
 const VERIFY: &str = "verify --cluster cluster.trust proof --mail sealed.eml";
 
-#[track_caller]
-fn says(desk: &Desk, code: i32, line: &str, words: &str) {
-    let output = desk.run(line);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.code() == Some(code) && said.contains(words), "{line}: {}: {said}", output.status);
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn no_output_replaces_a_key_or_opening() {
-    let (desk, _nodes) = served([Honest; 4]);
-    desk.expect(0, &format!("{SEAL} mail.eml --output sealed.eml --opening first.opening"));
-    desk.write("carl.id", &desk.read("sender.id"));
-    symlink("ca/ca.key", desk.folder.join("link")).unwrap();
-    let refuses = |option: String| {
+    let (dir, _nodes) = start_cluster([Honest; 4]);
+    dir.expect(0, &format!("{SEAL} mail.eml --output sealed.eml --opening first.opening"));
+    dir.write("carl.id", &dir.read("sender.id"));
+    symlink("ca/ca.key", dir.folder.join("link")).unwrap();
+    let assert_no_overwrite = |option: String| {
         for name in ["carl.id", "first.opening", "link"] {
-            let before = desk.read(name);
-            says(&desk, 1, &format!("{option} {name}"), "refusing to overwrite");
-            assert_eq!(desk.read(name), before, "{option} {name}");
+            let before = dir.read(name);
+            dir.expect_stderr(1, &format!("{option} {name}"), "refusing to overwrite");
+            assert_eq!(dir.read(name), before, "{option} {name}");
         }
     };
     for option in ["--output", "--output new --post", "--output new --opening"] {
-        refuses(format!("{SEAL} mail.eml {option}"));
+        assert_no_overwrite(format!("{SEAL} mail.eml {option}"));
     }
-    refuses(format!("post {SENDER} --output"));
-    refuses(format!("open {RECIPIENT} --output"));
-    refuses(format!("open {RECIPIENT} --fraud-proof"));
-    assert!(!desk.folder.join("new").exists());
-    assert_eq!(desk.json(0, &format!("status -o json {SENDER}"))["verdict"], "undecided");
+    assert_no_overwrite(format!("post {SENDER} --output"));
+    assert_no_overwrite(format!("open {RECIPIENT} --output"));
+    assert_no_overwrite(format!("open {RECIPIENT} --fraud-proof"));
+    assert!(!dir.folder.join("new").exists());
+    assert_eq!(dir.json(0, &format!("status -o json {SENDER}"))["verdict"], "undecided");
 
-    desk.expect(0, &format!("open {RECIPIENT}"));
-    desk.expect(0, &format!("proof {SENDER} --output proof"));
-    refuses(format!("open {RECIPIENT} --output"));
-    refuses(format!("proof {SENDER} --output"));
-    refuses(format!("proof {SENDER} --pdf --output"));
-    refuses(format!("{VERIFY} --output"));
-    assert!(trust::save(&desk.folder.join("carl.id"), &desk.world.trust).is_err());
-    assert!(desk.world.sender.save(&desk.folder.join("first.opening")).is_err());
+    dir.expect(0, &format!("open {RECIPIENT}"));
+    dir.expect(0, &format!("proof {SENDER} --output proof"));
+    assert_no_overwrite(format!("open {RECIPIENT} --output"));
+    assert_no_overwrite(format!("proof {SENDER} --output"));
+    assert_no_overwrite(format!("proof {SENDER} --pdf --output"));
+    assert_no_overwrite(format!("{VERIFY} --output"));
+    assert!(trust::save(&dir.folder.join("carl.id"), &dir.world.trust).is_err());
+    assert!(dir.world.sender.save(&dir.folder.join("first.opening")).is_err());
 }
 
 #[test]
 fn keys_are_recognized_however_saved() {
-    let desk = Desk::new();
-    let is_kept = |bytes: &[u8]| {
-        desk.write("file", bytes);
-        output_guard::check(&desk.folder.join("file")).is_err()
+    let dir = Workdir::new();
+    let is_protected = |bytes: &[u8]| {
+        dir.write("file", bytes);
+        output_guard::check(&dir.folder.join("file")).is_err()
     };
-    let text = |name| String::from_utf8(desk.read(name)).unwrap();
+    let text = |name| String::from_utf8(dir.read(name)).unwrap();
     let der = |name| armor::labelled(&text(name)).remove(0).1;
     let key = text("ca/ca.key");
     let windows = format!("\u{feff}{}", text("sender.id").replace('\n', "\r\n"));
@@ -77,26 +70,26 @@ fn keys_are_recognized_however_saved() {
     .into_iter()
     .enumerate()
     {
-        assert!(is_kept(secret), "{index}");
+        assert!(is_protected(secret), "{index}");
     }
     let quoted = format!("From: a@example.org\nSubject: Key\n\n{key}");
     for other in [
         quoted.into_bytes(),
         der("ca/ca.crt"),
-        desk.read("recipient.card"),
+        dir.read("recipient.card"),
         b"%PDF-".to_vec(),
         b"share = \"50\"".to_vec(),
         vec![],
     ] {
-        assert!(!is_kept(&other), "{other:?}");
+        assert!(!is_protected(&other), "{other:?}");
     }
 }
 
 #[test]
 fn two_outputs_cannot_name_one_file() {
-    let desk = Desk::new();
-    desk.seal("cmp2");
-    symlink("notice", desk.folder.join("link")).unwrap();
+    let dir = Workdir::new();
+    dir.seal("cmp2");
+    symlink("notice", dir.folder.join("link")).unwrap();
     for line in [
         format!("{SEAL} mail.eml --output notice --post notice"),
         format!("{SEAL} mail.eml --output ca/../notice --opening link"),
@@ -104,66 +97,70 @@ fn two_outputs_cannot_name_one_file() {
         format!("open {RECIPIENT} --output notice --fraud-proof ./notice"),
         format!("{VERIFY} --output notice --save-sealed link"),
     ] {
-        says(&desk, 64, &line, "the same file");
+        dir.expect_stderr(64, &line, "the same file");
     }
-    assert!(!desk.folder.join("notice").exists());
+    assert!(!dir.folder.join("notice").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replaced_evidence_gets_a_warning() {
-    let (desk, _nodes) = served([Honest; 4]);
-    desk.seal("cmp2");
-    let first = format!("to recipient@example.org with exchange ID {}", desk.sealed().exchange());
-    says(&desk, 0, &format!("{SEAL} mail.eml --output sealed.eml --opening opening --post posting"), &first);
-    says(&desk, 0, &format!("post {SENDER} --output posting"), "replaces posting");
-    desk.expect(0, &format!("refuse {RECIPIENT}"));
-    says(&desk, 0, &format!("proof {SENDER} --output a.PDF"), "add --pdf");
-    desk.expect(0, &format!("proof {SENDER} --pdf --opening opening --output a.PDF"));
-    says(&desk, 1, &format!("{SEAL} mail.eml --output a.PDF"), "the opening of a mail");
-    says(&desk, 0, &format!("proof {SENDER} --pdf --output a.PDF"), "embeds a mail's opening");
+    let (dir, _nodes) = start_cluster([Honest; 4]);
+    dir.seal("cmp2");
+    let replaced_mail = format!("to recipient@example.org with exchange ID {}", dir.read_sealed().exchange());
+    dir.expect_stderr(
+        0,
+        &format!("{SEAL} mail.eml --output sealed.eml --opening opening --post posting"),
+        &replaced_mail,
+    );
+    dir.expect_stderr(0, &format!("post {SENDER} --output posting"), "replaces posting");
+    dir.expect(0, &format!("refuse {RECIPIENT}"));
+    dir.expect_stderr(0, &format!("proof {SENDER} --output a.PDF"), "add --pdf");
+    dir.expect(0, &format!("proof {SENDER} --pdf --opening opening --output a.PDF"));
+    dir.expect_stderr(1, &format!("{SEAL} mail.eml --output a.PDF"), "the opening of a mail");
+    dir.expect_stderr(0, &format!("proof {SENDER} --pdf --output a.PDF"), "embeds a mail's opening");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_command_may_overwrite_its_own_output() {
-    let (desk, _nodes) = served([Honest; 4]);
+    let (dir, _nodes) = start_cluster([Honest; 4]);
     // The hardest case: the content is itself a key.
-    says(&desk, 1, &format!("{SEAL} sender.id"), "--as-is");
-    says(&desk, 0, &format!("{SEAL} sender.id --as-is --output sealed.eml"), "private key");
+    dir.expect_stderr(1, &format!("{SEAL} sender.id"), "--as-is");
+    dir.expect_stderr(0, &format!("{SEAL} sender.id --as-is --output sealed.eml"), "private key");
     for _ in 0..2 {
-        desk.expect(0, &format!("open {RECIPIENT} --output opened"));
-        desk.expect(0, &format!("proof {SENDER} --output proof"));
-        desk.expect(0, &format!("{VERIFY} --output opened"));
+        dir.expect(0, &format!("open {RECIPIENT} --output opened"));
+        dir.expect(0, &format!("proof {SENDER} --output proof"));
+        dir.expect(0, &format!("{VERIFY} --output opened"));
     }
-    assert_eq!(desk.read("opened"), desk.read("sender.id"));
-    desk.expect(0, &format!("open {RECIPIENT} --output /dev/null --fraud-proof /dev/null"));
+    assert_eq!(dir.read("opened"), dir.read("sender.id"));
+    dir.expect(0, &format!("open {RECIPIENT} --output /dev/null --fraud-proof /dev/null"));
 }
 
 #[test]
 fn mistakes_in_sealing_get_specific_messages() {
-    let desk = Desk::new();
+    let dir = Workdir::new();
     for form in ["", "--bare"] {
-        desk.write("sealed", &desk.expect(0, &format!("{SEAL} mail.eml {form}")));
-        says(&desk, 0, &format!("{SEAL} sealed"), "already sealed");
+        dir.write("sealed", &dir.expect(0, &format!("{SEAL} mail.eml {form}")));
+        dir.expect_stderr(0, &format!("{SEAL} sealed"), "already sealed");
     }
-    desk.write(
+    dir.write(
         "empty.eml",
         b"Subject: a\nContent-Type: multipart/mixed; boundary=b\n\n--b\n\
                               Content-Disposition: attachment; filename=notice.pdf\n\n\n--b--\n",
     );
-    says(&desk, 0, &format!("{SEAL} empty.eml"), "0 bytes: notice.pdf");
+    dir.expect_stderr(0, &format!("{SEAL} empty.eml"), "0 bytes: notice.pdf");
     let line = format!("{SEAL} mail.eml").replace("recipient.card", "ben@example.net");
-    says(&desk, 1, &line, "--to-address ben@example.net");
+    dir.expect_stderr(1, &line, "--to-address ben@example.net");
 }
 
 #[test]
 fn only_false_pdfs_get_a_warning() {
-    let desk = Desk::new();
-    let late = |offset: usize| format!("{}%PDF-1.7", "x".repeat(offset));
+    let dir = Workdir::new();
+    let pdf_at_offset = |offset: usize| format!("{}%PDF-1.7", "x".repeat(offset));
     for (field, content, is_warned) in [
         ("application/pdf; name=a", "<html>Not found</html>", true),
         ("application/octet-stream; name=a.PDF", "JVBERi0xLjcK", true),
-        ("application/pdf; name=a.pdf", late(1025).as_str(), true),
-        ("application/pdf; name=a.pdf", late(1024).as_str(), false),
+        ("application/pdf; name=a.pdf", pdf_at_offset(1025).as_str(), true),
+        ("application/pdf; name=a.pdf", pdf_at_offset(1024).as_str(), false),
         ("application/pdf; name=a.pdf\nContent-Transfer-Encoding: base64", "JVBERi0xLjcK", false),
         ("application/pdf; name=a.pdf\nContent-Transfer-Encoding: x-uuencode", "begin 644 a.pdf", false),
         ("application/applefile; name=a.pdf", "resources", false),
@@ -171,22 +168,25 @@ fn only_false_pdfs_get_a_warning() {
     ] {
         let part = format!("--b\nContent-Type: {field}\n\n{content}\n--b--\n");
         let mail = format!("Subject: a\nContent-Type: multipart/mixed; boundary=b\n\n{part}");
-        desk.write("attached.eml", mail.as_bytes());
-        let output = desk.run(&format!("{SEAL} attached.eml"));
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && said.contains("labelled as PDF") == is_warned, "{field}: {said}");
+        dir.write("attached.eml", mail.as_bytes());
+        let output = dir.run(&format!("{SEAL} attached.eml"));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            output.status.success() && stderr.contains("labelled as PDF") == is_warned,
+            "{field}: {stderr}"
+        );
     }
 }
 
 #[test]
 fn one_call_makes_email_and_opening() {
-    let desk = Desk::new();
+    let dir = Workdir::new();
     let letter = Cursor::new("From: sender@example.org\nBcc: lawyer@example.com\n\nJune.\n");
-    let to = Addressee::Address(desk.world.recipient.address());
+    let to = Addressee::Address(dir.world.recipient.address());
     let mut email =
-        email::seal(&desk.world.sender, to, &desk.world.trust, &Default::default(), letter).unwrap();
-    let files = email.save_in(&desk.folder).unwrap();
-    assert!(email.save_in(&desk.folder).is_err());
+        email::seal(&dir.world.sender, to, &dir.world.trust, &Default::default(), letter).unwrap();
+    let files = email.save_in(&dir.folder).unwrap();
+    assert!(email.save_in(&dir.folder).is_err());
     let message = io::read_to_string(email.message).unwrap();
     assert!(message.contains("Message-ID: <") && fs::read_to_string(files.message).unwrap() == message);
     let opening = fs::File::open(files.opening).unwrap();
@@ -198,9 +198,9 @@ fn one_call_makes_email_and_opening() {
 
 #[test]
 fn an_opening_that_appears_meanwhile_is_kept() {
-    let desk = Desk::new();
-    let late = OutputPath::find_new(&desk.folder.join("opening")).unwrap();
-    desk.write("opening", b"first");
-    assert!(late.write(|file| file.write_all(b"second")).is_err());
-    assert_eq!(desk.read("opening"), b"first");
+    let dir = Workdir::new();
+    let output_path = OutputPath::find_new(&dir.folder.join("opening")).unwrap();
+    dir.write("opening", b"first");
+    assert!(output_path.write(|file| file.write_all(b"second")).is_err());
+    assert_eq!(dir.read("opening"), b"first");
 }

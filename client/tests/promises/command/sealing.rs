@@ -7,63 +7,64 @@ use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use fairpost_fixtures::mock_cluster::MAIL;
 use serde_json::Value;
 
-use super::{Desk, RECIPIENT, limit, served};
+use super::{RECIPIENT, Workdir, start_cluster, watchdog};
 
 #[test]
 fn a_mail_is_sealed_from_standard_input_and_shown_before_anything_is_signed() {
-    let desk = Desk::new();
+    let dir = Workdir::new();
     let line = "seal --identity sender.id --to recipient.card --cluster cluster.trust";
-    let sealed = desk.run_with(line, MAIL);
+    let sealed = dir.run_with_stdin(line, MAIL);
     assert_eq!(sealed.status.code(), Some(0));
     assert!(sealed.stdout.starts_with(b"From: <sender@example.org>\r\n"));
-    let shown = desk.run_with("show -o json --cluster cluster.trust --identity recipient.id", &sealed.stdout);
-    assert_eq!(shown.status.code(), Some(0));
-    let shown: Value = serde_json::from_slice(&shown.stdout).unwrap();
-    assert_eq!(shown["version"], 1);
+    let output =
+        dir.run_with_stdin("show -o json --cluster cluster.trust --identity recipient.id", &sealed.stdout);
+    assert_eq!(output.status.code(), Some(0));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["version"], 1);
     assert_eq!(
-        (&shown["from"], &shown["to"]),
+        (&report["from"], &report["to"]),
         (&"sender@example.org".into(), &"recipient@example.org".into())
     );
-    assert_eq!((&shown["sender_vouched_for"], &shown["opens_for_you"]), (&true.into(), &true.into()));
-    let unchecked = desk.run_with("show -o json", &sealed.stdout);
+    assert_eq!((&report["sender_vouched_for"], &report["opens_for_you"]), (&true.into(), &true.into()));
+    let unchecked = dir.run_with_stdin("show -o json", &sealed.stdout);
     assert!(serde_json::from_slice::<Value>(&unchecked.stdout).unwrap()["sender_vouched_for"].is_null());
 
-    let bare = desk.run_with(&format!("{line} --bare"), MAIL);
+    let bare = dir.run_with_stdin(&format!("{line} --bare"), MAIL);
     assert!(bare.stdout.starts_with(b"FPSEAL1\n"));
-    assert_eq!(desk.run_with("show", &bare.stdout).status.code(), Some(0));
+    assert_eq!(dir.run_with_stdin("show", &bare.stdout).status.code(), Some(0));
     let mut changed = bare.stdout;
     *changed.last_mut().unwrap() ^= 1;
-    let refused = desk.run_with("show", &changed);
+    let refused = dir.run_with_stdin("show", &changed);
     assert_eq!((refused.status.code(), refused.stdout.as_slice()), (Some(4), &b""[..]));
-    assert_eq!(desk.run_with("show", b"Subject: plain\r\n\r\nmail").status.code(), Some(1));
+    assert_eq!(dir.run_with_stdin("show", b"Subject: plain\r\n\r\nmail").status.code(), Some(1));
 }
 
 #[test]
 fn a_file_with_two_cards_or_trust_files_is_rejected() {
-    let (desk, other) = (Desk::new(), Desk::new());
+    let (dir, other) = (Workdir::new(), Workdir::new());
     for name in ["recipient.card", "cluster.trust"] {
-        let alone = desk.read(name);
-        desk.write(name, &[alone.as_slice(), &other.read(name)].concat());
+        let original = dir.read(name);
+        dir.write(name, &[original.as_slice(), &other.read(name)].concat());
         let line = "seal --identity sender.id --to recipient.card --cluster cluster.trust mail.eml";
-        let refused = desk.run(line);
+        let refused = dir.run(line);
         let message = String::from_utf8(refused.stderr).unwrap();
         assert_eq!((refused.status.code(), refused.stdout.as_slice()), (Some(1), &b""[..]), "{name}");
         assert!(message.contains("found 2"), "{message}");
-        desk.write(name, &alone);
-        desk.expect(0, line);
+        dir.write(name, &original);
+        dir.expect(0, line);
     }
 }
 
 #[test]
 fn a_card_that_a_saved_mail_repeats_is_accepted() {
-    let desk = Desk::new();
-    let card = String::from_utf8(desk.read("recipient.card")).unwrap();
-    // As it is, and as quoted-printable has it.
+    let dir = Workdir::new();
+    let card = String::from_utf8(dir.read("recipient.card")).unwrap();
+    // In quoted-printable, and unencoded.
     for card in [card.replace('=', "=3D"), card] {
-        for again in [card.clone(), card.replace('\n', "<br>\n"), card.replace('\n', "\n> ")] {
-            for mail in [format!("{card}{again}"), format!("{again}{card}")] {
-                desk.write("saved.eml", mail.as_bytes());
-                desk.expect(0, "seal --identity sender.id --to saved.eml --cluster cluster.trust mail.eml");
+        for copy in [card.clone(), card.replace('\n', "<br>\n"), card.replace('\n', "\n> ")] {
+            for mail in [format!("{card}{copy}"), format!("{copy}{card}")] {
+                dir.write("saved.eml", mail.as_bytes());
+                dir.expect(0, "seal --identity sender.id --to saved.eml --cluster cluster.trust mail.eml");
             }
         }
     }
@@ -71,26 +72,26 @@ fn a_card_that_a_saved_mail_repeats_is_accepted() {
 
 #[test]
 fn a_trust_file_is_read_from_a_saved_mail_in_any_character_set() {
-    let desk = Desk::new();
-    desk.write("saved.eml", &[&b"Gr\xfc\xdfe\r\n"[..], &desk.read("cluster.trust")].concat());
-    desk.expect(0, "seal --identity sender.id --to recipient.card --cluster saved.eml mail.eml");
+    let dir = Workdir::new();
+    dir.write("saved.eml", &[&b"Gr\xfc\xdfe\r\n"[..], &dir.read("cluster.trust")].concat());
+    dir.expect(0, "seal --identity sender.id --to recipient.card --cluster saved.eml mail.eml");
 }
 
 #[test]
 fn a_sender_with_the_longest_domain_can_seal() {
-    let desk = Desk::new();
+    let dir = Workdir::new();
     let domain = [63, 63, 63, 60].map(|length| "x".repeat(length)).join(".");
-    desk.expect(0, &format!("identity new a@{domain} --out long.id --ca ca"));
-    desk.expect(0, "seal --identity long.id --to recipient.card --cluster cluster.trust mail.eml");
+    dir.expect(0, &format!("identity new a@{domain} --out long.id --ca ca"));
+    dir.expect(0, "seal --identity long.id --to recipient.card --cluster cluster.trust mail.eml");
 }
 
 #[test]
 fn a_dash_is_standard_input_or_output_and_never_the_name_of_a_file() {
-    let desk = Desk::new();
+    let dir = Workdir::new();
     let seal = "seal --identity sender.id --cluster cluster.trust";
-    let sealed = desk.run_with(&format!("{seal} --to recipient.card --output -"), MAIL).stdout;
+    let sealed = dir.run_with_stdin(&format!("{seal} --to recipient.card --output -"), MAIL).stdout;
     SealedMail::read(sealed.as_slice()).unwrap();
-    let sealed = desk.run_with(&format!("{seal} --to - mail.eml"), &desk.read("recipient.card")).stdout;
+    let sealed = dir.run_with_stdin(&format!("{seal} --to - mail.eml"), &dir.read("recipient.card")).stdout;
     SealedMail::read(sealed.as_slice()).unwrap();
     for line in [
         format!("{seal} --to -").as_str(),
@@ -101,36 +102,36 @@ fn a_dash_is_standard_input_or_output_and_never_the_name_of_a_file() {
         "identity new carol@example.org --out -",
         "identity card -",
     ] {
-        desk.expect(64, line);
+        dir.expect(64, line);
     }
-    assert!(!desk.folder.join("-").exists());
+    assert!(!dir.folder.join("-").exists());
 }
 
 #[test]
 fn output_to_dev_stdout_keeps_its_order_with_other_writers() {
-    let desk = Desk::new();
-    let mut writing = Command::new("/bin/sh")
+    let dir = Workdir::new();
+    let mut shell = Command::new("/bin/sh")
         .args(["-c", "{ echo begin; \"$0\" \"$@\"; echo end; } > all", env!("CARGO_BIN_EXE_fairpost")])
         .args("seal --identity sender.id --to recipient.card --cluster cluster.trust".split_whitespace())
         .args(["--output", "/dev/stdout", "mail.eml"])
-        .current_dir(&desk.folder)
+        .current_dir(&dir.folder)
         .env_clear()
         .envs(crate::fake_clock::variables())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let _limit = limit(&writing);
-    assert!(writing.wait().unwrap().success());
-    let all = desk.read("all");
+    let _watchdog = watchdog(&shell);
+    assert!(shell.wait().unwrap().success());
+    let all = dir.read("all");
     let sealed = all.strip_prefix(b"begin\n").unwrap().strip_suffix(b"end\n").unwrap();
     SealedMail::read(sealed).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sender_is_told_what_to_keep() {
-    let (desk, _nodes) = served([Honest; 4]);
-    let stderr = |line: &str| String::from_utf8(desk.run(line).stderr).unwrap();
-    let help = String::from_utf8(desk.expect(0, "seal -h")).unwrap();
+    let (dir, _nodes) = start_cluster([Honest; 4]);
+    let stderr = |line: &str| String::from_utf8(dir.run(line).stderr).unwrap();
+    let help = String::from_utf8(dir.expect(0, "seal -h")).unwrap();
     assert!(help.contains("Keep a copy of the sealed mail"), "{help}");
     let message = stderr(
         "seal --identity sender.id --to recipient.card --cluster cluster.trust --opening opening --post posting \
@@ -140,12 +141,12 @@ async fn the_sender_is_told_what_to_keep() {
         assert!(message.contains(advice), "{message}");
     }
 
-    desk.expect(0, &format!("open {RECIPIENT}"));
-    let id = desk.sealed().exchange().to_string();
+    dir.expect(0, &format!("open {RECIPIENT}"));
+    let id = dir.read_sealed().exchange().to_string();
     let proof = format!("proof --identity sender.id --cluster cluster.trust {id}");
     let message = stderr(&proof);
     assert!(message.contains("An exchange ID is not enough"), "{message}");
-    desk.write(&id, &desk.read("sealed.eml"));
+    dir.write(&id, &dir.read("sealed.eml"));
     let message = stderr(&proof);
     assert!(message.contains("Keep it with the sealed mail"), "{message}");
 }

@@ -9,250 +9,250 @@ use fairpost_proto::misconduct::{Equivocation, Misconduct};
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
 
-use super::Desk;
+use super::Workdir;
 
 #[test]
 fn verify_exits_with_0_with_the_mail_5_without_and_4_if_invalid() {
-    let (desk, other) = (Desk::new(), Desk::new());
+    let (dir, other) = (Workdir::new(), Workdir::new());
     for protocol in ["cmp1", "cmp2"] {
-        desk.seal(protocol);
-        desk.prove(Verdict::Released, Claim::Verdict);
-        let found = desk.json(0, "verify -o json --cluster cluster.trust proof --mail sealed.eml");
-        assert_eq!((&found["version"], &found["valid"]), (&1.into(), &true.into()));
+        dir.seal(protocol);
+        dir.write_proof(Verdict::Released, Claim::Verdict);
+        let report = dir.json(0, "verify -o json --cluster cluster.trust proof --mail sealed.eml");
+        assert_eq!((&report["version"], &report["valid"]), (&1.into(), &true.into()));
         assert_eq!(
-            (&found["finding"]["verdict"], &found["finding"]["content"]),
+            (&report["finding"]["verdict"], &report["finding"]["content"]),
             (&"released".into(), &"shown".into())
         );
-        assert_eq!(found["finding"]["voters"].as_array().unwrap().len(), 3);
-        let found = desk.json(5, "verify -o json --cluster cluster.trust proof");
-        assert_eq!(found["finding"]["content"], "not shown");
+        assert_eq!(report["finding"]["voters"].as_array().unwrap().len(), 3);
+        let report = dir.json(5, "verify -o json --cluster cluster.trust proof");
+        assert_eq!(report["finding"]["content"], "not shown");
 
-        // Another cluster's trust.
-        desk.write("other.trust", &other.read("cluster.trust"));
-        let found = desk.json(4, "verify -o json --cluster other.trust proof --mail sealed.eml");
-        assert_eq!((&found["valid"], &found["steps"][0]["result"]), (&false.into(), &"failed".into()));
-        assert!(found["finding"].is_null());
+        // Another cluster's trust file.
+        dir.write("other.trust", &other.read("cluster.trust"));
+        let report = dir.json(4, "verify -o json --cluster other.trust proof --mail sealed.eml");
+        assert_eq!((&report["valid"], &report["steps"][0]["result"]), (&false.into(), &"failed".into()));
+        assert!(report["finding"].is_null());
         // Another mail.
-        desk.seal(protocol);
-        let found = desk.json(4, "verify -o json --cluster cluster.trust proof --mail sealed.eml");
+        dir.seal(protocol);
+        let report = dir.json(4, "verify -o json --cluster cluster.trust proof --mail sealed.eml");
         assert_eq!(
-            (&found["steps"][4]["result"], &found["steps"][5]["result"]),
+            (&report["steps"][4]["result"], &report["steps"][5]["result"]),
             (&"passed".into(), &"failed".into())
         );
         assert_eq!(
-            (&found["valid"], &found["finding"]["verdict"], &found["finding"]["content"]),
+            (&report["valid"], &report["finding"]["verdict"], &report["finding"]["content"]),
             (&false.into(), &"released".into(), &"not shown".into())
         );
     }
-    let proof = desk.read("proof");
-    for at in (0..proof.len()).step_by(97) {
+    let proof = dir.read("proof");
+    for offset in (0..proof.len()).step_by(97) {
         let mut changed = proof.clone();
-        changed[at] ^= 0x10;
-        desk.write("changed", &changed);
-        desk.expect(4, "verify --cluster cluster.trust changed --mail sealed.eml");
+        changed[offset] ^= 0x10;
+        dir.write("changed", &changed);
+        dir.expect(4, "verify --cluster cluster.trust changed --mail sealed.eml");
     }
-    desk.write("changed", &proof[..proof.len() - 1]);
+    dir.write("changed", &proof[..proof.len() - 1]);
     for name in ["changed", "mail.eml"] {
-        let found = desk.json(4, &format!("verify -o json --cluster cluster.trust {name}"));
-        assert_eq!((&found["valid"], &found["finding"]), (&false.into(), &Value::Null));
-        assert_eq!(found["steps"][0]["result"], "not done");
+        let report = dir.json(4, &format!("verify -o json --cluster cluster.trust {name}"));
+        assert_eq!((&report["valid"], &report["finding"]), (&false.into(), &Value::Null));
+        assert_eq!(report["steps"][0]["result"], "not done");
     }
-    desk.expect(1, "verify --cluster cluster.trust missing");
-    desk.expect(1, "verify --cluster mail.eml proof");
+    dir.expect(1, "verify --cluster cluster.trust missing");
+    dir.expect(1, "verify --cluster mail.eml proof");
 }
 
 #[test]
 fn verify_says_which_file_is_no_proof_and_why() {
-    let desk = Desk::new();
-    desk.seal("cmp2");
-    desk.prove(Verdict::Released, Claim::Verdict);
-    desk.write("damaged", &desk.read("proof")[..100]);
-    desk.write("empty", b"");
-    for (name, why) in [
+    let dir = Workdir::new();
+    dir.seal("cmp2");
+    dir.write_proof(Verdict::Released, Claim::Verdict);
+    dir.write("damaged", &dir.read("proof")[..100]);
+    dir.write("empty", b"");
+    for (name, reason) in [
         ("empty", "the file is empty: `fairpost proof` wrote nothing"),
         ("sealed.eml", "this is not a proof. The sealed mail goes after --mail"),
         ("cluster.trust", "this is not a proof."),
         ("damaged", "proof: the bytes end at"),
     ] {
-        let refused = desk.run(&format!("verify --cluster cluster.trust {name}"));
+        let refused = dir.run(&format!("verify --cluster cluster.trust {name}"));
         let message = String::from_utf8(refused.stderr).unwrap();
         assert_eq!(refused.status.code(), Some(4), "{message}");
-        assert!(message.starts_with(&format!("fairpost: {name}: {why}")), "{message}");
+        assert!(message.starts_with(&format!("fairpost: {name}: {reason}")), "{message}");
     }
 }
 
 #[test]
 fn verify_says_which_server_contradicted_itself() {
-    let desk = Desk::new();
-    desk.seal("cmp2");
-    // Of the same size, and with another root for each verdict.
+    let dir = Workdir::new();
+    dir.seal("cmp2");
+    // Votes for trees of the same size, whose root differs with the verdict.
     let vote = |verdict| {
-        let certificate = desk.world.proof(&desk.sealed(), verdict, Claim::Verdict).certificate;
+        let certificate = dir.world.proof(&dir.read_sealed(), verdict, Claim::Verdict).certificate;
         certificate.votes().next().unwrap().clone()
     };
-    let guilty = vote(Verdict::Released);
-    let trust = desk.world.trust.clone();
-    let (_, member) = trust.view().member_by_key(*guilty.signer()).unwrap();
+    let first_vote = vote(Verdict::Released);
+    let trust = dir.world.trust.clone();
+    let (_, member) = trust.view().member_by_key(*first_vote.signer()).unwrap();
     let name = member.name.clone();
     let write = |first, second| {
         let act = Equivocation::Roots(Box::new([first, second]));
-        desk.write("act", &Misconduct::new(trust.clone(), act).to_bytes());
+        dir.write("act", &Misconduct::new(trust.clone(), act).to_bytes());
     };
-    write(guilty.clone(), vote(Verdict::Withdrawn));
-    let found = desk.json(0, "verify -o json --cluster cluster.trust act");
-    assert_eq!((&found["valid"], &found["claim"]), (&true.into(), &"misconduct".into()));
-    assert!(found["culprit"].as_str().unwrap().starts_with(&format!("{name} (identity")));
-    let told = String::from_utf8(desk.expect(0, "verify --cluster cluster.trust act")).unwrap();
-    assert!(told.contains(&name) && told.contains("the evidence log of size 1"), "{told}");
-    desk.expect(64, "verify --cluster cluster.trust act --mail sealed.eml");
-    write(guilty.clone(), guilty);
-    let found = desk.json(4, "verify -o json --cluster cluster.trust act");
-    assert_eq!((&found["valid"], &found["culprit"]), (&false.into(), &Value::Null));
-    desk.write("act", &desk.read("act")[..100]);
-    let found = desk.json(4, "verify -o json --cluster cluster.trust act");
-    assert_eq!((&found["valid"], &found["claim"]), (&false.into(), &"misconduct".into()));
+    write(first_vote.clone(), vote(Verdict::Withdrawn));
+    let report = dir.json(0, "verify -o json --cluster cluster.trust act");
+    assert_eq!((&report["valid"], &report["claim"]), (&true.into(), &"misconduct".into()));
+    assert!(report["culprit"].as_str().unwrap().starts_with(&format!("{name} (identity")));
+    let table = String::from_utf8(dir.expect(0, "verify --cluster cluster.trust act")).unwrap();
+    assert!(table.contains(&name) && table.contains("the evidence log of size 1"), "{table}");
+    dir.expect(64, "verify --cluster cluster.trust act --mail sealed.eml");
+    write(first_vote.clone(), first_vote);
+    let report = dir.json(4, "verify -o json --cluster cluster.trust act");
+    assert_eq!((&report["valid"], &report["culprit"]), (&false.into(), &Value::Null));
+    dir.write("act", &dir.read("act")[..100]);
+    let report = dir.json(4, "verify -o json --cluster cluster.trust act");
+    assert_eq!((&report["valid"], &report["claim"]), (&false.into(), &"misconduct".into()));
 }
 
 #[test]
 fn a_token_for_another_verdict_proves_nothing() {
-    let desk = Desk::new();
-    desk.seal("cmp1");
-    let mail = desk.sealed();
-    let mut proof = desk.world.proof(&mail, Verdict::Released, Claim::Verdict);
-    proof.token = desk.world.token(Verdict::Refused, mail.exchange());
-    desk.write("proof", &proof.to_bytes());
-    let found = desk.json(4, "verify -o json --cluster cluster.trust proof");
+    let dir = Workdir::new();
+    dir.seal("cmp1");
+    let mail = dir.read_sealed();
+    let mut proof = dir.world.proof(&mail, Verdict::Released, Claim::Verdict);
+    proof.token = dir.world.token(Verdict::Refused, mail.exchange());
+    dir.write("proof", &proof.to_bytes());
+    let report = dir.json(4, "verify -o json --cluster cluster.trust proof");
     assert_eq!(
-        (&found["steps"][3]["result"], &found["steps"][4]["result"]),
+        (&report["steps"][3]["result"], &report["steps"][4]["result"]),
         (&"passed".into(), &"failed".into())
     );
 }
 
 #[test]
 fn a_proof_without_content_exits_with_5_even_with_the_mail() {
-    let desk = Desk::new();
-    desk.seal("cmp2");
-    let mut proof = desk.world.proof(&desk.sealed(), Verdict::Released, Claim::Verdict);
+    let dir = Workdir::new();
+    dir.seal("cmp2");
+    let mut proof = dir.world.proof(&dir.read_sealed(), Verdict::Released, Claim::Verdict);
     proof.disclosure = None;
-    desk.write("proof", &proof.to_bytes());
-    desk.expect(5, "verify --cluster cluster.trust proof --mail sealed.eml");
+    dir.write("proof", &proof.to_bytes());
+    dir.expect(5, "verify --cluster cluster.trust proof --mail sealed.eml");
 }
 
 #[test]
 #[ignore = "needs script(1)"]
 fn output_to_a_named_terminal_has_no_control_characters() {
-    let desk = Desk::new();
-    desk.write("mail.eml", b"Subject: x\r\n\r\n\x1b[2Jforged\r\n");
-    desk.seal("cmp2");
-    desk.prove(Verdict::Released, Claim::Verdict);
+    let dir = Workdir::new();
+    dir.write("mail.eml", b"Subject: x\r\n\r\n\x1b[2Jforged\r\n");
+    dir.seal("cmp2");
+    dir.write_proof(Verdict::Released, Claim::Verdict);
     for terminal in ["/dev/stdout", "/dev/tty"] {
-        let judge = "verify --cluster cluster.trust proof --mail sealed.eml --output";
-        let line = format!("'{}' {judge} {terminal}", env!("CARGO_BIN_EXE_fairpost"));
-        // It gives the command a terminal, and shows what comes there.
-        let shown = Command::new("script")
+        let verify = "verify --cluster cluster.trust proof --mail sealed.eml --output";
+        let line = format!("'{}' {verify} {terminal}", env!("CARGO_BIN_EXE_fairpost"));
+        // `script` gives the command a terminal, and prints what is written to it.
+        let output = Command::new("script")
             .args(["--quiet", "--return", "--command", &line, "/dev/null"])
-            .current_dir(&desk.folder)
+            .current_dir(&dir.folder)
             .env("SHELL", "/bin/sh")
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        let text = String::from_utf8_lossy(&shown.stdout);
-        assert_eq!(shown.status.code(), Some(0), "{text:?}");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(0), "{text:?}");
         assert!(text.contains("\u{FFFD}[2Jforged") && !text.contains('\x1b'), "{text:?}");
     }
 }
 
 #[test]
 fn verify_writes_only_the_mail_that_was_proved() {
-    let desk = Desk::new();
-    let judge = "verify --cluster cluster.trust --output shown.eml proof";
-    let nothing = |code| {
-        desk.expect(code, &format!("{judge} --mail sealed.eml"));
-        assert!(!desk.folder.join("shown.eml").exists());
+    let dir = Workdir::new();
+    let verify = "verify --cluster cluster.trust --output shown.eml proof";
+    let assert_no_mail_written = |code| {
+        dir.expect(code, &format!("{verify} --mail sealed.eml"));
+        assert!(!dir.folder.join("shown.eml").exists());
     };
     for protocol in ["cmp1", "cmp2"] {
-        desk.seal(protocol);
-        desk.prove(Verdict::Released, Claim::Verdict);
-        desk.expect(0, &format!("{judge} --mail sealed.eml"));
-        assert_eq!(desk.read("shown.eml"), MAIL);
-        fs::remove_file(desk.folder.join("shown.eml")).unwrap();
+        dir.seal(protocol);
+        dir.write_proof(Verdict::Released, Claim::Verdict);
+        dir.expect(0, &format!("{verify} --mail sealed.eml"));
+        assert_eq!(dir.read("shown.eml"), MAIL);
+        fs::remove_file(dir.folder.join("shown.eml")).unwrap();
     }
-    desk.expect(64, judge);
-    let mut proof = desk.world.proof(&desk.sealed(), Verdict::Released, Claim::Verdict);
+    dir.expect(64, verify);
+    let mut proof = dir.world.proof(&dir.read_sealed(), Verdict::Released, Claim::Verdict);
     proof.disclosure = None;
-    desk.write("proof", &proof.to_bytes());
-    nothing(5);
-    desk.prove(Verdict::Refused, Claim::Verdict);
-    nothing(0);
-    desk.write("sealed.eml", &desk.world.garbage(Protocol::Cmp2));
-    desk.prove(Verdict::Released, Claim::Verdict);
-    nothing(4);
-    desk.prove(Verdict::Released, Claim::Fraud);
-    nothing(6);
+    dir.write("proof", &proof.to_bytes());
+    assert_no_mail_written(5);
+    dir.write_proof(Verdict::Refused, Claim::Verdict);
+    assert_no_mail_written(0);
+    dir.write("sealed.eml", &dir.world.garbage(Protocol::Cmp2));
+    dir.write_proof(Verdict::Released, Claim::Verdict);
+    assert_no_mail_written(4);
+    dir.write_proof(Verdict::Released, Claim::Fraud);
+    assert_no_mail_written(6);
 }
 
 #[test]
 fn a_proof_of_an_unreleased_mail_needs_no_content() {
-    let desk = Desk::new();
+    let dir = Workdir::new();
     for verdict in [Verdict::Withdrawn, Verdict::Refused] {
-        desk.seal("cmp2");
-        desk.prove(verdict, Claim::Verdict);
+        dir.seal("cmp2");
+        dir.write_proof(verdict, Claim::Verdict);
         for mail in ["", " --mail sealed.eml"] {
-            let found = desk.json(0, &format!("verify -o json --cluster cluster.trust proof{mail}"));
-            assert_eq!(found["finding"]["verdict"], verdict.to_string().to_lowercase());
-            assert_eq!(found["finding"]["content"], "none");
+            let report = dir.json(0, &format!("verify -o json --cluster cluster.trust proof{mail}"));
+            assert_eq!(report["finding"]["verdict"], verdict.to_string().to_lowercase());
+            assert_eq!(report["finding"]["content"], "none");
         }
-        desk.seal("cmp2");
-        desk.expect(4, "verify --cluster cluster.trust proof --mail sealed.eml");
+        dir.seal("cmp2");
+        dir.expect(4, "verify --cluster cluster.trust proof --mail sealed.eml");
     }
 }
 
 #[test]
 fn the_senders_own_claims_are_not_shown_as_proved() {
-    let desk = Desk::new();
-    desk.seal("cmp2");
-    for (verdict, code, arrived) in [
+    let dir = Workdir::new();
+    dir.seal("cmp2");
+    for (verdict, code, proves_arrival) in [
         (Verdict::Released, 5, true),
         (Verdict::Refused, 0, true),
         (Verdict::Withdrawn, 0, false),
         (Verdict::Expired, 0, false),
     ] {
-        desk.prove(verdict, Claim::Verdict);
-        let told = String::from_utf8(desk.expect(code, "verify --cluster cluster.trust proof")).unwrap();
-        let sealed = told.lines().find(|line| line.starts_with("Sealed ")).unwrap();
-        assert!(sealed.ends_with(", says the sender"), "{told}");
-        assert_eq!(told.contains("\nNot proved  that the mail was sent"), !arrived, "{told}");
+        dir.write_proof(verdict, Claim::Verdict);
+        let table = String::from_utf8(dir.expect(code, "verify --cluster cluster.trust proof")).unwrap();
+        let sealed = table.lines().find(|line| line.starts_with("Sealed ")).unwrap();
+        assert!(sealed.ends_with(", says the sender"), "{table}");
+        assert_eq!(table.contains("\nNot proved  that the mail was sent"), !proves_arrival, "{table}");
     }
 }
 
 #[test]
 fn a_fraud_proof_verifies_only_with_the_mail() {
-    let desk = Desk::new();
+    let dir = Workdir::new();
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
-        desk.write("sealed.eml", &desk.world.garbage(protocol));
-        desk.prove(Verdict::Released, Claim::Fraud);
-        let found = desk.json(6, "verify -o json --cluster cluster.trust proof --mail sealed.eml");
-        assert_eq!((&found["claim"], &found["finding"]["content"]), (&"fraud".into(), &"fraud".into()));
-        let shown =
-            String::from_utf8(desk.expect(6, "verify --cluster cluster.trust proof --mail sealed.eml"))
+        dir.write("sealed.eml", &dir.world.garbage(protocol));
+        dir.write_proof(Verdict::Released, Claim::Fraud);
+        let report = dir.json(6, "verify -o json --cluster cluster.trust proof --mail sealed.eml");
+        assert_eq!((&report["claim"], &report["finding"]["content"]), (&"fraud".into(), &"fraud".into()));
+        let table =
+            String::from_utf8(dir.expect(6, "verify --cluster cluster.trust proof --mail sealed.eml"))
                 .unwrap();
-        assert!(shown.contains("Fraud by  sender@example.org"), "{shown}");
-        assert!(!shown.contains("the sender can prove it"), "{shown}");
-        desk.expect(4, "verify --cluster cluster.trust proof");
-        // As a proof of delivery it does not hold.
-        desk.prove(Verdict::Released, Claim::Verdict);
-        desk.expect(4, "verify --cluster cluster.trust proof --mail sealed.eml");
+        assert!(table.contains("Fraud by  sender@example.org"), "{table}");
+        assert!(!table.contains("the sender can prove it"), "{table}");
+        dir.expect(4, "verify --cluster cluster.trust proof");
+        // A mail that decrypts to garbage gives no valid proof of delivery.
+        dir.write_proof(Verdict::Released, Claim::Verdict);
+        dir.expect(4, "verify --cluster cluster.trust proof --mail sealed.eml");
     }
-    desk.seal("cmp2");
-    desk.prove(Verdict::Released, Claim::Fraud);
-    desk.expect(4, "verify --cluster cluster.trust proof --mail sealed.eml");
-    // Without the lock nothing of the content is seen: a claim of fraud is unproved, whether it is true or not.
-    for sealed in [desk.read("sealed.eml"), desk.world.garbage(Protocol::Cmp2)] {
-        desk.write("sealed.eml", &sealed);
-        let mut claim = desk.world.proof(&desk.sealed(), Verdict::Released, Claim::Fraud);
+    dir.seal("cmp2");
+    dir.write_proof(Verdict::Released, Claim::Fraud);
+    dir.expect(4, "verify --cluster cluster.trust proof --mail sealed.eml");
+    // Without the lock the content can't be checked, so a claim of fraud is unproved even if it is true.
+    for sealed in [dir.read("sealed.eml"), dir.world.garbage(Protocol::Cmp2)] {
+        dir.write("sealed.eml", &sealed);
+        let mut claim = dir.world.proof(&dir.read_sealed(), Verdict::Released, Claim::Fraud);
         claim.disclosure = None;
-        desk.write("proof", &claim.to_bytes());
-        let found = desk.json(4, "verify -o json --cluster cluster.trust proof --mail sealed.eml");
-        assert_eq!((&found["valid"], &found["steps"][5]["result"]), (&false.into(), &"failed".into()));
+        dir.write("proof", &claim.to_bytes());
+        let report = dir.json(4, "verify -o json --cluster cluster.trust proof --mail sealed.eml");
+        assert_eq!((&report["valid"], &report["steps"][5]["result"]), (&false.into(), &"failed".into()));
     }
 }

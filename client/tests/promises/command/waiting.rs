@@ -10,100 +10,94 @@ use fairpost_fixtures::mock_cluster::Behaviour::{Behind, Dead, Honest, Unavailab
 use fairpost_fixtures::mock_cluster::World;
 use serde_json::Value;
 
-use super::{Desk, RECIPIENT, SENDER, SOON, in_vain, limit, served};
+use super::{
+    RECIPIENT, SENDER, SHORT_TIMEOUT, Workdir, fairpost_command, run_until_timeout, start_cluster, watchdog,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_says_undecided_and_then_the_verdict_one_line_each() {
-    let (desk, _nodes) = served([Dead, Honest, Honest, Honest]);
-    desk.seal("cmp2");
-    let mut watching = Command::new(env!("CARGO_BIN_EXE_fairpost"))
-        .args(format!("watch -o json {SENDER}").split_whitespace())
-        .current_dir(&desk.folder)
-        .env_clear()
-        .envs(crate::fake_clock::variables())
+    let (dir, _nodes) = start_cluster([Dead, Honest, Honest, Honest]);
+    dir.seal("cmp2");
+    let mut watcher = fairpost_command(&dir.folder, &format!("watch -o json {SENDER}"))
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let limited = limit(&watching);
-    let mut lines = BufReader::new(watching.stdout.take().unwrap()).lines();
-    let mut next = || lines.next().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
-    let first = next().unwrap();
+    let watcher_watchdog = watchdog(&watcher);
+    let mut lines = BufReader::new(watcher.stdout.take().unwrap()).lines();
+    let mut next_event = || lines.next().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let first = next_event().unwrap();
     assert_eq!((&first["version"], &first["verdict"]), (&1.into(), &"undecided".into()));
-    desk.expect(0, &format!("refuse {RECIPIENT}"));
-    // Another sign of life may have come first.
-    let last = std::iter::from_fn(next).last().unwrap();
+    dir.expect(0, &format!("refuse {RECIPIENT}"));
+    // A keepalive may repeat "undecided" before the verdict.
+    let last = std::iter::from_fn(next_event).last().unwrap();
     assert_eq!((&last["verdict"], &last["exchange"]), (&"refused".into(), &first["exchange"]));
-    drop(limited);
-    assert_eq!(watching.wait().unwrap().code(), Some(0));
-    let text = String::from_utf8(desk.expect(0, &format!("watch {SENDER}"))).unwrap();
+    drop(watcher_watchdog);
+    assert_eq!(watcher.wait().unwrap().code(), Some(0));
+    let text = String::from_utf8(dir.expect(0, &format!("watch {SENDER}"))).unwrap();
     assert!(text.starts_with("refused: ") && text.lines().count() == 1, "{text}");
 
-    let (desk, _nodes) = served([Dead; 4]);
-    desk.seal("cmp2");
-    desk.expect(75, &format!("watch {SOON} {SENDER}"));
-    let (desk, _nodes) = served([Unavailable, Unavailable, Dead, Dead]);
-    desk.seal("cmp2");
-    let ended = in_vain(&desk, 3, &format!("watch {SOON} {SENDER}"));
-    assert_eq!(ended.status.code(), Some(3), "{ended:?}");
+    let (dir, _nodes) = start_cluster([Dead; 4]);
+    dir.seal("cmp2");
+    dir.expect(75, &format!("watch {SHORT_TIMEOUT} {SENDER}"));
+    let (dir, _nodes) = start_cluster([Unavailable, Unavailable, Dead, Dead]);
+    dir.seal("cmp2");
+    let output = run_until_timeout(&dir, 3, &format!("watch {SHORT_TIMEOUT} {SENDER}"));
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_goes_on_when_it_is_too_early_and_ends_when_its_reader_has_gone() {
-    for (behaviour, said) in [(Honest, None), (Behind, Some("Still watching"))] {
-        let (desk, _nodes) = served([behaviour; 4]);
-        desk.seal("cmp2");
+    for (behaviour, notice) in [(Honest, None), (Behind, Some("Still watching"))] {
+        let (dir, _nodes) = start_cluster([behaviour; 4]);
+        dir.seal("cmp2");
         let (pipe, socket) = (pipe().unwrap(), UnixStream::pair().unwrap());
         let outputs: [(OwnedFd, OwnedFd); 2] =
             [(pipe.0.into(), pipe.1.into()), (socket.0.into(), socket.1.into())];
-        for (ours, theirs) in outputs {
-            let mut watching = Command::new(env!("CARGO_BIN_EXE_fairpost"))
-                .args(format!("watch {SENDER}").split_whitespace())
-                .current_dir(&desk.folder)
-                .env_clear()
-                .envs(crate::fake_clock::variables())
-                .stdout(theirs)
+        for (reader, writer) in outputs {
+            let mut watcher = fairpost_command(&dir.folder, &format!("watch {SENDER}"))
+                .stdout(writer)
                 .stderr(Stdio::piped())
                 .spawn()
                 .unwrap();
-            let _limit = limit(&watching);
-            let mut stdout = BufReader::new(fs::File::from(ours));
-            let mut stderr = BufReader::new(watching.stderr.take().unwrap());
+            let _watchdog = watchdog(&watcher);
+            let mut stdout = BufReader::new(fs::File::from(reader));
+            let mut stderr = BufReader::new(watcher.stderr.take().unwrap());
             let mut line = String::new();
-            match said {
+            match notice {
                 None => stdout.read_line(&mut line).unwrap(),
                 Some(_) => stderr.read_line(&mut line).unwrap(),
             };
-            assert!(line.contains(said.unwrap_or("undecided: ")), "{line}");
+            assert!(line.contains(notice.unwrap_or("undecided: ")), "{line}");
             drop(stdout);
-            assert_eq!(watching.wait().unwrap().code(), Some(0), "{behaviour:?}");
+            assert_eq!(watcher.wait().unwrap().code(), Some(0), "{behaviour:?}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_exit_with_75_if_unreachable_and_3_without_quorum() {
-    // Whoever has signed something is told that it may still count.
-    let ends = |desk: &Desk, code, signs, line: &str| {
-        let ended = in_vain(desk, code, line);
-        let message = String::from_utf8(ended.stderr).unwrap();
+    // A user whose signed message was sent is warned that it may still take effect.
+    let assert_times_out = |dir: &Workdir, code, has_sent_signature, line: &str| {
+        let output = run_until_timeout(dir, code, line);
+        let message = String::from_utf8(output.stderr).unwrap();
         assert_eq!(
-            (ended.status.code(), ended.stdout.as_slice()),
+            (output.status.code(), output.stdout.as_slice()),
             (Some(code), &b""[..]),
             "{line}: {message}"
         );
-        assert_eq!(message.contains("may still take effect"), signs, "{line}: {message}");
+        assert_eq!(message.contains("may still take effect"), has_sent_signature, "{line}: {message}");
     };
-    let (desk, _nodes) = served([Dead; 4]);
-    desk.seal("cmp2");
-    // Nothing has left this machine.
-    ends(&desk, 75, false, &format!("open {SOON} {RECIPIENT}"));
-    let (desk, _nodes) = served([Unavailable, Unavailable, Dead, Dead]);
-    desk.seal("cmp2");
-    ends(&desk, 3, true, &format!("open {SOON} {RECIPIENT}"));
-    ends(&desk, 3, true, &format!("refuse {SOON} {RECIPIENT}"));
-    ends(&desk, 3, true, &format!("withdraw {SOON} {SENDER}"));
-    ends(&desk, 3, false, &format!("status {SOON} {SENDER}"));
-    let log = String::from_utf8(desk.run(&format!("-v status {SOON} {SENDER}")).stderr).unwrap();
+    let (dir, _nodes) = start_cluster([Dead; 4]);
+    dir.seal("cmp2");
+    // No server is reachable, so the receipt was not sent.
+    assert_times_out(&dir, 75, false, &format!("open {SHORT_TIMEOUT} {RECIPIENT}"));
+    let (dir, _nodes) = start_cluster([Unavailable, Unavailable, Dead, Dead]);
+    dir.seal("cmp2");
+    assert_times_out(&dir, 3, true, &format!("open {SHORT_TIMEOUT} {RECIPIENT}"));
+    assert_times_out(&dir, 3, true, &format!("refuse {SHORT_TIMEOUT} {RECIPIENT}"));
+    assert_times_out(&dir, 3, true, &format!("withdraw {SHORT_TIMEOUT} {SENDER}"));
+    assert_times_out(&dir, 3, false, &format!("status {SHORT_TIMEOUT} {SENDER}"));
+    let log = String::from_utf8(dir.run(&format!("-v status {SHORT_TIMEOUT} {SENDER}")).stderr).unwrap();
     assert!(log.contains("DEBUG") && !log.contains('\x1b'), "{log}");
 }
 
@@ -111,21 +105,21 @@ async fn commands_exit_with_75_if_unreachable_and_3_without_quorum() {
 #[ignore = "needs script(1)"]
 async fn only_a_terminal_gets_a_wait_notice() {
     const WAIT_NOTICE: &str = "Still waiting for the cluster";
-    let desk = Desk::new();
-    desk.seal("cmp2");
+    let dir = Workdir::new();
+    dir.seal("cmp2");
     let start = |arguments: String| {
         let line = format!("'{}' {arguments} --timeout 2m", env!("CARGO_BIN_EXE_fairpost"));
         let mut terminal = Command::new("script")
             .args(["--quiet", "--command", &line, "/dev/null"])
-            .current_dir(&desk.folder)
+            .current_dir(&dir.folder)
             .env("SHELL", "/bin/sh")
-            .env("XDG_STATE_HOME", &desk.folder)
+            .env("XDG_STATE_HOME", &dir.folder)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         let lines = BufReader::new(terminal.stdout.take().unwrap()).lines().map(Result::unwrap);
-        (arguments, lines.filter(|line| line.contains(WAIT_NOTICE)), limit(&terminal), terminal)
+        (arguments, lines.filter(|line| line.contains(WAIT_NOTICE)), watchdog(&terminal), terminal)
     };
     let mut commands = [
         format!("open --output opened {RECIPIENT}"),
@@ -137,35 +131,35 @@ async fn only_a_terminal_gets_a_wait_notice() {
         format!("post --output posting {SENDER}"),
     ]
     .map(start);
-    let piped = desk.run(&format!("open --timeout 6s {RECIPIENT}"));
+    let piped = dir.run(&format!("open --timeout 6s {RECIPIENT}"));
     assert_eq!(piped.status.code(), Some(75), "{piped:?}");
     assert!(!String::from_utf8_lossy(&piped.stderr).contains(WAIT_NOTICE), "{piped:?}");
     for (arguments, notices, ..) in &mut commands {
         assert!(notices.next().is_some(), "{arguments}");
     }
 
-    let _nodes = desk.world.serve([Honest; 4]);
-    for (arguments, notices, _limit, mut terminal) in commands {
+    let _nodes = dir.world.serve([Honest; 4]);
+    for (arguments, notices, _watchdog, mut terminal) in commands {
         assert_eq!(notices.count(), 0, "{arguments}");
         terminal.wait().unwrap();
     }
-    assert!(!desk.read("posting").is_empty(), "a request continues after its notice");
+    assert!(!dir.read("posting").is_empty(), "a request continues after its notice");
 }
 
 #[test]
 #[ignore = "needs user namespaces"]
 fn a_command_ends_while_a_name_is_still_looked_up() {
-    let desk = Desk::of(World::at("node.example"));
-    desk.seal("cmp2");
-    // Whoever looks a name up reads this file first, and here waits for somebody who writes to it.
-    assert!(Command::new("mkfifo").arg(desk.folder.join("hosts")).status().unwrap().success());
-    let mut asking = Command::new("unshare")
+    let dir = Workdir::for_cluster(World::at("node.example"));
+    dir.seal("cmp2");
+    // The resolver reads /etc/hosts first, and blocks on this FIFO, which has no writer.
+    assert!(Command::new("mkfifo").arg(dir.folder.join("hosts")).status().unwrap().success());
+    let mut command = Command::new("unshare")
         .args(["--map-root-user", "--mount", "/bin/sh", "-c"])
         .args(["mount --bind hosts /etc/hosts && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_fairpost")])
-        .args(format!("status {SOON} {SENDER}").split_whitespace())
-        .current_dir(&desk.folder)
+        .args(format!("status {SHORT_TIMEOUT} {SENDER}").split_whitespace())
+        .current_dir(&dir.folder)
         .spawn()
         .unwrap();
-    let _limit = limit(&asking);
-    assert_eq!(asking.wait().unwrap().code(), Some(75));
+    let _watchdog = watchdog(&command);
+    assert_eq!(command.wait().unwrap().code(), Some(75));
 }

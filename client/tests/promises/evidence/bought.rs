@@ -6,17 +6,13 @@ use fairpost::pades::{self, Level, PdfSigner, PdfSigningKey, TrustedCas};
 use tempfile::tempdir;
 
 use super::pki::{P256, Pki, RSA, curve};
-use super::seal::{pyhanko_levels, sealer};
-use super::{Case, assert_has};
+use super::seal::{pdf_signer, pyhanko_levels, tsa_signer};
+use super::{PostedMail, assert_has};
 
-fn stamping(pki: &Pki, name: &str, route: &str) -> PdfSigner {
-    sealer(pki, name).with_timestamps(&format!("{}/{route}", pki.url)).unwrap()
-}
+/// The PKI, and each sealed file's name with whether pyHanko must find level B-LT in it.
+struct SealedPdfs<'s>(&'s Pki, Vec<(String, bool)>);
 
-/// Seals, with the levels that pyHanko has to confirm.
-struct Seals<'s>(&'s Pki, Vec<(String, bool)>);
-
-impl Seals<'_> {
+impl SealedPdfs<'_> {
     /// Expects B-LT without a `gap`, and otherwise B-T with it.
     async fn add(&mut self, name: &str, signer: &PdfSigner, gap: Option<&str>) {
         let sealed = signer.trial().await.map_err(|error| format!("{name}: {error}")).unwrap();
@@ -28,7 +24,7 @@ impl Seals<'_> {
         self.1.push((format!("{name}.pdf"), gap.is_none()));
     }
 
-    fn confirm(self) {
+    fn check_with_pyhanko(self) {
         let files: Vec<_> = self.1.iter().map(|(name, _)| name.as_str()).collect();
         let found = pyhanko_levels(&self.0.folder, "ca.pem", &files);
         for ((name, is_long_term), level) in self.1.iter().zip(found) {
@@ -37,7 +33,7 @@ impl Seals<'_> {
     }
 }
 
-async fn fails(signer: &PdfSigner, is_temporary: bool, cause: &str) {
+async fn check_fails(signer: &PdfSigner, is_temporary: bool, cause: &str) {
     let error = signer.check().await.unwrap_err();
     assert!(error.is_temporary() == is_temporary && error.to_string().contains(cause), "{cause}: {error:?}");
 }
@@ -47,7 +43,7 @@ async fn fails(signer: &PdfSigner, is_temporary: bool, cause: &str) {
 async fn listed_algorithms_reach_the_long_term_level() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
-    let mut seals = Seals(&pki, Vec::new());
+    let mut seals = SealedPdfs(&pki, Vec::new());
     let restricted = "rsa-pss -pkeyopt rsa_pss_keygen_md:sha384 -pkeyopt rsa_pss_keygen_mgf1_md:sha384";
     let pss = "sha256 -keyopt rsa_padding_mode:pss -keyopt rsa_pss_saltlen:20";
     for (name, key, digest) in [
@@ -66,12 +62,12 @@ async fn listed_algorithms_reach_the_long_term_level() {
         let issuer = format!("-cert {name}-ca.pem -keyfile {name}-ca.key -md {}", &digest[..6]);
         pki.issue(name, &key, &format!("{issuer} -extensions qualified"));
         pki.issue("unit", &key, &format!("{issuer} -extensions leaf_stamps"));
-        pki.stamp_as("unit", digest);
-        seals.add(name, &stamping(&pki, name, "unit"), None).await;
+        pki.add_timestamp_unit("unit", digest);
+        seals.add(name, &tsa_signer(&pki, name, "unit"), None).await;
         pki.openssl(&format!("ca -config openssl.cnf -revoke {name}.pem"));
-        fails(&stamping(&pki, name, "unit"), false, &format!("CN={name} is revoked")).await;
+        check_fails(&tsa_signer(&pki, name, "unit"), false, &format!("CN={name} is revoked")).await;
     }
-    seals.confirm();
+    seals.check_with_pyhanko();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,14 +76,14 @@ async fn unverifiable_certificates_are_refused() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
     pki.issue("odd", P256, "-extensions odd");
-    fails(&sealer(&pki, "odd"), false, "unknown critical extension 1.2.3.4").await;
+    check_fails(&pdf_signer(&pki, "odd"), false, "unknown critical extension 1.2.3.4").await;
     pki.issue("weak", P256, "-extensions ocsp -md sha1");
-    fails(&sealer(&pki, "weak"), false, "too weak").await;
+    check_fails(&pdf_signer(&pki, "weak"), false, "too weak").await;
     pki.issue("old", P256, "-extensions authority -startdate 20200101000000Z -enddate 20210101000000Z");
     for (issuer, cause) in [("old", "CN=old is not valid at"), ("tsa", "validators would reject")] {
         pki.issue("below", P256, &format!("-extensions ocsp -cert {issuer}.pem -keyfile {issuer}.key"));
         pki.write("below.chain", pki.read("below.pem") + &pki.read(&format!("{issuer}.chain")));
-        fails(&sealer(&pki, "below"), false, cause).await;
+        check_fails(&pdf_signer(&pki, "below"), false, cause).await;
     }
 }
 
@@ -104,13 +100,13 @@ async fn replies_of_real_services_are_understood() {
         (b"\x30\x0A\x30\x08\x02\x01\x02\x03\x03\x01\x00\x02", true, "time source not available"),
     ] {
         pki.write("reply", reply);
-        fails(&stamping(&pki, "seal", "reply"), is_temporary, cause).await;
+        check_fails(&tsa_signer(&pki, "seal", "reply"), is_temporary, cause).await;
     }
-    let with_policy = |policy| stamping(&pki, "seal", "tsa").with_timestamp_policy(policy).unwrap();
+    let with_policy = |policy| tsa_signer(&pki, "seal", "tsa").with_timestamp_policy(policy).unwrap();
     with_policy("1.2.3.5").check().await.unwrap();
-    fails(&with_policy("1.2.3.6"), false, "policy not accepted").await;
+    check_fails(&with_policy("1.2.3.6"), false, "policy not accepted").await;
     pki.write("openssl.cnf", pki.read("openssl.cnf").replace("digests = sha256", "digests = sha512"));
-    stamping(&pki, "seal", "tsa").check().await.unwrap();
+    tsa_signer(&pki, "seal", "tsa").check().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,23 +114,23 @@ async fn replies_of_real_services_are_understood() {
 async fn incomplete_seals_are_completed_or_reported() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
-    let (mut seals, issuer) = (Seals(&pki, Vec::new()), "-cert sub.pem -keyfile sub.key");
+    let (mut seals, issuer) = (SealedPdfs(&pki, Vec::new()), "-cert sub.pem -keyfile sub.key");
     pki.add_ca("sub", P256);
     pki.issue("seal", P256, &format!("{issuer} -extensions qualified"));
     pki.write("seal.chain", pki.read("seal.pem"));
     for unit in ["one", "two"] {
         pki.issue(unit, P256, &format!("{issuer} -extensions leaf_stamps"));
-        pki.stamp_as(unit, "sha256");
+        pki.add_timestamp_unit(unit, "sha256");
     }
-    // Two units take turns, and neither they nor the seal come with a CA.
+    // Two time-stamp units respond in turn. Neither they nor the seal include their CA's certificate.
     pki.write("both.route", pki.read("one.route") + "\n\n" + &pki.read("two.route"));
-    let signer = stamping(&pki, "seal", "both");
+    let signer = tsa_signer(&pki, "seal", "both");
     seals.add("first-unit", &signer, None).await;
     seals.add("second-unit", &signer, None).await;
-    assert_eq!(pki.requests("both"), 4, "each unit costs one time stamp, once");
+    assert_eq!(pki.request_count("both"), 4, "each unit costs one time stamp, once");
 
     let past = "-startdate 20200101000000Z -enddate 20210101000000Z";
-    let by_ca = pki.read("sub-ocsp.route");
+    let ca_route = pki.read("sub-ocsp.route");
     for (name, options, gap) in [
         ("delegated", "responder", None),
         ("checked", "responder_with_crl", None),
@@ -142,22 +138,26 @@ async fn incomplete_seals_are_completed_or_reported() {
         ("expired", &format!("responder {past}"), Some("its own certificate has expired")),
     ] {
         pki.issue(name, P256, &format!("{issuer} -extensions {options}"));
-        pki.write("sub-ocsp.route", by_ca.replace("sub.pem -rkey sub", &format!("{name}.pem -rkey {name}")));
-        seals.add(name, &stamping(&pki, "seal", "tsa"), gap).await;
+        pki.write(
+            "sub-ocsp.route",
+            ca_route.replace("sub.pem -rkey sub", &format!("{name}.pem -rkey {name}")),
+        );
+        seals.add(name, &tsa_signer(&pki, "seal", "tsa"), gap).await;
     }
-    let stale = format!("faketime -f -400d {}", by_ca.replace("-ndays 7", ""));
+    let stale = format!("faketime -f -400d {}", ca_route.replace("-ndays 7", ""));
     pki.write("sub-ocsp.route", &stale);
-    seals.add("stale", &stamping(&pki, "seal", "tsa"), Some("its answer is not current")).await;
-    fails(&stamping(&pki, "seal", "tsa").requiring(Level::LongTerm), false, "would reach only B-T").await;
-    pki.write("sub-ocsp.route", by_ca);
+    seals.add("stale", &tsa_signer(&pki, "seal", "tsa"), Some("its answer is not current")).await;
+    check_fails(&tsa_signer(&pki, "seal", "tsa").requiring(Level::LongTerm), false, "would reach only B-T")
+        .await;
+    pki.write("sub-ocsp.route", ca_route);
 
     fs::remove_file(folder.path().join("sub.p7c")).unwrap();
-    seals.add("no-ca", &stamping(&pki, "seal", "tsa"), Some("the CA CN=sub, which issued")).await;
+    seals.add("no-ca", &tsa_signer(&pki, "seal", "tsa"), Some("the CA CN=sub, which issued")).await;
     pki.issue("direct", P256, "-extensions ocsp");
-    seals.add("no-unit-ca", &stamping(&pki, "direct", "one"), Some("CN=one, is missing")).await;
+    seals.add("no-unit-ca", &tsa_signer(&pki, "direct", "one"), Some("CN=one, is missing")).await;
     pki.write("direct.chain", pki.read("sub.pem") + &pki.read("direct.chain"));
-    seals.add("given-unit-ca", &stamping(&pki, "direct", "one"), None).await;
-    seals.confirm();
+    seals.add("given-unit-ca", &tsa_signer(&pki, "direct", "one"), None).await;
+    seals.check_with_pyhanko();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,44 +166,48 @@ async fn failing_revocation_services_cost_no_time_stamps() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
     pki.issue("down", P256, "-extensions down");
-    fails(&stamping(&pki, "down", "tsa"), true, "HTTP 503").await;
+    check_fails(&tsa_signer(&pki, "down", "tsa"), true, "HTTP 503").await;
     pki.issue("large", P256, "-extensions large");
     pki.write("large.crl", vec![0; (4 << 20) + 1]);
-    fails(&stamping(&pki, "large", "tsa"), false, "4 MiB. To seal without revocation data, choose level B-T")
-        .await;
-    assert_eq!(pki.requests("tsa"), 0);
-    let sealed = stamping(&pki, "large", "tsa").without_revocation_data().trial().await.unwrap();
-    assert_eq!((sealed.level, pki.requests("tsa")), (Level::Timestamped, 1));
+    check_fails(
+        &tsa_signer(&pki, "large", "tsa"),
+        false,
+        "4 MiB. To seal without revocation data, choose level B-T",
+    )
+    .await;
+    assert_eq!(pki.request_count("tsa"), 0);
+    let sealed = tsa_signer(&pki, "large", "tsa").without_revocation_data().trial().await.unwrap();
+    assert_eq!((sealed.level, pki.request_count("tsa")), (Level::Timestamped, 1));
 
-    // Here it is the responder of the time-stamp service.
+    // Now the OCSP responder for the time-stamp service's certificate fails.
     pki.issue("seal", P256, "-extensions crl");
     pki.write("ocsp", b"\x30\x03\x0A\x01\x03");
-    let signer = stamping(&pki, "seal", "tsa");
+    let signer = tsa_signer(&pki, "seal", "tsa");
     for _ in 0..3 {
-        fails(&signer, true, "try later").await;
+        check_fails(&signer, true, "try later").await;
     }
-    assert_eq!(pki.requests("tsa"), 2);
+    assert_eq!(pki.request_count("tsa"), 2);
     fs::remove_file(folder.path().join("ocsp")).unwrap();
     assert_eq!(signer.trial().await.unwrap().level, Level::LongTerm);
 
     pki.openssl("ca -config openssl.cnf -revoke seal.pem");
-    let signer = stamping(&pki, "seal", "tsa");
-    fails(&signer, false, "is revoked").await;
-    fails(&signer.without_revocation_data(), false, "is revoked").await;
+    let signer = tsa_signer(&pki, "seal", "tsa");
+    check_fails(&signer, false, "is revoked").await;
+    check_fails(&signer.without_revocation_data(), false, "is revoked").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the openssl command"]
 async fn keys_are_read_as_cas_deliver_them() {
-    let case = Case::new().await;
-    let pki = Pki::start(&case.folder).await;
+    let posted = PostedMail::new().await;
+    let pki = Pki::start(&posted.folder).await;
     pki.issue("seal", &curve("P-384"), "-extensions ocsp");
     pki.openssl("x509 -in seal.pem -outform DER -out seal.cer");
-    case.write("password", "\u{FEFF}größe\r\n");
-    case.write("sealed", &case.sealed);
-    case.fairpost("withdraw sealed").expect(0);
+    posted.write("password", "\u{FEFF}größe\r\n");
+    posted.write("sealed", &posted.sealed);
+    posted.fairpost("withdraw sealed").expect(0);
     let archive = "pkcs12 -export -inkey seal.key -in seal.chain";
-    for (export, flags, said) in [
+    for (export, flags, expected) in [
         (archive, "", "level PAdES B-LT"),
         (&format!("{archive} -legacy"), "--seal-cert key --no-revocation-data", "level PAdES B-T"),
         ("pkey -in seal.key -aes128", "--seal-cert seal.cer", "warning: the certificate of the CA CN=Root"),
@@ -211,11 +215,11 @@ async fn keys_are_read_as_cas_deliver_them() {
         pki.openssl(&format!("{export} -passout pass:größe -out key"));
         let seal = format!("--seal-key key --seal-password-file password --timestamp-url {}/tsa", pki.url);
         assert_has(
-            &case.fairpost(&format!("proof --pdf {seal} {flags} --output out.pdf sealed")).expect(0),
-            &[said],
+            &posted.fairpost(&format!("proof --pdf {seal} {flags} --output out.pdf sealed")).expect(0),
+            &[expected],
         );
-        assert_eq!(case.verify(&case.read("out.pdf"), "--seal-ca ca.pem").0, 0);
-        let wrong = PdfSigningKey::from_file(&case.read("key"), "other").unwrap_err();
+        assert_eq!(posted.verify(&posted.read("out.pdf"), "--seal-ca ca.pem").0, 0);
+        let wrong = PdfSigningKey::from_file(&posted.read("key"), "other").unwrap_err();
         assert_has(&wrong.to_string(), &["password is missing or wrong"]);
     }
 }

@@ -1,7 +1,6 @@
 //! Tests the evidence for a court: openings, delivery certificates with a mail's history, and PDF seals.
 //!
 //! If `FAIRPOST_KEEP_PDFS` names a directory, the tests save their delivery certificates there for inspection.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's helpers fail as tests do")]
 
 mod bought;
 mod opening;
@@ -37,8 +36,8 @@ const LETTER: &[u8] = b"From: sender@example.org\r\nMessage-ID: <notice-17@examp
     --b\r\nContent-Type: text/plain; charset=iso-8859-1\r\nContent-Transfer-Encoding: quoted-printable\r\n\
     Content-Disposition: attachment; filename*=utf-8''%3Cb%3E%E2%80%AEfdp.exe\r\n\r\ngr=FC=DFe\r\n--b--\r\n";
 
-/// A test fixture: [`LETTER`], sealed and posted in a running cluster.
-struct Case {
+/// [`LETTER`], sealed and posted in a running cluster.
+struct PostedMail {
     world: Arc<World>,
     folder: PathBuf,
     sealed: Vec<u8>,
@@ -47,7 +46,7 @@ struct Case {
     _nodes: Arc<JoinSet<()>>,
 }
 
-impl Case {
+impl PostedMail {
     async fn new() -> Self {
         let world = World::new();
         let nodes = Arc::new(world.serve([Honest; 4]));
@@ -78,8 +77,12 @@ impl Case {
         Self { world, folder, sealed, opening, posting, _nodes: nodes }
     }
 
+    fn mail(&self) -> SealedMail {
+        SealedMail::read(self.sealed.as_slice()).unwrap()
+    }
+
     fn proof(&self, verdict: Verdict) -> Proof {
-        self.world.proof(&SealedMail::read(self.sealed.as_slice()).unwrap(), verdict, Claim::Verdict)
+        self.world.proof(&self.mail(), verdict, Claim::Verdict)
     }
 
     /// Returns a delivery certificate that includes the proof of posting and the opening.
@@ -90,6 +93,10 @@ impl Case {
             .describe_mail()
     }
 
+    fn posting_certificate(&self) -> Certificate<'_> {
+        Certificate::of_posting(&self.posting, &self.world.trust).opening(&self.opening)
+    }
+
     fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         fs::write(self.folder.join(name), bytes).unwrap();
     }
@@ -98,19 +105,19 @@ impl Case {
         fs::read(self.folder.join(name)).unwrap()
     }
 
-    fn fairpost(&self, line: &str) -> Outcome {
+    fn fairpost(&self, line: &str) -> CommandOutput {
         run(&self.folder, env!("CARGO_BIN_EXE_fairpost"), line)
     }
 
     /// Runs `fairpost verify` on `file`, and returns its exit code and JSON output.
     fn verify(&self, file: &[u8], flags: &str) -> (i32, Value) {
         self.write("given", file);
-        let outcome = self.fairpost(&format!("verify -o json {flags} given"));
-        (outcome.code, serde_json::from_str(&outcome.stdout).unwrap_or(Value::String(outcome.stderr)))
+        let output = self.fairpost(&format!("verify -o json {flags} given"));
+        (output.code, serde_json::from_str(&output.stdout).unwrap_or(Value::String(output.stderr)))
     }
 
     /// Returns the text of all pages, with whitespace collapsed.
-    fn words(&self, pdf: &[u8]) -> String {
+    fn pdf_text(&self, pdf: &[u8]) -> String {
         self.write("words.pdf", pdf);
         run(&self.folder, "pdftotext", "-raw words.pdf -")
             .expect(0)
@@ -120,13 +127,13 @@ impl Case {
     }
 }
 
-struct Outcome {
+struct CommandOutput {
     code: i32,
     stdout: String,
     stderr: String,
 }
 
-impl Outcome {
+impl CommandOutput {
     /// Asserts that the exit code is `code`, and returns standard output followed by standard error.
     #[track_caller]
     fn expect(self, code: i32) -> String {
@@ -135,7 +142,7 @@ impl Outcome {
     }
 }
 
-fn run(folder: &Path, program: impl AsRef<Path>, line: &str) -> Outcome {
+fn run(folder: &Path, program: impl AsRef<Path>, line: &str) -> CommandOutput {
     let program = program.as_ref();
     let mut command = Command::new(program);
     command.args(line.split_whitespace()).current_dir(folder).stdin(Stdio::null());
@@ -144,7 +151,7 @@ fn run(folder: &Path, program: impl AsRef<Path>, line: &str) -> Outcome {
     let output = tokio::task::block_in_place(|| command.output());
     assert!(output.is_ok(), "this needs {}, which `tools/setup test` installs", program.display());
     let (output, text) = (output.unwrap(), |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned());
-    Outcome {
+    CommandOutput {
         code: output.status.code().unwrap(),
         stdout: text(&output.stdout),
         stderr: text(&output.stderr),
@@ -158,20 +165,19 @@ fn assert_has(text: &str, expected: &[&str]) {
     }
 }
 
-fn keep(name: &str, bytes: &[u8]) {
+fn save_for_inspection(name: &str, bytes: &[u8]) {
     if let Some(folder) = std::env::var_os("FAIRPOST_KEEP_PDFS") {
         fs::write(Path::new(&folder).join(name), bytes).unwrap();
     }
 }
 
-/// Returns a mail with `file` attached.
-fn attached(file: &[u8]) -> Vec<u8> {
+fn mail_with_attachment(file: &[u8]) -> Vec<u8> {
     let mail = mail_builder::MessageBuilder::new().subject("Posted").text_body("See the attachment.");
     mail.attachment("application/octet-stream", "file", file).write_to_vec().unwrap()
 }
 
 /// Returns `bytes` with the first occurrence of `old` replaced by `new`.
 fn replaced(bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
-    let place = bytes.windows(old.len()).position(|window| window == old).unwrap();
-    [&bytes[..place], new, &bytes[place + old.len()..]].concat()
+    let offset = bytes.windows(old.len()).position(|window| window == old).unwrap();
+    [&bytes[..offset], new, &bytes[offset + old.len()..]].concat()
 }

@@ -13,7 +13,7 @@ use super::run;
 pub(super) const RSA: &str = "rsa:2048";
 pub(super) const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 
-const CONFIGURATION: &str = "
+const OPENSSL_CONFIG: &str = "
 [ca]
 default_ca = own
 [own]
@@ -96,7 +96,7 @@ impl Pki {
     pub(super) async fn start(folder: &Path) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        fs::write(folder.join("openssl.cnf"), CONFIGURATION.replace("URL", &url)).unwrap();
+        fs::write(folder.join("openssl.cnf"), OPENSSL_CONFIG.replace("URL", &url)).unwrap();
         fs::write(folder.join("index.txt"), "").unwrap();
         let (mut server, shared) = (JoinSet::new(), folder.to_owned());
         server.spawn(async move {
@@ -150,7 +150,7 @@ impl Pki {
     }
 
     /// Serves time stamps at `/NAME` that are in BER, and have only the signer's certificate.
-    pub(super) fn stamp_as(&self, name: &str, digest: &str) {
+    pub(super) fn add_timestamp_unit(&self, name: &str, digest: &str) {
         // OpenSSL 3.0 can't stream with options for the key.
         let ber = if digest.contains("-keyopt") { "" } else { "-stream" };
         let route = format!(
@@ -162,9 +162,8 @@ impl Pki {
         self.write(&format!("{name}.route"), route);
     }
 
-    /// How often `/NAME` was called.
-    pub(super) fn requests(&self, name: &str) -> usize {
-        requests(&self.folder, name)
+    pub(super) fn request_count(&self, name: &str) -> usize {
+        request_count(&self.folder, name)
     }
 
     pub(super) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
@@ -176,14 +175,14 @@ impl Pki {
     }
 }
 
-fn requests(folder: &Path, name: &str) -> usize {
+fn request_count(folder: &Path, name: &str) -> usize {
     fs::read_to_string(folder.join(format!("{name}.count"))).map_or(0, |count| count.parse().unwrap())
 }
 
-fn follow_route(folder: &Path, name: &str, turn: usize) -> Option<Vec<u8>> {
+fn run_route(folder: &Path, name: &str, request_index: usize) -> Option<Vec<u8>> {
     let route = fs::read_to_string(folder.join(format!("{name}.route"))).ok()?;
     for (program, line) in
-        route.split("\n\n").cycle().nth(turn)?.lines().filter_map(|line| line.trim().split_once(' '))
+        route.split("\n\n").cycle().nth(request_index)?.lines().filter_map(|line| line.trim().split_once(' '))
     {
         run(folder, program, line).expect(0);
     }
@@ -201,32 +200,34 @@ async fn serve(folder: &Path, stream: TcpStream) {
         head.to_lowercase().lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     (&mut stream).take(length.unwrap_or(0)).read_to_end(&mut body).await.unwrap();
     fs::write(folder.join("request.der"), body).unwrap();
-    let answer = |lines: &[&str]| {
+    let openssl_response = |lines: &[&str]| {
         lines.iter().for_each(|line| drop(run(folder, "openssl", line).expect(0)));
         fs::read(folder.join("answer.der")).unwrap()
     };
     let path = head.split(' ').nth(1).unwrap();
-    let (name, turn) = (&path[1..], requests(folder, &path[1..]));
-    fs::write(folder.join(format!("{name}.count")), (turn + 1).to_string()).unwrap();
+    let (name, request_index) = (&path[1..], request_count(folder, &path[1..]));
+    fs::write(folder.join(format!("{name}.count")), (request_index + 1).to_string()).unwrap();
     let (status, body) = match path {
         _ if folder.join(name).is_file() => (200, fs::read(folder.join(name)).unwrap()),
-        "/tsa" => (200, answer(&["ts -reply -config openssl.cnf -queryfile request.der -out answer.der"])),
+        "/tsa" => {
+            (200, openssl_response(&["ts -reply -config openssl.cnf -queryfile request.der -out answer.der"]))
+        }
         "/ocsp" => (
             200,
-            answer(&["ocsp -index index.txt -CA ca.pem -rsigner ca.pem -rkey ca.key -ndays 7 \
+            openssl_response(&["ocsp -index index.txt -CA ca.pem -rsigner ca.pem -rkey ca.key -ndays 7 \
                   -reqin request.der -respout answer.der"]),
         ),
         "/crl" => (
             200,
-            answer(&[
+            openssl_response(&[
                 "ca -config openssl.cnf -gencrl -out crl.pem",
                 "crl -in crl.pem -outform DER -out answer.der",
             ]),
         ),
-        "/replay" => (200, answer(&[])),
+        "/replay" => (200, openssl_response(&[])),
         "/html" => (200, b"<html>Log in</html>".to_vec()),
         "/down" => (503, Vec::new()),
-        _ => follow_route(folder, name, turn).map_or((404, Vec::new()), |body| (200, body)),
+        _ => run_route(folder, name, request_index).map_or((404, Vec::new()), |body| (200, body)),
     };
     let fields = "Content-Type: application/timestamp-reply\r\nConnection: close";
     let head = format!("HTTP/1.1 {status} X\r\n{fields}\r\nContent-Length: {}\r\n\r\n", body.len());

@@ -21,7 +21,7 @@ const INFO: ObjectId = (129, 0);
 const CATALOG: ObjectId = (131, 0);
 const SEAL_FIELD: ObjectId = (133, 0);
 
-fn inputs() -> TempDir {
+fn copy_sample_pdfs() -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     for file in
         fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/verify-page/test/inputs/seals")).unwrap().flatten()
@@ -34,7 +34,7 @@ fn inputs() -> TempDir {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs pyHanko"]
 async fn sealed_revisions_are_judged_as_by_pyhanko() {
-    let folder = inputs();
+    let folder = copy_sample_pdfs();
     let verify = |line: String| run(folder.path(), env!("CARGO_BIN_EXE_fairpost"), &format!("verify {line}"));
     let read = |name: &str| fs::read(folder.path().join(name)).unwrap();
     let cases = [
@@ -48,10 +48,10 @@ async fn sealed_revisions_are_judged_as_by_pyhanko() {
     for ((name, code, status, additions), level) in cases.into_iter().zip(levels) {
         // Without a trusted time stamp, trust would end when the certificate expires.
         let roots = if status == "intact" { "" } else { "--seal-ca roots.pem" };
-        let outcome = verify(format!("-o json {roots} --save-sealed saved.pdf {name}"));
-        let seal = &serde_json::from_str::<Value>(&outcome.stdout).unwrap()["seal"];
+        let output = verify(format!("-o json {roots} --save-sealed saved.pdf {name}"));
+        let seal = &serde_json::from_str::<Value>(&output.stdout).unwrap()["seal"];
         assert_eq!(
-            (outcome.code, &seal["status"], &seal["additions"]),
+            (output.code, &seal["status"], &seal["additions"]),
             (code, &status.into(), &additions),
             "{name}: {seal}"
         );
@@ -59,12 +59,12 @@ async fn sealed_revisions_are_judged_as_by_pyhanko() {
         let length = if additions == json!([]) { read(name).len() } else { SEALED_LENGTH };
         assert!(read("saved.pdf") == read(name)[..length], "{name}");
     }
-    let said = verify("countersigned.pdf".to_owned()).expect(4);
+    let report = verify("countersigned.pdf".to_owned()).expect(4);
     assert_has(
-        &said,
+        &report,
         &["sealed revision is intact", "signature (not covered by the seal)", "NOT AUTHENTICATED"],
     );
-    assert!(!said.contains("broken"), "{said}");
+    assert!(!report.contains("broken"), "{report}");
 
     fs::write(folder.path().join("edited.pdf"), replaced(&read("ltv.pdf"), b"Fairpost", b"Fairpast"))
         .unwrap();
@@ -75,25 +75,25 @@ async fn sealed_revisions_are_judged_as_by_pyhanko() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs pyHanko"]
 async fn only_archival_additions_are_accepted() {
-    let (folder, tsa) = (inputs(), TimestampServer::start().await);
+    let (folder, tsa) = (copy_sample_pdfs(), TimestampServer::start().await);
     fs::write(folder.path().join("stamp.py"), include_str!("stamp.py")).unwrap();
     run(folder.path(), python(), &format!("stamp.py {} ltv.pdf", tsa.url())).expect(0);
     run(folder.path(), env!("CARGO_BIN_EXE_fairpost"), "verify --seal-ca roots.pem ltv.pdf").expect(0);
     let pdf = fs::read(folder.path().join("ltv.pdf")).unwrap();
-    let (document, none) = (Document::load_mem(&pdf).unwrap(), TrustedCas::default());
-    let with = |id: ObjectId, object: Object| {
+    let (document, no_cas) = (Document::load_mem(&pdf).unwrap(), TrustedCas::default());
+    let with_object = |id: ObjectId, object: Object| {
         let (mut update, mut bytes) = (IncrementalDocument::load_from(pdf.as_slice()).unwrap(), Vec::new());
         update.new_document.set_object(id, object);
         update.new_document.max_id += 1;
         update.save_to(&mut bytes).unwrap();
         bytes
     };
-    let set = |id: ObjectId, key: &str, value: Object| {
+    let with_entry = |id: ObjectId, key: &str, value: Object| {
         let mut dictionary = document.get_dictionary(id).unwrap().clone();
         dictionary.set(key, value);
-        with(id, dictionary.into())
+        with_object(id, dictionary.into())
     };
-    let report = pades::verify(&set(INFO, "Producer", Object::string_literal("Archive")), &none);
+    let report = pades::verify(&with_entry(INFO, "Producer", Object::string_literal("Archive")), &no_cas);
     assert_eq!(
         (report.status, report.additions),
         (Status::Intact, vec![Addition::ValidationData, Addition::Timestamp])
@@ -110,50 +110,50 @@ async fn only_archival_additions_are_accepted() {
         let header = format!("\n{} 0 obj", id.0);
         pdf.windows(header.len()).rposition(|bytes| bytes == header.as_bytes()).unwrap() + 1
     };
-    let revised = |body: &str, table: String| {
+    let with_revision = |body: &str, table: String| {
         let trailer = format!("<</Size 901/Root 131 0 R/Info 129 0 R/Prev {}>>", document.xref_start);
         let end = format!("trailer\n{trailer}\nstartxref\n{}\n%%EOF\n", pdf.len() + body.len());
         [&pdf[..], format!("{body}xref\n{table}{end}").as_bytes()].concat()
     };
     // The table frees an object, and lists its bytes under another number.
-    let disguised = |id: ObjectId| {
-        revised("", format!("{} 1\n0000000000 00001 f \n900 1\n{:010} 00000 n \n", id.0, offset_of(id)))
+    let with_disguised_object = |id: ObjectId| {
+        with_revision("", format!("{} 1\n0000000000 00001 f \n900 1\n{:010} 00000 n \n", id.0, offset_of(id)))
     };
-    let listed_twice = revised(
+    let listed_twice = with_revision(
         &format!("null {} 0 obj <</Length 3>>\nstream\nq Q\nendstream\nendobj\n", CONTENT.0),
         [pdf.len() + 5, offset_of(CONTENT)]
             .map(|at| format!("{} 1\n{at:010} 00000 n \n", CONTENT.0))
             .concat(),
     );
-    let unknown = replaced(&set(PAGE, "CropBox", area()), b"CAdES.detached", b"CAdES.whatever");
-    assert_eq!(pades::verify(&unknown, &none).status, Status::Broken);
+    let unknown = replaced(&with_entry(PAGE, "CropBox", area()), b"CAdES.detached", b"CAdES.whatever");
+    assert_eq!(pades::verify(&unknown, &no_cas).status, Status::Broken);
     for (name, changed) in [
         ("content listed twice", listed_twice),
-        ("disguised content", disguised(CONTENT)),
-        ("disguised field", disguised(SEAL_FIELD)),
+        ("disguised content", with_disguised_object(CONTENT)),
+        ("disguised field", with_disguised_object(SEAL_FIELD)),
         ("unreadable table", [&pdf[..], b"xref\nnone\nstartxref\n7\n%%EOF\n"].concat()),
-        ("removed seal", with((132, 0), dictionary! {}.into())),
-        ("decoy seal", with(new, dictionary! { "Type" => "Sig", "ByteRange" => area() }.into())),
-        ("page", with(CONTENT, stream(dictionary! {}))),
-        ("proof", with(PROOF, stream(dictionary! {}))),
-        ("hidden file", with(new, stream(dictionary! { "Type" => "EmbeddedFile" }))),
-        ("crop", set(PAGE, "CropBox", area())),
-        ("comment", set(PAGE, "Annots", [&annotations[..], &comment].concat().into())),
-        ("script", set(CATALOG, "OpenAction", dictionary! { "S" => "JavaScript" }.into())),
-        ("title", set(INFO, "Title", Object::string_literal("Refused"))),
-        ("visible seal", set(SEAL_FIELD, "Rect", area())),
-        ("visible stamp", set(stamp, "Rect", area())),
-        ("stamp with an action", set(stamp, "AA", dictionary! {}.into())),
-        ("false stamp", set(token, "ByteRange", area())),
+        ("removed seal", with_object((132, 0), dictionary! {}.into())),
+        ("decoy seal", with_object(new, dictionary! { "Type" => "Sig", "ByteRange" => area() }.into())),
+        ("page", with_object(CONTENT, stream(dictionary! {}))),
+        ("proof", with_object(PROOF, stream(dictionary! {}))),
+        ("hidden file", with_object(new, stream(dictionary! { "Type" => "EmbeddedFile" }))),
+        ("crop", with_entry(PAGE, "CropBox", area())),
+        ("comment", with_entry(PAGE, "Annots", [&annotations[..], &comment].concat().into())),
+        ("script", with_entry(CATALOG, "OpenAction", dictionary! { "S" => "JavaScript" }.into())),
+        ("title", with_entry(INFO, "Title", Object::string_literal("Refused"))),
+        ("visible seal", with_entry(SEAL_FIELD, "Rect", area())),
+        ("visible stamp", with_entry(stamp, "Rect", area())),
+        ("stamp with an action", with_entry(stamp, "AA", dictionary! {}.into())),
+        ("false stamp", with_entry(token, "ByteRange", area())),
         ("unlisted object", [&pdf[..], b"120 0 obj\nnull\nendobj\n", end].concat()),
         ("text", [&pdf[..], b"% a note"].concat()),
     ] {
-        let report = pades::verify_sealed_revision(&changed, &none);
+        let report = pades::verify_sealed_revision(&changed, &no_cas);
         assert!(
             report.status == Status::Intact && report.additions.contains(&Addition::Other),
             "{name}: {report:?}"
         );
-        assert_eq!(pades::verify(&changed, &none).status, Status::Broken, "{name}");
+        assert_eq!(pades::verify(&changed, &no_cas).status, Status::Broken, "{name}");
         let [found, sealed] =
             [&changed[..], &pdf[..SEALED_LENGTH]].map(|pdf| delivery_certificate::read(pdf).unwrap());
         assert!(found == sealed, "{name}");

@@ -9,8 +9,10 @@ use fairpost::pades::{self, PdfSigner, PdfSigningKey, Status, TrustedCas};
 use lopdf::{Document, IncrementalDocument};
 
 use super::pki::{P256, Pki, RSA, curve};
-use super::story::branded;
-use super::{Case, Outcome, assert_has, attached, keep, replaced, run};
+use super::story::branded_pdf;
+use super::{
+    CommandOutput, PostedMail, assert_has, mail_with_attachment, replaced, run, save_for_inspection,
+};
 
 const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
@@ -18,14 +20,14 @@ pub(super) fn python() -> PathBuf {
     fairpost_fixtures::files::in_target("pyhanko/bin/python")
 }
 
-fn pyhanko(case: &Case, line: &str) -> Outcome {
-    run(&case.folder, python(), &format!("-m pyhanko {line}"))
+fn pyhanko(posted: &PostedMail, line: &str) -> CommandOutput {
+    run(&posted.folder, python(), &format!("-m pyhanko {line}"))
 }
 
 /// The level up to which pyHanko validates each file, without a network.
 pub(super) fn pyhanko_levels(folder: &Path, roots: &str, files: &[&str]) -> Vec<String> {
     fs::write(folder.join("long_term.py"), include_str!("long_term.py")).unwrap();
-    let Outcome { stdout, stderr, .. } =
+    let CommandOutput { stdout, stderr, .. } =
         run(folder, python(), &format!("long_term.py {roots} {}", files.join(" ")));
     eprintln!("{stderr}");
     assert_eq!(stdout.lines().count(), files.len());
@@ -33,82 +35,89 @@ pub(super) fn pyhanko_levels(folder: &Path, roots: &str, files: &[&str]) -> Vec<
 }
 
 /// Whether pyHanko, pdfsig and `fairpost verify` accept the seal under `ca.pem`.
-fn accepted(case: &Case, pdf: &[u8]) -> [bool; 3] {
-    let ours = case.verify(pdf, "--seal-ca ca.pem").0 == 0;
-    let said =
-        pyhanko(case, "sign validate --trust ca.pem --trust-replace --no-revocation-check given").stdout;
-    let poppler = run(&case.folder, "pdfsig", "-nocert given").stdout;
-    let is_whole = poppler.contains("Signature is Valid") && poppler.contains("- Total document signed");
-    [said.contains("INTACT:TRUSTED") && said.contains("UNTOUCHED"), is_whole, ours]
+fn validators_accept(posted: &PostedMail, pdf: &[u8]) -> [bool; 3] {
+    let fairpost_accepts = posted.verify(pdf, "--seal-ca ca.pem").0 == 0;
+    let pyhanko_text =
+        pyhanko(posted, "sign validate --trust ca.pem --trust-replace --no-revocation-check given").stdout;
+    let pdfsig_text = run(&posted.folder, "pdfsig", "-nocert given").stdout;
+    let pdfsig_accepts =
+        pdfsig_text.contains("Signature is Valid") && pdfsig_text.contains("- Total document signed");
+    let pyhanko_accepts = pyhanko_text.contains("INTACT:TRUSTED") && pyhanko_text.contains("UNTOUCHED");
+    [pyhanko_accepts, pdfsig_accepts, fairpost_accepts]
 }
 
-pub(super) fn sealer(pki: &Pki, name: &str) -> PdfSigner {
+pub(super) fn pdf_signer(pki: &Pki, name: &str) -> PdfSigner {
     let key = PdfSigningKey::from_pem(&pki.read(&format!("{name}.key"))).unwrap();
     PdfSigner::new(key, &pki.read(&format!("{name}.chain"))).unwrap()
 }
 
-fn unsealed(case: &Case) -> Vec<u8> {
-    branded(case.certificate(&case.proof(Verdict::Expired)).to_be_sealed(), &case.sealed)
+/// A signer that gets its time stamps from `/ROUTE` of `pki`.
+pub(super) fn tsa_signer(pki: &Pki, name: &str, route: &str) -> PdfSigner {
+    pdf_signer(pki, name).with_timestamps(&format!("{}/{route}", pki.url)).unwrap()
+}
+
+fn unsealed_pdf(posted: &PostedMail) -> Vec<u8> {
+    branded_pdf(posted.certificate(&posted.proof(Verdict::Expired)).to_be_sealed(), &posted.sealed)
 }
 
 /// Makes the token "provider" in SoftHSM2, with these keys.
-fn token(case: &Case, keys: &[&str]) {
-    fs::create_dir(case.folder.join("tokens")).unwrap();
-    case.write("softhsm2.conf", format!("directories.tokendir = {}/tokens\n", case.folder.display()));
-    run(&case.folder, "softhsm2-util", "--init-token --free --label provider --pin 1234 --so-pin 5678")
+fn create_hsm_token(posted: &PostedMail, keys: &[&str]) {
+    fs::create_dir(posted.folder.join("tokens")).unwrap();
+    posted.write("softhsm2.conf", format!("directories.tokendir = {}/tokens\n", posted.folder.display()));
+    run(&posted.folder, "softhsm2-util", "--init-token --free --label provider --pin 1234 --so-pin 5678")
         .expect(0);
     for (id, key) in keys.iter().enumerate() {
         let line = format!("--import {key}.key --token provider --pin 1234 --label {key} --id 0{id}");
-        run(&case.folder, "softhsm2-util", &line).expect(0);
+        run(&posted.folder, "softhsm2-util", &line).expect(0);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs SoftHSM"]
 async fn validators_accept_a_seal_from_an_hsm() {
-    let case = Case::new().await;
-    let pki = Pki::start(&case.folder).await;
+    let posted = PostedMail::new().await;
+    let pki = Pki::start(&posted.folder).await;
     pki.issue("rsa", RSA, "-extensions ocsp");
     pki.issue("p256", P256, "-extensions crl");
-    token(&case, &["rsa", "p256"]);
-    case.write("pin", "\u{FEFF}1234\r\n");
-    case.write("sealed", &case.sealed);
-    case.fairpost("withdraw sealed").expect(0);
+    create_hsm_token(&posted, &["rsa", "p256"]);
+    posted.write("pin", "\u{FEFF}1234\r\n");
+    posted.write("sealed", &posted.sealed);
+    posted.fairpost("withdraw sealed").expect(0);
     let proof = |certificate: &str, token: &str, key: &str| {
         let hsm = format!(
             "--pkcs11-module {SOFTHSM} --pkcs11-token {token} --pkcs11-key {key} --pkcs11-pin-file pin"
         );
         let output = format!("--timestamp-url {}/tsa --output out.pdf", pki.url);
-        case.fairpost(&format!("proof --pdf --seal-cert {certificate}.chain {hsm} {output} sealed"))
+        posted.fairpost(&format!("proof --pdf --seal-cert {certificate}.chain {hsm} {output} sealed"))
     };
     for key in ["rsa", "p256"] {
         proof(key, "provider", key).expect(0);
-        let pdf = case.read("out.pdf");
-        keep(&format!("hsm-{key}.pdf"), &pdf);
-        assert_eq!(accepted(&case, &pdf), [true; 3], "{key}");
-        let seal = &case.verify(&attached(&pdf), "--seal-ca ca.pem").1["seal"];
+        let pdf = posted.read("out.pdf");
+        save_for_inspection(&format!("hsm-{key}.pdf"), &pdf);
+        assert_eq!(validators_accept(&posted, &pdf), [true; 3], "{key}");
+        let seal = &posted.verify(&mail_with_attachment(&pdf), "--seal-ca ca.pem").1["seal"];
         assert_eq!((&seal["status"], &seal["signer"]), (&"trusted".into(), &format!("CN={key}").into()));
         assert_eq!((&seal["timestamp_trusted"], &seal["revocation_data"]), (&true.into(), &true.into()));
         // Without a network, and with revocation data required for the signer and the time-stamp service.
-        assert_eq!(pyhanko_levels(&case.folder, "ca.pem", &["out.pdf"]), ["B-LT"]);
+        assert_eq!(pyhanko_levels(&posted.folder, "ca.pem", &["out.pdf"]), ["B-LT"]);
     }
     assert_has(&proof("rsa", "unplugged", "rsa").expect(75), &["has no token"]);
     assert_has(&proof("rsa", "provider", "other").expect(1), &["has 0 private keys"]);
     pki.issue("second", RSA, "-extensions ocsp");
     assert_has(&proof("second", "provider", "rsa").expect(1), &["does not belong to the key"]);
-    case.write("pin", "4321");
+    posted.write("pin", "4321");
     assert_has(&proof("rsa", "provider", "rsa").expect(1), &["rejected the PIN"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs SoftHSM"]
 async fn tokens_with_restrictions_seal() {
-    let case = Case::new().await;
-    let pki = Pki::start(&case.folder).await;
-    token(&case, &[]);
-    case.write("pin", "1234");
-    case.write("sealed", &case.sealed);
-    case.fairpost("withdraw sealed").expect(0);
+    let posted = PostedMail::new().await;
+    let pki = Pki::start(&posted.folder).await;
+    create_hsm_token(&posted, &[]);
+    posted.write("pin", "1234");
+    posted.write("sealed", &posted.sealed);
+    posted.fairpost("withdraw sealed").expect(0);
     for (name, key, options) in [
         ("old", RSA, "--label seal"),
         ("renewed", RSA, "--label seal"),
@@ -119,14 +128,14 @@ async fn tokens_with_restrictions_seal() {
         pki.issue(name, key, "-extensions ocsp");
         let line =
             format!("--module {SOFTHSM} --pin 1234 --write-object {name}.key --type privkey {options}");
-        run(&case.folder, "pkcs11-tool", &line).expect(0);
+        run(&posted.folder, "pkcs11-tool", &line).expect(0);
     }
     let proof = |name: &str, label: &str| {
         let hsm = format!(
             "--pkcs11-module {SOFTHSM} --pkcs11-token provider --pkcs11-key {label} --pkcs11-pin-file pin"
         );
         let output = format!("--timestamp-url {}/tsa --output {name}.pdf", pki.url);
-        case.fairpost(&format!("proof --pdf --seal-cert {name}.chain {hsm} {output} sealed"))
+        posted.fairpost(&format!("proof --pdf --seal-cert {name}.chain {hsm} {output} sealed"))
     };
     // The CA certifies the same key for RSA-PSS only.
     pki.openssl("pkey -in old.key -pubout -outform DER -out public.der");
@@ -134,51 +143,51 @@ async fn tokens_with_restrictions_seal() {
         b"\x22\x30\x0D\x06\x09*\x86H\x86\xF7\r\x01\x01\x01\x05\0",
         b"\x20\x30\x0B\x06\x09*\x86H\x86\xF7\r\x01\x01\x0A",
     );
-    case.write("public.der", replaced(&case.read("public.der"), rsa, pss));
+    posted.write("public.der", replaced(&posted.read("public.der"), rsa, pss));
     let serial =
-        run(&case.folder, "openssl", "x509 -in old.pem -noout -serial").stdout.replace("serial=", "0x");
+        run(&posted.folder, "openssl", "x509 -in old.pem -noout -serial").stdout.replace("serial=", "0x");
     pki.openssl(&format!(
         "x509 -new -subj /CN=pss -CA ca.pem -CAkey ca.key -force_pubkey public.der -set_serial {serial} \
          -extfile openssl.cnf -extensions ocsp -out pss.pem"
     ));
-    case.write("pss.chain", pki.read("pss.pem") + &pki.read("ca.pem"));
+    posted.write("pss.chain", pki.read("pss.pem") + &pki.read("ca.pem"));
     for (name, label) in [("renewed", "seal"), ("p384", "seal"), ("pss", "seal"), ("card", "card")] {
         proof(name, label).expect(0);
     }
     assert_has(&proof("ec-card", "ec-card").expect(1), &["multi-part signing"]);
-    case.write("softhsm2.conf", pki.read("softhsm2.conf") + "slots.mechanisms = CKM_RSA_PKCS\n");
+    posted.write("softhsm2.conf", pki.read("softhsm2.conf") + "slots.mechanisms = CKM_RSA_PKCS\n");
     proof("old", "seal").expect(0);
     let files = ["renewed.pdf", "p384.pdf", "pss.pdf", "card.pdf", "old.pdf"];
-    assert_eq!(pyhanko_levels(&case.folder, "ca.pem", &files), ["B-LT"; 5]);
+    assert_eq!(pyhanko_levels(&posted.folder, "ca.pem", &files), ["B-LT"; 5]);
 }
 
-/// SoftHSM2 reads its configuration from the environment, so the test runs a second time with that.
+/// SoftHSM2 reads its configuration from the environment, so the test reruns itself in a child process that has it.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs SoftHSM"]
 async fn sealer_survives_an_hsm_outage() {
     let Some(configuration) = std::env::var_os("SOFTHSM2_CONF").filter(|_| Path::new("away").exists()) else {
-        let (case, own) = (Case::new().await, pades::generate("Example Post").unwrap());
-        case.write("seal.key", &own.key_pem);
-        case.write("seal.chain", &own.chain_pem);
-        token(&case, &["seal"]);
-        fs::rename(case.folder.join("tokens"), case.folder.join("away")).unwrap();
-        let again = run(
-            &case.folder,
+        let (posted, seal_keys) = (PostedMail::new().await, pades::generate("Example Post").unwrap());
+        posted.write("seal.key", &seal_keys.key_pem);
+        posted.write("seal.chain", &seal_keys.chain_pem);
+        create_hsm_token(&posted, &["seal"]);
+        fs::rename(posted.folder.join("tokens"), posted.folder.join("away")).unwrap();
+        let child = run(
+            &posted.folder,
             std::env::current_exe().unwrap(),
             "--ignored --exact evidence::seal::sealer_survives_an_hsm_outage",
         );
-        return assert_has(&again.expect(0), &["1 passed"]);
+        return assert_has(&child.expect(0), &["1 passed"]);
     };
     let (tokens, chain) =
         (Path::new(&configuration).with_file_name("tokens"), fs::read_to_string("seal.chain").unwrap());
-    let sealer =
+    let signer =
         PdfSigner::new(PdfSigningKey::pkcs11(Path::new(SOFTHSM), "provider", "seal", "1234"), &chain)
             .unwrap();
     for _ in 0..2 {
         fs::create_dir(&tokens).unwrap();
-        assert!(sealer.check().await.unwrap_err().is_temporary());
+        assert!(signer.check().await.unwrap_err().is_temporary());
         fs::rename("away", &tokens).unwrap();
-        futures::future::try_join_all([sealer.check(), sealer.check(), sealer.check()]).await.unwrap();
+        futures::future::try_join_all([signer.check(), signer.check(), signer.check()]).await.unwrap();
         fs::rename(&tokens, "away").unwrap();
     }
 }
@@ -186,16 +195,16 @@ async fn sealer_survives_an_hsm_outage() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the openssl command"]
 async fn one_changed_letter_is_noticed() {
-    let case = Case::new().await;
-    let pki = Pki::start(&case.folder).await;
+    let posted = PostedMail::new().await;
+    let pki = Pki::start(&posted.folder).await;
     pki.issue("seal", P256, "-extensions ocsp");
-    let sealer = sealer(&pki, "seal").with_timestamps(&format!("{}/tsa", pki.url)).unwrap();
+    let signer = tsa_signer(&pki, "seal", "tsa");
     // With the pages uncompressed, a letter can be changed in place.
-    let (mut document, mut plain) = (Document::load_mem(&unsealed(&case)).unwrap(), Vec::new());
+    let (mut document, mut plain) = (Document::load_mem(&unsealed_pdf(&posted)).unwrap(), Vec::new());
     document.decompress();
     document.save_to(&mut plain).unwrap();
-    let pdf = sealer.seal(plain).await.unwrap();
-    assert_eq!(accepted(&case, &pdf), [true; 3]);
+    let pdf = signer.seal(plain).await.unwrap();
+    assert_eq!(validators_accept(&posted, &pdf), [true; 3]);
 
     let page = document.get_page_contents(document.page_iter().next().unwrap())[0];
     let mut stream = document.get_object(page).unwrap().as_stream().unwrap().clone();
@@ -206,35 +215,35 @@ async fn one_changed_letter_is_noticed() {
     update.new_document.set_object(page, stream);
     update.save_to(&mut appended).unwrap();
     for (changed, status) in [(in_place, "broken"), (appended, "amended")] {
-        assert_ne!(case.words(&changed), case.words(&pdf));
-        assert_eq!(accepted(&case, &changed), [false; 3]);
-        let (code, found) = case.verify(&changed, "");
-        assert_eq!((code, &found["valid"], &found["seal"]["status"]), (4, &true.into(), &status.into()));
-        assert_has(&case.fairpost("verify given").expect(4), &["after it was sealed"]);
+        assert_ne!(posted.pdf_text(&changed), posted.pdf_text(&pdf));
+        assert_eq!(validators_accept(&posted, &changed), [false; 3]);
+        let (code, report) = posted.verify(&changed, "");
+        assert_eq!((code, &report["valid"], &report["seal"]["status"]), (4, &true.into(), &status.into()));
+        assert_has(&posted.fairpost("verify given").expect(4), &["after it was sealed"]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs pyHanko"]
 async fn verify_reports_the_seal_separately() {
-    let case = Case::new().await;
-    let (own, other, tsa) = (
+    let posted = PostedMail::new().await;
+    let (seal_keys, other, tsa) = (
         pades::generate("Example Post").unwrap(),
         pades::generate("Other").unwrap(),
         TimestampServer::start().await,
     );
-    case.write("ca.pem", format!("{}{}", own.ca_pem, tsa.ca_pem()).replace('\n', "\r\n"));
-    case.write("other.pem", &other.ca_pem);
-    let sealer = PdfSigner::new(PdfSigningKey::from_pem(&own.key_pem).unwrap(), &own.chain_pem)
+    posted.write("ca.pem", format!("{}{}", seal_keys.ca_pem, tsa.ca_pem()).replace('\n', "\r\n"));
+    posted.write("other.pem", &other.ca_pem);
+    let signer = PdfSigner::new(PdfSigningKey::from_pem(&seal_keys.key_pem).unwrap(), &seal_keys.chain_pem)
         .unwrap()
         .with_timestamps(tsa.url())
         .unwrap();
-    let plain = unsealed(&case);
-    let pdf = sealer.seal(plain.clone()).await.unwrap();
-    keep("sealed.pdf", &pdf);
-    keep("sealed.trust", &case.read("cluster.trust"));
-    assert_eq!(accepted(&case, &pdf), [true; 3]);
-    assert!(!sealer.seal(pdf.clone()).await.unwrap_err().is_temporary());
+    let plain = unsealed_pdf(&posted);
+    let pdf = signer.seal(plain.clone()).await.unwrap();
+    save_for_inspection("sealed.pdf", &pdf);
+    save_for_inspection("sealed.trust", &posted.read("cluster.trust"));
+    assert_eq!(validators_accept(&posted, &pdf), [true; 3]);
+    assert!(!signer.seal(pdf.clone()).await.unwrap_err().is_temporary());
 
     let mut saved_again = Vec::new();
     Document::load_mem(&pdf).unwrap().save_to(&mut saved_again).unwrap();
@@ -251,56 +260,60 @@ async fn verify_reports_the_seal_separately() {
         (&pdf[..pdf.len() - 7].to_vec(), "", 4, "broken"),
         (&backdated, "", 4, "broken"),
     ] {
-        let (found_code, found) = case.verify(pdf, flags);
+        let (found_code, report) = posted.verify(pdf, flags);
         assert_eq!(
-            (found_code, &found["seal"]["status"], &found["valid"]),
+            (found_code, &report["seal"]["status"], &report["valid"]),
             (code, &status.into(), &true.into()),
-            "{found}"
+            "{report}"
         );
     }
-    assert_eq!(case.verify(&pdf[..pdf.len() / 3], "").0, 4);
-    assert_eq!(case.verify(&case.posting.to_bytes(), "--seal-ca ca.pem").0, 64);
+    assert_eq!(posted.verify(&pdf[..pdf.len() / 3], "").0, 4);
+    assert_eq!(posted.verify(&posted.posting.to_bytes(), "--seal-ca ca.pem").0, 64);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the openssl command"]
 async fn outages_differ_from_misconfiguration() {
-    let case = Case::new().await;
-    let (pki, pdf, tsa) = (Pki::start(&case.folder).await, unsealed(&case), TimestampServer::start().await);
+    let posted = PostedMail::new().await;
+    let (pki, pdf, tsa) =
+        (Pki::start(&posted.folder).await, unsealed_pdf(&posted), TimestampServer::start().await);
     for (name, options) in
         [("ocsp", "-extensions ocsp"), ("crl", "-extensions crl"), ("down", "-extensions down")]
     {
         pki.issue(name, P256, options);
     }
     pki.issue("expired", P256, "-extensions ocsp -startdate 20200101000000Z -enddate 20210101000000Z");
-    let at =
-        |name: &str, path: &str| sealer(&pki, name).with_timestamps(&format!("{}/{path}", pki.url)).unwrap();
-    let fails = async |sealer: PdfSigner, is_temporary: bool, cause: &str| {
-        let error = sealer.seal(pdf.clone()).await.unwrap_err();
+    let seal_fails = async |signer: PdfSigner, is_temporary: bool, cause: &str| {
+        let error = signer.seal(pdf.clone()).await.unwrap_err();
         assert!(error.is_temporary() == is_temporary && error.to_string().contains(cause), "{error:?}");
     };
-    at("down", "tsa").without_revocation_data().check().await.unwrap();
-    fails(at("down", "replay").without_revocation_data(), true, "the time stamp is for other data").await;
-    fails(at("down", "tsa"), true, "the OCSP responder").await;
-    fails(at("ocsp", "html"), true, "not an RFC 3161 response").await;
-    fails(at("ocsp", "typo"), false, "HTTP 404").await;
-    fails(at("expired", "tsa"), false, "expired at 2021-01-01").await;
+    tsa_signer(&pki, "down", "tsa").without_revocation_data().check().await.unwrap();
+    seal_fails(
+        tsa_signer(&pki, "down", "replay").without_revocation_data(),
+        true,
+        "the time stamp is for other data",
+    )
+    .await;
+    seal_fails(tsa_signer(&pki, "down", "tsa"), true, "the OCSP responder").await;
+    seal_fails(tsa_signer(&pki, "ocsp", "html"), true, "not an RFC 3161 response").await;
+    seal_fails(tsa_signer(&pki, "ocsp", "typo"), false, "HTTP 404").await;
+    seal_fails(tsa_signer(&pki, "expired", "tsa"), false, "expired at 2021-01-01").await;
     for name in ["ocsp", "crl"] {
         pki.openssl(&format!("ca -config openssl.cnf -revoke {name}.pem"));
-        fails(at(name, "tsa"), false, "is revoked").await;
+        seal_fails(tsa_signer(&pki, name, "tsa"), false, "is revoked").await;
     }
 
-    let sealer = sealer(&pki, "down").with_timestamps(tsa.url()).unwrap().without_revocation_data();
+    let signer = pdf_signer(&pki, "down").with_timestamps(tsa.url()).unwrap().without_revocation_data();
     tsa.set_down(true);
-    fails(sealer.clone(), true, "HTTP 503").await;
+    seal_fails(signer.clone(), true, "HTTP 503").await;
     tsa.set_down(false);
     for offset in [-7200, 7200] {
         tsa.set_clock_offset(offset);
-        fails(sealer.clone(), true, "this machine's clock says").await;
+        seal_fails(signer.clone(), true, "this machine's clock says").await;
     }
     tsa.set_clock_offset(0);
     assert_eq!(
-        pades::verify(&sealer.seal(pdf.clone()).await.unwrap(), &TrustedCas::default()).status,
+        pades::verify(&signer.seal(pdf.clone()).await.unwrap(), &TrustedCas::default()).status,
         Status::Intact
     );
 }
@@ -308,11 +321,11 @@ async fn outages_differ_from_misconfiguration() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs pyHanko"]
 async fn seals_made_by_pyhanko_are_judged() {
-    let case = Case::new().await;
-    let (pki, tsa) = (Pki::start(&case.folder).await, TimestampServer::start().await);
+    let posted = PostedMail::new().await;
+    let (pki, tsa) = (Pki::start(&posted.folder).await, TimestampServer::start().await);
     pki.issue("valid", RSA, "-extensions ocsp");
     pki.issue("expired", P256, "-extensions ocsp -startdate 20200101000000Z -enddate 20210101000000Z");
-    case.write("plain.pdf", unsealed(&case));
+    posted.write("plain.pdf", unsealed_pdf(&posted));
     for (name, offset, status, cause) in [
         ("valid", 0, Status::Trusted, ""),
         ("valid", 86_400, Status::Broken, "signature's time stamp says"),
@@ -320,10 +333,13 @@ async fn seals_made_by_pyhanko_are_judged() {
     ] {
         tsa.set_clock_offset(offset);
         let key = format!("pemder --key {name}.key --cert {name}.pem --no-pass plain.pdf out.pdf");
-        pyhanko(&case, &format!("sign addsig --field Seal --use-pades --timestamp-url {} {key}", tsa.url()))
-            .expect(0);
+        pyhanko(
+            &posted,
+            &format!("sign addsig --field Seal --use-pades --timestamp-url {} {key}", tsa.url()),
+        )
+        .expect(0);
         let report =
-            pades::verify(&case.read("out.pdf"), &TrustedCas::from_pem(&pki.read("ca.pem")).unwrap());
+            pades::verify(&posted.read("out.pdf"), &TrustedCas::from_pem(&pki.read("ca.pem")).unwrap());
         assert!(
             report.status == status && report.problem.as_deref().unwrap_or_default().contains(cause),
             "{report:?}"

@@ -11,10 +11,10 @@ use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 
-use super::{Case, assert_has, keep, replaced, run};
+use super::{PostedMail, assert_has, replaced, run, save_for_inspection};
 
 const VERDICTS: [Verdict; 4] = [Verdict::Released, Verdict::Refused, Verdict::Expired, Verdict::Withdrawn];
-const PAGE: &str = "https://certified.example.org/verify";
+const VERIFY_URL: &str = "https://certified.example.org/verify";
 const LOGO: &[u8] = include_bytes!("logo.png");
 
 fn events() -> Vec<Event> {
@@ -28,7 +28,7 @@ fn events() -> Vec<Event> {
 }
 
 /// Renders `certificate` as a PDF with everything that a provider can add, such as branding and events.
-pub(super) fn branded(certificate: Certificate<'_>, sealed: &[u8]) -> Vec<u8> {
+pub(super) fn branded_pdf(certificate: Certificate<'_>, sealed: &[u8]) -> Vec<u8> {
     let provider = Brand::new("Example Post")
         .with_logo(Logo::new(LOGO.to_vec()).unwrap())
         .with_color([0x1d, 0x4f, 0x91])
@@ -39,7 +39,7 @@ pub(super) fn branded(certificate: Certificate<'_>, sealed: &[u8]) -> Vec<u8> {
     let certificate = certificate.provider(&provider).customer(&customer).time_zone(&zone).events(&events);
     certificate
         .authentication(Method::Passphrase)
-        .verification_page(PAGE)
+        .verification_page(VERIFY_URL)
         .write_with_mail(Cursor::new(sealed))
         .unwrap()
 }
@@ -47,12 +47,12 @@ pub(super) fn branded(certificate: Certificate<'_>, sealed: &[u8]) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn certificate_shows_the_mails_history_and_content() {
-    let case = Case::new().await;
+    let posted = PostedMail::new().await;
     for verdict in VERDICTS {
-        let pdf = branded(case.certificate(&case.proof(verdict)), &case.sealed);
-        keep(&format!("{verdict}.pdf"), &pdf);
-        let words = case.words(&pdf);
-        let (proved, stated) = words.split_once("Stated by the provider, not proved by the servers").unwrap();
+        let pdf = branded_pdf(posted.certificate(&posted.proof(verdict)), &posted.sealed);
+        save_for_inspection(&format!("{verdict}.pdf"), &pdf);
+        let text = posted.pdf_text(&pdf);
+        let (proved, stated) = text.split_once("Stated by the provider, not proved by the servers").unwrap();
         assert_has(
             proved,
             &[
@@ -80,54 +80,59 @@ async fn certificate_shows_the_mails_history_and_content() {
             "Code sent",
         ];
         assert!(order.map(|event| stated.find(event).unwrap()).is_sorted(), "{stated}");
-        assert_has(stated, &[PAGE, "Help: help@example.org", "Privacy: https://example.org/privacy"]);
+        assert_has(stated, &[VERIFY_URL, "Help: help@example.org", "Privacy: https://example.org/privacy"]);
         assert_eq!(
             stated.contains("a passphrase from the sender"),
             matches!(verdict, Verdict::Released | Verdict::Refused)
         );
         assert_eq!(stated.contains("that the sealed mail would have opened"), verdict != Verdict::Released);
         assert_eq!(
-            words.contains("that the mail was sent"),
+            text.contains("that the mail was sent"),
             matches!(verdict, Verdict::Expired | Verdict::Withdrawn)
         );
-        assert!(!words.contains("certificate-"), "{words}");
+        assert!(!text.contains("certificate-"), "{text}");
 
-        let (code, found) = case.verify(&pdf, "");
+        let (code, report) = posted.verify(&pdf, "");
         assert_eq!(
-            (code, &found["posting"]["valid"], &found["seal"]["status"]),
+            (code, &report["posting"]["valid"], &report["seal"]["status"]),
             (0, &true.into(), &"none".into())
         );
-        assert_eq!(found["commitment"]["valid"] == true, verdict != Verdict::Released);
+        assert_eq!(report["commitment"]["valid"] == true, verdict != Verdict::Released);
     }
-    let of_posting =
-        Certificate::of_posting(&case.posting, &case.world.trust).opening(&case.opening).describe_mail();
-    let pdf = branded(of_posting, &case.sealed);
-    keep("Posted.pdf", &pdf);
-    keep("story.trust", &case.read("cluster.trust"));
-    let (code, found) = case.verify(&pdf, "");
-    assert_eq!((code, &found["claim"], &found["commitment"]["valid"]), (0, &"posting".into(), &true.into()));
+    let of_posting = posted.posting_certificate().describe_mail();
+    let pdf = branded_pdf(of_posting, &posted.sealed);
+    save_for_inspection("Posted.pdf", &pdf);
+    save_for_inspection("story.trust", &posted.read("cluster.trust"));
+    let (code, report) = posted.verify(&pdf, "");
+    assert_eq!(
+        (code, &report["claim"], &report["commitment"]["valid"]),
+        (0, &"posting".into(), &true.into())
+    );
     for language in Language::ALL {
-        let pdf = branded(case.certificate(&case.proof(Verdict::Refused)).language(*language), &case.sealed);
-        keep(&format!("{}.pdf", language.code()), &pdf);
-        assert!(!case.words(&pdf).contains('…'), "{language:?}: a text is cut");
+        let pdf = branded_pdf(
+            posted.certificate(&posted.proof(Verdict::Refused)).language(*language),
+            &posted.sealed,
+        );
+        save_for_inspection(&format!("{}.pdf", language.code()), &pdf);
+        assert!(!posted.pdf_text(&pdf).contains('…'), "{language:?}: a text is cut");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn page_one_keeps_obstacles_in_a_flood() {
-    let (case, now) = (Case::new().await, fairpost::now());
+    let (posted, now) = (PostedMail::new().await, fairpost::now());
     let at = |minutes: u64| now.plus(Span::from_seconds(60 * minutes));
     let mut events: Vec<_> = (0..100).map(|minute| Event::new(at(minute), EventKind::CodeSent)).collect();
     events.push(Event::new(at(50), EventKind::Outage).until(at(500)).with_detail("DNS"));
     let kinds = [EventKind::InvitationLate, EventKind::ChoseToAccept, EventKind::DisplayFailed];
     events.extend(kinds.map(|kind| Event::new(at(51), kind)));
     for verdict in VERDICTS {
-        let proof = case.proof(verdict);
-        let pdf = case.certificate(&proof).events(&events).undeliverable().write().unwrap();
-        keep(&format!("flood-{verdict}.pdf"), &pdf);
-        let words = case.words(&pdf);
-        let (page, _) = words.split_once("Page 1 of").unwrap();
+        let proof = posted.proof(verdict);
+        let pdf = posted.certificate(&proof).events(&events).undeliverable().write().unwrap();
+        save_for_inspection(&format!("flood-{verdict}.pdf"), &pdf);
+        let text = posted.pdf_text(&pdf);
+        let (page, _) = text.split_once("Page 1 of").unwrap();
         let (top, below) = page.split_once("Proved by the certifying servers").unwrap();
         let end = Language::English.moment(at(500)).replace(" UTC", "");
         assert_has(
@@ -149,33 +154,34 @@ async fn page_one_keeps_obstacles_in_a_flood() {
         assert_eq!(page.contains("why no answer was recorded"), verdict == Verdict::Expired);
     }
     events.push(Event::new(at(1), EventKind::Displayed));
-    let proof = case.proof(Verdict::Released);
-    let words = case.words(&case.certificate(&proof).events(&events).write().unwrap());
-    assert!(words.contains("could not be shown") && !words.contains("kept it from showing"), "{words}");
+    let proof = posted.proof(Verdict::Released);
+    let text = posted.pdf_text(&posted.certificate(&proof).events(&events).write().unwrap());
+    assert!(text.contains("could not be shown") && !text.contains("kept it from showing"), "{text}");
 
-    let (proof, events) = (case.proof(Verdict::Expired), [Event::new(now, EventKind::InvitationUnsent)]);
-    let words = case.words(&case.certificate(&proof).events(&events).write().unwrap());
-    assert_has(&words, &["could not send the invitation"]);
+    let (proof, events) = (posted.proof(Verdict::Expired), [Event::new(now, EventKind::InvitationUnsent)]);
+    let text = posted.pdf_text(&posted.certificate(&proof).events(&events).write().unwrap());
+    assert_has(&text, &["could not send the invitation"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn page_one_is_plain_and_can_be_cited() {
-    let case = Case::new().await;
-    let exchange = SealedMail::read(case.sealed.as_slice()).unwrap().terms().exchange().to_string();
+    let posted = PostedMail::new().await;
+    let exchange = posted.mail().terms().exchange().to_string();
     let tokyo = TimeZone::new("Asia/Tokyo").unwrap();
     let events = events();
     for verdict in VERDICTS {
-        let proof = case.proof(verdict);
+        let proof = posted.proof(verdict);
         for language in Language::ALL {
-            let certificate = case.certificate(&proof).language(*language).time_zone(&tokyo).events(&events);
-            case.write("plain.pdf", certificate.write().unwrap());
-            let page = run(&case.folder, "pdftotext", "-l 1 plain.pdf -").stdout;
+            let certificate =
+                posted.certificate(&proof).language(*language).time_zone(&tokyo).events(&events);
+            posted.write("plain.pdf", certificate.write().unwrap());
+            let page = run(&posted.folder, "pdftotext", "-l 1 plain.pdf -").stdout;
             // The names of the cluster and the CA are in quotation marks.
-            let own: String = page.split(['“', '”', '„', '«', '»']).step_by(2).collect();
+            let unquoted: String = page.split(['“', '”', '„', '«', '»']).step_by(2).collect();
             let is_jargon = |word| ["cluster", "Cluster", "clúster", "CA", "CAs", "AC"].contains(&word);
-            assert!(!own.split(|letter: char| !letter.is_alphabetic()).any(is_jargon), "{page}");
-            assert_eq!([&exchange[..16], "JST"].map(|words| page.matches(words).count()), [1, 1], "{page}");
+            assert!(!unquoted.split(|letter: char| !letter.is_alphabetic()).any(is_jargon), "{page}");
+            assert_eq!([&exchange[..16], "JST"].map(|text| page.matches(text).count()), [1, 1], "{page}");
         }
     }
     // In winter and in summer.
@@ -183,100 +189,101 @@ async fn page_one_is_plain_and_can_be_cited() {
         .map(|time| Event::new(fairpost::Timestamp::from_seconds(time).unwrap(), EventKind::ReminderSent));
     let rome = TimeZone::new("Europe/Rome").unwrap();
     let pdf =
-        case.certificate(&case.proof(Verdict::Expired)).time_zone(&rome).events(&events).write().unwrap();
-    assert_has(&case.words(&pdf), &["CET (UTC+01:00)", "CEST (UTC+02:00)"]);
+        posted.certificate(&posted.proof(Verdict::Expired)).time_zone(&rome).events(&events).write().unwrap();
+    assert_has(&posted.pdf_text(&pdf), &["CET (UTC+01:00)", "CEST (UTC+02:00)"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler and ZBar"]
 async fn qr_code_leads_to_the_verification_page() {
-    let case = Case::new().await;
-    let proof = case.proof(Verdict::Expired);
-    case.write(
+    let posted = PostedMail::new().await;
+    let proof = posted.proof(Verdict::Expired);
+    posted.write(
         "qr.pdf",
-        Certificate::new(&proof, &case.world.trust).verification_page(PAGE).write().unwrap(),
+        Certificate::new(&proof, &posted.world.trust).verification_page(VERIFY_URL).write().unwrap(),
     );
-    run(&case.folder, "pdftoppm", "-f 2 -r 150 -gray -singlefile qr.pdf qr").expect(0);
-    assert_eq!(run(&case.folder, "zbarimg", "--nodbus --quiet --raw qr.pgm").stdout.trim(), PAGE);
+    run(&posted.folder, "pdftoppm", "-f 2 -r 150 -gray -singlefile qr.pdf qr").expect(0);
+    assert_eq!(run(&posted.folder, "zbarimg", "--nodbus --quiet --raw qr.pgm").stdout.trim(), VERIFY_URL);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn recipient_copy_hides_unreleased_content() {
-    let case = Case::new().await;
-    let proofs = VERDICTS.map(|verdict| case.proof(verdict));
-    let of_posting =
-        Certificate::of_posting(&case.posting, &case.world.trust).opening(&case.opening).describe_mail();
-    for (place, certificate) in
-        proofs.iter().map(|proof| case.certificate(proof)).chain([of_posting]).enumerate()
+    let posted = PostedMail::new().await;
+    let proofs = VERDICTS.map(|verdict| posted.proof(verdict));
+    let of_posting = posted.posting_certificate().describe_mail();
+    for (index, certificate) in
+        proofs.iter().map(|proof| posted.certificate(proof)).chain([of_posting]).enumerate()
     {
-        let pdf = branded(certificate.subject("Lease").for_recipient(), &case.sealed);
-        let (words, contents) =
-            (case.words(&pdf), delivery_certificate::read(pdf.as_slice()).unwrap().unwrap());
-        let is_released = place == 0;
+        let pdf = branded_pdf(certificate.subject("Lease").for_recipient(), &posted.sealed);
+        let (text, contents) =
+            (posted.pdf_text(&pdf), delivery_certificate::read(pdf.as_slice()).unwrap().unwrap());
+        let is_released = index == 0;
         for secret in ["Kündigung", "notice", "Lease"] {
-            assert_eq!(words.contains(secret), is_released, "{secret}: {words}");
+            assert_eq!(text.contains(secret), is_released, "{secret}: {text}");
         }
         assert_eq!((contents.sealed.is_some(), contents.opening), (is_released, None));
-        assert!(words.contains("Recipient's copy") && case.verify(&pdf, "").0 == 0);
+        assert!(text.contains("Recipient's copy") && posted.verify(&pdf, "").0 == 0);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn posting_of_another_mail_is_rejected() {
-    let case = Case::new().await;
-    let (other, proof) = (case.another().await, case.proof(Verdict::Expired));
-    let refused = case.certificate(&proof).posting(&other.posting).write();
+    let posted = PostedMail::new().await;
+    let (other, proof) = (posted.another().await, posted.proof(Verdict::Expired));
+    let refused = posted.certificate(&proof).posting(&other.posting).write();
     assert!(matches!(refused, Err(delivery_certificate::Error::OtherPosting { .. })));
-    let pdf = case.certificate(&proof).write().unwrap();
-    let (code, found) = case.verify(&replaced(&pdf, &case.posting.to_bytes(), &other.posting.to_bytes()), "");
-    assert_eq!((code, &found["posting"]["valid"]), (4, &false.into()), "{found}");
+    let pdf = posted.certificate(&proof).write().unwrap();
+    let (code, report) =
+        posted.verify(&replaced(&pdf, &posted.posting.to_bytes(), &other.posting.to_bytes()), "");
+    assert_eq!((code, &report["posting"]["valid"]), (4, &false.into()), "{report}");
 
-    case.write("whole.pdf", &pdf);
-    run(&case.folder, "pdfdetach", "-saveall whole.pdf").expect(0);
+    posted.write("whole.pdf", &pdf);
+    run(&posted.folder, "pdfdetach", "-saveall whole.pdf").expect(0);
     // Released readers refuse a PDF in which two files look like proofs.
-    assert_eq!(FileType::of(&case.read("posting.cbor")), None);
-    case.fairpost("verify --opening message.opening posting.cbor").expect(0);
-    assert_eq!(Case::new().await.verify(&pdf, "").0, 4, "another cluster");
+    assert_eq!(FileType::of(&posted.read("posting.cbor")), None);
+    posted.fairpost("verify --opening message.opening posting.cbor").expect(0);
+    assert_eq!(PostedMail::new().await.verify(&pdf, "").0, 4, "another cluster");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn authentication_is_read_from_the_receipt() {
-    let case = Case::new().await;
-    let (now, mail) = (fairpost::now(), SealedMail::read(case.sealed.as_slice()).unwrap());
-    let mut recipient = Identity::load(&case.folder.join("recipient.id")).unwrap();
-    let stated = Authentication::new(Method::OpenIdConnect).with_name("Bob, O=Müller\u{202E}\x1b");
+    let posted = PostedMail::new().await;
+    let (now, mail) = (fairpost::now(), posted.mail());
+    let mut recipient = Identity::load(&posted.folder.join("recipient.id")).unwrap();
+    let authentication = Authentication::new(Method::OpenIdConnect).with_name("Bob, O=Müller\u{202E}\x1b");
     let (address, key) = (recipient.address().clone(), recipient.verifying_key());
-    let issued = ca::issue_authenticated(&case.folder.join("ca"), &address, &key, &stated, 60, now).unwrap();
+    let issued =
+        ca::issue_authenticated(&posted.folder.join("ca"), &address, &key, &authentication, 60, now).unwrap();
     recipient.install(&issued, now).unwrap();
     let receipt = recipient.sign(Nrr(MailReference::to(mail.nro()))).unwrap();
-    let anchors = &case.world.trust.view().constitution().anchors;
+    let anchors = &posted.world.trust.view().constitution().anchors;
     receipt.signer().verify_at(FeatureLevel::FIRST, anchors, address.as_str(), now).unwrap();
-    let plain = case.proof(Verdict::Released);
+    let plain = posted.proof(Verdict::Released);
     let leaf = Leaf { evidence: Some(receipt.digest()), ..*plain.certificate.leaf() };
     let proof = Proof {
         evidence: Some(receipt.bytes().to_vec()),
-        certificate: case.world.certificate(leaf),
+        certificate: posted.world.certificate(leaf),
         ..plain
     };
 
-    let pdf = branded(case.certificate(&proof), &case.sealed);
-    keep("authenticated.pdf", &pdf);
-    keep("authenticated.trust", &case.read("cluster.trust"));
+    let pdf = branded_pdf(posted.certificate(&proof), &posted.sealed);
+    save_for_inspection("authenticated.pdf", &pdf);
+    save_for_inspection("authenticated.trust", &posted.read("cluster.trust"));
     assert_has(
-        &case.words(&pdf),
+        &posted.pdf_text(&pdf),
         &["a login with OpenID Connect", "Verified name Bob, O=Müller\u{FFFD}\u{FFFD}"],
     );
     let expected = serde_json::json!({"method": "openid-connect", "name": "Bob, O=Müller\u{FFFD}\u{FFFD}"});
-    assert_eq!(case.verify(&pdf, "").1["authentication"], expected);
+    assert_eq!(posted.verify(&pdf, "").1["authentication"], expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Poppler"]
 async fn long_content_is_truncated_visibly() {
-    let case = Case::new().await;
+    let posted = PostedMail::new().await;
     let name = "x".repeat(500);
     let part = format!("--b\r\nContent-Type: image/png; name={name}.png\r\n\r\nx\r\n");
     let nested = format!("--b\r\n{}\r\n", "Content-Type: message/rfc822\r\n\r\n".repeat(20_000));
@@ -285,7 +292,7 @@ async fn long_content_is_truncated_visibly() {
          {}{nested}--b--\r\n",
         part.repeat(149)
     );
-    let (mut sealed, mut opening, world) = (Vec::new(), Vec::new(), &case.world);
+    let (mut sealed, mut opening, world) = (Vec::new(), Vec::new(), &posted.world);
     let to = fairpost::seal::Addressee::Card(&world.card());
     fairpost::seal::seal_with_opening(
         &world.sender,
@@ -309,11 +316,11 @@ async fn long_content_is_truncated_visibly() {
         .events(&events)
         .write()
         .unwrap();
-    keep("long.pdf", &pdf);
-    let words = case.words(&pdf);
-    assert_has(&words, &["50 more, which are not listed", "40 more events", "Page 3 of", "fairpost verify"]);
-    assert!(!words.contains("Subject"), "an ambiguous subject is not shown");
-    assert_eq!(words.replace(' ', "").matches(".png(1bytes)").count(), 100);
+    save_for_inspection("long.pdf", &pdf);
+    let text = posted.pdf_text(&pdf);
+    assert_has(&text, &["50 more, which are not listed", "40 more events", "Page 3 of", "fairpost verify"]);
+    assert!(!text.contains("Subject"), "an ambiguous subject is not shown");
+    assert_eq!(text.replace(' ', "").matches(".png(1bytes)").count(), 100);
 }
 
 #[test]

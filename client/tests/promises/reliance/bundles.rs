@@ -10,8 +10,8 @@ const INPUTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/verify-page/test/inpu
 #[test]
 fn edited_pages_are_marked_beside_the_verdict() {
     let (code, table) = run_verify(INPUTS.as_ref(), "--cluster court.trust edited.pdf");
-    let beside = table.lines().skip_while(|line| !line.starts_with("Verdict")).nth(1).unwrap();
-    assert!(code == 0 && beside.contains("NOT AUTHENTICATED"), "{table}");
+    let next_line = table.lines().skip_while(|line| !line.starts_with("Verdict")).nth(1).unwrap();
+    assert!(code == 0 && next_line.contains("NOT AUTHENTICATED"), "{table}");
     assert!(table.contains("\nSubject ") && table.contains("\"invoice.pdf\", "), "{table}");
 }
 

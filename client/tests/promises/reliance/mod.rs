@@ -1,5 +1,4 @@
 //! Tests whom a proof is said to rely on, in a cluster with the CAs of two providers and of an employer.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's helpers fail as tests do")]
 
 mod bundles;
 mod confirmation;
@@ -32,24 +31,24 @@ use tempfile::TempDir;
 const FIRST: &str = "First Post";
 const SECOND: &str = "Second Post";
 const EMPLOYER: &str = "Employer of Ben";
-/// It has no constraints.
+/// A CA without name constraints.
 const PICKUP: &str = "Pickup Service";
 /// The directory of an intermediate CA below [`PICKUP`], which calls itself [`EMPLOYER`].
 const IMPOSTOR: &str = "impostor";
 
 /// An address and the CA that certifies it.
-type Who = (&'static str, &'static str);
-const ANNA: Who = ("anna@example.org", FIRST);
-const BEN: Who = ("ben@example.net", PICKUP);
-const CONFIRMER: Who = ("postmaster@second.example", SECOND);
+type Party = (&'static str, &'static str);
+const ANNA: Party = ("anna@example.org", FIRST);
+const BEN: Party = ("ben@example.net", PICKUP);
+const CONFIRMER: Party = ("postmaster@second.example", SECOND);
 
-struct Scene {
+struct MultiCaCluster {
     world: Arc<World>,
     cas: TempDir,
 }
 
 /// A sealed mail, and its recipient's key, which has no certificate yet.
-struct Pending {
+struct PendingMail {
     mail: SealedMail,
     recipient: Identity,
     ca: &'static str,
@@ -69,7 +68,7 @@ fn write_ca(directory: &Path, certificate: &rcgen::Certificate, key: &KeyPair) {
     fs::set_permissions(directory.join(ca::KEY), fs::Permissions::from_mode(0o600)).unwrap();
 }
 
-impl Scene {
+impl MultiCaCluster {
     fn new() -> Self {
         let cas = tempfile::tempdir().unwrap();
         for (name, domain) in [(FIRST, "example.org"), (SECOND, "second.example"), (EMPLOYER, "example.net")]
@@ -77,9 +76,9 @@ impl Scene {
             ca::init_for_domains(&cas.path().join(name), name, &[domain.to_owned()], fairpost::now())
                 .unwrap();
         }
-        let [root, below] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
+        let [root, intermediate] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
         let issuer = Issuer::new(ca_parameters(PICKUP), &root);
-        for (directory, name, key) in [(PICKUP, PICKUP, &root), (IMPOSTOR, EMPLOYER, &below)] {
+        for (directory, name, key) in [(PICKUP, PICKUP, &root), (IMPOSTOR, EMPLOYER, &intermediate)] {
             write_ca(&cas.path().join(directory), &ca_parameters(name).signed_by(key, &issuer).unwrap(), key);
         }
         let anchor = |name| Ca { folder: &cas.path().join(name), hsm: None }.anchor().unwrap();
@@ -102,32 +101,33 @@ impl Scene {
         identity.install(&chain, now).unwrap();
     }
 
-    fn person(&self, (address, ca): Who, role: Role<'_>) -> Identity {
+    /// A new identity, certified for `role`.
+    fn identity(&self, (address, ca): Party, role: Role<'_>) -> Identity {
         let mut identity = Identity::generate(Address::parse(address).unwrap());
         self.certify(&mut identity, ca, role);
         identity
     }
 
-    fn seal(&self, sender: Who, (to, ca): Who, names_key: bool) -> Pending {
+    fn seal(&self, sender: Party, (to, ca): Party, names_key: bool) -> PendingMail {
         let (recipient, mut sealed) = (Identity::generate(Address::parse(to).unwrap()), Vec::new());
         let address = recipient.address();
         let to =
             if names_key { Addressee::Key(address, recipient.key_id()) } else { Addressee::Address(address) };
         let options = seal::Options { protocol: Protocol::Cmp1, ..Default::default() };
-        let (sender, trust) = (self.person(sender, Role::User), &self.world.trust);
+        let (sender, trust) = (self.identity(sender, Role::User), &self.world.trust);
         seal::seal_with_opening(&sender, to, trust, options, Cursor::new(MAIL), &mut sealed, std::io::sink())
             .unwrap();
-        Pending { mail: SealedMail::read(sealed.as_slice()).unwrap(), recipient, ca }
+        PendingMail { mail: SealedMail::read(sealed.as_slice()).unwrap(), recipient, ca }
     }
 
     /// The proof that the mail was accepted or refused, with the confirmation that `confirm` makes.
-    fn answer(
+    fn decide(
         &self,
-        pending: Pending,
+        pending: PendingMail,
         verdict: Verdict,
         confirm: impl Fn(&Signed<Nro>) -> Option<Vec<u8>>,
     ) -> Proof {
-        let Pending { mail, mut recipient, ca } = pending;
+        let PendingMail { mail, mut recipient, ca } = pending;
         let (login, confirmation) = (Authentication::new(Method::EmailCode), confirm(mail.nro()));
         self.certify(&mut recipient, ca, Role::Recipient(&login, confirmation.as_deref()));
         let reference = MailReference::to(mail.nro());
@@ -140,8 +140,8 @@ impl Scene {
         Proof { evidence: Some(evidence), certificate: self.world.certificate(leaf), ..plain }
     }
 
-    fn unconfirmed(&self, sender: Who, recipient: Who) -> Proof {
-        self.answer(self.seal(sender, recipient, true), Verdict::Released, |_| None)
+    fn unconfirmed_proof(&self, sender: Party, recipient: Party) -> Proof {
+        self.decide(self.seal(sender, recipient, true), Verdict::Released, |_| None)
     }
 
     fn parties(&self, proof: &Proof) -> Parties {

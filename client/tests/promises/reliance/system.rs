@@ -5,7 +5,7 @@ use fairpost_fixtures::mock_cluster::certified;
 
 use super::*;
 
-fn words(certificate: Certificate<'_>) -> String {
+fn pdf_text(certificate: Certificate<'_>) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, certificate.write().unwrap()).unwrap();
     let text = Command::new("pdftotext").arg("-raw").arg(file.path()).arg("-").output().unwrap();
@@ -15,20 +15,20 @@ fn words(certificate: Certificate<'_>) -> String {
 #[test]
 #[ignore = "needs Poppler"]
 fn certificate_names_anchors_in_every_language() {
-    let scene = Scene::new();
-    let proof = confirmation::confirmed(&scene, ANNA, (BEN.0, IMPOSTOR), CONFIRMER);
+    let cluster = MultiCaCluster::new();
+    let proof = confirmation::confirmed_proof(&cluster, ANNA, (BEN.0, IMPOSTOR), CONFIRMER);
     for language in Language::ALL {
-        let page = words(Certificate::new(&proof, &scene.world.trust).language(*language));
+        let page = pdf_text(Certificate::new(&proof, &cluster.world.trust).language(*language));
         for ca in [FIRST, PICKUP, SECOND] {
             assert!(
-                page.contains(ca) && page.replace(' ', "").contains(&scene.fingerprint(ca)),
+                page.contains(ca) && page.replace(' ', "").contains(&cluster.fingerprint(ca)),
                 "{ca}: {page}"
             );
         }
         assert!(!page.contains(EMPLOYER) && !page.contains('…') && !page.contains("certificate-"), "{page}");
     }
-    let alone = confirmation::confirmed(&scene, (ANNA.0, PICKUP), BEN, CONFIRMER);
-    let page = words(Certificate::new(&alone, &scene.world.trust));
+    let one_ca_proof = confirmation::confirmed_proof(&cluster, (ANNA.0, PICKUP), BEN, CONFIRMER);
+    let page = pdf_text(Certificate::new(&one_ca_proof, &cluster.world.trust));
     for part in [
         "No second provider",
         "One identity service identified both",
@@ -49,7 +49,7 @@ fn only_the_senders_copy_identifies_the_letter() {
         [Statement::Reference("claim-1027".into()), Statement::Operators(Some("Four Notaries".into()))];
     let certificate = Certificate::new(&proof, &world.trust).statements(&statements);
     for (copy, is_senders) in [(certificate, true), (certificate.for_recipient(), false)] {
-        let page = words(copy);
+        let page = pdf_text(copy);
         let (_, stated) = page.split_once("Stated by the provider").unwrap();
         assert_eq!(
             (stated.contains("claim-1027"), stated.contains("Four Notaries")),
@@ -78,6 +78,6 @@ fn certificate_names_no_other_customer() {
     )
     .unwrap();
     let proof = world.proof(&SealedMail::read(sealed.as_slice()).unwrap(), Verdict::Expired, Claim::Verdict);
-    let page = words(Certificate::new(&proof, &world.trust));
+    let page = pdf_text(Certificate::new(&proof, &world.trust));
     assert!(page.contains("debts.example and 2 more") && !page.contains("clinic"), "{page}");
 }

@@ -21,21 +21,21 @@ fn generate(cases: Cases) -> String {
 
 #[test]
 fn vectors_keep_their_meaning() {
-    check("reliance", || {
-        let scene = Scene::new();
-        let all = confirmation::cases(&scene)
+    check_vectors("reliance", || {
+        let cluster = MultiCaCluster::new();
+        let all = confirmation::cases(&cluster)
             .into_iter()
             .map(|(name, proof, error)| (name, proof, error.is_none()));
-        all.chain([("intermediate-ca", scene.unconfirmed(ANNA, (BEN.0, IMPOSTOR)), false)]).collect()
+        all.chain([("intermediate-ca", cluster.unconfirmed_proof(ANNA, (BEN.0, IMPOSTOR)), false)]).collect()
     });
 }
 
 #[test]
 fn operator_ids_decide_which_confirmations_count() {
-    check("operators", operators::cases);
+    check_vectors("operators", operators::cases);
 }
 
-fn check(name: &str, cases: fn() -> Cases) {
+fn check_vectors(name: &str, cases: fn() -> Cases) {
     let path = format!("{}/tests/vectors/{name}.json", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("FAIRPOST_NEW_RELIANCE_VECTORS").is_some() {
         fs::write(&path, generate(cases())).unwrap();
@@ -57,8 +57,8 @@ fn attachments_of_sample_mails_stay_the_same() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("mime/samples");
     let vector = |name: &str| {
         let all = Summary::of(&fs::read(samples.join(name)).unwrap()).unwrap().attachments.into_iter();
-        let all =
-            all.map(|one| json!({"name": one.name, "bytes": one.bytes, "sha256": one.sha256.to_string()}));
+        let all = all
+            .map(|file| json!({"name": file.name, "bytes": file.bytes, "sha256": file.sha256.to_string()}));
         json!({"name": name, "attachments": all.collect::<Value>()})
     };
     if std::env::var_os("FAIRPOST_NEW_RELIANCE_VECTORS").is_some() {

@@ -172,8 +172,8 @@ mod tests {
             assert_eq!(fs::read(path).unwrap(), b"sealed");
         }
         files.remove_written_files();
-        let left: Vec<_> =
+        let remaining: Vec<_> =
             fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().file_name()).collect();
-        assert_eq!(left, ["other.eml"]);
+        assert_eq!(remaining, ["other.eml"]);
     }
 }
