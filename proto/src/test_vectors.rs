@@ -28,10 +28,16 @@ pub(crate) fn load(file: &str) -> Vec<Vector> {
     assert!(!vectors.is_empty(), "{file} is empty");
     for (number, vector) in vectors.iter().enumerate() {
         let Vector { name, meaning, valid, error, .. } = vector;
-        assert!(!meaning.is_empty() && *valid == error.is_none(), "{file}: {name} is not well made");
-        assert!(vectors.iter().skip(number + 1).all(|other| other.name != *name), "{file}: two {name}");
+        assert!(!meaning.is_empty() && *valid == error.is_none(), "{file}: {name} is malformed");
+        assert!(vectors.iter().skip(number + 1).all(|other| other.name != *name), "{file}: {name} twice");
     }
     vectors
+}
+
+/// Returns the items of an array of hexadecimal strings.
+pub(crate) fn byte_strings(vector: &Vector, field: &str) -> Vec<Vec<u8>> {
+    let list = vector.value(field).as_array().unwrap();
+    list.iter().map(|item| hex::decode(item.as_str().unwrap()).unwrap()).collect()
 }
 
 impl Vector {
@@ -47,12 +53,12 @@ impl Vector {
 
     /// Returns the bytes of a hexadecimal field, which must be exactly `N`.
     pub(crate) fn array<const N: usize>(&self, field: &str) -> [u8; N] {
-        self.bytes(field).try_into().unwrap_or_else(|_| panic!("{}: {field} has not {N} bytes", self.name))
+        self.bytes(field).try_into().unwrap_or_else(|_| panic!("{}: {field} is not {N} bytes", self.name))
     }
 
     /// Returns a string field.
     pub(crate) fn text(&self, field: &str) -> &str {
-        self.value(field).as_str().unwrap_or_else(|| panic!("{}: {field} is no text", self.name))
+        self.value(field).as_str().unwrap_or_else(|| panic!("{}: {field} is no string", self.name))
     }
 
     /// Returns a field of any JSON type.
@@ -67,10 +73,10 @@ impl Vector {
             (Ok(value), None) => Some(value),
             (Err(error), Some(part)) => {
                 let error = error.to_string();
-                assert!(error.contains(part), "{}: {error:?} does not say {part:?}", self.name);
+                assert!(error.contains(part), "{}: {error:?} does not contain {part:?}", self.name);
                 None
             }
-            (Ok(_), Some(part)) => panic!("{} passed, and should say {part:?}", self.name),
+            (Ok(_), Some(part)) => panic!("{} passed, but should fail with {part:?}", self.name),
             (Err(error), None) => panic!("{}: {error}", self.name),
         }
     }

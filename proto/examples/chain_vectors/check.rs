@@ -1,4 +1,4 @@
-//! Checks that the verifier judges a generated vector as the vector says.
+//! Checks that the verifier accepts or rejects a generated vector as the vector specifies.
 
 use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::feature_level::FeatureLevel;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::make::Outcome;
 
-/// It has either an anchor's `certificate`, or a `chain` and what that is verified against.
+/// Either a trust anchor's `certificate`, or a `chain` with the `anchors`, `address` and time to verify it for.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Vector {

@@ -7,10 +7,10 @@ use Constraint::{Excludes, Permits};
 
 const CONSTRAINT_VIOLATION: &str = "\"CN=Root\": NameConstraintViolation";
 
-/// A constraint on DNS names, the name that Alice has beside her address, and why her chain is refused, if it is.
+/// A vector's name and meaning, the CA's DNS constraint, Alice's DNS name, and the expected error (empty if valid).
 struct Case(&'static str, &'static str, Constraint, &'static str, &'static str);
 
-enum Constraint {
+pub(crate) enum Constraint {
     Permits(&'static str),
     Excludes(&'static str),
 }
@@ -118,7 +118,7 @@ pub(crate) fn add_name_constraints(vectors: &mut Vectors, root: &Authority) -> O
     Ok(())
 }
 
-/// Alice's certificate with another name beside her address.
+/// Alice's certificate with an additional subject alternative name.
 fn alice_with_name(issuer: &Authority, name: SanType) -> Outcome<Vec<u8>> {
     issuer.alice(|alice: &mut CertificateParams| alice.subject_alt_names.push(name))
 }

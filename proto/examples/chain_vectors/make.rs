@@ -192,7 +192,7 @@ impl Vectors {
         self.0.push(vector);
     }
 
-    /// Checks the vectors, and writes them to `file`, unless the command line has only other arguments.
+    /// Checks the vectors, and writes them to `file` if the command line is empty or names it.
     pub(crate) fn write(self, file: &str, level: FeatureLevel) -> Outcome<()> {
         self.0.iter().try_for_each(|vector| crate::check::check(vector, level))?;
         let mut files = std::env::args().skip(1).peekable();

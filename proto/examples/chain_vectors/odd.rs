@@ -8,7 +8,7 @@ use crate::make::{Authority, Outcome, Vectors, raw_extension};
 const BASIC_CONSTRAINTS: &[u64] = &[2, 5, 29, 19];
 const ALTERNATIVE_NAMES: &[u64] = &[2, 5, 29, 17];
 
-/// An extension of the signer's, whether it is critical, its content, and why the chain is refused, if it is.
+/// A vector's name and meaning, an extension's OID, criticality and content, and the expected error (empty if valid).
 struct Case(&'static str, &'static str, &'static [u64], bool, &'static str, &'static str);
 
 const CASES: &[Case] = &[

@@ -5,18 +5,14 @@ use rcgen::{
     GeneralSubtree, NameConstraints, SanType,
 };
 
+use crate::constrained::Constraint::{self, Excludes, Permits};
 use crate::make::{ALICE, Authority, NOW, Outcome, Vectors, base_parameters, key, raw_extension};
-use Constraint::{Excludes, Permits};
 
 const CONSTRAINT_VIOLATION: &str = "NameConstraintViolation";
 
-/// A constraint on mail addresses, the addresses in Alice's certificate, and why her chain is refused, if it is.
+/// A vector's name and meaning, the CA's address constraint, Alice's addresses, and the expected error (empty if
+/// valid).
 struct Case(&'static str, &'static str, Constraint, &'static [&'static str], &'static str);
-
-enum Constraint {
-    Permits(&'static str),
-    Excludes(&'static str),
-}
 
 const ONLY_ALICE: &[&str] = &[ALICE];
 const WITH_SUBDOMAIN: &[&str] = &[ALICE, "alice@mail.example.org"];
@@ -128,8 +124,9 @@ fn add_address_constraints(vectors: &mut Vectors, root: &Authority) -> Outcome<(
         let alice = sub_ca.alice(|alice| alice.subject_alt_names = mailboxes(addresses))?;
         vectors.chain(&format!("mail-{name}"), meaning, &[&alice, &sub_ca.der], &[&root.der], error);
     }
-    let hosts = |name: &str| Some(permitting(vec![GeneralSubtree::Rfc822Name(name.into())]));
-    let bound = Authority::root("Bound", key(5)?, |bound| bound.name_constraints = hosts("example.com"))?;
+    let permit_host = |name: &str| Some(permitting(vec![GeneralSubtree::Rfc822Name(name.into())]));
+    let bound =
+        Authority::root("Bound", key(5)?, |bound| bound.name_constraints = permit_host("example.com"))?;
     let alice = bound.alice(|_| {})?;
     vectors.chain(
         "mail-anchor",
@@ -138,8 +135,8 @@ fn add_address_constraints(vectors: &mut Vectors, root: &Authority) -> Outcome<(
         &[&bound.der],
         CONSTRAINT_VIOLATION,
     );
-    let above = root.sub_ca("Above", 2, |above| above.name_constraints = hosts("example.com"))?;
-    let sub_ca = above.sub_ca("Below", 3, |params| params.name_constraints = hosts("example.org"))?;
+    let above = root.sub_ca("Above", 2, |above| above.name_constraints = permit_host("example.com"))?;
+    let sub_ca = above.sub_ca("Below", 3, |params| params.name_constraints = permit_host("example.org"))?;
     let chain: [&[u8]; 3] = [&sub_ca.alice(|_| {})?, &sub_ca.der, &above.der];
     vectors.chain(
         "mail-above",
@@ -148,7 +145,7 @@ fn add_address_constraints(vectors: &mut Vectors, root: &Authority) -> Outcome<(
         &[&root.der],
         CONSTRAINT_VIOLATION,
     );
-    let above = root.sub_ca("Above", 2, |above| above.name_constraints = hosts("example.org"))?;
+    let above = root.sub_ca("Above", 2, |above| above.name_constraints = permit_host("example.org"))?;
     let sub_ca =
         above.sub_ca("Below", 3, |params| params.subject_alt_names = mailboxes(&["ca@example.com"]))?;
     let chain: [&[u8]; 3] = [&sub_ca.alice(|_| {})?, &sub_ca.der, &above.der];
@@ -207,7 +204,7 @@ fn add_directory_constraints(vectors: &mut Vectors, root: &Authority) -> Outcome
     Ok(())
 }
 
-/// Values that the parser of level 1 can't hold.
+/// Adds certificates with values that level 1 can't parse.
 fn add_unusual_values(vectors: &mut Vectors, root: &Authority) -> Outcome<()> {
     let anchors: &[&[u8]] = &[&root.der];
     // Placeholder OIDs, as long as the ones that replace them.
@@ -245,11 +242,11 @@ fn add_unusual_values(vectors: &mut Vectors, root: &Authority) -> Outcome<()> {
     vectors.chain("uuid-attribute", "An attribute under 2.25.UUID in the subject.", &[&alice], anchors, "");
 
     // "Alice" and "Root" as UniversalStrings, which are as long as what they replace.
-    let wide = |text: &str| text.bytes().map(|byte| format!("000000{byte:02x}")).collect::<String>();
+    let utf32 = |text: &str| text.bytes().map(|byte| format!("000000{byte:02x}")).collect::<String>();
     let (alice, anchor) = ("01234567890123456789", "0123456789abcdef");
-    let in_ascii = |text: &str| format!("0c{:02x}{}", text.len(), hex::encode(text));
-    let replaced_alice = [in_ascii(alice), format!("1c14{}", wide("Alice"))];
-    let replaced_anchor = [in_ascii(anchor), format!("1c10{}", wide("Root"))];
+    let utf8_string = |text: &str| format!("0c{:02x}{}", text.len(), hex::encode(text));
+    let replaced_alice = [utf8_string(alice), format!("1c14{}", utf32("Alice"))];
+    let replaced_anchor = [utf8_string(anchor), format!("1c10{}", utf32("Root"))];
     let named = root.alice(|params| params.distinguished_name.push(DnType::CommonName, alice))?;
     let named = root.sign_changed(&named, replaced_alice.each_ref().map(String::as_str))?;
     vectors.chain("subject-universal", "A subject in a UniversalString.", &[&named], anchors, "");

@@ -220,7 +220,7 @@ mod tests {
         SigningKey::from_bytes(&[seed; 32])
     }
 
-    /// A proposal with three operators, or none, of whom so many must agree.
+    /// An unapproved proposal with this many operators, of whom `agreeing` must approve.
     fn proposal(name: &str, operators: u8, agreeing: u64) -> ApprovedProposal {
         let member = Member {
             name: "server-1".into(),
@@ -248,7 +248,7 @@ mod tests {
         proposal.approvers().collect()
     }
 
-    fn sorted(operators: &[u8]) -> Vec<KeyId> {
+    fn sorted_key_ids(operators: &[u8]) -> Vec<KeyId> {
         let mut ids: Vec<_> =
             operators.iter().map(|operator| key_id(&key(*operator).verifying_key())).collect();
         ids.sort();
@@ -284,7 +284,7 @@ mod tests {
         assert!(matches!(twice.agreed(), Err(Error::TooFew { expected: 2, found: 1 })));
         twice.merge(approved(proposal("test", 3, 2), &[2])).unwrap();
         assert!(matches!(twice.agreed(), Err(Error::TooFew { expected: 2, found: 1 })));
-        // Nor in a file that was put together by hand.
+        // A hand-made file can't repeat an approval either.
         twice.approvals.push(twice.approvals[0].clone());
         let parsed = ApprovedProposal::parse(&twice.to_bytes());
         assert!(matches!(parsed, Err(Error::Order { last, found }) if last == found));
@@ -292,9 +292,9 @@ mod tests {
 
     #[test]
     fn where_there_are_no_operators_nobody_has_to_agree() {
-        let nobody = proposal("test", 0, 0);
-        assert_eq!(nobody.agreed().unwrap().digest(), nobody.proposal().digest());
-        assert!(ApprovedProposal::parse(&nobody.to_bytes()).unwrap().agreed().is_ok());
+        let unapproved = proposal("test", 0, 0);
+        assert_eq!(unapproved.agreed().unwrap().digest(), unapproved.proposal().digest());
+        assert!(ApprovedProposal::parse(&unapproved.to_bytes()).unwrap().agreed().is_ok());
     }
 
     #[test]
@@ -303,7 +303,7 @@ mod tests {
         for [one, other] in [[&[1, 2][..], &[3]], [&[3], &[2, 1]], [&[1, 2], &[2, 3]], [&[], &[3, 1, 2]]] {
             let mut merged = copy(one);
             merged.merge(copy(other)).unwrap();
-            assert_eq!(approvers(&merged), sorted(&[1, 2, 3]));
+            assert_eq!(approvers(&merged), sorted_key_ids(&[1, 2, 3]));
             let again = ApprovedProposal::parse(&merged.to_bytes()).unwrap();
             assert_eq!(again.to_bytes(), merged.to_bytes());
             assert!(again.agreed().is_ok());
@@ -319,12 +319,12 @@ mod tests {
         let error = ApprovedProposal::parse(&mixed.to_bytes()).unwrap_err();
         assert!(matches!(error, Error::Other { expected, found } if (expected, found) == values));
 
-        // A copy of another proposal is none of this one, whether or not anybody has approved it.
+        // Another proposal can't be merged, with or without approvals.
         for other in [other, proposal("other", 3, 2)] {
             let mut this = approved(proposal("test", 3, 2), &[3]);
             let error = this.merge(other).unwrap_err();
             assert!(matches!(error, Error::Other { expected, found } if (expected, found) == values));
-            assert_eq!(approvers(&this), sorted(&[3]));
+            assert_eq!(approvers(&this), sorted_key_ids(&[3]));
         }
     }
 

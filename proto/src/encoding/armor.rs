@@ -319,17 +319,17 @@ mod tests {
     fn blocks_are_read_however_saved() {
         let bytes: Vec<u8> = (0..=200).collect();
         let text = encode(CARD, &bytes);
-        let wide =
+        let utf16 =
             |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
         for saved in [
             text.replace('\n', "\r").into_bytes(),
             text.replace('\n', "\r\r\n").into_bytes(),
             format!("\u{FEFF}{text}").into_bytes(),
             [b"Gr\xFC\xDFe\n", text.as_bytes()].concat(),
-            wide(&text, u16::to_le_bytes),
-            wide(&text, u16::to_be_bytes),
-            wide(&format!("\u{FEFF}Grüße 𝔊\r\n{text}"), u16::to_le_bytes),
-            wide(&format!("\u{FEFF}{text}"), u16::to_be_bytes),
+            utf16(&text, u16::to_le_bytes),
+            utf16(&text, u16::to_be_bytes),
+            utf16(&format!("\u{FEFF}Grüße 𝔊\r\n{text}"), u16::to_le_bytes),
+            utf16(&format!("\u{FEFF}{text}"), u16::to_be_bytes),
         ] {
             assert_eq!(decode(CARD, &super::text(&saved)).as_ref(), Ok(&bytes), "{:?}", saved.get(..20));
             assert_eq!(*secret_text(&saved), super::text(&saved));
@@ -359,13 +359,13 @@ mod tests {
     #[test]
     fn a_damaged_block_hides_no_whole_one() {
         let (one, two) = (encode(CARD, b"one"), encode(CARD, b"two"));
-        let cut = one.get(..30).unwrap();
-        let found = blocks(CARD, &[cut, &one, &two.replace("dHdv", "d*dv"), &two].concat()).unwrap();
+        let truncated = one.get(..30).unwrap();
+        let found = blocks(CARD, &[truncated, &one, &two.replace("dHdv", "d*dv"), &two].concat()).unwrap();
         assert!(matches!(
             found.as_slice(),
             [Err(Error::Unended { .. }), Ok(first), Err(Error::Base64 { .. }), Ok(last)] if first == b"one" && last == b"two"
         ));
-        assert_eq!(decode(CARD, &[cut, &two].concat()), Ok(b"two".to_vec()));
+        assert_eq!(decode(CARD, &[truncated, &two].concat()), Ok(b"two".to_vec()));
     }
 
     #[test]

@@ -285,12 +285,12 @@ mod tests {
 
     #[test]
     fn times_are_shown_as_rfc_3339() {
-        let shown = |millis| Timestamp::from_millis(millis).map(|time| time.to_string());
-        assert_eq!(shown(0).as_deref(), Some("1970-01-01T00:00:00Z"));
-        assert_eq!(shown(951_782_400_000).as_deref(), Some("2000-02-29T00:00:00Z"));
-        assert_eq!(shown(1_795_478_399_007).as_deref(), Some("2026-11-23T23:59:59.007Z"));
+        let format = |millis| Timestamp::from_millis(millis).map(|time| time.to_string());
+        assert_eq!(format(0).as_deref(), Some("1970-01-01T00:00:00Z"));
+        assert_eq!(format(951_782_400_000).as_deref(), Some("2000-02-29T00:00:00Z"));
+        assert_eq!(format(1_795_478_399_007).as_deref(), Some("2026-11-23T23:59:59.007Z"));
         assert_eq!(Timestamp::MAX.to_string(), "9999-12-31T23:59:59.999Z");
-        assert_eq!(shown(Timestamp::MAX.millis() + 1), None);
+        assert_eq!(format(Timestamp::MAX.millis() + 1), None);
     }
 
     #[test]

@@ -128,7 +128,7 @@ mod tests {
             for f in 0..=Quorum::most_faults(n) {
                 let quorum = Quorum::new(n, f).unwrap();
                 let holders = quorum.q() - f;
-                assert!(quorum.denials() > n - holders, "{quorum:?}: all but the holders could say so");
+                assert!(quorum.denials() > n - holders, "{quorum:?}: the non-holders alone could deny");
                 assert!(quorum.denials() > f, "{quorum:?}");
                 assert!(quorum.denials() <= quorum.q() && quorum.denials() <= n - f, "{quorum:?}");
             }

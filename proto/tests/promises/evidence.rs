@@ -15,11 +15,11 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Span, Timestamp, Verdict};
 use rcgen::CustomExtension;
 
-fn released(nro: &Signed<Nro>, receipt: &Signed<Nrr>) -> Result<VerifiedEvidence, Error> {
+fn check_receipt(nro: &Signed<Nro>, receipt: &Signed<Nrr>) -> Result<VerifiedEvidence, Error> {
     check(&world().genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
 }
 
-fn alone(nro: &Signed<Nro>, at: Timestamp) -> Result<VerifiedEvidence, Error> {
+fn check_expiry(nro: &Signed<Nro>, at: Timestamp) -> Result<VerifiedEvidence, Error> {
     check(&world().genesis, Verdict::Expired, nro.bytes(), None, at)
 }
 
@@ -44,24 +44,24 @@ fn each_verdict_rests_on_its_evidence() {
 #[test]
 fn evidence_counts_by_its_clusters_level() {
     let (world, nro) = (world(), world().nro(|_| {}));
-    let judge = |level, recipient: &Person| {
+    let check_with = |level, recipient: &Person| {
         let receipt = recipient.sign(Nrr(MailReference::to(&nro)));
         check_at(level, &world.genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
     };
     let bare = world.ca.person(RECIPIENT, 0x12, |certificate| certificate.key_usages.clear());
-    // The parser of level 1 can't hold its object identifier.
+    // Level 1 can't parse this long object identifier.
     let extension = CustomExtension::from_oid_content(&[&[1, 2][..], &[1; 60]].concat(), vec![5, 0]);
     let long =
         world.ca.person(RECIPIENT, 0x12, |certificate| certificate.custom_extensions = vec![extension]);
     for recipient in [&bare, &long] {
-        judge(FeatureLevel::NEWEST, recipient).unwrap();
+        check_with(FeatureLevel::NEWEST, recipient).unwrap();
     }
     let what = EvidenceKind::Receipt;
     assert!(
-        matches!(judge(FeatureLevel::FIRST, &bare), Err(Error::Certificate { what: found, .. }) if found == what)
+        matches!(check_with(FeatureLevel::FIRST, &bare), Err(Error::Certificate { what: found, .. }) if found == what)
     );
     assert!(
-        matches!(judge(FeatureLevel::FIRST, &long), Err(Error::Cose { what: found, .. }) if found == what)
+        matches!(check_with(FeatureLevel::FIRST, &long), Err(Error::Cose { what: found, .. }) if found == what)
     );
 }
 
@@ -69,32 +69,32 @@ fn evidence_counts_by_its_clusters_level() {
 fn no_kind_passes_for_another() {
     let world = world();
     let nro = world.nro(|_| {});
-    let pieces: Vec<_> =
+    let answers: Vec<_> =
         Verdict::ALL.iter().filter_map(|verdict| Some((verdict, world.answer(*verdict, &nro)?))).collect();
-    for asked in Verdict::ALL {
-        for (kind, bytes) in &pieces {
-            let outcome = check(&world.genesis, asked, nro.bytes(), Some(bytes), now());
+    for requested in Verdict::ALL {
+        for (kind, bytes) in &answers {
+            let outcome = check(&world.genesis, requested, nro.bytes(), Some(bytes), now());
             match outcome {
-                Ok(checked) => assert!(asked == **kind && checked.verdict == asked),
+                Ok(checked) => assert!(requested == **kind && checked.verdict == requested),
                 Err(Error::Presence { what: EvidenceKind::Expiry, found: "with" }) => {
-                    assert_eq!(asked, Verdict::Expired)
+                    assert_eq!(requested, Verdict::Expired)
                 }
                 Err(Error::Cose { what, source: cose::Error::Typ { expected, found } }) => {
-                    assert_eq!(what, EvidenceKind::of(asked));
+                    assert_eq!(what, EvidenceKind::of(requested));
                     assert_ne!(expected, found);
                 }
-                Err(other) => panic!("{kind} as {asked}: {other}"),
+                Err(other) => panic!("{kind} as {requested}: {other}"),
             }
         }
-        let outcome = check(&world.genesis, asked, nro.bytes(), None, now());
-        match asked {
+        let outcome = check(&world.genesis, requested, nro.bytes(), None, now());
+        match requested {
             Verdict::Expired => assert!(outcome.is_ok()),
             _ => assert!(
-                matches!(outcome, Err(Error::Presence { what, found: "without" }) if what == EvidenceKind::of(asked))
+                matches!(outcome, Err(Error::Presence { what, found: "without" }) if what == EvidenceKind::of(requested))
             ),
         }
-        let outcome = check(&world.genesis, asked, nro.bytes(), Some(nro.bytes()), now());
-        assert!(outcome.is_err(), "the NRO as {asked}");
+        let outcome = check(&world.genesis, requested, nro.bytes(), Some(nro.bytes()), now());
+        assert!(outcome.is_err(), "the NRO as {requested}");
     }
 }
 
@@ -103,15 +103,15 @@ fn a_forged_signature_is_found() {
     let world = world();
     let nro = world.nro(|_| {});
     let answer = MailReference::to(&nro);
-    // The certificate is the recipient's, the key is not.
+    // The recipient's certificate, but another key's signature.
     let forged = Signed::sign(Nrr(answer), world.recipient.chain.clone(), &world.impostor.key);
-    let error = released(&nro, &forged).unwrap_err();
+    let error = check_receipt(&nro, &forged).unwrap_err();
     assert!(
         matches!(&error, Error::Cose { what: EvidenceKind::Receipt, source: cose::Error::Signature { key, .. } } if *key == world.recipient.key_id()),
         "{error}"
     );
     let forged = Signed::sign(nro.payload().clone(), world.sender.chain.clone(), &world.impostor.key);
-    let error = alone(&forged, now()).unwrap_err();
+    let error = check_expiry(&forged, now()).unwrap_err();
     assert!(
         matches!(&error, Error::Cose { what: EvidenceKind::Nro, source: cose::Error::Signature { key, .. } } if *key == world.sender.key_id()),
         "{error}"
@@ -124,10 +124,10 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
     let nro = world.nro(|_| {});
     let elsewhere = world.nro(|terms| terms.nonce = [8; 16]);
     let receipt = world.recipient.sign(Nrr(MailReference::to(&elsewhere)));
-    let error = released(&nro, &receipt).unwrap_err();
-    let (here, there) = (nro.payload().terms.exchange(), elsewhere.payload().terms.exchange());
+    let error = check_receipt(&nro, &receipt).unwrap_err();
+    let (ours, theirs) = (nro.payload().terms.exchange(), elsewhere.payload().terms.exchange());
     assert!(
-        matches!(error, Error::ForeignExchange { what: EvidenceKind::Receipt, expected, found } if (expected, found) == (here, there)),
+        matches!(error, Error::ForeignExchange { what: EvidenceKind::Receipt, expected, found } if (expected, found) == (ours, theirs)),
         "{error}"
     );
 
@@ -135,7 +135,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
     let other = Nro { terms: nro.payload().terms.clone(), sealed: Digest::of(b"other") };
     let other = world.sender.sign(other);
     let receipt = world.recipient.sign(Nrr(MailReference::to(&other)));
-    let error = released(&nro, &receipt).unwrap_err();
+    let error = check_receipt(&nro, &receipt).unwrap_err();
     assert!(
         matches!(error, Error::ForeignNro { what: EvidenceKind::Receipt, expected, found } if (expected, found) == (nro.digest(), other.digest())),
         "{error}"
@@ -155,26 +155,31 @@ fn only_the_key_in_the_terms_signs() {
     let world = world();
     let nro = world.nro(|_| {});
     let answer = MailReference::to(&nro);
-    let foreign = |error: Error, kind, named, signed| {
+    let assert_key_error = |error: Error, kind, named, signer| {
         assert!(
-            matches!(&error, Error::ForeignKey { what, expected, found } if (*what, *expected, *found) == (kind, named, signed)),
+            matches!(&error, Error::ForeignKey { what, expected, found } if (*what, *expected, *found) == (kind, named, signer)),
             "{error}"
         );
     };
     let (sender, recipient) = (world.sender.key_id(), world.recipient.key_id());
-    // As good a certificate for the same address, but another key.
-    let by = world.renewed.sign(Nrr(answer));
-    foreign(released(&nro, &by).unwrap_err(), EvidenceKind::Receipt, recipient, world.renewed.key_id());
-    let by = world.sender.sign(Nrr(answer));
-    foreign(released(&nro, &by).unwrap_err(), EvidenceKind::Receipt, recipient, sender);
-    let by = world.recipient.sign(Withdrawal(answer));
-    let outcome = check(&world.genesis, Verdict::Withdrawn, nro.bytes(), Some(by.bytes()), now());
-    foreign(outcome.unwrap_err(), EvidenceKind::Withdrawal, sender, recipient);
-    let by = world.sender.sign(Refusal(answer));
-    let outcome = check(&world.genesis, Verdict::Refused, nro.bytes(), Some(by.bytes()), now());
-    foreign(outcome.unwrap_err(), EvidenceKind::Refusal, recipient, sender);
-    let by = world.impostor.sign(nro.payload().clone());
-    foreign(alone(&by, now()).unwrap_err(), EvidenceKind::Nro, sender, world.impostor.key_id());
+    // A valid certificate for the same address, but with another key.
+    let outcome = check_receipt(&nro, &world.renewed.sign(Nrr(answer)));
+    assert_key_error(outcome.unwrap_err(), EvidenceKind::Receipt, recipient, world.renewed.key_id());
+    let signed = world.sender.sign(Nrr(answer));
+    assert_key_error(check_receipt(&nro, &signed).unwrap_err(), EvidenceKind::Receipt, recipient, sender);
+    let signed = world.recipient.sign(Withdrawal(answer));
+    let outcome = check(&world.genesis, Verdict::Withdrawn, nro.bytes(), Some(signed.bytes()), now());
+    assert_key_error(outcome.unwrap_err(), EvidenceKind::Withdrawal, sender, recipient);
+    let signed = world.sender.sign(Refusal(answer));
+    let outcome = check(&world.genesis, Verdict::Refused, nro.bytes(), Some(signed.bytes()), now());
+    assert_key_error(outcome.unwrap_err(), EvidenceKind::Refusal, recipient, sender);
+    let signed = world.impostor.sign(nro.payload().clone());
+    assert_key_error(
+        check_expiry(&signed, now()).unwrap_err(),
+        EvidenceKind::Nro,
+        sender,
+        world.impostor.key_id(),
+    );
 }
 
 #[test]
@@ -182,7 +187,7 @@ fn terms_for_another_cluster_are_refused() {
     let world = world();
     let other = ClusterId::new([9; 32]);
     let nro = world.nro(|terms| terms.cluster = other);
-    let error = alone(&nro, now()).unwrap_err();
+    let error = check_expiry(&nro, now()).unwrap_err();
     assert!(
         matches!(error, Error::ForeignCluster { expected, found } if (expected, found) == (world.cluster(), other)),
         "{error}"
@@ -192,13 +197,14 @@ fn terms_for_another_cluster_are_refused() {
 #[test]
 fn the_lifetime_lies_within_the_views_bounds() {
     let world = world();
-    let lasting = |seconds: u64| alone(&world.nro(|terms| terms.expires = after(seconds)), now());
+    let check_lifetime =
+        |seconds: u64| check_expiry(&world.nro(|terms| terms.expires = after(seconds)), now());
     let longest = 90 * 86_400;
     for seconds in [300, 301, longest - 1, longest] {
-        assert!(lasting(seconds).is_ok(), "{seconds}");
+        assert!(check_lifetime(seconds).is_ok(), "{seconds}");
     }
     for seconds in [1, 299, longest + 1] {
-        let error = lasting(seconds).unwrap_err();
+        let error = check_lifetime(seconds).unwrap_err();
         let expected = (Span::from_seconds(300), Span::from_seconds(longest), Span::from_seconds(seconds));
         assert!(
             matches!(error, Error::Lifetime { least, most, found } if (least, most, found) == expected),
@@ -211,9 +217,9 @@ fn the_lifetime_lies_within_the_views_bounds() {
 fn terms_of_the_future_are_refused_beyond_the_skew() {
     let nro = world().nro(|_| {});
     let skew = 10_000;
-    assert!(alone(&nro, millis(CREATED * 1000 - skew)).is_ok());
+    assert!(check_expiry(&nro, millis(CREATED * 1000 - skew)).is_ok());
     let at = millis(CREATED * 1000 - skew - 1);
-    let error = alone(&nro, at).unwrap_err();
+    let error = check_expiry(&nro, at).unwrap_err();
     assert!(
         matches!(error, Error::CreatedLater { created, at: found, skew: allowed } if (created, found, allowed) == (after(0), at, Span::from_millis(skew))),
         "{error}"
@@ -225,15 +231,15 @@ fn the_senders_certificate_outlives_the_exchange() {
     let world = world();
     let payload = world.nro(|_| {}).payload().clone();
     let short = world.short.sign(payload);
-    let error = alone(&short, now()).unwrap_err();
-    let ends = world.short.chain.not_after();
+    let error = check_expiry(&short, now()).unwrap_err();
+    let end_date = world.short.chain.not_after();
     assert!(
-        matches!(error, Error::CertificateTooShort { not_after, expires: until } if (not_after, until) == (ends, expires())),
+        matches!(error, Error::CertificateTooShort { not_after, expires: until } if (not_after, until) == (end_date, expires())),
         "{error}"
     );
-    // To the second it is enough.
-    let terms = world.nro(|terms| terms.expires = ends).payload().clone();
-    assert!(alone(&world.short.sign(terms), now()).is_ok());
+    // A certificate that expires exactly at the deadline is enough.
+    let terms = world.nro(|terms| terms.expires = end_date).payload().clone();
+    assert!(check_expiry(&world.short.sign(terms), now()).is_ok());
 }
 
 #[test]
@@ -242,10 +248,10 @@ fn a_nro_counts_for_an_expiry_years_later() {
     let nro = world.nro(|_| {});
     let at = after(40 * 365 * 86_400);
     assert!(at > world.sender.chain.not_after());
-    assert!(alone(&nro, at).is_ok());
-    // But no answer is taken with a certificate that is over by then.
-    let receipt = world.answer(Verdict::Refused, &nro);
-    let outcome = check(&world.genesis, Verdict::Refused, nro.bytes(), receipt.as_deref(), at);
+    assert!(check_expiry(&nro, at).is_ok());
+    // But a refusal is rejected if its signer's certificate has expired by then.
+    let refusal = world.answer(Verdict::Refused, &nro);
+    let outcome = check(&world.genesis, Verdict::Refused, nro.bytes(), refusal.as_deref(), at);
     assert!(matches!(
         outcome,
         Err(Error::Certificate {
@@ -261,27 +267,27 @@ fn certificates_must_be_valid_when_it_is_recorded_and_issued_by_an_anchor() {
     let world = world();
     let nro = world.nro(|_| {});
     let receipt = Nrr(MailReference::to(&nro));
-    let refused = |error: Error| match error {
+    let certificate_error = |error: Error| match error {
         Error::Certificate { what: EvidenceKind::Receipt, address, source } => {
             assert_eq!(address, world.recipient.address);
             source
         }
         other => panic!("{other}"),
     };
-    let source = refused(released(&nro, &world.expired.sign(receipt)).unwrap_err());
+    let source = certificate_error(check_receipt(&nro, &world.expired.sign(receipt)).unwrap_err());
     assert!(matches!(source, cert_chain::Error::Expired { place: 0, at, .. } if at == now()), "{source}");
-    let source = refused(released(&nro, &world.early.sign(receipt)).unwrap_err());
+    let source = certificate_error(check_receipt(&nro, &world.early.sign(receipt)).unwrap_err());
     assert!(matches!(source, cert_chain::Error::NotYetValid { place: 0, at, .. } if at == now()), "{source}");
-    let source = refused(released(&nro, &world.foreign.sign(receipt)).unwrap_err());
+    let source = certificate_error(check_receipt(&nro, &world.foreign.sign(receipt)).unwrap_err());
     assert!(matches!(source, cert_chain::Error::Path { .. }), "{source}");
 }
 
 #[test]
 fn an_anchor_that_expires_before_the_deadline_is_refused() {
-    // One that is over, and one that ends between now and the deadline, after which no expiry could be proved. The
-    // sender's own certificate goes on for more than a year.
-    for ends in [(2026, 4, 1), (2026, 6, 5)] {
-        let view = genesis_with_an_anchor_until(ends);
+    // The first anchor has expired. The second expires before the deadline, so no expiry could be proved. The sender's
+    // certificate stays valid for more than a year.
+    for end_date in [(2026, 4, 1), (2026, 6, 5)] {
+        let view = genesis_with_an_anchor_until(end_date);
         let nro = world().nro(|terms| terms.cluster = view.cluster());
         let error = check(&view, Verdict::Expired, nro.bytes(), None, now()).unwrap_err();
         assert!(
@@ -296,16 +302,16 @@ fn an_anchor_that_expires_before_the_deadline_is_refused() {
 
 #[test]
 fn the_senders_certificate_is_valid_when_it_is_recorded_and_at_the_deadline() {
-    // From 2026-06-04 on: recorded before, it does not count; afterwards it does.
+    // This certificate is valid from 2026-06-04, so the NRO counts only if it is recorded from then on.
     let world = world();
     let late = world.late.sign(world.nro(|_| {}).payload().clone());
-    let error = alone(&late, now()).unwrap_err();
+    let error = check_expiry(&late, now()).unwrap_err();
     assert!(
         matches!(&error, Error::Certificate { what: EvidenceKind::Nro, source: cert_chain::Error::NotYetValid { at, .. }, .. } if *at == now()),
         "{error}"
     );
     for at in [after(3 * 86_400), expires(), after(40 * 365 * 86_400)] {
-        assert!(alone(&late, at).is_ok(), "{at}");
+        assert!(check_expiry(&late, at).is_ok(), "{at}");
     }
 }
 
@@ -314,10 +320,10 @@ fn the_certificate_is_for_the_address_in_the_terms() {
     let world = world();
     let address = Address::parse("other@example.org").unwrap();
     let nro = world.nro(|terms| terms.sender.address = address.clone());
-    let error = alone(&nro, now()).unwrap_err();
+    let error = check_expiry(&nro, now()).unwrap_err();
     assert!(
-        matches!(&error, Error::Certificate { what: EvidenceKind::Nro, address: asked, source: cert_chain::Error::Address { expected, found } }
-        if *asked == address && expected == "other@example.org" && *found == [SENDER]),
+        matches!(&error, Error::Certificate { what: EvidenceKind::Nro, address: requested, source: cert_chain::Error::Address { expected, found } }
+        if *requested == address && expected == "other@example.org" && *found == [SENDER]),
         "{error}"
     );
 }
@@ -328,22 +334,22 @@ fn cmp1_without_a_key_id_takes_any_certificate_for_the_address_and_no_other() {
     let nro = world.nro(|terms| (terms.protocol, terms.recipient.key) = (Protocol::Cmp1, None));
     let answer = MailReference::to(&nro);
     for person in [&world.recipient, &world.renewed] {
-        assert!(released(&nro, &person.sign(Nrr(answer))).is_ok());
+        assert!(check_receipt(&nro, &person.sign(Nrr(answer))).is_ok());
         let refusal = person.sign(Refusal(answer));
         assert!(check(&world.genesis, Verdict::Refused, nro.bytes(), Some(refusal.bytes()), now()).is_ok());
     }
     for person in [&world.impostor, &world.sender] {
-        let error = released(&nro, &person.sign(Nrr(answer))).unwrap_err();
+        let error = check_receipt(&nro, &person.sign(Nrr(answer))).unwrap_err();
         assert!(
             matches!(&error, Error::Certificate { source: cert_chain::Error::Address { .. }, .. }),
             "{error}"
         );
     }
-    let error = released(&nro, &world.foreign.sign(Nrr(answer))).unwrap_err();
+    let error = check_receipt(&nro, &world.foreign.sign(Nrr(answer))).unwrap_err();
     assert!(matches!(&error, Error::Certificate { source: cert_chain::Error::Path { .. }, .. }), "{error}");
-    // The sender is named, as ever.
-    let by = world.recipient.sign(Withdrawal(answer));
-    let outcome = check(&world.genesis, Verdict::Withdrawn, nro.bytes(), Some(by.bytes()), now());
+    // The terms still name the sender's key.
+    let signed = world.recipient.sign(Withdrawal(answer));
+    let outcome = check(&world.genesis, Verdict::Withdrawn, nro.bytes(), Some(signed.bytes()), now());
     assert!(matches!(outcome, Err(Error::ForeignKey { what: EvidenceKind::Withdrawal, .. })));
 }
 
@@ -352,18 +358,18 @@ fn any_change_of_the_terms_makes_another_exchange() {
     let world = world();
     let plain = world.nro(|_| {}).payload().terms.exchange();
     let mut seen: Vec<ExchangeId> = vec![plain];
-    let mut other = |change: &dyn Fn(&mut fairpost_proto::delivery_terms::UncheckedTerms)| {
+    let mut assert_new_id = |change: &dyn Fn(&mut fairpost_proto::delivery_terms::UncheckedTerms)| {
         let id = world.nro(|terms| change(terms)).payload().terms.exchange();
         assert!(!seen.contains(&id));
         seen.push(id);
     };
-    other(&|terms| terms.protocol = Protocol::Cmp1);
-    other(&|terms| terms.cluster = ClusterId::new([9; 32]));
-    other(&|terms| terms.nonce[15] ^= 1);
-    other(&|terms| terms.sender.address = world.impostor.address.clone());
-    other(&|terms| terms.recipient.address = world.impostor.address.clone());
-    other(&|terms| terms.recipient.key = Some(world.renewed.key_id()));
-    other(&|terms| terms.content = Digest::of(b"other"));
-    other(&|terms| terms.created = after(1));
-    other(&|terms| terms.expires = after(86_400));
+    assert_new_id(&|terms| terms.protocol = Protocol::Cmp1);
+    assert_new_id(&|terms| terms.cluster = ClusterId::new([9; 32]));
+    assert_new_id(&|terms| terms.nonce[15] ^= 1);
+    assert_new_id(&|terms| terms.sender.address = world.impostor.address.clone());
+    assert_new_id(&|terms| terms.recipient.address = world.impostor.address.clone());
+    assert_new_id(&|terms| terms.recipient.key = Some(world.renewed.key_id()));
+    assert_new_id(&|terms| terms.content = Digest::of(b"other"));
+    assert_new_id(&|terms| terms.created = after(1));
+    assert_new_id(&|terms| terms.expires = after(86_400));
 }

@@ -34,20 +34,20 @@ use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use fairpost_proto::{armor, cert_chain, public_key_file, raft_log_reset, sealed_mail_header};
 
 use crate::vectors::{
-    self, a_node_card, a_transcript, acknowledgement, approved, call, opening, proposal, request, sealed,
-    second_view, start, statement, two_votes,
+    self, acknowledgement, approved, proposal, request, reset_announcement, reset_vote, round_justification,
+    sample_node_card, sample_transcript, second_view, signed_by, statement, two_votes, with_token,
 };
 
-/// Gives `bytes` to every parser. Tells how many took them.
+/// Runs every parser on `bytes`, and returns how many accept them.
 fn parse_all(bytes: &[u8]) -> usize {
     fn signed<P: Payload>(bytes: &[u8]) -> bool {
         Signed::<P>::parse(bytes).is_ok()
     }
     let text = String::from_utf8_lossy(bytes);
-    // What is no entry may seem to open a round, or not; an entry says what is in it.
-    let opens = log_entry::opens_rounds(bytes);
+    // `opens_rounds` must not panic on any input, and must be right for a valid entry.
+    let opens_round = log_entry::opens_rounds(bytes);
     if let Ok(entry) = Entry::parse(bytes) {
-        assert_eq!(opens, entry.commands.iter().any(|command| matches!(command, Command::Round(_))));
+        assert_eq!(opens_round, entry.commands.iter().any(|command| matches!(command, Command::Round(_))));
     }
     [
         signed::<Nro>(bytes),
@@ -92,18 +92,18 @@ fn parse_all(bytes: &[u8]) -> usize {
         armor::decode(armor::TRUST, &text).is_ok(),
     ]
     .into_iter()
-    .filter(|taken| *taken)
+    .filter(|is_accepted| *is_accepted)
     .count()
 }
 
-/// An entry with a command of each verdict, and an opening of a round or none.
-fn an_entry(opens: bool) -> Vec<u8> {
+/// An entry with a command for each verdict, and one that opens a round if `opens_round` is set.
+fn sample_entry(opens_round: bool) -> Vec<u8> {
     let world = world();
     let nro = world.nro(|_| {});
-    let demand =
+    let command =
         |verdict| ClientCommand { verdict, nro: nro.bytes().to_vec(), evidence: world.answer(verdict, &nro) };
-    let mut commands: Vec<Command> = Verdict::ALL.map(demand).map(Command::Party).to_vec();
-    commands.extend(opens.then(|| Command::Round(opening(world, &nro))));
+    let mut commands: Vec<Command> = Verdict::ALL.map(command).map(Command::Party).to_vec();
+    commands.extend(opens_round.then(|| Command::Round(round_justification(world, &nro))));
     let batch = log_entry::write_batch(&commands);
     let head = EntryHeader {
         cluster: world.cluster(),
@@ -115,54 +115,54 @@ fn an_entry(opens: bool) -> Vec<u8> {
         batch: Digest::of(&batch),
     };
     let key = &world.members[0];
-    log_entry::write(&Signed::sign(head, cert_chain::key_id(&key.verifying_key()), key), &batch)
+    log_entry::write(&signed_by(head, key), &batch)
 }
 
-fn a_grant() -> Vec<u8> {
+fn sample_grant() -> Vec<u8> {
     let (world, key) = (world(), &world().members[0]);
     let candidate = cert_chain::key_id(&world.members[1].verifying_key());
     let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate };
-    Signed::sign(grant, cert_chain::key_id(&key.verifying_key()), key).bytes().to_vec()
+    signed_by(grant, key).bytes().to_vec()
 }
 
-fn an_approval() -> Vec<u8> {
+fn sample_approval() -> Vec<u8> {
     let key = signing_key(0x41);
     let approval = Approval { proposal: proposal().digest() };
-    Signed::sign(approval, cert_chain::key_id(&key.verifying_key()), &key).bytes().to_vec()
+    signed_by(approval, &key).bytes().to_vec()
 }
 
-fn an_approved_proposal() -> Vec<u8> {
+fn sample_approved_proposal() -> Vec<u8> {
     approved(proposal(), &[0x41, 0x42]).to_bytes()
 }
 
-fn a_transfer() -> Vec<u8> {
+fn sample_transfer() -> Vec<u8> {
     let (world, key) = (world(), &world().members[0]);
     let successor = cert_chain::key_id(&world.members[1].verifying_key());
     let transfer = Transfer { cluster: world.cluster(), epoch: 0, term: 7, successor };
-    Signed::sign(transfer, cert_chain::key_id(&key.verifying_key()), key).bytes().to_vec()
+    signed_by(transfer, key).bytes().to_vec()
 }
 
-fn a_suspicion() -> Vec<u8> {
+fn sample_suspicion() -> Vec<u8> {
     let (world, key) = (world(), &world().members[0]);
     let suspect = cert_chain::key_id(&world.members[1].verifying_key());
     let suspicion = Suspicion { cluster: world.cluster(), epoch: 0, term: 7, suspect };
-    Signed::sign(suspicion, cert_chain::key_id(&key.verifying_key()), key).bytes().to_vec()
+    signed_by(suspicion, key).bytes().to_vec()
 }
 
-fn a_trust_file() -> Vec<u8> {
+fn sample_trust_file() -> Vec<u8> {
     let mut trust = world().trust.clone();
-    let (view, token) = sealed(second_view());
+    let (view, token) = with_token(second_view());
     trust.extend(view, token).unwrap();
     trust.to_bytes()
 }
 
-/// One valid piece of each format.
-fn pieces() -> &'static [Vec<u8>] {
-    static PIECES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(make_pieces);
-    &PIECES
+/// One valid encoding of each format.
+fn samples() -> &'static [Vec<u8>] {
+    static SAMPLES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(build_samples);
+    &SAMPLES
 }
 
-fn make_pieces() -> Vec<Vec<u8>> {
+fn build_samples() -> Vec<Vec<u8>> {
     let world = world();
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
@@ -175,26 +175,26 @@ fn make_pieces() -> Vec<Vec<u8>> {
         world.certificate(world.leaf(Verdict::Released), &[0, 1, 2]).to_bytes(),
         world.genesis.bytes().to_vec(),
         second_view().bytes().to_vec(),
-        a_trust_file(),
-        an_entry(true),
-        an_entry(false),
+        sample_trust_file(),
+        sample_entry(true),
+        sample_entry(false),
         statement(world, 0, |_| {}).bytes().to_vec(),
         acknowledgement(world, 0).bytes().to_vec(),
         sealed_mail_header::write_header(&nro),
         world.proof(&world.cmp2, Verdict::Released).to_bytes(),
         two_votes(Verdict::Withdrawn),
-        a_grant(),
-        a_node_card(),
-        an_approval(),
-        an_approved_proposal(),
-        a_transcript().to_bytes(),
+        sample_grant(),
+        sample_node_card(),
+        sample_approval(),
+        sample_approved_proposal(),
+        sample_transcript().to_bytes(),
         vectors::approved_change(vectors::change(), &[0x41, 0x42]).to_bytes(),
         vectors::new_shares().to_bytes(),
         vectors::resharing_transcript().to_bytes(),
-        a_suspicion(),
-        a_transfer(),
-        call(1, 0).bytes().to_vec(),
-        start(1, &[0, 1, 2]).bytes().to_vec(),
+        sample_suspicion(),
+        sample_transfer(),
+        reset_vote(1, 0).bytes().to_vec(),
+        reset_announcement(1, &[0, 1, 2]).bytes().to_vec(),
         vectors::epoch_start(0, now()).bytes().to_vec(),
     ]
 }
@@ -205,15 +205,15 @@ fn flipped(bytes: &[u8], bit: usize) -> Vec<u8> {
     bytes
 }
 
-/// Every `step`-th bit, so that over a few steps each place of a byte comes.
+/// Every `step`-th bit index. An odd step reaches every position within a byte.
 fn bits(bytes: &[u8], step: usize) -> impl Iterator<Item = usize> {
     (0..bytes.len() * 8).step_by(step)
 }
 
 #[test]
 fn each_object_is_accepted_by_exactly_one_parser() {
-    for (place, piece) in pieces().iter().enumerate() {
-        assert_eq!(parse_all(piece), 1, "piece {place}");
+    for (index, sample) in samples().iter().enumerate() {
+        assert_eq!(parse_all(sample), 1, "sample {index}");
     }
 }
 
@@ -221,7 +221,7 @@ fn each_object_is_accepted_by_exactly_one_parser() {
 fn evidence_with_a_flipped_bit_is_refused() {
     let world = world();
     let nro = world.nro(|_| {});
-    // The view remembers what holds: a flipped bit must be found all the same.
+    // The view caches valid signatures, which must not hide a flipped bit.
     evidence::check_nro(&world.genesis, nro.bytes(), now()).unwrap();
     for bit in bits(nro.bytes(), 1) {
         let bytes = flipped(nro.bytes(), bit);
@@ -240,7 +240,7 @@ fn evidence_with_a_flipped_bit_is_refused() {
 
 #[test]
 fn a_trust_file_with_a_flipped_bit_is_refused() {
-    let (world, trust) = (world(), a_trust_file());
+    let (world, trust) = (world(), sample_trust_file());
     for bit in bits(&trust, 11) {
         if let Ok(trust) = Trust::parse(&flipped(&trust, bit)) {
             panic!("bit {bit}: cluster {}, which was {}", trust.cluster(), world.cluster());
@@ -254,7 +254,7 @@ fn a_proof_with_a_flipped_bit_is_refused() {
     for verdict in [Verdict::Released, Verdict::Expired] {
         let proof = Proof { disclosure: None, ..world.proof(&world.cmp2, verdict) }.to_bytes();
         for bit in bits(&proof, 43) {
-            // The claim is nobody's statement, and in the unprotected header an inclusion proof is checked, not signed.
+            // The claim and the votes' inclusion proofs are not signed, but a flip in them must be detected too.
             let outcome = Proof::parse(&flipped(&proof, bit)).map(|proof| verify(&proof, &world.trust));
             assert!(!matches!(outcome, Ok(Ok(_))), "bit {bit} of the proof for {verdict}");
         }
@@ -263,12 +263,12 @@ fn a_proof_with_a_flipped_bit_is_refused() {
 
 #[test]
 fn no_honest_member_can_be_convicted() {
-    // Whatever is changed in what convicts the guilty, nobody else is convicted, and not of anything else.
-    let (world, act) = (world(), two_votes(Verdict::Withdrawn));
-    let convicted = misconduct::verify(&Misconduct::parse(&act).unwrap(), &world.trust).unwrap();
-    for bit in bits(&act, 37) {
-        let outcome = Misconduct::parse(&flipped(&act, bit));
-        if let Ok(Ok(other)) = outcome.map(|act| misconduct::verify(&act, &world.trust)) {
+    // No flipped bit in a proof of misconduct changes the culprit or the offence.
+    let (world, proof) = (world(), two_votes(Verdict::Withdrawn));
+    let convicted = misconduct::verify(&Misconduct::parse(&proof).unwrap(), &world.trust).unwrap();
+    for bit in bits(&proof, 37) {
+        let outcome = Misconduct::parse(&flipped(&proof, bit));
+        if let Ok(Ok(other)) = outcome.map(|proof| misconduct::verify(&proof, &world.trust)) {
             assert_eq!(other, convicted, "bit {bit}");
         }
     }
@@ -276,25 +276,26 @@ fn no_honest_member_can_be_convicted() {
 
 #[test]
 fn an_entry_with_a_flipped_bit_is_refused() {
-    let (world, entry) = (world(), an_entry(true));
+    let (world, entry) = (world(), sample_entry(true));
     let leader = world.members[0].verifying_key();
-    let taken = |bytes: &[u8]| Entry::parse(bytes).is_ok_and(|entry| entry.head.verify(&leader).is_ok());
-    assert!(taken(&entry));
+    let is_accepted =
+        |bytes: &[u8]| Entry::parse(bytes).is_ok_and(|entry| entry.head.verify(&leader).is_ok());
+    assert!(is_accepted(&entry));
     for bit in bits(&entry, 3) {
         // The key id in the head is signed as well, so it can't be changed either.
-        assert!(!taken(&flipped(&entry, bit)), "bit {bit}");
+        assert!(!is_accepted(&flipped(&entry, bit)), "bit {bit}");
     }
 }
 
 #[test]
 fn no_flipped_bit_makes_another_cluster() {
-    // Of a card, an approved proposal or change, new shares, or a transcript: all that is in them is signed.
-    let card = a_node_card();
+    // Every byte of a node card, an approved proposal or change, new shares and a transcript is authenticated.
+    let card = sample_node_card();
     server_identity_file::check(&card).unwrap();
     for bit in bits(&card, 1) {
         assert!(server_identity_file::check(&flipped(&card, bit)).is_err(), "bit {bit} of the card");
     }
-    let approved = an_approved_proposal();
+    let approved = sample_approved_proposal();
     let agreed =
         |bytes: &[u8]| ApprovedProposal::parse(bytes).is_ok_and(|approved| approved.agreed().is_ok());
     assert!(agreed(&approved));
@@ -310,13 +311,13 @@ fn no_flipped_bit_makes_another_cluster() {
         assert!(!agreed(&flipped(&approved, bit)), "bit {bit} of the approved change");
     }
     let shares = vectors::new_shares().to_bytes();
-    let holds =
+    let is_valid =
         |bytes: &[u8]| NewShares::parse(bytes).is_ok_and(|shares| shares.check(&change, trust).is_ok());
-    assert!(holds(&shares));
+    assert!(is_valid(&shares));
     for bit in bits(&shares, 7) {
-        assert!(!holds(&flipped(&shares, bit)), "bit {bit} of the new shares");
+        assert!(!is_valid(&flipped(&shares, bit)), "bit {bit} of the new shares");
     }
-    let transcript = a_transcript().to_bytes();
+    let transcript = sample_transcript().to_bytes();
     let finished = |bytes: &[u8]| Transcript::parse(bytes).is_ok_and(|transcript| transcript.check().is_ok());
     assert!(finished(&transcript));
     for bit in bits(&transcript, 37) {
@@ -327,16 +328,18 @@ fn no_flipped_bit_makes_another_cluster() {
 #[test]
 fn an_object_that_is_too_large_is_not_read() {
     let (most, found) = (cose::MAX_BYTES, cose::MAX_BYTES + 1);
-    let large = |size: usize| Signed::<Nro>::parse(&vec![0xd2; size]).unwrap_err();
+    let nro_error = |size: usize| Signed::<Nro>::parse(&vec![0xd2; size]).unwrap_err();
     assert!(
-        matches!(large(found), cose::Error::TooLarge { most: at_most, found: size } if (at_most, size) == (most, found))
+        matches!(nro_error(found), cose::Error::TooLarge { most: at_most, found: size } if (at_most, size) == (most, found))
     );
-    // A statement has a whole certificate in it.
-    let bound = <RoundChangeStatement as Payload>::MAX_BYTES;
-    let stated = |size: usize| Signed::<RoundChangeStatement>::parse(&vec![0xd2; size]).unwrap_err();
-    assert!(matches!(stated(bound + 1), cose::Error::TooLarge { most, .. } if most == bound));
-    assert!(matches!(stated(bound), cose::Error::Cbor(_)));
-    assert!(matches!(large(most), cose::Error::Cbor(_)));
+    // A statement has its own limit, because it contains a quorum certificate.
+    let statement_limit = <RoundChangeStatement as Payload>::MAX_BYTES;
+    let statement_error = |size: usize| Signed::<RoundChangeStatement>::parse(&vec![0xd2; size]).unwrap_err();
+    assert!(
+        matches!(statement_error(statement_limit + 1), cose::Error::TooLarge { most, .. } if most == statement_limit)
+    );
+    assert!(matches!(statement_error(statement_limit), cose::Error::Cbor(_)));
+    assert!(matches!(nro_error(most), cose::Error::Cbor(_)));
     let found = log_entry::MAX_BYTES + 1;
     assert!(
         matches!(Entry::parse(&vec![0; found]), Err(log_entry::Error::TooLarge { found: size }) if size == found)

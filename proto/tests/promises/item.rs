@@ -66,7 +66,7 @@ impl Item {
     pub(crate) fn decode(bytes: &[u8]) -> Self {
         let mut rest = bytes;
         let item = Self::read(&mut rest);
-        assert!(rest.is_empty(), "{} bytes behind the item", rest.len());
+        assert!(rest.is_empty(), "{} bytes after the item", rest.len());
         item
     }
 

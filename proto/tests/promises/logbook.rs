@@ -3,7 +3,6 @@
 use std::io::Cursor;
 
 use fairpost_fixtures::vectors::{after, expires, now, world};
-use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::{
@@ -18,8 +17,10 @@ use fairpost_proto::voting_round::QuorumCertificateAck;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 
+use crate::vectors::signed_by;
+
 /// A leaf to record, with its NRO and evidence.
-pub(crate) struct Line {
+pub(crate) struct LeafSpec {
     pub(crate) leaf: Leaf,
     pub(crate) nro: Vec<u8>,
     pub(crate) evidence: Option<Vec<u8>>,
@@ -33,7 +34,7 @@ pub(crate) fn nro(number: u8) -> Signed<Nro> {
 }
 
 /// Returns a leaf of exchange `number` for which all members vote.
-pub(crate) fn line(number: u8, verdict: Verdict, time: Timestamp) -> Line {
+pub(crate) fn leaf_spec(number: u8, verdict: Verdict, time: Timestamp) -> LeafSpec {
     let nro = nro(number);
     let evidence = world().answer(verdict, &nro);
     let leaf = Leaf {
@@ -44,22 +45,22 @@ pub(crate) fn line(number: u8, verdict: Verdict, time: Timestamp) -> Line {
         nro: nro.digest(),
         evidence: evidence.as_deref().map(Digest::of),
     };
-    Line { leaf, nro: nro.bytes().to_vec(), evidence, voters: vec![0, 1, 2, 3] }
+    LeafSpec { leaf, nro: nro.bytes().to_vec(), evidence, voters: vec![0, 1, 2, 3] }
 }
 
 /// Returns the earliest time at which an exchange may expire: its deadline plus the grace period.
-pub(crate) fn due() -> Timestamp {
+pub(crate) fn earliest_expiry() -> Timestamp {
     expires().plus(world().genesis.parameters().grace)
 }
 
 /// A builder that produces an evidence log's records entry by entry.
-pub(crate) struct Logbook {
+pub(crate) struct LogBuilder {
     pub(crate) records: Vec<Record>,
     log: MerkleFrontier,
     sequence: u64,
 }
 
-impl Logbook {
+impl LogBuilder {
     /// Creates a log with a header and no entries.
     pub(crate) fn new() -> Self {
         let genesis = &world().genesis;
@@ -77,10 +78,10 @@ impl Logbook {
     }
 
     /// Adds an entry with these leaves.
-    pub(crate) fn entry(&mut self, time: Timestamp, lines: Vec<Line>) {
+    pub(crate) fn add_entry(&mut self, time: Timestamp, specs: Vec<LeafSpec>) {
         let world = world();
         self.sequence += 1;
-        let hashes: Vec<Digest> = lines.iter().map(|line| line.leaf.hash()).collect();
+        let hashes: Vec<Digest> = specs.iter().map(|spec| spec.leaf.hash()).collect();
         let first = self.log.size();
         for hash in &hashes {
             self.log.push(*hash);
@@ -88,31 +89,31 @@ impl Logbook {
         let (log_size, log_root) = (self.log.size(), self.log.root());
         let mut votes: Vec<VoteRecord> = (0..4)
             .map(|member| {
-                let mut leaves = vec![0; lines.len().div_ceil(8)];
-                let chosen = (0..lines.len()).filter(|place| lines[*place].voters.contains(&member));
+                let mut leaves = vec![0; specs.len().div_ceil(8)];
+                let chosen = (0..specs.len()).filter(|index| specs[*index].voters.contains(&member));
                 let chosen: Vec<usize> = chosen.collect();
-                chosen.iter().for_each(|place| leaves[place / 8] |= 1 << (place % 8));
-                let ballot: Vec<Digest> = chosen.iter().map(|place| hashes[*place]).collect();
+                chosen.iter().for_each(|index| leaves[index / 8] |= 1 << (index % 8));
+                let ballot: Vec<Digest> = chosen.iter().map(|index| hashes[*index]).collect();
                 let (cluster, ballot) = (world.cluster(), merkle::root(&ballot));
                 let sequence = self.sequence;
                 let vote = Vote { cluster, epoch: 0, sequence, log_size, log_root, ballot, number: sequence };
                 let key = &world.members[member];
-                VoteRecord { vote: Signed::sign(vote, key_id(&key.verifying_key()), key), leaves }
+                VoteRecord { vote: signed_by(vote, key), leaves }
             })
             .collect();
         votes.sort_by_key(|ballot| *ballot.vote.signer());
-        let leaves = lines.iter().map(|line| line.leaf).collect();
+        let leaves = specs.iter().map(|spec| spec.leaf).collect();
         let sequence = self.sequence;
         self.records.push(Record::Entry(Entry { sequence, time, log_size, log_root, leaves, votes }));
-        for (line, index) in lines.into_iter().zip(first..) {
-            let token = world.token(line.leaf.verdict, line.leaf.exchange);
-            let later = line.leaf.round > VotingRound::FIRST;
+        for (spec, index) in specs.into_iter().zip(first..) {
+            let token = world.token(spec.leaf.verdict, spec.leaf.exchange);
+            let later = spec.leaf.round > VotingRound::FIRST;
             let acknowledgements =
-                if later { (0..3).map(|it| acknowledge(it, &line.leaf)).collect() } else { vec![] };
+                if later { (0..3).map(|member| acknowledge(member, &spec.leaf)).collect() } else { vec![] };
             self.records.push(Record::Kept(VerdictEvidence {
                 index,
-                nro: Some(line.nro),
-                evidence: line.evidence,
+                nro: Some(spec.nro),
+                evidence: spec.evidence,
                 dropped: None,
                 token: Some(token),
                 acknowledgements,
@@ -127,21 +128,22 @@ pub(crate) fn acknowledge(member: usize, leaf: &Leaf) -> Signed<QuorumCertificat
     let Leaf { exchange, round, .. } = *leaf;
     let (cluster, leaf) = (world().cluster(), leaf.hash());
     let key = &world().members[member];
-    let said = QuorumCertificateAck { cluster, epoch: 0, exchange, round, leaf, number: 9 };
-    Signed::sign(said, key_id(&key.verifying_key()), key)
+    let ack = QuorumCertificateAck { cluster, epoch: 0, exchange, round, leaf, number: 9 };
+    signed_by(ack, key)
 }
 
 /// Returns a log with all four verdicts, an entry that decided nothing, and an exchange that took two rounds.
-pub(crate) fn logbook() -> Logbook {
-    let mut book = Logbook::new();
-    let split = Line { voters: vec![0, 1], ..line(4, Verdict::Refused, now()) };
-    let first = [line(1, Verdict::Released, now()), line(2, Verdict::Withdrawn, now())];
-    book.entry(now(), first.into_iter().chain([line(3, Verdict::Refused, now()), split]).collect());
-    book.entry(after(7200), vec![]);
-    let mut second = line(4, Verdict::Refused, after(4000));
+pub(crate) fn sample_log() -> LogBuilder {
+    let mut builder = LogBuilder::new();
+    let split = LeafSpec { voters: vec![0, 1], ..leaf_spec(4, Verdict::Refused, now()) };
+    let first = [leaf_spec(1, Verdict::Released, now()), leaf_spec(2, Verdict::Withdrawn, now())];
+    builder
+        .add_entry(now(), first.into_iter().chain([leaf_spec(3, Verdict::Refused, now()), split]).collect());
+    builder.add_entry(after(7200), vec![]);
+    let mut second = leaf_spec(4, Verdict::Refused, after(4000));
     second.leaf.round = VotingRound::new(2).unwrap();
-    book.entry(due(), vec![line(5, Verdict::Expired, due()), second]);
-    book
+    builder.add_entry(earliest_expiry(), vec![leaf_spec(5, Verdict::Expired, earliest_expiry()), second]);
+    builder
 }
 
 /// Serializes `records` to a file with the correct trailer.
@@ -154,7 +156,7 @@ pub(crate) fn file(records: &[Record]) -> Result<Vec<u8>, String> {
 }
 
 /// Like [`file()`], with `change` applied to the trailer.
-pub(crate) fn file_ending(records: &[Record], change: impl FnOnce(&mut FileTrailer)) -> Vec<u8> {
+pub(crate) fn file_with_trailer(records: &[Record], change: impl FnOnce(&mut FileTrailer)) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new());
     for record in records {
         writer.put(&record.to_bytes()).unwrap();
@@ -167,14 +169,14 @@ pub(crate) fn file_ending(records: &[Record], change: impl FnOnce(&mut FileTrail
     bytes
 }
 
-/// Verifies a file at a time when the retention period of all signed messages in a [`logbook`] has passed. Returns the
+/// Verifies a file at a time when the retention period of all signed messages in [`sample_log`] has passed. Returns the
 /// reader's error if the file can't be read.
-pub(crate) fn verified(bytes: &[u8]) -> Result<VerificationResult, String> {
-    verified_at(bytes, due().plus(world().genesis.parameters().retention))
+pub(crate) fn verify_log(bytes: &[u8]) -> Result<VerificationResult, String> {
+    verify_log_at(bytes, earliest_expiry().plus(world().genesis.parameters().retention))
 }
 
-/// Like [`verified`], at the time `now`.
-pub(crate) fn verified_at(bytes: &[u8], now: Timestamp) -> Result<VerificationResult, String> {
+/// Like [`verify_log`], at the time `now`.
+pub(crate) fn verify_log_at(bytes: &[u8], now: Timestamp) -> Result<VerificationResult, String> {
     let trust = &world().trust;
     let mut reader = Reader::new(Cursor::new(bytes));
     let header = reader.header().map_err(|error| error.to_string())?;
@@ -190,8 +192,8 @@ pub(crate) fn verified_at(bytes: &[u8], now: Timestamp) -> Result<VerificationRe
 }
 
 /// Verifies a file. Fails with the first finding and the name of its check, or with the reader's error.
-pub(crate) fn found(bytes: &[u8]) -> Result<(), String> {
-    let verified = verified(bytes)?;
+pub(crate) fn check_log(bytes: &[u8]) -> Result<(), String> {
+    let verified = verify_log(bytes)?;
     match verified.findings.first.first() {
         None => Ok(()),
         Some(finding) => Err(format!("{}: {}", finding.check.word(), finding.problem)),

@@ -7,8 +7,13 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Timestamp, Verdict};
 use fairpost_proto::request::{Error, Method, Request, body_digest, check, is_certified};
 
-/// A request for `method` about this NRO, by this person, as it should be but for `change`.
-fn ask(method: Method, nro: &Signed<Nro>, by: &Person, change: impl FnOnce(&mut Request)) -> Signed<Request> {
+/// A valid request by `signer`, with `change` applied.
+fn sign_request(
+    method: Method,
+    nro: &Signed<Nro>,
+    signer: &Person,
+    change: impl FnOnce(&mut Request),
+) -> Signed<Request> {
     let mut request = Request {
         cluster: world().cluster(),
         method,
@@ -18,17 +23,17 @@ fn ask(method: Method, nro: &Signed<Nro>, by: &Person, change: impl FnOnce(&mut 
         nonce: [1; 16],
     };
     change(&mut request);
-    by.sign(request)
+    signer.sign(request)
 }
 
-fn taken(method: Method, nro: &Signed<Nro>, by: &Person, server: Timestamp) -> Result<(), Error> {
-    let request = ask(method, nro, by, |_| {});
+fn authorize(method: Method, nro: &Signed<Nro>, signer: &Person, server: Timestamp) -> Result<(), Error> {
+    let request = sign_request(method, nro, signer, |_| {});
     check(&world().genesis, method, request.bytes(), nro, None, server).map(|_| ())
 }
 
-fn with(change: impl FnOnce(&mut Request)) -> Error {
+fn status_error(change: impl FnOnce(&mut Request)) -> Error {
     let (world, nro) = (world(), world().nro(|_| {}));
-    let request = ask(Method::Status, &nro, &world.sender, change);
+    let request = sign_request(Method::Status, &nro, &world.sender, change);
     check(&world.genesis, Method::Status, request.bytes(), &nro, None, now()).unwrap_err()
 }
 
@@ -41,18 +46,18 @@ fn each_method_is_for_its_party() {
             Method::Withdraw => (true, false, "sender"),
             Method::Status | Method::Proof => (true, true, "sender or recipient"),
         };
-        for (person, may) in [
+        for (person, is_allowed) in [
             (&world.sender, sender),
             (&world.recipient, recipient),
             (&world.impostor, false),
             // The terms name a key, so a valid certificate for the address is not enough.
             (&world.renewed, false),
         ] {
-            match taken(method, &nro, person, now()) {
-                Ok(()) => assert!(may, "{method} by {}", person.address),
-                Err(Error::Stranger { method: asked, party: who, found }) => {
-                    assert!(!may, "{method} by {}", person.address);
-                    assert_eq!((asked, who, found), (method, party, person.key_id()));
+            match authorize(method, &nro, person, now()) {
+                Ok(()) => assert!(is_allowed, "{method} by {}", person.address),
+                Err(Error::Stranger { method: called, party: expected_party, found }) => {
+                    assert!(!is_allowed, "{method} by {}", person.address);
+                    assert_eq!((called, expected_party, found), (method, party, person.key_id()));
                 }
                 Err(other) => panic!("{other}"),
             }
@@ -63,18 +68,18 @@ fn each_method_is_for_its_party() {
 #[test]
 fn a_request_is_for_one_cluster_one_exchange_and_one_body() {
     let other = ClusterId::new([9; 32]);
-    let error = with(|request| request.cluster = other);
+    let error = status_error(|request| request.cluster = other);
     assert!(
         matches!(error, Error::Cluster { expected, found } if (expected, found) == (world().cluster(), other)),
         "{error}"
     );
     let (nro, id) = (world().nro(|_| {}), world().cmp1.id());
-    let error = with(|request| request.exchange = id);
+    let error = status_error(|request| request.exchange = id);
     assert!(
         matches!(error, Error::Exchange { expected, found } if (expected, found) == (nro.payload().terms.exchange(), id)),
         "{error}"
     );
-    let error = with(|request| request.body = Digest::of(b"other"));
+    let error = status_error(|request| request.body = Digest::of(b"other"));
     assert!(
         matches!(error, Error::Body { expected, found } if (expected, found) == (Digest::of(b"other"), body_digest(nro.bytes(), None))),
         "{error}"
@@ -86,7 +91,7 @@ fn a_request_counts_for_the_call_that_carries_it_only() {
     let (world, nro) = (world(), world().nro(|_| {}));
     for signed in Method::ALL {
         for called in Method::ALL.into_iter().filter(|called| *called != signed) {
-            let request = ask(signed, &nro, &world.recipient, |_| {});
+            let request = sign_request(signed, &nro, &world.recipient, |_| {});
             let error = check(&world.genesis, called, request.bytes(), &nro, None, now()).unwrap_err();
             assert!(
                 matches!(error, Error::Method { expected, found } if (expected, found) == (called, signed)),
@@ -100,24 +105,24 @@ fn a_request_counts_for_the_call_that_carries_it_only() {
 fn a_requests_evidence_cannot_be_changed_added_or_removed() {
     let (world, nro) = (world(), world().nro(|_| {}));
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
-    let request = ask(Method::Redeem, &nro, &world.recipient, |request| {
+    let request = sign_request(Method::Redeem, &nro, &world.recipient, |request| {
         request.body = body_digest(nro.bytes(), Some(&receipt));
     });
-    let taken = |nro: &Signed<Nro>, evidence: Option<&[u8]>| {
+    let authorize = |nro: &Signed<Nro>, evidence: Option<&[u8]>| {
         check(&world.genesis, Method::Redeem, request.bytes(), nro, evidence, now())
     };
-    assert!(taken(&nro, Some(&receipt)).is_ok());
+    assert!(authorize(&nro, Some(&receipt)).is_ok());
     let refusal = world.answer(Verdict::Refused, &nro).unwrap();
     let other = Nro { sealed: Digest::of(b"other"), ..nro.payload().clone() };
     for outcome in [
-        taken(&nro, None),
-        taken(&nro, Some(&[])),
-        taken(&nro, Some(&refusal)),
-        taken(&world.sender.sign(other), Some(&receipt)),
+        authorize(&nro, None),
+        authorize(&nro, Some(&[])),
+        authorize(&nro, Some(&refusal)),
+        authorize(&world.sender.sign(other), Some(&receipt)),
     ] {
         assert!(matches!(outcome, Err(Error::Body { .. })), "{outcome:?}");
     }
-    // An empty evidence is another body than none.
+    // Empty evidence has another digest than no evidence.
     assert_ne!(body_digest(nro.bytes(), None), body_digest(nro.bytes(), Some(&[])));
 }
 
@@ -127,10 +132,10 @@ fn a_requests_time_may_be_off_by_at_most_five_minutes() {
     let server =
         |offset: i64| Timestamp::from_millis(now().millis().checked_add_signed(offset).unwrap()).unwrap();
     for offset in [-300_000, -1, 0, 1, 300_000] {
-        assert!(taken(Method::Status, &nro, &world.sender, server(offset)).is_ok(), "{offset}");
+        assert!(authorize(Method::Status, &nro, &world.sender, server(offset)).is_ok(), "{offset}");
     }
     for offset in [-300_001, 300_001] {
-        let error = taken(Method::Status, &nro, &world.sender, server(offset)).unwrap_err();
+        let error = authorize(Method::Status, &nro, &world.sender, server(offset)).unwrap_err();
         assert!(
             matches!(error, Error::Time { signed, server: clock } if (signed, clock) == (now(), server(offset))),
             "{error}"
@@ -141,7 +146,7 @@ fn a_requests_time_may_be_off_by_at_most_five_minutes() {
 #[test]
 fn a_forged_request_is_found() {
     let (world, nro) = (world(), world().nro(|_| {}));
-    let good = ask(Method::Status, &nro, &world.sender, |_| {});
+    let good = sign_request(Method::Status, &nro, &world.sender, |_| {});
     let forged = Signed::sign(good.payload().clone(), world.sender.chain.clone(), &world.impostor.key);
     let error = check(&world.genesis, Method::Status, forged.bytes(), &nro, None, now()).unwrap_err();
     assert!(
@@ -158,7 +163,7 @@ fn the_key_in_the_terms_may_ask_whatever_became_of_its_certificate() {
     for person in [&world.expired, &world.early, &world.foreign] {
         assert_eq!(person.key_id(), world.recipient.key_id());
         for method in [Method::Redeem, Method::Refuse, Method::Status, Method::Proof] {
-            assert!(taken(method, &nro, person, now()).is_ok(), "{method}");
+            assert!(authorize(method, &nro, person, now()).is_ok(), "{method}");
         }
     }
 }
@@ -167,10 +172,10 @@ fn the_key_in_the_terms_may_ask_whatever_became_of_its_certificate() {
 fn a_key_that_only_the_sender_vouches_for_is_not_certified() {
     let (world, nro) = (world(), world().nro(|_| {}));
     let certified = |person, server| {
-        let request = ask(Method::Status, &nro, person, |_| {});
+        let request = sign_request(Method::Status, &nro, person, |_| {});
         is_certified(&world.genesis, &request, &nro, server)
     };
-    // When both certificates have ended, it is still known whose keys they are.
+    // A key stays certified after its certificate has expired.
     for server in [now(), after(3 * 365 * 86_400)] {
         assert!(certified(&world.sender, server) && certified(&world.recipient, server));
         assert!(!certified(&world.foreign, server));
@@ -183,24 +188,24 @@ fn where_the_terms_name_no_key_a_valid_certificate_for_the_address_may_ask() {
     let world = world();
     let nro = world.nro(|terms| (terms.protocol, terms.recipient.key) = (Protocol::Cmp1, None));
     for method in [Method::Redeem, Method::Refuse, Method::Status, Method::Proof] {
-        assert!(taken(method, &nro, &world.recipient, now()).is_ok());
-        assert!(taken(method, &nro, &world.renewed, now()).is_ok());
-        let refused = |person| match taken(method, &nro, person, now()) {
+        assert!(authorize(method, &nro, &world.recipient, now()).is_ok());
+        assert!(authorize(method, &nro, &world.renewed, now()).is_ok());
+        let certificate_error = |person| match authorize(method, &nro, person, now()) {
             Err(Error::Certificate(source)) => source,
             other => panic!("{method}: {other:?}"),
         };
-        assert!(matches!(refused(&world.impostor), cert_chain::Error::Address { .. }));
-        assert!(matches!(refused(&world.foreign), cert_chain::Error::Path { .. }));
-        assert!(matches!(refused(&world.expired), cert_chain::Error::Expired { .. }));
-        assert!(matches!(refused(&world.early), cert_chain::Error::NotYetValid { .. }));
+        assert!(matches!(certificate_error(&world.impostor), cert_chain::Error::Address { .. }));
+        assert!(matches!(certificate_error(&world.foreign), cert_chain::Error::Path { .. }));
+        assert!(matches!(certificate_error(&world.expired), cert_chain::Error::Expired { .. }));
+        assert!(matches!(certificate_error(&world.early), cert_chain::Error::NotYetValid { .. }));
     }
-    // To withdraw is the sender's, by its key, as ever.
-    assert!(taken(Method::Withdraw, &nro, &world.sender, now()).is_ok());
-    let error = taken(Method::Withdraw, &nro, &world.recipient, now()).unwrap_err();
+    // Only the sender's key may withdraw, even here.
+    assert!(authorize(Method::Withdraw, &nro, &world.sender, now()).is_ok());
+    let error = authorize(Method::Withdraw, &nro, &world.recipient, now()).unwrap_err();
     assert!(matches!(error, Error::Stranger { party: "sender", .. }), "{error}");
-    // It is the server's clock that the certificate must be valid by.
+    // The certificate must be valid at the server's time.
     let later = after(3 * 365 * 86_400);
-    let request = ask(Method::Status, &nro, &world.recipient, |request| request.time = later);
+    let request = sign_request(Method::Status, &nro, &world.recipient, |request| request.time = later);
     let error = check(&world.genesis, Method::Status, request.bytes(), &nro, None, later).unwrap_err();
     assert!(
         matches!(error, Error::Certificate(cert_chain::Error::Expired { at, .. }) if at == later),

@@ -6,11 +6,11 @@ use fairpost_proto::ids::{Digest, Span};
 use fairpost_proto::threshold_signing::{self, Message};
 use fairpost_proto::trust::{Error, Trust};
 
-use crate::vectors::{foreign_trust, sealed, second_view, successor, trust_file};
+use crate::vectors::{foreign_trust, second_view, successor, trust_file, with_token};
 
-fn extended(view: View) -> Result<(), Error> {
+fn extend_genesis(view: View) -> Result<(), Error> {
     let mut trust = world().trust.clone();
-    let (view, token) = sealed(view);
+    let (view, token) = with_token(view);
     trust.extend(view, token)
 }
 
@@ -20,7 +20,7 @@ fn views_follow_one_another() {
     let second = second_view();
     let third = successor(&second, |_| {});
     for view in [&second, &third] {
-        let (view, token) = sealed(view.clone());
+        let (view, token) = with_token(view.clone());
         trust.extend(view, token).unwrap();
     }
     assert_eq!((trust.cluster(), trust.public_key()), (world.cluster(), world.genesis.public_key()));
@@ -29,16 +29,16 @@ fn views_follow_one_another() {
         assert_eq!(trust.view_of(epoch as u32).unwrap().bytes(), view.bytes());
     }
     assert!(trust.view_of(3).is_none());
-    let again = Trust::parse(&trust.to_bytes()).unwrap();
-    assert_eq!(again.to_bytes(), trust.to_bytes());
-    assert_eq!(again.view().bytes(), third.bytes());
+    let parsed = Trust::parse(&trust.to_bytes()).unwrap();
+    assert_eq!(parsed.to_bytes(), trust.to_bytes());
+    assert_eq!(parsed.view().bytes(), third.bytes());
 }
 
 #[test]
 fn only_the_same_branch_continues_a_trust() {
     let followed_by = |trust: &Trust, skew| {
         let view = successor(trust.view(), |draft| draft.parameters.skew = Span::from_seconds(skew));
-        let ((view, token), mut next) = (sealed(view), trust.clone());
+        let ((view, token), mut next) = (with_token(view), trust.clone());
         next.extend(view, token).unwrap();
         next
     };
@@ -57,7 +57,7 @@ fn known_views_change_no_result() {
     let fork = successor(&world().genesis, |draft| draft.parameters.skew = Span::from_seconds(7));
     let trust_of = |views: &[&View]| {
         let mut trust = genesis.clone();
-        for (view, token) in views.iter().map(|view| sealed((*view).clone())) {
+        for (view, token) in views.iter().map(|view| with_token((*view).clone())) {
             trust.extend(view, token).unwrap();
         }
         trust
@@ -70,7 +70,7 @@ fn known_views_change_no_result() {
         bytes.splice(at..at + old.len(), new.iter().copied());
         bytes
     };
-    let token = |view: &View| sealed(view.clone()).1.to_bytes();
+    let token = |view: &View| with_token(view.clone()).1.to_bytes();
     let valid = [genesis, &longest, &forked, &foreign_trust(world())].map(Trust::to_bytes);
     let spliced =
         trust_file(&[&fork, &third].map(|view| (view.bytes().to_vec(), token(view).to_vec()))).encode();
@@ -87,13 +87,16 @@ fn known_views_change_no_result() {
     assert_eq!(updated.to_bytes(), longest.to_bytes());
     let foreign = Trust::parse_update(&longest.to_bytes(), &foreign_trust(world())).unwrap();
     assert_eq!(foreign.view().epoch(), 0, "the views of another cluster are not read");
-    let shown = |parsed: Result<Trust, Error>| parsed.map(|it| it.to_bytes()).map_err(|it| it.to_string());
+    let flatten = |parsed: Result<Trust, Error>| parsed.map(|it| it.to_bytes()).map_err(|it| it.to_string());
     for known in [genesis, &trust_of(&[&second]), &longest, &forked] {
         for bytes in &valid {
-            assert_eq!(shown(Trust::parse_after(bytes, known)).as_ref(), Ok(bytes));
+            assert_eq!(flatten(Trust::parse_after(bytes, known)).as_ref(), Ok(bytes));
         }
         for bytes in &invalid {
-            assert_eq!(shown(Trust::parse_after(bytes, known)), Err(shown(Trust::parse(bytes)).unwrap_err()));
+            assert_eq!(
+                flatten(Trust::parse_after(bytes, known)),
+                Err(flatten(Trust::parse(bytes)).unwrap_err())
+            );
         }
     }
 }
@@ -102,7 +105,7 @@ fn known_views_change_no_result() {
 fn a_token_verifies_for_its_own_view_only() {
     let world = world();
     let second = second_view();
-    let wrong = |error: Error, epoch| {
+    let assert_wrong_token = |error: Error, epoch| {
         assert!(
             matches!(error, Error::Token { epoch: found, source: threshold_signing::Error::WrongToken { .. } } if found == epoch),
             "{error}"
@@ -120,26 +123,26 @@ fn a_token_verifies_for_its_own_view_only() {
     .into_iter()
     .chain([token_of(&foreign, &second.message())])
     {
-        wrong(world.trust.clone().extend(second.clone(), token).unwrap_err(), 1);
+        assert_wrong_token(world.trust.clone().extend(second.clone(), token).unwrap_err(), 1);
     }
     for token in [token_of(&foreign, &world.genesis.message()), token_of(&world.shares, &second.message())] {
-        wrong(Trust::new(world.genesis.clone(), token).unwrap_err(), 0);
+        assert_wrong_token(Trust::new(world.genesis.clone(), token).unwrap_err(), 0);
     }
 }
 
 #[test]
 fn no_epoch_is_left_out_or_repeated() {
     let second = second_view();
-    let error = extended(successor(&second, |_| {})).unwrap_err();
+    let error = extend_genesis(successor(&second, |_| {})).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 1, found: 2 }), "{error}");
     let mut trust = world().trust.clone();
-    let (view, token) = sealed(second);
+    let (view, token) = with_token(second);
     trust.extend(view.clone(), token).unwrap();
     let error = trust.extend(view.clone(), token).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 2, found: 1 }), "{error}");
-    // What failed has changed nothing.
+    // A failed extension changes nothing.
     assert_eq!(trust.view().epoch(), 1);
-    // A later view is no genesis, although a token stands under it.
+    // A later view is no genesis, even with a valid token.
     let error = Trust::new(view, token).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 0, found: 1 }), "{error}");
 }
@@ -149,9 +152,9 @@ fn a_view_names_the_one_before_it() {
     let second = second_view();
     let other = successor(&world().genesis, |body| body.auditors.clear());
     let mut trust = world().trust.clone();
-    let (view, token) = sealed(second.clone());
+    let (view, token) = with_token(second.clone());
     trust.extend(view, token).unwrap();
-    let (view, token) = sealed(successor(&other, |_| {}));
+    let (view, token) = with_token(successor(&other, |_| {}));
     let error = trust.extend(view, token).unwrap_err();
     assert!(
         matches!(error, Error::Predecessor { epoch: 2, expected, found } if (expected, found) == (second.digest(), Some(other.digest()))),

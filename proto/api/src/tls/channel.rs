@@ -439,10 +439,11 @@ mod tests {
     async fn dial_sets_the_tcp_user_timeout() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound");
-        let patient = dial(vec![address], None).await.expect("it listens");
-        let other = dial(vec![address], Some(Duration::from_secs(4))).await.expect("it listens");
-        let limit = |socket: &TcpStream| rustix::net::sockopt::tcp_user_timeout(socket).expect("it is TCP");
-        assert_eq!((limit(&patient), limit(&other)), (0, 4000));
+        let default_socket = dial(vec![address], None).await.expect("connects");
+        let limited_socket = dial(vec![address], Some(Duration::from_secs(4))).await.expect("connects");
+        let user_timeout =
+            |socket: &TcpStream| rustix::net::sockopt::tcp_user_timeout(socket).expect("a TCP socket");
+        assert_eq!((user_timeout(&default_socket), user_timeout(&limited_socket)), (0, 4000));
     }
 
     #[cfg(target_os = "linux")]
@@ -450,23 +451,23 @@ mod tests {
     async fn an_address_that_drops_packets_holds_up_no_other() {
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
-        let full = socket.listen(0).expect("it is bound");
-        let silent = full.local_addr().expect("it is bound");
+        let full_listener = socket.listen(0).expect("bound");
+        let dropping_address = full_listener.local_addr().expect("bound");
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let open = listener.local_addr().expect("bound");
-        // Once its queue is full, the system drops whoever knocks.
-        let mut queue = Vec::new();
+        let open_address = listener.local_addr().expect("bound");
+        // Once the first listener's accept queue is full, the kernel drops further SYNs to it.
+        let mut queued_sockets = Vec::new();
         let connecting = async {
             loop {
-                let socket = connect_to_any(vec![silent, open]).await.expect("it listens");
-                if socket.peer_addr().expect("connected") == open {
+                let socket = connect_to_any(vec![dropping_address, open_address]).await.expect("connects");
+                if socket.peer_addr().expect("connected") == open_address {
                     return;
                 }
-                queue.push(socket);
+                queued_sockets.push(socket);
             }
         };
-        // By itself the system tries for more than a minute.
-        timeout(Duration::from_secs(60), connecting).await.expect("the other one is tried in time");
+        // The kernel alone would retry the first address for more than a minute.
+        timeout(Duration::from_secs(60), connecting).await.expect("the second address is tried");
     }
 
     #[test]

@@ -166,24 +166,24 @@ mod tests {
 
     #[test]
     fn permits_are_limited_per_key_and_in_total_and_released_on_drop() {
-        let places = ConcurrencyLimit::new(2, 3);
-        let mine = [places.take(1), places.take(1)];
-        assert!(mine.iter().all(Option::is_some) && places.take(1).is_none());
-        let other = places.take(2).unwrap();
-        assert!(places.take(3).is_none(), "three are taken in all");
+        let limit = ConcurrencyLimit::new(2, 3);
+        let permits = [limit.take(1), limit.take(1)];
+        assert!(permits.iter().all(Option::is_some) && limit.take(1).is_none());
+        let other = limit.take(2).unwrap();
+        assert!(limit.take(3).is_none(), "the total limit is reached");
         drop(other);
-        assert!(places.take(3).is_some());
-        drop(mine);
-        assert_eq!(places.taken(), 0);
-        assert!(places.in_use.lock().unwrap().0.is_empty(), "nothing is kept of who has gone");
+        assert!(limit.take(3).is_some());
+        drop(permits);
+        assert_eq!(limit.taken(), 0);
+        assert!(limit.in_use.lock().unwrap().0.is_empty(), "keys without permits are removed");
     }
 
     #[test]
     fn the_busiest_key_yields_to_one_with_fewer_permits() {
-        let places = ConcurrencyLimit::new(3, 4);
-        let _first = [1, 1, 1].map(|key| places.take(key).unwrap());
-        assert_eq!(places.busiest(2), None, "there is room");
-        let _second = places.take(2).unwrap();
-        assert_eq!([1, 2, 3].map(|key| places.busiest(key)), [None, Some(1), Some(1)]);
+        let limit = ConcurrencyLimit::new(3, 4);
+        let _first = [1, 1, 1].map(|key| limit.take(key).unwrap());
+        assert_eq!(limit.busiest(2), None, "the total limit is not reached");
+        let _second = limit.take(2).unwrap();
+        assert_eq!([1, 2, 3].map(|key| limit.busiest(key)), [None, Some(1), Some(1)]);
     }
 }

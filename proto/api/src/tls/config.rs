@@ -225,7 +225,7 @@ mod tests {
         ExpectedPeer::Identity(SigningKey::from_bytes(&[seed; 32]).verifying_key())
     }
 
-    /// Lets both ends talk, in memory, until neither has more to say.
+    /// Runs a TLS handshake in memory, until neither side has more to send.
     fn shake_hands(
         client: Arc<ClientConfig>,
         server: Arc<ServerConfig>,
@@ -237,7 +237,7 @@ mod tests {
             while client.wants_write() {
                 client.write_tls(&mut bytes).unwrap();
             }
-            let heard = !bytes.is_empty();
+            let client_wrote = !bytes.is_empty();
             let mut rest = bytes.as_slice();
             while !rest.is_empty() {
                 server.read_tls(&mut rest).unwrap();
@@ -247,7 +247,7 @@ mod tests {
             while server.wants_write() {
                 server.write_tls(&mut bytes).unwrap();
             }
-            if bytes.is_empty() && !heard {
+            if bytes.is_empty() && !client_wrote {
                 return Ok((client, server));
             }
             let mut rest = bytes.as_slice();
@@ -270,14 +270,14 @@ mod tests {
         let (one, two) = (credentials(1), credentials(1));
         let (server, client) =
             (server_config(&one).unwrap(), client_config(pin(1), Some(&one.clone())).unwrap());
-        let shown = || {
+        let peer_certificates = || {
             let (client, server) = shake_hands(Arc::clone(&client), Arc::clone(&server)).unwrap();
             [client.peer_certificates(), server.peer_certificates()]
-                .map(|shown| shown.unwrap()[0].as_ref().to_vec())
+                .map(|chain| chain.unwrap()[0].as_ref().to_vec())
         };
-        assert_eq!(shown(), [one.certificate_der(), one.certificate_der()]);
+        assert_eq!(peer_certificates(), [one.certificate_der(), one.certificate_der()]);
         one.replace(&two);
-        assert_eq!(shown(), [two.certificate_der(), two.certificate_der()]);
+        assert_eq!(peer_certificates(), [two.certificate_der(), two.certificate_der()]);
     }
 
     #[test]
@@ -296,8 +296,8 @@ mod tests {
                 assert_eq!(server.alpn_protocol(), Some(ALPN));
                 assert_eq!(server.peer_certificates().map(<[_]>::len), Some(1));
             }
-            let wrong = client_config_with_versions(pin(2), None, versions).unwrap();
-            assert!(shake_hands(wrong, Arc::clone(&server)).is_err());
+            let wrong_pin = client_config_with_versions(pin(2), None, versions).unwrap();
+            assert!(shake_hands(wrong_pin, Arc::clone(&server)).is_err());
         }
     }
 }

@@ -154,9 +154,9 @@ mod tests {
     #[tokio::test]
     async fn closing_a_connection_wakes_its_task() {
         let connection = Connection::new();
-        let driven = poll_fn(|context| connection.poll_cut(context));
-        let driven = tokio::time::timeout(Duration::from_secs(180), driven);
-        let (ended, ()) = futures::join!(driven, async { connection.cut() });
-        ended.expect("nobody was woken");
+        let closed = poll_fn(|context| connection.poll_cut(context));
+        let closed = tokio::time::timeout(Duration::from_secs(180), closed);
+        let (result, ()) = futures::join!(closed, async { connection.cut() });
+        result.expect("closing the connection wakes its task");
     }
 }

@@ -241,7 +241,7 @@ mod tests {
         Credentials::generate(&identity(seed), &names, now()).unwrap()
     }
 
-    /// A certificate for a fresh key with these extensions, whatever they are.
+    /// A self-signed certificate for a new key, with arbitrary extensions.
     fn certificate(extensions: Vec<CustomExtension>) -> CertificateDer<'static> {
         let mut parameters = CertificateParams::default();
         parameters.custom_extensions = extensions;
@@ -270,10 +270,10 @@ mod tests {
 
     #[test]
     fn credentials_survive_pem() {
-        let made = generate(1);
-        let read = Credentials::from_pem(&made.to_pem().unwrap()).unwrap();
-        assert_eq!(read.certificate_der(), made.certificate_der());
-        assert_eq!(read.key, made.key);
+        let original = generate(1);
+        let parsed = Credentials::from_pem(&original.to_pem().unwrap()).unwrap();
+        assert_eq!(parsed.certificate_der(), original.certificate_der());
+        assert_eq!(parsed.key, original.key);
     }
 
     #[test]
@@ -294,8 +294,8 @@ mod tests {
 
     #[test]
     fn an_invalid_server_name_is_refused() {
-        let made = Credentials::generate(&identity(1), &["ein name™".to_owned()], now());
-        assert!(matches!(made, Err(CredentialsError::Name { name }) if name == "ein name™"));
+        let result = Credentials::generate(&identity(1), &["ein name™".to_owned()], now());
+        assert!(matches!(result, Err(CredentialsError::Name { name }) if name == "ein name™"));
     }
 
     #[test]
@@ -306,18 +306,19 @@ mod tests {
 
     #[test]
     fn a_certificate_needs_exactly_one_binding() {
-        let found = |extensions| match PeerCertificate::from_der(&certificate(extensions)) {
+        let binding_count = |extensions| match PeerCertificate::from_der(&certificate(extensions)) {
             Err(peer::Error::Bindings { found }) => Some(found),
             _ => None,
         };
-        assert_eq!(found(vec![]), Some(0));
+        assert_eq!(binding_count(vec![]), Some(0));
         let other = CustomExtension::from_oid_content(
             &[2, 25, 5],
             peer::encode_binding_extension(generate(1).certificate().binding()).unwrap(),
         );
-        assert_eq!(found(vec![other]), Some(0));
-        let one = || extension(peer::encode_binding_extension(generate(1).certificate().binding()).unwrap());
-        assert_eq!(found(vec![one(), one()]), Some(2));
+        assert_eq!(binding_count(vec![other]), Some(0));
+        let binding =
+            || extension(peer::encode_binding_extension(generate(1).certificate().binding()).unwrap());
+        assert_eq!(binding_count(vec![binding(), binding()]), Some(2));
     }
 
     #[test]
@@ -343,10 +344,10 @@ mod tests {
         for length in 0..good.len() {
             assert!(PeerCertificate::from_der(good.get(..length).unwrap()).is_err());
         }
-        for at in 0..good.len() {
+        for offset in 0..good.len() {
             for flip in [0x01, 0x80, 0xff] {
                 let mut bad = good.clone();
-                *bad.get_mut(at).unwrap() ^= flip;
+                *bad.get_mut(offset).unwrap() ^= flip;
                 let _parsed = PeerCertificate::from_der(&bad);
             }
         }

@@ -88,16 +88,16 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Woken(AtomicUsize);
+    struct WakeCounter(AtomicUsize);
 
-    impl Wake for Woken {
+    impl Wake for WakeCounter {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    fn read(stream: &mut (impl AsyncRead + Unpin), woken: &Arc<Woken>) -> Option<usize> {
-        let waker = Waker::from(Arc::clone(woken));
+    fn read(stream: &mut (impl AsyncRead + Unpin), wakes: &Arc<WakeCounter>) -> Option<usize> {
+        let waker = Waker::from(Arc::clone(wakes));
         let mut bytes = [0; 100];
         let mut buffer = ReadBuf::new(&mut bytes);
         match Pin::new(stream).poll_read(&mut Context::from_waker(&waker), &mut buffer) {
@@ -111,23 +111,23 @@ mod tests {
 
     #[test]
     fn the_reader_yields_after_its_budget_and_resumes() {
-        let woken = Arc::new(Woken::default());
+        let wakes = Arc::new(WakeCounter::default());
         let bytes = [7; 250];
         let mut stream = TaskYieldingReader::new(bytes.as_slice(), 120);
-        let reads: Vec<_> = (0..7).map(|_| read(&mut stream, &woken)).collect();
+        let reads: Vec<_> = (0..7).map(|_| read(&mut stream, &wakes)).collect();
         assert_eq!(reads, [Some(100), Some(20), None, Some(100), Some(20), None, Some(10)]);
-        assert_eq!(woken.0.load(Ordering::Relaxed), 2, "who gives way is called again");
+        assert_eq!(wakes.0.load(Ordering::Relaxed), 2, "each yield wakes the task");
     }
 
     #[tokio::test]
     async fn a_pending_read_renews_the_budget() {
-        let woken = Arc::new(Woken::default());
-        let (mut near, far) = tokio::io::duplex(1000);
-        let mut stream = TaskYieldingReader::new(far, 120);
+        let wakes = Arc::new(WakeCounter::default());
+        let (mut writer, reader) = tokio::io::duplex(1000);
+        let mut stream = TaskYieldingReader::new(reader, 120);
         for _ in 0..3 {
-            tokio::io::AsyncWriteExt::write_all(&mut near, &[7; 100]).await.unwrap();
-            assert_eq!(read(&mut stream, &woken), Some(100));
-            assert_eq!(read(&mut stream, &woken), None, "there is nothing");
+            tokio::io::AsyncWriteExt::write_all(&mut writer, &[7; 100]).await.unwrap();
+            assert_eq!(read(&mut stream, &wakes), Some(100));
+            assert_eq!(read(&mut stream, &wakes), None, "no input is left");
         }
     }
 }

@@ -24,9 +24,7 @@ async fn calls_pass_a_released_load_shedder() {
     let config = Arc::new(ArcSwap::new(server_config(&credentials(MEMBER)).unwrap()));
     let incoming = Incoming::knowing(listener, config, IncomingOptions::default(), Arc::new(|_| false))
         .with_load_shedder(Arc::new(Overloaded(EncodedGrpcError::new(Status::resource_exhausted("later")))));
-    let (sender, mut callers) = mpsc::unbounded_channel();
-    let service = ClusterServer::new(Witness(sender));
-    tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
+    let mut callers = serve(incoming);
 
     let config = client_config(pin(MEMBER), None).unwrap();
     let mut client = ClusterClient::new(tls::channel(&target, config, ChannelOptions::default()));

@@ -43,8 +43,7 @@ use x509_cert::der::asn1::OctetStringRef;
 
 const MEMBER: u8 = 1;
 const OTHER: u8 = 2;
-/// How long anything may take, however slow the machine is.
-const ENOUGH: Duration = Duration::from_secs(180);
+const HANG_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn identity(seed: u8) -> SigningKey {
     SigningKey::from_bytes(&[seed; 32])
@@ -62,11 +61,11 @@ fn credentials(seed: u8) -> Credentials {
     Credentials::generate(&identity(seed), &["127.0.0.1".to_owned()], Timestamp::EPOCH).unwrap()
 }
 
-/// The Cluster service, which tells the test what it sees of each caller.
-struct Witness(mpsc::UnboundedSender<ConnectInfo>);
+/// A Cluster service that passes each caller's [`ConnectInfo`] to the test.
+struct CallerRecorder(mpsc::UnboundedSender<ConnectInfo>);
 
 #[tonic::async_trait]
-impl Cluster for Witness {
+impl Cluster for CallerRecorder {
     async fn get_trust(&self, _: Request<GetTrustRequest>) -> Result<Response<GetTrustResponse>, Status> {
         Err(Status::unimplemented("not needed here"))
     }
@@ -77,6 +76,14 @@ impl Cluster for Witness {
     }
 }
 
+/// Serves [`CallerRecorder`] in the background, and returns the callers that it sees.
+fn serve(incoming: Incoming) -> mpsc::UnboundedReceiver<ConnectInfo> {
+    let (sender, callers) = mpsc::unbounded_channel();
+    let service = ClusterServer::new(CallerRecorder(sender));
+    tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
+    callers
+}
+
 struct Server {
     target: Target,
     config: Arc<ArcSwap<ServerConfig>>,
@@ -85,22 +92,27 @@ struct Server {
 
 impl Server {
     async fn start(config: Arc<ServerConfig>, options: IncomingOptions) -> Self {
-        Self::knowing(config, options, Arc::new(|_| false)).await
+        Self::with_known_peers(config, options, Arc::new(|_| false)).await
     }
 
-    async fn knowing(config: Arc<ServerConfig>, options: IncomingOptions, known: IsKnownPeer) -> Self {
+    async fn with_known_peers(
+        config: Arc<ServerConfig>,
+        options: IncomingOptions,
+        known: IsKnownPeer,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let target = listener.local_addr().unwrap().to_string().parse().unwrap();
         let config = Arc::new(ArcSwap::new(config));
-        let (sender, callers) = mpsc::unbounded_channel();
-        let incoming = Incoming::knowing(listener, Arc::clone(&config), options, known);
-        let service = ClusterServer::new(Witness(sender));
-        tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
+        let callers = serve(Incoming::knowing(listener, Arc::clone(&config), options, known));
         Self { target, config, callers }
     }
 
-    async fn of(seed: u8) -> Self {
+    async fn with_identity(seed: u8) -> Self {
         Self::start(server_config(&credentials(seed)).unwrap(), IncomingOptions::default()).await
+    }
+
+    async fn with_options(options: IncomingOptions) -> Self {
+        Self::start(server_config(&credentials(MEMBER)).unwrap(), options).await
     }
 
     async fn call(&self, config: Arc<ClientConfig>) -> Result<String, Status> {
@@ -117,8 +129,8 @@ impl Server {
     }
 }
 
-/// A certificate for a fresh key, with the binding that `bind` makes for it, if any; and that key.
-fn certified(bind: impl FnOnce(KeyId) -> Option<Signed<TlsKeyBinding>>) -> CertifiedKey {
+/// A new key and its certificate, with the binding that `bind` returns, if any.
+fn certified_key(bind: impl FnOnce(KeyId) -> Option<Signed<TlsKeyBinding>>) -> CertifiedKey {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut parameters = CertificateParams::default();
     if let Some(binding) = bind(KeyId::new(*Digest::of(&key.subject_public_key_info()).as_bytes())) {
@@ -130,31 +142,31 @@ fn certified(bind: impl FnOnce(KeyId) -> Option<Signed<TlsKeyBinding>>) -> Certi
     CertifiedKey::from_der(vec![certificate], key, &ring::default_provider()).unwrap()
 }
 
-/// A binding that names the member and that somebody else signed.
-fn forged(tls_key: KeyId) -> Option<Signed<TlsKeyBinding>> {
+/// A binding in `MEMBER`'s name, signed by `OTHER`.
+fn forged_binding(tls_key: KeyId) -> Option<Signed<TlsKeyBinding>> {
     Some(Signed::sign(TlsKeyBinding { tls_key, created: Timestamp::EPOCH }, id(MEMBER), &identity(OTHER)))
 }
 
-/// The member's certificate, in the hands of somebody without its key.
-fn stolen() -> CertifiedKey {
+/// `MEMBER`'s certificate, paired with a wrong private key.
+fn stolen_certificate() -> CertifiedKey {
     let certificate = CertificateDer::from(credentials(MEMBER).certificate_der().to_vec());
-    CertifiedKey::new(vec![certificate], Arc::clone(&certified(|_| None).key))
+    CertifiedKey::new(vec![certificate], Arc::clone(&certified_key(|_| None).key))
 }
 
-fn server_with(certified: CertifiedKey) -> Arc<ServerConfig> {
+fn server_with(certified_key: CertifiedKey) -> Arc<ServerConfig> {
     let mut config = (*server_config(&credentials(OTHER)).unwrap()).clone();
-    let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(certified));
+    let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(certified_key));
     config.cert_resolver = resolver;
     Arc::new(config)
 }
 
-fn client_with(certified: CertifiedKey) -> Arc<ClientConfig> {
+fn client_with(certified_key: CertifiedKey) -> Arc<ClientConfig> {
     let mut config = (*client_config(pin(MEMBER), None).unwrap()).clone();
-    config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified));
+    config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified_key));
     Arc::new(config)
 }
 
-/// What the client has against the server's certificate.
+/// Why the client rejected the server's certificate.
 fn refusal(status: &Status) -> &tls::Error {
     match connect_error(status) {
         Some(ConnectError::Refused { source, .. }) => source.downcast_ref().unwrap(),
@@ -164,7 +176,7 @@ fn refusal(status: &Status) -> &tls::Error {
 
 #[tokio::test]
 async fn a_client_reaches_the_identity_that_it_pinned() {
-    let server = Server::of(MEMBER).await;
+    let server = Server::with_identity(MEMBER).await;
     let any = ExpectedPeer::AnyOf([OTHER, MEMBER].map(|seed| identity(seed).verifying_key()).to_vec());
     for pin in [pin(MEMBER), any, ExpectedPeer::FirstContact] {
         assert_eq!(server.call(client_config(pin, None).unwrap()).await.unwrap(), "node-1");
@@ -189,30 +201,30 @@ async fn a_server_accepts_the_key_share_of_released_clients() {
 
 #[tokio::test]
 async fn a_client_refuses_another_identity() {
-    let mut server = Server::of(OTHER).await;
+    let mut server = Server::with_identity(OTHER).await;
     for pin in [pin(MEMBER), ExpectedPeer::AnyOf(vec![identity(MEMBER).verifying_key()])] {
         let status = server.call(client_config(pin, None).unwrap()).await.unwrap_err();
         assert_eq!(status.code(), Code::Unavailable);
         let tls::Error::OtherIdentity { expected, found } = refusal(&status) else { panic!("{status:?}") };
         assert_eq!((expected.as_slice(), *found), ([id(MEMBER)].as_slice(), id(OTHER)));
-        let told = format!("belongs to identity key {}, expected {}", id(OTHER), id(MEMBER));
-        assert!(status.message().contains(&told), "{}", status.message());
+        let expected_text = format!("belongs to identity key {}, expected {}", id(OTHER), id(MEMBER));
+        assert!(status.message().contains(&expected_text), "{}", status.message());
     }
-    let nobody = server.call(client_config(ExpectedPeer::AnyOf(vec![]), None).unwrap()).await.unwrap_err();
-    assert!(matches!(refusal(&nobody), tls::Error::OtherIdentity { .. }));
-    assert!(server.callers.try_recv().is_err(), "nothing was said to it");
+    let status = server.call(client_config(ExpectedPeer::AnyOf(vec![]), None).unwrap()).await.unwrap_err();
+    assert!(matches!(refusal(&status), tls::Error::OtherIdentity { .. }));
+    assert!(server.callers.try_recv().is_err(), "no call reached the server");
 }
 
 #[tokio::test]
 async fn a_client_refuses_a_forged_binding() {
-    let server = Server::start(server_with(certified(forged)), IncomingOptions::default()).await;
+    let server = Server::start(server_with(certified_key(forged_binding)), IncomingOptions::default()).await;
     let status = server.call(client_config(pin(MEMBER), None).unwrap()).await.unwrap_err();
     assert!(matches!(refusal(&status), tls::Error::Binding(tls_key_binding::Error::Cose(_))), "{status:?}");
 }
 
 #[tokio::test]
 async fn a_client_refuses_a_server_without_a_binding() {
-    let server = Server::start(server_with(certified(|_| None)), IncomingOptions::default()).await;
+    let server = Server::start(server_with(certified_key(|_| None)), IncomingOptions::default()).await;
     for pin in [pin(MEMBER), ExpectedPeer::FirstContact] {
         let status = server.call(client_config(pin, None).unwrap()).await.unwrap_err();
         assert!(matches!(refusal(&status), tls::Error::Bindings { found: 0 }), "{status:?}");
@@ -221,14 +233,14 @@ async fn a_client_refuses_a_server_without_a_binding() {
 
 #[tokio::test]
 async fn a_client_refuses_a_server_without_the_certificates_key() {
-    let server = Server::start(server_with(stolen()), IncomingOptions::default()).await;
+    let server = Server::start(server_with(stolen_certificate()), IncomingOptions::default()).await;
     let status = server.call(client_config(pin(MEMBER), None).unwrap()).await.unwrap_err();
     assert!(matches!(connect_error(&status), Some(ConnectError::Tls { .. })), "{status:?}");
 }
 
 #[tokio::test]
 async fn a_caller_without_a_certificate_is_anonymous() {
-    let mut server = Server::of(MEMBER).await;
+    let mut server = Server::with_identity(MEMBER).await;
     server.call(client_config(pin(MEMBER), None).unwrap()).await.unwrap();
     let caller = server.caller().await;
     assert!(caller.peer.is_none());
@@ -237,30 +249,30 @@ async fn a_caller_without_a_certificate_is_anonymous() {
 
 #[tokio::test]
 async fn a_caller_is_authenticated_by_its_identity_key() {
-    let mut server = Server::of(MEMBER).await;
+    let mut server = Server::with_identity(MEMBER).await;
     let own = credentials(OTHER);
     server.call(client_config(pin(MEMBER), Some(&own)).unwrap()).await.unwrap();
-    let seen = server.caller().await.peer.unwrap();
-    assert_eq!((seen.identity_key_id(), seen.tls_key_id()), (id(OTHER), own.certificate().tls_key_id()));
-    assert!(seen.speaks_for(&identity(OTHER).verifying_key()).is_ok());
-    assert!(seen.speaks_for(&identity(MEMBER).verifying_key()).is_err());
+    let peer = server.caller().await.peer.unwrap();
+    assert_eq!((peer.identity_key_id(), peer.tls_key_id()), (id(OTHER), own.certificate().tls_key_id()));
+    assert!(peer.speaks_for(&identity(OTHER).verifying_key()).is_ok());
+    assert!(peer.speaks_for(&identity(MEMBER).verifying_key()).is_err());
 }
 
 #[tokio::test]
 async fn a_caller_with_a_forged_binding_speaks_for_nobody() {
-    let mut server = Server::of(MEMBER).await;
-    server.call(client_with(certified(forged))).await.unwrap();
-    let seen: Arc<PeerCertificate> = server.caller().await.peer.unwrap();
-    assert_eq!(seen.identity_key_id(), id(MEMBER), "so it claims");
-    assert!(seen.speaks_for(&identity(MEMBER).verifying_key()).is_err());
-    assert!(seen.speaks_for(&identity(OTHER).verifying_key()).is_ok(), "its author can be named");
+    let mut server = Server::with_identity(MEMBER).await;
+    server.call(client_with(certified_key(forged_binding))).await.unwrap();
+    let peer: Arc<PeerCertificate> = server.caller().await.peer.unwrap();
+    assert_eq!(peer.identity_key_id(), id(MEMBER), "the binding names the member");
+    assert!(peer.speaks_for(&identity(MEMBER).verifying_key()).is_err());
+    assert!(peer.speaks_for(&identity(OTHER).verifying_key()).is_ok(), "the forger signed it");
 }
 
 #[tokio::test]
 async fn a_caller_without_a_binding_or_without_its_key_is_turned_away() {
-    let mut server = Server::of(MEMBER).await;
-    for certified in [certified(|_| None), stolen()] {
-        let status = server.call(client_with(certified)).await.unwrap_err();
+    let mut server = Server::with_identity(MEMBER).await;
+    for certified_key in [certified_key(|_| None), stolen_certificate()] {
+        let status = server.call(client_with(certified_key)).await.unwrap_err();
         assert!(
             connect_error(&status).is_none_or(|error| matches!(error, ConnectError::Tls { .. })),
             "{status:?}"
@@ -271,16 +283,16 @@ async fn a_caller_without_a_binding_or_without_its_key_is_turned_away() {
 
 #[tokio::test]
 async fn a_silent_connection_delays_nobody() {
-    let long = IncomingOptions { handshake_timeout: Duration::from_secs(3600), ..Default::default() };
-    let server = Server::start(server_config(&credentials(MEMBER)).unwrap(), long).await;
+    let options = IncomingOptions { handshake_timeout: Duration::from_secs(3600), ..Default::default() };
+    let server = Server::with_options(options).await;
     let mut silent = Vec::new();
     for _ in 0..20 {
         silent.push(server.silent_connection().await);
     }
     server.call(client_config(pin(MEMBER), None).unwrap()).await.unwrap();
     for connection in &silent {
-        let waiting = connection.try_read(&mut [0]).unwrap_err();
-        assert_eq!(waiting.kind(), std::io::ErrorKind::WouldBlock, "still open");
+        let error = connection.try_read(&mut [0]).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock, "still open");
     }
 }
 
@@ -291,7 +303,7 @@ async fn the_oldest_handshake_gives_way_when_there_are_too_many() {
         max_handshakes: 2,
         ..Default::default()
     };
-    let server = Server::start(server_config(&credentials(MEMBER)).unwrap(), options).await;
+    let server = Server::with_options(options).await;
     let mut oldest = server.silent_connection().await;
     let newer = server.silent_connection().await;
     server.call(client_config(pin(MEMBER), None).unwrap()).await.unwrap();
@@ -302,7 +314,7 @@ async fn the_oldest_handshake_gives_way_when_there_are_too_many() {
 #[tokio::test]
 async fn a_handshake_that_takes_too_long_is_ended() {
     let options = IncomingOptions { handshake_timeout: Duration::from_millis(50), ..Default::default() };
-    let server = Server::start(server_config(&credentials(MEMBER)).unwrap(), options).await;
+    let server = Server::with_options(options).await;
     let mut silent = server.silent_connection().await;
     assert_eq!(silent.read(&mut [0]).await.unwrap(), 0);
 }
@@ -310,7 +322,7 @@ async fn a_handshake_that_takes_too_long_is_ended() {
 #[tokio::test]
 async fn excess_connections_are_closed_until_a_slot_is_free() {
     let options = IncomingOptions { max_connections: 1, ..Default::default() };
-    let server = Server::start(server_config(&credentials(MEMBER)).unwrap(), options).await;
+    let server = Server::with_options(options).await;
     let config = client_config(pin(MEMBER), None).unwrap();
     let first = tls::channel(&server.target, Arc::clone(&config), ChannelOptions::default());
     ClusterClient::new(first.clone()).get_node(GetNodeRequest {}).await.unwrap();
@@ -319,8 +331,8 @@ async fn excess_connections_are_closed_until_a_slot_is_free() {
     ClusterClient::new(first.clone()).get_node(GetNodeRequest {}).await.unwrap();
 
     drop(first);
-    let free = async { while server.call(Arc::clone(&config)).await.is_err() {} };
-    tokio::time::timeout(ENOUGH, free).await.expect("the place is free again");
+    let retrying = async { while server.call(Arc::clone(&config)).await.is_err() {} };
+    tokio::time::timeout(HANG_TIMEOUT, retrying).await.expect("the connection slot is released");
 }
 
 #[tokio::test]
@@ -334,17 +346,17 @@ async fn unknown_clients_cannot_displace_known_peers() {
     };
     let known = Arc::new(|peer: &PeerCertificate| peer.speaks_for(&identity(OTHER).verifying_key()).is_ok());
     let config = server_config(&credentials(MEMBER)).unwrap();
-    let server = Server::knowing(config, options, known).await;
-    let connect = |shown: Option<&Credentials>| {
+    let server = Server::with_known_peers(config, options, known).await;
+    let connect = |credentials: Option<&Credentials>| {
         let channel = tls::channel(
             &server.target,
-            client_config(pin(MEMBER), shown).unwrap(),
+            client_config(pin(MEMBER), credentials).unwrap(),
             ChannelOptions::default(),
         );
         async { ClusterClient::new(channel.clone()).get_node(GetNodeRequest {}).await.map(|_| channel) }
     };
     let (member, stranger) = (credentials(OTHER), credentials(7));
-    // One place with nothing shown, one with a certificate of nobody's: the source has no third.
+    // An anonymous client and one with an unknown certificate use up their source's two connections.
     let _strangers = (connect(None).await.unwrap(), connect(Some(&stranger)).await.unwrap());
     connect(None).await.unwrap_err();
     connect(Some(&stranger)).await.unwrap_err();
@@ -354,8 +366,8 @@ async fn unknown_clients_cannot_displace_known_peers() {
     }
     let _known = connect(Some(&member)).await.unwrap();
     connect(Some(&member)).await.unwrap_err();
-    for gave_way in silent.iter_mut().take(4) {
-        assert_eq!(gave_way.read(&mut [0]).await.unwrap(), 0, "the source's oldest handshakes gave way");
+    for evicted in silent.iter_mut().take(4) {
+        assert_eq!(evicted.read(&mut [0]).await.unwrap(), 0, "the source's oldest handshakes are closed");
     }
 }
 
@@ -363,37 +375,39 @@ async fn unknown_clients_cannot_displace_known_peers() {
 async fn a_connection_without_a_request_is_cut() {
     let limit = Duration::from_millis(300);
     let options = IncomingOptions { first_request: limit, idle: limit, ..Default::default() };
-    let server = Server::start(server_config(&credentials(MEMBER)).unwrap(), options).await;
+    let server = Server::with_options(options).await;
     let config = client_config(pin(MEMBER), None).unwrap();
     let name = ServerName::try_from("node-1").unwrap();
     let stream = server.silent_connection().await;
     let mut silent = TlsConnector::from(config).connect(name, stream).await.unwrap();
     let connected = tokio::time::Instant::now();
     let mut answer = Vec::new();
-    // The server's settings may come first; then the end, clean or not.
-    let _ = tokio::time::timeout(ENOUGH, silent.read_to_end(&mut answer)).await.unwrap();
+    // The server may send its HTTP/2 settings before it closes or resets the connection.
+    let _ = tokio::time::timeout(HANG_TIMEOUT, silent.read_to_end(&mut answer))
+        .await
+        .expect("the server closes it");
     assert!(connected.elapsed() >= limit / 2);
 }
 
 #[tokio::test]
 async fn a_client_that_never_reads_is_disconnected() {
     let options = IncomingOptions { first_request: Duration::from_secs(2), ..Default::default() };
-    let server = Server::start(server_config(&credentials(MEMBER)).unwrap(), options).await;
+    let server = Server::with_options(options).await;
     let config = client_config(pin(MEMBER), None).unwrap();
     let name = ServerName::try_from("node-1").unwrap();
     let stream = server.silent_connection().await;
-    let mut greedy = TlsConnector::from(config).connect(name, stream).await.unwrap();
-    // HTTP/2 begins, with settings; then come pings, whose answers nobody reads.
-    greedy.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+    let mut client = TlsConnector::from(config).connect(name, stream).await.unwrap();
+    // Send the HTTP/2 preface and settings, then pings, and never read the answers.
+    client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
     let pings = b"\0\0\x08\x06\0\0\0\0\0fairpost".repeat(1000);
-    let pinging = async { while greedy.write_all(&pings).await.is_ok() {} };
-    // After 30 s the system ends it as well: only what comes before is the server's doing.
-    tokio::time::timeout(Duration::from_secs(29), pinging).await.expect("the server ends it");
+    let pinging = async { while client.write_all(&pings).await.is_ok() {} };
+    // The kernel also closes it after 30 s, so only an earlier close is the server's.
+    tokio::time::timeout(Duration::from_secs(29), pinging).await.expect("the server closes the connection");
 }
 
 #[tokio::test]
 async fn new_credentials_need_no_restart() {
-    let server = Server::of(OTHER).await;
+    let server = Server::with_identity(OTHER).await;
     let config = client_config(pin(MEMBER), None).unwrap();
     assert!(server.call(Arc::clone(&config)).await.is_err());
     server.config.store(server_config(&credentials(MEMBER)).unwrap());
@@ -428,7 +442,7 @@ async fn a_channel_says_why_it_cannot_connect_and_tries_again() {
     let channel = tls::channel(&target, client_config(pin(MEMBER), None).unwrap(), options);
     let mut client = ClusterClient::new(channel);
 
-    // The system takes the connection, and nobody answers.
+    // The kernel accepts the connection, but no server answers the handshake.
     let status = client.get_node(GetNodeRequest {}).await.unwrap_err();
     assert!(matches!(connect_error(&status), Some(ConnectError::Timeout { .. })), "{status:?}");
     assert!(status.message().contains("TLS handshake"), "{status:?}");
@@ -437,11 +451,12 @@ async fn a_channel_says_why_it_cannot_connect_and_tries_again() {
     let config = Arc::new(ArcSwap::new(server_config(&credentials(MEMBER)).unwrap()));
     let (sender, _callers) = mpsc::unbounded_channel();
     let incoming = Incoming::new(listener, config, IncomingOptions::default());
-    let service = ClusterServer::new(Witness(sender));
+    let service = ClusterServer::new(CallerRecorder(sender));
     let server =
         tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
-    let patient = tls::channel(&target, client_config(pin(MEMBER), None).unwrap(), ChannelOptions::default());
-    ClusterClient::new(patient).get_node(GetNodeRequest {}).await.unwrap();
+    let default_channel =
+        tls::channel(&target, client_config(pin(MEMBER), None).unwrap(), ChannelOptions::default());
+    ClusterClient::new(default_channel).get_node(GetNodeRequest {}).await.unwrap();
     server.abort();
     assert!(server.await.unwrap_err().is_cancelled());
 
@@ -460,9 +475,7 @@ async fn former_addresses_ignore_client_certificates() {
     let config = Arc::new(ArcSwap::new(server_config(&credentials(MEMBER)).unwrap()));
     let (options, known) = (IncomingOptions::default(), Arc::new(|_: &PeerCertificate| true));
     let incoming = Incoming::with_former(current, vec![former], Arc::clone(&config), options, known);
-    let (sender, callers) = mpsc::unbounded_channel();
-    let service = ClusterServer::new(Witness(sender));
-    tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
+    let callers = serve(incoming);
     let mut server = Server { target: first.clone(), config, callers };
     for (target, is_former) in [(first, false), (second, true)] {
         server.target = target;

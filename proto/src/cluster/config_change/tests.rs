@@ -11,7 +11,6 @@ fn key(seed: u8) -> SigningKey {
     SigningKey::from_bytes(&[seed; 32])
 }
 
-/// A member whose name and key come from its number.
 fn member(number: u8) -> Member {
     Member {
         name: format!("server-{number}"),
@@ -20,7 +19,7 @@ fn member(number: u8) -> Member {
     }
 }
 
-/// The members with these numbers; operators are 41 to 43, of whom two must agree.
+/// A configuration with these members, in which two of the operators 41 to 43 must approve.
 fn draft(members: &[u8], faults: usize) -> ProposedClusterConfig {
     ProposedClusterConfig {
         members: members.iter().map(|number| member(*number)).collect(),
@@ -33,7 +32,6 @@ fn draft(members: &[u8], faults: usize) -> ProposedClusterConfig {
     }
 }
 
-/// A cluster and its shares.
 struct Cluster {
     trust: Trust,
     shares: Vec<KeyShare>,
@@ -53,11 +51,11 @@ impl Cluster {
     }
 
     fn change(&self, next: ProposedClusterConfig) -> Result<Change, Error> {
-        Change::new(&self.trust, next, end())
+        Change::new(&self.trust, next, expiry())
     }
 
-    /// The cluster after this change. The members stay, and so do their shares.
-    fn after(&self, change: &Change) -> Trust {
+    /// The trust after a change that keeps the members and their key shares.
+    fn trust_after(&self, change: &Change) -> Trust {
         let commitment = self.trust.view().constitution().commitment.clone();
         let view = change.view(&self.trust, commitment, 5, Digest::of(b"log")).unwrap();
         let token = sign(&self.shares, &view);
@@ -73,7 +71,7 @@ fn sign(shares: &[KeyShare], view: &View) -> crate::crypto::threshold_signing::T
     combine(view.quorum().q(), &shares).unwrap()
 }
 
-fn end() -> Timestamp {
+fn expiry() -> Timestamp {
     Timestamp::from_seconds(1_800_000_000).unwrap()
 }
 
@@ -86,7 +84,7 @@ fn approved(cluster: &Cluster, change: &Change, operators: &[u8]) -> ApprovedCha
 #[test]
 fn a_change_needs_the_views_approval_threshold() {
     let cluster = Cluster::four();
-    // The next view's operators are others, and are not asked.
+    // The next view has other operators, whose approval is not needed.
     let next = ProposedClusterConfig {
         operators: vec![key(44).verifying_key()],
         agreeing: 1,
@@ -106,7 +104,7 @@ fn a_change_needs_the_views_approval_threshold() {
         let error = ApprovedChange::new(change.clone()).approve(&cluster.trust, &key(stranger)).unwrap_err();
         assert!(matches!(error, Error::Stranger { expected: 3, .. }), "{error}");
     }
-    // Copies that were sent around come together.
+    // Separately approved copies can be merged.
     let mut one = approved(&cluster, &change, &[41]);
     one.merge(approved(&cluster, &change, &[43])).unwrap();
     one.agreed(&cluster.trust).unwrap();
@@ -146,14 +144,14 @@ fn a_quorum_of_the_old_members_stays() {
         let error = four.change(draft(members, 0)).unwrap_err();
         assert!(matches!(error, Error::Staying { needed: 3, found } if found < 3), "{error}");
     }
-    // A member is its key: one that takes over a name is another, and one with a new name is the same.
-    let with = |change: &dyn Fn(&mut Member)| {
+    // A member is identified by its key, not by its name.
+    let change_first_member = |change: &dyn Fn(&mut Member)| {
         let mut next = draft(&[1, 2, 3, 5], 1);
         change(&mut next.members[0]);
         four.change(next)
     };
-    with(&|member| member.name = "server-0".into()).unwrap();
-    let error = with(&|member| member.identity = key(9).verifying_key()).unwrap_err();
+    change_first_member(&|member| member.name = "server-0".into()).unwrap();
+    let error = change_first_member(&|member| member.identity = key(9).verifying_key()).unwrap_err();
     assert!(matches!(error, Error::Staying { needed: 3, found: 2 }), "{error}");
 }
 
@@ -162,15 +160,15 @@ fn a_change_is_good_for_one_view_only() {
     let cluster = Cluster::four();
     let change = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
     let agreed = approved(&cluster, &change, &[41, 42]);
-    change.check_now(&cluster.trust, FeatureLevel::FIRST, end()).unwrap();
-    let after = cluster.after(&change);
-    // Who looks back still finds it in order, but it begins nothing any more.
-    agreed.agreed(&after).unwrap();
-    let error = change.check_now(&after, FeatureLevel::FIRST, end()).unwrap_err();
+    change.check_now(&cluster.trust, FeatureLevel::FIRST, expiry()).unwrap();
+    let trust_after = cluster.trust_after(&change);
+    // The approvals still verify, but the change can't start again.
+    agreed.agreed(&trust_after).unwrap();
+    let error = change.check_now(&trust_after, FeatureLevel::FIRST, expiry()).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 2, found: 1 }), "{error}");
-    let second = Change::new(&after, draft(&[1, 2, 3, 4], 1), end()).unwrap();
+    let second = Change::new(&trust_after, draft(&[1, 2, 3, 4], 1), expiry()).unwrap();
     assert_eq!(second.epoch(), 2);
-    // Nor does one for a view that this cluster never had.
+    // A change is refused if the cluster does not have the view that it is based on.
     let error = second.check(&cluster.trust).unwrap_err();
     assert!(matches!(error, Error::View { epoch: 1, .. }), "{error}");
     let other = Cluster::new("other", draft(&[1, 2, 3, 4], 1));
@@ -182,28 +180,28 @@ fn a_change_is_good_for_one_view_only() {
 fn an_expired_change_is_refused() {
     let cluster = Cluster::four();
     let change = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
-    assert_eq!(change.until(), end());
-    let at = |millis| {
+    assert_eq!(change.until(), expiry());
+    let check_at = |millis| {
         change.check_now(&cluster.trust, FeatureLevel::FIRST, Timestamp::from_millis(millis).unwrap())
     };
-    at(end().millis() + 999).unwrap();
-    let error = at(end().millis() + 1000).unwrap_err();
-    assert!(matches!(error, Error::Late { until, .. } if until == end()), "{error}");
+    check_at(expiry().millis() + 999).unwrap();
+    let error = check_at(expiry().millis() + 1000).unwrap_err();
+    assert!(matches!(error, Error::Late { until, .. } if until == expiry()), "{error}");
 }
 
 #[test]
 fn a_cluster_never_goes_back_to_a_lower_level() {
     let cluster = Cluster::four();
-    let with = |feature_level, level| {
+    let check_levels = |feature_level, level| {
         let parameters = Parameters { feature_level, ..Parameters::default() };
         let change = cluster.change(ProposedClusterConfig { parameters, ..draft(&[1, 2, 3, 4], 1) }).unwrap();
-        change.check_now(&cluster.trust, level, end())
+        change.check_now(&cluster.trust, level, expiry())
     };
-    with(1, FeatureLevel::FIRST).unwrap();
-    with(2, FeatureLevel::FIRST).unwrap();
-    let error = with(1, FeatureLevel::NEWEST).unwrap_err();
+    check_levels(1, FeatureLevel::FIRST).unwrap();
+    check_levels(2, FeatureLevel::FIRST).unwrap();
+    let error = check_levels(1, FeatureLevel::NEWEST).unwrap_err();
     assert!(matches!(error, Error::Level { found: 1, .. }), "{error}");
-    let error = with(99, FeatureLevel::FIRST).unwrap_err();
+    let error = check_levels(99, FeatureLevel::FIRST).unwrap_err();
     assert!(matches!(error, Error::Unknown { found: 99 }), "{error}");
 }
 
@@ -229,26 +227,26 @@ fn mails_from_before_a_disaster_stay_undecided() {
     let cluster = Cluster::four();
     let loss = Timestamp::from_seconds(1_700_000_000).unwrap();
     let skew = cluster.trust.view().parameters().skew;
-    let change = Change::after_loss(&cluster.trust, draft(&[1, 2, 3, 4], 1), end(), loss).unwrap();
+    let change = Change::after_loss(&cluster.trust, draft(&[1, 2, 3, 4], 1), expiry(), loss).unwrap();
     let frozen = change.frozen_until(&cluster.trust).unwrap().unwrap();
     assert!(frozen >= loss.plus(skew).plus(skew) && frozen.millis().is_multiple_of(1000), "{frozen}");
 
-    // The new members give the view its token, behind no log.
+    // The new members sign the view, which names no previous log.
     let commitment = cluster.trust.view().constitution().commitment.clone();
     let view = change.view_after_loss(&cluster.trust, commitment).unwrap();
     let mut trust = cluster.trust.clone();
     trust.extend(view.clone(), sign(&cluster.shares, &view)).unwrap();
-    let begins = |change: &Change, operators: &[u8]| {
-        epoch::begins(&trust, &approved(&cluster, change, operators).to_bytes())
+    let start_time = |change: &Change, operators: &[u8]| {
+        epoch::start_time(&trust, &approved(&cluster, change, operators).to_bytes())
     };
-    assert_eq!(begins(&change, &[41, 42]).unwrap(), frozen);
-    assert!(matches!(begins(&change, &[41]), Err(epoch::Error::Change(_))));
-    // Without a loss it is for the old members to say, and another loss leads to another view.
+    assert_eq!(start_time(&change, &[41, 42]).unwrap(), frozen);
+    assert!(matches!(start_time(&change, &[41]), Err(epoch::Error::Change(_))));
+    // Only the recovery that led to this view proves its start time: no ordinary change, and no other recovery.
     let ordinary = cluster.change(draft(&[1, 2, 3, 4], 1)).unwrap();
     assert_eq!(ordinary.frozen_until(&cluster.trust).unwrap(), None);
-    assert!(matches!(begins(&ordinary, &[41, 42]), Err(epoch::Error::NoLoss)));
-    let other = Change::after_loss(&cluster.trust, draft(&[1, 2, 3, 5], 1), end(), loss).unwrap();
-    assert!(matches!(begins(&other, &[41, 42]), Err(epoch::Error::NoLoss)));
+    assert!(matches!(start_time(&ordinary, &[41, 42]), Err(epoch::Error::NoLoss)));
+    let other = Change::after_loss(&cluster.trust, draft(&[1, 2, 3, 5], 1), expiry(), loss).unwrap();
+    assert!(matches!(start_time(&other, &[41, 42]), Err(epoch::Error::NoLoss)));
     // A key refresh has the same members, but is not the recovery.
     let commitment = view.constitution().commitment.clone();
     let refresh = ordinary.view(&cluster.trust, commitment, 1, Digest::of(b"log")).unwrap();

@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn texts_are_equal_in_any_encoding() {
-        let wide =
+        let utf32 =
             |text: &str| text.chars().flat_map(|char| u32::from(char).to_be_bytes()).collect::<Vec<_>>();
         let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<_>>();
         let tree = name(&[&set(10, 0x0c, "Müller & Co".as_bytes())]);
@@ -153,7 +153,7 @@ mod tests {
         for same in [
             set(10, 0x0c, " MüLLER  & co ".as_bytes()),
             set(10, 0x14, b"M\xfcller & Co"),
-            set(10, 0x1c, &wide("Müller & Co")),
+            set(10, 0x1c, &utf32("Müller & Co")),
             set(10, 0x1e, &utf16("Müller & Co")),
         ] {
             assert_eq!(within(&same), Ok(true), "{same:02x?}");

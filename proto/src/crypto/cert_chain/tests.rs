@@ -7,20 +7,14 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::encoding::ids::{Digest, KeyId};
-use crate::test_vectors::{Vector, load};
+use crate::test_vectors::{Vector, byte_strings, load};
 
 static CHAINS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/chains.json"));
 static ANCHORS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/anchors.json"));
-/// What level 2 brought.
-static SECOND: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/chains_2.json"));
-static SECOND_ANCHORS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/anchors_2.json"));
+static LEVEL_2_CHAINS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/chains_2.json"));
+static LEVEL_2_ANCHORS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/anchors_2.json"));
 
 const ALICE: &str = "alice@example.org";
-
-fn byte_strings(vector: &Vector, field: &str) -> Vec<Vec<u8>> {
-    let list = vector.value(field).as_array().unwrap();
-    list.iter().map(|item| hex::decode(item.as_str().unwrap()).unwrap()).collect()
-}
 
 fn time(vector: &Vector, field: &str) -> Timestamp {
     Timestamp::from_millis(vector.value(field).as_u64().unwrap()).unwrap()
@@ -30,8 +24,8 @@ fn anchors(vector: &Vector) -> Vec<Anchor> {
     byte_strings(vector, "anchors").into_iter().map(|der| Anchor::parse(der).unwrap()).collect()
 }
 
-/// What a level says of these certificates with everything else from `vector`.
-fn judge(level: FeatureLevel, certificates: Vec<Vec<u8>>, vector: &Vector) -> Result<Chain, Error> {
+/// Verifies `certificates` with the anchors, address and time of `vector`.
+fn verify_as(level: FeatureLevel, certificates: Vec<Vec<u8>>, vector: &Vector) -> Result<Chain, Error> {
     let chain = Chain::parse(certificates)?;
     chain.check_encoding(level)?;
     chain.verify_at(level, &anchors(vector), vector.text("address"), time(vector, "at"))?;
@@ -45,9 +39,9 @@ fn vector(name: &str) -> &'static Vector {
 #[test]
 fn chains_verify_as_in_the_vectors() {
     let first = CHAINS.iter().map(|vector| (FeatureLevel::FIRST, vector));
-    for (level, vector) in first.chain(SECOND.iter().map(|vector| (FeatureLevel::NEWEST, vector))) {
+    for (level, vector) in first.chain(LEVEL_2_CHAINS.iter().map(|vector| (FeatureLevel::NEWEST, vector))) {
         let certificates = byte_strings(vector, "chain");
-        let Some(chain) = vector.check(judge(level, certificates.clone(), vector)) else { continue };
+        let Some(chain) = vector.check(verify_as(level, certificates.clone(), vector)) else { continue };
         assert_eq!(chain.certificates(), certificates, "{}", vector.name);
         assert_eq!(chain.leaf_key().key_id(), KeyId::new(vector.array("key_id")), "{}", vector.name);
         assert_eq!(chain.not_before(), time(vector, "not_before"), "{}", vector.name);
@@ -57,7 +51,7 @@ fn chains_verify_as_in_the_vectors() {
 
 #[test]
 fn anchors_parse_as_in_the_vectors() {
-    for vector in ANCHORS.iter().chain(SECOND_ANCHORS.iter()) {
+    for vector in ANCHORS.iter().chain(LEVEL_2_ANCHORS.iter()) {
         let der = vector.bytes("certificate");
         let Some(anchor) = vector.check(Anchor::parse(der.clone())) else { continue };
         assert_eq!(anchor.der(), der, "{}", vector.name);
@@ -99,13 +93,13 @@ fn no_chain_with_a_changed_bit_verifies() {
     for vector in ["one-between", "with-anchor"].map(vector) {
         let certificates = byte_strings(vector, "chain");
         let anchors = anchors(vector);
-        for place in 0..certificates.len() {
-            for bit in 0..certificates[place].len() * 8 {
+        for index in 0..certificates.len() {
+            for bit in 0..certificates[index].len() * 8 {
                 let mut changed = certificates.clone();
-                changed[place][bit / 8] ^= 1 << (bit % 8);
+                changed[index][bit / 8] ^= 1 << (bit % 8);
                 let outcome =
                     Chain::parse(changed).and_then(|chain| chain.verify(&anchors, ALICE, time(vector, "at")));
-                assert!(outcome.is_err(), "{}: bit {bit} of certificate {place}", vector.name);
+                assert!(outcome.is_err(), "{}: bit {bit} of certificate {index}", vector.name);
             }
         }
     }
@@ -123,7 +117,7 @@ fn no_chain_verifies_outside_its_validity_period() {
     }
 }
 
-/// A value in DER.
+/// Encodes a DER value.
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     let [high, low] = u16::try_from(content.len()).unwrap().to_be_bytes();
     let head = match (high, low) {
@@ -134,7 +128,7 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     [head.as_slice(), content].concat()
 }
 
-/// A certificate that nobody signed, for this subject and another directoryName.
+/// An unsigned certificate with this subject, and `other` as a directoryName among its alternative names.
 fn certificate(subject: &[u8], other: &[u8]) -> Vec<u8> {
     let algorithm = der(0x30, &[0x06, 3, 0x2b, 0x65, 0x70]);
     let validity = der(0x30, b"\x17\x0d250101000000Z\x17\x0d350101000000Z");
@@ -151,15 +145,15 @@ fn attributes_in_reverse_are_read_as_fast_as_in_order() {
     let attribute = |[high, low]: [u8; 2]| der(0x30, &[0x06, 3, 0x2a, 3, 4, 0x0c, 2, high, low]);
     let mut attributes: Vec<_> = (0..300_u16).map(|number| attribute(number.to_be_bytes())).collect();
     let name = |attributes: &[Vec<u8>]| der(0x30, &der(0x31, &attributes.concat()));
-    let (nobody, in_order) = (der(0x30, &[]), name(&attributes));
+    let (empty_name, in_order) = (der(0x30, &[]), name(&attributes));
     attributes.reverse();
     let in_reverse = name(&attributes);
     let parse = |subject: &[u8], other: &[u8]| {
         let certificate = certificate(subject, other);
         move || feature_level_1_rules::parse(std::slice::from_ref(&certificate)).map(drop).unwrap()
     };
-    assert_within(4, parse(&in_reverse, &nobody), parse(&in_order, &nobody));
-    assert_within(4, parse(&nobody, &in_reverse), parse(&nobody, &in_order));
+    assert_within(4, parse(&in_reverse, &empty_name), parse(&in_order, &empty_name));
+    assert_within(4, parse(&empty_name, &in_reverse), parse(&empty_name, &in_order));
 }
 
 #[test]
@@ -173,9 +167,8 @@ fn an_anchors_namesakes_cost_little() {
     assert_within(3, verify(4), verify(1));
 }
 
-/// How to change bytes.
 #[derive(Clone, Debug)]
-enum Change {
+enum Mutation {
     Set(prop::sample::Index, u8),
     Remove(prop::sample::Index),
     Insert(prop::sample::Index, u8),
@@ -183,17 +176,17 @@ enum Change {
     Copy(prop::sample::Index, prop::sample::Index, u8),
 }
 
-impl Change {
+impl Mutation {
     fn apply(&self, bytes: &mut Vec<u8>) {
         if bytes.is_empty() {
             return;
         }
         let length = bytes.len();
         match self {
-            Self::Set(place, value) => bytes[place.index(length)] = *value,
-            Self::Remove(place) => drop(bytes.remove(place.index(length))),
-            Self::Insert(place, value) => bytes.insert(place.index(length), *value),
-            Self::Cut(place) => bytes.truncate(place.index(length)),
+            Self::Set(offset, value) => bytes[offset.index(length)] = *value,
+            Self::Remove(offset) => drop(bytes.remove(offset.index(length))),
+            Self::Insert(offset, value) => bytes.insert(offset.index(length), *value),
+            Self::Cut(offset) => bytes.truncate(offset.index(length)),
             Self::Copy(from, to, count) => {
                 let (from, to) = (from.index(length), to.index(length));
                 let part = bytes[from..length.min(from + usize::from(*count))].to_vec();
@@ -203,14 +196,14 @@ impl Change {
     }
 }
 
-fn change() -> impl Strategy<Value = Change> {
-    let place = any::<prop::sample::Index>;
+fn change() -> impl Strategy<Value = Mutation> {
+    let offset = any::<prop::sample::Index>;
     prop_oneof![
-        8 => (place(), any::<u8>()).prop_map(|(place, value)| Change::Set(place, value)),
-        2 => place().prop_map(Change::Remove),
-        2 => (place(), any::<u8>()).prop_map(|(place, value)| Change::Insert(place, value)),
-        1 => place().prop_map(Change::Cut),
-        1 => (place(), place(), any::<u8>()).prop_map(|(from, to, count)| Change::Copy(from, to, count)),
+        8 => (offset(), any::<u8>()).prop_map(|(offset, value)| Mutation::Set(offset, value)),
+        2 => offset().prop_map(Mutation::Remove),
+        2 => (offset(), any::<u8>()).prop_map(|(offset, value)| Mutation::Insert(offset, value)),
+        1 => offset().prop_map(Mutation::Cut),
+        1 => (offset(), offset(), any::<u8>()).prop_map(|(from, to, count)| Mutation::Copy(from, to, count)),
     ]
 }
 
@@ -219,22 +212,22 @@ proptest! {
 
     #[test]
     fn mutated_certificates_never_panic(
-        choice in any::<prop::sample::Index>(), place in any::<prop::sample::Index>(), changes in prop::collection::vec(change(), 1..6),
+        choice in any::<prop::sample::Index>(), target in any::<prop::sample::Index>(), changes in prop::collection::vec(change(), 1..6),
     ) {
-        let vectors: Vec<_> = CHAINS.iter().chain(SECOND.iter()).collect();
+        let vectors: Vec<_> = CHAINS.iter().chain(LEVEL_2_CHAINS.iter()).collect();
         let vector = *choice.get(&vectors);
         let certificates = byte_strings(vector, "chain");
         prop_assume!(!certificates.is_empty());
-        let (mut changed, place) = (certificates.clone(), place.index(certificates.len()));
+        let (mut changed, index) = (certificates.clone(), target.index(certificates.len()));
         for change in &changes {
-            change.apply(&mut changed[place]);
+            change.apply(&mut changed[index]);
         }
-        let outcome = judge(FeatureLevel::NEWEST, changed.clone(), vector);
-        let convinced = judge(FeatureLevel::NEWEST, certificates.clone(), vector).is_ok();
-        prop_assert!(outcome.is_err() || !convinced || changed == certificates);
-        // Errors are shown to people, so that must not fail either.
+        let outcome = verify_as(FeatureLevel::NEWEST, changed.clone(), vector);
+        let was_valid = verify_as(FeatureLevel::NEWEST, certificates.clone(), vector).is_ok();
+        prop_assert!(outcome.is_err() || !was_valid || changed == certificates);
+        // Formatting the errors must not panic either.
         let _ = outcome.map_err(|error| error.to_string());
-        let _ = Anchor::parse(changed.swap_remove(place)).map_err(|error| error.to_string());
+        let _ = Anchor::parse(changed.swap_remove(index)).map_err(|error| error.to_string());
     }
 
     #[test]

@@ -9,15 +9,15 @@ use crate::crypto::threshold_signing::{KeyShare, combine, deal};
 use crate::encoding::ids::{ClusterId, ExchangeId, Verdict};
 use crate::test_vectors;
 
-struct Known([u8; KEY_BYTES]);
+struct FixedFileKey([u8; KEY_BYTES]);
 
-impl age::Identity for Known {
+impl age::Identity for FixedFileKey {
     fn unwrap_stanza(&self, _: &Stanza) -> Option<Result<FileKey, DecryptError>> {
         Some(Ok(FileKey::new(Box::new(self.0))))
     }
 }
 
-/// A key that one share holds, its token for `message`, and the randomness that follows.
+/// Returns a 1-of-1 threshold key, its token for `message`, and the RNG for further draws.
 fn key_and_token(message: &Message) -> (PublicKey, Token, ChaCha20Rng) {
     let mut rng = ChaCha20Rng::seed_from_u64(7);
     let (commitment, shares) = deal(1, 1, &mut rng).unwrap();
@@ -38,7 +38,7 @@ fn a_lock_made_by_tlock_opens() {
 
         let locked = EncryptedFileKey::parse(&vector.bytes("locked")).unwrap();
         if let Some(file_key) = vector.check(locked.unlock(&token)) {
-            let (file, identity) = (vector.bytes("age_file"), Known(*file_key));
+            let (file, identity) = (vector.bytes("age_file"), FixedFileKey(*file_key));
             let age = Decryptor::new(&file[..]).unwrap();
             let mut plaintext = Vec::new();
             age.decrypt(std::iter::once(&identity as &dyn age::Identity))
@@ -61,9 +61,9 @@ fn keys_lock_and_unlock_as_in_the_vectors() {
         assert_eq!(file_key.to_vec(), vector.bytes("file_key"), "{}", vector.name);
         let key = PublicKey::parse(&vector.bytes("public_key")).unwrap();
         assert!(key.verifies(&vector.bytes("message"), &token), "{}", vector.name);
-        let again =
+        let relocked =
             lock_with_seed(&key, &vector.bytes("message"), &file_key, &vector.array("sigma")).unwrap();
-        assert_eq!(again.to_bytes().to_vec(), vector.bytes("locked"), "{}", vector.name);
+        assert_eq!(relocked.to_bytes().to_vec(), vector.bytes("locked"), "{}", vector.name);
     }
 }
 
@@ -92,11 +92,11 @@ fn no_lock_with_a_changed_byte_opens() {
     let (key, token, mut rng) = key_and_token(&message);
     let bytes = lock(&key, &message, &[3; KEY_BYTES], &mut rng).to_bytes();
     assert_eq!(EncryptedFileKey::parse(&bytes).unwrap().to_bytes(), bytes);
-    for (place, bit) in (0..bytes.len()).flat_map(|place| [1, 0x80].map(|bit| (place, bit))) {
+    for (offset, bit) in (0..bytes.len()).flat_map(|offset| [1, 0x80].map(|bit| (offset, bit))) {
         let mut changed = bytes;
-        changed[place] ^= bit;
+        changed[offset] ^= bit;
         let opened = EncryptedFileKey::parse(&changed).and_then(|locked| locked.unlock(&token));
-        assert!(opened.is_err(), "bit {bit:#x} of byte {place}");
+        assert!(opened.is_err(), "bit {bit:#x} of byte {offset}");
     }
 }
 

@@ -9,7 +9,7 @@ use crate::crypto::cert_chain::key_id;
 use crate::crypto::cose::Signed;
 use crate::encoding::ids::{ClusterId, ExchangeId, Timestamp, Verdict};
 use crate::proofs::evidence_log::{Entry, VoteRecord};
-use crate::test_vectors::{Vector, load};
+use crate::test_vectors::{Vector, byte_strings, load};
 
 thread_local! {
     pub(super) static NODE_HASHES: Cell<u64> = const { Cell::new(0) };
@@ -23,11 +23,6 @@ fn number(vector: &Vector, field: &str) -> u64 {
     vector.text(field).parse().unwrap()
 }
 
-fn byte_strings(vector: &Vector, field: &str) -> Vec<Vec<u8>> {
-    let list = vector.value(field).as_array().unwrap();
-    list.iter().map(|item| hex::decode(item.as_str().unwrap()).unwrap()).collect()
-}
-
 fn digests(vector: &Vector, field: &str) -> Vec<Digest> {
     byte_strings(vector, field).iter().map(|bytes| Digest::from_slice(bytes).unwrap()).collect()
 }
@@ -36,7 +31,7 @@ fn leaves(count: u64) -> Vec<Digest> {
     (0..count).map(|leaf| leaf_hash(&leaf.to_be_bytes())).collect()
 }
 
-/// A log that stores what its frontier completes, and computes nothing.
+/// A log that stores each node that its frontier completes, and never computes one.
 #[derive(Default)]
 struct Log {
     frontier: MerkleFrontier,
@@ -44,11 +39,11 @@ struct Log {
 }
 
 impl Log {
-    fn of(leaves: &[Digest]) -> Self {
+    fn from_leaves(leaves: &[Digest]) -> Self {
         let mut log = Self::default();
         for leaf in leaves {
             for (level, index, hash) in log.frontier.push(*leaf) {
-                assert_eq!(log.nodes.insert((level, index), hash), None, "completed twice");
+                assert_eq!(log.nodes.insert((level, index), hash), None, "a node is completed twice");
             }
         }
         log
@@ -91,7 +86,7 @@ fn roots_are_as_in_the_vectors() {
         let hashes: Vec<_> = byte_strings(&vector, "leaves").iter().map(|leaf| leaf_hash(leaf)).collect();
         let expected = vector.check(Ok::<_, Error>(digest(&vector, "root"))).unwrap();
         assert_eq!(root(&hashes), expected, "{}", vector.name);
-        assert_eq!(Log::of(&hashes).frontier.root(), expected, "{}", vector.name);
+        assert_eq!(Log::from_leaves(&hashes).frontier.root(), expected, "{}", vector.name);
     }
 }
 
@@ -104,7 +99,7 @@ fn frontiers_are_as_in_the_vectors() {
         assert_eq!(frontier.root(), digest(&vector, "root"), "{}", vector.name);
         let tree = trees.iter().find(|tree| tree.name == vector.name).unwrap();
         let hashes: Vec<_> = byte_strings(tree, "leaves").iter().map(|leaf| leaf_hash(leaf)).collect();
-        assert_eq!(Log::of(&hashes).frontier, frontier, "{}", vector.name);
+        assert_eq!(Log::from_leaves(&hashes).frontier, frontier, "{}", vector.name);
     }
 }
 
@@ -137,12 +132,12 @@ fn builders_agree_on_200_leaves() {
     compare_builders(200);
 }
 
-fn compare_builders(most: u64) {
-    let (all, mut frontier) = (leaves(most), MerkleFrontier::new());
-    let log = Log::of(&all);
-    for size in 0..=most {
-        let some = &all[..size as usize];
-        let tree = root(some);
+fn compare_builders(max_size: u64) {
+    let (all, mut frontier) = (leaves(max_size), MerkleFrontier::new());
+    let log = Log::from_leaves(&all);
+    for size in 0..=max_size {
+        let prefix = &all[..size as usize];
+        let tree = root(prefix);
         assert_eq!((frontier.size(), frontier.root()), (size, tree));
         assert_eq!(root_from(&log, size), Ok(tree));
         let (parts_size, parts) = frontier.to_parts();
@@ -150,12 +145,12 @@ fn compare_builders(most: u64) {
         assert_eq!(MerkleFrontier::at(&log, size).as_ref(), Ok(&frontier));
         for index in 0..size {
             let proof = inclusion_from(&log, size, index).unwrap();
-            assert_eq!(inclusion(some, index).as_ref(), Ok(&proof));
+            assert_eq!(inclusion(prefix, index).as_ref(), Ok(&proof));
             assert_eq!(proof.verify(&all[index as usize], &tree), Ok(()));
         }
         for old in 1..=size {
             let proof = consistency_from(&log, old, size).unwrap();
-            assert_eq!(consistency(some, old).as_ref(), Ok(&proof));
+            assert_eq!(consistency(prefix, old).as_ref(), Ok(&proof));
             assert_eq!(proof.verify(&root(&all[..old as usize]), &tree), Ok(()));
         }
         if let Some(leaf) = all.get(size as usize) {
@@ -167,7 +162,7 @@ fn compare_builders(most: u64) {
 #[test]
 fn the_nodes_that_a_push_completes_are_the_ones_over_their_leaves() {
     let all = leaves(70);
-    let log = Log::of(&all);
+    let log = Log::from_leaves(&all);
     for ((level, index), hash) in &log.nodes {
         assert_eq!(all.node(*level, *index), Some(*hash), "{level} {index}");
     }
@@ -198,17 +193,17 @@ fn sizes_beyond_the_limit_are_refused() {
     assert_eq!(root_from(&log, too_large).as_ref(), Err(&expected));
     assert_eq!(inclusion_from(&log, too_large, 0).as_ref(), Err(&expected));
     assert_eq!(consistency_from(&log, 1, too_large).as_ref(), Err(&expected));
-    let least = empty_root();
-    let proof = InclusionProof { tree_size: too_large, leaf_index: 0, path: vec![least; 64] };
-    assert_eq!(proof.verify(&least, &least).as_ref(), Err(&expected));
-    let proof = ConsistencyProof { old_size: 1, new_size: too_large, path: vec![least; 64] };
-    assert_eq!(proof.verify(&least, &least).as_ref(), Err(&expected));
+    let hash = empty_root();
+    let proof = InclusionProof { tree_size: too_large, leaf_index: 0, path: vec![hash; 64] };
+    assert_eq!(proof.verify(&hash, &hash).as_ref(), Err(&expected));
+    let proof = ConsistencyProof { old_size: 1, new_size: too_large, path: vec![hash; 64] };
+    assert_eq!(proof.verify(&hash, &hash).as_ref(), Err(&expected));
 }
 
 proptest! {
     #[test]
     fn no_proof_with_a_changed_bit_verifies(
-        new in 1u64..=200, old in any::<prop::sample::Index>(), place in any::<prop::sample::Index>(), bit in 0usize..256,
+        new in 1u64..=200, old in any::<prop::sample::Index>(), path_index in any::<prop::sample::Index>(), bit in 0usize..256,
     ) {
         let all = leaves(new);
         let (tree, index) = (root(&all), old.index(all.len()));
@@ -218,8 +213,8 @@ proptest! {
         prop_assert!(proof.verify(leaf, &flip(&tree, bit)).is_err());
         if !proof.path.is_empty() {
             let mut changed = proof.clone();
-            let place = place.index(proof.path.len());
-            changed.path[place] = flip(&proof.path[place], bit);
+            let path_index = path_index.index(proof.path.len());
+            changed.path[path_index] = flip(&proof.path[path_index], bit);
             prop_assert!(changed.verify(leaf, &tree).is_err());
         }
 
@@ -229,8 +224,8 @@ proptest! {
         prop_assert!(proof.verify(&old_tree, &flip(&tree, bit)).is_err());
         if !proof.path.is_empty() {
             let mut changed = proof.clone();
-            let place = place.index(proof.path.len());
-            changed.path[place] = flip(&proof.path[place], bit);
+            let path_index = path_index.index(proof.path.len());
+            changed.path[path_index] = flip(&proof.path[path_index], bit);
             prop_assert!(changed.verify(&old_tree, &tree).is_err());
         }
     }

@@ -133,8 +133,8 @@ mod tests {
 
     fn signed(count: u8, rng: &mut ChaCha20Rng) -> (PublicKey, Vec<(Message, Token)>) {
         let (commitment, shares) = deal(1, 1, rng).unwrap();
-        let token = |place| {
-            let message = Message::released(ClusterId::new([1; 32]), ExchangeId::new([place; 32]));
+        let token = |index| {
+            let message = Message::released(ClusterId::new([1; 32]), ExchangeId::new([index; 32]));
             (message, combine(1, &[(0, shares[0].sign(&message))]).unwrap())
         };
         (commitment.public_key(), (0..count).map(token).collect())
@@ -152,24 +152,24 @@ mod tests {
     #[test]
     fn one_wrong_token_spoils_a_batch() {
         let mut rng = ChaCha20Rng::seed_from_u64(8);
-        let (key, right) = signed(9, &mut rng);
-        for place in 0..right.len() {
-            let mut wrong = right.clone();
-            wrong[place].1 = right[(place + 1) % right.len()].1;
-            assert!(!key.verify_batch(&wrong, &mut rng), "{place}");
+        let (key, valid) = signed(9, &mut rng);
+        for index in 0..valid.len() {
+            let mut invalid = valid.clone();
+            invalid[index].1 = valid[(index + 1) % valid.len()].1;
+            assert!(!key.verify_batch(&invalid, &mut rng), "{index}");
         }
         let (other, _) = signed(1, &mut rng);
-        assert!(!other.verify_batch(&right, &mut rng), "another key");
+        assert!(!other.verify_batch(&valid, &mut rng), "another key");
     }
 
     #[test]
     fn own_shares_stand_in_for_hashes() {
         let mut rng = ChaCha20Rng::seed_from_u64(10);
         let (commitment, keys) = deal(2, 3, &mut rng).unwrap();
-        let signed = |place: u8| {
-            let message = Message::released(ClusterId::new([1; 32]), ExchangeId::new([place; 32]));
+        let signed = |index: u8| {
+            let message = Message::released(ClusterId::new([1; 32]), ExchangeId::new([index; 32]));
             let token = combine(2, &[(0, keys[0].sign(&message)), (1, keys[1].sign(&message))]).unwrap();
-            (message, token, (place % 3 < 2).then(|| keys[2].sign(&message)))
+            (message, token, (index % 3 < 2).then(|| keys[2].sign(&message)))
         };
         let mut passes = |member, batch: &[_]| {
             commitment.public_key().verify_batch_with_own_shares(
@@ -179,37 +179,37 @@ mod tests {
             )
         };
         for count in [1, 2, 3, 7] {
-            let right: Vec<_> = (0..count).map(signed).collect();
-            assert!(passes(2, &right), "{count}");
-            assert!(!passes(1, &right), "the shares are used, and belong to one key");
-            for (place, (message, ..)) in right.iter().enumerate() {
+            let valid: Vec<_> = (0..count).map(signed).collect();
+            assert!(passes(2, &valid), "{count}");
+            assert!(!passes(1, &valid), "the shares are not member 1's");
+            for (index, (message, ..)) in valid.iter().enumerate() {
                 for token in [signed(99).1, Token(keys[2].sign(message).0)] {
-                    let mut wrong = right.clone();
-                    wrong[place].1 = token;
-                    assert!(!passes(2, &wrong), "{place} of {count}");
+                    let mut invalid = valid.clone();
+                    invalid[index].1 = token;
+                    assert!(!passes(2, &invalid), "{index} of {count}");
                 }
             }
         }
         let (one, two) = (signed(0), signed(1));
-        assert!(!passes(2, &[(one.0, two.1, one.2), (two.0, one.1, two.2)]), "right only in sum");
+        assert!(!passes(2, &[(one.0, two.1, one.2), (two.0, one.1, two.2)]), "valid only in sum");
     }
 
     #[test]
     fn wrong_tokens_that_cancel_out_do_not_pass() {
         let mut rng = ChaCha20Rng::seed_from_u64(9);
-        let (key, right) = signed(2, &mut rng);
-        let mut wrong = right.clone();
-        // The same point added to one token and taken from the other: their sum is right, and each is wrong.
+        let (key, valid) = signed(2, &mut rng);
+        let mut invalid = valid.clone();
+        // Add a point to one token and subtract it from the other: both are invalid, but their sum is valid.
         let delta = G2Affine::generator();
         let changed = |token: &Token, sign: bool| {
             let point = G2Projective::from(token.point());
             Token((if sign { point + delta } else { point - delta }).to_affine())
         };
-        wrong[0].1 = changed(&right[0].1, true);
-        wrong[1].1 = changed(&right[1].1, false);
-        assert!(!key.verify_batch(&wrong, &mut rng));
-        // Exchanged tokens are right in sum, too.
-        (wrong[0].1, wrong[1].1) = (right[1].1, right[0].1);
-        assert!(!key.verify_batch(&wrong, &mut rng));
+        invalid[0].1 = changed(&valid[0].1, true);
+        invalid[1].1 = changed(&valid[1].1, false);
+        assert!(!key.verify_batch(&invalid, &mut rng));
+        // Swapped tokens have a valid sum too.
+        (invalid[0].1, invalid[1].1) = (valid[1].1, valid[0].1);
+        assert!(!key.verify_batch(&invalid, &mut rng));
     }
 }

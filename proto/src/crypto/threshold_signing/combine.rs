@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(weights(&[0, 1, 3]), Some((vec![8, -6, 1], 3)));
         assert_eq!(weights(&[0, 2, 3]), Some((vec![2, -2, 1], 1)));
         assert_eq!(weights(&[1, 2, 3]), Some((vec![6, -8, 3], 1)));
-        assert_eq!(weights(&[u16::MAX, 65_000, 64_000, 63_000]), None, "too large: the field does it");
+        assert_eq!(weights(&[u16::MAX, 65_000, 64_000, 63_000]), None, "too large for integer weights");
     }
 
     proptest! {
@@ -180,9 +180,9 @@ mod tests {
             let Some(weights) = SmallLagrangeWeights::at_zero(&indices) else { return Ok(()) };
             let inverse = Fr::from(weights.denominator).invert().unwrap();
             for (index, weight) in indices.iter().zip(weights.numerators) {
-                let whole = Fr::from(weight.unsigned_abs());
-                let whole = if weight < 0 { -whole } else { whole };
-                prop_assert_eq!(lagrange_at_zero(*index, &indices).unwrap(), whole * inverse);
+                let numerator = Fr::from(weight.unsigned_abs());
+                let numerator = if weight < 0 { -numerator } else { numerator };
+                prop_assert_eq!(lagrange_at_zero(*index, &indices).unwrap(), numerator * inverse);
             }
         }
     }

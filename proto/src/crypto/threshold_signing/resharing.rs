@@ -117,20 +117,19 @@ mod tests {
         Quorum::new(n, f).unwrap()
     }
 
-    /// Shares of one key, with the commitment to them.
-    struct Shared {
+    struct SharedKey {
         quorum: Quorum,
         commitment: PolynomialCommitment,
         shares: Vec<(u16, KeyShare)>,
     }
 
-    impl Shared {
+    impl SharedKey {
         fn fresh(quorum: Quorum, rng: &mut ChaCha20Rng) -> Self {
             let (commitment, shares) = deal(quorum.q(), quorum.n(), rng).unwrap();
             Self { quorum, commitment, shares: (0..).zip(shares).collect() }
         }
 
-        /// Deals the shares of any `q` members on.
+        /// Reshares the key, with `q` random members as dealers.
         fn reshare(&self, quorum: Quorum, rng: &mut ChaCha20Rng) -> Self {
             let dealers = self.shares.choose_multiple(rng, self.quorum.q()).collect::<Vec<_>>();
             let dealt: Vec<(u16, Polynomial)> = dealers
@@ -151,20 +150,19 @@ mod tests {
             Self { quorum, commitment, shares: (0..quorum.n() as u16).map(share).collect() }
         }
 
-        /// The shares of a signature by any `count` members.
+        /// The signature shares of `count` random members.
         fn sign(&self, count: usize, rng: &mut ChaCha20Rng) -> Vec<(u16, SignatureShare)> {
             let signers = self.shares.choose_multiple(rng, count);
             signers.map(|(index, share)| (*index, share.sign(&message()))).collect()
         }
     }
 
-    /// That the new shares are those of the same key.
-    fn check(old: &Shared, new: &Shared, rng: &mut ChaCha20Rng) {
+    fn assert_same_key(old: &SharedKey, new: &SharedKey, rng: &mut ChaCha20Rng) {
         assert_eq!(new.commitment.public_key(), old.commitment.public_key());
         for (index, share) in &new.shares {
             assert_eq!(share.public_share(), new.commitment.share_key(*index));
         }
-        let token = |shared: &Shared, rng: &mut ChaCha20Rng| {
+        let token = |shared: &SharedKey, rng: &mut ChaCha20Rng| {
             combine(shared.quorum.q(), &shared.sign(shared.quorum.q(), rng)).unwrap()
         };
         let (before, after) = (token(old, rng), token(new, rng));
@@ -182,24 +180,24 @@ mod tests {
         #[test]
         fn new_shares_make_the_old_keys_tokens(old in sizes(), new in sizes(), seed in any::<u64>()) {
             let mut rng = ChaCha20Rng::seed_from_u64(seed);
-            let old = Shared::fresh(old, &mut rng);
+            let old = SharedKey::fresh(old, &mut rng);
             let new = old.reshare(new, &mut rng);
-            check(&old, &new, &mut rng);
+            assert_same_key(&old, &new, &mut rng);
         }
 
         #[test]
         fn old_and_new_shares_make_no_token(old in sizes(), new in sizes(), seed in any::<u64>()) {
-            // Where one share makes a token, it is the key itself.
+            // With a threshold of 1, a share is the key itself.
             prop_assume!(old.q() > 1 && new.q() > 1);
             let mut rng = ChaCha20Rng::seed_from_u64(seed);
-            let old = Shared::fresh(old, &mut rng);
+            let old = SharedKey::fresh(old, &mut rng);
             let new = old.reshare(new, &mut rng);
             for q in [old.quorum.q(), new.quorum.q()] {
-                for of_old in 1..q {
-                    let mut mixed = old.sign(of_old.min(old.quorum.q() - 1), &mut rng);
-                    let taken: Vec<u16> = mixed.iter().map(|(index, _)| *index).collect();
+                for old_count in 1..q {
+                    let mut mixed = old.sign(old_count.min(old.quorum.q() - 1), &mut rng);
+                    let old_indices: Vec<u16> = mixed.iter().map(|(index, _)| *index).collect();
                     let others = new.sign(new.quorum.n(), &mut rng).into_iter();
-                    mixed.extend(others.filter(|(index, _)| !taken.contains(index)).take(new.quorum.q() - 1));
+                    mixed.extend(others.filter(|(index, _)| !old_indices.contains(index)).take(new.quorum.q() - 1));
                     let Ok(token) = combine(q, &mixed) else { continue };
                     prop_assert!(old.commitment.public_key().verify(&message(), &token).is_err());
                 }
@@ -210,40 +208,41 @@ mod tests {
     #[test]
     fn a_key_outlives_every_size_of_its_cluster() {
         let mut rng = ChaCha20Rng::seed_from_u64(1);
-        let first = Shared::fresh(size(4, 1), &mut rng);
+        let first = SharedKey::fresh(size(4, 1), &mut rng);
         let mut last = first.reshare(size(7, 2), &mut rng);
         for next in [size(4, 1), size(1, 0), size(64, 21), size(4, 1)] {
             last = last.reshare(next, &mut rng);
-            check(&first, &last, &mut rng);
+            assert_same_key(&first, &last, &mut rng);
         }
     }
 
     #[test]
     fn a_dealer_of_another_value_is_identified() {
         let mut rng = ChaCha20Rng::seed_from_u64(2);
-        let old = Shared::fresh(size(4, 1), &mut rng);
-        let of = |share: usize, q| {
+        let old = SharedKey::fresh(size(4, 1), &mut rng);
+        let commitment_of = |share: usize, q| {
             let polynomial = Polynomial::of_share(&old.shares[share].1, q, &mut rng.clone()).unwrap();
             polynomial.commitment().unwrap()
         };
-        let dealt = [of(0, 5), of(1, 5), of(3, 5)];
-        let made = |dealings: &[(u16, &BivariateCommitment)]| reshared_commitment(&old.commitment, dealings);
+        let dealt = [commitment_of(0, 5), commitment_of(1, 5), commitment_of(3, 5)];
+        let reshare =
+            |dealings: &[(u16, &BivariateCommitment)]| reshared_commitment(&old.commitment, dealings);
         let [zero, one, three] = &dealt;
-        assert!(made(&[(0, zero), (1, one), (3, three)]).is_ok());
+        assert!(reshare(&[(0, zero), (1, one), (3, three)]).is_ok());
         assert_eq!(zero.constant(), old.commitment.share_key(0));
-        // Its own share under another's index, a fresh polynomial, and one for another threshold.
+        // A share dealt under another index, a random polynomial, and a polynomial for another threshold.
         let fresh = Polynomial::random(5, &mut rng.clone()).unwrap().commitment().unwrap();
         for wrong in [three, &fresh] {
-            let outcome = made(&[(0, zero), (1, one), (2, wrong)]);
+            let outcome = reshare(&[(0, zero), (1, one), (2, wrong)]);
             assert_eq!(outcome, Err(Error::WrongConstant { index: 2 }));
         }
-        let outcome = made(&[(0, zero), (1, one), (3, &of(3, 4))]);
+        let outcome = reshare(&[(0, zero), (1, one), (3, &commitment_of(3, 4))]);
         assert_eq!(outcome, Err(Error::Threshold { q: 4, n: 5 }));
         // Too few, too many, and one twice.
-        assert_eq!(made(&[(0, zero), (1, one)]), Err(Error::Dealings { needed: 3, got: 2 }));
-        let four = [(0, zero), (1, one), (3, three), (2, &of(2, 5))];
-        assert_eq!(made(&four), Err(Error::Dealings { needed: 3, got: 4 }));
-        assert_eq!(made(&[(0, zero), (1, one), (1, one)]), Err(Error::DuplicateIndex { index: 1 }));
+        assert_eq!(reshare(&[(0, zero), (1, one)]), Err(Error::Dealings { needed: 3, got: 2 }));
+        let four = [(0, zero), (1, one), (3, three), (2, &commitment_of(2, 5))];
+        assert_eq!(reshare(&four), Err(Error::Dealings { needed: 3, got: 4 }));
+        assert_eq!(reshare(&[(0, zero), (1, one), (1, one)]), Err(Error::DuplicateIndex { index: 1 }));
         let row = || Polynomial::random(2, &mut rng.clone()).unwrap().row(0);
         let outcome = reshared_share(&[(1, row()), (1, row())]);
         assert_eq!(outcome.err(), Some(Error::DuplicateIndex { index: 1 }));

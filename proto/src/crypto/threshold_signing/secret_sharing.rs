@@ -268,16 +268,16 @@ mod tests {
                 assert_eq!(commitment.holds(other, &row), index == other);
             }
             let mut bytes = row.to_bytes().to_vec();
-            for place in [31, 63, 95] {
-                bytes[place] ^= 1;
+            for offset in [31, 63, 95] {
+                bytes[offset] ^= 1;
                 assert!(
                     !commitment.holds(index, &PolynomialRow::parse(&bytes).unwrap()),
                     "coefficient {}",
-                    place / 32
+                    offset / 32
                 );
-                bytes[place] ^= 1;
+                bytes[offset] ^= 1;
             }
-            // A longer or shorter polynomial is another one.
+            // A row with fewer or more coefficients does not match.
             assert!(!commitment.holds(index, &PolynomialRow::parse(&bytes[..64]).unwrap()));
             assert!(
                 !commitment.holds(index, &PolynomialRow::parse(&[&bytes[..], &[0; 32]].concat()).unwrap())
@@ -317,8 +317,8 @@ mod tests {
             let token = combine(3, &chosen).unwrap();
             commitment.public_key().verify(&message, &token).unwrap();
         }
-        let few = sum_of_commitments(&[&commitments[0], &commitments[1]]).unwrap();
-        assert_ne!(few.public_key(), commitment.public_key());
+        let partial_sum = sum_of_commitments(&[&commitments[0], &commitments[1]]).unwrap();
+        assert_ne!(partial_sum.public_key(), commitment.public_key());
     }
 
     #[test]

@@ -18,7 +18,7 @@ fn message() -> Message {
     Message::released(ClusterId::new([1; 32]), ExchangeId::new([2; 32]))
 }
 
-fn signed(shares: &[KeyShare], members: &[u16], message: &Message) -> Vec<(u16, SignatureShare)> {
+fn sign_shares(shares: &[KeyShare], members: &[u16], message: &Message) -> Vec<(u16, SignatureShare)> {
     members.iter().map(|index| (*index, shares[usize::from(*index)].sign(message))).collect()
 }
 
@@ -49,8 +49,8 @@ fn every_invalid_point_is_refused_by_name() {
             "commitment" => PolynomialCommitment::parse(&bytes, 3).map(|commitment| commitment.to_bytes()),
             other => panic!("no such type: {other}"),
         };
-        if let Some(again) = vector.check(parsed) {
-            assert_eq!(again, bytes, "{}", vector.name);
+        if let Some(encoded) = vector.check(parsed) {
+            assert_eq!(encoded, bytes, "{}", vector.name);
         }
     }
 }
@@ -98,9 +98,9 @@ fn shares_combine_as_in_the_vectors() {
             list("shares").iter().map(|share| SignatureShare::parse(&bytes(share)).unwrap()).collect();
         let indexed: Vec<_> = indices.iter().copied().zip(shares.iter().copied()).collect();
 
-        let made = combine(3, &indexed)
+        let result = combine(3, &indexed)
             .and_then(|token| commitment.public_key().verify(&message, &token).map(|()| token));
-        let Some(token) = vector.check(made) else { continue };
+        let Some(token) = vector.check(result) else { continue };
         assert_eq!(token.to_string(), vector.text("token"), "{}", vector.name);
         for ((index, share), secret) in indexed.iter().zip(list("key_shares")) {
             let secret = KeyShare::from_bytes(&bytes(&secret).try_into().unwrap()).unwrap();
@@ -116,10 +116,10 @@ fn any_quorum_makes_the_same_token() {
     assert_eq!((commitment.threshold(), shares.len()), (3, 5));
     let tokens: BTreeSet<_> = [[0, 1, 2], [4, 2, 0], [1, 3, 4], [2, 1, 0]]
         .iter()
-        .map(|members| combine(3, &signed(&shares, members, &message())).unwrap().to_bytes())
+        .map(|members| combine(3, &sign_shares(&shares, members, &message())).unwrap().to_bytes())
         .collect();
     assert_eq!(tokens.len(), 1);
-    let token = combine(3, &signed(&shares, &[0, 1, 2, 3, 4], &message())).unwrap();
+    let token = combine(3, &sign_shares(&shares, &[0, 1, 2, 3, 4], &message())).unwrap();
     assert!(tokens.contains(&token.to_bytes()));
     commitment.public_key().verify(&message(), &token).unwrap();
 
@@ -133,7 +133,7 @@ fn any_quorum_makes_the_same_token() {
 #[test]
 fn one_share_short_of_a_quorum_makes_no_token() {
     let (commitment, shares) = deal(3, 4, &mut rng()).unwrap();
-    let two = signed(&shares, &[0, 3], &message());
+    let two = sign_shares(&shares, &[0, 3], &message());
     assert_eq!(combine(3, &two), Err(Error::NotEnough { needed: 3, got: 2 }));
     let guess = combine(2, &two).unwrap();
     assert!(commitment.public_key().verify(&message(), &guess).is_err());
@@ -147,7 +147,7 @@ fn a_repeated_index_is_refused_even_beyond_the_quorum() {
         let repeated =
             *members.iter().rfind(|index| members.iter().filter(|i| i == index).count() > 1).unwrap();
         assert_eq!(
-            combine(3, &signed(&shares, members, &message())),
+            combine(3, &sign_shares(&shares, members, &message())),
             Err(Error::DuplicateIndex { index: repeated })
         );
     }
@@ -165,18 +165,18 @@ fn shares_that_cancel_out_make_no_token() {
 #[test]
 fn shares_outside_the_subgroup_make_no_token() {
     let (commitment, shares) = deal(2, 2, &mut rng()).unwrap();
-    let mut signed = signed(&shares, &[0, 1], &message());
+    let mut signed = sign_shares(&shares, &[0, 1], &message());
     let outside = test_vectors::load("threshold/points.json");
     let outside = outside.iter().find(|vector| vector.name == "share-off-subgroup").unwrap();
     let outside = SignatureShare::parse(&outside.bytes("bytes")).unwrap();
     assert!(commitment.share_key(1).verify(&message(), &outside).is_err());
-    // A right share to which a point outside the group is added.
-    let right = signed[1].1;
-    signed[1].1 = SignatureShare((threshold_crypto::G2Projective::from(right.0) + outside.0).into());
+    // Add a point outside the subgroup to a valid share.
+    let valid_share = signed[1].1;
+    signed[1].1 = SignatureShare((threshold_crypto::G2Projective::from(valid_share.0) + outside.0).into());
     assert!(commitment.share_key(1).verify(&message(), &signed[1].1).is_err());
-    let made = combine(2, &signed);
-    assert!(matches!(made, Err(Error::OffSubgroup { what: "token", .. })), "{made:?}");
-    signed[1].1 = right;
+    let result = combine(2, &signed);
+    assert!(matches!(result, Err(Error::OffSubgroup { what: "token", .. })), "{result:?}");
+    signed[1].1 = valid_share;
     combine(2, &signed).unwrap();
 }
 
@@ -245,7 +245,7 @@ fn a_commitment_to_another_threshold_is_refused() {
 }
 
 fn messages() -> impl Strategy<Value = Message> {
-    // Few values for each field, so that messages differ in one place only, or in none.
+    // Few values for each field, so that messages are often equal or differ in one field.
     let bytes = || prop_oneof![Just([0_u8; 32]), Just([1; 32]), Just([0xff; 32]), any::<[u8; 32]>()];
     prop_oneof![
         (bytes(), 1_u8..=4, bytes()).prop_map(|(cluster, verdict, exchange)| Message::Verdict {
@@ -289,9 +289,9 @@ fn messages_that_resemble_each_other_are_prefix_free() {
 proptest! {
     #[test]
     fn distinct_messages_have_prefix_free_bytes(a in messages(), b in messages()) {
-        let (left, right) = (a.to_bytes(), b.to_bytes());
-        prop_assert_eq!(a == b, left == right);
-        prop_assert!(a == b || !(left.starts_with(&right) || right.starts_with(&left)));
+        let (left, valid_share) = (a.to_bytes(), b.to_bytes());
+        prop_assert_eq!(a == b, left == valid_share);
+        prop_assert!(a == b || !(left.starts_with(&valid_share) || valid_share.starts_with(&left)));
     }
 
     #[test]

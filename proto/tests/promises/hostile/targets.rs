@@ -4,7 +4,7 @@
 use fairpost_fixtures::vectors::{judge, now, signing_key, world};
 use fairpost_hostile::{Target, run};
 use fairpost_proto::bootstrap_proposal::Proposal;
-use fairpost_proto::cert_chain::{Anchor, Chain, key_id};
+use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed, Signer};
@@ -41,14 +41,15 @@ use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use fairpost_proto::{armor, raft_log_reset, sealed_mail_header};
 
-use super::{a_grant, a_suspicion, a_transfer, a_trust_file, an_entry};
-use crate::logbook::{file, found, logbook};
+use super::{sample_entry, sample_grant, sample_suspicion, sample_transfer, sample_trust_file};
+use crate::logbook::{check_log, file, sample_log};
 use crate::vectors::{
-    self, acknowledgement, opening, request, second_view, statement, two_tokens, two_votes,
+    self, acknowledgement, request, round_justification, second_view, signed_by, statement, two_tokens,
+    two_votes,
 };
 
-/// How an error of a signed object names the place: the object, or the part of it.
-const SIGNED: &[&str] = &[
+/// Words with which a signed object's errors locate the defect.
+const SIGNED_LOCATIONS: &[&str] = &[
     " has length ",
     "the signed object has",
     "of type",
@@ -101,8 +102,8 @@ const SIGNED: &[&str] = &[
     "X25519 key",
 ];
 
-/// How errors of the files and records name it.
-const FILES: &[&str] = &[
+/// The same for files and records.
+const FILE_LOCATIONS: &[&str] = &[
     " has length ",
     "operator ",
     "approval threshold",
@@ -146,8 +147,8 @@ const FILES: &[&str] = &[
     "the encrypted mail key",
 ];
 
-/// How errors of the records of an evidence log name the place.
-const AUDITED: &[&str] = &[
+/// The same for the records of an evidence log.
+const LOG_LOCATIONS: &[&str] = &[
     "a record of the evidence log has",
     "the record's kind",
     "the node's name",
@@ -162,33 +163,28 @@ const AUDITED: &[&str] = &[
     "the file's digest",
 ];
 
-fn parsed<P: Payload>(bytes: &[u8]) -> Result<Signed<P>, cose::Error> {
-    Signed::parse(bytes)
-}
-
-/// An object is written anew from what was read of it; only the signature, which comes last, is taken over.
-fn rewritten<P: Payload + Clone>(bytes: &[u8]) -> Result<Vec<u8>, cose::Error>
+/// Parses a signed object and encodes it again, copying only the signature from the input.
+fn reencode<P: Payload + Clone>(bytes: &[u8]) -> Result<Vec<u8>, cose::Error>
 where
     P::Signer: Signer,
 {
-    let signed = parsed::<P>(bytes)?;
+    let signed = Signed::<P>::parse(bytes)?;
     let (payload, signer) = (signed.payload().clone(), signed.signer().clone());
     // The memory limit is the decoder's, so this check must not hold two objects at once.
     drop(signed);
-    let again = Signed::sign(payload, signer, &signing_key(9));
-    let end = again.bytes().len().saturating_sub(64);
+    let reencoded = Signed::sign(payload, signer, &signing_key(9));
+    let end = reencoded.bytes().len().saturating_sub(64);
     let signature = bytes.get(bytes.len().saturating_sub(64)..).unwrap_or_default();
-    Ok([&again.bytes()[..end], signature].concat())
+    Ok([&reencoded.bytes()[..end], signature].concat())
 }
 
-fn signed<P: Payload + Clone + 'static>(name: &'static str, seed: &[u8]) -> Target {
-    Target::one_encoding(name, rewritten::<P>).seed(seed).places(SIGNED)
+fn cose_target<P: Payload + Clone + 'static>(name: &'static str, seed: &[u8]) -> Target {
+    Target::one_encoding(name, reencode::<P>).seed(seed).places(SIGNED_LOCATIONS)
 }
 
-/// An object that a server signs.
-fn by_server<P: Payload<Signer = KeyId>>(payload: P) -> Vec<u8> {
+fn signed_by_member<P: Payload<Signer = KeyId>>(payload: P) -> Vec<u8> {
     let key = &world().members[0];
-    Signed::sign(payload, key_id(&key.verifying_key()), key).bytes().to_vec()
+    signed_by(payload, key).bytes().to_vec()
 }
 
 #[test]
@@ -209,35 +205,38 @@ fn signed_objects_survive_fuzzing() {
                 .and_then(|terms| Ok(DeliveryTerms::new((*terms).clone())?.bytes().to_vec()))
         })
         .seed(nro.payload().terms.bytes())
-        .places(SIGNED),
-        signed::<Nro>("nro", nro.bytes()),
-        signed::<Nrr>("nrr", &receipt),
-        signed::<Withdrawal>("withdrawal", world.sender.sign(Withdrawal(answer)).bytes()),
-        signed::<Refusal>("refusal", world.recipient.sign(Refusal(answer)).bytes()),
-        signed::<Request>("request", world.recipient.sign(request(world, &nro, Some(&receipt))).bytes()),
-        signed::<PublicKeyCard>("card", world.recipient.sign(card).bytes()),
-        signed::<TlsKeyBinding>("tls-binding", &by_server(binding)),
-        signed::<VoteGrant>("grant", &a_grant()),
-        signed::<Suspicion>("suspicion", &a_suspicion()),
-        signed::<Transfer>("transfer", &a_transfer()),
-        signed::<raft_log_reset::ResetVote>("era-call", vectors::call(1, 0).bytes())
+        .places(SIGNED_LOCATIONS),
+        cose_target::<Nro>("nro", nro.bytes()),
+        cose_target::<Nrr>("nrr", &receipt),
+        cose_target::<Withdrawal>("withdrawal", world.sender.sign(Withdrawal(answer)).bytes()),
+        cose_target::<Refusal>("refusal", world.recipient.sign(Refusal(answer)).bytes()),
+        cose_target::<Request>("request", world.recipient.sign(request(world, &nro, Some(&receipt))).bytes()),
+        cose_target::<PublicKeyCard>("card", world.recipient.sign(card).bytes()),
+        cose_target::<TlsKeyBinding>("tls-binding", &signed_by_member(binding)),
+        cose_target::<VoteGrant>("grant", &sample_grant()),
+        cose_target::<Suspicion>("suspicion", &sample_suspicion()),
+        cose_target::<Transfer>("transfer", &sample_transfer()),
+        cose_target::<raft_log_reset::ResetVote>("era-call", vectors::reset_vote(1, 0).bytes())
             .places(&["era", "landmark", "history"]),
-        signed::<raft_log_reset::LogResetAnnouncement>("era-start", vectors::start(1, &[0, 1, 2]).bytes())
-            .places(&["era", "calls", "log reset"]),
-        signed::<EpochStart>("epoch-start", vectors::epoch_start(0, now()).bytes())
+        cose_target::<raft_log_reset::LogResetAnnouncement>(
+            "era-start",
+            vectors::reset_announcement(1, &[0, 1, 2]).bytes(),
+        )
+        .places(&["era", "calls", "log reset"]),
+        cose_target::<EpochStart>("epoch-start", vectors::epoch_start(0, now()).bytes())
             .places(&["the start", "epoch"]),
-        signed::<Vote>("vote", world.vote(0, &world.leaf(Verdict::Released), |_| {}).0.bytes()),
-        signed::<RoundChangeStatement>("statement", statement(world, 0, |_| {}).bytes()).seed(
+        cose_target::<Vote>("vote", world.vote(0, &world.leaf(Verdict::Released), |_| {}).0.bytes()),
+        cose_target::<RoundChangeStatement>("statement", statement(world, 0, |_| {}).bytes()).seed(
             statement(world, 0, |statement| (statement.certificate, statement.receipt) = (None, None))
                 .bytes(),
         ),
-        signed::<QuorumCertificateAck>("acknowledgement", acknowledgement(world, 0).bytes()),
-        signed::<EntryHeader>("entry-head", Entry::parse(&an_entry(true)).unwrap().head.bytes()),
+        cose_target::<QuorumCertificateAck>("acknowledgement", acknowledgement(world, 0).bytes()),
+        cose_target::<EntryHeader>("entry-head", Entry::parse(&sample_entry(true)).unwrap().head.bytes()),
     ]);
 }
 
-/// How errors of a key ceremony name the place, beside those of [`SIGNED`] and [`FILES`].
-const CEREMONY: &[&str] = &[
+/// Words with which a key ceremony's errors locate the defect.
+const DKG_LOCATIONS: &[&str] = &[
     " has length ",
     "the signed object has",
     "of type",
@@ -267,10 +266,13 @@ const CEREMONY: &[&str] = &[
     "digest",
 ];
 
-/// The first message of this kind.
-fn said(kind: Kind) -> Vec<u8> {
+fn message_of(kind: Kind) -> Vec<u8> {
     let log = vectors::ceremony();
     log.into_iter().find(|message| Message::parse(message).unwrap().kind() == kind).unwrap()
+}
+
+fn dkg_target<P: Payload + Clone + 'static>(name: &'static str, kind: Kind) -> Target {
+    cose_target::<P>(name, &message_of(kind)).places(DKG_LOCATIONS).memory(24, 512 << 10)
 }
 
 #[test]
@@ -281,39 +283,39 @@ fn ceremony_messages_and_secrets_survive_fuzzing() {
     let mut joined = begun.clone();
     log[1..5].iter().for_each(|join| joined.apply(&Message::parse(join).unwrap()).unwrap());
     let mut rng = <rand_chacha::ChaCha20Rng as rand::SeedableRng>::seed_from_u64(1);
-    let Some(Action::Keep(kept)) =
+    let Some(Action::Keep(secrets)) =
         begun.next(&world().members[0], None, &mut rng).unwrap().into_iter().next()
     else {
-        panic!("nothing to keep");
+        panic!("expected secrets to store");
     };
     // Points and coefficients are larger in memory than on the wire.
-    let target = |target: Target| target.places(CEREMONY).memory(24, 512 << 10);
+    let target = |target: Target| target.places(DKG_LOCATIONS).memory(24, 512 << 10);
     run(vec![
-        target(signed::<key_ceremony::BeginAttempt>("ceremony-begin", &said(Kind::Begin))),
-        target(signed::<key_ceremony::JoinAttempt>("ceremony-join", &said(Kind::Join))),
-        target(signed::<key_ceremony::KeyShareDealing>("ceremony-dealing", &said(Kind::Dealing))),
-        target(signed::<key_ceremony::ShareCheckReport>("ceremony-report", &said(Kind::Report))),
-        target(signed::<key_ceremony::DisputedShareReveal>("ceremony-opening", &said(Kind::Opening))),
-        target(signed::<key_ceremony::AcceptedDealersVote>("ceremony-set", &said(Kind::Qualified))),
-        target(signed::<key_ceremony::KeyShareProof>("ceremony-proof", &said(Kind::Proof))),
+        dkg_target::<key_ceremony::BeginAttempt>("ceremony-begin", Kind::Begin),
+        dkg_target::<key_ceremony::JoinAttempt>("ceremony-join", Kind::Join),
+        dkg_target::<key_ceremony::KeyShareDealing>("ceremony-dealing", Kind::Dealing),
+        dkg_target::<key_ceremony::ShareCheckReport>("ceremony-report", Kind::Report),
+        dkg_target::<key_ceremony::DisputedShareReveal>("ceremony-opening", Kind::Opening),
+        dkg_target::<key_ceremony::AcceptedDealersVote>("ceremony-set", Kind::Qualified),
+        dkg_target::<key_ceremony::KeyShareProof>("ceremony-proof", Kind::Proof),
         target(Target::one_encoding("ceremony-message", |bytes| {
             Message::parse(bytes).map(|message| message.bytes().to_vec())
         }))
-        .seed(said(Kind::Join))
-        .seed(said(Kind::Proof)),
+        .seed(message_of(Kind::Join))
+        .seed(message_of(Kind::Proof)),
         target(Target::new("ceremony-apply", move |bytes| {
             let message = Message::parse(bytes).map_err(|error| error.to_string())?;
             joined.clone().apply(&message).map_err(|error| error.to_string())
         }))
-        .seed(said(Kind::Dealing)),
+        .seed(message_of(Kind::Dealing)),
         target(Target::one_encoding("ceremony-kept", |bytes| {
-            MemberSecrets::parse(bytes).map(|kept| kept.to_bytes().to_vec())
+            MemberSecrets::parse(bytes).map(|secrets| secrets.to_bytes().to_vec())
         }))
-        .seed(kept.to_bytes().to_vec()),
+        .seed(secrets.to_bytes().to_vec()),
         Target::one_encoding("proposal", |bytes| {
             let proposal = Proposal::parse(bytes).map_err(|error| error.to_string())?;
-            let again = Proposal::new(proposal.name(), proposal.draft().clone());
-            again.map(|again| again.bytes().to_vec()).map_err(|error| error.to_string())
+            let reencoded = Proposal::new(proposal.name(), proposal.draft().clone());
+            reencoded.map(|reencoded| reencoded.bytes().to_vec()).map_err(|error| error.to_string())
         })
         .seed(vectors::proposal().bytes())
         .places(&["proposal: "])
@@ -326,57 +328,57 @@ fn resharing_inputs_and_results_survive_fuzzing() {
     let (world, change) = (world(), vectors::change());
     let approved = vectors::approved_change(vectors::change(), &[0x41, 0x42]).to_bytes();
     let (shares, transcript) = (vectors::new_shares().to_bytes(), vectors::resharing_transcript().to_bytes());
-    let approval = by_server(ChangeApproval { change: change.digest() });
+    let approval = signed_by_member(ChangeApproval { change: change.digest() });
     let files: &[&str] =
         &["change", "the next epoch", "approv", "transcript", "new shares", "a proof", "the proofs"];
-    let heavy = |target: Target| target.places(CEREMONY).places(files).memory(24, 512 << 10);
+    let configure = |target: Target| target.places(DKG_LOCATIONS).places(files).memory(24, 512 << 10);
     run(vec![
-        heavy(signed::<ChangeApproval>("change-approval", &approval)),
-        heavy(signed::<Reinstatement>(
+        configure(cose_target::<ChangeApproval>("change-approval", &approval)),
+        configure(cose_target::<Reinstatement>(
             "reinstatement",
-            &by_server(Reinstatement { change: change.digest() }),
+            &signed_by_member(Reinstatement { change: change.digest() }),
         )),
-        heavy(Target::one_encoding("approved-change", |bytes| {
+        configure(Target::one_encoding("approved-change", |bytes| {
             ApprovedChange::parse(bytes).map(|approved| approved.to_bytes())
         }))
         .seed(approved.clone()),
-        heavy(Target::new("check-change", |bytes| {
+        configure(Target::new("check-change", |bytes| {
             ApprovedChange::parse(bytes).and_then(|approved| approved.agreed(&world.trust).map(drop))
         }))
         .seed(approved),
-        heavy(Target::one_encoding("new-shares", |bytes| {
+        configure(Target::one_encoding("new-shares", |bytes| {
             NewShares::parse(bytes).map(|shares| shares.to_bytes())
         }))
         .seed(shares.clone()),
-        heavy(Target::new("check-new-shares", move |bytes| {
+        configure(Target::new("check-new-shares", move |bytes| {
             NewShares::parse(bytes).and_then(|shares| shares.check(&change, &world.trust))
         }))
         .seed(shares),
-        heavy(Target::one_encoding("resharing-transcript", |bytes| {
+        configure(Target::one_encoding("resharing-transcript", |bytes| {
             ResharingTranscript::parse(bytes).map(|transcript| transcript.to_bytes())
         }))
         .seed(transcript.clone()),
-        heavy(Target::new("check-resharing-transcript", |bytes| {
+        configure(Target::new("check-resharing-transcript", |bytes| {
             ResharingTranscript::parse(bytes).and_then(|transcript| transcript.check(&world.trust))
         }))
         .seed(transcript),
-        heavy(Target::one_encoding("resharing-kept", |bytes| {
-            MemberSecrets::parse(bytes).map(|kept| kept.to_bytes().to_vec())
+        configure(Target::one_encoding("resharing-kept", |bytes| {
+            MemberSecrets::parse(bytes).map(|secrets| secrets.to_bytes().to_vec())
         }))
-        .seed(vectors::kept_in_resharing().to_bytes().to_vec()),
+        .seed(vectors::resharing_secrets().to_bytes().to_vec()),
     ]);
 }
 
 #[test]
 fn escrows_survive_fuzzing() {
     let (escrow, [part, _]) = vectors::escrow(1);
-    let escrow_of = |target: Target| target.places(&["escrow"]);
+    let configure = |target: Target| target.places(&["escrow"]);
     run(vec![
-        escrow_of(Target::one_encoding("escrow", |bytes| {
+        configure(Target::one_encoding("escrow", |bytes| {
             Escrow::parse(bytes).map(|escrow| escrow.to_bytes())
         }))
         .seed(escrow),
-        escrow_of(Target::one_encoding("key-part", |bytes| {
+        configure(Target::one_encoding("key-part", |bytes| {
             OperatorKeyShare::parse(bytes).map(|part| part.to_bytes().to_vec())
         }))
         .seed(part),
@@ -385,27 +387,27 @@ fn escrows_survive_fuzzing() {
 
 #[test]
 fn ceremony_inputs_and_results_survive_fuzzing() {
-    let approval = by_server(Approval { proposal: vectors::proposal().digest() });
+    let approval = signed_by_member(Approval { proposal: vectors::proposal().digest() });
     let approved = vectors::approved(vectors::proposal(), &[0x41, 0x42]).to_bytes();
-    let transcript = vectors::a_transcript().to_bytes();
-    let card = |target: Target| target.places(SIGNED).places(&["node card", "the card", "member"]);
-    let heavy = |target: Target| target.places(CEREMONY).memory(24, 512 << 10);
+    let transcript = vectors::sample_transcript().to_bytes();
+    let card = |target: Target| target.places(SIGNED_LOCATIONS).places(&["node card", "the card", "member"]);
+    let configure = |target: Target| target.places(DKG_LOCATIONS).memory(24, 512 << 10);
     let files: &[&str] = &["approv", "transcript"];
     run(vec![
-        card(signed::<NodeCard>("node-card", &vectors::a_node_card())),
-        card(Target::new("check-node-card", server_identity_file::check)).seed(vectors::a_node_card()),
-        signed::<Approval>("approval", &approval).places(&["the proposal"]),
-        heavy(Target::one_encoding("approved-proposal", |bytes| {
+        card(cose_target::<NodeCard>("node-card", &vectors::sample_node_card())),
+        card(Target::new("check-node-card", server_identity_file::check)).seed(vectors::sample_node_card()),
+        cose_target::<Approval>("approval", &approval).places(&["the proposal"]),
+        configure(Target::one_encoding("approved-proposal", |bytes| {
             ApprovedProposal::parse(bytes).map(|approved| approved.to_bytes())
         }))
         .seed(approved)
         .places(files),
-        heavy(Target::one_encoding("transcript", |bytes| {
+        configure(Target::one_encoding("transcript", |bytes| {
             Transcript::parse(bytes).map(|transcript| transcript.to_bytes())
         }))
         .seed(transcript.clone())
         .places(files),
-        heavy(Target::new("check-transcript", |bytes| Transcript::parse(bytes)?.check()))
+        configure(Target::new("check-transcript", |bytes| Transcript::parse(bytes)?.check()))
             .seed(transcript)
             .places(files),
     ]);
@@ -418,19 +420,19 @@ fn cluster_records_survive_fuzzing() {
     let evidence = world.answer(Verdict::Refused, &nro);
     let command =
         Command::Party(ClientCommand { verdict: Verdict::Refused, nro: nro.bytes().to_vec(), evidence });
-    let records = |target: Target| target.places(FILES);
+    let records = |target: Target| target.places(FILE_LOCATIONS);
     run(vec![
         records(Target::one_encoding("leaf", |bytes| Leaf::parse(bytes).map(|leaf| leaf.to_bytes())))
             .seed(world.leaf(Verdict::Expired).to_bytes())
             .seed(world.leaf(Verdict::Released).to_bytes()),
         records(Target::one_encoding("command", |bytes| Command::parse(bytes).map(|read| read.to_bytes())))
             .seed(command.to_bytes())
-            .seed(Command::Round(opening(world, &nro)).to_bytes()),
+            .seed(Command::Round(round_justification(world, &nro)).to_bytes()),
         records(Target::one_encoding("entry", |bytes| {
             Entry::parse(bytes)
                 .map(|entry| log_entry::write(&entry.head, &log_entry::write_batch(&entry.commands)))
         }))
-        .seed(an_entry(true)),
+        .seed(sample_entry(true)),
         records(Target::one_encoding("certificate", |bytes| {
             QuorumCertificate::parse(bytes).map(|certificate| certificate.to_bytes())
         }))
@@ -438,7 +440,7 @@ fn cluster_records_survive_fuzzing() {
         Target::one_encoding("letter", |bytes| {
             sealed_mail_header::parse_header(bytes).map(|nro| sealed_mail_header::write_header(&nro))
         })
-        .places(SIGNED)
+        .places(SIGNED_LOCATIONS)
         .seed(sealed_mail_header::write_header(&nro)),
     ]);
 }
@@ -447,22 +449,23 @@ fn cluster_records_survive_fuzzing() {
 fn trust_formats_survive_fuzzing() {
     let world = world();
     let cluster = world.cluster();
-    // A commitment is some large points for each of its bytes.
-    let heavy = |target: Target| target.places(FILES).memory(24, 512 << 10);
+    // A commitment's points are larger in memory than on the wire.
+    let configure = |target: Target| target.places(FILE_LOCATIONS).memory(24, 512 << 10);
     run(vec![
-        heavy(Target::new("genesis", View::parse_genesis)).seed(world.genesis.bytes()),
-        heavy(Target::new("view", move |bytes| View::parse_view(bytes, cluster))).seed(second_view().bytes()),
-        heavy(Target::one_encoding("trust", |bytes| Trust::parse(bytes).map(|trust| trust.to_bytes())))
-            .seed(a_trust_file()),
-        heavy(Target::one_encoding("proof", |bytes| Proof::parse(bytes).map(|proof| proof.to_bytes())))
+        configure(Target::new("genesis", View::parse_genesis)).seed(world.genesis.bytes()),
+        configure(Target::new("view", move |bytes| View::parse_view(bytes, cluster)))
+            .seed(second_view().bytes()),
+        configure(Target::one_encoding("trust", |bytes| Trust::parse(bytes).map(|trust| trust.to_bytes())))
+            .seed(sample_trust_file()),
+        configure(Target::one_encoding("proof", |bytes| Proof::parse(bytes).map(|proof| proof.to_bytes())))
             .seed(world.proof(&world.cmp2, Verdict::Released).to_bytes())
             .seed(world.proof(&world.cmp1, Verdict::Expired).to_bytes()),
-        heavy(Target::one_encoding("misconduct", |bytes| {
+        configure(Target::one_encoding("misconduct", |bytes| {
             Misconduct::parse(bytes).map(|misconduct| misconduct.to_bytes())
         }))
         .seed(two_votes(Verdict::Withdrawn))
         .seed(two_tokens()),
-        heavy(Target::new("convict", move |bytes| {
+        configure(Target::new("convict", move |bytes| {
             misconduct::verify(&Misconduct::parse(bytes)?, &world.trust)
         }))
         .seed(two_votes(Verdict::Refused)),
@@ -477,13 +480,13 @@ fn trust_formats_survive_fuzzing() {
 
 #[test]
 fn evidence_logs_survive_fuzzing() {
-    let records = logbook().records;
-    let whole = file(&records).unwrap();
+    let records = sample_log().records;
+    let log_file = file(&records).unwrap();
     let mut record =
         Target::one_encoding("evidence-record", |bytes| Record::parse(bytes).map(|record| record.to_bytes()))
-            .places(SIGNED)
-            .places(FILES)
-            .places(AUDITED);
+            .places(SIGNED_LOCATIONS)
+            .places(FILE_LOCATIONS)
+            .places(LOG_LOCATIONS);
     for one in records.iter().take(3).chain(records.last()) {
         record = record.seed(one.to_bytes());
     }
@@ -494,10 +497,10 @@ fn evidence_logs_survive_fuzzing() {
             while reader.next()?.is_some() {}
             Ok::<_, evidence_log::Error>(())
         })
-        .seed(whole.clone())
+        .seed(log_file.clone())
         .places(&["in record "]),
-        Target::new("verify-evidence-log", found)
-            .seed(whole)
+        Target::new("verify-evidence-log", check_log)
+            .seed(log_file)
             .places(&[
                 "in record ",
                 "the log of cluster ",
@@ -522,7 +525,7 @@ fn verifiers_survive_fuzzing() {
         sealing_key: world.recipient.sealing.public(),
         created: now(),
     };
-    let part = world.cmp2.container.clone();
+    let sealed_mail = world.cmp2.container.clone();
     let proof = world.proof(&world.cmp2, Verdict::Released).to_bytes();
     let container = |bytes: &[u8]| {
         judge(&world.proof(&world.cmp2, Verdict::Released).to_bytes(), &world.trust, Some(bytes))
@@ -562,7 +565,7 @@ fn verifiers_survive_fuzzing() {
             .seed(proof)
             .places(steps)
             .memory(24, 512 << 10),
-        Target::new("judge-mail", container).seed(part).places(steps).memory(8, 1 << 20),
+        Target::new("judge-mail", container).seed(sealed_mail).places(steps).memory(8, 1 << 20),
     ]);
 }
 
@@ -587,13 +590,13 @@ fn sealed_mails_survive_fuzzing() {
         "the encrypted mail key",
         "what its sender signed",
     ];
-    let inspected = |name, exchange: &fairpost_fixtures::vectors::Exchange, protocol| {
+    let inspect_target = |name, exchange: &fairpost_fixtures::vectors::Exchange, protocol| {
         let id = exchange.nro.payload().terms.exchange();
         Target::new(name, move |bytes| mail_sealing::inspect(bytes, protocol, id))
             .seed(body(&exchange.container))
             .places(places)
     };
-    let opened = |name, exchange: &'static fairpost_fixtures::vectors::Exchange, protocol| {
+    let open_target = |name, exchange: &'static fairpost_fixtures::vectors::Exchange, protocol| {
         let terms = &exchange.nro.payload().terms;
         let stanza =
             mail_sealing::inspect(&body(&exchange.container)[..], protocol, terms.exchange()).unwrap();
@@ -609,16 +612,16 @@ fn sealed_mails_survive_fuzzing() {
         Target::one_encoding("container", |bytes| {
             let mut rest = bytes;
             let header = mail_sealing::read_header(&mut rest)?;
-            let mut again = Vec::new();
-            mail_sealing::write_header(&header, &mut again)?;
-            Ok::<_, mail_sealing::Error>([&again, rest].concat())
+            let mut reencoded = Vec::new();
+            mail_sealing::write_header(&header, &mut reencoded)?;
+            Ok::<_, mail_sealing::Error>([&reencoded, rest].concat())
         })
         .seed(world.cmp1.container.clone())
         .places(places),
-        inspected("age-header-cmp1", &world.cmp1, Protocol::Cmp1),
-        inspected("age-header-cmp2", &world.cmp2, Protocol::Cmp2),
-        opened("body-cmp1", &world.cmp1, Protocol::Cmp1),
-        opened("body-cmp2", &world.cmp2, Protocol::Cmp2),
+        inspect_target("age-header-cmp1", &world.cmp1, Protocol::Cmp1),
+        inspect_target("age-header-cmp2", &world.cmp2, Protocol::Cmp2),
+        open_target("body-cmp1", &world.cmp1, Protocol::Cmp1),
+        open_target("body-cmp2", &world.cmp2, Protocol::Cmp2),
     ]);
 }
 
@@ -630,7 +633,7 @@ fn points_keys_and_certificates_survive_fuzzing() {
         threshold_signing::Message::released(world.cluster(), world.leaf(Verdict::Released).exchange);
     let share = world.shares[0].sign(&message);
     let lock = world.cmp2.disclosure.clone().unwrap();
-    let small = |target: Target| {
+    let configure = |target: Target| {
         target.places(&[
             "public key",
             "share key",
@@ -652,43 +655,43 @@ fn points_keys_and_certificates_survive_fuzzing() {
     ];
     let chain = world.sender.chain.certificates()[0].clone();
     run(vec![
-        small(Target::one_encoding("public-key", |bytes| {
+        configure(Target::one_encoding("public-key", |bytes| {
             PublicKey::parse(bytes).map(|key| key.to_bytes().to_vec())
         }))
         .seed(world.genesis.public_key().to_bytes()),
-        small(Target::one_encoding("share-key", |bytes| {
+        configure(Target::one_encoding("share-key", |bytes| {
             SharePublicKey::parse(bytes).map(|key| key.to_bytes().to_vec())
         }))
         .seed(world.genesis.share_keys()[0].to_bytes()),
-        small(Target::one_encoding("token", |bytes| {
+        configure(Target::one_encoding("token", |bytes| {
             Token::parse(bytes).map(|token| token.to_bytes().to_vec())
         }))
         .seed(token.to_bytes()),
-        small(Target::one_encoding("share", |bytes| {
+        configure(Target::one_encoding("share", |bytes| {
             SignatureShare::parse(bytes).map(|share| share.to_bytes().to_vec())
         }))
         .seed(share.to_bytes()),
-        small(Target::one_encoding("commitment", |bytes| {
+        configure(Target::one_encoding("commitment", |bytes| {
             PolynomialCommitment::parse(bytes, 3).map(|commitment| commitment.to_bytes())
         }))
         .seed(world.commitment.to_bytes()),
-        small(Target::one_encoding("key-share", |bytes| {
+        configure(Target::one_encoding("key-share", |bytes| {
             let bytes = bytes.try_into().map_err(|_| "a key share has 32 bytes".to_owned())?;
             KeyShare::from_bytes(bytes)
                 .map(|share| share.to_bytes().to_vec())
                 .map_err(|error| error.to_string())
         }))
         .seed(world.shares[0].to_bytes().to_vec()),
-        small(Target::one_encoding("lock", |bytes| {
+        configure(Target::one_encoding("lock", |bytes| {
             EncryptedFileKey::parse(bytes).map(|lock| lock.to_bytes().to_vec())
         }))
         .seed(lock.to_bytes()),
-        small(Target::new("unlock", move |bytes| {
+        configure(Target::new("unlock", move |bytes| {
             EncryptedFileKey::parse(bytes)?.unlock(&token)?;
             Ok::<_, key_encryption::Error>(())
         }))
         .seed(lock.to_bytes()),
-        small(Target::one_encoding("sealing-key", |bytes| {
+        configure(Target::one_encoding("sealing-key", |bytes| {
             let bytes = bytes.try_into().map_err(|_| "an X25519 key has 32 bytes".to_owned())?;
             let key = SealingPublicKey::from_bytes(bytes).map_err(|error| error.to_string())?;
             Ok::<_, String>(key.to_bytes().to_vec())
@@ -713,10 +716,10 @@ fn points_keys_and_certificates_survive_fuzzing() {
     ]);
 }
 
-/// Sizes and hashes of a proof or a frontier: three numbers of 8 bytes, then hashes of 32.
+/// Splits fuzz input into three 8-byte numbers and any number of hashes.
 fn numbers(bytes: &[u8]) -> (Vec<u64>, Vec<Digest>) {
     let (front, rest) = bytes.split_at(bytes.len().min(24));
-    let number = |piece: &[u8]| piece.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
+    let number = |chunk: &[u8]| chunk.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
     let numbers = front.chunks(8).map(number).chain([0; 3]).take(3).collect();
     (numbers, rest.chunks_exact(32).filter_map(Digest::from_slice).collect())
 }
@@ -725,7 +728,7 @@ fn numbers(bytes: &[u8]) -> (Vec<u64>, Vec<Digest>) {
 fn merkle_proofs_survive_fuzzing() {
     let leaves: Vec<Digest> = (0..7_u8).map(|byte| Digest::of(&[byte])).collect();
     let root = merkle::root(&leaves);
-    let written = |numbers: [u64; 3], path: &[Digest]| {
+    let encode = |numbers: [u64; 3], path: &[Digest]| {
         let path = path.iter().flat_map(|node| node.as_bytes().to_vec());
         numbers.iter().flat_map(|number| number.to_be_bytes()).chain(path).collect::<Vec<u8>>()
     };
@@ -740,13 +743,13 @@ fn merkle_proofs_survive_fuzzing() {
             let (numbers, path) = numbers(bytes);
             InclusionProof { tree_size: numbers[0], leaf_index: numbers[1], path }.verify(&leaf, &root)
         })
-        .seed(written([inclusion.tree_size, inclusion.leaf_index, 0], &inclusion.path))
+        .seed(encode([inclusion.tree_size, inclusion.leaf_index, 0], &inclusion.path))
         .places(places),
         Target::new("consistency-proof", move |bytes| {
             let (numbers, path) = numbers(bytes);
             ConsistencyProof { old_size: numbers[0], new_size: numbers[1], path }.verify(&root, &root)
         })
-        .seed(written([7, 7, 0], &[]))
+        .seed(encode([7, 7, 0], &[]))
         .places(places),
         Target::new("frontier", |bytes| {
             let (numbers, path) = numbers(bytes);
@@ -756,7 +759,7 @@ fn merkle_proofs_survive_fuzzing() {
             }
             Ok::<_, merkle::Error>(frontier.root())
         })
-        .seed(written([7, 0, 0], frontier.to_parts().1))
+        .seed(encode([7, 0, 0], frontier.to_parts().1))
         .places(places),
     ]);
 }

@@ -3,9 +3,9 @@
 use fairpost_proto::cbor::{Error, Reader};
 use serde_json::{Value, json};
 
-use super::{Made, bytes as field, same, show};
+use super::{VectorFile, check_field, error_text, hex_field};
 
-/// What is read of a piece, as text.
+/// Decodes `bytes` as the type `kind`, and returns the value as text.
 fn read(kind: &str, bytes: &[u8]) -> Result<String, Error> {
     let mut reader = Reader::new(bytes);
     let value = match kind {
@@ -36,12 +36,12 @@ fn read(kind: &str, bytes: &[u8]) -> Result<String, Error> {
 
 #[test]
 fn cbor_is_read_as_in_the_vectors() {
-    let mut made = Made::default();
+    let mut vectors = VectorFile::default();
     let fields = |kind: &str, hex: &str| json!({ "read": kind, "bytes": hex });
     let mut valid = |name: &str, meaning: &str, kind: &str, hex: &str, value: &str| {
         let mut fields = fields(kind, hex);
         fields["value"] = value.into();
-        made.valid(name, meaning, fields);
+        vectors.valid(name, meaning, fields);
     };
     for (value, hex) in [
         (0, "00"),
@@ -78,7 +78,7 @@ fn cbor_is_read_as_in_the_vectors() {
     valid("tag", "A tag by itself.", "tag 18", "d2", "18");
 
     let mut invalid = |name: &str, meaning: &str, kind: &str, hex: &str, error: &str| {
-        made.invalid(name, meaning, error, fields(kind, hex));
+        vectors.invalid(name, meaning, error, fields(kind, hex));
     };
     let long = "does not use the shortest definite-length encoding";
     for (name, hex) in [
@@ -235,8 +235,9 @@ fn cbor_is_read_as_in_the_vectors() {
         "8400070108",
         "a map expected at 0, found an array",
     );
-    made.keep("cbor.json", |vector: &Value| {
-        let found = read(vector["read"].as_str().unwrap(), &field(vector, "bytes")).map_err(show)?;
-        same(vector, "value", found)
+    vectors.check("cbor.json", |vector: &Value| {
+        let found =
+            read(vector["read"].as_str().unwrap(), &hex_field(vector, "bytes")).map_err(error_text)?;
+        check_field(vector, "value", found)
     });
 }

@@ -16,11 +16,11 @@ use serde_json::json;
 
 use super::envelope::Envelope;
 use super::faults::{Fault, fault};
-use super::{Made, bytes as field, proposal, same, show};
+use super::{VectorFile, check_field, error_text, hex_field, proposal, signed_by};
 use crate::item::{Item, bytes};
 
 pub(super) fn sign<P: Payload<Signer = KeyId>>(payload: P, key: &SigningKey) -> Vec<u8> {
-    Signed::sign(payload, key_id(&key.verifying_key()), key).bytes().to_vec()
+    signed_by(payload, key).bytes().to_vec()
 }
 
 /// Returns the log of a complete ceremony, in which one dealer sends one member garbage and reveals the correct row
@@ -30,18 +30,18 @@ pub(crate) fn ceremony() -> Vec<Vec<u8>> {
     let mut state = Ceremony::new(proposal());
     let mut log = vec![sign(state.begin(vec![0, 1, 2, 3]), &signing_key(0x41))];
     state.apply(&Message::parse(&log[0]).unwrap()).unwrap();
-    let mut kept: Vec<Option<MemberSecrets>> = vec![None, None, None, None];
+    let mut secrets: Vec<Option<MemberSecrets>> = vec![None, None, None, None];
     for _ in 0..8 {
-        // The dealer opens the row before the last one reports: else the set would be closed without its dealing.
-        for place in [1, 0, 2, 3] {
-            let key = &members[place];
-            let mut rng = ChaCha20Rng::seed_from_u64(place as u64);
-            for action in state.next(key, kept[place].as_ref(), &mut rng).unwrap() {
+        // Member 1 goes first, so that its row is revealed before the last report closes the set.
+        for index in [1, 0, 2, 3] {
+            let key = &members[index];
+            let mut rng = ChaCha20Rng::seed_from_u64(index as u64);
+            for action in state.next(key, secrets[index].as_ref(), &mut rng).unwrap() {
                 match action {
-                    Action::Keep(new) => kept[place] = Some(new),
-                    Action::Erase => panic!("there is one attempt only"),
+                    Action::Keep(new) => secrets[index] = Some(new),
+                    Action::Erase => panic!("no secrets are erased in the only attempt"),
                     Action::Send(message) => {
-                        let message = if place == 0 { spoiled(message, key) } else { message };
+                        let message = if index == 0 { corrupt_dealing(message, key) } else { message };
                         state.apply(&Message::parse(&message).unwrap()).unwrap();
                         log.push(message);
                     }
@@ -53,16 +53,15 @@ pub(crate) fn ceremony() -> Vec<Vec<u8>> {
     log
 }
 
-/// A dealing whose row for member 1 nobody can open.
-fn spoiled(message: Vec<u8>, key: &SigningKey) -> Vec<u8> {
+/// Makes member 1's row undecryptable, if `message` is a dealing.
+fn corrupt_dealing(message: Vec<u8>, key: &SigningKey) -> Vec<u8> {
     let Message::Dealing(signed) = Message::parse(&message).unwrap() else { return message };
     let mut dealing = signed.payload().clone();
     dealing.rows[1][50] ^= 1;
     sign(dealing, key)
 }
 
-/// The state after these messages.
-fn after(log: &[Vec<u8>]) -> Ceremony {
+fn replay(log: &[Vec<u8>]) -> Ceremony {
     let mut state = Ceremony::new(proposal());
     for message in log {
         state.apply(&Message::parse(message).unwrap()).unwrap();
@@ -70,19 +69,18 @@ fn after(log: &[Vec<u8>]) -> Ceremony {
     state
 }
 
-/// The message of this kind and its place in the log, the first if there are several.
-fn first(log: &[Vec<u8>], kind: Kind) -> (usize, &[u8]) {
-    let place = log.iter().position(|message| Message::parse(message).unwrap().kind() == kind).unwrap();
-    (place, &log[place])
+fn first_of_kind(log: &[Vec<u8>], kind: Kind) -> (usize, &[u8]) {
+    let index = log.iter().position(|message| Message::parse(message).unwrap().kind() == kind).unwrap();
+    (index, &log[index])
 }
 
 #[test]
 fn ceremonies_go_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let log = ceremony();
-    let end = after(&log);
+    let end = replay(&log);
     let outcome = end.outcome().unwrap();
-    made.valid(
+    vectors.valid(
         "whole",
         "A ceremony of four to its end; one dealer's row was spoiled, complained of and opened.",
         json!({
@@ -99,8 +97,8 @@ fn ceremonies_go_as_in_the_vectors() {
     };
     let name_of = |message: &[u8]| {
         let author = Message::parse(message).unwrap().author();
-        let of = |member: &ed25519_dalek::SigningKey| key_id(&member.verifying_key()) == author;
-        format!("server-{}", world.members.iter().position(of).unwrap() + 1)
+        let is_author = |member: &ed25519_dalek::SigningKey| key_id(&member.verifying_key()) == author;
+        format!("server-{}", world.members.iter().position(is_author).unwrap() + 1)
     };
     let short = |key: u64, what: &str| {
         (format!("{what}-short"), key, bytes([1; 31]), format!("{what} has length 31"))
@@ -251,18 +249,18 @@ fn ceremonies_go_as_in_the_vectors() {
             ],
         ),
     ] {
-        let (place, message) = first(&log, kind);
-        let fields = at(place);
-        made.valid(prefix.trim_end_matches('-'), &format!("The first {kind}."), fields(message));
-        let opened = Envelope::open(message, &key_of(message));
+        let (index, message) = first_of_kind(&log, kind);
+        let fields = at(index);
+        vectors.valid(prefix.trim_end_matches('-'), &format!("The first {kind}."), fields(message));
+        let envelope = Envelope::decode(message, &key_of(message));
         if kind == Kind::Join {
-            let mut faults = opened.faults();
-            // What is not of a known kind has no place in a ceremony at all.
+            let mut faults = envelope.faults();
+            // A message without a known type is rejected before its envelope is checked.
             faults.retain(|fault| !fault.name.starts_with("protected-") && !fault.name.starts_with("typ-"));
-            made.faults(prefix, faults, fields);
+            vectors.faults(prefix, faults, fields);
         }
-        made.faults(&format!("{prefix}payload-"), opened.payload_faults(), fields);
-        let mut spoiled: Vec<Fault> = values
+        vectors.faults(&format!("{prefix}payload-"), envelope.payload_faults(), fields);
+        let mut value_faults: Vec<Fault> = values
             .into_iter()
             .map(|(name, key, value, error): (String, u64, Item, String)| {
                 let name = name.replace(' ', "-");
@@ -270,125 +268,125 @@ fn ceremonies_go_as_in_the_vectors() {
                     &name,
                     "A value that does not belong there.",
                     &error,
-                    opened.payload.with(key, value).encode(),
+                    envelope.payload.with(key, value).encode(),
                 )
             })
             .collect();
-        opened.resign(&mut spoiled);
-        made.faults(prefix, spoiled, fields);
+        envelope.resign(&mut value_faults);
+        vectors.faults(prefix, value_faults, fields);
     }
 
-    let (place, message) = first(&log, Kind::Join);
-    made.invalid(
+    let (index, message) = first_of_kind(&log, Kind::Join);
+    vectors.invalid(
         "join-twice",
         "The same again.",
         "the key generation message (join) of server-2 is a duplicate",
-        at(place + 1)(message),
+        at(index + 1)(message),
     );
-    made.invalid("join-before-begin", "No attempt has begun.", "the running attempt is 0", at(0)(message));
-    let (dealing, message) = first(&log, Kind::Dealing);
-    made.invalid(
+    vectors.invalid("join-before-begin", "No attempt has begun.", "the running attempt is 0", at(0)(message));
+    let (dealing, message) = first_of_kind(&log, Kind::Dealing);
+    vectors.invalid(
         "dealing-early",
         "Not all have joined.",
         "the attempt is still joining",
         at(dealing - 1)(message),
     );
-    let (place, message) = first(&log, Kind::Report);
-    made.invalid(
+    let (index, message) = first_of_kind(&log, Kind::Report);
+    vectors.invalid(
         "report-early",
         "Not all have dealt.",
         "the attempt is still dealing",
-        at(place - 1)(message),
+        at(index - 1)(message),
     );
-    let (fixed, message) = first(&log, Kind::Proof);
-    made.invalid("proof-early", "There is no key.", "the attempt is still reporting", at(place)(message));
-    let begin = sign(after(&log[..1]).begin(vec![0, 1, 2, 3]), &signing_key(0x42));
-    made.valid("begin-again", "Another operator lets another attempt begin.", at(place)(&begin));
-    made.invalid(
+    let (fixed, message) = first_of_kind(&log, Kind::Proof);
+    vectors.invalid("proof-early", "There is no key.", "the attempt is still reporting", at(index)(message));
+    let begin = sign(replay(&log[..1]).begin(vec![0, 1, 2, 3]), &signing_key(0x42));
+    vectors.valid("begin-again", "Another operator lets another attempt begin.", at(index)(&begin));
+    vectors.invalid(
         "begin-once-the-key-is-fixed",
         "The set is signed.",
         "attempt 1 has already determined the cluster's key",
         at(fixed)(&begin),
     );
-    made.invalid(
+    vectors.invalid(
         "begin-after-the-end",
         "The key is made.",
         "the cluster's key is already generated",
         at(log.len())(&begin),
     );
-    let stranger = sign(after(&log[..1]).begin(vec![0, 1, 2, 3]), &world.members[0]);
-    made.invalid(
+    let stranger = sign(replay(&log[..1]).begin(vec![0, 1, 2, 3]), &world.members[0]);
+    vectors.invalid(
         "begin-by-member",
         "A member is no operator.",
         "not one of the proposal's 2 operators",
         at(1)(&stranger),
     );
 
-    // What convicts its author is taken.
-    let convicted = |message: &[u8]| Message::parse(message).unwrap();
-    let (place, message) = first(&log, Kind::Opening);
-    let Message::Opening(opening) = convicted(message) else { panic!("no opening") };
-    let (_, other) = first(&log, Kind::Dealing);
-    let Message::Dealing(dealt) = convicted(other) else { panic!("no dealing") };
-    let wrong = DisputedShareReveal { row: row_of(&dealt), ..opening.payload().clone() };
+    // A message that proves its author's misbehaviour is accepted.
+    let parse = |message: &[u8]| Message::parse(message).unwrap();
+    let (index, message) = first_of_kind(&log, Kind::Opening);
+    let Message::Opening(opening) = parse(message) else { panic!("no opening") };
+    let (_, other) = first_of_kind(&log, Kind::Dealing);
+    let Message::Dealing(dealt) = parse(other) else { panic!("no dealing") };
+    let wrong = DisputedShareReveal { row: wrong_row(&dealt), ..opening.payload().clone() };
     let (name, meaning) =
         ("opening-wrong", "The row does not fit: its dealer is named, and its dealing is out.");
-    let fields = |message: Vec<u8>, place: usize, member: &str, misdeed: &str| json!({ "after": place, "message": hex::encode(message), "names": member, "misdeed": misdeed });
-    made.valid(
+    let fields = |message: Vec<u8>, index: usize, member: &str, misdeed: &str| json!({ "after": index, "message": hex::encode(message), "names": member, "misdeed": misdeed });
+    vectors.valid(
         name,
         meaning,
-        fields(sign(wrong, &key_of(message)), place, &name_of(message), "opened a row that does not fit"),
+        fields(sign(wrong, &key_of(message)), index, &name_of(message), "opened a row that does not fit"),
     );
-    let (place, message) = first(&log, Kind::Report);
-    let Message::Report(report) = convicted(message) else { panic!("no report") };
+    let (index, message) = first_of_kind(&log, Kind::Report);
+    let Message::Report(report) = parse(message) else { panic!("no report") };
     let other = ShareCheckReport { complaints: vec![2], ..report.payload().clone() };
-    made.valid(
+    vectors.valid(
         "report-contradicted",
         "Another report by the same member: both together convict it.",
         fields(
             sign(other, &key_of(message)),
-            place + 1,
+            index + 1,
             &name_of(message),
             "signed two contradicting messages",
         ),
     );
-    let (place, message) = first(&log, Kind::Proof);
-    let Message::Proof(proof) = convicted(message) else { panic!("no proof") };
+    let (index, message) = first_of_kind(&log, Kind::Proof);
+    let Message::Proof(proof) = parse(message) else { panic!("no proof") };
     let share = KeyShare::from_bytes(&[7; 32]).unwrap().sign(&outcome.genesis.message());
-    made.valid(
+    vectors.valid(
         "proof-wrong",
         "A share under another key: its author is named, and it does not count.",
         fields(
             sign(KeyShareProof { share, ..proof.payload().clone() }, &key_of(message)),
-            place,
+            index,
             &name_of(message),
             "gave a share of the genesis token that is none",
         ),
     );
     let vote = world.vote(0, &world.leaf(fairpost_proto::ids::Verdict::Released), |_| {}).0;
-    made.invalid("vote", "A vote has no place here.", "vnd.fairpost.vote+cose", at(1)(vote.bytes()));
+    vectors.invalid("vote", "A vote has no place here.", "vnd.fairpost.vote+cose", at(1)(vote.bytes()));
 
-    made.keep("ceremony.json", |vector| {
-        let (taken, last) = match vector["after"].as_u64() {
-            Some(after) => (after as usize, Some(field(vector, "message"))),
+    vectors.check("ceremony.json", |vector| {
+        let (count, last) = match vector["after"].as_u64() {
+            Some(after) => (after as usize, Some(hex_field(vector, "message"))),
             None => (log.len(), None),
         };
-        let mut state = after(&log[..taken]);
+        let mut state = replay(&log[..count]);
         let Some(last) = last else {
             let outcome = state.outcome().ok_or("no key")?;
-            same(vector, "genesis", hex::encode(outcome.genesis.bytes()))?;
-            return same(vector, "token", outcome.token.ok_or("no token")?);
+            check_field(vector, "genesis", hex::encode(outcome.genesis.bytes()))?;
+            return check_field(vector, "token", outcome.token.ok_or("no token")?);
         };
-        let message = Message::parse(&last).map_err(show)?;
+        let message = Message::parse(&last).map_err(error_text)?;
         assert_eq!(message.bytes(), last);
-        state.apply(&message).map_err(show)?;
+        state.apply(&message).map_err(error_text)?;
         let misdeeds = state.progress().misdeeds;
         let Some(misdeed) = misdeeds.first() else {
-            return vector.get("misdeed").map_or(Ok(()), |_| Err("nobody is named".to_owned()));
+            return vector.get("misdeed").map_or(Ok(()), |_| Err("no misdeed is recorded".to_owned()));
         };
         let name = &state.proposal().members()[usize::from(misdeed.member)].name;
         assert!(misdeed.offence.to_string().contains(vector["misdeed"].as_str().unwrap()));
-        same(vector, "names", name)
+        check_field(vector, "names", name)
     });
 }
 
@@ -402,8 +400,7 @@ fn identity_points(count: usize) -> Item {
     bytes(point.repeat(count))
 }
 
-/// Any row that does not fit the dealing.
-fn row_of(dealt: &Signed<KeyShareDealing>) -> fairpost_proto::threshold_signing::PolynomialRow {
+fn wrong_row(dealt: &Signed<KeyShareDealing>) -> fairpost_proto::threshold_signing::PolynomialRow {
     let row = fairpost_proto::threshold_signing::PolynomialRow::parse(&[1; 96]).unwrap();
     assert!(!dealt.payload().commitment.holds(1, &row));
     row

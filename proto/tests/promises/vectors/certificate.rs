@@ -10,15 +10,15 @@ use serde_json::json;
 
 use super::envelope::Envelope;
 use super::faults::{self, Fault, fault};
-use super::{Made, bytes as field, same, show};
+use super::{VectorFile, check_field, error_text, hex_field, signed_by};
 use crate::item::{Item, bytes, text};
 
 #[test]
 fn leaves_are_accepted_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let mut valid = |name: &str, meaning: &str, leaf: &Leaf| {
         let fields = json!({ "leaf": hex::encode(leaf.to_bytes()), "hash": leaf.hash().to_string() });
-        made.valid(name, meaning, fields);
+        vectors.valid(name, meaning, fields);
     };
     for (verdict, name) in Verdict::ALL.into_iter().zip(["released", "withdrawn", "refused", "expired"]) {
         valid(name, "Such a verdict, in the first round.", &world.leaf(verdict));
@@ -30,7 +30,7 @@ fn leaves_are_accepted_as_in_the_vectors() {
     let fields = |bytes: &[u8]| json!({ "leaf": hex::encode(bytes) });
     let item = Item::decode(&leaf.to_bytes());
     let expired = Item::decode(&world.leaf(Verdict::Expired).to_bytes());
-    made.faults("", faults::encoding(&item), fields);
+    vectors.faults("", faults::encoding(&item), fields);
     let values = vec![
         ("kind-0", "No such kind.", 0, Item::Uint(0), "the leaf's kind is 0, expected 1 (verdict)"),
         ("kind-2", "A submission: reserved.", 0, Item::Uint(2), "the leaf's kind is 2, expected 1 (verdict)"),
@@ -60,50 +60,50 @@ fn leaves_are_accepted_as_in_the_vectors() {
         ),
         ("expired-as-refused", "Expired with evidence.", 3, Item::Uint(4), "Expired with Some(Digest("),
     ];
-    made.faults("", faults::values(&item, values), fields);
+    vectors.faults("", faults::values(&item, values), fields);
     let values = vec![
         ("expired-with-evidence", "Expired has none.", 6, bytes([1; 32]), "Expired with Some(Digest("),
         ("refused-without", "Refused has some.", 3, Item::Uint(3), "Refused with None"),
         ("withdrawn-without", "Withdrawn has some.", 3, Item::Uint(2), "Withdrawn with None"),
     ];
-    made.faults("", faults::values(&expired, values), fields);
-    made.keep("leaf.json", |vector| {
-        let bytes = field(vector, "leaf");
-        let leaf = Leaf::parse(&bytes).map_err(show)?;
+    vectors.faults("", faults::values(&expired, values), fields);
+    vectors.check("leaf.json", |vector| {
+        let bytes = hex_field(vector, "leaf");
+        let leaf = Leaf::parse(&bytes).map_err(error_text)?;
         assert_eq!(leaf.to_bytes(), bytes);
-        same(vector, "hash", leaf.hash())
+        check_field(vector, "hash", leaf.hash())
     });
 }
 
-/// The members by ascending key id, as their votes stand in a certificate.
+/// The members' indices in the order of a certificate's votes: by key ID.
 fn by_key_id(world: &World) -> Vec<usize> {
-    let mut places: Vec<usize> = (0..4).collect();
-    places.sort_by_key(|place| key_id(&world.members[*place].verifying_key()));
-    places
+    let mut members: Vec<usize> = (0..4).collect();
+    members.sort_by_key(|member| key_id(&world.members[*member].verifying_key()));
+    members
 }
 
 #[test]
 fn certificates_verify_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let leaf = world.leaf(Verdict::Released);
     let good = world.certificate(leaf, &[0, 1, 2]);
     let fields = |bytes: &[u8]| json!({ "view": "four", "certificate": hex::encode(bytes) });
-    made.valid("three-votes", "A quorum of four.", fields(&good.to_bytes()));
-    made.valid("four-votes", "All of four.", fields(&world.certificate(leaf, &[0, 1, 2, 3]).to_bytes()));
+    vectors.valid("three-votes", "A quorum of four.", fields(&good.to_bytes()));
+    vectors.valid("four-votes", "All of four.", fields(&world.certificate(leaf, &[0, 1, 2, 3]).to_bytes()));
     let expired = world.certificate(world.leaf(Verdict::Expired), &[1, 2, 3]);
-    made.valid("expired", "Another verdict, another quorum.", fields(&expired.to_bytes()));
+    vectors.valid("expired", "Another verdict, another quorum.", fields(&expired.to_bytes()));
 
     let item = Item::decode(&good.to_bytes());
-    made.faults("", faults::encoding(&item), fields);
-    made.faults("", leaf_swaps(world, &item), fields);
-    made.faults("", changed_lists(world, &item), fields);
-    made.faults("vote-", changed_votes(world, &item), fields);
-    made.faults("proof-", changed_proofs(&item), fields);
-    made.keep("certificate.json", |vector| {
-        let bytes = field(vector, "certificate");
-        let certificate = QuorumCertificate::parse(&bytes).map_err(show)?;
+    vectors.faults("", faults::encoding(&item), fields);
+    vectors.faults("", leaf_swaps(world, &item), fields);
+    vectors.faults("", changed_lists(world, &item), fields);
+    vectors.faults("vote-", changed_votes(world, &item), fields);
+    vectors.faults("proof-", changed_proofs(&item), fields);
+    vectors.check("certificate.json", |vector| {
+        let bytes = hex_field(vector, "certificate");
+        let certificate = QuorumCertificate::parse(&bytes).map_err(error_text)?;
         assert_eq!(certificate.to_bytes(), bytes);
-        certificate.check(&world.genesis).map_err(show)
+        certificate.check(&world.genesis).map_err(error_text)
     });
 }
 
@@ -158,14 +158,14 @@ fn changed_lists(world: &World, certificate: &Item) -> Vec<Fault> {
     ]
 }
 
-/// A certificate whose first vote, by key id, is changed and signed again.
+/// Certificates whose first vote is changed and signed again.
 fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
     let leaf = world.leaf(Verdict::Released);
-    let order: Vec<usize> = by_key_id(world).into_iter().filter(|place| *place < 3).collect();
-    let with = |change: &dyn Fn(&mut Vote)| {
-        let vote = |place: &usize| {
-            world.vote(*place, &leaf, |vote| {
-                if *place == order[0] {
+    let order: Vec<usize> = by_key_id(world).into_iter().filter(|member| *member < 3).collect();
+    let with_changed_vote = |change: &dyn Fn(&mut Vote)| {
+        let vote = |member: &usize| {
+            world.vote(*member, &leaf, |vote| {
+                if *member == order[0] {
                     change(vote)
                 }
             })
@@ -173,44 +173,44 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
         QuorumCertificate::new(leaf, order.iter().map(vote).collect()).to_bytes()
     };
     let ballot = |to: Digest| move |vote: &mut Vote| vote.ballot = to;
-    let mut found = vec![
+    let mut defects = vec![
         fault(
             "cluster",
             "For another cluster.",
             "vote 0 is for cluster 0909",
-            with(&|vote| vote.cluster = ClusterId::new([9; 32])),
+            with_changed_vote(&|vote| vote.cluster = ClusterId::new([9; 32])),
         ),
         fault(
             "epoch",
             "Given in another epoch.",
             "vote 0 was cast in epoch 1, expected 0",
-            with(&|vote| vote.epoch = 1),
+            with_changed_vote(&|vote| vote.epoch = 1),
         ),
         fault(
             "ballot",
             "Its ballot does not hold the leaf.",
             "vote 0 of the quorum certificate is not a vote for this outcome of the mail: the Merkle proof \
              yields the root",
-            with(&ballot(Digest::of(b"other"))),
+            with_changed_vote(&ballot(Digest::of(b"other"))),
         ),
         fault(
             "log-only",
             "The leaf stands in the log, whose root was signed, but not in the ballot: an abstention.",
             "vote 0 of the quorum certificate is not a vote for this outcome of the mail: the Merkle proof \
              yields the root",
-            with(&|vote| {
+            with_changed_vote(&|vote| {
                 (vote.log_root, vote.ballot) = (vote.ballot, Digest::of(b"ballot without the leaf"))
             }),
         ),
     ];
-    // By somebody who is no member, whose key id would stand first, last or between.
+    // By a non-member.
     let stranger = signing_key(0x3f);
-    let mut votes: Vec<_> = (0..2).map(|place| world.vote(place, &leaf, |_| {})).collect();
+    let mut votes: Vec<_> = (0..2).map(|member| world.vote(member, &leaf, |_| {})).collect();
     let (vote, proof) = world.vote(2, &leaf, |_| {});
-    let by_stranger = Signed::sign(*vote.payload(), key_id(&stranger.verifying_key()), &stranger);
+    let by_stranger = signed_by(*vote.payload(), &stranger);
     votes.push((by_stranger, proof.clone()));
     let error = "which is not a member in epoch 0";
-    found.push(fault(
+    defects.push(fault(
         "stranger",
         "By nobody in the view.",
         error,
@@ -218,12 +218,12 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
     ));
 
     // In a member's name, by another key.
-    let in_name = key_id(&world.members[order[0]].verifying_key());
-    let forged = Signed::sign(*vote.payload(), in_name, &stranger);
-    let mut votes: Vec<_> = order[1..].iter().map(|place| world.vote(*place, &leaf, |_| {})).collect();
+    let member_id = key_id(&world.members[order[0]].verifying_key());
+    let forged = Signed::sign(*vote.payload(), member_id, &stranger);
+    let mut votes: Vec<_> = order[1..].iter().map(|member| world.vote(*member, &leaf, |_| {})).collect();
     votes.push((forged, proof));
     let error = "vote 0: the signature on this application/vnd.fairpost.vote+cose is not by key";
-    found.push(fault(
+    defects.push(fault(
         "forged",
         "In a member's name, by another key.",
         error,
@@ -232,20 +232,20 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
 
     // Malformed ones.
     let first = certificate.clone().at(1).items()[0].content().to_vec();
-    let opened = Envelope::open(&first, &world.members[order[0]]);
+    let envelope = Envelope::decode(&first, &world.members[order[0]]);
     let Item::Tag(18, mut object) = Item::decode(&first) else { panic!("no COSE_Sign1") };
     let unprotected = object.items()[1].clone();
-    let put = |vote: Vec<u8>| certificate.changed(|to| to.at(1).items()[0] = bytes(vote)).encode();
+    let with_vote = |vote: Vec<u8>| certificate.changed(|to| to.at(1).items()[0] = bytes(vote)).encode();
     let with_proof = |vote: &[u8]| {
         let Item::Tag(18, mut object) = Item::decode(vote) else { panic!("no COSE_Sign1") };
         object.items()[1] = unprotected.clone();
         Item::Tag(18, object).encode()
     };
     let error = "vote 0: malformed: the unprotected header has length 0, expected 1 key";
-    found.push(fault("without-proof", "Without a proof of its ballot.", error, put(opened.sign())));
-    let mut payloads = faults::tagged(&opened.payload);
+    defects.push(fault("without-proof", "Without a proof of its ballot.", error, with_vote(envelope.sign())));
+    let mut payloads = faults::tagged(&envelope.payload);
     payloads.extend(faults::values(
-        &opened.payload,
+        &envelope.payload,
         vec![
             ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
             ("root-short", "31 bytes.", 5, bytes([1; 31]), "the log's root has length 31"),
@@ -254,8 +254,8 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
     ));
     for mut fault in payloads {
         fault.name = format!("payload-{}", fault.name);
-        fault.bytes = put(with_proof(&opened.sign_payload(&fault.bytes)));
-        found.push(fault);
+        fault.bytes = with_vote(with_proof(&envelope.sign_payload(&fault.bytes)));
+        defects.push(fault);
     }
     for (name, meaning, key, value, error) in [
         ("algorithm", "Another algorithm.", 1, Item::Negative(7), "vote 0: signature algorithm -8"),
@@ -268,15 +268,20 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
         ),
         ("kid-short", "31 bytes.", 4, bytes([1; 31]), "vote 0: malformed: kid has length 31"),
     ] {
-        let protected = opened.protected.with(key, value).encode();
-        found.push(fault(name, meaning, error, put(with_proof(&opened.sign_protected(&protected)))));
+        let protected = envelope.protected.with(key, value).encode();
+        defects.push(fault(
+            name,
+            meaning,
+            error,
+            with_vote(with_proof(&envelope.sign_protected(&protected))),
+        ));
     }
-    found
+    defects
 }
 
-/// A certificate whose first vote has another proof in its unprotected header, which nobody signs.
+/// Certificates with a corrupted inclusion proof in the first vote's unprotected header.
 fn changed_proofs(certificate: &Item) -> Vec<Fault> {
-    let with = |change: &dyn Fn(&mut Item)| {
+    let with_header = |change: &dyn Fn(&mut Item)| {
         certificate
             .changed(|to| {
                 let vote = &mut to.at(1).items()[0];
@@ -291,7 +296,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         change(inner.items());
     };
     let proof = |change: &dyn Fn(&mut Vec<Item>)| {
-        with(&|header| {
+        with_header(&|header| {
             proofs(header, &|list| {
                 let mut proof = Item::decode(list[0].content());
                 change(proof.items());
@@ -304,7 +309,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
             "two",
             "Two proofs.",
             "the inclusion proofs has length 2, expected 1",
-            with(&|header| {
+            with_header(&|header| {
                 proofs(header, &|list| list.push(list[0].clone()));
             }),
         ),
@@ -312,7 +317,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
             "kind",
             "A consistency proof's label.",
             "key -1 expected",
-            with(&|header| {
+            with_header(&|header| {
                 header.at(396).entries()[0].0 = Item::Negative(1);
             }),
         ),
@@ -320,7 +325,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
             "label",
             "Another label.",
             "key 396 expected",
-            with(&|header| {
+            with_header(&|header| {
                 header.entries()[0].0 = Item::Uint(395);
             }),
         ),
@@ -328,7 +333,7 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
             "extra",
             "A second header.",
             "the map has length 1, expected fewer keys",
-            with(&|header| {
+            with_header(&|header| {
                 header.entries().push((Item::Uint(1000), Item::Null));
             }),
         ),

@@ -14,10 +14,10 @@ use super::envelope::Envelope;
 use super::faults::{self, Fault, fault};
 use super::revocation::revocation;
 use super::upgrade::upgrade;
-use super::{Made, bytes as field, opening, show};
+use super::{VectorFile, error_text, hex_field, round_justification, signed_by};
 use crate::item::{Item, bytes, text};
 
-/// A head over this batch, by the first member.
+/// The first member's signed entry header for `batch`.
 fn head(world: &World, batch: &[u8]) -> Signed<EntryHeader> {
     let head = EntryHeader {
         cluster: world.cluster(),
@@ -28,12 +28,12 @@ fn head(world: &World, batch: &[u8]) -> Signed<EntryHeader> {
         time: now(),
         batch: Digest::of(batch),
     };
-    Signed::sign(head, key_id(&world.members[0].verifying_key()), &world.members[0])
+    signed_by(head, &world.members[0])
 }
 
 #[test]
 fn entries_are_accepted_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let nro = world.nro(|_| {});
     let command = |verdict: Verdict| {
         let (nro, evidence) = (nro.bytes().to_vec(), world.answer(verdict, &nro));
@@ -41,48 +41,39 @@ fn entries_are_accepted_as_in_the_vectors() {
     };
     let identity = hex::encode(world.members[0].verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "leader": identity, "entry": hex::encode(bytes) });
-    let whole = |batch: &[u8]| log_entry::write(&head(world, batch), batch);
+    let entry_with = |batch: &[u8]| log_entry::write(&head(world, batch), batch);
     let one = log_entry::write_batch(&[command(Verdict::Released)]);
-    made.valid("receipt", "One receipt.", fields(&whole(&one)));
+    vectors.valid("receipt", "One receipt.", fields(&entry_with(&one)));
     let all = log_entry::write_batch(&Verdict::ALL.map(command));
-    made.valid("all", "One command of each of a party's kinds.", fields(&whole(&all)));
-    let round = log_entry::write_batch(&[Command::Round(opening(world, &nro))]);
-    made.valid("round", "A later round, with a receipt and a withdrawal.", fields(&whole(&round)));
+    vectors.valid("all", "One command of each of a party's kinds.", fields(&entry_with(&all)));
+    let round = log_entry::write_batch(&[Command::Round(round_justification(world, &nro))]);
+    vectors.valid("round", "A later round, with a receipt and a withdrawal.", fields(&entry_with(&round)));
     let upgrade = log_entry::write_batch(&[Command::Upgrade(upgrade(world).to_bytes())]);
-    made.valid("upgrade", "The cluster goes to level 2.", fields(&whole(&upgrade)));
+    vectors.valid("upgrade", "The cluster goes to level 2.", fields(&entry_with(&upgrade)));
     let revocation = revocation(world, &[signing_key(0x41), signing_key(0x42)]);
     let revoked = log_entry::write_batch(&[Command::Revoke(revocation.to_bytes())]);
-    made.valid("revocation", "A certificate counts no more.", fields(&whole(&revoked)));
+    vectors.valid("revocation", "A certificate counts no more.", fields(&entry_with(&revoked)));
 
-    let item = Item::decode(&whole(&one));
-    made.faults("", faults::encoding(&item), fields);
-    let opened = Envelope::open(head(world, &one).bytes(), &world.members[0]);
-    let put = |faults: Vec<Fault>| {
-        let put = |fault: Fault| Fault { bytes: item.with(0, bytes(&fault.bytes)).encode(), ..fault };
-        faults.into_iter().map(put).collect::<Vec<_>>()
-    };
-    made.faults("head-", put(opened.faults()), fields);
-    made.faults("head-payload-", put(opened.payload_faults()), fields);
-    let mut values = faults::values(
-        &opened.payload,
-        vec![
-            ("cluster-short", "31 bytes.", 1, bytes([1; 31]), "the cluster id has length 31"),
-            ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
-            ("previous-short", "31 bytes.", 5, bytes([1; 31]), "the previous head's digest has length 31"),
-            (
-                "time-year-10000",
-                "One millisecond too late.",
-                6,
-                Item::Uint(253_402_300_800_000),
-                "the entry's time is",
-            ),
-            ("batch-other", "Signed for another batch.", 7, bytes([9; 32]), "but the header has 0909"),
-        ],
-    );
-    opened.resign(&mut values);
-    made.faults("head-", put(values), fields);
+    let item = Item::decode(&entry_with(&one));
+    vectors.faults("", faults::encoding(&item), fields);
+    let envelope = Envelope::decode(head(world, &one).bytes(), &world.members[0]);
+    let embedded = |head: &[u8]| fields(&item.with(0, bytes(head)).encode());
+    let values = vec![
+        ("cluster-short", "31 bytes.", 1, bytes([1; 31]), "the cluster id has length 31"),
+        ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
+        ("previous-short", "31 bytes.", 5, bytes([1; 31]), "the previous head's digest has length 31"),
+        (
+            "time-year-10000",
+            "One millisecond too late.",
+            6,
+            Item::Uint(253_402_300_800_000),
+            "the entry's time is",
+        ),
+        ("batch-other", "Signed for another batch.", 7, bytes([9; 32]), "but the header has 0909"),
+    ];
+    vectors.envelope_faults("head-", &envelope, values, embedded);
     let swapped = item.with(1, bytes(&all)).encode();
-    made.invalid("batch-swapped", "Another batch.", "but the header has", fields(&swapped));
+    vectors.invalid("batch-swapped", "Another batch.", "but the header has", fields(&swapped));
 
     let batch = Item::decode(&one);
     let mut batches = vec![
@@ -92,7 +83,7 @@ fn entries_are_accepted_as_in_the_vectors() {
     ];
     let first = batch.clone().items()[0].clone();
     let mut commands = faults::encoding(&first);
-    // In a batch, what is missing at a command's end, or trails, is the batch's fault.
+    // Within a batch, a command's trailing or missing bytes cause other errors.
     commands.retain(|fault| fault.name != "trailing" && fault.name != "missing-last");
     commands.extend(faults::values(
         &first,
@@ -127,13 +118,13 @@ fn entries_are_accepted_as_in_the_vectors() {
         })
     };
     batches.extend(command("command", commands));
-    let opened = Item::decode(&round).items()[0].clone();
-    let statement = opened.clone().at(2).items()[0].clone();
+    let round_command = Item::decode(&round).items()[0].clone();
+    let statement = round_command.clone().at(2).items()[0].clone();
     let list = |count: usize| Item::Array(vec![statement.clone(); count]);
-    let mut openings = faults::encoding(&opened);
-    openings.retain(|fault| fault.name != "trailing" && fault.name != "missing-last");
-    openings.extend(faults::values(
-        &opened,
+    let mut round_faults = faults::encoding(&round_command);
+    round_faults.retain(|fault| fault.name != "trailing" && fault.name != "missing-last");
+    round_faults.extend(faults::values(
+        &round_command,
         vec![
             ("no-statements", "Nobody states anything.", 2, list(0), "the statements has length 0"),
             (
@@ -155,25 +146,24 @@ fn entries_are_accepted_as_in_the_vectors() {
             ("refusal-text", "Text for a refusal.", 5, text("yes"), "a byte string expected"),
         ],
     ));
-    batches.extend(command("round", openings));
+    batches.extend(command("round", round_faults));
     for fault in &mut batches {
-        // Within the batch all offsets are one more than in the command by itself.
-        fault.error = offset_by_one(&fault.error);
-        fault.bytes = whole(&fault.bytes);
+        // Offsets within a batch differ from those within a single command.
+        fault.error = without_offset(&fault.error);
+        fault.bytes = entry_with(&fault.bytes);
     }
-    made.faults("batch-", batches, fields);
-    made.keep("entry.json", |vector| {
-        let bytes = field(vector, "entry");
-        let entry = Entry::parse(&bytes).map_err(show)?;
-        let leader = field(vector, "leader").try_into().unwrap();
-        entry.head.verify(&ed25519_dalek::VerifyingKey::from_bytes(&leader).unwrap()).map_err(show)?;
+    vectors.faults("batch-", batches, fields);
+    vectors.check("entry.json", |vector| {
+        let bytes = hex_field(vector, "entry");
+        let entry = Entry::parse(&bytes).map_err(error_text)?;
+        let leader = hex_field(vector, "leader").try_into().unwrap();
+        entry.head.verify(&ed25519_dalek::VerifyingKey::from_bytes(&leader).unwrap()).map_err(error_text)?;
         assert_eq!(log_entry::write(&entry.head, &log_entry::write_batch(&entry.commands)), bytes);
         Ok(())
     });
 }
 
-/// The part of an error in front of the offset that it names.
-fn offset_by_one(error: &str) -> String {
+fn without_offset(error: &str) -> String {
     match error.split_once(" at ") {
         Some((before, _)) if !before.is_empty() => before.to_owned(),
         _ => error.to_owned(),
@@ -182,105 +172,85 @@ fn offset_by_one(error: &str) -> String {
 
 #[test]
 fn grants_verify_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let (voter, candidate) = (&world.members[0], key_id(&world.members[1].verifying_key()));
     let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate };
     let identity = hex::encode(voter.verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "voter": identity, "term": 7, "candidate": candidate.to_string(), "grant": hex::encode(bytes) });
-    let signed = Signed::sign(grant, key_id(&voter.verifying_key()), voter);
-    made.valid("grant", "A member lets another lead.", fields(signed.bytes()));
-    let opened = Envelope::open(signed.bytes(), voter);
-    made.faults("", opened.faults(), fields);
-    made.faults("payload-", opened.payload_faults(), fields);
-    let mut values = faults::values(
-        &opened.payload,
-        vec![
-            (
-                "cluster-other",
-                "Another cluster.",
-                1,
-                bytes([9; 32]),
-                "found VoteGrant { cluster: ClusterId(0909",
-            ),
-            ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, term: 7"),
-            ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
-            ("term-other", "Another term.", 3, Item::Uint(8), "term: 8"),
-            ("candidate-other", "Another candidate.", 4, bytes([9; 32]), "candidate: KeyId(0909"),
-            ("candidate-short", "31 bytes.", 4, bytes([9; 31]), "the candidate's key id has length 31"),
-        ],
-    );
-    opened.resign(&mut values);
-    made.faults("", values, fields);
-    let vote = world.vote(0, &world.leaf(Verdict::Released), |_| {}).0;
-    let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
-    made.invalid("vote-as-grant", "A vote lets nobody lead.", error, fields(vote.bytes()));
+    let signed = signed_by(grant, voter);
+    vectors.valid("grant", "A member lets another lead.", fields(signed.bytes()));
+    let envelope = Envelope::decode(signed.bytes(), voter);
+    let values = vec![
+        ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "found VoteGrant { cluster: ClusterId(0909"),
+        ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, term: 7"),
+        ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
+        ("term-other", "Another term.", 3, Item::Uint(8), "term: 8"),
+        ("candidate-other", "Another candidate.", 4, bytes([9; 32]), "candidate: KeyId(0909"),
+        ("candidate-short", "31 bytes.", 4, bytes([9; 31]), "the candidate's key id has length 31"),
+    ];
+    vectors.envelope_faults("", &envelope, values, fields);
+    vectors.misplaced_vote("vote-as-grant", "A vote lets nobody lead.", fields);
     let forged = Signed::sign(grant, key_id(&voter.verifying_key()), &world.members[1]);
     let error = "the signature on this application/vnd.fairpost.grant+cose is not by key";
-    made.invalid("forged", "The candidate signed for the voter.", error, fields(forged.bytes()));
-    made.keep("grant.json", |vector| {
-        let signed = Signed::<VoteGrant>::parse(&field(vector, "grant")).map_err(show)?;
-        let identity = field(vector, "voter").try_into().unwrap();
+    vectors.invalid("forged", "The candidate signed for the voter.", error, fields(forged.bytes()));
+    vectors.check("grant.json", |vector| {
+        let signed = Signed::<VoteGrant>::parse(&hex_field(vector, "grant")).map_err(error_text)?;
+        let identity = hex_field(vector, "voter").try_into().unwrap();
         let identity = ed25519_dalek::VerifyingKey::from_bytes(&identity).unwrap();
-        let candidate = KeyId::from_slice(&field(vector, "candidate")).unwrap();
+        let candidate = KeyId::from_slice(&hex_field(vector, "candidate")).unwrap();
         let term = vector["term"].as_u64().unwrap();
         let expected = VoteGrant { cluster: world.cluster(), epoch: 0, term, candidate };
-        election_vote::check(&signed, expected, &identity).map_err(show)
+        election_vote::check(&signed, expected, &identity).map_err(error_text)
     });
 }
 
 #[test]
 fn suspicions_verify_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let (author, suspect) = (&world.members[0], key_id(&world.members[1].verifying_key()));
     let suspicion = Suspicion { cluster: world.cluster(), epoch: 0, term: 7, suspect };
     let members: Vec<_> = world.members.iter().map(|key| key.verifying_key()).collect();
     let listed: Vec<String> = members.iter().map(|key| hex::encode(key.as_bytes())).collect();
     let fields = |bytes: &[u8]| json!({ "members": listed, "by": 0, "suspect": 1, "term": 7, "suspicion": hex::encode(bytes) });
-    let signed = Signed::sign(suspicion, key_id(&author.verifying_key()), author);
-    made.valid("suspicion", "A member suspects the leader of a term.", fields(signed.bytes()));
-    let opened = Envelope::open(signed.bytes(), author);
-    made.faults("", opened.faults(), fields);
-    made.faults("payload-", opened.payload_faults(), fields);
+    let signed = signed_by(suspicion, author);
+    vectors.valid("suspicion", "A member suspects the leader of a term.", fields(signed.bytes()));
+    let envelope = Envelope::decode(signed.bytes(), author);
     let own = bytes(*key_id(&author.verifying_key()).as_bytes());
-    let mut values = faults::values(
-        &opened.payload,
-        vec![
-            (
-                "cluster-other",
-                "Another cluster.",
-                1,
-                bytes([9; 32]),
-                "vote against the leader is for cluster 0909",
-            ),
-            (
-                "epoch-other",
-                "Another view.",
-                2,
-                Item::Uint(1),
-                "vote against the leader is for configuration epoch 1, expected 0",
-            ),
-            ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
-            ("suspect-stranger", "No member is suspected.", 4, bytes([9; 32]), "the suspect has key 0909"),
-            ("suspect-short", "31 bytes.", 4, bytes([9; 31]), "the suspect's key id has length 31"),
-            ("suspect-itself", "Nobody suspects itself.", 4, own, "member 0 suspects itself"),
-        ],
-    );
-    opened.resign(&mut values);
-    made.faults("", values, fields);
+    let values = vec![
+        (
+            "cluster-other",
+            "Another cluster.",
+            1,
+            bytes([9; 32]),
+            "vote against the leader is for cluster 0909",
+        ),
+        (
+            "epoch-other",
+            "Another view.",
+            2,
+            Item::Uint(1),
+            "vote against the leader is for configuration epoch 1, expected 0",
+        ),
+        ("epoch-large", "More than 32 bits.", 2, Item::Uint(1 << 32), "the epoch is 4294967296"),
+        ("suspect-stranger", "No member is suspected.", 4, bytes([9; 32]), "the suspect has key 0909"),
+        ("suspect-short", "31 bytes.", 4, bytes([9; 31]), "the suspect's key id has length 31"),
+        ("suspect-itself", "Nobody suspects itself.", 4, own, "member 0 suspects itself"),
+    ];
+    vectors.envelope_faults("", &envelope, values, fields);
     let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate: suspect };
-    let grant = Signed::sign(grant, key_id(&author.verifying_key()), author);
+    let grant = signed_by(grant, author);
     let error = "the signed object is of type \"application/vnd.fairpost.grant+cose\"";
-    made.invalid("grant-as-suspicion", "A grant suspects nobody.", error, fields(grant.bytes()));
+    vectors.invalid("grant-as-suspicion", "A grant suspects nobody.", error, fields(grant.bytes()));
     let forged = Signed::sign(suspicion, key_id(&author.verifying_key()), &world.members[2]);
     let error = "the signature on this application/vnd.fairpost.suspicion+cose is not by key";
-    made.invalid("forged", "Another member signed for the author.", error, fields(forged.bytes()));
+    vectors.invalid("forged", "Another member signed for the author.", error, fields(forged.bytes()));
     let stranger = ed25519_dalek::SigningKey::from_bytes(&[0x55; 32]);
-    let strange = Signed::sign(suspicion, key_id(&stranger.verifying_key()), &stranger);
+    let by_stranger = signed_by(suspicion, &stranger);
     let error = "the signer has key";
-    made.invalid("stranger", "Who signed is no member.", error, fields(strange.bytes()));
-    made.keep("suspicion.json", |vector| {
-        let signed = Signed::<Suspicion>::parse(&field(vector, "suspicion")).map_err(show)?;
-        let checked = leader_suspicion::check(&signed, world.cluster(), 0, &members).map_err(show)?;
+    vectors.invalid("stranger", "Who signed is no member.", error, fields(by_stranger.bytes()));
+    vectors.check("suspicion.json", |vector| {
+        let signed = Signed::<Suspicion>::parse(&hex_field(vector, "suspicion")).map_err(error_text)?;
+        let checked = leader_suspicion::check(&signed, world.cluster(), 0, &members).map_err(error_text)?;
         let number = |name: &str| vector[name].as_u64().unwrap();
         let found = (checked.by as u64, checked.suspect as u64, checked.term);
         assert_eq!(found, (number("by"), number("suspect"), number("term")));
@@ -290,41 +260,26 @@ fn suspicions_verify_as_in_the_vectors() {
 
 #[test]
 fn bindings_verify_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let key = &world.members[0];
     let tls_key = KeyId::new([0x71; 32]);
     let identity = hex::encode(key.verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "identity": identity, "tls_key": tls_key.to_string(), "binding": hex::encode(bytes) });
-    let signed =
-        Signed::sign(TlsKeyBinding { tls_key, created: after(0) }, key_id(&key.verifying_key()), key);
-    made.valid("binding", "A member's TLS key.", fields(signed.bytes()));
-    let opened = Envelope::open(signed.bytes(), key);
-    made.faults("", opened.faults(), fields);
-    made.faults("payload-", opened.payload_faults(), fields);
-    let mut values = faults::values(
-        &opened.payload,
-        vec![
-            ("key-other", "Another TLS key.", 1, bytes([9; 32]), "has signed TLS key 0909"),
-            ("key-short", "31 bytes.", 1, bytes([9; 31]), "the TLS key's digest has length 31"),
-            (
-                "created-late",
-                "After the year 9999.",
-                2,
-                Item::Uint(253_402_300_800),
-                "created is 253402300800",
-            ),
-        ],
-    );
-    opened.resign(&mut values);
-    made.faults("", values, fields);
-    let vote = world.vote(0, &world.leaf(Verdict::Released), |_| {}).0;
-    let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
-    made.invalid("vote-as-binding", "A vote binds nothing.", error, fields(vote.bytes()));
-    made.keep("binding.json", |vector| {
-        let binding = Signed::<TlsKeyBinding>::parse(&field(vector, "binding")).map_err(show)?;
-        let identity = field(vector, "identity").try_into().unwrap();
+    let signed = signed_by(TlsKeyBinding { tls_key, created: after(0) }, key);
+    vectors.valid("binding", "A member's TLS key.", fields(signed.bytes()));
+    let envelope = Envelope::decode(signed.bytes(), key);
+    let values = vec![
+        ("key-other", "Another TLS key.", 1, bytes([9; 32]), "has signed TLS key 0909"),
+        ("key-short", "31 bytes.", 1, bytes([9; 31]), "the TLS key's digest has length 31"),
+        ("created-late", "After the year 9999.", 2, Item::Uint(253_402_300_800), "created is 253402300800"),
+    ];
+    vectors.envelope_faults("", &envelope, values, fields);
+    vectors.misplaced_vote("vote-as-binding", "A vote binds nothing.", fields);
+    vectors.check("binding.json", |vector| {
+        let binding = Signed::<TlsKeyBinding>::parse(&hex_field(vector, "binding")).map_err(error_text)?;
+        let identity = hex_field(vector, "identity").try_into().unwrap();
         let identity = ed25519_dalek::VerifyingKey::from_bytes(&identity).unwrap();
-        let tls_key = KeyId::from_slice(&field(vector, "tls_key")).unwrap();
-        tls_key_binding::check(&binding, &identity, tls_key).map_err(show)
+        let tls_key = KeyId::from_slice(&hex_field(vector, "tls_key")).unwrap();
+        tls_key_binding::check(&binding, &identity, tls_key).map_err(error_text)
     });
 }

@@ -7,6 +7,7 @@ use super::faults::{Fault, encoding, fault, tagged};
 use crate::item::{Item, bytes, raw, text};
 
 /// A signed object and the key that can sign it again.
+#[derive(Clone)]
 pub(super) struct Envelope {
     pub(super) key: SigningKey,
     pub(super) protected: Item,
@@ -28,16 +29,16 @@ fn to_be_signed(protected: &[u8], payload: &[u8]) -> Vec<u8> {
 fn add(a: [u8; 32], b: [u8; 32]) -> [u8; 32] {
     let mut sum = [0; 32];
     let mut carry = 0;
-    for (place, byte) in sum.iter_mut().enumerate() {
-        carry += u16::from(a[place]) + u16::from(b[place]);
+    for (index, byte) in sum.iter_mut().enumerate() {
+        carry += u16::from(a[index]) + u16::from(b[index]);
         (*byte, carry) = (carry as u8, carry >> 8);
     }
     if sum.iter().rev().lt(ORDER.iter().rev()) {
         return sum;
     }
     let mut borrow = 0;
-    for (byte, less) in sum.iter_mut().zip(ORDER) {
-        borrow += i16::from(*byte) - i16::from(less);
+    for (byte, subtrahend) in sum.iter_mut().zip(ORDER) {
+        borrow += i16::from(*byte) - i16::from(subtrahend);
         (*byte, borrow) = (borrow as u8, borrow >> 8);
     }
     sum
@@ -45,36 +46,36 @@ fn add(a: [u8; 32], b: [u8; 32]) -> [u8; 32] {
 
 impl Envelope {
     /// Decodes a signed object.
-    pub(super) fn open(signed: &[u8], key: &SigningKey) -> Self {
+    pub(super) fn decode(signed: &[u8], key: &SigningKey) -> Self {
         let Item::Tag(18, mut object) = Item::decode(signed) else { panic!("no COSE_Sign1") };
         let items = object.items();
-        let [protected, payload] = [0, 2].map(|place: usize| Item::decode(items[place].content()));
+        let [protected, payload] = [0, 2].map(|index: usize| Item::decode(items[index].content()));
         Self { key: key.clone(), protected, payload }
     }
 
-    /// The four parts of the object over these bytes, signed.
+    /// The four elements of a COSE_Sign1 over these bytes.
     fn parts(&self, protected: &[u8], payload: &[u8]) -> Vec<Item> {
         let signature = self.key.sign(&to_be_signed(protected, payload)).to_bytes();
         vec![bytes(protected), Item::Map(vec![]), bytes(payload), bytes(signature)]
     }
 
-    fn whole(parts: Vec<Item>) -> Vec<u8> {
+    fn encode_parts(parts: Vec<Item>) -> Vec<u8> {
         Item::Tag(18, Box::new(Item::Array(parts))).encode()
     }
 
     /// Signs and encodes the object unchanged.
     pub(super) fn sign(&self) -> Vec<u8> {
-        Self::whole(self.parts(&self.protected.encode(), &self.payload.encode()))
+        Self::encode_parts(self.parts(&self.protected.encode(), &self.payload.encode()))
     }
 
     /// Signs and encodes the object with `payload` in place of its own.
     pub(super) fn sign_payload(&self, payload: &[u8]) -> Vec<u8> {
-        Self::whole(self.parts(&self.protected.encode(), payload))
+        Self::encode_parts(self.parts(&self.protected.encode(), payload))
     }
 
     /// Signs and encodes the object with `protected` as its protected header.
     pub(super) fn sign_protected(&self, protected: &[u8]) -> Vec<u8> {
-        Self::whole(self.parts(protected, &self.payload.encode()))
+        Self::encode_parts(self.parts(protected, &self.payload.encode()))
     }
 
     /// Returns every defect of the payload's map, each in a validly signed object.
@@ -91,31 +92,31 @@ impl Envelope {
         }
     }
 
-    /// Returns every defect of an envelope signed by a person, whoever that is.
+    /// Returns every defect of the envelope itself: its structure, protected header and signature.
     pub(super) fn faults(&self) -> Vec<Fault> {
         let mut faults = encoding(&self.protected);
         for fault in &mut faults {
             fault.name = format!("protected-{}", fault.name);
             fault.bytes = self.sign_protected(&fault.bytes);
         }
-        faults.extend(self.outside());
-        faults.extend(self.header());
-        faults.extend(self.signature());
+        faults.extend(self.structure_faults());
+        faults.extend(self.header_faults());
+        faults.extend(self.signature_faults());
         faults
     }
 
-    fn outside(&self) -> Vec<Fault> {
+    fn structure_faults(&self) -> Vec<Fault> {
         let good = self.sign();
         let parts = || self.parts(&self.protected.encode(), &self.payload.encode());
-        let with = |place: usize, item: Item| {
+        let with = |index: usize, item: Item| {
             let mut parts = parts();
-            parts[place] = item;
-            Self::whole(parts)
+            parts[index] = item;
+            Self::encode_parts(parts)
         };
-        let count = |change: &dyn Fn(&mut Vec<Item>)| {
+        let with_parts = |change: &dyn Fn(&mut Vec<Item>)| {
             let mut parts = parts();
             change(&mut parts);
-            Self::whole(parts)
+            Self::encode_parts(parts)
         };
         let proof = Item::Array(vec![bytes([0x83, 1, 0, 0x80])]);
         let proof = Item::Map(vec![(Item::Uint(396), Item::Map(vec![(Item::Negative(0), proof)]))]);
@@ -137,13 +138,13 @@ impl Envelope {
                 "three-parts",
                 "Without a signature.",
                 "COSE_Sign1 has length 3, expected 4",
-                count(&|parts| drop(parts.pop())),
+                with_parts(&|parts| drop(parts.pop())),
             ),
             fault(
                 "five-parts",
                 "A part too many.",
                 "COSE_Sign1 has length 5, expected 4",
-                count(&|parts| parts.push(Item::Null)),
+                with_parts(&|parts| parts.push(Item::Null)),
             ),
             fault(
                 "truncated",
@@ -189,7 +190,7 @@ impl Envelope {
         ]
     }
 
-    fn header(&self) -> Vec<Fault> {
+    fn header_faults(&self) -> Vec<Fault> {
         let header = |name: &str, meaning: &str, error: &str, change: &dyn Fn(&mut Item)| {
             let protected = self.protected.changed(|protected| change(protected)).encode();
             fault(name, meaning, error, self.sign_protected(&protected))
@@ -291,27 +292,27 @@ impl Envelope {
         faults
     }
 
-    fn signature(&self) -> Vec<Fault> {
-        let refused = |name: &str, meaning: &str, change: &dyn Fn(&mut Vec<u8>)| {
+    fn signature_faults(&self) -> Vec<Fault> {
+        let corrupted = |name: &str, meaning: &str, change: &dyn Fn(&mut Vec<u8>)| {
             let mut parts = self.parts(&self.protected.encode(), &self.payload.encode());
             let mut signature = parts[3].content().to_vec();
             change(&mut signature);
             parts[3] = bytes(signature);
-            fault(name, meaning, "is not by key", Self::whole(parts))
+            fault(name, meaning, "is not by key", Self::encode_parts(parts))
         };
-        let other = Self { key: SigningKey::from_bytes(&[0x77; 32]), ..self.clone_parts() };
+        let other = Self { key: SigningKey::from_bytes(&[0x77; 32]), ..self.clone() };
         let mut neutral = self.parts(&self.protected.encode(), &self.payload.encode());
         neutral[3] = bytes(self.sign_with_neutral_point());
         let mut mixed = self.parts(&self.protected.encode(), &self.payload.encode());
         let without_typ_string = self.key.sign(&self.payload.encode()).to_bytes();
         mixed[3] = bytes(without_typ_string);
         vec![
-            refused("signature-flipped", "A bit of the signature.", &|signature| signature[40] ^= 1),
-            refused("signature-point-flipped", "A bit of the signature's point.", &|signature| {
+            corrupted("signature-flipped", "A bit of the signature.", &|signature| signature[40] ^= 1),
+            corrupted("signature-point-flipped", "A bit of the signature's point.", &|signature| {
                 signature[3] ^= 4
             }),
-            refused("signature-zero", "All zeros.", &|signature| signature.fill(0)),
-            refused("signature-plus-order", "The same scalar in a second encoding.", &|signature| {
+            corrupted("signature-zero", "All zeros.", &|signature| signature.fill(0)),
+            corrupted("signature-plus-order", "The same scalar in a second encoding.", &|signature| {
                 let mut carry = 0;
                 for (byte, add) in signature[32..].iter_mut().zip(ORDER) {
                     let sum = u16::from(*byte) + u16::from(add) + carry;
@@ -322,14 +323,14 @@ impl Envelope {
                 "signature-point-of-small-order",
                 "By the right key, and its point is the neutral one: some verifiers take it.",
                 "is not by key",
-                Self::whole(neutral),
+                Self::encode_parts(neutral),
             ),
             fault("signed-by-other", "Forged: another key signed.", "is not by key", other.sign()),
             fault(
                 "signed-bare",
                 "The key signed the payload alone, not COSE's Sig_structure.",
                 "is not by key",
-                Self::whole(mixed),
+                Self::encode_parts(mixed),
             ),
         ]
     }
@@ -351,9 +352,5 @@ impl Envelope {
         }
         signature[32..].copy_from_slice(&sum);
         signature
-    }
-
-    fn clone_parts(&self) -> Self {
-        Self { key: self.key.clone(), protected: self.protected.clone(), payload: self.payload.clone() }
     }
 }

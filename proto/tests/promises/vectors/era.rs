@@ -1,7 +1,6 @@
 //! Test vectors for the messages with which members reset their Raft log and start a new era.
 
 use fairpost_fixtures::vectors::{after, world};
-use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::quorum::Quorum;
@@ -9,101 +8,95 @@ use fairpost_proto::raft_log_reset::{self, EraId, LedgerEntryId, LogResetAnnounc
 use serde_json::json;
 
 use super::envelope::Envelope;
-use super::faults;
-use super::{Made, bytes as field, same, show};
+use super::{VectorFile, check_field, error_text, hex_field, signed_by};
 use crate::item::{Item, bytes};
 
-/// How far each member's ledger is vouched for.
-const FURTHEST: [u64; 4] = [7, 9, 9, 8];
+/// The sequence of each member's latest checkpoint.
+const CHECKPOINTS: [u64; 4] = [7, 9, 9, 8];
 
 /// Returns `member`'s vote to reset the log and start era `number`.
-pub(crate) fn call(number: u32, member: usize) -> Signed<ResetVote> {
-    let (world, last) = (world(), FURTHEST[member]);
+pub(crate) fn reset_vote(number: u32, member: usize) -> Signed<ResetVote> {
+    let (world, last) = (world(), CHECKPOINTS[member]);
     let landmarks = [last, last - 1, last - 3]
         .map(|sequence| LedgerEntryId { sequence, history: Digest::of(&sequence.to_be_bytes()) });
     let era = EraId::new(&world.genesis, number);
-    let call = ResetVote { era, clock: after(member as u64), landmarks: landmarks.to_vec() };
-    Signed::sign(call, key_id(&world.members[member].verifying_key()), &world.members[member])
+    let vote = ResetVote { era, clock: after(member as u64), landmarks: landmarks.to_vec() };
+    signed_by(vote, &world.members[member])
 }
 
 /// Returns the announcement of era `number` with the votes of `members`. It chooses the first of them whose ledger is
 /// furthest ahead.
-pub(crate) fn start(number: u32, members: &[usize]) -> Signed<LogResetAnnouncement> {
-    let furthest = members.iter().map(|member| FURTHEST[*member]).max();
-    let chosen = members.iter().position(|member| Some(FURTHEST[*member]) == furthest).unwrap() as u64;
-    let calls = members.iter().map(|member| call(number, *member).bytes().to_vec()).collect();
-    begin(number, chosen, calls)
+pub(crate) fn reset_announcement(number: u32, members: &[usize]) -> Signed<LogResetAnnouncement> {
+    let furthest = members.iter().map(|member| CHECKPOINTS[*member]).max();
+    let chosen = members.iter().position(|member| Some(CHECKPOINTS[*member]) == furthest).unwrap() as u64;
+    let calls = members.iter().map(|member| reset_vote(number, *member).bytes().to_vec()).collect();
+    sign_announcement(number, chosen, calls)
 }
 
-fn begin(number: u32, chosen: u64, calls: Vec<Vec<u8>>) -> Signed<LogResetAnnouncement> {
+fn sign_announcement(number: u32, chosen: u64, calls: Vec<Vec<u8>>) -> Signed<LogResetAnnouncement> {
     let (world, starter) = (world(), number as usize % 4);
     let start = LogResetAnnouncement { era: EraId::new(&world.genesis, number), chosen, calls };
-    Signed::sign(start, key_id(&world.members[starter].verifying_key()), &world.members[starter])
+    signed_by(start, &world.members[starter])
 }
 
 #[test]
 fn eras_begin_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let fields = |bytes: &[u8]| json!({ "start": hex::encode(bytes), "era": "1", "sequence": "9" });
-    let whole = start(1, &[0, 1, 2]);
-    made.valid("start", "Three members begin at entry 9.", fields(whole.bytes()));
-    made.valid("all", "All four have called.", fields(start(1, &[0, 1, 2, 3]).bytes()));
+    let valid = reset_announcement(1, &[0, 1, 2]);
+    vectors.valid("start", "Three members begin at entry 9.", fields(valid.bytes()));
+    vectors.valid("all", "All four have called.", fields(reset_announcement(1, &[0, 1, 2, 3]).bytes()));
 
     let starter = &world.members[1];
-    let opened = Envelope::open(whole.bytes(), starter);
-    made.faults("", opened.faults(), fields);
-    made.faults("payload-", opened.payload_faults(), fields);
-    let mut values = faults::values(
-        &opened.payload,
-        vec![
-            ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "expected EraId"),
-            ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, number: 1"),
-            ("era-first", "Nobody begins the first.", 3, Item::Uint(0), "the era is 0"),
-            ("era-large", "Beyond the last.", 3, Item::Uint(1 << 14), "the era is 16384"),
-            ("era-other", "It is another member's turn.", 3, Item::Uint(2), "only member 2 may"),
-            ("chosen-behind", "Another has come further.", 4, Item::Uint(0), "continues from entry 7"),
-            ("chosen-none", "There is no such call.", 4, Item::Uint(3), "already reached entry 9"),
-            ("calls-none", "Nobody calls.", 5, Item::Array(vec![]), "the calls has length 0"),
-        ],
-    );
-    opened.resign(&mut values);
-    made.faults("", values, fields);
+    let envelope = Envelope::decode(valid.bytes(), starter);
+    let values = vec![
+        ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "expected EraId"),
+        ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, number: 1"),
+        ("era-first", "Nobody begins the first.", 3, Item::Uint(0), "the era is 0"),
+        ("era-large", "Beyond the last.", 3, Item::Uint(1 << 14), "the era is 16384"),
+        ("era-other", "It is another member's turn.", 3, Item::Uint(2), "only member 2 may"),
+        ("chosen-behind", "Another has come further.", 4, Item::Uint(0), "continues from entry 7"),
+        ("chosen-none", "There is no such call.", 4, Item::Uint(3), "already reached entry 9"),
+        ("calls-none", "Nobody calls.", 5, Item::Array(vec![]), "the calls has length 0"),
+    ];
+    vectors.envelope_faults("", &envelope, values, fields);
     let calls = |number, members: &[usize]| {
-        members.iter().map(|member| call(number, *member).bytes().to_vec()).collect::<Vec<_>>()
+        members.iter().map(|member| reset_vote(number, *member).bytes().to_vec()).collect::<Vec<_>>()
     };
-    let mut refused = |name, meaning, error, chosen, calls| {
-        made.invalid(name, meaning, error, fields(begin(1, chosen, calls).bytes()));
+    let mut add_invalid = |name, meaning, error, chosen, calls| {
+        vectors.invalid(name, meaning, error, fields(sign_announcement(1, chosen, calls).bytes()));
     };
-    refused(
+    add_invalid(
         "two",
         "Two are too few.",
         "2 members voted to discard the stalled Raft log",
         1,
         calls(1, &[0, 1]),
     );
-    refused("twice", "One member twice.", "must be sorted by member", 1, calls(1, &[0, 1, 1]));
-    refused("disorder", "Not in the view's order.", "must be sorted by member", 0, calls(1, &[1, 0, 2]));
-    refused("call-other", "Calls for another era.", "number: 2", 1, calls(2, &[0, 1, 2]));
-    let forged = |change: &dyn Fn(&mut ResetVote)| {
-        let mut payload = call(1, 3).payload().clone();
+    add_invalid("twice", "One member twice.", "must be sorted by member", 1, calls(1, &[0, 1, 1]));
+    add_invalid("disorder", "Not in the view's order.", "must be sorted by member", 0, calls(1, &[1, 0, 2]));
+    add_invalid("call-other", "Calls for another era.", "number: 2", 1, calls(2, &[0, 1, 2]));
+    let with_changed_vote = |change: &dyn Fn(&mut ResetVote)| {
+        let mut payload = reset_vote(1, 3).payload().clone();
         change(&mut payload);
-        let signed = Signed::sign(payload, key_id(&world.members[3].verifying_key()), &world.members[3]);
+        let signed = signed_by(payload, &world.members[3]);
         [calls(1, &[0, 1]), vec![signed.bytes().to_vec()]].concat()
     };
     let error = "a landmark is 8, expected one before the last";
-    let same_twice = forged(&|call| call.landmarks = vec![call.landmarks[0]; 2]);
-    refused("landmark-twice", "Landmarks go back.", error, 1, same_twice);
+    let same_twice = with_changed_vote(&|vote| vote.landmarks = vec![vote.landmarks[0]; 2]);
+    add_invalid("landmark-twice", "Landmarks go back.", error, 1, same_twice);
     let first = LedgerEntryId { sequence: 0, history: Digest::new([0; 32]) };
-    let zero = forged(&|call| call.landmarks.push(first));
-    refused("landmark-zero", "There is no entry 0.", "a landmark is 0", 1, zero);
-    let mut spoiled = calls(1, &[0, 1, 2]);
-    *spoiled[2].last_mut().unwrap() ^= 1;
-    refused("call-forged", "A call that its member has not signed.", "is not by key", 1, spoiled);
-    made.keep("era.json", |vector| {
-        let signed = Signed::<LogResetAnnouncement>::parse(&field(vector, "start")).map_err(show)?;
-        let beginning = raft_log_reset::check(&world.genesis, &signed).map_err(show)?;
-        same(vector, "era", beginning.era)?;
-        same(vector, "sequence", beginning.landmarks[0].sequence)
+    let zero = with_changed_vote(&|vote| vote.landmarks.push(first));
+    add_invalid("landmark-zero", "There is no entry 0.", "a landmark is 0", 1, zero);
+    let mut corrupted = calls(1, &[0, 1, 2]);
+    *corrupted[2].last_mut().unwrap() ^= 1;
+    add_invalid("call-forged", "A call that its member has not signed.", "is not by key", 1, corrupted);
+    vectors.check("era.json", |vector| {
+        let signed =
+            Signed::<LogResetAnnouncement>::parse(&hex_field(vector, "start")).map_err(error_text)?;
+        let beginning = raft_log_reset::check(&world.genesis, &signed).map_err(error_text)?;
+        check_field(vector, "era", beginning.era)?;
+        check_field(vector, "sequence", beginning.landmarks[0].sequence)
     });
 }
 
@@ -115,9 +108,9 @@ fn the_largest_clusters_announcement_fits_the_size_limit() {
         .map(|distance| LedgerEntryId { sequence: u64::MAX - distance, history: Digest::of(b"history") })
         .collect();
     let key = &world.members[0];
-    let largest_call =
-        Signed::sign(ResetVote { era, clock: Timestamp::MAX, landmarks }, key_id(&key.verifying_key()), key);
-    let announcement = begin(era.number, 0, vec![largest_call.bytes().to_vec(); Quorum::MAX_SERVERS]);
+    let largest_vote = signed_by(ResetVote { era, clock: Timestamp::MAX, landmarks }, key);
+    let announcement =
+        sign_announcement(era.number, 0, vec![largest_vote.bytes().to_vec(); Quorum::MAX_SERVERS]);
     Signed::<LogResetAnnouncement>::parse(announcement.bytes()).unwrap();
 
     let oversized = Signed::<LogResetAnnouncement>::parse(&announcement.bytes().repeat(2));

@@ -6,7 +6,7 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;
 
-use super::{Made, bytes as field, same, show};
+use super::{VectorFile, check_field, error_text, hex_field};
 
 const SECRET: &[u8] = b"what a member keeps elsewhere";
 
@@ -20,56 +20,56 @@ pub(crate) fn escrow(seed: u64) -> (Vec<u8>, [Vec<u8>; 2]) {
 
 #[test]
 fn escrows_open_as_in_the_vectors() {
-    let (mut made, (whole, [one, two]), (_, [_, foreign])) = (Made::default(), escrow(1), escrow(2));
+    let (mut vectors, (valid, [one, two]), (_, [_, foreign])) = (VectorFile::default(), escrow(1), escrow(2));
     let fields = |escrow: &[u8], parts: &[&[u8]]| {
         let parts: Vec<String> = parts.iter().map(hex::encode).collect();
         json!({ "escrow": hex::encode(escrow), "parts": parts, "secret": hex::encode(SECRET) })
     };
-    made.valid("two-of-two", "Both operators open it.", fields(&whole, &[&two, &one]));
-    made.invalid("one-of-two", "One operator alone.", "only 1 were given", fields(&whole, &[&one]));
-    made.invalid("twice", "One operator twice.", "only 1 were given", fields(&whole, &[&one, &one]));
-    made.invalid(
+    vectors.valid("two-of-two", "Both operators open it.", fields(&valid, &[&two, &one]));
+    vectors.invalid("one-of-two", "One operator alone.", "only 1 were given", fields(&valid, &[&one]));
+    vectors.invalid("twice", "One operator twice.", "only 1 were given", fields(&valid, &[&one, &one]));
+    vectors.invalid(
         "foreign",
         "A part of another escrow.",
         "part 2 of the backup key is damaged, or belongs to another",
-        fields(&whole, &[&one, &foreign]),
+        fields(&valid, &[&one, &foreign]),
     );
-    let changed = |place: usize| {
-        let mut bytes = whole.clone();
-        bytes[place] ^= 2;
+    let changed = |offset: usize| {
+        let mut bytes = valid.clone();
+        bytes[offset] ^= 2;
         fields(&bytes, &[&one, &two])
     };
-    made.invalid("member", "It names another member.", "cannot be decrypted", changed(22));
-    made.invalid(
+    vectors.invalid("member", "It names another member.", "cannot be decrypted", changed(22));
+    vectors.invalid(
         "secret",
         "A bit of the secret is another.",
         "cannot be decrypted",
-        changed(whole.len() - 1),
+        changed(valid.len() - 1),
     );
-    made.invalid(
+    vectors.invalid(
         "short",
         "The last byte is missing.",
         "the bytes end",
-        fields(&whole[..whole.len() - 1], &[]),
+        fields(&valid[..valid.len() - 1], &[]),
     );
-    made.keep("escrow.json", |vector| {
-        let escrow = Escrow::parse(&field(vector, "escrow")).map_err(show)?;
+    vectors.check("escrow.json", |vector| {
+        let escrow = Escrow::parse(&hex_field(vector, "escrow")).map_err(error_text)?;
         let parts = vector["parts"].as_array().unwrap().iter();
         let parts =
             parts.map(|part| OperatorKeyShare::parse(&hex::decode(part.as_str().unwrap()).unwrap()).unwrap());
-        let secret = escrow.open(&world().genesis, &parts.collect::<Vec<_>>()).map_err(show)?;
-        same(vector, "secret", hex::encode(&*secret))
+        let secret = escrow.open(&world().genesis, &parts.collect::<Vec<_>>()).map_err(error_text)?;
+        check_field(vector, "secret", hex::encode(&*secret))
     });
 }
 
 #[test]
 fn only_operators_get_a_key_part() {
     let (world, (mut bytes, _)) = (world(), escrow(1));
-    let refused = |bytes: &[u8], key| {
+    let part_error = |bytes: &[u8], key| {
         Escrow::parse(bytes).unwrap().part(&world.genesis, key).err().unwrap().to_string()
     };
-    assert!(refused(&bytes, &world.members[1]).contains("does not belong to an operator"));
+    assert!(part_error(&bytes, &world.members[1]).contains("does not belong to an operator"));
     let operator = signing_key(0x41);
     bytes[22] ^= 2;
-    assert!(refused(&bytes, &operator).contains("cannot be decrypted"), "another member's name on it");
+    assert!(part_error(&bytes, &operator).contains("cannot be decrypted"), "the member is changed");
 }

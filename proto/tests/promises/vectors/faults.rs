@@ -127,8 +127,10 @@ pub(super) fn tagged(map: &Item) -> Vec<Fault> {
     faults
 }
 
-/// Returns one defect per tuple (name, meaning, key, value, error), each of which replaces one value in `map`.
-pub(super) fn values(map: &Item, values: Vec<(&str, &str, u64, Item, &str)>) -> Vec<Fault> {
+/// A defect that replaces one value in a map: its name, meaning, key, new value and error.
+pub(super) type ValueFault<'a> = (&'a str, &'a str, u64, Item, &'a str);
+
+pub(super) fn values(map: &Item, values: Vec<ValueFault<'_>>) -> Vec<Fault> {
     values
         .into_iter()
         .map(|(name, meaning, key, value, error)| fault(name, meaning, error, map.with(key, value).encode()))

@@ -5,7 +5,7 @@ use fairpost_proto::cluster_config::{ClusterConfig, Parameters, View};
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};
-use super::{Made, bytes as field, same, show};
+use super::{VectorFile, check_field, error_text, hex_field};
 use crate::item::{Item, bytes, text};
 
 /// This and the next constants encode invalid G1 points (`threshold/points.json` has the full list).
@@ -24,9 +24,9 @@ pub(super) fn unhex(text: &str) -> Item {
 
 /// Returns every defect of the cluster configuration in a genesis or view.
 pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
-    let mut found = Vec::new();
+    let mut defects = Vec::new();
     let mut change = |name: &str, meaning: &str, error: &str, change: &dyn Fn(&mut Item)| {
-        found.push(fault(name, meaning, error, view.changed(|view| change(view)).encode()));
+        defects.push(fault(name, meaning, error, view.changed(|view| change(view)).encode()));
     };
     change(
         "members-unsorted",
@@ -166,9 +166,9 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
         ("off-curve", "Not on the curve.", OFF_CURVE, "is not a point on the BLS curve"),
         ("not-reduced", "Not canonical.", NOT_REDUCED, "is not a canonical encoding"),
     ] {
-        for place in [0, 2] {
-            change(&format!("commitment-{name}-{place}"), meaning, error, &|view| {
-                view.at(4).items()[place] = unhex(point);
+        for index in [0, 2] {
+            change(&format!("commitment-{name}-{index}"), meaning, error, &|view| {
+                view.at(4).items()[index] = unhex(point);
             });
         }
     }
@@ -219,11 +219,11 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
             view.at(7).items()[0] = bytes([]);
         },
     );
-    let parameter = |place: u64, value: u64, error: &str, name: &str| {
+    let parameter = |index: u64, value: u64, error: &str, name: &str| {
         let meaning = "A parameter out of its range.";
-        fault(name, meaning, error, view.changed(|view| *view.at(9).at(place) = Item::Uint(value)).encode())
+        fault(name, meaning, error, view.changed(|view| *view.at(9).at(index) = Item::Uint(value)).encode())
     };
-    found.extend([
+    defects.extend([
         parameter(0, 0, "the skew is 0, expected 1 ms to 1 hour", "skew-0"),
         parameter(0, 3_600_001, "the skew is 3600001", "skew-long"),
         parameter(1, 86_400_001, "the grace is 86400001, expected at most a day", "grace-long"),
@@ -246,7 +246,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
             "retention-short",
         ),
     ]);
-    found
+    defects
 }
 
 /// A point that is not of small order, encoded with a coordinate not below 2^255 - 19.
@@ -263,7 +263,7 @@ fn second_encoding() -> [u8; 32] {
 
 #[test]
 fn geneses_are_accepted_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let mut valid = |name: &str, meaning: &str, genesis: &View| {
         let fields = json!({
             "genesis": hex::encode(genesis.bytes()),
@@ -272,7 +272,7 @@ fn geneses_are_accepted_as_in_the_vectors() {
             "quorum": genesis.quorum().q().to_string(),
             "message": hex::encode(genesis.message().to_bytes()),
         });
-        made.valid(name, meaning, fields);
+        vectors.valid(name, meaning, fields);
     };
     valid(
         "four",
@@ -310,25 +310,25 @@ fn geneses_are_accepted_as_in_the_vectors() {
 
     let fields = |bytes: &[u8]| json!({ "genesis": hex::encode(bytes) });
     let item = Item::decode(world.genesis.bytes());
-    made.faults("", faults::tagged(&item), fields);
-    made.faults("", constitution_faults(&item), fields);
+    vectors.faults("", faults::tagged(&item), fields);
+    vectors.faults("", constitution_faults(&item), fields);
     let values = vec![
         ("name-empty", "No name.", 1, text(""), "the cluster's name is \"\""),
         ("name-long", "64 bytes.", 1, text(&"a".repeat(64)), "the cluster's name has length 64"),
         ("name-line-end", "Two lines.", 1, text("a\nb"), "expected printable text"),
         ("name-bytes", "Bytes for text.", 1, bytes("vectors"), "a text string expected"),
     ];
-    made.faults("", faults::values(&item, values), fields);
-    made.keep("genesis.json", |vector| {
-        let bytes = field(vector, "genesis");
-        let genesis = View::parse_genesis(&bytes).map_err(show)?;
+    vectors.faults("", faults::values(&item, values), fields);
+    vectors.check("genesis.json", |vector| {
+        let bytes = hex_field(vector, "genesis");
+        let genesis = View::parse_genesis(&bytes).map_err(error_text)?;
         assert_eq!((genesis.bytes(), genesis.epoch(), genesis.previous()), (&bytes[..], 0, None));
         if vector["name"] == "four" {
             assert_eq!(bytes, world.genesis.bytes());
         }
-        same(vector, "cluster", genesis.cluster())?;
-        same(vector, "public_key", genesis.public_key())?;
-        same(vector, "quorum", genesis.quorum().q())?;
-        same(vector, "message", hex::encode(genesis.message().to_bytes()))
+        check_field(vector, "cluster", genesis.cluster())?;
+        check_field(vector, "public_key", genesis.public_key())?;
+        check_field(vector, "quorum", genesis.quorum().q())?;
+        check_field(vector, "message", hex::encode(genesis.message().to_bytes()))
     });
 }

@@ -16,16 +16,19 @@ use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;
 
-use super::{Made, bytes as field, foreign_trust, same, sealed, second_view, show, trust_file};
+use super::{
+    VectorFile, check_field, error_text, foreign_trust, hex_field, second_view, signed_by, trust_file,
+    with_token,
+};
 use super::{direct_round, faults};
 use crate::item::{Item, bytes};
 
-fn voted(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> VerdictVote {
+fn verdict_vote(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> VerdictVote {
     let (vote, proof) = world.vote(member, &leaf, change);
     VerdictVote { leaf, vote, proof }
 }
 
-fn rooted(world: &World, member: usize, change: impl FnOnce(&mut Vote)) -> Signed<Vote> {
+fn log_vote(world: &World, member: usize, change: impl FnOnce(&mut Vote)) -> Signed<Vote> {
     world.vote(member, &world.leaf(Verdict::Released), change).0
 }
 
@@ -42,10 +45,10 @@ fn head(world: &World, member: usize, change: impl FnOnce(&mut EntryHeader)) -> 
     };
     change(&mut head);
     let key = &world.members[member];
-    Signed::sign(head, key_id(&key.verifying_key()), key)
+    signed_by(head, key)
 }
 
-fn said(world: &World, verdict: Verdict) -> VerdictSignature {
+fn token_for(world: &World, verdict: Verdict) -> VerdictSignature {
     let exchange = world.cmp2.id();
     VerdictSignature { exchange, verdict, token: world.token(verdict, exchange) }
 }
@@ -58,6 +61,10 @@ fn roots(first: Signed<Vote>, second: Signed<Vote>) -> Equivocation {
     Equivocation::Roots(Box::new([first, second]))
 }
 
+fn tokens(first: VerdictSignature, second: VerdictSignature) -> Equivocation {
+    Equivocation::Tokens(Box::new([first, second]))
+}
+
 fn entries(first: Signed<EntryHeader>, second: Signed<EntryHeader>) -> Equivocation {
     Equivocation::Entries(Box::new([first, second]))
 }
@@ -65,85 +72,90 @@ fn entries(first: Signed<EntryHeader>, second: Signed<EntryHeader>) -> Equivocat
 /// Returns a misconduct file with two votes by one member, for Released and for `verdict`.
 pub(crate) fn two_votes(verdict: Verdict) -> Vec<u8> {
     let world = world();
-    let one = |verdict| voted(world, 1, world.leaf(verdict), |_| {});
-    Misconduct::new(world.trust.clone(), leaves(one(Verdict::Released), one(verdict))).to_bytes()
+    let by_1 = |verdict| verdict_vote(world, 1, world.leaf(verdict), |_| {});
+    Misconduct::new(world.trust.clone(), leaves(by_1(Verdict::Released), by_1(verdict))).to_bytes()
 }
 
 /// Returns a misconduct file with two conflicting tokens for one exchange.
 pub(crate) fn two_tokens() -> Vec<u8> {
     let world = world();
-    let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Expired)]));
-    Misconduct::new(world.trust.clone(), act).to_bytes()
+    let pair = tokens(token_for(world, Verdict::Released), token_for(world, Verdict::Expired));
+    Misconduct::new(world.trust.clone(), pair).to_bytes()
 }
 
 #[test]
 fn servers_are_convicted_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
-    let misconduct = |act: Equivocation| Misconduct::new(world.trust.clone(), act).to_bytes();
+    let (world, mut vectors) = (world(), VectorFile::default());
+    let misconduct = |pair: Equivocation| Misconduct::new(world.trust.clone(), pair).to_bytes();
     let fields = |bytes: &[u8]| json!({ "misconduct": hex::encode(bytes) });
     let (released, withdrawn) = (world.leaf(Verdict::Released), world.leaf(Verdict::Withdrawn));
-    let one = |leaf| voted(world, 1, leaf, |_| {});
+    let by_1 = |leaf| verdict_vote(world, 1, leaf, |_| {});
 
     let server_2 = "server-2 (identity";
-    let mut guilty = |name: &str, meaning: &str, culprit: &str, act: Equivocation| {
-        let fields = json!({ "misconduct": hex::encode(misconduct(act)), "culprit": culprit });
-        made.valid(name, meaning, fields);
+    let mut guilty = |name: &str, meaning: &str, culprit: &str, pair: Equivocation| {
+        let fields = json!({ "misconduct": hex::encode(misconduct(pair)), "culprit": culprit });
+        vectors.valid(name, meaning, fields);
     };
     guilty(
         "two-verdicts",
         "A member voted for two verdicts.",
         server_2,
-        leaves(one(released), one(withdrawn)),
+        leaves(by_1(released), by_1(withdrawn)),
     );
     let later = Leaf { time: after(3601), ..released };
-    guilty("two-times", "And for two times of one verdict.", server_2, leaves(one(released), one(later)));
+    guilty("two-times", "And for two times of one verdict.", server_2, leaves(by_1(released), by_1(later)));
     let other = Leaf { evidence: Some(Digest::of(b"another receipt")), ..released };
-    guilty("two-receipts", "And for two receipts at one time.", server_2, leaves(one(released), one(other)));
-    let elsewhere = voted(world, 1, withdrawn, |vote| (vote.sequence, vote.log_size) = (6, 10));
-    guilty("two-entries", "In two entries.", server_2, leaves(one(released), elsewhere));
+    guilty(
+        "two-receipts",
+        "And for two receipts at one time.",
+        server_2,
+        leaves(by_1(released), by_1(other)),
+    );
+    let elsewhere = verdict_vote(world, 1, withdrawn, |vote| (vote.sequence, vote.log_size) = (6, 10));
+    guilty("two-entries", "In two entries.", server_2, leaves(by_1(released), elsewhere));
     let other = |vote: &mut Vote| vote.log_root = Digest::of(b"another log");
-    let act = roots(rooted(world, 1, |_| {}), rooted(world, 1, other));
-    guilty("two-roots", "A member signed two roots for one size of the log.", server_2, act);
-    let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.batch = Digest::of(b"b")));
-    guilty("two-heads", "A leader stamped two entries for one place.", server_2, act);
-    let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Expired)]));
-    guilty("two-tokens", "The cluster signed two verdicts.", "at least 2 members", act);
+    let pair = roots(log_vote(world, 1, |_| {}), log_vote(world, 1, other));
+    guilty("two-roots", "A member signed two roots for one size of the log.", server_2, pair);
+    let pair = entries(head(world, 1, |_| {}), head(world, 1, |head| head.batch = Digest::of(b"b")));
+    guilty("two-heads", "A leader stamped two entries for one place.", server_2, pair);
+    let pair = tokens(token_for(world, Verdict::Released), token_for(world, Verdict::Expired));
+    guilty("two-tokens", "The cluster signed two verdicts.", "at least 2 members", pair);
 
-    let mut innocent = |name: &str, meaning: &str, error: &str, act: Equivocation| {
-        made.invalid(name, meaning, error, fields(&misconduct(act)));
+    let mut innocent = |name: &str, meaning: &str, error: &str, pair: Equivocation| {
+        vectors.invalid(name, meaning, error, fields(&misconduct(pair)));
     };
-    let two = |leaf| voted(world, 2, leaf, |_| {});
-    let act = leaves(one(released), two(withdrawn));
+    let by_2 = |leaf| verdict_vote(world, 2, leaf, |_| {});
+    let pair = leaves(by_1(released), by_2(withdrawn));
     innocent(
         "two-members",
         "Two members may differ.",
         "must be from the same member, but have different signers",
-        act,
+        pair,
     );
     let next = Leaf { round: VotingRound::new(2).unwrap(), ..withdrawn };
-    let act = leaves(one(released), one(next));
-    innocent("other-round", "Another round.", "round 1, the other about exchange", act);
-    let act = leaves(one(released), one(Leaf { exchange: world.cmp1.id(), ..withdrawn }));
-    innocent("other-exchange", "Another exchange.", "one is about exchange", act);
-    let again = voted(world, 1, released, |vote| vote.number = 4);
-    let act = leaves(one(released), again);
-    innocent("same-leaf", "Twice for one leaf.", "both state the same value, Released at", act);
+    let pair = leaves(by_1(released), by_1(next));
+    innocent("other-round", "Another round.", "round 1, the other about exchange", pair);
+    let pair = leaves(by_1(released), by_1(Leaf { exchange: world.cmp1.id(), ..withdrawn }));
+    innocent("other-exchange", "Another exchange.", "one is about exchange", pair);
+    let again = verdict_vote(world, 1, released, |vote| vote.number = 4);
+    let pair = leaves(by_1(released), again);
+    innocent("same-leaf", "Twice for one leaf.", "both state the same value, Released at", pair);
     innocent(
         "same-vote",
         "One vote, twice.",
         "both state the same value, Released at",
-        leaves(one(released), one(released)),
+        leaves(by_1(released), by_1(released)),
     );
-    let borrowed = VerdictVote { leaf: withdrawn, ..one(released) };
+    let borrowed = VerdictVote { leaf: withdrawn, ..by_1(released) };
     innocent(
         "foreign-proof",
         "The vote is for another leaf.",
         "signed vote is not for the mail outcome",
-        leaves(one(released), borrowed),
+        leaves(by_1(released), borrowed),
     );
-    let act = roots(
-        rooted(world, 1, |_| {}),
-        rooted(world, 1, |vote| {
+    let pair = roots(
+        log_vote(world, 1, |_| {}),
+        log_vote(world, 1, |vote| {
             (vote.log_size, vote.log_root) = (10, Digest::of(b"another log"));
         }),
     );
@@ -151,45 +163,44 @@ fn servers_are_convicted_as_in_the_vectors() {
         "longer-log",
         "The log has grown.",
         "the evidence log of size 9, the other about the evidence log of size 10",
-        act,
+        pair,
     );
-    let act = roots(rooted(world, 1, |_| {}), rooted(world, 1, |vote| vote.number = 4));
-    innocent("same-root", "The same root again.", "both state the same value, root", act);
-    let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.sequence = 6));
-    innocent("next-entry", "The next entry.", "one is about entry", act);
-    let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.term = 3));
-    innocent("next-term", "The same place in another term.", "one is about entry 5 of term", act);
-    let act =
-        Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Released)]));
-    innocent("same-token", "One token, twice.", "both state the same value, Released", act);
+    let pair = roots(log_vote(world, 1, |_| {}), log_vote(world, 1, |vote| vote.number = 4));
+    innocent("same-root", "The same root again.", "both state the same value, root", pair);
+    let pair = entries(head(world, 1, |_| {}), head(world, 1, |head| head.sequence = 6));
+    innocent("next-entry", "The next entry.", "one is about entry", pair);
+    let pair = entries(head(world, 1, |_| {}), head(world, 1, |head| head.term = 3));
+    innocent("next-term", "The same place in another term.", "one is about entry 5 of term", pair);
+    let pair = tokens(token_for(world, Verdict::Released), token_for(world, Verdict::Released));
+    innocent("same-token", "One token, twice.", "both state the same value, Released", pair);
     let exchange = world.cmp1.id();
     let other = VerdictSignature {
         exchange,
         verdict: Verdict::Expired,
         token: world.token(Verdict::Expired, exchange),
     };
-    let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), other]));
-    innocent("other-exchanges-token", "Two exchanges.", "one is about exchange", act);
-    let act = Equivocation::Tokens(Box::new([
-        said(world, Verdict::Released),
-        VerdictSignature { verdict: Verdict::Expired, ..said(world, Verdict::Released) },
-    ]));
+    let pair = tokens(token_for(world, Verdict::Released), other);
+    innocent("other-exchanges-token", "Two exchanges.", "one is about exchange", pair);
+    let pair = tokens(
+        token_for(world, Verdict::Released),
+        VerdictSignature { verdict: Verdict::Expired, ..token_for(world, Verdict::Released) },
+    );
     innocent(
         "token-relabelled",
         "A token of another verdict.",
         "misconduct: the cluster's threshold signature is invalid: the token (threshold signature) on",
-        act,
+        pair,
     );
-    let act = roots(
-        rooted(world, 1, |_| {}),
-        rooted(world, 1, |vote| {
+    let pair = roots(
+        log_vote(world, 1, |_| {}),
+        log_vote(world, 1, |vote| {
             (vote.cluster, vote.log_root) = (ClusterId::new([9; 32]), Digest::of(b"another log"));
         }),
     );
-    innocent("other-cluster", "A vote in another cluster.", "it is about cluster 0909", act);
-    let act = roots(
-        rooted(world, 1, |_| {}),
-        rooted(world, 1, |vote| {
+    innocent("other-cluster", "A vote in another cluster.", "it is about cluster 0909", pair);
+    let pair = roots(
+        log_vote(world, 1, |_| {}),
+        log_vote(world, 1, |vote| {
             (vote.epoch, vote.log_root) = (1, Digest::of(b"another log"));
         }),
     );
@@ -198,58 +209,63 @@ fn servers_are_convicted_as_in_the_vectors() {
         "A vote of a view that is not here.",
         "a signed message is from cluster configuration number 1, but the proof contains configurations only up to \
          number 0",
-        act,
+        pair,
     );
     let stranger = signing_key(0x77);
     let forged = |key: &ed25519_dalek::SigningKey, signer| {
-        let vote = *rooted(world, 1, |vote| vote.log_root = Digest::of(b"another log")).payload();
-        roots(rooted(world, 1, |_| {}), Signed::sign(vote, signer, key))
+        let vote = *log_vote(world, 1, |vote| vote.log_root = Digest::of(b"another log")).payload();
+        roots(log_vote(world, 1, |_| {}), Signed::sign(vote, signer, key))
     };
-    let act = forged(&stranger, key_id(&stranger.verifying_key()));
-    innocent("stranger", "A vote by nobody.", "which is not a member in epoch 0", act);
-    let act = forged(&stranger, key_id(&world.members[1].verifying_key()));
+    let pair = forged(&stranger, key_id(&stranger.verifying_key()));
+    innocent("stranger", "A vote by nobody.", "which is not a member in epoch 0", pair);
+    let pair = forged(&stranger, key_id(&world.members[1].verifying_key()));
     innocent(
         "forged",
         "A vote that the member did not sign.",
         "the signature on this application/vnd.fairpost.vote+cose is not by key",
-        act,
+        pair,
     );
 
     let forgery = Signed::sign(
-        *rooted(world, 1, |_| {}).payload(),
+        *log_vote(world, 1, |_| {}).payload(),
         key_id(&world.members[1].verifying_key()),
         &stranger,
     );
-    let act = roots(forgery, rooted(world, 1, |vote| vote.log_root = Digest::of(b"another log")));
+    let pair = roots(forgery, log_vote(world, 1, |vote| vote.log_root = Digest::of(b"another log")));
     innocent(
         "forged-other",
         "The member signed the other of the two alone.",
         "the signature on this application/vnd.fairpost.vote+cose is not by key",
-        act,
+        pair,
     );
 
-    // Where there is a second view, in which the first member has another key.
-    let (view, token) = sealed(second_view());
+    // Add a second view, in which the first member has another key.
+    let (view, token) = with_token(second_view());
     let trust = trust_file(&[(view.bytes().to_vec(), token.to_bytes().to_vec())]);
     let trust = Trust::parse(&trust.encode()).unwrap();
-    let later = |act: Equivocation| fields(&Misconduct::new(trust.clone(), act).to_bytes());
+    let later = |pair: Equivocation| fields(&Misconduct::new(trust.clone(), pair).to_bytes());
     let in_epoch_1 = |member| {
         let other = |vote: &mut Vote| (vote.epoch, vote.log_root) = (1, Digest::of(b"another log"));
-        roots(rooted(world, member, |_| {}), rooted(world, member, other))
+        roots(log_vote(world, member, |_| {}), log_vote(world, member, other))
     };
     let error = "one is about the evidence log of size 9 in epoch";
-    made.invalid("two-epochs", "Two roots for one size, signed in two epochs.", error, later(in_epoch_1(1)));
+    vectors.invalid(
+        "two-epochs",
+        "Two roots for one size, signed in two epochs.",
+        error,
+        later(in_epoch_1(1)),
+    );
     let error = "which is not a member in epoch 1";
-    made.invalid("old-key", "In the second epoch this key was no member's.", error, later(in_epoch_1(0)));
-    let act = entries(
+    vectors.invalid("old-key", "In the second epoch this key was no member's.", error, later(in_epoch_1(0)));
+    let pair = entries(
         head(world, 1, |_| {}),
         head(world, 1, |head| (head.epoch, head.batch) = (1, Digest::of(b"b"))),
     );
     let error = "one is about entry 5 of term 2 in epoch";
-    made.invalid("other-epoch", "The same place in another epoch.", error, later(act));
+    vectors.invalid("other-epoch", "The same place in another epoch.", error, later(pair));
 
-    let foreign = Misconduct::new(foreign_trust(world), leaves(one(released), one(withdrawn))).to_bytes();
-    made.invalid(
+    let foreign = Misconduct::new(foreign_trust(world), leaves(by_1(released), by_1(withdrawn))).to_bytes();
+    vectors.invalid(
         "foreign-trust",
         "The file is about another cluster.",
         "but the trust file is for",
@@ -257,19 +273,19 @@ fn servers_are_convicted_as_in_the_vectors() {
     );
     let foreign = foreign_trust(world);
     let elsewhere = |root: &[u8]| {
-        rooted(world, 1, |vote| (vote.cluster, vote.log_root) = (foreign.cluster(), Digest::of(root)))
+        log_vote(world, 1, |vote| (vote.cluster, vote.log_root) = (foreign.cluster(), Digest::of(root)))
     };
     let foreign =
         Misconduct::new(foreign.clone(), roots(elsewhere(b"log"), elsewhere(b"another log"))).to_bytes();
-    made.invalid(
+    vectors.invalid(
         "foreign",
         "It would convict, in another cluster.",
         "but the trust file is for",
         fields(&foreign),
     );
-    let good = misconduct(leaves(one(released), one(withdrawn)));
+    let good = misconduct(leaves(by_1(released), by_1(withdrawn)));
     let item = Item::decode(&good);
-    made.faults("", faults::tagged(&item), fields);
+    vectors.faults("", faults::tagged(&item), fields);
     let swapped = item.changed(|to| {
         let (first, second) = (to.at(3).clone(), to.at(4).clone());
         (*to.at(3), *to.at(4)) = (second, first);
@@ -287,28 +303,28 @@ fn servers_are_convicted_as_in_the_vectors() {
         ("first-empty", "No statement.", 3, bytes([]), "the bytes end at 0"),
         ("trust-empty", "No trust.", 1, bytes([]), "the bytes end at 0"),
     ];
-    made.faults("", faults::values(&item, values), fields);
+    vectors.faults("", faults::values(&item, values), fields);
     let error = "the two signed messages are not sorted in ascending byte order";
-    made.invalid("swapped", "The statements in the wrong order.", error, fields(&swapped.encode()));
+    vectors.invalid("swapped", "The statements in the wrong order.", error, fields(&swapped.encode()));
 
-    direct_votes(world, &mut made);
+    direct_votes(world, &mut vectors);
 
-    made.keep("misconduct.json", |vector| {
-        let bytes = field(vector, "misconduct");
-        let misconduct = Misconduct::parse(&bytes).map_err(show)?;
+    vectors.check("misconduct.json", |vector| {
+        let bytes = hex_field(vector, "misconduct");
+        let misconduct = Misconduct::parse(&bytes).map_err(error_text)?;
         assert!(Misconduct::is(&bytes));
         assert_eq!(misconduct.to_bytes(), bytes);
-        let conviction = misconduct::verify(&misconduct, &world.trust).map_err(show)?;
+        let conviction = misconduct::verify(&misconduct, &world.trust).map_err(error_text)?;
         let culprit = conviction.culprit.to_string();
         let named = vector["culprit"].as_str().unwrap_or_default();
-        same(vector, "culprit", if culprit.starts_with(named) { named } else { &culprit })
+        check_field(vector, "culprit", if culprit.starts_with(named) { named } else { &culprit })
     });
 }
 
 /// A member may vote for another verdict in each round, and its direct votes contradict no log that it has signed.
-fn direct_votes(world: &World, made: &mut Made) {
+fn direct_votes(world: &World, vectors: &mut VectorFile) {
     let fields =
-        |act| json!({ "misconduct": hex::encode(Misconduct::new(world.trust.clone(), act).to_bytes()) });
+        |pair| json!({ "misconduct": hex::encode(Misconduct::new(world.trust.clone(), pair).to_bytes()) });
     let direct = |verdict, skipped_rounds, number| {
         direct_round::vote(world, 1, direct_round::leaf(verdict, skipped_rounds), number)
     };
@@ -316,14 +332,15 @@ fn direct_votes(world: &World, made: &mut Made) {
 
     let mut guilty = fields(leaves(released.clone(), direct(Verdict::Withdrawn, 7, 5)));
     guilty["culprit"] = "server-2 (identity".into();
-    made.valid("direct-two-verdicts", "A member voted for two verdicts in one direct round.", guilty);
+    vectors.valid("direct-two-verdicts", "A member voted for two verdicts in one direct round.", guilty);
 
     let later = direct(Verdict::Withdrawn, 9, 5);
-    let in_log = voted(world, 1, world.leaf(Verdict::Withdrawn), |_| {});
-    let in_empty_log =
-        rooted(world, 1, |vote| (vote.sequence, vote.log_size, vote.log_root) = (1, 0, merkle::empty_root()));
+    let in_log = verdict_vote(world, 1, world.leaf(Verdict::Withdrawn), |_| {});
+    let in_empty_log = log_vote(world, 1, |vote| {
+        (vote.sequence, vote.log_size, vote.log_root) = (1, 0, merkle::empty_root())
+    });
     let (other_round, same_root) = ("one is about exchange", "both state the same value, root");
-    for (name, meaning, error, act) in [
+    for (name, meaning, error, pair) in [
         (
             "direct-other-round",
             "Two verdicts in two direct rounds.",
@@ -355,25 +372,25 @@ fn direct_votes(world: &World, made: &mut Made) {
             roots(released.vote, in_empty_log),
         ),
     ] {
-        made.invalid(name, meaning, error, fields(act));
+        vectors.invalid(name, meaning, error, fields(pair));
     }
 }
 
 #[test]
 fn votes_conflict_only_within_an_epoch() {
     let world = world();
-    let (view, token) = sealed(second_view());
+    let (view, token) = with_token(second_view());
     let trust = trust_file(&[(view.bytes().to_vec(), token.to_bytes().to_vec())]);
     let trust = Trust::parse(&trust.encode()).unwrap();
     let vote_in = |epoch: u32, verdict: Verdict| {
         let root = Digest::of(verdict.to_string().as_bytes());
-        voted(world, 1, world.leaf(verdict), |vote| (vote.epoch, vote.log_root) = (epoch, root))
+        verdict_vote(world, 1, world.leaf(verdict), |vote| (vote.epoch, vote.log_root) = (epoch, root))
     };
     for (first_epoch, second_epoch) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
         let first = vote_in(first_epoch, Verdict::Released);
         let second = vote_in(second_epoch, Verdict::Withdrawn);
-        for act in [roots(first.vote.clone(), second.vote.clone()), leaves(first, second)] {
-            let outcome = misconduct::verify(&Misconduct::new(trust.clone(), act), &trust);
+        for pair in [roots(first.vote.clone(), second.vote.clone()), leaves(first, second)] {
+            let outcome = misconduct::verify(&Misconduct::new(trust.clone(), pair), &trust);
             if first_epoch == second_epoch {
                 outcome.unwrap();
             } else {
@@ -396,19 +413,19 @@ fn two_tokens_convict_as_many_as_two_quorums_share() {
     };
     let trust = Trust::new(genesis.clone(), token(&genesis.message())).unwrap();
     let (cluster, exchange) = (genesis.cluster(), world.cmp2.id());
-    let said = |verdict| {
+    let token_for = |verdict| {
         let token = token(&Message::Verdict { cluster, verdict, exchange });
         VerdictSignature { exchange, verdict, token }
     };
-    let act = Equivocation::Tokens(Box::new([said(Verdict::Released), said(Verdict::Expired)]));
-    let conviction = misconduct::verify(&Misconduct::new(trust.clone(), act), &trust).unwrap();
+    let pair = tokens(token_for(Verdict::Released), token_for(Verdict::Expired));
+    let conviction = misconduct::verify(&Misconduct::new(trust.clone(), pair), &trust).unwrap();
     assert_eq!(conviction.culprit, Culprit::Members { at_least: 3 });
 }
 
 #[test]
 fn a_proof_of_misconduct_that_is_too_large_is_not_read() {
-    let most = misconduct::MAX_BYTES;
-    let error = Misconduct::parse(&vec![0xa5; most + 1]).unwrap_err();
-    assert!(matches!(error, misconduct::Error::TooLarge { found } if found == most + 1), "{error}");
-    assert!(matches!(Misconduct::parse(&vec![0xa5; most]), Err(misconduct::Error::Cbor(_))));
+    let max_bytes = misconduct::MAX_BYTES;
+    let error = Misconduct::parse(&vec![0xa5; max_bytes + 1]).unwrap_err();
+    assert!(matches!(error, misconduct::Error::TooLarge { found } if found == max_bytes + 1), "{error}");
+    assert!(matches!(Misconduct::parse(&vec![0xa5; max_bytes]), Err(misconduct::Error::Cbor(_))));
 }

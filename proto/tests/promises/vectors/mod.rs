@@ -35,26 +35,33 @@ mod verdict_record;
 
 pub(crate) use ceremony::ceremony;
 pub(crate) use change::{approved_change, change};
+use ed25519_dalek::SigningKey;
 pub(crate) use epoch::epoch_start;
-pub(crate) use era::{call, start};
+pub(crate) use era::{reset_announcement, reset_vote};
 pub(crate) use escrow::escrow;
-use fairpost_fixtures::vectors::{updating, vector_file};
-use fairpost_proto::ids::Timestamp;
+use fairpost_fixtures::vectors::{updating, vector_file, world};
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cose::{Payload, Signed};
+use fairpost_proto::ids::{KeyId, Timestamp, Verdict};
 pub(crate) use misconduct::{two_tokens, two_votes};
 pub(crate) use proof::foreign_trust;
-pub(crate) use proposal::{a_node_card, approved, proposal};
+pub(crate) use proposal::{approved, proposal, sample_node_card};
 pub(crate) use request::request;
-pub(crate) use resharing::{kept_in_resharing, new_shares, resharing_transcript};
-pub(crate) use round::{acknowledgement, opening, statement};
+pub(crate) use resharing::{new_shares, resharing_secrets, resharing_transcript};
+pub(crate) use round::{acknowledgement, round_justification, statement};
 use serde_json::{Map, Value, json};
-pub(crate) use transcript::a_transcript;
-pub(crate) use trust::{file as trust_file, sealed, second_view, successor};
+pub(crate) use transcript::sample_transcript;
+pub(crate) use trust::{file as trust_file, second_view, successor, with_token};
 
-/// The vectors of one file.
+/// Signs `payload` with `key`, in the name of that key's ID.
+pub(crate) fn signed_by<P: Payload<Signer = KeyId>>(payload: P, key: &SigningKey) -> Signed<P> {
+    Signed::sign(payload, key_id(&key.verifying_key()), key)
+}
+
 #[derive(Default)]
-struct Made(Vec<Value>);
+struct VectorFile(Vec<Value>);
 
-impl Made {
+impl VectorFile {
     /// Adds a vector that must be accepted.
     fn valid(&mut self, name: &str, meaning: &str, fields: Value) {
         self.push(name, meaning, None, fields);
@@ -62,7 +69,7 @@ impl Made {
 
     /// Adds a vector that must be rejected with an error that contains `error`.
     fn invalid(&mut self, name: &str, meaning: &str, error: &str, fields: Value) {
-        assert!(!error.is_empty(), "{name}: anything would do");
+        assert!(!error.is_empty(), "{name}: the expected error is empty");
         self.push(name, meaning, Some(error), fields);
     }
 
@@ -72,6 +79,28 @@ impl Made {
             let name = format!("{prefix}{}", fault.name);
             self.invalid(&name, &fault.meaning, &fault.error, fields(&fault.bytes));
         }
+    }
+
+    /// Adds the defects of a signed object: those of its envelope, of its payload's encoding, and `values`.
+    fn envelope_faults(
+        &mut self,
+        prefix: &str,
+        envelope: &envelope::Envelope,
+        values: Vec<faults::ValueFault<'_>>,
+        fields: impl Fn(&[u8]) -> Value,
+    ) {
+        self.faults(prefix, envelope.faults(), &fields);
+        self.faults(&format!("{prefix}payload-"), envelope.payload_faults(), &fields);
+        let mut values = faults::values(&envelope.payload, values);
+        envelope.resign(&mut values);
+        self.faults(prefix, values, &fields);
+    }
+
+    /// Adds an invalid vector with a member's vote in place of another signed object.
+    fn misplaced_vote(&mut self, name: &str, meaning: &str, fields: impl Fn(&[u8]) -> Value) {
+        let vote = world().vote(0, &world().leaf(Verdict::Released), |_| {}).0;
+        let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
+        self.invalid(name, meaning, error, fields(vote.bytes()));
     }
 
     fn push(&mut self, name: &str, meaning: &str, error: Option<&str>, fields: Value) {
@@ -86,45 +115,45 @@ impl Made {
         self.0.push(vector.into());
     }
 
-    /// Checks that `file` matches the generated vectors, and that `judge` accepts or rejects each as the vector
+    /// Checks that `file` matches the generated vectors, and that `verify` accepts or rejects each as the vector
     /// specifies.
-    fn keep(self, file: &str, judge: impl Fn(&Value) -> Result<(), String>) {
-        let made = serde_json::to_string_pretty(&self.0).unwrap() + "\n";
+    fn check(self, file: &str, verify: impl Fn(&Value) -> Result<(), String>) {
+        let generated = serde_json::to_string_pretty(&self.0).unwrap() + "\n";
         if updating() {
-            std::fs::write(vector_file(file), &made).unwrap();
+            std::fs::write(vector_file(file), &generated).unwrap();
         }
-        let kept = std::fs::read_to_string(vector_file(file)).unwrap();
-        let vectors: Vec<Value> = serde_json::from_str(&kept).unwrap();
-        for (kept, made) in vectors.iter().zip(&self.0) {
-            assert!(kept == made, "{file}: {} differs from what is made today", made["name"]);
+        let committed = std::fs::read_to_string(vector_file(file)).unwrap();
+        let vectors: Vec<Value> = serde_json::from_str(&committed).unwrap();
+        for (committed, generated) in vectors.iter().zip(&self.0) {
+            assert!(committed == generated, "{file}: {} is out of date", generated["name"]);
         }
-        assert!(kept == made, "{file} is not what is made today");
+        assert!(committed == generated, "{file} is out of date");
 
-        let mut wrong = Vec::new();
-        for (place, vector) in vectors.iter().enumerate() {
+        let mut failures = Vec::new();
+        for (index, vector) in vectors.iter().enumerate() {
             let name = vector["name"].as_str().unwrap();
-            assert!(vectors[..place].iter().all(|other| other["name"] != name), "{file}: two {name}");
-            match (judge(vector), vector.get("error").map(|error| error.as_str().unwrap())) {
+            assert!(vectors[..index].iter().all(|other| other["name"] != name), "{file}: {name} twice");
+            match (verify(vector), vector.get("error").map(|error| error.as_str().unwrap())) {
                 (Ok(()), None) => {}
                 (Err(found), Some(part)) if found.contains(part) => {}
                 (outcome, expected) => {
-                    wrong.push(format!("{name}: expected {expected:?}, found {outcome:?}"))
+                    failures.push(format!("{name}: expected {expected:?}, found {outcome:?}"))
                 }
             }
         }
-        assert!(wrong.is_empty(), "{file}:\n{}", wrong.join("\n"));
+        assert!(failures.is_empty(), "{file}:\n{}", failures.join("\n"));
     }
 }
 
 /// Returns the bytes of a hexadecimal field.
-fn bytes(vector: &Value, field: &str) -> Vec<u8> {
+fn hex_field(vector: &Value, field: &str) -> Vec<u8> {
     hex::decode(vector[field].as_str().unwrap_or_else(|| panic!("{} has no {field}", vector["name"])))
         .unwrap()
 }
 
-/// Like [`bytes`], but returns `None` for null.
+/// Like [`hex_field`], but returns `None` for null.
 fn bytes_or_null(vector: &Value, field: &str) -> Option<Vec<u8>> {
-    (!vector[field].is_null()).then(|| bytes(vector, field))
+    (!vector[field].is_null()).then(|| hex_field(vector, field))
 }
 
 /// Returns the timestamp in a field of milliseconds.
@@ -136,8 +165,8 @@ fn hex_or_null(bytes: Option<&[u8]>) -> Value {
     bytes.map_or(Value::Null, |bytes| hex::encode(bytes).into())
 }
 
-/// Checks that `found` equals the vector's `field`, which only an invalid vector may omit.
-fn same(vector: &Value, field: &str, found: impl core::fmt::Display) -> Result<(), String> {
+/// Checks that `found` equals the vector's `hex_field`, which only an invalid vector may omit.
+fn check_field(vector: &Value, field: &str, found: impl core::fmt::Display) -> Result<(), String> {
     match vector.get(field) {
         Some(expected) if *expected == json!(found.to_string()) => Ok(()),
         None if vector["valid"] == false => Ok(()),
@@ -145,6 +174,6 @@ fn same(vector: &Value, field: &str, found: impl core::fmt::Display) -> Result<(
     }
 }
 
-fn show(error: impl core::fmt::Display) -> String {
+fn error_text(error: impl core::fmt::Display) -> String {
     error.to_string()
 }

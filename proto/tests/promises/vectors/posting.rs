@@ -1,130 +1,125 @@
 //! Test vectors for proofs of posting.
 
 use fairpost_fixtures::vectors::{World, after, world};
-use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::proof_of_posting::{self, Error, PostingConfirmation, PostingProof};
 use serde_json::json;
 
 use super::envelope::Envelope;
-use super::faults::{self, Fault};
-use super::{Made, bytes as field, same, show};
+use super::faults;
+use super::{VectorFile, check_field, error_text, hex_field, signed_by};
 use crate::item::{Item, bytes};
 
-/// What the member at `place` signs so many seconds after the mail was made, unless it is changed.
+/// `member`'s confirmation, dated `seconds` after the mail's creation, with `change` applied.
 fn posting(
     world: &World,
-    place: usize,
+    member: usize,
     seconds: u64,
     change: impl FnOnce(&mut PostingConfirmation),
 ) -> Signed<PostingConfirmation> {
     let nro = world.nro(|_| {}).digest();
     let mut posting = PostingConfirmation { cluster: world.cluster(), epoch: 0, nro, time: after(seconds) };
     change(&mut posting);
-    let key = &world.members[place];
-    Signed::sign(posting, key_id(&key.verifying_key()), key)
+    let key = &world.members[member];
+    signed_by(posting, key)
 }
 
 #[test]
 fn postings_are_proved_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let nro = world.nro(|_| {});
     let proof = |postings: Vec<Signed<PostingConfirmation>>| {
         PostingProof::new(world.trust.clone(), nro.bytes().to_vec(), postings).to_bytes()
     };
-    let three =
+    let three_postings =
         || vec![posting(world, 0, 5, |_| {}), posting(world, 1, 7, |_| {}), posting(world, 2, 6, |_| {})];
     let fields = |bytes: &[u8]| json!({ "posting_proof": hex::encode(bytes), "time": after(6).to_string() });
-    let whole = proof(three());
-    made.valid(
+    let valid = proof(three_postings());
+    vectors.valid(
         "posted",
         "Three of four servers confirm it: the second earliest time counts.",
-        fields(&whole),
+        fields(&valid),
     );
-    let mut early = three();
+    let mut early = three_postings();
     early[0] = posting(world, 0, 5, |posting| posting.time = Timestamp::EPOCH);
-    made.valid("one-lies", "One server says that it was long ago.", fields(&proof(early)));
+    vectors.valid("one-lies", "One server says that it was long ago.", fields(&proof(early)));
 
-    let item = Item::decode(&whole);
-    made.faults("", faults::encoding(&item), fields);
+    let item = Item::decode(&valid);
+    vectors.faults("", faults::encoding(&item), fields);
     let signed = posting(world, 0, 5, |_| {});
-    let opened = Envelope::open(signed.bytes(), &world.members[0]);
+    let envelope = Envelope::decode(signed.bytes(), &world.members[0]);
     let others =
         || [posting(world, 1, 7, |_| {}), posting(world, 2, 6, |_| {})].map(|one| one.bytes().to_vec());
-    let put = |faults: Vec<Fault>| {
-        let put = |fault: Fault| {
-            let [second, third] = others();
-            let mut all = [fault.bytes.clone(), second, third];
-            all.sort_by_key(|posting| {
-                Signed::<PostingConfirmation>::parse(posting).map(|posting| *posting.signer()).ok()
-            });
-            let list = Item::Array(all.iter().map(bytes).collect());
-            Fault { bytes: item.with(3, list).encode(), ..fault }
-        };
-        faults.into_iter().map(put).collect::<Vec<_>>()
+    let embedded = |first: &[u8]| {
+        let [second, third] = others();
+        let mut all = [first.to_vec(), second, third];
+        all.sort_by_key(|posting| {
+            Signed::<PostingConfirmation>::parse(posting).map(|posting| *posting.signer()).ok()
+        });
+        fields(&item.with(3, Item::Array(all.iter().map(bytes).collect())).encode())
     };
-    made.faults("posting-", put(opened.faults()), fields);
-    made.faults("posting-payload-", put(opened.payload_faults()), fields);
-    let with = |change: &dyn Fn(&mut PostingConfirmation)| {
-        let mut all = three();
+    vectors.envelope_faults("posting-", &envelope, vec![], embedded);
+    let with_first_changed = |change: &dyn Fn(&mut PostingConfirmation)| {
+        let mut all = three_postings();
         all[0] = posting(world, 0, 5, change);
         proof(all)
     };
-    let other = with(&|posting| posting.nro = Digest::of(b"another mail"));
-    made.invalid(
+    let other = with_first_changed(&|posting| posting.nro = Digest::of(b"another mail"));
+    vectors.invalid(
         "other-mail",
         "One server was shown another mail.",
         "a server's confirmation of another mail",
         fields(&other),
     );
-    let epoch = with(&|posting| posting.epoch = 1);
-    made.invalid(
+    let epoch = with_first_changed(&|posting| posting.epoch = 1);
+    vectors.invalid(
         "other-epoch",
         "One server signed in another view.",
         "from cluster configuration number",
         fields(&epoch),
     );
-    let cluster = with(&|posting| posting.cluster = fairpost_proto::ids::ClusterId::new([9; 32]));
-    made.invalid(
+    let cluster =
+        with_first_changed(&|posting| posting.cluster = fairpost_proto::ids::ClusterId::new([9; 32]));
+    vectors.invalid(
         "other-cluster",
         "One server signed for another cluster.",
         "it is from cluster 0909",
         fields(&cluster),
     );
-    let mut two = three();
+    let mut two = three_postings();
     two.pop();
-    made.invalid(
+    vectors.invalid(
         "two",
         "Two servers are no quorum.",
         "2 servers signed, but the quorum is 3",
         fields(&proof(two)),
     );
-    let mut twice = three();
+    let mut twice = three_postings();
     twice[1] = posting(world, 0, 7, |_| {});
-    made.invalid("twice", "One server twice.", "must be sorted by key", fields(&proof(twice)));
+    vectors.invalid("twice", "One server twice.", "must be sorted by key", fields(&proof(twice)));
     let stranger = PostingProof::new(
         world.trust.clone(),
         world.nro(|fields| fields.nonce = [8; 16]).bytes().to_vec(),
-        three(),
+        three_postings(),
     );
-    made.invalid(
+    vectors.invalid(
         "other-nro",
         "The proof has another mail's NRO.",
         "a server's confirmation of another mail",
         fields(&stranger.to_bytes()),
     );
-    made.keep("posting.json", |vector| {
-        let found = field(vector, "posting_proof");
-        let proof = PostingProof::parse_for(&found, world.cluster()).map_err(show);
+    vectors.check("posting.json", |vector| {
+        let encoded = hex_field(vector, "posting_proof");
+        let proof = PostingProof::parse_for(&encoded, world.cluster()).map_err(error_text);
         assert_eq!(
-            PostingProof::parse_with(&found, &world.trust).ok().map(|it| it.to_bytes()),
-            proof.is_ok().then(|| found.clone())
+            PostingProof::parse_with(&encoded, &world.trust).ok().map(|it| it.to_bytes()),
+            proof.is_ok().then(|| encoded.clone())
         );
         let proof = proof?;
-        assert_eq!(proof.to_bytes(), found);
-        assert!(PostingProof::is(&found));
-        same(vector, "time", proof.verify(&world.trust).map_err(show)?.time)
+        assert_eq!(proof.to_bytes(), encoded);
+        assert!(PostingProof::is(&encoded));
+        check_field(vector, "time", proof.verify(&world.trust).map_err(error_text)?.time)
     });
 }
 
@@ -135,7 +130,7 @@ fn a_cached_posting_vouches_for_nothing_else() {
     let genuine = posting(world, 0, 5, |_| {});
     let forged = Signed::sign(*genuine.payload(), *genuine.signer(), &world.members[1]);
     let nro = genuine.payload().nro;
-    // The second round meets whatever the first has cached.
+    // The second iteration runs against the cache that the first one filled.
     for _ in 0..2 {
         check(nro, &genuine).unwrap();
         assert!(matches!(check(nro, &forged), Err(Error::Cose(_))));

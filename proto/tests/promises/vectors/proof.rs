@@ -14,15 +14,17 @@ use fairpost_proto::vote::QuorumCertificate;
 use serde_json::{Value, json};
 
 use super::trust::off_subgroup_g2;
-use super::{Made, bytes as field, bytes_or_null, hex_or_null, same};
+use super::{VectorFile, bytes_or_null, check_field, hex_field, hex_or_null};
 use super::{direct_round, faults};
 use crate::item::{Item, bytes, text};
+
+const RELEASED: Verdict = Verdict::Released;
 
 fn fields(proof: &[u8], container: Option<&[u8]>) -> Value {
     json!({ "trust": "genesis", "proof": hex::encode(proof), "mail": hex_or_null(container) })
 }
 
-fn opening(opening: &ContentCheck) -> String {
+fn describe(opening: &ContentCheck) -> String {
     match opening {
         ContentCheck::Shown { bytes } => format!("shown, {bytes} bytes"),
         ContentCheck::NotShown => "not shown".to_owned(),
@@ -37,7 +39,7 @@ fn fraud(world: &World, exchange: &Exchange) -> Vec<u8> {
 
 #[test]
 fn the_vectors_contain_the_sealed_mails() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     for (name, meaning, exchange) in [
         ("cmp1", "A mail in CMP1.", &world.cmp1),
         ("cmp2", "A mail in CMP2.", &world.cmp2),
@@ -53,11 +55,12 @@ fn the_vectors_contain_the_sealed_mails() {
             "body": hex::encode(exchange.body()),
             "disclosed_lock": lock,
         });
-        made.valid(name, meaning, fields);
+        vectors.valid(name, meaning, fields);
     }
-    made.keep("mails.json", |vector| {
-        let terms = fairpost_proto::delivery_terms::DeliveryTerms::parse(&field(vector, "terms")).unwrap();
-        let body = field(vector, "body");
+    vectors.check("mails.json", |vector| {
+        let terms =
+            fairpost_proto::delivery_terms::DeliveryTerms::parse(&hex_field(vector, "terms")).unwrap();
+        let body = hex_field(vector, "body");
         let stanza = mail_sealing::inspect(&body[..], terms.protocol, terms.exchange()).unwrap();
         for person in [&world.sender, &world.recipient] {
             let lock = stanza.lock_for(&person.sealing).unwrap();
@@ -65,58 +68,58 @@ fn the_vectors_contain_the_sealed_mails() {
                 assert_eq!(lock.to_bytes()[..], disclosed);
             }
         }
-        same(vector, "digest", Digest::of(&body))
+        check_field(vector, "digest", Digest::of(&body))
     });
 }
 
 #[test]
 fn proofs_verify_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
-    convincing(world, &mut made);
-    malformed(world, &mut made);
-    broken(world, &mut made);
-    opened_badly(world, &mut made);
+    let (world, mut vectors) = (world(), VectorFile::default());
+    add_valid(world, &mut vectors);
+    add_malformed(world, &mut vectors);
+    add_failing_steps(world, &mut vectors);
+    add_failing_content_checks(world, &mut vectors);
     let mixed_rounds = [7, 7, 8].map(|skipped_rounds| direct_round::leaf(Verdict::Released, skipped_rounds));
-    made.invalid(
+    vectors.invalid(
         "direct-two-rounds",
         "Votes of two direct rounds do not add up.",
         "is not a vote for this outcome of the mail",
         fields(&direct_round::proof(world, mixed_rounds), None),
     );
-    made.keep("proof.json", |vector| {
-        let bytes = field(vector, "proof");
+    vectors.check("proof.json", |vector| {
+        let bytes = hex_field(vector, "proof");
         let report = judge(&bytes, &world.trust, bytes_or_null(vector, "mail").as_deref())?;
         assert_eq!(Proof::parse(&bytes).unwrap().to_bytes(), bytes);
-        same(vector, "verdict", report.verdict)?;
-        same(vector, "opening", opening(&report.opening))
+        check_field(vector, "verdict", report.verdict)?;
+        check_field(vector, "opening", describe(&report.opening))
     });
 }
 
-fn convincing(world: &World, made: &mut Made) {
+fn add_valid(world: &World, vectors: &mut VectorFile) {
     let mut valid =
-        |name: &str, meaning: &str, proof: &[u8], mail: Option<&Exchange>, says: (Verdict, &str)| {
+        |name: &str, meaning: &str, proof: &[u8], mail: Option<&Exchange>, expected: (Verdict, &str)| {
             let mut fields = fields(proof, mail.map(|exchange| &exchange.container[..]));
-            fields["verdict"] = says.0.to_string().into();
-            fields["opening"] = says.1.into();
-            made.valid(name, meaning, fields);
+            fields["verdict"] = expected.0.to_string().into();
+            fields["opening"] = expected.1.into();
+            vectors.valid(name, meaning, fields);
         };
     let (cmp1, cmp2) = (&world.cmp1, &world.cmp2);
     let shown = format!("shown, {} bytes", MAIL.len());
     let released = |exchange| world.proof(exchange, Verdict::Released).to_bytes();
-    let yes = Verdict::Released;
-    valid("cmp1-shown", "Delivered, and this was in it.", &released(cmp1), Some(cmp1), (yes, &shown));
-    valid("cmp2-shown", "Delivered, and this was in it.", &released(cmp2), Some(cmp2), (yes, &shown));
-    valid("cmp1-not-shown", "Accepted, content not shown.", &released(cmp1), None, (yes, "not shown"));
-    let closed = Proof { disclosure: None, ..world.proof(cmp2, yes) }.to_bytes();
+
+    valid("cmp1-shown", "Delivered, and this was in it.", &released(cmp1), Some(cmp1), (RELEASED, &shown));
+    valid("cmp2-shown", "Delivered, and this was in it.", &released(cmp2), Some(cmp2), (RELEASED, &shown));
+    valid("cmp1-not-shown", "Accepted, content not shown.", &released(cmp1), None, (RELEASED, "not shown"));
+    let undisclosed = Proof { disclosure: None, ..world.proof(cmp2, RELEASED) }.to_bytes();
     valid(
         "cmp2-not-shown",
         "Accepted, content not shown, nor to be opened with this.",
-        &closed,
+        &undisclosed,
         None,
-        (yes, "not shown"),
+        (RELEASED, "not shown"),
     );
     let meaning = "Accepted, and this is the mail. Without the lock its content is not shown.";
-    valid("lock-missing", meaning, &closed, Some(cmp2), (yes, "not shown"));
+    valid("lock-missing", meaning, &undisclosed, Some(cmp2), (RELEASED, "not shown"));
     for (verdict, name) in
         [(Verdict::Withdrawn, "withdrawn"), (Verdict::Refused, "refused"), (Verdict::Expired, "expired")]
     {
@@ -126,8 +129,15 @@ fn convincing(world: &World, made: &mut Made) {
     let refused = world.proof(cmp2, Verdict::Refused).to_bytes();
     let meaning = "Refused, and this is the mail. There is nothing to open.";
     valid("not-released", meaning, &refused, Some(cmp2), (Verdict::Refused, "not shown"));
-    let just = Proof::to_bytes(&world.proof_of(cmp1, yes, world.answer(yes, &cmp1.nro), last_moment()));
-    valid("released-last-moment", "A millisecond before the deadline.", &just, None, (yes, "not shown"));
+    let timely =
+        Proof::to_bytes(&world.proof_of(cmp1, RELEASED, world.answer(RELEASED, &cmp1.nro), last_moment()));
+    valid(
+        "released-last-moment",
+        "A millisecond before the deadline.",
+        &timely,
+        None,
+        (RELEASED, "not shown"),
+    );
     let late = world.proof_of(cmp1, Verdict::Refused, world.answer(Verdict::Refused, &cmp1.nro), expires());
     valid(
         "refused-late",
@@ -141,13 +151,13 @@ fn convincing(world: &World, made: &mut Made) {
         ("fraud-cmp2", "The sender sealed other content than it signed.", &world.garbage2),
         ("fraud-lock", "The sender's lock does not open.", &world.unopenable),
     ] {
-        valid(name, meaning, &fraud(world, exchange), Some(exchange), (yes, "fraud"));
+        valid(name, meaning, &fraud(world, exchange), Some(exchange), (RELEASED, "fraud"));
     }
     let direct = |verdict, skipped_rounds| {
         direct_round::proof(world, [direct_round::leaf(verdict, skipped_rounds); 3])
     };
     let meaning = "Delivered in direct round 1,000,000,007, by votes that name no log entry.";
-    valid("direct-released", meaning, &direct(yes, 7), Some(cmp2), (yes, &shown));
+    valid("direct-released", meaning, &direct(RELEASED, 7), Some(cmp2), (RELEASED, &shown));
     let (expired, meaning) = (Verdict::Expired, "Expired in the first direct round.");
     valid("direct-expired", meaning, &direct(expired, 0), None, (expired, "not shown"));
 }
@@ -156,10 +166,10 @@ fn last_moment() -> fairpost_proto::ids::Timestamp {
     fairpost_proto::ids::Timestamp::from_millis(expires().millis() - 1).unwrap()
 }
 
-fn malformed(world: &World, made: &mut Made) {
+fn add_malformed(world: &World, vectors: &mut VectorFile) {
     let fields = |bytes: &[u8]| fields(bytes, None);
     let good = Item::decode(&world.proof(&world.cmp2, Verdict::Released).to_bytes());
-    made.faults("", faults::encoding(&good), fields);
+    vectors.faults("", faults::encoding(&good), fields);
     let mut identity = [0; 96];
     identity[0] = 0xc0;
     let mut lock = [0; 80];
@@ -229,13 +239,13 @@ fn malformed(world: &World, made: &mut Made) {
              curve point: the identity",
         ),
     ];
-    made.faults("", faults::values(&good, values), fields);
+    vectors.faults("", faults::values(&good, values), fields);
 }
 
-/// Steps 1 to 5, broken one at a time.
-fn broken(world: &World, made: &mut Made) {
-    let mut refused = |name: &str, meaning: &str, error: &str, proof: &Proof| {
-        made.invalid(name, meaning, error, fields(&proof.to_bytes(), None));
+/// Adds proofs that each fail one of the verifier's steps 1 to 5.
+fn add_failing_steps(world: &World, vectors: &mut VectorFile) {
+    let mut reject = |name: &str, meaning: &str, error: &str, proof: &Proof| {
+        vectors.invalid(name, meaning, error, fields(&proof.to_bytes(), None));
     };
     let (cmp1, cmp2) = (&world.cmp1, &world.cmp2);
     let good = || world.proof(cmp2, Verdict::Released);
@@ -246,49 +256,49 @@ fn broken(world: &World, made: &mut Made) {
         foreign.cluster(),
         world.cluster()
     );
-    refused(
+    reject(
         "other-cluster",
         "A cluster that the judge does not trust.",
         &error,
         &Proof { trust: foreign, ..good() },
     );
-    let sister = sister_proof(world);
-    let error = format!("trust check failed: the proof is from cluster {}", sister.trust.cluster());
-    refused("other-genesis", "A cluster with the trusted one's key, and another genesis.", &error, &sister);
-    refused(
+    let forked = proof_with_other_genesis(world);
+    let error = format!("trust check failed: the proof is from cluster {}", forked.trust.cluster());
+    reject("other-genesis", "A cluster with the trusted one's key, and another genesis.", &error, &forked);
+    reject(
         "nro-swapped",
         "Another exchange's NRO.",
         "evidence: the receipt was signed for the mail with exchange ID",
         &Proof { nro: cmp1.nro.bytes().to_vec(), ..good() },
     );
-    refused(
+    reject(
         "nro-cut",
         "An NRO cut short.",
         "NRO: NRO: malformed: the bytes end at",
         &Proof { nro: cmp2.nro.bytes()[..99].to_vec(), ..good() },
     );
-    refused(
+    reject(
         "receipt-missing",
         "No receipt.",
         "evidence: a request to record the receipt of a mail is invalid without signed evidence",
         &Proof { evidence: None, ..good() },
     );
     let refusal = world.answer(Verdict::Refused, &cmp2.nro);
-    refused(
+    reject(
         "refusal-as-receipt",
         "A refusal for a receipt.",
         "evidence: receipt: the signed object is of type \"application/vnd.fairpost.refusal+cose\"",
         &Proof { evidence: refusal, ..good() },
     );
     let elsewhere = world.answer(released, &cmp1.nro);
-    refused(
+    reject(
         "receipt-swapped",
         "Another exchange's receipt.",
         "evidence: the receipt was signed for the mail with exchange ID",
         &Proof { evidence: elsewhere, ..good() },
     );
     let other = world.proof(cmp1, released).certificate;
-    refused(
+    reject(
         "certificate-swapped",
         "Another exchange's certificate.",
         "certificate: the quorum voted on the mail with exchange ID",
@@ -297,28 +307,28 @@ fn broken(world: &World, made: &mut Made) {
     let leaf = *good().certificate.leaf();
     let voted_for = |leaf| world.certificate(leaf, &[0, 1, 2]);
     let other = Leaf { exchange: cmp1.id(), ..leaf };
-    refused(
+    reject(
         "leaf-other-exchange",
         "The votes are for the same, in another exchange.",
         "certificate: the quorum voted on the mail with exchange ID",
         &Proof { certificate: voted_for(other), token: world.token(released, cmp1.id()), ..good() },
     );
     let other = Leaf { nro: cmp1.nro.digest(), ..leaf };
-    refused(
+    reject(
         "leaf-other-nro",
         "The votes are for another NRO.",
         "certificate: the quorum voted on the sender's statement with digest",
         &Proof { certificate: voted_for(other), ..good() },
     );
     let other = Leaf { evidence: Some(cmp1.nro.digest()), ..leaf };
-    refused(
+    reject(
         "leaf-other-evidence",
         "The votes are for another receipt.",
         "certificate: the quorum voted on the evidence",
         &Proof { certificate: voted_for(other), ..good() },
     );
     let late = world.proof_of(cmp2, released, world.answer(released, &cmp2.nro), expires());
-    refused(
+    reject(
         "late",
         "Released at the deadline.",
         "Released (delivered) at 2026-06-08T12:00:00Z, which is not before the deadline 2026-06-08T12:00:00Z",
@@ -327,14 +337,14 @@ fn broken(world: &World, made: &mut Made) {
     let due = expires().plus(world.genesis.parameters().grace).millis();
     let early = fairpost_proto::ids::Timestamp::from_millis(due - 1).unwrap();
     let early = world.proof_of(cmp2, Verdict::Expired, None, early);
-    refused(
+    reject(
         "early",
         "Expired a millisecond early.",
         "Expired at 2026-06-08T12:00:29.999Z, but the mail cannot expire before 2026-06-08T12:00:30Z",
         &early,
     );
     let few = world.certificate(*good().certificate.leaf(), &[0, 1]);
-    refused(
+    reject(
         "two-votes",
         "One vote too few.",
         "certificate: there are only 2 votes, but a quorum certificate requires 3",
@@ -344,7 +354,7 @@ fn broken(world: &World, made: &mut Made) {
         ("token-refused", "A token for another verdict.", world.token(Verdict::Refused, cmp2.id())),
         ("token-other", "A token for another exchange.", world.token(released, cmp1.id())),
     ] {
-        refused(
+        reject(
             name,
             meaning,
             "the cluster's threshold signature (token) on the outcome Released of mail",
@@ -353,17 +363,17 @@ fn broken(world: &World, made: &mut Made) {
     }
     let unseen = "mail content check failed: the proof accuses the sender of fraud, which cannot be verified \
          without the sealed mail";
-    refused(
+    reject(
         "fraud-unseen",
         "Fraud is claimed, and no mail is shown.",
         unseen,
         &Proof { claim: Claim::Fraud, ..good() },
     );
-    let before = world.proof_of(cmp2, released, world.answer(released, &cmp2.nro), before_certificates());
-    refused("before-creation", "Recorded before the terms were made.", "NRO: the mail is dated", &before);
+    let before = world.proof_of(cmp2, released, world.answer(released, &cmp2.nro), before_creation());
+    reject("before-creation", "Recorded before the terms were made.", "NRO: the mail is dated", &before);
 }
 
-fn before_certificates() -> fairpost_proto::ids::Timestamp {
+fn before_creation() -> fairpost_proto::ids::Timestamp {
     fairpost_proto::ids::Timestamp::from_seconds(after(0).seconds() - 3600).unwrap()
 }
 
@@ -376,8 +386,8 @@ pub(crate) fn foreign_trust(world: &World) -> Trust {
     Trust::new(genesis, token).unwrap()
 }
 
-/// A proof that would hold, of a cluster of the same servers and key, whose genesis is another.
-fn sister_proof(world: &World) -> Proof {
+/// A valid proof from a cluster with the same servers and key, but another genesis.
+fn proof_with_other_genesis(world: &World) -> Proof {
     let genesis = genesis_with_an_anchor_until((2026, 6, 9));
     let cluster = genesis.cluster();
     let nro = world.nro(|terms| terms.cluster = cluster);
@@ -405,15 +415,15 @@ fn sister_proof(world: &World) -> Proof {
     proof
 }
 
-/// Step 6.
-fn opened_badly(world: &World, made: &mut Made) {
+/// Adds proofs that fail step 6, the check of the mail's content.
+fn add_failing_content_checks(world: &World, vectors: &mut VectorFile) {
     let (cmp1, cmp2) = (&world.cmp1, &world.cmp2);
-    let mut refused = |name: &str, meaning: &str, error: &str, proof: &[u8], mail: &[u8]| {
-        made.invalid(name, meaning, error, fields(proof, Some(mail)));
+    let mut reject = |name: &str, meaning: &str, error: &str, proof: &[u8], mail: &[u8]| {
+        vectors.invalid(name, meaning, error, fields(proof, Some(mail)));
     };
     let released = |exchange| world.proof(exchange, Verdict::Released);
     let good = released(cmp2).to_bytes();
-    refused(
+    reject(
         "mail-other",
         "Another mail.",
         "mail content check failed: the sealed mail has digest",
@@ -422,7 +432,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     );
     let mut flipped = cmp2.container.clone();
     *flipped.last_mut().unwrap() ^= 1;
-    refused(
+    reject(
         "mail-flipped",
         "A bit of the mail.",
         "mail content check failed: the sealed mail has digest",
@@ -430,14 +440,14 @@ fn opened_badly(world: &World, made: &mut Made) {
         &flipped,
     );
     let cut = &cmp2.container[..cmp2.container.len() - 1];
-    refused(
+    reject(
         "mail-cut",
         "A byte of the mail is missing.",
         "mail content check failed: the sealed mail has digest",
         &good,
         cut,
     );
-    refused(
+    reject(
         "mail-empty",
         "No mail at all.",
         "mail content check failed: a sealed mail begins with",
@@ -445,7 +455,7 @@ fn opened_badly(world: &World, made: &mut Made) {
         &[],
     );
     let other = Proof { disclosure: world.garbage2.disclosure.clone(), ..released(cmp2) }.to_bytes();
-    refused(
+    reject(
         "lock-other",
         "CMP2 with another lock.",
         "mail content check failed: the encrypted key in the proof is not this mail's: its digest is \
@@ -453,7 +463,7 @@ fn opened_badly(world: &World, made: &mut Made) {
         &other,
         &cmp2.container,
     );
-    refused(
+    reject(
         "not-released-mail-other",
         "Another mail than the one that was refused.",
         "mail content check failed: the sealed mail has digest",
@@ -462,7 +472,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     );
     let error = "mail content check failed: the mail's terms state the content hash";
     for (name, exchange) in [("garbage-cmp1", &world.garbage1), ("garbage-cmp2", &world.garbage2)] {
-        refused(
+        reject(
             name,
             "Delivery of a mail that is not what was signed.",
             error,
@@ -471,7 +481,7 @@ fn opened_badly(world: &World, made: &mut Made) {
         );
     }
     let error = "mail content check failed: the encrypted mail key does not decrypt";
-    refused(
+    reject(
         "garbage-lock",
         "Delivery of a mail that does not open.",
         error,
@@ -481,7 +491,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     for (name, exchange) in [("no-fraud-cmp1", cmp1), ("no-fraud-cmp2", cmp2)] {
         let error =
             "mail content check failed: the proof wrongly accuses the sender of fraud: the mail decrypts";
-        refused(
+        reject(
             name,
             "Fraud is claimed of an honest mail.",
             error,
@@ -492,7 +502,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     let unproved = Proof { claim: Claim::Fraud, disclosure: None, ..released(&world.garbage2) }.to_bytes();
     let error =
         "mail content check failed: the encrypted key in the proof is not this mail's: its digest is None";
-    refused(
+    reject(
         "fraud-without-lock",
         "Fraud is claimed without the lock.",
         error,
@@ -500,14 +510,14 @@ fn opened_badly(world: &World, made: &mut Made) {
         &world.garbage2.container,
     );
     let other = fraud(world, &world.garbage2);
-    refused(
+    reject(
         "fraud-other-mail",
         "Fraud is claimed with another mail.",
         "mail content check failed: the sealed mail has digest",
         &other,
         &cmp2.container,
     );
-    refused(
+    reject(
         "fraud-mail-flipped",
         "Fraud is claimed with a mail that the accuser has spoiled.",
         "mail content check failed: the sealed mail has digest",
@@ -516,7 +526,7 @@ fn opened_badly(world: &World, made: &mut Made) {
     );
     let other = world.garbage2.disclosure.clone();
     let other = Proof { claim: Claim::Fraud, disclosure: other, ..released(cmp2) }.to_bytes();
-    refused(
+    reject(
         "fraud-lock-other",
         "Fraud is claimed with a lock that the accuser has made up.",
         "mail content check failed: the encrypted key in the proof is not this mail's: its digest is \
@@ -524,13 +534,13 @@ fn opened_badly(world: &World, made: &mut Made) {
         &other,
         &cmp2.container,
     );
-    let closed = Proof { claim: Claim::Fraud, ..world.proof(cmp1, Verdict::Refused) }.to_bytes();
-    refused(
+    let undisclosed = Proof { claim: Claim::Fraud, ..world.proof(cmp1, Verdict::Refused) }.to_bytes();
+    reject(
         "fraud-not-released",
         "Fraud is claimed of a mail that nobody could open.",
         "mail content check failed: the mail's outcome is Refused, and only a Released (delivered) mail can be \
          decrypted",
-        &closed,
+        &undisclosed,
         &cmp1.container,
     );
     assert!(now() < expires());

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::ceremony::sign;
 use super::faults::{self, fault};
-use super::{Made, approved_change, bytes as field, ceremony, change, same, show};
+use super::{VectorFile, approved_change, ceremony, change, check_field, error_text, hex_field};
 use crate::item::{Item, bytes};
 
 /// The members after the change, by index: three old ones and a new one.
@@ -31,30 +31,30 @@ fn parse(message: &[u8]) -> Message {
     Message::parse(message).unwrap()
 }
 
-/// A whole resharing for [`change`], and what the new member was told to keep last.
-static WHOLE: LazyLock<(Vec<Vec<u8>>, MemberSecrets)> = LazyLock::new(run);
+/// The log of a complete resharing for [`change`], and the new member's final secrets.
+static FINISHED_RESHARING: LazyLock<(Vec<Vec<u8>>, MemberSecrets)> = LazyLock::new(run);
 
 fn resharing() -> Vec<Vec<u8>> {
-    WHOLE.0.clone()
+    FINISHED_RESHARING.0.clone()
 }
 
-pub(crate) fn kept_in_resharing() -> MemberSecrets {
-    WHOLE.1.clone()
+pub(crate) fn resharing_secrets() -> MemberSecrets {
+    FINISHED_RESHARING.1.clone()
 }
 
 fn run() -> (Vec<Vec<u8>>, MemberSecrets) {
     let mut state = start();
     let mut log = vec![sign(state.begin(vec![0, 1, 2, 3]), &signing_key(0x41))];
     state.apply(&parse(&log[0])).unwrap();
-    let mut kept: Vec<Option<MemberSecrets>> = vec![None, None, None, None];
+    let mut secrets: Vec<Option<MemberSecrets>> = vec![None, None, None, None];
     for _ in 0..8 {
-        for (place, key) in members().iter().enumerate() {
-            let mut rng = ChaCha20Rng::seed_from_u64(place as u64);
-            let share = world().shares.get(place).filter(|_| place < 3);
-            for action in state.next(key, share, kept[place].as_ref(), &mut rng).unwrap() {
+        for (index, key) in members().iter().enumerate() {
+            let mut rng = ChaCha20Rng::seed_from_u64(index as u64);
+            let share = world().shares.get(index).filter(|_| index < 3);
+            for action in state.next(key, share, secrets[index].as_ref(), &mut rng).unwrap() {
                 match action {
-                    Action::Keep(new) => kept[place] = Some(new),
-                    Action::Erase => panic!("there is one attempt only"),
+                    Action::Keep(new) => secrets[index] = Some(new),
+                    Action::Erase => panic!("no secrets are erased in the only attempt"),
                     Action::Send(message) => {
                         state.apply(&parse(&message)).unwrap();
                         log.push(message);
@@ -64,11 +64,10 @@ fn run() -> (Vec<Vec<u8>>, MemberSecrets) {
         }
     }
     assert!(state.outcome().is_some(), "{:?}", state.progress());
-    (log, kept.pop().flatten().unwrap())
+    (log, secrets.pop().flatten().unwrap())
 }
 
-/// The state after these messages.
-fn after(log: &[Vec<u8>]) -> Resharing {
+fn replay(log: &[Vec<u8>]) -> Resharing {
     let mut state = start();
     log.iter().for_each(|message| state.apply(&parse(message)).unwrap());
     state
@@ -76,7 +75,7 @@ fn after(log: &[Vec<u8>]) -> Resharing {
 
 /// Returns the result of the resharing.
 pub(crate) fn new_shares() -> NewShares {
-    after(&resharing()).outcome().unwrap()
+    replay(&resharing()).outcome().unwrap()
 }
 
 /// Returns the transcript: the approved reconfiguration and the messages of its resharing.
@@ -88,8 +87,8 @@ pub(crate) fn resharing_transcript() -> ResharingTranscript {
 
 #[test]
 fn resharings_go_as_in_the_vectors() {
-    let (mut made, log, members) = (Made::default(), resharing(), members());
-    made.valid(
+    let (mut vectors, log, members) = (VectorFile::default(), resharing(), members());
+    vectors.valid(
         "whole",
         "One of four servers is replaced, and the three others deal their shares on.",
         json!({
@@ -98,112 +97,116 @@ fn resharings_go_as_in_the_vectors() {
         }),
     );
     let first = |kind: Kind| {
-        let place = log.iter().position(|message| parse(message).kind() == kind).unwrap();
-        (place, parse(&log[place]))
+        let index = log.iter().position(|message| parse(message).kind() == kind).unwrap();
+        (index, parse(&log[index]))
     };
-    let at = |after: usize, message: &[u8]| json!({ "after": after, "message": hex::encode(message) });
-    let names = |after: usize, message: &[u8], member: &str, misdeed: &str| json!({ "after": after, "message": hex::encode(message), "names": member, "misdeed": misdeed });
-    let (place, Message::Dealing(dealt)) = first(Kind::Dealing) else { panic!("no dealing") };
-    let deals = |polynomial: &Polynomial| {
+    let fields_at = |after: usize, message: &[u8]| json!({ "after": after, "message": hex::encode(message) });
+    let misdeed_fields = |after: usize, message: &[u8], member: &str, misdeed: &str| json!({ "after": after, "message": hex::encode(message), "names": member, "misdeed": misdeed });
+    let (index, Message::Dealing(dealt)) = first(Kind::Dealing) else { panic!("no dealing") };
+    let dealing_of = |polynomial: &Polynomial| {
         sign(
             KeyShareDealing { commitment: polynomial.commitment().unwrap(), ..dealt.payload().clone() },
             &members[0],
         )
     };
     let mut rng = ChaCha20Rng::seed_from_u64(1);
-    let another = deals(&Polynomial::random(3, &mut rng).unwrap());
-    made.valid(
+    let random_secret = dealing_of(&Polynomial::random(3, &mut rng).unwrap());
+    vectors.valid(
         "dealing-another",
         "A member deals another secret than its share, and is convicted.",
-        names(place, &another, "server-1", "dealt something else than its share of the key"),
+        misdeed_fields(index, &random_secret, "server-1", "dealt something else than its share of the key"),
     );
-    let anothers = deals(&Polynomial::of_share(&world().shares[1], 3, &mut rng).unwrap());
-    made.valid(
+    let other_share = dealing_of(&Polynomial::of_share(&world().shares[1], 3, &mut rng).unwrap());
+    vectors.valid(
         "dealing-anothers",
         "A member deals the share of another.",
-        names(place, &anothers, "server-1", "dealt something else than its share of the key"),
+        misdeed_fields(index, &other_share, "server-1", "dealt something else than its share of the key"),
     );
     let mut one = [0; 32];
     one[31] = 1;
     let one = KeyShare::from_bytes(&one).unwrap();
-    let nothing = deals(&Polynomial::of_share(&one, 3, &mut rng).unwrap());
-    made.valid(
+    let lost_share = dealing_of(&Polynomial::of_share(&one, 3, &mut rng).unwrap());
+    vectors.valid(
         "dealing-one",
         "A member that has lost its share deals the number 1. Nobody is named.",
-        at(place, &nothing),
+        fields_at(index, &lost_share),
     );
     let by_new = sign(dealt.payload().clone(), &members[3]);
-    made.invalid(
+    vectors.invalid(
         "dealing-new",
         "A new member has no share to deal.",
         "server-5 cannot contribute to the key resharing: it is a new member",
-        at(place, &by_new),
+        fields_at(index, &by_new),
     );
     let old = &world().members[3];
     let Message::Join(join) = first(Kind::Join).1 else { panic!("no join") };
-    made.invalid(
+    vectors.invalid(
         "join-replaced",
         "Who is replaced takes no part.",
         "does not take part in key generation attempt 1",
-        at(1, &sign(join.payload().clone(), old)),
+        fields_at(1, &sign(join.payload().clone(), old)),
     );
-    made.invalid(
+    vectors.invalid(
         "begin-by-member",
         "A member is no operator.",
         "may not start the resharing",
-        at(0, &sign(start().begin(vec![0, 1, 2, 3]), &members[0])),
+        fields_at(0, &sign(start().begin(vec![0, 1, 2, 3]), &members[0])),
     );
-    made.invalid(
+    vectors.invalid(
         "begin-of-key",
         "A message of a key ceremony.",
         "but this resharing is for",
-        at(0, &ceremony()[0]),
+        fields_at(0, &ceremony()[0]),
     );
-    let (place, Message::Proof(proof)) = first(Kind::Proof) else { panic!("no proof") };
-    let again = sign(after(&log[..1]).begin(vec![0, 1, 2, 3]), &signing_key(0x42));
-    made.invalid(
+    let (index, Message::Proof(proof)) = first(Kind::Proof) else { panic!("no proof") };
+    let second_begin = sign(replay(&log[..1]).begin(vec![0, 1, 2, 3]), &signing_key(0x42));
+    vectors.invalid(
         "begin-once-fixed",
         "The set is signed.",
         "attempt 1 has already determined the new shares",
-        at(place, &again),
+        fields_at(index, &second_begin),
     );
-    made.invalid(
+    vectors.invalid(
         "begin-after-the-end",
         "All is done.",
         "the new shares of the key are already generated",
-        at(log.len(), &again),
+        fields_at(log.len(), &second_begin),
     );
     let by_old_share = {
-        let share = world().shares[0].sign(&ready());
+        let share = world().shares[0].sign(&ready_message());
         sign(KeyShareProof { share, ..proof.payload().clone() }, &members[0])
     };
-    made.valid(
+    vectors.valid(
         "proof-by-old-share",
         "A member shows its old share for a new one, and is convicted.",
-        names(place, &by_old_share, "server-1", "gave a proof of its new share that is none"),
+        misdeed_fields(index, &by_old_share, "server-1", "gave a proof of its new share that is none"),
     );
 
-    made.keep("resharing.json", |vector| {
-        let taken = vector["after"].as_u64().map_or(log.len(), |after| after as usize);
-        let mut state = after(&log[..taken]);
+    vectors.check("resharing.json", |vector| {
+        let count = vector["after"].as_u64().map_or(log.len(), |after| after as usize);
+        let mut state = replay(&log[..count]);
         if vector.get("message").is_none() {
-            return same(vector, "new_shares", hex::encode(state.outcome().ok_or("no shares")?.to_bytes()));
+            return check_field(
+                vector,
+                "new_shares",
+                hex::encode(state.outcome().ok_or("no shares")?.to_bytes()),
+            );
         }
-        let message = Message::parse(&field(vector, "message")).map_err(show)?;
-        state.apply(&message).map_err(show)?;
+        let message = Message::parse(&hex_field(vector, "message")).map_err(error_text)?;
+        state.apply(&message).map_err(error_text)?;
         let misdeeds = state.progress().misdeeds;
         let Some(misdeed) = misdeeds.first() else {
-            return vector.get("misdeed").map_or(Ok(()), |_| Err("nobody is named".to_owned()));
+            return vector.get("misdeed").map_or(Ok(()), |_| Err("no misdeed is recorded".to_owned()));
         };
         let change = change();
         let name = &change.next().members()[usize::from(misdeed.member)].name;
         assert!(misdeed.offence.to_string().contains(vector["misdeed"].as_str().unwrap()));
-        same(vector, "names", name)
+        check_field(vector, "names", name)
     });
 }
 
-/// What the new shares sign.
-fn ready() -> fairpost_proto::threshold_signing::Message {
+/// The message that the new shares sign as their proof.
+fn ready_message() -> fairpost_proto::threshold_signing::Message {
     fairpost_proto::threshold_signing::Message::Ready {
         cluster: world().cluster(),
         change: change().digest(),
@@ -213,30 +216,30 @@ fn ready() -> fairpost_proto::threshold_signing::Message {
 
 #[test]
 fn new_shares_are_accepted_as_in_the_vectors() {
-    let mut made = Made::default();
+    let mut vectors = VectorFile::default();
     let fields = |bytes: &[u8]| json!({ "new_shares": hex::encode(bytes) });
-    let whole = new_shares().to_bytes();
-    made.valid("replaced", "Those of the change \"replaced\".", fields(&whole));
-    let item = Item::decode(&whole);
-    made.faults("", faults::tagged(&item), fields);
+    let valid = new_shares().to_bytes();
+    vectors.valid("replaced", "Those of the change \"replaced\".", fields(&valid));
+    let item = Item::decode(&valid);
+    vectors.faults("", faults::tagged(&item), fields);
     let proofs = item.clone().at(2).items().clone();
-    let with = |proofs: &[Item]| item.with(2, Item::Array(proofs.to_vec())).encode();
+    let with_proofs = |proofs: &[Item]| item.with(2, Item::Array(proofs.to_vec())).encode();
     let changed = |change: &dyn Fn(&mut Vec<Item>)| {
         let mut proofs = proofs.clone();
         change(&mut proofs);
-        with(&proofs)
+        with_proofs(&proofs)
     };
     let pair = |member: u64, proof: &Item| {
         let share = proof.clone().items()[1].clone();
         Item::Array(vec![Item::Uint(member), share])
     };
-    let by_old_share = bytes(world().shares[0].sign(&ready()).to_bytes());
+    let by_old_share = bytes(world().shares[0].sign(&ready_message()).to_bytes());
     let old = world().commitment.to_bytes();
     let old = Item::Array(old.chunks(48).map(bytes).collect());
     let foreign = fairpost_fixtures::vectors::foreign_deal().0.to_bytes();
     let foreign = Item::Array(foreign.chunks(48).map(bytes).collect());
     let short = Item::Array(item.clone().at(1).items()[..2].to_vec());
-    made.faults(
+    vectors.faults(
         "",
         vec![
             fault(
@@ -245,7 +248,7 @@ fn new_shares_are_accepted_as_in_the_vectors() {
                 "3 members have proved that their new shares can sign, but 4",
                 changed(&|proofs| drop(proofs.pop())),
             ),
-            fault("none", "No proofs.", "0 members have proved", with(&[])),
+            fault("none", "No proofs.", "0 members have proved", with_proofs(&[])),
             fault(
                 "twice",
                 "One member twice.",
@@ -309,30 +312,30 @@ fn new_shares_are_accepted_as_in_the_vectors() {
         ],
         fields,
     );
-    made.keep("new_shares.json", |vector| {
-        let bytes = field(vector, "new_shares");
-        let shares = NewShares::parse(&bytes).map_err(show)?;
+    vectors.check("new_shares.json", |vector| {
+        let bytes = hex_field(vector, "new_shares");
+        let shares = NewShares::parse(&bytes).map_err(error_text)?;
         assert_eq!(shares.to_bytes(), bytes);
-        shares.check(&change(), &world().trust).map_err(show)
+        shares.check(&change(), &world().trust).map_err(error_text)
     });
 }
 
 #[test]
 fn resharing_transcripts_verify_as_in_the_vectors() {
-    let mut made = Made::default();
+    let mut vectors = VectorFile::default();
     let fields = |bytes: &[u8]| json!({ "transcript": hex::encode(bytes) });
-    let whole = resharing_transcript().to_bytes();
+    let valid = resharing_transcript().to_bytes();
     let (_, shares) = resharing_transcript().check(&world().trust).unwrap();
-    made.valid(
+    vectors.valid(
         "replaced",
         "The resharing in `resharing.json`.",
-        json!({ "transcript": hex::encode(&whole), "new_shares": hex::encode(shares.to_bytes()) }),
+        json!({ "transcript": hex::encode(&valid), "new_shares": hex::encode(shares.to_bytes()) }),
     );
-    let item = Item::decode(&whole);
-    made.faults("", faults::tagged(&item), fields);
+    let item = Item::decode(&valid);
+    vectors.faults("", faults::tagged(&item), fields);
     let few = approved_change(change(), &[0x41]).to_bytes();
     let cut = item.changed(|item| drop(item.at(2).items().pop()));
-    made.faults(
+    vectors.faults(
         "",
         vec![
             fault(
@@ -345,11 +348,11 @@ fn resharing_transcripts_verify_as_in_the_vectors() {
         ],
         fields,
     );
-    made.keep("resharing_transcript.json", |vector| {
-        let bytes = field(vector, "transcript");
-        let transcript = ResharingTranscript::parse(&bytes).map_err(show)?;
+    vectors.check("resharing_transcript.json", |vector| {
+        let bytes = hex_field(vector, "transcript");
+        let transcript = ResharingTranscript::parse(&bytes).map_err(error_text)?;
         assert_eq!(transcript.to_bytes(), bytes);
-        let (_, shares) = transcript.check(&world().trust).map_err(show)?;
-        same(vector, "new_shares", hex::encode(shares.to_bytes()))
+        let (_, shares) = transcript.check(&world().trust).map_err(error_text)?;
+        check_field(vector, "new_shares", hex::encode(shares.to_bytes()))
     });
 }

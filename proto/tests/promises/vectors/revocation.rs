@@ -9,8 +9,8 @@ use fairpost_proto::revocation::{ApprovedRevocation, Revocation};
 use serde_json::json;
 
 use super::envelope::Envelope;
-use super::faults::{self, Fault, fault};
-use super::{Made, bytes as field, same, show};
+use super::faults::{self, fault};
+use super::{VectorFile, check_field, error_text, hex_field};
 use crate::item::{Item, bytes};
 
 /// The seeds of the operators' keys.
@@ -26,55 +26,46 @@ pub(crate) fn revocation(world: &World, keys: &[SigningKey]) -> ApprovedRevocati
 
 #[test]
 fn revocations_verify_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let operators = OPERATORS.map(signing_key);
-    let whole = revocation(world, &operators);
-    let digest = whole.revocation().certificate;
+    let valid = revocation(world, &operators);
+    let digest = valid.revocation().certificate;
     let fields =
         |bytes: &[u8]| json!({ "revocation": hex::encode(bytes), "certificate": digest.to_string() });
-    made.valid("operators", "The operators revoke a certificate.", fields(&whole.to_bytes()));
+    vectors.valid("operators", "The operators revoke a certificate.", fields(&valid.to_bytes()));
     let one = revocation(world, &operators[..1]);
-    made.invalid(
+    vectors.invalid(
         "one-of-two",
         "Too few agree.",
         "the revocation has only 1 approvals",
         fields(&one.to_bytes()),
     );
 
-    let item = Item::decode(&whole.to_bytes());
-    let certificate = bytes(whole.certificate());
-    let with = |approvals: &[Vec<u8>]| {
+    let item = Item::decode(&valid.to_bytes());
+    let certificate = bytes(valid.certificate());
+    let with_approvals = |approvals: &[Vec<u8>]| {
         let approvals = Item::Array(approvals.iter().map(bytes).collect());
         Item::Array(vec![certificate.clone(), approvals]).encode()
     };
     let encoded = item.encode();
     let lists = vec![
-        fault("nobody", "Nobody approves it.", "the approvals has length 0", with(&[])),
+        fault("nobody", "Nobody approves it.", "the approvals has length 0", with_approvals(&[])),
         fault("trailing", "A byte after the end.", "1 trailing bytes follow", [&encoded[..], &[0]].concat()),
         fault("short", "The last byte is missing.", "the bytes end", encoded[..encoded.len() - 1].to_vec()),
     ];
-    made.faults("", lists, fields);
+    vectors.faults("", lists, fields);
 
-    let (payload, operator) = (*whole.revocation(), &operators[0]);
-    let signed = |payload: Revocation, by: &SigningKey, key: &SigningKey| {
-        Signed::sign(payload, key_id(&by.verifying_key()), key).bytes().to_vec()
+    let (payload, operator) = (*valid.revocation(), &operators[0]);
+    let signed = |payload: Revocation, signer: &SigningKey, key: &SigningKey| {
+        Signed::sign(payload, key_id(&signer.verifying_key()), key).bytes().to_vec()
     };
-    let opened = Envelope::open(&signed(payload, operator, operator), operator);
-    let alone = |faults: Vec<Fault>| {
-        let put = |fault: Fault| Fault { bytes: with(std::slice::from_ref(&fault.bytes)), ..fault };
-        faults.into_iter().map(put).collect::<Vec<_>>()
-    };
-    made.faults("approval-", alone(opened.faults()), fields);
-    made.faults("approval-payload-", alone(opened.payload_faults()), fields);
-    let mut values = faults::values(
-        &opened.payload,
-        vec![
-            ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "expected Revocation"),
-            ("certificate-other", "Another certificate.", 2, bytes([9; 32]), "expected Revocation"),
-        ],
-    );
-    opened.resign(&mut values);
-    made.faults("approval-", alone(values), fields);
+    let envelope = Envelope::decode(&signed(payload, operator, operator), operator);
+    let embedded = |approval: &[u8]| fields(&with_approvals(&[approval.to_vec()]));
+    let values = vec![
+        ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "expected Revocation"),
+        ("certificate-other", "Another certificate.", 2, bytes([9; 32]), "expected Revocation"),
+    ];
+    vectors.envelope_faults("approval-", &envelope, values, embedded);
 
     let member = &world.members[0];
     let cases = [
@@ -87,20 +78,20 @@ fn revocations_verify_as_in_the_vectors() {
         ("forged", "Signed by somebody else.", "is not by key", signed(payload, operator, member)),
     ];
     for (name, meaning, error, approval) in cases {
-        made.invalid(name, meaning, error, fields(&with(&[approval])));
+        vectors.invalid(name, meaning, error, fields(&with_approvals(&[approval])));
     }
     let approval = signed(payload, operator, operator);
-    made.invalid(
+    vectors.invalid(
         "twice",
         "One operator twice.",
         "must be sorted by signing key",
-        fields(&with(&[approval.clone(), approval])),
+        fields(&with_approvals(&[approval.clone(), approval])),
     );
-    made.keep("revocation.json", |vector| {
-        let found = field(vector, "revocation");
-        let revocation = ApprovedRevocation::parse(&found).map_err(show)?;
-        assert_eq!(revocation.to_bytes(), found);
+    vectors.check("revocation.json", |vector| {
+        let encoded = hex_field(vector, "revocation");
+        let revocation = ApprovedRevocation::parse(&encoded).map_err(error_text)?;
+        assert_eq!(revocation.to_bytes(), encoded);
         assert_eq!(revocation.revocation().certificate, Digest::of(revocation.certificate()));
-        same(vector, "certificate", revocation.agreed(&world.genesis).map_err(show)?.certificate)
+        check_field(vector, "certificate", revocation.agreed(&world.genesis).map_err(error_text)?.certificate)
     });
 }

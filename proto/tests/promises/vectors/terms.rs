@@ -7,7 +7,7 @@ use fairpost_proto::sealed_mail_header;
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};
-use super::{Made, bytes as field, same, show};
+use super::{VectorFile, check_field, error_text, hex_field};
 use crate::item::{Item, bytes, raw, text};
 
 fn terms_of(change: impl FnOnce(&mut UncheckedTerms)) -> DeliveryTerms {
@@ -24,8 +24,8 @@ pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
     let long = format!("a@{}.org", "b".repeat(249));
     let later = "is not after its creation at";
     let times = "expected a time before the year 10000";
-    let of = |values| faults::values(terms, values);
-    let mut found = of(vec![
+    let value_faults = |values| faults::values(terms, values);
+    let mut defects = value_faults(vec![
         ("protocol-0", "No such protocol.", 1, Item::Uint(0), "the protocol is 0, expected 1 (CMP1) or 2"),
         ("protocol-3", "No such protocol.", 1, Item::Uint(3), "the protocol is 3, expected 1 (CMP1) or 2"),
         ("protocol-258", "2, if one looks at one byte only.", 1, Item::Uint(258), "the protocol is 258"),
@@ -104,21 +104,21 @@ pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
         ("expires-year-10000", "One second too late.", 8, Item::Uint(253_402_300_800), times),
         ("expires-greatest", "2^64 - 1.", 8, Item::Uint(u64::MAX), times),
     ]);
-    found.push(fault(
+    defects.push(fault(
         "sender-no-utf-8",
         "Text that is not UTF-8.",
         "UTF-8 text expected",
         terms.with(4, Item::Array(vec![raw(&[0x63, 0xff, 0x40, 0x62]), key()])).encode(),
     ));
-    found
+    defects
 }
 
 #[test]
 fn terms_are_accepted_as_in_the_vectors() {
-    let mut made = Made::default();
+    let mut vectors = VectorFile::default();
     let mut valid = |name: &str, meaning: &str, terms: DeliveryTerms| {
         let exchange = terms.exchange().to_string();
-        made.valid(name, meaning, json!({ "terms": hex::encode(terms.bytes()), "exchange": exchange }));
+        vectors.valid(name, meaning, json!({ "terms": hex::encode(terms.bytes()), "exchange": exchange }));
     };
     let cmp2 = terms_of(|_| {});
     valid("cmp2", "The default: CMP2, for a week.", cmp2.clone());
@@ -137,26 +137,26 @@ fn terms_are_accepted_as_in_the_vectors() {
 
     let item = Item::decode(cmp2.bytes());
     let fields = |bytes: &[u8]| json!({ "terms": hex::encode(bytes) });
-    made.faults("", faults::tagged(&item), fields);
-    made.faults("", terms_values(&item), fields);
-    made.keep("terms.json", |vector| {
-        let bytes = field(vector, "terms");
-        let terms = DeliveryTerms::parse(&bytes).map_err(show)?;
+    vectors.faults("", faults::tagged(&item), fields);
+    vectors.faults("", terms_values(&item), fields);
+    vectors.check("terms.json", |vector| {
+        let bytes = hex_field(vector, "terms");
+        let terms = DeliveryTerms::parse(&bytes).map_err(error_text)?;
         assert_eq!(terms.bytes(), bytes);
-        same(vector, "exchange", terms.exchange())
+        check_field(vector, "exchange", terms.exchange())
     });
 }
 
 #[test]
 fn headers_of_sealed_mails_are_accepted_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let nro = world.nro(|_| {});
     let header = sealed_mail_header::write_header(&nro);
     let fields = |bytes: &[u8]| json!({ "header": hex::encode(bytes) });
     let good = json!({ "header": hex::encode(&header), "nro": nro.digest().to_string() });
-    made.valid("header", "The sender's NRO.", good);
+    vectors.valid("header", "The sender's NRO.", good);
     let item = Item::decode(&header);
-    made.faults("", faults::tagged(&item), fields);
+    vectors.faults("", faults::tagged(&item), fields);
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
     let values = faults::values(
         &item,
@@ -178,9 +178,9 @@ fn headers_of_sealed_mails_are_accepted_as_in_the_vectors() {
             ),
         ],
     );
-    made.faults("", values, fields);
-    made.keep("letter.json", |vector| {
-        let nro = sealed_mail_header::parse_header(&field(vector, "header")).map_err(show)?;
-        same(vector, "nro", nro.digest())
+    vectors.faults("", values, fields);
+    vectors.check("letter.json", |vector| {
+        let nro = sealed_mail_header::parse_header(&hex_field(vector, "header")).map_err(error_text)?;
+        check_field(vector, "nro", nro.digest())
     });
 }

@@ -12,45 +12,45 @@ use serde_json::json;
 
 use super::ceremony::sign;
 use super::faults::{self, fault};
-use super::{Made, approved, bytes as field, ceremony, proposal, same, show};
+use super::{VectorFile, approved, ceremony, check_field, error_text, hex_field, proposal};
 use crate::item::{Item, bytes};
 
 const OPERATORS: [u8; 2] = [0x41, 0x42];
 
-/// A cluster of one server, with two operators: its transcripts are short.
-fn alone() -> Proposal {
+/// The proposal of a one-server cluster, whose transcripts are short.
+fn single_server() -> Proposal {
     let mut draft = world().constitution().draft();
     draft.members.truncate(1);
     draft.faults = 0;
     Proposal::new("alone", draft).unwrap()
 }
 
-/// The one member of [`alone`].
+/// The one member of [`single_server`].
 fn member() -> SigningKey {
     world().members[0].clone()
 }
 
-/// The log of the ceremony of [`alone`]: the first attempt is given up once its member has joined.
+/// The ceremony's log for [`single_server`]. The first attempt is abandoned after the join.
 fn log() -> Vec<Vec<u8>> {
-    let mut state = Ceremony::new(alone());
+    let mut state = Ceremony::new(single_server());
     let mut log = Vec::new();
-    let mut say = |state: &mut Ceremony, message: Vec<u8>| {
+    let mut append = |state: &mut Ceremony, message: Vec<u8>| {
         state.apply(&Message::parse(&message).unwrap()).unwrap();
         log.push(message);
     };
     for (attempt, until) in [(1, Kind::Join), (2, Kind::Proof)] {
         let begin = sign(state.begin(vec![0]), &signing_key(OPERATORS[0]));
-        say(&mut state, begin);
-        let (mut kept, mut rng) = (None::<MemberSecrets>, ChaCha20Rng::seed_from_u64(attempt));
+        append(&mut state, begin);
+        let (mut secrets, mut rng) = (None::<MemberSecrets>, ChaCha20Rng::seed_from_u64(attempt));
         let mut last = Kind::Begin;
         while last != until {
-            for action in state.next(&member(), kept.as_ref(), &mut rng).unwrap() {
+            for action in state.next(&member(), secrets.as_ref(), &mut rng).unwrap() {
                 match action {
-                    Action::Keep(new) => kept = Some(new),
-                    Action::Erase => panic!("nothing is kept in front of an attempt"),
+                    Action::Keep(new) => secrets = Some(new),
+                    Action::Erase => panic!("an attempt begins without secrets to erase"),
                     Action::Send(message) => {
                         last = Message::parse(&message).unwrap().kind();
-                        say(&mut state, message);
+                        append(&mut state, message);
                     }
                 }
             }
@@ -67,8 +67,8 @@ fn transcript(approved: ApprovedProposal, log: &[Vec<u8>]) -> Transcript {
 }
 
 /// Returns a minimal transcript: one member, one abandoned attempt and one completed attempt.
-pub(crate) fn a_transcript() -> Transcript {
-    transcript(approved(alone(), &OPERATORS), &log())
+pub(crate) fn sample_transcript() -> Transcript {
+    transcript(approved(single_server(), &OPERATORS), &log())
 }
 
 /// The transcript of the ceremony in `ceremony.json`.
@@ -78,9 +78,9 @@ fn transcript_of_four() -> Transcript {
 
 #[test]
 fn transcripts_verify_as_in_the_vectors() {
-    let mut made = Made::default();
+    let mut vectors = VectorFile::default();
     let fields = |bytes: &[u8]| json!({ "transcript": hex::encode(bytes) });
-    let read = |transcript: &Transcript| {
+    let valid_fields = |transcript: &Transcript| {
         let (ceremony, trust) = transcript.check().unwrap_or_else(|error| panic!("{error}"));
         json!({
             "transcript": hex::encode(transcript.to_bytes()),
@@ -88,30 +88,34 @@ fn transcripts_verify_as_in_the_vectors() {
             "trust": hex::encode(trust.to_bytes()),
         })
     };
-    let (whole, log) = (a_transcript(), log());
-    made.valid("four", "The ceremony in `ceremony.json`.", read(&transcript_of_four()));
-    made.valid("two-attempts", "A cluster of one, whose first attempt was given up.", read(&whole));
+    let (valid, log) = (sample_transcript(), log());
+    vectors.valid("four", "The ceremony in `ceremony.json`.", valid_fields(&transcript_of_four()));
+    vectors.valid(
+        "two-attempts",
+        "A cluster of one, whose first attempt was given up.",
+        valid_fields(&valid),
+    );
     let (begin, second) = (&log[0], &log[2]);
     assert_eq!(Message::parse(second).unwrap().kind(), Kind::Begin);
 
-    let item = Item::decode(&whole.to_bytes());
-    made.faults("", faults::tagged(&item), fields);
-    let good: Vec<Vec<u8>> = whole.messages().iter().map(|message| message.bytes().to_vec()).collect();
+    let item = Item::decode(&valid.to_bytes());
+    vectors.faults("", faults::tagged(&item), fields);
+    let good: Vec<Vec<u8>> = valid.messages().iter().map(|message| message.bytes().to_vec()).collect();
     let list = |messages: &[Vec<u8>]| Item::Array(messages.iter().map(bytes).collect());
-    let with = |messages: &[Vec<u8>]| item.with(2, list(messages)).encode();
+    let with_messages = |messages: &[Vec<u8>]| item.with(2, list(messages)).encode();
     let changed = |change: &dyn Fn(&mut Vec<Vec<u8>>)| {
         let mut messages = good.clone();
         change(&mut messages);
-        with(&messages)
+        with_messages(&messages)
     };
-    assert_eq!(with(&good), whole.to_bytes());
+    assert_eq!(with_messages(&good), valid.to_bytes());
     let missed = changed(&|messages| drop(messages.remove(0)));
-    made.valid(
+    vectors.valid(
         "without-first-begin",
         "Of a member that never heard of the attempt that was given up.",
-        read(&Transcript::parse(&missed).unwrap()),
+        valid_fields(&Transcript::parse(&missed).unwrap()),
     );
-    let unapproved = |operators: &[u8]| transcript(approved(alone(), operators), &log).to_bytes();
+    let unapproved = |operators: &[u8]| transcript(approved(single_server(), operators), &log).to_bytes();
     let forged = {
         let Message::Join(join) = Message::parse(&good[2]).unwrap() else { panic!("no join") };
         fairpost_proto::cose::Signed::sign(
@@ -126,7 +130,7 @@ fn transcripts_verify_as_in_the_vectors() {
     };
     let vote = world().vote(0, &world().leaf(fairpost_proto::ids::Verdict::Released), |_| {}).0;
     let last = good.len() - 1;
-    made.faults(
+    vectors.faults(
         "",
         vec![
             fault(
@@ -152,7 +156,7 @@ fn transcripts_verify_as_in_the_vectors() {
                 "proposal-bare",
                 "A proposal without the approvals around it.",
                 "this is \"fairpost/proposal/v1\", expected",
-                item.with(1, bytes(alone().bytes())).encode(),
+                item.with(1, bytes(single_server().bytes())).encode(),
             ),
             fault(
                 "proposal-null",
@@ -160,7 +164,7 @@ fn transcripts_verify_as_in_the_vectors() {
                 "a byte string expected",
                 item.with(1, Item::Null).encode(),
             ),
-            fault("no-messages", "Nothing was said.", "ends before the threshold signature", with(&[])),
+            fault("no-messages", "Nothing was said.", "ends before the threshold signature", with_messages(&[])),
             fault(
                 "without-end",
                 "The share of the genesis token is missing.",
@@ -179,7 +183,7 @@ fn transcripts_verify_as_in_the_vectors() {
                 "void",
                 "All of the log: with what was said in the attempt that was given up.",
                 "only one attempt, but message 2 starts another",
-                with(&log),
+                with_messages(&log),
             ),
             fault(
                 "begins-swapped",
@@ -255,12 +259,12 @@ fn transcripts_verify_as_in_the_vectors() {
         fields,
     );
 
-    made.keep("transcript.json", |vector| {
-        let bytes = field(vector, "transcript");
-        let transcript = Transcript::parse(&bytes).map_err(show)?;
+    vectors.check("transcript.json", |vector| {
+        let bytes = hex_field(vector, "transcript");
+        let transcript = Transcript::parse(&bytes).map_err(error_text)?;
         assert_eq!(transcript.to_bytes(), bytes);
-        let (ceremony, trust) = transcript.check().map_err(show)?;
-        same(vector, "attempt", ceremony.progress().attempt)?;
-        same(vector, "trust", hex::encode(trust.to_bytes()))
+        let (ceremony, trust) = transcript.check().map_err(error_text)?;
+        check_field(vector, "attempt", ceremony.progress().attempt)?;
+        check_field(vector, "trust", hex::encode(trust.to_bytes()))
     });
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::faults::{self, Fault, fault};
 use super::genesis::{IDENTITY, constitution_faults, unhex};
-use super::{Made, bytes as field, same, show};
+use super::{VectorFile, check_field, error_text, hex_field};
 use crate::item::{Item, bytes};
 
 /// Returns the view that follows `view`, with `change` applied to the configuration.
@@ -20,7 +20,7 @@ pub(crate) fn successor(view: &View, change: impl FnOnce(&mut ClusterConfig)) ->
 }
 
 /// Returns `view` with the test cluster's token for it.
-pub(crate) fn sealed(view: View) -> (View, Token) {
+pub(crate) fn with_token(view: View) -> (View, Token) {
     let token = token_of(&world().shares, &view.message());
     (view, token)
 }
@@ -43,26 +43,26 @@ pub(crate) fn second_view() -> View {
 
 #[test]
 fn trust_files_verify_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
+    let (world, mut vectors) = (world(), VectorFile::default());
     let second = second_view();
     let third = successor(&second, |_| {});
     let fields = |bytes: &[u8]| json!({ "trust": hex::encode(bytes) });
     let mut valid = |name: &str, meaning: &str, views: &[View]| {
-        let views: Vec<_> = views.iter().map(|view| pair(sealed(view.clone()))).collect();
+        let views: Vec<_> = views.iter().map(|view| pair(with_token(view.clone()))).collect();
         let fields = json!({
             "trust": hex::encode(file(&views).encode()),
             "cluster": world.cluster().to_string(),
             "epoch": views.len().to_string(),
         });
-        made.valid(name, meaning, fields);
+        vectors.valid(name, meaning, fields);
     };
     valid("genesis", "A cluster that has only its genesis.", &[]);
     valid("two-views", "A second view, under a token of the same key.", std::slice::from_ref(&second));
     valid("three-views", "And a third.", &[second.clone(), third.clone()]);
 
-    let alone = file(&[]);
-    made.faults("", faults::tagged(&alone), fields);
-    made.faults("genesis-", constitution_in(&alone), fields);
+    let genesis_only = file(&[]);
+    vectors.faults("", faults::tagged(&genesis_only), fields);
+    vectors.faults("genesis-", genesis_faults(&genesis_only), fields);
     let (_, foreign) = foreign_deal();
     let forged = token_of(&foreign, &world.genesis.message());
     let other = token_of(&world.shares, &second.message());
@@ -106,21 +106,21 @@ fn trust_files_verify_as_in_the_vectors() {
         ("views-null", "Null for no views.", 3, Item::Null, "an array expected"),
         ("views-4097", "Too many views.", 3, Item::Raw(vec![0x99, 0x10, 0x01]), "the views has length 4097"),
     ];
-    made.faults("", faults::values(&alone, values), fields);
+    vectors.faults("", faults::values(&genesis_only, values), fields);
 
-    let mut chain = |name: &str, meaning: &str, views: &[(Vec<u8>, Vec<u8>)], error: &str| {
-        made.invalid(name, meaning, error, fields(&file(views).encode()));
+    let mut add_invalid_views = |name: &str, meaning: &str, views: &[(Vec<u8>, Vec<u8>)], error: &str| {
+        vectors.invalid(name, meaning, error, fields(&file(views).encode()));
     };
-    let good = pair(sealed(second.clone()));
+    let good = pair(with_token(second.clone()));
     let swapped = (good.0.clone(), token_of(&world.shares, &third.message()).to_bytes().to_vec());
-    chain(
+    add_invalid_views(
         "view-swapped-token",
         "A token over another view.",
         &[swapped],
         "signature on the configuration of epoch 1 is invalid: the token (threshold signature) on (view",
     );
     let foreign_token = (good.0.clone(), token_of(&foreign, &second.message()).to_bytes().to_vec());
-    chain(
+    add_invalid_views(
         "view-foreign-token",
         "Another cluster's token.",
         &[foreign_token],
@@ -128,28 +128,28 @@ fn trust_files_verify_as_in_the_vectors() {
     );
     let as_genesis = Message::Genesis { digest: second.digest() };
     let kind = (good.0.clone(), token_of(&world.shares, &as_genesis).to_bytes().to_vec());
-    chain(
+    add_invalid_views(
         "view-genesis-token",
         "A token over its digest, but as a genesis.",
         &[kind],
         "signature on the configuration of epoch 1 is invalid: the token (threshold signature) on",
     );
-    chain(
+    add_invalid_views(
         "view-twice",
         "One view twice.",
         &[good.clone(), good.clone()],
         "not consecutive: found epoch 1, expected epoch 2",
     );
-    let gap = pair(sealed(third.clone()));
-    chain(
+    let gap = pair(with_token(third.clone()));
+    add_invalid_views(
         "view-left-out",
         "The second view is missing.",
         &[gap],
         "not consecutive: found epoch 2, expected epoch 1",
     );
     let other_second = successor(&world.genesis, |body| body.auditors.clear());
-    let elsewhere = pair(sealed(successor(&other_second, |_| {})));
-    chain(
+    let elsewhere = pair(with_token(successor(&other_second, |_| {})));
+    add_invalid_views(
         "view-other-predecessor",
         "It follows another second view.",
         &[good.clone(), elsewhere],
@@ -158,34 +158,34 @@ fn trust_files_verify_as_in_the_vectors() {
     let (commitment, shares) = foreign_deal();
     let rekeyed = successor(&world.genesis, |body| body.commitment = commitment);
     let own = (rekeyed.bytes().to_vec(), token_of(&shares, &rekeyed.message()).to_bytes().to_vec());
-    chain(
+    add_invalid_views(
         "view-other-key",
         "It brings a key of its own.",
         &[own],
         "the configuration of epoch 1 has PublicKey(",
     );
-    chain(
+    add_invalid_views(
         "view-other-key-old-token",
         "A new key, and a token of the old one.",
-        &[pair(sealed(rekeyed))],
+        &[pair(with_token(rekeyed))],
         "the configuration of epoch 1 has PublicKey(",
     );
     let item = Item::decode(second.bytes());
     for mut fault in faults::tagged(&item).into_iter().chain(view_values(&item)) {
         fault.bytes = file(&[(fault.bytes, good.1.clone())]).encode();
-        made.faults("view-", vec![fault], fields);
+        vectors.faults("view-", vec![fault], fields);
     }
-    made.keep("trust.json", |vector| {
-        let bytes = field(vector, "trust");
-        let trust = Trust::parse(&bytes).map_err(show)?;
+    vectors.check("trust.json", |vector| {
+        let bytes = hex_field(vector, "trust");
+        let trust = Trust::parse(&bytes).map_err(error_text)?;
         assert_eq!(trust.to_bytes(), bytes);
-        same(vector, "cluster", trust.cluster())?;
-        same(vector, "epoch", trust.view().epoch())
+        check_field(vector, "cluster", trust.cluster())?;
+        check_field(vector, "epoch", trust.view().epoch())
     });
 }
 
 /// A few faults of the genesis, inside a trust file.
-fn constitution_in(trust: &Item) -> Vec<Fault> {
+fn genesis_faults(trust: &Item) -> Vec<Fault> {
     let genesis = Item::decode(world().genesis.bytes());
     let mut faults = constitution_faults(&genesis);
     faults.retain(|fault| fault.name == "members-unsorted" || fault.name == "commitment-identity-0");
@@ -198,7 +198,7 @@ fn constitution_in(trust: &Item) -> Vec<Fault> {
 }
 
 fn view_values(view: &Item) -> Vec<Fault> {
-    let mut found = faults::values(
+    let mut defects = faults::values(
         view,
         vec![
             (
@@ -227,8 +227,8 @@ fn view_values(view: &Item) -> Vec<Fault> {
         ],
     );
     let members = view.changed(|view| view.at(2).items().swap(2, 3)).encode();
-    found.push(fault("members-unsorted", "Members out of order.", "epoch 1: member \"server-3\"", members));
-    found
+    defects.push(fault("members-unsorted", "Members out of order.", "epoch 1: member \"server-3\"", members));
+    defects
 }
 
 /// A point of G2's curve outside the prime-order subgroup.
@@ -237,5 +237,5 @@ pub(crate) fn off_subgroup_g2() -> Vec<u8> {
         std::fs::read_to_string(fairpost_fixtures::vectors::vector_file("threshold/points.json")).unwrap();
     let points: Vec<serde_json::Value> = serde_json::from_str(&points).unwrap();
     let point = points.iter().find(|point| point["name"] == "g2-off-subgroup").unwrap();
-    field(point, "bytes")
+    hex_field(point, "bytes")
 }

@@ -8,8 +8,8 @@ use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
 use serde_json::json;
 
 use super::envelope::Envelope;
-use super::faults::{self, Fault, fault};
-use super::{Made, bytes as field, same, show};
+use super::faults::{self, fault};
+use super::{VectorFile, check_field, error_text, hex_field};
 use crate::item::{Item, bytes};
 
 /// The seeds of the operators' keys.
@@ -31,48 +31,37 @@ fn approved(upgrade: Upgrade) -> ApprovedUpgrade {
 
 #[test]
 fn upgrades_verify_as_in_the_vectors() {
-    let (world, mut made) = (world(), Made::default());
-    let whole = upgrade(world);
+    let (world, mut vectors) = (world(), VectorFile::default());
+    let valid = upgrade(world);
     let fields = |bytes: &[u8]| json!({ "upgrade": hex::encode(bytes), "level": "2" });
-    made.valid("approved", "The operators have the cluster go to level 2.", fields(&whole.to_bytes()));
+    vectors.valid("approved", "The operators have the cluster go to level 2.", fields(&valid.to_bytes()));
 
-    let bytes_of = whole.to_bytes();
+    let encoded = valid.to_bytes();
     let lists = vec![
         fault("nobody", "Nobody approves it.", "the approvals has length 0", vec![0x80]),
-        fault("trailing", "A byte after the end.", "1 trailing bytes follow", [&bytes_of[..], &[0]].concat()),
-        fault("short", "The last byte is missing.", "the bytes end", bytes_of[..bytes_of.len() - 1].to_vec()),
+        fault("trailing", "A byte after the end.", "1 trailing bytes follow", [&encoded[..], &[0]].concat()),
+        fault("short", "The last byte is missing.", "the bytes end", encoded[..encoded.len() - 1].to_vec()),
         fault(
             "long-head",
             "A longer form than needed.",
             "does not use the shortest definite-length encoding",
-            [&[0x98, 2][..], &bytes_of[1..]].concat(),
+            [&[0x98, 2][..], &encoded[1..]].concat(),
         ),
     ];
-    made.faults("", lists, fields);
+    vectors.faults("", lists, fields);
     let operator = &signing_key(OPERATORS[0]);
-    let (level, id) = (*whole.upgrade(), key_id(&operator.verifying_key()));
+    let (level, id) = (*valid.upgrade(), key_id(&operator.verifying_key()));
     let list = |approvals: &[Vec<u8>]| Item::Array(approvals.iter().map(bytes).collect()).encode();
-    let opened = Envelope::open(Signed::sign(level, id, operator).bytes(), operator);
-    let alone = |faults: Vec<Fault>| {
-        faults
-            .into_iter()
-            .map(|fault| Fault { bytes: list(std::slice::from_ref(&fault.bytes)), ..fault })
-            .collect::<Vec<_>>()
-    };
-    made.faults("approval-", alone(opened.faults()), fields);
-    made.faults("approval-payload-", alone(opened.payload_faults()), fields);
-    let mut values = faults::values(
-        &opened.payload,
-        vec![
-            ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "expected Upgrade"),
-            ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, level: 2"),
-            ("level-large", "More than 16 bits.", 3, Item::Uint(1 << 16), "the level is 65536"),
-        ],
-    );
-    opened.resign(&mut values);
-    made.faults("approval-", alone(values), fields);
+    let envelope = Envelope::decode(Signed::sign(level, id, operator).bytes(), operator);
+    let embedded = |approval: &[u8]| fields(&list(&[approval.to_vec()]));
+    let values = vec![
+        ("cluster-other", "Another cluster.", 1, bytes([9; 32]), "expected Upgrade"),
+        ("epoch-other", "Another view.", 2, Item::Uint(1), "epoch: 1, level: 2"),
+        ("level-large", "More than 16 bits.", 3, Item::Uint(1 << 16), "the level is 65536"),
+    ];
+    vectors.envelope_faults("approval-", &envelope, values, embedded);
     let unknown = approved(Upgrade { level: 99, ..level });
-    made.invalid(
+    vectors.invalid(
         "level-99",
         "A level that nobody knows yet.",
         "is to feature level 99",
@@ -80,7 +69,7 @@ fn upgrades_verify_as_in_the_vectors() {
     );
     let member = &world.members[0];
     let stranger = ApprovedUpgrade::new(level, member).to_bytes();
-    made.invalid(
+    vectors.invalid(
         "member",
         "Where there are operators, members are not asked.",
         "is not one of the",
@@ -88,13 +77,13 @@ fn upgrades_verify_as_in_the_vectors() {
     );
     let twice = Signed::sign(level, id, operator).bytes().to_vec();
     let twice = list(&[twice.clone(), twice]);
-    made.invalid("twice", "One operator twice.", "must be sorted by signing key", fields(&twice));
+    vectors.invalid("twice", "One operator twice.", "must be sorted by signing key", fields(&twice));
     let forged = Signed::sign(level, id, member).bytes().to_vec();
-    made.invalid("forged", "Signed by somebody else.", "is not by key", fields(&list(&[forged])));
-    made.keep("upgrade.json", |vector| {
-        let found = field(vector, "upgrade");
-        let upgrade = ApprovedUpgrade::parse(&found).map_err(show)?;
-        assert_eq!(upgrade.to_bytes(), found);
-        same(vector, "level", upgrade.agreed(&world.genesis).map_err(show)?)
+    vectors.invalid("forged", "Signed by somebody else.", "is not by key", fields(&list(&[forged])));
+    vectors.check("upgrade.json", |vector| {
+        let encoded = hex_field(vector, "upgrade");
+        let upgrade = ApprovedUpgrade::parse(&encoded).map_err(error_text)?;
+        assert_eq!(upgrade.to_bytes(), encoded);
+        check_field(vector, "level", upgrade.agreed(&world.genesis).map_err(error_text)?)
     });
 }

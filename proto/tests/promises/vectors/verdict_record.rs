@@ -6,65 +6,70 @@ use fairpost_proto::evidence_log::{Record, VerdictRecord, frame};
 use fairpost_proto::ids::{Digest, Verdict};
 use serde_json::json;
 
-use super::{Made, bytes as field, show};
-use crate::logbook::{Logbook, due, line};
+use super::{VectorFile, error_text, hex_field};
+use crate::logbook::{LogBuilder, earliest_expiry, leaf_spec};
 
 fn record(number: u8, verdict: Verdict) -> VerdictRecord {
-    let mut book = Logbook::new();
-    book.entry(now(), vec![line(number, verdict, now())]);
-    let [_, Record::Entry(entry), Record::Kept(kept)] = &book.records[..] else { unreachable!() };
+    let mut builder = LogBuilder::new();
+    builder.add_entry(now(), vec![leaf_spec(number, verdict, now())]);
+    let [_, Record::Entry(entry), Record::Kept(evidence)] = &builder.records[..] else { unreachable!() };
     VerdictRecord {
         epoch: 0,
         leaf: entry.leaves[0],
-        nro: kept.nro.clone(),
-        evidence: kept.evidence.clone(),
+        nro: evidence.nro.clone(),
+        evidence: evidence.evidence.clone(),
         dropped: None,
         certificate: Some(entry.certificate(0, 3).unwrap().to_bytes()),
-        token: kept.token.unwrap().to_bytes(),
+        token: evidence.token.unwrap().to_bytes(),
     }
 }
 
 #[test]
 fn verdict_records_verify_as_in_the_vectors() {
-    let (mut made, view) = (Made::default(), &world().genesis);
-    let (whole, other) = (record(1, Verdict::Released), record(2, Verdict::Refused));
-    let retention_end = due().plus(view.parameters().retention);
+    let (mut vectors, view) = (VectorFile::default(), &world().genesis);
+    let (valid, other) = (record(1, Verdict::Released), record(2, Verdict::Refused));
+    let retention_end = earliest_expiry().plus(view.parameters().retention);
     let fields = |record: &VerdictRecord| json!({ "record": hex::encode(record.to_bytes()), "now": retention_end.millis() });
     let with = |change: &dyn Fn(&mut VerdictRecord)| {
-        let mut record = whole.clone();
+        let mut record = valid.clone();
         change(&mut record);
         fields(&record)
     };
-    let dropped = |when| with(&|it| (it.nro, it.evidence, it.dropped) = (None, None, when));
-    made.valid("whole", "A released mail with its proof.", fields(&whole));
-    made.valid("token-only", "A verdict without a quorum certificate.", with(&|it| it.certificate = None));
-    made.valid("dropped", "After the retention period.", dropped(Some(retention_end)));
-    made.invalid("early", "Dropped within the retention period.", "must be kept until", dropped(Some(now())));
-    made.invalid(
+    let dropped = |time| with(&|it| (it.nro, it.evidence, it.dropped) = (None, None, time));
+    vectors.valid("whole", "A released mail with its proof.", fields(&valid));
+    vectors.valid("token-only", "A verdict without a quorum certificate.", with(&|it| it.certificate = None));
+    vectors.valid("dropped", "After the retention period.", dropped(Some(retention_end)));
+    vectors.invalid(
+        "early",
+        "Dropped within the retention period.",
+        "must be kept until",
+        dropped(Some(now())),
+    );
+    vectors.invalid(
         "statements",
         "Neither statements nor a time.",
         "statements of sender and recipient are missing",
         dropped(None),
     );
-    made.invalid("epoch", "Of another epoch.", "was recorded in epoch 1", with(&|it| it.epoch = 1));
-    made.invalid(
+    vectors.invalid("epoch", "Of another epoch.", "was recorded in epoch 1", with(&|it| it.epoch = 1));
+    vectors.invalid(
         "evidence",
         "The receipt is missing.",
         "do not match the digests recorded",
         with(&|it| it.evidence = None),
     );
     let certificate = with(&|it| it.certificate.clone_from(&other.certificate));
-    made.invalid(
+    vectors.invalid(
         "certificate",
         "The quorum certificate of another leaf.",
         "votes for another record",
         certificate,
     );
-    made.invalid("token", "The token of another exchange.", "token", with(&|it| it.token = other.token));
-    made.keep("verdict_record.json", |vector| {
-        let record = VerdictRecord::parse(&field(vector, "record")).map_err(show)?;
+    vectors.invalid("token", "The token of another exchange.", "token", with(&|it| it.token = other.token));
+    vectors.check("verdict_record.json", |vector| {
+        let record = VerdictRecord::parse(&hex_field(vector, "record")).map_err(error_text)?;
         let (message, token) = record.verify_except_token(view, super::time(vector, "now"))?;
-        view.public_key().verify(&message, &token).map_err(show)
+        view.public_key().verify(&message, &token).map_err(error_text)
     });
 }
 
@@ -81,25 +86,30 @@ fn verdict_files_are_read_as_in_the_vectors() {
     };
     let mut records = [record(1, Verdict::Released), record(2, Verdict::Refused)];
     records.sort_by_key(|record| (record.leaf.time, record.leaf.exchange));
-    let (mut made, whole) = (Made::default(), file(1, &records, 2));
+    let (mut vectors, valid) = (VectorFile::default(), file(1, &records, 2));
     let fields = |file: &[u8]| json!({ "file": hex::encode(file) });
-    made.valid("whole", "Two records that stand in for the epoch's log.", fields(&whole));
-    made.valid("empty", "No record, beside a log.", fields(&file(0, &[], 0)));
-    made.invalid("flag", "Key 3 is neither 0 nor 1.", "0 or 1", fields(&file(2, &[], 0)));
-    made.invalid("count", "The end has another count.", "its end does not match", fields(&file(1, &[], 1)));
+    vectors.valid("whole", "Two records that stand in for the epoch's log.", fields(&valid));
+    vectors.valid("empty", "No record, beside a log.", fields(&file(0, &[], 0)));
+    vectors.invalid("flag", "Key 3 is neither 0 nor 1.", "0 or 1", fields(&file(2, &[], 0)));
+    vectors.invalid(
+        "count",
+        "The end has another count.",
+        "its end does not match",
+        fields(&file(1, &[], 1)),
+    );
     let mut changed = file(1, &[], 0);
     *changed.last_mut().unwrap() ^= 1;
-    made.invalid("digest", "The end has another digest.", "its end does not match", fields(&changed));
+    vectors.invalid("digest", "The end has another digest.", "its end does not match", fields(&changed));
     changed.pop();
-    made.invalid("cut", "The last byte is missing.", "truncated", fields(&changed));
+    vectors.invalid("cut", "The last byte is missing.", "truncated", fields(&changed));
     let trailing = [file(1, &[], 0), vec![0]].concat();
-    made.invalid("trailing", "A byte follows the end.", "follows the final record", fields(&trailing));
+    vectors.invalid("trailing", "A byte follows the end.", "follows the final record", fields(&trailing));
     let [first, second] = records;
     let swapped = file(1, &[second.clone(), first.clone()], 2);
-    made.invalid("order", "The records are not ascending.", "out of order", fields(&swapped));
+    vectors.invalid("order", "The records are not ascending.", "out of order", fields(&swapped));
     let forged = file(1, &[VerdictRecord { token: second.token, ..first }], 1);
-    made.invalid("token", "The token of another exchange.", "not the cluster's", fields(&forged));
-    made.keep("verdict_file.json", |vector| {
+    vectors.invalid("token", "The token of another exchange.", "not the cluster's", fields(&forged));
+    vectors.check("verdict_file.json", |vector| {
         vector["error"].as_str().map_or(Ok(()), |error| Err(error.into()))
     });
 }

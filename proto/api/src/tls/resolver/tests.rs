@@ -19,13 +19,13 @@ fn address(host: u8) -> SocketAddr {
 }
 
 /// A resolver whose lookups block until the test answers them.
-struct Script {
+struct ScriptedResolver {
     resolver: Arc<Resolver>,
     answers: mpsc::Sender<Option<u8>>,
     target: Target,
 }
 
-impl Script {
+impl ScriptedResolver {
     fn new() -> Self {
         let (answers, queue) = mpsc::channel::<Option<u8>>();
         let queue = Mutex::new(queue);
@@ -61,7 +61,7 @@ impl Script {
         self
     }
 
-    async fn until_verified(&self, host: u8) {
+    async fn wait_until_verified(&self, host: u8) {
         let started_at = Instant::now();
         while self.resolver.verified_address(&self.target) != Some(address(host)) {
             assert!(started_at.elapsed() < HANG_TIMEOUT, "host {host} was not verified");
@@ -72,15 +72,15 @@ impl Script {
 
 #[tokio::test]
 async fn a_late_answer_serves_the_next_caller() {
-    let script = Script::new();
+    let script = ScriptedResolver::new();
     assert!(script.connect(None).now_or_never().is_none());
-    script.answer(Some(OLD_HOST)).until_verified(OLD_HOST).await;
+    script.answer(Some(OLD_HOST)).wait_until_verified(OLD_HOST).await;
     assert_eq!(script.connect(None).await.unwrap(), address(OLD_HOST));
 }
 
 #[test]
 fn connections_share_one_lookup() {
-    let script = Script::new();
+    let script = ScriptedResolver::new();
     let join = |host| script.resolver.start_or_join_lookup(host).unwrap();
     assert!(!script.resolver.is_awaiting_lookup(&script.target));
     let first = join("n1.test");
@@ -92,7 +92,7 @@ fn connections_share_one_lookup() {
 
 #[tokio::test]
 async fn a_verified_address_needs_no_resolver() {
-    let script = Script::new();
+    let script = ScriptedResolver::new();
     script.answer(Some(OLD_HOST)).connect(None).await.unwrap();
     assert_eq!(script.answer(None).connect(None).await.unwrap(), address(OLD_HOST), "the lookup fails");
     assert_eq!(script.connect(None).await.unwrap(), address(OLD_HOST), "the lookup hangs");
@@ -100,7 +100,7 @@ async fn a_verified_address_needs_no_resolver() {
 
 #[tokio::test]
 async fn only_a_pinned_handshake_verifies_an_address() {
-    let script = Script::new();
+    let script = ScriptedResolver::new();
     script.answer(Some(IMPOSTOR)).connect(None).await.unwrap_err();
     script.answer(Some(UNPINNED_HOST)).connect(None).await.unwrap();
     let error = script.answer(None).connect(None).await.unwrap_err();
@@ -108,12 +108,12 @@ async fn only_a_pinned_handshake_verifies_an_address() {
 
     script.answer(Some(OLD_HOST)).connect(None).await.unwrap();
     script.answer(Some(IMPOSTOR)).connect(Some(OLD_HOST)).await.unwrap_err();
-    assert_eq!(script.connect(None).await.unwrap(), address(OLD_HOST), "a false answer displaces nothing");
+    assert_eq!(script.connect(None).await.unwrap(), address(OLD_HOST), "the verified address stays");
 }
 
 #[tokio::test]
 async fn a_fresh_answer_wins() {
-    let script = Script::new();
+    let script = ScriptedResolver::new();
     script.answer(Some(OLD_HOST)).connect(None).await.unwrap();
     assert_eq!(script.answer(Some(NEW_HOST)).connect(Some(OLD_HOST)).await.unwrap(), address(NEW_HOST));
     assert_eq!(script.connect(None).await.unwrap(), address(NEW_HOST));
@@ -121,9 +121,9 @@ async fn a_fresh_answer_wins() {
 
 #[tokio::test]
 async fn a_slow_resolver_finds_a_moved_server() {
-    let script = Script::new();
+    let script = ScriptedResolver::new();
     script.answer(Some(OLD_HOST)).connect(None).await.unwrap();
     assert_eq!(script.connect(None).await.unwrap(), address(OLD_HOST));
-    script.answer(Some(NEW_HOST)).until_verified(NEW_HOST).await;
+    script.answer(Some(NEW_HOST)).wait_until_verified(NEW_HOST).await;
     assert_eq!(script.connect(None).await.unwrap(), address(NEW_HOST));
 }

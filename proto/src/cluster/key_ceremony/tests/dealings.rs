@@ -6,7 +6,7 @@ use crate::crypto::threshold_signing::PolynomialRow;
 
 #[test]
 fn a_second_dealing_disqualifies_the_first() {
-    let mut harness = honest_until(4, 1, |step| step == Step::Reporting);
+    let mut harness = run_until(4, 1, Step::Reporting);
     let dealt = harness.attempt().dealings[0].signed.payload().clone();
     let dealer = harness.attempt().dealings[0].dealer;
     let commitment = Polynomial::random(3, &mut ChaCha20Rng::seed_from_u64(1)).unwrap().commitment().unwrap();
@@ -16,11 +16,8 @@ fn a_second_dealing_disqualifies_the_first() {
         progress.misdeeds[0].offence,
         MisbehaviorKind::Equivocation { kind: Kind::Dealing, .. }
     ));
-    let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     for member in harness.members() {
-        harness
-            .deliver(sign(ShareCheckReport { context, dealings, complaints: vec![] }, &identity(member)))
-            .unwrap();
+        harness.deliver_report(member, vec![]);
     }
     assert_eq!(harness.attempt().qualified_dealings().count(), 2);
     assert!(harness.attempt().qualified_dealings().all(|dealt| dealt.dealer != dealer));
@@ -28,56 +25,50 @@ fn a_second_dealing_disqualifies_the_first() {
 
 #[test]
 fn a_dealing_of_the_set_stays_in_it_whatever_comes_afterwards() {
-    // Six of eight reports close the set. The two others complain afterwards, one more than a dealer answers.
-    let mut harness = honest_until(8, 1, |step| step == Step::Reporting);
+    // Six of eight reports close the set. The other two complain later, but a dealer answers only f = 1 complaint.
+    let mut harness = run_until(8, 1, Step::Reporting);
     let dealt = harness.attempt().dealings[0].clone();
-    let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
-    let [one, other] = [1, 2].map(|next| (dealt.dealer + next) % 8);
-    let report =
-        |complaints, member| sign(ShareCheckReport { context, dealings, complaints }, &identity(member));
-    for member in harness.members().filter(|member| ![one, other].contains(member)) {
-        harness.deliver(report(vec![], member)).unwrap();
+    let context = harness.attempt().context;
+    let [first, second] = [1, 2].map(|next| (dealt.dealer + next) % 8);
+    for member in harness.members().filter(|member| ![first, second].contains(member)) {
+        harness.deliver_report(member, vec![]);
     }
     let set = harness.attempt().qualified_set.as_ref().unwrap().digest;
-    harness.deliver(report(vec![0], one)).unwrap();
-    harness.deliver(report(vec![0], other)).unwrap();
-    // Its dealer deals again, and opens wrong rows: it is convicted of each once.
+    harness.deliver_report(first, vec![0]);
+    harness.deliver_report(second, vec![0]);
+    // The dealer deals again and reveals wrong rows. Each offence is recorded once.
     let polynomial = |seed| Polynomial::random(5, &mut ChaCha20Rng::seed_from_u64(seed)).unwrap();
-    let again = |seed| {
+    let second_dealing = |seed| {
         let commitment = polynomial(seed).commitment().unwrap();
         sign(KeyShareDealing { commitment, ..dealt.signed.payload().clone() }, &identity(dealt.dealer))
     };
-    harness.deliver(again(1)).unwrap();
-    let refusal = harness.deliver(again(2)).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::Repeated { kind: Kind::Dealing, .. }), "{refusal}");
-    let opening = |row| DisputedShareReveal { context, dealing: dealt.digest, reader: one, row };
-    let wrong = |seed| sign(opening(polynomial(seed).row(one)), &identity(dealt.dealer));
-    harness.deliver(wrong(1)).unwrap();
-    let refusal = harness.deliver(wrong(2)).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::Repeated { kind: Kind::Opening, .. }), "{refusal}");
+    harness.deliver(second_dealing(1)).unwrap();
+    let rejection = harness.deliver(second_dealing(2)).unwrap_err();
+    assert!(matches!(rejection, MessageRejection::Repeated { kind: Kind::Dealing, .. }), "{rejection}");
+    let opening = |row| DisputedShareReveal { context, dealing: dealt.digest, reader: first, row };
+    let wrong_opening = |seed| sign(opening(polynomial(seed).row(first)), &identity(dealt.dealer));
+    harness.deliver(wrong_opening(1)).unwrap();
+    let rejection = harness.deliver(wrong_opening(2)).unwrap_err();
+    assert!(matches!(rejection, MessageRejection::Repeated { kind: Kind::Opening, .. }), "{rejection}");
     assert_eq!(harness.ceremony.progress().misdeeds.len(), 2);
-    // The first that complained still gets its row, and the other one none.
-    let mut rng = ChaCha20Rng::seed_from_u64(3);
-    let kept = harness.kept(dealt.dealer);
+    // Only the first complainant gets its row.
     let mut readers = Vec::new();
-    for action in harness.ceremony.next(&identity(dealt.dealer), kept.as_ref(), &mut rng).unwrap() {
-        if let Action::Send(message) = action
-            && let Message::Opening(opening) = parse(&message)
-        {
+    for message in next_messages(&harness, dealt.dealer, harness.secrets(dealt.dealer).as_ref()) {
+        if let Message::Opening(opening) = parse(&message) {
             readers.push(opening.payload().reader);
             harness.deliver(message).unwrap();
         }
     }
-    assert_eq!(readers, [one]);
-    let signed = |member| sign(AcceptedDealersVote { context, set }, &identity(member));
-    harness.deliver(signed(one)).unwrap();
-    assert!(matches!(harness.deliver(signed(other)), Err(MessageRejection::Unresolved { .. })));
+    assert_eq!(readers, [first]);
+    let vote = |member| sign(AcceptedDealersVote { context, set }, &identity(member));
+    harness.deliver(vote(first)).unwrap();
+    assert!(matches!(harness.deliver(vote(second)), Err(MessageRejection::Unresolved { .. })));
     assert_eq!(harness.attempt().qualified_set.as_ref().unwrap().digest, set);
 }
 
 #[test]
 fn a_dealing_for_another_threshold_or_other_readers_is_refused() {
-    let mut harness = honest_until(4, 1, |step| step == Step::Dealing);
+    let mut harness = run_until(4, 1, Step::Dealing);
     let (context, mut rng) = (harness.attempt().context, ChaCha20Rng::seed_from_u64(1));
     let mut deal = |q: usize, readers: usize| {
         let commitment = Polynomial::random(q, &mut rng).unwrap().commitment().unwrap();
@@ -85,17 +76,17 @@ fn a_dealing_for_another_threshold_or_other_readers_is_refused() {
         harness.deliver(sign(KeyShareDealing { context, commitment, rows }, &identity(0)))
     };
     for q in [2, 4] {
-        let refusal = deal(q, 4).unwrap_err();
+        let rejection = deal(q, 4).unwrap_err();
         assert!(
-            matches!(refusal, MessageRejection::Threshold { expected: 3, found, .. } if found == q),
-            "{refusal}"
+            matches!(rejection, MessageRejection::Threshold { expected: 3, found, .. } if found == q),
+            "{rejection}"
         );
     }
     for readers in [3, 5] {
-        let refusal = deal(3, readers).unwrap_err();
+        let rejection = deal(3, readers).unwrap_err();
         assert!(
-            matches!(refusal, MessageRejection::Rows { expected: 4, found, .. } if found == readers),
-            "{refusal}"
+            matches!(rejection, MessageRejection::Rows { expected: 4, found, .. } if found == readers),
+            "{rejection}"
         );
     }
     assert!(harness.attempt().dealings.is_empty());
@@ -103,25 +94,23 @@ fn a_dealing_for_another_threshold_or_other_readers_is_refused() {
 
 #[test]
 fn a_wrong_revealed_row_disqualifies_its_dealing_permanently() {
-    let mut harness = honest_until(4, 1, |step| step == Step::Reporting);
+    let mut harness = run_until(4, 1, Step::Reporting);
     let (dealer, dealing) = (harness.attempt().dealings[0].dealer, harness.attempt().dealings[0].digest);
-    let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
-    let report =
-        |complaints, member| sign(ShareCheckReport { context, dealings, complaints }, &identity(member));
+    let context = harness.attempt().context;
     let reader = (dealer + 1) % 4;
-    harness.deliver(report(vec![0], reader)).unwrap();
-    let (kept, mut rng) = (harness.kept(dealer), ChaCha20Rng::seed_from_u64(1));
-    let actions = harness.ceremony.next(&identity(dealer), kept.as_ref(), &mut rng).unwrap();
-    let right = actions.into_iter().find_map(|action| match action {
+    harness.deliver_report(reader, vec![0]);
+    let (secrets, mut rng) = (harness.secrets(dealer), ChaCha20Rng::seed_from_u64(1));
+    let actions = harness.ceremony.next(&identity(dealer), secrets.as_ref(), &mut rng).unwrap();
+    let valid_opening = actions.into_iter().find_map(|action| match action {
         Action::Send(message) if parse(&message).kind() == Kind::Opening => Some(message),
         _ => None,
     });
     let row = Polynomial::random(3, &mut rng).unwrap().row(reader);
     harness.deliver(sign(DisputedShareReveal { context, dealing, reader, row }, &identity(dealer))).unwrap();
-    let refusal = harness.deliver(right.unwrap()).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::NotAsked { .. }), "{refusal}");
+    let rejection = harness.deliver(valid_opening.unwrap()).unwrap_err();
+    assert!(matches!(rejection, MessageRejection::NotAsked { .. }), "{rejection}");
     for member in harness.members().filter(|member| *member != reader) {
-        harness.deliver(report(vec![], member)).unwrap();
+        harness.deliver_report(member, vec![]);
     }
     assert_eq!(harness.attempt().qualified_dealings().count(), 2);
     assert!(harness.attempt().qualified_dealings().all(|dealt| dealt.dealer != dealer));
@@ -129,66 +118,58 @@ fn a_wrong_revealed_row_disqualifies_its_dealing_permanently() {
 
 #[test]
 fn a_member_that_cannot_get_its_row_counts_as_unavailable() {
-    let mut harness = honest_until(7, 1, |step| step == Step::Reporting);
-    let dealer = harness.attempt().dealings[0].dealer;
-    let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
-    let report =
-        |complaints, member| sign(ShareCheckReport { context, dealings, complaints }, &identity(member));
-    // One complains and gets its row; one more complains when the set is closed, and that is too many.
-    let [one, late, liar] = [1, 2, 3].map(|next| (dealer + next) % 7);
-    harness.deliver(report(vec![0], one)).unwrap();
-    let (kept, mut rng) = (harness.kept(dealer), ChaCha20Rng::seed_from_u64(3));
-    for action in harness.ceremony.next(&identity(dealer), kept.as_ref(), &mut rng).unwrap() {
-        if let Action::Send(message) = action
-            && parse(&message).kind() == Kind::Opening
-        {
+    let mut harness = run_until(7, 1, Step::Reporting);
+    let (context, dealer) = (harness.attempt().context, harness.attempt().dealings[0].dealer);
+    // The first complainant gets its row. A second one complains after the set is closed, which exceeds the limit.
+    let [first, late, liar] = [1, 2, 3].map(|next| (dealer + next) % 7);
+    harness.deliver_report(first, vec![0]);
+    for message in next_messages(&harness, dealer, harness.secrets(dealer).as_ref()) {
+        if parse(&message).kind() == Kind::Opening {
             harness.deliver(message).unwrap();
         }
     }
-    for member in harness.members().filter(|member| ![one, late].contains(member)) {
-        harness.deliver(report(vec![], member)).unwrap();
+    for member in harness.members().filter(|member| ![first, late].contains(member)) {
+        harness.deliver_report(member, vec![]);
     }
-    harness.deliver(report(vec![0], late)).unwrap();
+    harness.deliver_report(late, vec![0]);
     let progress = harness.ceremony.progress();
     assert_eq!((progress.step, progress.dead), (Step::Signing, None));
-    // Five are left where six have to sign.
-    let another = AcceptedDealersVote { context, set: Digest::of(b"another") };
-    harness.deliver(sign(another, &identity(liar))).unwrap();
-    let dead = AttemptFailure::Members { kind: Kind::Qualified, needed: 6, left: 5 };
-    assert_eq!(harness.ceremony.progress().dead, Some(dead));
+    // A vote for another set leaves five voters, but six are needed.
+    let other_vote = AcceptedDealersVote { context, set: Digest::of(b"another") };
+    harness.deliver(sign(other_vote, &identity(liar))).unwrap();
+    let failure = AttemptFailure::Members { kind: Kind::Qualified, needed: 6, left: 5 };
+    assert_eq!(harness.ceremony.progress().dead, Some(failure));
 }
 
 #[test]
 fn a_member_reveals_no_row_of_a_dealing_that_it_did_not_make() {
-    // Somebody with a copy of its identity key dealt in its name.
-    let mut harness = honest_until(4, 1, |step| step == Step::Dealing);
+    // Somebody with a copy of member 0's identity key deals in its name.
+    let mut harness = run_until(4, 1, Step::Dealing);
     let (context, mut rng) = (harness.attempt().context, ChaCha20Rng::seed_from_u64(1));
     let commitment = Polynomial::random(3, &mut rng).unwrap().commitment().unwrap();
     let rows = vec![vec![0; PolynomialRow::size(3) + HPKE_OVERHEAD]; 4];
     harness.deliver(sign(KeyShareDealing { context, commitment, rows }, &identity(0))).unwrap();
     for member in [1, 2] {
-        let kept = harness.kept(member);
-        for action in harness.ceremony.next(&identity(member), kept.as_ref(), &mut rng).unwrap() {
+        let secrets = harness.secrets(member);
+        for action in harness.ceremony.next(&identity(member), secrets.as_ref(), &mut rng).unwrap() {
             if let Action::Send(message) = action {
                 harness.deliver(message).unwrap();
             }
         }
     }
-    let dealings = harness.attempt().dealings_digest.unwrap();
-    harness.deliver(sign(ShareCheckReport { context, dealings, complaints: vec![0] }, &identity(1))).unwrap();
-    let kept = harness.kept(0);
-    let lost = harness.ceremony.next(&identity(0), kept.as_ref(), &mut rng).err();
-    assert!(matches!(lost, Some(MemberError::Other { kind: Kind::Dealing })), "{lost:?}");
+    harness.deliver_report(1, vec![0]);
+    let secrets = harness.secrets(0);
+    let error = harness.ceremony.next(&identity(0), secrets.as_ref(), &mut rng).err();
+    assert!(matches!(error, Some(MemberError::Other { kind: Kind::Dealing })), "{error:?}");
 }
 
 #[test]
 fn a_dealing_with_an_open_complaint_waits() {
-    // Two of three dealings wait for openings: one is left, and one is not enough.
-    let mut harness = honest_until(4, 1, |step| step == Step::Reporting);
-    let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
+    // Two of three dealings await a revealed row, and the third alone is too few.
+    let mut harness = run_until(4, 1, Step::Reporting);
     for member in harness.members() {
         let complaints = if member == 2 { vec![0, 1] } else { vec![] };
-        harness.deliver(sign(ShareCheckReport { context, dealings, complaints }, &identity(member))).unwrap();
+        harness.deliver_report(member, complaints);
     }
     assert!(harness.attempt().qualified_set.is_none());
     let dealers: Vec<u16> = harness.attempt().dealings[..2].iter().map(|dealt| dealt.dealer).collect();
@@ -199,48 +180,38 @@ fn a_dealing_with_an_open_complaint_waits() {
 
 #[test]
 fn a_late_member_does_not_deal() {
-    let harness = honest_until(4, 1, |step| step == Step::Reporting);
+    let harness = run_until(4, 1, Step::Reporting);
     let dealers: Vec<u16> = harness.attempt().dealings.iter().map(|dealt| dealt.dealer).collect();
     let late = harness.members().find(|member| !dealers.contains(member)).unwrap();
-    let kept = harness.kept(late).unwrap().rolled_back_to(Step::Dealing);
-    assert_eq!(kinds(&harness, late, &kept), [Kind::Report]);
+    let secrets = harness.secrets(late).unwrap().rolled_back_to(Step::Dealing);
+    assert_eq!(next_message_kinds(&harness, late, &secrets), [Kind::Report]);
 }
 
 #[test]
 fn a_member_without_a_row_does_not_vote_despite_a_report_in_its_name() {
-    let mut harness = honest_until(4, 1, |step| step == Step::Dealing);
+    let mut harness = run_until(4, 1, Step::Dealing);
     let mut rng = ChaCha20Rng::seed_from_u64(1);
     for dealer in [0, 2, 3] {
-        let kept = harness.kept(dealer).unwrap().rolled_back_to(Step::Dealing);
-        for action in harness.ceremony.next(&identity(dealer), Some(&kept), &mut rng).unwrap() {
+        let secrets = harness.secrets(dealer).unwrap().rolled_back_to(Step::Dealing);
+        for action in harness.ceremony.next(&identity(dealer), Some(&secrets), &mut rng).unwrap() {
             let Action::Send(message) = action else { continue };
             let Message::Dealing(signed) = parse(&message) else { panic!("{dealer} does not deal") };
             let mut dealing = signed.payload().clone();
-            // The first one's row for member 1 can't be opened.
+            // Dealer 0's row for member 1 does not decrypt.
             dealing.rows[1][40] ^= u8::from(dealer == 0);
             harness.deliver(sign(dealing, &identity(dealer))).unwrap();
         }
     }
-    let (context, dealings) = (harness.attempt().context, harness.attempt().dealings_digest.unwrap());
     for member in harness.members() {
-        harness
-            .deliver(sign(ShareCheckReport { context, dealings, complaints: vec![] }, &identity(member)))
-            .unwrap();
+        harness.deliver_report(member, vec![]);
     }
     assert_eq!(harness.ceremony.progress().step, Step::Signing);
-    for (member, said) in [(1, vec![]), (2, vec![Kind::Qualified])] {
-        let kept = harness.kept(member).unwrap().rolled_back_to(Step::Dealing);
-        assert_eq!(kinds(&harness, member, &kept), said);
+    for (member, expected_kinds) in [(1, vec![]), (2, vec![Kind::Qualified])] {
+        let secrets = harness.secrets(member).unwrap().rolled_back_to(Step::Dealing);
+        assert_eq!(next_message_kinds(&harness, member, &secrets), expected_kinds);
     }
 }
 
-/// What a member says now that keeps this.
-fn kinds(harness: &Harness, member: u16, kept: &MemberSecrets) -> Vec<Kind> {
-    let mut rng = ChaCha20Rng::seed_from_u64(3);
-    let actions = harness.ceremony.next(&identity(member), Some(kept), &mut rng).unwrap();
-    let said = actions.into_iter().filter_map(|action| match action {
-        Action::Send(message) => Some(parse(&message).kind()),
-        _ => None,
-    });
-    said.collect()
+fn next_message_kinds(harness: &Harness, member: u16, secrets: &MemberSecrets) -> Vec<Kind> {
+    next_messages(harness, member, Some(secrets)).iter().map(|message| parse(message).kind()).collect()
 }

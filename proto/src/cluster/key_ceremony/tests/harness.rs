@@ -68,7 +68,7 @@ pub(super) fn replay(proposal: &Proposal, log: &[Vec<u8>]) -> Ceremony {
     replay_from(&Ceremony::new(proposal.clone()), log)
 }
 
-/// What is refused changes nothing, so it need not be told apart here.
+/// Ignores rejections, which leave the state unchanged.
 fn replay_from(start: &Ceremony, log: &[Vec<u8>]) -> Ceremony {
     let mut ceremony = start.clone();
     for message in log {
@@ -79,18 +79,18 @@ fn replay_from(start: &Ceremony, log: &[Vec<u8>]) -> Ceremony {
 
 /// Fault injection rates, in percent: member crashes, lost messages and duplicated messages.
 #[derive(Clone, Copy)]
-pub(super) struct Weather {
+pub(super) struct FaultRates {
     pub(super) crash: u32,
     pub(super) loss: u32,
-    pub(super) twice: u32,
+    pub(super) duplication: u32,
 }
 
-pub(super) const CALM: Weather = Weather { crash: 0, loss: 0, twice: 0 };
-pub(super) const ROUGH: Weather = Weather { crash: 20, loss: 20, twice: 20 };
+pub(super) const NO_FAULTS: FaultRates = FaultRates { crash: 0, loss: 0, duplication: 0 };
+pub(super) const FAULTY: FaultRates = FaultRates { crash: 20, loss: 20, duplication: 20 };
 
 pub(super) struct Harness {
     pub(super) proposal: Proposal,
-    /// The ceremony before its log.
+    /// The state before the first message.
     start: Ceremony,
     /// The existing key, if the ceremony is a resharing.
     pub(super) old: Option<OldKey>,
@@ -98,21 +98,26 @@ pub(super) struct Harness {
     pub(super) rogues: BTreeMap<u16, Rogue>,
     pub(super) disks: BTreeMap<u16, Vec<u8>>,
     pub(super) log: Vec<Vec<u8>>,
-    /// What of it counts.
-    taken: BTreeSet<Vec<u8>>,
+    /// The messages of `log` that the ceremony accepted.
+    accepted: BTreeSet<Vec<u8>>,
     pub(super) pending: Vec<Vec<u8>>,
-    /// What an honest member said first, by attempt and kind, and for openings by row.
-    said: BTreeMap<(u16, u32, Kind, u16, u16), Vec<u8>>,
-    weather: Weather,
+    /// Each honest member's first message, by member, attempt, kind, and an opening's dealing index and reader.
+    first_sent: BTreeMap<(u16, u32, Kind, u16, u16), Vec<u8>>,
+    fault_rates: FaultRates,
     pub(super) rng: ChaCha20Rng,
 }
 
 impl Harness {
-    pub(super) fn new(n: u16, f: usize, seed: u64, weather: Weather) -> Self {
-        Self::of(Ceremony::new(proposal(n, f)), None, seed, weather)
+    pub(super) fn new(n: u16, f: usize, seed: u64, fault_rates: FaultRates) -> Self {
+        Self::from_state(Ceremony::new(proposal(n, f)), None, seed, fault_rates)
     }
 
-    pub(super) fn of(start: Ceremony, old: Option<OldKey>, seed: u64, weather: Weather) -> Self {
+    pub(super) fn from_state(
+        start: Ceremony,
+        old: Option<OldKey>,
+        seed: u64,
+        fault_rates: FaultRates,
+    ) -> Self {
         Self {
             ceremony: start.clone(),
             proposal: start.proposal().clone(),
@@ -121,10 +126,10 @@ impl Harness {
             rogues: BTreeMap::new(),
             disks: BTreeMap::new(),
             log: Vec::new(),
-            taken: BTreeSet::new(),
+            accepted: BTreeSet::new(),
             pending: Vec::new(),
-            said: BTreeMap::new(),
-            weather,
+            first_sent: BTreeMap::new(),
+            fault_rates,
             rng: ChaCha20Rng::seed_from_u64(seed),
         }
     }
@@ -153,12 +158,12 @@ impl Harness {
         self.members().filter(|member| !self.rogues.contains_key(member)).collect()
     }
 
-    pub(super) fn kept(&self, member: u16) -> Option<MemberSecrets> {
+    pub(super) fn secrets(&self, member: u16) -> Option<MemberSecrets> {
         self.disks.get(&member).map(|bytes| MemberSecrets::parse(bytes).unwrap())
     }
 
     pub(super) fn share(&self, member: u16) -> Option<KeyShare> {
-        self.kept(member)?.share()
+        self.secrets(member)?.share()
     }
 
     pub(super) fn attempt(&self) -> &Attempt {
@@ -170,64 +175,92 @@ impl Harness {
         self.deliver(begin).unwrap();
     }
 
+    pub(super) fn run_with_all_members(&mut self) {
+        self.begin(self.members().collect());
+        self.run();
+    }
+
+    /// Delivers `member`'s report, with complaints about the dealings at these indices.
+    pub(super) fn deliver_report(&mut self, member: u16, complaints: Vec<u16>) {
+        let (context, dealings) = (self.attempt().context, self.attempt().dealings_digest.unwrap());
+        self.deliver(sign(ShareCheckReport { context, dealings, complaints }, &identity(member))).unwrap();
+    }
+
+    /// Delivers the log of `finished` up to the step `stop`, and rolls the members' disks back to that step.
+    pub(super) fn replay_until(mut self, finished: Self, stop: Step) -> Self {
+        self.disks = finished.disks;
+        for message in finished.log {
+            // The dealings of the last `f` members are rejected as late.
+            let _ = self.deliver(message);
+            if self.ceremony.progress().step == stop {
+                for disk in self.disks.values_mut() {
+                    *disk = MemberSecrets::parse(disk).unwrap().rolled_back_to(stop).to_bytes().to_vec();
+                }
+                return self;
+            }
+        }
+        panic!("the ceremony never reaches {stop:?}");
+    }
+
     /// Appends `message` to the log and applies it to the ceremony.
     pub(super) fn deliver(&mut self, message: Vec<u8>) -> Result<(), MessageRejection> {
         let outcome = self.ceremony.apply(&parse(&message));
         if outcome.is_ok() {
-            self.taken.insert(message.clone());
+            self.accepted.insert(message.clone());
         }
         self.log.push(message);
         outcome
     }
 
-    /// A member does what it has to do. Tells whether it said anything that the log has not.
-    fn turn(&mut self, member: u16) -> bool {
+    /// Performs a member's next actions. Returns whether it queued a new message, or crashed and needs another turn.
+    fn step_member(&mut self, member: u16) -> bool {
         let chance = |rng: &mut ChaCha20Rng, percent| rng.gen_range(0..100) < percent;
         let mut seeds = ChaCha20Rng::seed_from_u64(self.rng.r#gen());
-        if chance(&mut self.rng, self.weather.crash / 4) {
-            // It starts again, from its disk and the log.
+        if chance(&mut self.rng, self.fault_rates.crash / 4) {
+            // Restart from the disk and the log.
             self.ceremony = replay_from(&self.start, &self.log);
         }
-        let kept = self.kept(member);
+        let secrets = self.secrets(member);
         let share = self.old.as_ref().and_then(|old| old.shares.get(&member));
-        let actions = match self.ceremony.next_actions(&identity(member), share, kept.as_ref(), &mut seeds) {
+        let actions = match self.ceremony.next_actions(&identity(member), share, secrets.as_ref(), &mut seeds)
+        {
             Ok(actions) => actions,
-            // A rogue may have said what it did not keep.
+            // A rogue's messages in the log may differ from its stored secrets.
             Err(_) if self.rogues.contains_key(&member) => return false,
-            Err(lost) => panic!("member {member}: {lost}"),
+            Err(error) => panic!("member {member}: {error}"),
         };
-        let mut news = false;
+        let mut has_new_message = false;
         for action in actions {
-            if chance(&mut self.rng, self.weather.crash) {
+            if chance(&mut self.rng, self.fault_rates.crash) {
                 return true;
             }
             match action {
-                Action::Keep(kept) => drop(self.disks.insert(member, kept.to_bytes().to_vec())),
+                Action::Keep(secrets) => drop(self.disks.insert(member, secrets.to_bytes().to_vec())),
                 Action::Erase => drop(self.disks.remove(&member)),
-                Action::Send(message) => news |= self.send(member, message),
+                Action::Send(message) => has_new_message |= self.send(member, message),
             }
         }
-        news
+        has_new_message
     }
 
     fn send(&mut self, member: u16, message: Vec<u8>) -> bool {
         let Some(rogue) = self.rogues.get(&member).cloned() else {
-            self.remember(member, &message);
-            return self.post(message);
+            self.check_honest_message(member, &message);
+            return self.enqueue(message);
         };
-        let messages = rogue.says(self, member, &message);
-        messages.into_iter().filter(|message| self.post(message.clone())).count() > 0
+        let messages = rogue.tamper(self, member, &message);
+        messages.into_iter().filter(|message| self.enqueue(message.clone())).count() > 0
     }
 
-    /// An honest member never says two things, nor what the log has, nor more than is read.
-    fn remember(&mut self, member: u16, message: &[u8]) {
+    /// Asserts that an honest member never equivocates, resends an accepted message, or exceeds the size limit.
+    fn check_honest_message(&mut self, member: u16, message: &[u8]) {
         assert!(message.len() <= Message::most_bytes(self.proposal.quorum().n(), self.q()));
-        assert!(!self.taken.contains(message), "member {member} says again what counts");
-        if self.said.values().any(|said| said == message) {
+        assert!(!self.accepted.contains(message), "member {member} resends an accepted message");
+        if self.first_sent.values().any(|sent| sent == message) {
             return;
         }
         let parsed = parse(message);
-        let (place, reader) = match &parsed {
+        let (index, reader) = match &parsed {
             Message::Opening(signed) => {
                 let DisputedShareReveal { dealing, reader, .. } = signed.payload();
                 let dealings = &self.attempt().dealings;
@@ -236,12 +269,12 @@ impl Harness {
             _ => (0, 0),
         };
         let attempt = self.attempt().context.attempt;
-        let first = self.said.entry((member, attempt, parsed.kind(), place, reader));
+        let first = self.first_sent.entry((member, attempt, parsed.kind(), index, reader));
         let first = first.or_insert_with(|| message.to_vec());
-        assert!(first == message, "member {member} says another {}", parsed.kind());
+        assert!(first == message, "member {member} sends a conflicting {}", parsed.kind());
     }
 
-    fn post(&mut self, message: Vec<u8>) -> bool {
+    fn enqueue(&mut self, message: Vec<u8>) -> bool {
         if self.log.contains(&message) || self.pending.contains(&message) {
             return false;
         }
@@ -255,53 +288,53 @@ impl Harness {
             if self.pending.is_empty() || self.rng.gen_range(0..3) == 0 {
                 let mut members: Vec<u16> = self.members().collect();
                 members.shuffle(&mut self.rng);
-                let quiet = self.pending.is_empty();
-                let spoken = members.into_iter().filter(|member| self.turn(*member)).count() > 0;
-                if quiet && !spoken && self.pending.is_empty() {
+                let was_idle = self.pending.is_empty();
+                let has_progress = members.into_iter().filter(|member| self.step_member(*member)).count() > 0;
+                if was_idle && !has_progress && self.pending.is_empty() {
                     return;
                 }
                 continue;
             }
-            let place = self.rng.gen_range(0..self.pending.len());
-            let message = self.pending.swap_remove(place);
-            let [lost, twice] =
-                [self.weather.loss, self.weather.twice].map(|percent| self.rng.gen_range(0..100) < percent);
-            if lost {
+            let index = self.rng.gen_range(0..self.pending.len());
+            let message = self.pending.swap_remove(index);
+            let [is_lost, is_duplicated] = [self.fault_rates.loss, self.fault_rates.duplication]
+                .map(|percent| self.rng.gen_range(0..100) < percent);
+            if is_lost {
                 continue;
             }
             let honest = self.honest();
             let author = self.proposal.index_of(parse(&message).author());
             let outcome = self.deliver(message.clone());
-            if let Err(refusal) = &outcome
+            if let Err(rejection) = &outcome
                 && author.is_some_and(|author| honest.contains(&author))
             {
-                // What honest members say is refused for two reasons only; and one rogue forges.
-                let usual = matches!(
-                    refusal,
+                // An honest member's message can only be late, repeated or unrequested, unless a rogue forged it.
+                let is_benign = matches!(
+                    rejection,
                     MessageRejection::Late { .. }
                         | MessageRejection::Repeated { .. }
                         | MessageRejection::NotAsked { .. }
                 );
-                let forged = matches!(refusal, MessageRejection::Signature(_))
+                let forged = matches!(rejection, MessageRejection::Signature(_))
                     && self.rogues.values().any(|rogue| *rogue == Rogue::Forges);
-                assert!(usual || forged, "{refusal}");
+                assert!(is_benign || forged, "{rejection}");
             }
-            if twice {
-                assert!(self.deliver(message).is_err(), "the same again does not count");
+            if is_duplicated {
+                assert!(self.deliver(message).is_err(), "a duplicate is rejected");
             }
         }
-        panic!("no end: {:?}", self.ceremony.progress());
+        panic!("the ceremony does not finish: {:?}", self.ceremony.progress());
     }
 
     /// Asserts the invariants that must hold however a ceremony ends. Returns whether it produced a key.
-    pub(super) fn check(&self) -> bool {
+    pub(super) fn check_outcome(&self) -> bool {
         let (progress, honest) = (self.ceremony.progress(), self.honest());
         for misdeed in &progress.misdeeds {
-            assert!(!honest.contains(&misdeed.member), "an honest member is named: {misdeed:?}");
+            assert!(!honest.contains(&misdeed.member), "an honest member is blamed: {misdeed:?}");
         }
         self.check_secrecy();
-        let again = replay_from(&self.start, &self.log).progress();
-        assert_eq!(format!("{again:?}"), format!("{progress:?}"), "a replay differs");
+        let replayed = replay_from(&self.start, &self.log).progress();
+        assert_eq!(format!("{replayed:?}"), format!("{progress:?}"), "a replay differs");
         if let Some(old) = &self.old
             && self.attempt().token.is_some()
         {
@@ -314,29 +347,29 @@ impl Harness {
                 true
             }
             None => {
-                self.check_reason(&progress);
+                self.check_failure_reason(&progress);
                 false
             }
         }
     }
 
-    /// What the rogues and all readers of the log together know of honest dealers' polynomials: at most `f` rows.
+    /// Asserts that the rogues and the log together reveal at most `f` rows of each honest dealer's polynomial.
     fn check_secrecy(&self) {
         let Some(attempt) = self.ceremony.attempt() else { return };
         for dealt in attempt.dealings.iter().filter(|dealt| !self.rogues.contains_key(&dealt.dealer)) {
             let published = self.members().filter(|member| Attempt::revealed_row(dealt, *member).is_some());
-            let known: BTreeSet<u16> = published.chain(self.rogues.keys().copied()).collect();
-            assert!(known.len() <= self.f(), "rows {known:?} of {} are known", dealt.dealer);
+            let known_rows: BTreeSet<u16> = published.chain(self.rogues.keys().copied()).collect();
+            assert!(known_rows.len() <= self.f(), "rows {known_rows:?} of {} are known", dealt.dealer);
         }
         if attempt.qualified_set.is_some() {
             let honest =
                 attempt.qualified_dealings().filter(|dealt| !self.rogues.contains_key(&dealt.dealer)).count();
             assert!(honest > 0, "only rogues made the key");
-            let least = match &self.old {
+            let min_dealings = match &self.old {
                 None => (self.f() + 1).max(self.members().count().min(2)),
                 Some(old) => old.trust.view().quorum().q(),
             };
-            assert!(attempt.qualified_dealings().count() >= least);
+            assert!(attempt.qualified_dealings().count() >= min_dealings);
         }
     }
 
@@ -347,10 +380,10 @@ impl Harness {
         let mut shares = Vec::new();
         for member in self.honest() {
             let Some(share) = self.share(member) else {
-                // Whose row was never published, or who takes no part, has none.
-                let left = self.attempt().participant_index(member).is_none()
+                // Only a non-participant, or a member whose row was never revealed, has no share.
+                let is_excluded = self.attempt().participant_index(member).is_none()
                     || self.attempt().dealing_without_row(member).is_some();
-                assert!(left, "member {member} has no share");
+                assert!(is_excluded, "member {member} has no share");
                 continue;
             };
             assert_eq!(share.public_share(), genesis.share_keys()[usize::from(member)], "member {member}");
@@ -371,8 +404,8 @@ impl Harness {
         }
     }
 
-    /// A ceremony without a key says why, and never waits for an honest member that could go on.
-    fn check_reason(&self, progress: &KeyGenerationProgress) {
+    /// Asserts that a failed ceremony reports why, and awaits no honest member that could continue.
+    fn check_failure_reason(&self, progress: &KeyGenerationProgress) {
         assert!(progress.dead.is_some() || !progress.awaited.is_empty(), "{progress:?}");
         let mut rogues = 0;
         for awaited in &progress.awaited {
@@ -380,10 +413,10 @@ impl Harness {
                 rogues += 1;
                 continue;
             }
-            let cut_off = self.attempt().dealing_without_row(awaited.member).is_some();
-            assert!(cut_off, "it waits for {awaited:?}, who is honest");
+            let lacks_row = self.attempt().dealing_without_row(awaited.member).is_some();
+            assert!(lacks_row, "an honest member is awaited: {awaited:?}");
         }
-        let named = progress.misdeeds.iter().any(|misdeed| misdeed.attempt == progress.attempt);
-        assert!(rogues > 0 || named, "{progress:?}");
+        let has_misdeed = progress.misdeeds.iter().any(|misdeed| misdeed.attempt == progress.attempt);
+        assert!(rogues > 0 || has_misdeed, "{progress:?}");
     }
 }

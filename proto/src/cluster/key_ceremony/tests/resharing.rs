@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rand::seq::SliceRandom as _;
 
-use super::harness::{Weather, draft_of};
+use super::harness::{FaultRates, draft_of};
 use super::rogues::all_rogues;
 use super::*;
 use crate::cluster::cluster_config::View;
@@ -19,16 +19,15 @@ pub(super) struct OldKey {
     change: Change,
     /// The old key shares of the members that stay, by their new indices.
     pub(super) shares: BTreeMap<u16, KeyShare>,
-    /// All of them, by the old ones.
+    /// All old key shares, by their old indices.
     all: Vec<KeyShare>,
 }
 
-/// Of how many members, and how many of those may be compromised.
+/// `n` and `f`.
 type Size = (u16, usize);
 
 impl OldKey {
-    /// A cluster that changes from one size to the other, while so many members stay. They are the last new ones, and
-    /// the first old ones.
+    /// A cluster whose size changes. The first `staying` old members become the last new ones.
     fn new(before: Size, after: Size, staying: u16) -> Self {
         let first = after.0 - staying;
         let members = draft_of(first..first + before.0, before.1);
@@ -39,8 +38,8 @@ impl OldKey {
         let token = token(&all, quorum.q(), &genesis.message());
         let trust = Trust::new(genesis, token).unwrap();
         let change = Change::new(&trust, draft(after.0, after.1), Timestamp::MAX).unwrap();
-        let again = |share: &KeyShare| KeyShare::from_bytes(&share.to_bytes()).unwrap();
-        let shares = (first..after.0).zip(all.iter().map(again)).collect();
+        let copy = |share: &KeyShare| KeyShare::from_bytes(&share.to_bytes()).unwrap();
+        let shares = (first..after.0).zip(all.iter().map(copy)).collect();
         Self { trust, change, shares, all }
     }
 
@@ -48,9 +47,10 @@ impl OldKey {
         Resharing::new(&self.change, &self.trust).unwrap()
     }
 
-    /// The trust in the cluster once the view with these new shares has its token, which old shares make.
-    fn after(&self, made: &NewShares) -> Trust {
-        let view = self.change.view(&self.trust, made.commitment().clone(), 7, Digest::of(b"log")).unwrap();
+    /// The trust after the old shares have signed the view of `new_shares`.
+    fn trust_after(&self, new_shares: &NewShares) -> Trust {
+        let view =
+            self.change.view(&self.trust, new_shares.commitment().clone(), 7, Digest::of(b"log")).unwrap();
         let token = token(&self.all, self.trust.view().quorum().q(), &view.message());
         let mut trust = self.trust.clone();
         trust.extend(view, token).unwrap();
@@ -59,23 +59,24 @@ impl OldKey {
 
     /// Asserts the invariants that must hold whenever a resharing produces new shares.
     pub(super) fn check_new_shares(&self, harness: &Harness) {
-        let made = outcome(harness).unwrap();
-        made.check(&self.change, &self.trust).unwrap();
-        assert_eq!(NewShares::parse(&made.to_bytes()).unwrap(), made);
-        let trust = self.after(&made);
+        let new_shares = outcome(harness).unwrap();
+        new_shares.check(&self.change, &self.trust).unwrap();
+        assert_eq!(NewShares::parse(&new_shares.to_bytes()).unwrap(), new_shares);
+        let trust = self.trust_after(&new_shares);
         let mut shares = Vec::new();
         for member in harness.honest() {
-            let kept = harness.kept(member);
+            let secrets = harness.secrets(member);
             assert!(
-                kept.as_ref()
-                    .is_none_or(|kept| kept.share().is_none() && kept.new_share(&self.trust).is_none())
+                secrets.as_ref().is_none_or(
+                    |secrets| secrets.share().is_none() && secrets.new_share(&self.trust).is_none()
+                )
             );
-            match kept.and_then(|kept| kept.new_share(&trust)) {
+            match secrets.and_then(|secrets| secrets.new_share(&trust)) {
                 Some(share) => shares.push((member, share)),
                 None => {
-                    let left = harness.attempt().participant_index(member).is_none()
+                    let is_excluded = harness.attempt().participant_index(member).is_none()
                         || harness.attempt().dealing_without_row(member).is_some();
-                    assert!(left, "member {member} has no share");
+                    assert!(is_excluded, "member {member} has no share");
                 }
             }
         }
@@ -105,39 +106,27 @@ fn outcome(harness: &Harness) -> Option<NewShares> {
     Resharing(harness.ceremony.clone()).outcome()
 }
 
-/// Before the first message.
-fn harness(before: Size, after: Size, staying: u16, seed: u64, weather: Weather) -> Harness {
+/// A resharing before its first message.
+fn harness(before: Size, after: Size, staying: u16, seed: u64, fault_rates: FaultRates) -> Harness {
     let old = OldKey::new(before, after, staying);
     let Resharing(start) = old.start();
-    Harness::of(start, Some(old), seed, weather)
+    Harness::from_state(start, Some(old), seed, fault_rates)
 }
 
-/// A resharing of all new members to its end.
-fn reshared(before: Size, after: Size, staying: u16, seed: u64, weather: Weather) -> Harness {
-    let mut harness = harness(before, after, staying, seed, weather);
-    harness.begin(harness.members().collect());
-    harness.run();
+/// Runs a resharing with all new members to completion.
+fn reshare(before: Size, after: Size, staying: u16, seed: u64, fault_rates: FaultRates) -> Harness {
+    let mut harness = harness(before, after, staying, seed, fault_rates);
+    harness.run_with_all_members();
     harness
 }
 
-/// One that stops when it is so far.
-fn stopped(before: Size, after: Size, staying: u16, stop: Step) -> Harness {
-    let whole = reshared(before, after, staying, 6, CALM);
-    let mut harness = harness(before, after, staying, 6, CALM);
-    harness.disks = whole.disks;
-    for message in whole.log {
-        let _ = harness.deliver(message);
-        if harness.ceremony.progress().step == stop {
-            for disk in harness.disks.values_mut() {
-                *disk = MemberSecrets::parse(disk).unwrap().rolled_back_to(stop).to_bytes().to_vec();
-            }
-            return harness;
-        }
-    }
-    panic!("never so far");
+/// Returns a resharing that has just reached the step `stop`.
+fn reshare_until(before: Size, after: Size, staying: u16, stop: Step) -> Harness {
+    harness(before, after, staying, 6, NO_FAULTS)
+        .replay_until(reshare(before, after, staying, 6, NO_FAULTS), stop)
 }
 
-/// The same members, one replaced, more, and fewer.
+/// Old size, new size, and the number of members that stay.
 const CHANGES: [(Size, Size, u16); 7] = [
     ((4, 1), (4, 1), 4),
     ((4, 1), (4, 1), 3),
@@ -152,8 +141,8 @@ const CHANGES: [(Size, Size, u16); 7] = [
 fn changes_give_new_shares_of_the_old_key() {
     for (before, after, staying) in CHANGES {
         for seed in 0..2 {
-            let harness = reshared(before, after, staying, seed, CALM);
-            assert!(harness.check(), "{before:?} to {after:?}: {:?}", harness.ceremony.progress());
+            let harness = reshare(before, after, staying, seed, NO_FAULTS);
+            assert!(harness.check_outcome(), "{before:?} to {after:?}: {:?}", harness.ceremony.progress());
             let progress = harness.ceremony.progress();
             assert!(progress.misdeeds.is_empty() && progress.complaints.is_empty());
             assert_eq!((progress.step, progress.missing, progress.dead), (Step::Done, 0, None));
@@ -165,9 +154,9 @@ fn changes_give_new_shares_of_the_old_key() {
 fn members_may_crash_while_they_reshare() {
     for (before, after, staying) in CHANGES {
         for seed in 0..3 {
-            // `remember` in the harness holds every member to its words.
+            // The harness asserts that no member equivocates after a crash.
             assert!(
-                reshared(before, after, staying, seed, ROUGH).check(),
+                reshare(before, after, staying, seed, FAULTY).check_outcome(),
                 "{before:?} to {after:?}, seed {seed}"
             );
         }
@@ -176,60 +165,59 @@ fn members_may_crash_while_they_reshare() {
 
 #[test]
 fn old_and_new_shares_never_combine() {
-    let harness = reshared((4, 1), (4, 1), 4, 1, CALM);
+    let harness = reshare((4, 1), (4, 1), 4, 1, NO_FAULTS);
     let old = harness.old.as_ref().unwrap();
-    let trust = old.after(&outcome(&harness).unwrap());
+    let trust = old.trust_after(&outcome(&harness).unwrap());
     let message = message(&trust);
     let sign = |member: u16, new: bool| {
-        let share = harness.kept(member).unwrap().new_share(&trust).unwrap();
+        let share = harness.secrets(member).unwrap().new_share(&trust).unwrap();
         let share = if new { share.sign(&message) } else { old.shares[&member].sign(&message) };
         (member, share)
     };
-    for kinds in 0..8_u8 {
-        let signed = [0, 1, 2].map(|member| sign(member, kinds >> member & 1 == 1));
+    for new_mask in 0..8_u8 {
+        let signed = [0, 1, 2].map(|member| sign(member, new_mask >> member & 1 == 1));
         let token = combine(3, &signed).unwrap();
-        let whole = kinds == 0 || kinds == 7;
-        assert_eq!(trust.public_key().verify(&message, &token).is_ok(), whole, "{kinds:03b}");
+        let is_unmixed = new_mask == 0 || new_mask == 7;
+        assert_eq!(trust.public_key().verify(&message, &token).is_ok(), is_unmixed, "{new_mask:03b}");
     }
 }
 
 #[test]
 fn a_new_share_stays_locked_until_its_view_begins() {
-    let harness = reshared((4, 1), (4, 1), 4, 1, CALM);
+    let harness = reshare((4, 1), (4, 1), 4, 1, NO_FAULTS);
     let old = harness.old.as_ref().unwrap();
-    let (kept, made) = (harness.kept(2).unwrap(), outcome(&harness).unwrap());
-    assert!(kept.share().is_none() && kept.new_share(&old.trust).is_none());
-    assert!(kept.new_share(&old.after(&made)).is_some());
-    // The view of the same change with other new shares began: these here are good for nothing.
-    let other = outcome(&reshared((4, 1), (4, 1), 4, 2, CALM)).unwrap();
-    assert_ne!(other.commitment(), made.commitment());
-    assert!(kept.new_share(&old.after(&other)).is_none());
-    // And the share of a fresh key is none of these.
-    let fresh = honest(4, 1, 1, CALM).kept(2).unwrap();
-    assert!(fresh.share().is_some() && fresh.new_share(&old.after(&made)).is_none());
+    let (secrets, new_shares) = (harness.secrets(2).unwrap(), outcome(&harness).unwrap());
+    assert!(secrets.share().is_none() && secrets.new_share(&old.trust).is_none());
+    assert!(secrets.new_share(&old.trust_after(&new_shares)).is_some());
+    // If the view of another resharing for the same change begins, this share stays locked.
+    let other = outcome(&reshare((4, 1), (4, 1), 4, 2, NO_FAULTS)).unwrap();
+    assert_ne!(other.commitment(), new_shares.commitment());
+    assert!(secrets.new_share(&old.trust_after(&other)).is_none());
+    // A share from a key ceremony is no reshared share.
+    let fresh = run_honest(4, 1, 1, NO_FAULTS).secrets(2).unwrap();
+    assert!(fresh.share().is_some() && fresh.new_share(&old.trust_after(&new_shares)).is_none());
 }
 
 #[test]
 fn a_member_that_lost_its_share_gets_a_new_one() {
     for (n, f) in [(4, 1), (7, 2)] {
         for seed in 0..3 {
-            let mut harness = harness((n, f), (n, f), n, seed, ROUGH);
+            let mut harness = harness((n, f), (n, f), n, seed, FAULTY);
             let lost: Vec<u16> = (1..).take(f).collect();
             let old = harness.old.as_mut().unwrap();
-            // One has none any more, the other an older one.
+            // One member has lost its share, and a second one (if f = 2) has a wrong share.
             old.shares.remove(&lost[0]);
             if let Some(other) = lost.get(1) {
                 old.shares.insert(*other, KeyShare::from_bytes(&[7; 32]).unwrap());
             }
-            harness.begin(harness.members().collect());
-            harness.run();
-            assert!(harness.check());
+            harness.run_with_all_members();
+            assert!(harness.check_outcome());
             assert_eq!(harness.ceremony.progress().misdeeds, []);
             let without = Resharing(harness.ceremony.clone()).without_share();
             assert!(!without.is_empty() && without.iter().all(|member| lost.contains(member)));
             assert!(harness.attempt().qualified_dealings().all(|dealt| !lost.contains(&dealt.dealer)));
-            let trust = harness.old.as_ref().unwrap().after(&outcome(&harness).unwrap());
-            assert!(lost.iter().all(|member| harness.kept(*member).unwrap().new_share(&trust).is_some()));
+            let trust = harness.old.as_ref().unwrap().trust_after(&outcome(&harness).unwrap());
+            assert!(lost.iter().all(|member| harness.secrets(*member).unwrap().new_share(&trust).is_some()));
         }
     }
 }
@@ -246,32 +234,32 @@ fn larger_resharings_withstand_every_rogue() {
     reshare_with_every_rogue(1..3);
 }
 
-fn reshare_with_every_rogue(places: std::ops::Range<usize>) {
+fn reshare_with_every_rogue(size_range: std::ops::Range<usize>) {
     for rogue in all_rogues().into_iter().chain([Rogue::DealsAnother]) {
         let sizes = [((4, 1), (4, 1), 4, 2), ((6, 1), (6, 1), 6, 1), ((4, 1), (7, 2), 4, 1)];
-        for &(before, after, staying, seeds) in &sizes[places.clone()] {
+        for &(before, after, staying, seeds) in &sizes[size_range.clone()] {
             for seed in 0..seeds {
-                let weather = if seed == 0 { CALM } else { ROUGH };
-                let mut harness = harness(before, after, staying, seed, weather);
+                let fault_rates = if seed == 0 { NO_FAULTS } else { FAULTY };
+                let mut harness = harness(before, after, staying, seed, fault_rates);
                 let (dealers, f) = (after.0 - staying..after.0, before.1);
                 let mut members: Vec<u16> = harness.members().collect();
                 members.shuffle(&mut harness.rng);
-                // No more of the old members than may be compromised.
+                // At most the old `f` of the rogues are old members.
                 let (old, new): (Vec<u16>, Vec<u16>) =
                     members.into_iter().partition(|member| dealers.contains(member));
                 let chosen = old.into_iter().take(f).chain(new).take(after.1);
                 harness.rogues = chosen.map(|member| (member, rogue.clone())).collect();
-                harness.begin(harness.members().collect());
-                harness.run();
-                let made = harness.check();
-                let spare = usize::from(after.0) > harness.q() + after.1;
+                harness.run_with_all_members();
+                let has_shares = harness.check_outcome();
+                let has_spare = usize::from(after.0) > harness.q() + after.1;
                 let progress = harness.ceremony.progress();
-                let raced = spare && !progress.complaints.is_empty() || matches!(rogue, Rogue::Twice(_));
-                // Where all who have a share must deal, one that does not is awaited.
-                let deals = !matches!(rogue, Rogue::Mute(Kind::Dealing) | Rogue::Misfit);
-                let expected = rogue.is_survived(spare) && (spare || deals);
+                let may_differ =
+                    has_spare && !progress.complaints.is_empty() || matches!(rogue, Rogue::Equivocates(_));
+                // Without a spare member, a rogue that does not deal blocks the resharing.
+                let deals = !matches!(rogue, Rogue::Mute(Kind::Dealing) | Rogue::WrongSize);
+                let expected = rogue.is_survived(has_spare) && (has_spare || deals);
                 assert!(
-                    made == expected || raced,
+                    has_shares == expected || may_differ,
                     "{rogue:?}, {before:?} to {after:?}, seed {seed}: {progress:?}"
                 );
             }
@@ -282,10 +270,9 @@ fn reshare_with_every_rogue(places: std::ops::Range<usize>) {
 #[test]
 fn a_dealer_of_another_secret_is_proven_faulty() {
     for rogue in [Rogue::DealsAnother, Rogue::Copies] {
-        let mut harness = harness((4, 1), (4, 1), 4, 2, CALM).with_rogues(&rogue);
-        harness.begin(harness.members().collect());
-        harness.run();
-        assert!(harness.check());
+        let mut harness = harness((4, 1), (4, 1), 4, 2, NO_FAULTS).with_rogues(&rogue);
+        harness.run_with_all_members();
+        assert!(harness.check_outcome());
         let [misdeed] = &harness.ceremony.progress().misdeeds[..] else { panic!("{rogue:?}") };
         assert!(harness.rogues.contains_key(&misdeed.member) && misdeed.offence.convicts());
         let MisbehaviorKind::WrongConstant { dealing } = &misdeed.offence else { panic!("{misdeed:?}") };
@@ -299,33 +286,33 @@ fn a_dealer_of_another_secret_is_proven_faulty() {
 
 #[test]
 fn second_and_late_dealings_do_not_count() {
-    // Six could deal, and five are awaited.
-    let mut harness = stopped((6, 1), (6, 1), 6, Step::Reporting);
+    // Six members can deal, but only the first five dealings count.
+    let mut harness = reshare_until((6, 1), (6, 1), 6, Step::Reporting);
     let dealt = harness.attempt().dealings[0].clone();
     let late = harness
         .members()
         .find(|member| harness.attempt().dealings.iter().all(|dealt| dealt.dealer != *member));
-    let refusal =
+    let rejection =
         harness.deliver(sign(dealt.signed.payload().clone(), &identity(late.unwrap()))).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::Late { dealings: 5, .. }), "{refusal}");
+    assert!(matches!(rejection, MessageRejection::Late { dealings: 5, .. }), "{rejection}");
     let commitment = Polynomial::random(4, &mut ChaCha20Rng::seed_from_u64(1)).unwrap().commitment().unwrap();
-    let again = KeyShareDealing { commitment, ..dealt.signed.payload().clone() };
-    harness.deliver(sign(again, &identity(dealt.dealer))).unwrap();
+    let second = KeyShareDealing { commitment, ..dealt.signed.payload().clone() };
+    harness.deliver(sign(second, &identity(dealt.dealer))).unwrap();
     let misdeeds = harness.ceremony.progress().misdeeds;
     assert!(
         matches!(misdeeds[0].offence, MisbehaviorKind::Equivocation { kind: Kind::Dealing, .. }),
         "{misdeeds:?}"
     );
-    harness.rogues.insert(dealt.dealer, Rogue::Twice(Kind::Dealing));
+    harness.rogues.insert(dealt.dealer, Rogue::Equivocates(Kind::Dealing));
     harness.run();
-    assert!(harness.check());
+    assert!(harness.check_outcome());
     assert!(harness.attempt().qualified_dealings().all(|other| other.dealer != dealt.dealer));
 }
 
 #[test]
 fn only_old_members_deal() {
     // Members 0 to 2 are new, 3 to 6 are old.
-    let mut harness = stopped((4, 1), (7, 2), 4, Step::Dealing);
+    let mut harness = reshare_until((4, 1), (7, 2), 4, Step::Dealing);
     let (context, mut rng) = (harness.attempt().context, ChaCha20Rng::seed_from_u64(1));
     let awaited = harness.ceremony.progress().awaited;
     assert_eq!(awaited.iter().map(|each| each.member).collect::<Vec<_>>(), [3, 4, 5, 6]);
@@ -334,28 +321,28 @@ fn only_old_members_deal() {
     let rows =
         vec![vec![0; threshold_signing::PolynomialRow::size(q) + super::super::message::HPKE_OVERHEAD]; 7];
     let dealing = KeyShareDealing { context, commitment, rows };
-    let refusal = harness.deliver(sign(dealing, &identity(1))).unwrap_err();
+    let rejection = harness.deliver(sign(dealing, &identity(1))).unwrap_err();
     assert!(
-        matches!(&refusal, MessageRejection::NothingToDeal { member } if member == "server-01"),
-        "{refusal}"
+        matches!(&rejection, MessageRejection::NothingToDeal { member } if member == "server-01"),
+        "{rejection}"
     );
 }
 
 #[test]
 fn a_resharing_begins_with_enough_old_members() {
-    let mut harness = harness((6, 1), (9, 1), 4, 1, CALM);
+    let mut harness = harness((6, 1), (9, 1), 4, 1, NO_FAULTS);
     let mut begin = |participants: &[u16], key| {
         let begin = harness.ceremony.begin(participants.to_vec());
         harness.deliver(sign(begin, &key))
     };
-    // Members 5 to 8 were there before, and it takes all four.
-    let refusal = begin(&[0, 1, 2, 3, 4, 5, 6, 7], operator()).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::TooFewDealers { needed: 4, found: 3 }), "{refusal}");
-    let refusal = begin(&[4, 5, 6, 7, 8], operator()).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::TooFew { needed: 7, found: 5 }), "{refusal}");
+    // Members 5 to 8 are the old ones, and all four must deal.
+    let rejection = begin(&[0, 1, 2, 3, 4, 5, 6, 7], operator()).unwrap_err();
+    assert!(matches!(rejection, MessageRejection::TooFewDealers { needed: 4, found: 3 }), "{rejection}");
+    let rejection = begin(&[4, 5, 6, 7, 8], operator()).unwrap_err();
+    assert!(matches!(rejection, MessageRejection::TooFew { needed: 7, found: 5 }), "{rejection}");
     let all: Vec<u16> = (2..9).collect();
-    let refusal = begin(&all, identity(6)).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::Beginner { .. }), "{refusal}");
+    let rejection = begin(&all, identity(6)).unwrap_err();
+    assert!(matches!(rejection, MessageRejection::Beginner { .. }), "{rejection}");
     begin(&all, operator()).unwrap();
 }
 
@@ -367,71 +354,70 @@ fn the_old_operators_let_a_resharing_begin() {
     let change = Change::new(&old.trust, next, Timestamp::MAX).unwrap();
     let mut state = Resharing::new(&change, &old.trust).unwrap();
     let begin = state.begin(vec![0, 1, 2, 3]);
-    let refusal = state.apply(&parse(&sign(begin.clone(), &identity(90)))).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::Beginner { .. }), "{refusal}");
+    let rejection = state.apply(&parse(&sign(begin.clone(), &identity(90)))).unwrap_err();
+    assert!(matches!(rejection, MessageRejection::Beginner { .. }), "{rejection}");
     state.apply(&parse(&sign(begin, &operator()))).unwrap();
 }
 
 #[test]
 fn once_new_shares_are_fixed_they_stay() {
-    let mut harness = harness((4, 1), (4, 1), 4, 4, CALM).with_rogues(&Rogue::Mute(Kind::Proof));
-    harness.begin(harness.members().collect());
-    harness.run();
-    assert!(!harness.check());
+    let mut harness = harness((4, 1), (4, 1), 4, 4, NO_FAULTS).with_rogues(&Rogue::Mute(Kind::Proof));
+    harness.run_with_all_members();
+    assert!(!harness.check_outcome());
     let rogue = *harness.rogues.keys().next().unwrap();
     assert_eq!(harness.ceremony.progress().awaited, [AwaitedMessage { member: rogue, kind: Kind::Ready }]);
     let begin = |harness: &mut Harness| {
         let begin = sign(harness.ceremony.begin(harness.members().collect()), &operator());
         harness.deliver(begin).unwrap_err()
     };
-    let refusal = begin(&mut harness);
-    assert!(matches!(refusal, MessageRejection::SharesFixed { attempt: 1 }), "{refusal}");
+    let rejection = begin(&mut harness);
+    assert!(matches!(rejection, MessageRejection::SharesFixed { attempt: 1 }), "{rejection}");
     assert!(outcome(&harness).is_none());
     harness.rogues.clear();
     harness.run();
-    assert!(harness.check());
-    let refusal = begin(&mut harness);
-    assert!(matches!(refusal, MessageRejection::SharesMade { attempt: 1 }), "{refusal}");
+    assert!(harness.check_outcome());
+    let rejection = begin(&mut harness);
+    assert!(matches!(rejection, MessageRejection::SharesMade { attempt: 1 }), "{rejection}");
 }
 
 #[test]
 fn a_message_for_another_change_is_refused() {
-    let log = reshared((4, 1), (4, 1), 4, 1, CALM).log;
-    let other = harness((4, 1), (4, 1), 3, 1, CALM);
-    let fresh = Harness::new(4, 1, 1, CALM);
+    let log = reshare((4, 1), (4, 1), 4, 1, NO_FAULTS).log;
+    let other = harness((4, 1), (4, 1), 3, 1, NO_FAULTS);
+    let fresh = Harness::new(4, 1, 1, NO_FAULTS);
     for message in &log {
-        let refusal = other.ceremony.clone().apply(&parse(message)).unwrap_err();
+        let rejection = other.ceremony.clone().apply(&parse(message)).unwrap_err();
         assert!(
-            matches!(refusal, MessageRejection::Change { expected, found } if expected != found),
-            "{refusal}"
+            matches!(rejection, MessageRejection::Change { expected, found } if expected != found),
+            "{rejection}"
         );
-        let refusal = fresh.ceremony.clone().apply(&parse(message)).unwrap_err();
-        assert!(matches!(refusal, MessageRejection::Proposal { .. }), "{refusal}");
+        let rejection = fresh.ceremony.clone().apply(&parse(message)).unwrap_err();
+        assert!(matches!(rejection, MessageRejection::Proposal { .. }), "{rejection}");
     }
 }
 
 #[test]
 fn new_shares_count_for_their_change_only() {
-    let harness = reshared((4, 1), (4, 1), 4, 1, CALM);
-    let (old, made) = (harness.old.as_ref().unwrap(), outcome(&harness).unwrap());
+    let harness = reshare((4, 1), (4, 1), 4, 1, NO_FAULTS);
+    let (old, new_shares) = (harness.old.as_ref().unwrap(), outcome(&harness).unwrap());
     let until = Timestamp::from_seconds(9).unwrap();
     let later = Change::new(&old.trust, draft(4, 1), until).unwrap();
-    let error = made.check(&later, &old.trust).unwrap_err();
+    let error = new_shares.check(&later, &old.trust).unwrap_err();
     assert!(
         matches!(error, NewSharesError::Threshold(threshold_signing::Error::WrongShare { .. })),
         "{error}"
     );
     let larger = Change::new(&old.trust, draft(7, 2), until).unwrap();
-    let error = made.check(&larger, &old.trust).unwrap_err();
+    let error = new_shares.check(&larger, &old.trust).unwrap_err();
     assert!(matches!(error, NewSharesError::Quorum { expected: 5, found: 3 }), "{error}");
     let foreign = OldKey::new((5, 1), (4, 1), 4);
-    let error = made.check(&foreign.change, &foreign.trust).unwrap_err();
+    let error = new_shares.check(&foreign.change, &foreign.trust).unwrap_err();
     assert!(matches!(error, NewSharesError::Key { .. }), "{error}");
 }
 
 #[test]
 fn a_resharings_transcript_gives_a_late_member_its_share() {
-    let harness = reshared((4, 1), (4, 1), 3, 3, ROUGH);
+    let harness = reshare((4, 1), (4, 1), 3, 3, FAULTY);
     let old = harness.old.as_ref().unwrap();
     let mut approved = ApprovedChange::new(old.change.clone());
     let transcript = |approved: &ApprovedChange| {
@@ -442,9 +428,9 @@ fn a_resharings_transcript_gives_a_late_member_its_share() {
             }
         }
         let bytes = transcript.to_bytes();
-        let read = ResharingTranscript::parse(&bytes).unwrap();
-        assert_eq!(read.to_bytes(), bytes);
-        read
+        let parsed = ResharingTranscript::parse(&bytes).unwrap();
+        assert_eq!(parsed.to_bytes(), bytes);
+        parsed
     };
     let error = transcript(&approved).check(&old.trust).err().unwrap();
     assert!(
@@ -452,30 +438,27 @@ fn a_resharings_transcript_gives_a_late_member_its_share() {
         "{error}"
     );
     approved.approve(&old.trust, &operator()).unwrap();
-    let (state, made) = transcript(&approved).check(&old.trust).unwrap();
-    assert_eq!(made, outcome(&harness).unwrap());
-    // A member that joined and heard nothing since.
-    let kept = harness.kept(2).unwrap().rolled_back_to(Step::Reporting);
+    let (state, new_shares) = transcript(&approved).check(&old.trust).unwrap();
+    assert_eq!(new_shares, outcome(&harness).unwrap());
+    // A member that has not yet reported gets its share from the transcript.
+    let secrets = harness.secrets(2).unwrap().rolled_back_to(Step::Reporting);
     let mut rng = ChaCha20Rng::seed_from_u64(1);
-    let actions = state.next(&identity(2), None, Some(&kept), &mut rng).unwrap();
-    let Some(Action::Keep(kept)) = actions.into_iter().next() else { panic!("nothing to keep") };
-    assert!(kept.new_share(&old.after(&made)).is_some());
-    // One that ends too early.
-    let mut cut = transcript(&approved);
-    let whole = cut.messages().len();
-    cut = {
-        let mut short = ResharingTranscript::new(approved.clone());
-        cut.messages().iter().take(whole - 1).for_each(|message| short.push(message.clone()));
-        short
-    };
+    let actions = state.next(&identity(2), None, Some(&secrets), &mut rng).unwrap();
+    let Some(Action::Keep(secrets)) = actions.into_iter().next() else { panic!("expected secrets to store") };
+    assert!(secrets.new_share(&old.trust_after(&new_shares)).is_some());
+    // A truncated transcript.
+    let (complete, mut cut) = (transcript(&approved), ResharingTranscript::new(approved.clone()));
+    complete.messages().split_last().unwrap().1.iter().for_each(|message| cut.push(message.clone()));
     assert!(matches!(cut.check(&old.trust), Err(TranscriptError::Unshared)));
-
-    let whole = transcript(&approved);
-    let after =
+    let replay_after =
         |later: &ResharingTranscript, earlier: &ResharingTranscript, replayed: &ResharingTranscript| {
             later.replay_after(&old.trust, earlier, replayed.replay(&old.trust).unwrap()).unwrap().outcome()
         };
-    assert_eq!(after(&whole, &cut, &cut), Some(made));
-    assert_eq!(after(&cut, &whole, &whole), None, "a shorter transcript is replayed from its start");
-    assert_eq!(after(&whole, &whole, &cut), None, "known messages are not applied again");
+    assert_eq!(replay_after(&complete, &cut, &cut), Some(new_shares));
+    assert_eq!(
+        replay_after(&cut, &complete, &complete),
+        None,
+        "a shorter transcript is replayed from its start"
+    );
+    assert_eq!(replay_after(&complete, &complete, &cut), None, "known messages are not applied again");
 }

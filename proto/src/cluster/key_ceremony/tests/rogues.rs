@@ -7,7 +7,7 @@ use rand_chacha::ChaCha20Rng;
 
 use super::super::message::HPKE_OVERHEAD;
 use super::super::*;
-use super::harness::{CALM, Harness, ROUGH, identity, operator, parse, sign};
+use super::harness::{FAULTY, Harness, NO_FAULTS, identity, operator, parse, sign};
 use crate::crypto::cose::Signed;
 use crate::crypto::threshold_signing::{KeyShare, Polynomial, PolynomialRow};
 use crate::encoding::ids::Digest;
@@ -22,7 +22,7 @@ pub(super) enum Victims {
 
 /// Which row a Byzantine dealer reveals in response to a complaint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Opens {
+pub(super) enum Reveal {
     Right,
     Wrong,
     Never,
@@ -34,19 +34,19 @@ pub(super) enum Rogue {
     /// Sends no message of this kind.
     Mute(Kind),
     /// Encrypts rows of a polynomial other than the one it committed to.
-    Inconsistent(Victims, Opens),
+    Inconsistent(Victims, Reveal),
     /// Sends garbage as encrypted rows.
-    Garbage(Victims, Opens),
+    Garbage(Victims, Reveal),
     /// Passes an honest member's dealing off as its own.
     Copies,
     /// Deals a secret of its own, with consistent rows, instead of its old key share.
     DealsAnother,
     /// Deals for the wrong threshold, or for too few participants.
-    Misfit,
+    WrongSize,
     /// Complains about every dealing.
     Complains,
     /// Equivocates: sends two different messages of this kind.
-    Twice(Kind),
+    Equivocates(Kind),
     /// Signs a different qualified set, reports on different dealings, or sends a proof for a different genesis.
     Other(Kind),
     /// Sends an invalid signature share.
@@ -57,7 +57,7 @@ pub(super) enum Rogue {
 
 impl Rogue {
     /// Returns the messages that this member sends instead of the honest `message`.
-    pub(super) fn says(&self, harness: &Harness, me: u16, message: &[u8]) -> Vec<Vec<u8>> {
+    pub(super) fn tamper(&self, harness: &Harness, me: u16, message: &[u8]) -> Vec<Vec<u8>> {
         let (key, parsed) = (identity(me), parse(message));
         let honest = || vec![message.to_vec()];
         let mut rng = ChaCha20Rng::seed_from_u64(u64::from(me));
@@ -67,51 +67,52 @@ impl Rogue {
                 let other = Polynomial::random(harness.q(), &mut rng).unwrap();
                 let mut dealing = signed.payload().clone();
                 let dealt: Vec<(usize, Vec<u8>)> = victims
-                    .of(harness, me)
+                    .select(harness, me)
                     .into_iter()
                     .map(|victim| {
-                        let place = harness.attempt().participant_index(victim).unwrap();
-                        (place, sealed(harness, me, victim, &other.row(victim)))
+                        let index = harness.attempt().participant_index(victim).unwrap();
+                        (index, seal_row(harness, me, victim, &other.row(victim)))
                     })
                     .collect();
-                dealt.into_iter().for_each(|(place, row)| dealing.rows[place] = row);
+                dealt.into_iter().for_each(|(index, row)| dealing.rows[index] = row);
                 vec![sign(dealing, &key)]
             }
             (Self::Garbage(victims, _), Message::Dealing(signed)) => {
                 let mut dealing = signed.payload().clone();
-                for victim in victims.of(harness, me) {
+                for victim in victims.select(harness, me) {
                     dealing.rows[harness.attempt().participant_index(victim).unwrap()][40] ^= 1;
                 }
                 vec![sign(dealing, &key)]
             }
-            (Self::Inconsistent(_, opens) | Self::Garbage(_, opens), Message::Opening(signed)) => match opens
-            {
-                Opens::Right => honest(),
-                Opens::Never => vec![],
-                Opens::Wrong => {
-                    let row = Polynomial::random(harness.q(), &mut rng).unwrap().row(0);
-                    vec![sign(DisputedShareReveal { row, ..signed.payload().clone() }, &key)]
+            (Self::Inconsistent(_, reveal) | Self::Garbage(_, reveal), Message::Opening(signed)) => {
+                match reveal {
+                    Reveal::Right => honest(),
+                    Reveal::Never => vec![],
+                    Reveal::Wrong => {
+                        let row = Polynomial::random(harness.q(), &mut rng).unwrap().row(0);
+                        vec![sign(DisputedShareReveal { row, ..signed.payload().clone() }, &key)]
+                    }
                 }
-            },
+            }
             (Self::Copies, Message::Dealing(_)) => {
                 let honest = harness.honest();
                 let other = harness.attempt().dealings.iter().find(|dealt| honest.contains(&dealt.dealer));
-                // It waits for one to copy.
+                // Send nothing until there is an honest dealing to copy.
                 other.map(|dealt| sign(dealt.signed.payload().clone(), &key)).into_iter().collect()
             }
             (Self::DealsAnother, Message::Dealing(signed)) => {
                 let other = Polynomial::random(harness.q(), &mut rng).unwrap();
                 let participants = harness.attempt().participants.iter();
                 let rows =
-                    participants.map(|reader| sealed(harness, me, *reader, &other.row(*reader))).collect();
+                    participants.map(|reader| seal_row(harness, me, *reader, &other.row(*reader))).collect();
                 let commitment = other.commitment().unwrap();
                 vec![sign(KeyShareDealing { commitment, rows, ..signed.payload().clone() }, &key)]
             }
-            (Self::Misfit, Message::Dealing(signed)) => {
+            (Self::WrongSize, Message::Dealing(signed)) => {
                 let rows =
                     |q| vec![vec![0; PolynomialRow::size(q) + HPKE_OVERHEAD]; signed.payload().rows.len()];
                 let commitment = |q| Polynomial::random(q, &mut rng.clone()).unwrap().commitment().unwrap();
-                let misfit = |q| KeyShareDealing {
+                let wrong_size = |q| KeyShareDealing {
                     commitment: commitment(q),
                     rows: rows(q),
                     ..signed.payload().clone()
@@ -119,8 +120,8 @@ impl Rogue {
                 let mut few = signed.payload().clone();
                 few.rows.pop();
                 vec![
-                    sign(misfit(harness.q() - 1), &key),
-                    sign(misfit(harness.q() + 1), &key),
+                    sign(wrong_size(harness.q() - 1), &key),
+                    sign(wrong_size(harness.q() + 1), &key),
                     sign(few, &key),
                 ]
             }
@@ -128,8 +129,8 @@ impl Rogue {
                 let complaints = (0..harness.attempt().dealings.len() as u16).collect();
                 vec![sign(ShareCheckReport { complaints, ..signed.payload().clone() }, &key)]
             }
-            (Self::Twice(kind), _) if *kind == parsed.kind() => {
-                vec![message.to_vec(), contrary(harness, me, &parsed)]
+            (Self::Equivocates(kind), _) if *kind == parsed.kind() => {
+                vec![message.to_vec(), conflicting_message(harness, me, &parsed)]
             }
             (Self::Other(kind), _) if *kind == parsed.kind() => {
                 let other = Digest::of(b"another");
@@ -146,7 +147,7 @@ impl Rogue {
                     _ => panic!("{parsed:?}"),
                 }]
             }
-            (Self::BadShare, Message::Proof(_)) => vec![contrary(harness, me, &parsed)],
+            (Self::BadShare, Message::Proof(_)) => vec![conflicting_message(harness, me, &parsed)],
             (Self::Forges, _) => {
                 let forged = |member| forge(&parsed, member, me, harness);
                 harness.honest().into_iter().map(forged).chain([message.to_vec()]).collect()
@@ -156,33 +157,33 @@ impl Rogue {
     }
 
     /// Returns whether a ceremony in which all `n` members take part produces a key although `f` of them behave this
-    /// way. `spare` says whether `n > q + f`.
-    pub(super) fn is_survived(&self, spare: bool) -> bool {
+    /// way. `has_spare` says whether `n > q + f`.
+    pub(super) fn is_survived(&self, has_spare: bool) -> bool {
         match self {
             Self::Mute(Kind::Join) => false,
-            Self::Mute(Kind::Report | Kind::Qualified | Kind::Proof) => spare,
-            Self::Other(_) | Self::BadShare => spare,
+            Self::Mute(Kind::Report | Kind::Qualified | Kind::Proof) => has_spare,
+            Self::Other(_) | Self::BadShare => has_spare,
             _ => true,
         }
     }
 }
 
 impl Victims {
-    fn of(self, harness: &Harness, me: u16) -> Vec<u16> {
+    fn select(self, harness: &Harness, me: u16) -> Vec<u16> {
         let others: Vec<u16> = harness.honest().into_iter().filter(|member| *member != me).collect();
         let count = match self {
             Self::One => 1,
             Self::Some => harness.f(),
             Self::All => others.len(),
         };
-        // Each rogue hits others.
+        // Each rogue has different victims.
         let start = usize::from(me) % others.len();
         others.iter().cycle().skip(start).take(count).copied().collect()
     }
 }
 
-/// A row sealed as this dealer would seal it.
-fn sealed(harness: &Harness, dealer: u16, reader: u16, row: &PolynomialRow) -> Vec<u8> {
+/// Encrypts a row as `dealer` would for `reader`.
+fn seal_row(harness: &Harness, dealer: u16, reader: u16, row: &PolynomialRow) -> Vec<u8> {
     let (attempt, proposal) = (harness.attempt(), &harness.proposal);
     let key = attempt.joins[&reader].payload().one_time;
     let [dealer, reader] = [dealer, reader].map(|member| proposal.member(member).unwrap().1);
@@ -190,8 +191,7 @@ fn sealed(harness: &Harness, dealer: u16, reader: u16, row: &PolynomialRow) -> V
     key.hpke_seal(&info, &row.to_bytes(), &mut ChaCha20Rng::seed_from_u64(9)).unwrap()
 }
 
-/// Another message of the same kind by the same member.
-fn contrary(harness: &Harness, me: u16, message: &Message) -> Vec<u8> {
+fn conflicting_message(harness: &Harness, me: u16, message: &Message) -> Vec<u8> {
     let key = identity(me);
     let mut rng = ChaCha20Rng::seed_from_u64(77);
     match message {
@@ -210,15 +210,15 @@ fn contrary(harness: &Harness, me: u16, message: &Message) -> Vec<u8> {
             sign(AcceptedDealersVote { set: Digest::of(b"another"), ..signed.payload().clone() }, &key)
         }
         Message::Proof(signed) => {
-            let Some(Ok(made)) = &harness.attempt().generated_key else { panic!("nothing to prove") };
-            let share = KeyShare::from_bytes(&[7; 32]).unwrap().sign(&made.message());
+            let Some(Ok(generated_key)) = &harness.attempt().generated_key else { panic!("no key yet") };
+            let share = KeyShare::from_bytes(&[7; 32]).unwrap().sign(&generated_key.message());
             sign(KeyShareProof { share, ..signed.payload().clone() }, &key)
         }
         Message::Begin(_) | Message::Opening(_) => panic!("{message:?}"),
     }
 }
 
-/// The message as if `member` had said it, signed by `me`.
+/// Returns `message` in `member`'s name, signed by `me`.
 fn forge(message: &Message, member: u16, me: u16, harness: &Harness) -> Vec<u8> {
     let (signer, key) = (harness.proposal.member(member).unwrap().1, identity(me));
     match message {
@@ -232,25 +232,27 @@ fn forge(message: &Message, member: u16, me: u16, harness: &Harness) -> Vec<u8> 
     }
 }
 
-/// The ceremony of all members with rogues of this kind, to its end.
-fn ceremony(n: u16, f: usize, rogue: &Rogue, seed: u64) -> Harness {
-    let weather = if seed.is_multiple_of(2) { CALM } else { ROUGH };
-    let mut harness = Harness::new(n, f, seed, weather).with_rogues(rogue);
-    harness.begin(harness.members().collect());
-    harness.run();
+/// Runs a ceremony with all members, `f` of them rogues. An odd seed also injects faults.
+fn run_ceremony(n: u16, f: usize, rogue: &Rogue, seed: u64) -> Harness {
+    let fault_rates = if seed.is_multiple_of(2) { NO_FAULTS } else { FAULTY };
+    let mut harness = Harness::new(n, f, seed, fault_rates).with_rogues(rogue);
+    harness.run_with_all_members();
     harness
 }
 
+/// `n`, `f`, and the number of seeds.
 const SIZES: [(u16, usize, u64); 3] = [(4, 1, 2), (6, 1, 2), (7, 2, 1)];
 
 pub(super) fn all_rogues() -> Vec<Rogue> {
-    let mut rogues = vec![Rogue::Copies, Rogue::Misfit, Rogue::Complains, Rogue::BadShare, Rogue::Forges];
+    let mut rogues = vec![Rogue::Copies, Rogue::WrongSize, Rogue::Complains, Rogue::BadShare, Rogue::Forges];
     rogues.extend([Kind::Join, Kind::Dealing, Kind::Report, Kind::Qualified, Kind::Proof].map(Rogue::Mute));
-    rogues.extend([Kind::Join, Kind::Dealing, Kind::Report, Kind::Qualified, Kind::Proof].map(Rogue::Twice));
+    rogues.extend(
+        [Kind::Join, Kind::Dealing, Kind::Report, Kind::Qualified, Kind::Proof].map(Rogue::Equivocates),
+    );
     rogues.extend([Kind::Report, Kind::Qualified, Kind::Proof].map(Rogue::Other));
     for victims in [Victims::One, Victims::Some, Victims::All] {
-        for opens in [Opens::Right, Opens::Wrong, Opens::Never] {
-            rogues.extend([Rogue::Inconsistent(victims, opens), Rogue::Garbage(victims, opens)]);
+        for reveal in [Reveal::Right, Reveal::Wrong, Reveal::Never] {
+            rogues.extend([Rogue::Inconsistent(victims, reveal), Rogue::Garbage(victims, reveal)]);
         }
     }
     rogues
@@ -271,15 +273,16 @@ fn try_every_rogue(sizes: &[(u16, usize, u64)]) {
     for rogue in all_rogues() {
         for &(n, f, seeds) in sizes {
             for seed in 0..seeds {
-                let harness = ceremony(n, f, &rogue, seed);
-                let made = harness.check();
-                let spare = usize::from(n) > harness.q() + f;
+                let harness = run_ceremony(n, f, &rogue, seed);
+                let has_key = harness.check_outcome();
+                let has_spare = usize::from(n) > harness.q() + f;
                 let progress = harness.ceremony.progress();
-                // With a member to spare, the set may be closed before a victim reports; then the rogue is awaited. And
-                // of two contrary messages, either may be the one that counts.
-                let raced = spare && !progress.complaints.is_empty() || matches!(rogue, Rogue::Twice(_));
+                // With a spare member, the set may close before a victim reports, and then the rogue is awaited. Of two
+                // conflicting messages, either may count.
+                let may_differ =
+                    has_spare && !progress.complaints.is_empty() || matches!(rogue, Rogue::Equivocates(_));
                 assert!(
-                    made == rogue.is_survived(spare) || raced,
+                    has_key == rogue.is_survived(has_spare) || may_differ,
                     "{rogue:?}, n = {n}, seed {seed}: {progress:?}"
                 );
             }
@@ -288,25 +291,25 @@ fn try_every_rogue(sizes: &[(u16, usize, u64)]) {
 }
 
 fn misdeeds(harness: &Harness) -> Vec<(u16, String)> {
-    let named = |misdeed: &Misbehavior| (misdeed.member, misdeed.offence.to_string());
-    harness.ceremony.progress().misdeeds.iter().map(named).collect()
+    let describe = |misdeed: &Misbehavior| (misdeed.member, misdeed.offence.to_string());
+    harness.ceremony.progress().misdeeds.iter().map(describe).collect()
 }
 
-/// The rogues, each convicted once, with what the text of its misdeed holds.
-fn assert_named(harness: &Harness, part: &str) {
+/// Asserts that exactly the rogues are blamed, each once, for an offence whose text contains `part`.
+fn assert_rogues_blamed(harness: &Harness, part: &str) {
     let found = misdeeds(harness);
     assert!(found.iter().all(|(_, offence)| offence.contains(part)), "{found:?}");
-    let named: BTreeSet<u16> = found.iter().map(|(member, _)| *member).collect();
-    assert_eq!((named.len(), found.len()), (harness.rogues.len(), harness.rogues.len()), "{found:?}");
-    assert!(named.iter().all(|member| harness.rogues.contains_key(member)), "{found:?}");
+    let blamed: BTreeSet<u16> = found.iter().map(|(member, _)| *member).collect();
+    assert_eq!((blamed.len(), found.len()), (harness.rogues.len(), harness.rogues.len()), "{found:?}");
+    assert!(blamed.iter().all(|member| harness.rogues.contains_key(member)), "{found:?}");
 }
 
 #[test]
 fn conflicting_messages_prove_equivocation() {
     for kind in [Kind::Join, Kind::Report, Kind::Qualified, Kind::Proof] {
         for seed in [2, 4, 6] {
-            let harness = ceremony(4, 1, &Rogue::Twice(kind), seed);
-            harness.check();
+            let harness = run_ceremony(4, 1, &Rogue::Equivocates(kind), seed);
+            harness.check_outcome();
             let progress = harness.ceremony.progress();
             let contradiction = progress.misdeeds.iter().find_map(|misdeed| match &misdeed.offence {
                 MisbehaviorKind::Equivocation { kind: found, first, second } if *found == kind => {
@@ -315,7 +318,7 @@ fn conflicting_messages_prove_equivocation() {
                 _ => None,
             });
             let (misdeed, first, second) = contradiction.unwrap_or_else(|| panic!("{kind}: {progress:?}"));
-            // Both are whole: whoever has the proposal can check them.
+            // Both signed messages are recorded, so anybody with the proposal can verify them.
             let key = harness.proposal.member(misdeed.member).unwrap().1;
             assert!(first != second && misdeed.offence.convicts());
             assert!([first, second].iter().all(|message| parse(message).author() == key));
@@ -327,32 +330,32 @@ fn conflicting_messages_prove_equivocation() {
 fn a_second_dealing_proves_equivocation() {
     let mut convicted = 0;
     for seed in [0, 2, 4, 6] {
-        let harness = ceremony(4, 1, &Rogue::Twice(Kind::Dealing), seed);
-        assert!(harness.check());
+        let harness = run_ceremony(4, 1, &Rogue::Equivocates(Kind::Dealing), seed);
+        assert!(harness.check_outcome());
         let progress = harness.ceremony.progress();
-        // If three others were faster, neither is in the log's state, and nobody is convicted.
+        // If three other dealings came first, both of the rogue's are late, and nobody is blamed.
         let in_time =
             harness.attempt().dealings.iter().any(|dealt| harness.rogues.contains_key(&dealt.dealer));
         assert_eq!(progress.misdeeds.len(), usize::from(in_time), "{progress:?}");
         convicted += progress.misdeeds.len();
     }
-    assert!(convicted > 0, "no seed tried it");
+    assert!(convicted > 0, "no seed led to a misdeed");
 }
 
 #[test]
 fn a_row_that_does_not_fit_names_its_dealer() {
-    let mut named = 0;
+    let mut blamed = 0;
     for seed in 0..6 {
-        let harness = ceremony(4, 1, &Rogue::Inconsistent(Victims::One, Opens::Wrong), seed);
-        assert!(harness.check());
+        let harness = run_ceremony(4, 1, &Rogue::Inconsistent(Victims::One, Reveal::Wrong), seed);
+        assert!(harness.check_outcome());
         for misdeed in harness.ceremony.progress().misdeeds {
-            named += 1;
+            blamed += 1;
             let MisbehaviorKind::WrongRow { dealing, opening } = &misdeed.offence else {
                 panic!("{misdeed:?}")
             };
             let (Message::Dealing(dealing), Message::Opening(opening)) = (parse(dealing), parse(opening))
             else {
-                panic!("not the messages");
+                panic!("expected a dealing and an opening");
             };
             assert_eq!(opening.payload().dealing, dealing.digest());
             let DisputedShareReveal { reader, row, .. } = opening.payload();
@@ -360,14 +363,14 @@ fn a_row_that_does_not_fit_names_its_dealer() {
             assert!(harness.attempt().qualified_dealings().all(|dealt| dealt.dealer != misdeed.member));
         }
     }
-    assert!(named > 0, "no seed tried it");
+    assert!(blamed > 0, "no seed led to a misdeed");
 }
 
 #[test]
 fn a_complaint_answered_with_the_right_row_names_nobody_and_is_counted() {
     for (n, f, _) in SIZES {
-        let harness = ceremony(n, f, &Rogue::Complains, 2);
-        assert!(harness.check());
+        let harness = run_ceremony(n, f, &Rogue::Complains, 2);
+        assert!(harness.check_outcome());
         let progress = harness.ceremony.progress();
         assert_eq!(misdeeds(&harness), []);
         let by_rogues =
@@ -379,10 +382,10 @@ fn a_complaint_answered_with_the_right_row_names_nobody_and_is_counted() {
 
 #[test]
 fn more_than_f_complaints_disqualify_a_dealing_without_a_reveal() {
-    for opens in [Opens::Right, Opens::Wrong] {
+    for reveal in [Reveal::Right, Reveal::Wrong] {
         for seed in 0..4 {
-            let harness = ceremony(4, 1, &Rogue::Garbage(Victims::All, opens), seed);
-            assert!(harness.check());
+            let harness = run_ceremony(4, 1, &Rogue::Garbage(Victims::All, reveal), seed);
+            assert!(harness.check_outcome());
             let attempt = harness.attempt();
             assert!(attempt.qualified_dealings().all(|dealt| !harness.rogues.contains_key(&dealt.dealer)));
         }
@@ -392,8 +395,8 @@ fn more_than_f_complaints_disqualify_a_dealing_without_a_reveal() {
 #[test]
 fn a_copied_dealing_does_not_qualify() {
     for seed in 0..4 {
-        let harness = ceremony(4, 1, &Rogue::Copies, seed);
-        assert!(harness.check());
+        let harness = run_ceremony(4, 1, &Rogue::Copies, seed);
+        assert!(harness.check_outcome());
         assert!(
             harness.attempt().qualified_dealings().all(|dealt| !harness.rogues.contains_key(&dealt.dealer))
         );
@@ -403,9 +406,9 @@ fn a_copied_dealing_does_not_qualify() {
 #[test]
 fn a_wrong_share_names_its_author() {
     for (n, f, seed) in [(4, 1, 2), (6, 1, 2), (7, 2, 2)] {
-        let harness = ceremony(n, f, &Rogue::BadShare, seed);
-        assert_eq!(harness.check(), n == 6);
-        assert_named(&harness, "a share of the genesis token that is none");
+        let harness = run_ceremony(n, f, &Rogue::BadShare, seed);
+        assert_eq!(harness.check_outcome(), n == 6);
+        assert_rogues_blamed(&harness, "a share of the genesis token that is none");
         if n != 6 {
             let needed = harness.q() + f;
             let dead = Some(AttemptFailure::Members { kind: Kind::Proof, needed, left: usize::from(n) - f });
@@ -416,9 +419,9 @@ fn a_wrong_share_names_its_author() {
 
 #[test]
 fn a_vote_for_another_set_is_reported_but_proves_no_fault() {
-    let harness = ceremony(4, 1, &Rogue::Other(Kind::Qualified), 2);
-    assert!(!harness.check());
-    assert_named(&harness, "where this log has");
+    let harness = run_ceremony(4, 1, &Rogue::Other(Kind::Qualified), 2);
+    assert!(!harness.check_outcome());
+    assert_rogues_blamed(&harness, "where this log has");
     let progress = harness.ceremony.progress();
     assert!(progress.misdeeds.iter().all(|misdeed| !misdeed.offence.convicts()));
     assert_eq!(progress.dead, Some(AttemptFailure::Members { kind: Kind::Qualified, needed: 4, left: 3 }));
@@ -427,8 +430,8 @@ fn a_vote_for_another_set_is_reported_but_proves_no_fault() {
 #[test]
 fn absent_members_are_listed_as_awaited() {
     for kind in [Kind::Join, Kind::Report, Kind::Qualified, Kind::Proof] {
-        let harness = ceremony(4, 1, &Rogue::Mute(kind), 3);
-        assert!(!harness.check());
+        let harness = run_ceremony(4, 1, &Rogue::Mute(kind), 3);
+        assert!(!harness.check_outcome());
         let progress = harness.ceremony.progress();
         let awaited: Vec<AwaitedMessage> =
             harness.rogues.keys().map(|member| AwaitedMessage { member: *member, kind }).collect();
@@ -444,44 +447,43 @@ fn another_attempt_without_the_rogues_makes_the_key() {
         Rogue::Mute(Kind::Join),
         Rogue::BadShare,
         Rogue::Other(Kind::Report),
-        Rogue::Garbage(Victims::One, Opens::Never),
+        Rogue::Garbage(Victims::One, Reveal::Never),
     ] {
         for seed in 0..2 {
-            let mut harness = ceremony(6, 1, &rogue, seed);
-            if harness.check() {
+            let mut harness = run_ceremony(6, 1, &rogue, seed);
+            if harness.check_outcome() {
                 continue;
             }
             harness.begin(harness.honest());
             harness.run();
-            assert!(harness.check(), "{rogue:?}, seed {seed}");
+            assert!(harness.check_outcome(), "{rogue:?}, seed {seed}");
             let progress = harness.ceremony.progress();
             assert_eq!(progress.attempt, 2);
-            // What was done in the first attempt is not forgotten.
-            let named = matches!(rogue, Rogue::BadShare | Rogue::Other(_));
-            assert_eq!(progress.misdeeds.iter().any(|misdeed| misdeed.attempt == 1), named, "{rogue:?}");
+            // Misdeeds of the first attempt stay recorded.
+            let blamed = matches!(rogue, Rogue::BadShare | Rogue::Other(_));
+            assert_eq!(progress.misdeeds.iter().any(|misdeed| misdeed.attempt == 1), blamed, "{rogue:?}");
         }
     }
 }
 
 #[test]
 fn a_mute_rogue_may_come_back_in_the_next_attempt() {
-    let mut harness = ceremony(4, 1, &Rogue::Mute(Kind::Qualified), 4);
-    assert!(!harness.check());
+    let mut harness = run_ceremony(4, 1, &Rogue::Mute(Kind::Qualified), 4);
+    assert!(!harness.check_outcome());
     harness.rogues.clear();
-    harness.begin(harness.members().collect());
-    harness.run();
-    assert!(harness.check());
+    harness.run_with_all_members();
+    assert!(harness.check_outcome());
 }
 
 #[test]
 fn once_the_key_is_fixed_no_other_attempt_begins() {
-    // Else a rogue could complete this one for a member that has not heard of the next, and two keys would come of it.
-    let mut harness = ceremony(4, 1, &Rogue::Mute(Kind::Proof), 4);
-    assert!(!harness.check());
+    // Otherwise a rogue could complete this attempt for a member that missed the next one, which would yield two keys.
+    let mut harness = run_ceremony(4, 1, &Rogue::Mute(Kind::Proof), 4);
+    assert!(!harness.check_outcome());
     let begin = sign(harness.ceremony.begin(harness.members().collect()), &operator());
-    let refusal = harness.deliver(begin).unwrap_err();
-    assert!(matches!(refusal, MessageRejection::Fixed { attempt: 1 }), "{refusal}");
+    let rejection = harness.deliver(begin).unwrap_err();
+    assert!(matches!(rejection, MessageRejection::Fixed { attempt: 1 }), "{rejection}");
     harness.rogues.clear();
     harness.run();
-    assert!(harness.check());
+    assert!(harness.check_outcome());
 }

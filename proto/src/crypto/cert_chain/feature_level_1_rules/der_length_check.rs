@@ -75,15 +75,15 @@ mod tests {
     fn a_length_beyond_the_end_is_found_wherever_it_is() {
         assert_eq!(check(&[0x30, 3, 0x02, 1, 7], 0, 0), Ok(()));
         assert_eq!(check(&[], 0, 0), Ok(()));
-        let long = |at, length, rest| Err(Error::TooLong { at, length, rest });
-        assert_eq!(check(&[0x30, 4, 0x02, 1, 7], 0, 0), long(0, 4, 3));
-        assert_eq!(check(&[0x30, 3, 0x02, 2, 7], 0, 0), long(2, 2, 1));
-        assert_eq!(check(&[0x30, 6, 0x0c, 0x84, 0xff, 0xff, 0xff, 0xff], 0, 0), long(2, 0xffff_ffff, 0));
-        assert_eq!(check(&[0xbf, 0x81, 0x01, 2, 0x04, 9], 10, 0), long(14, 9, 0));
-        for none in
+        let too_long = |at, length, rest| Err(Error::TooLong { at, length, rest });
+        assert_eq!(check(&[0x30, 4, 0x02, 1, 7], 0, 0), too_long(0, 4, 3));
+        assert_eq!(check(&[0x30, 3, 0x02, 2, 7], 0, 0), too_long(2, 2, 1));
+        assert_eq!(check(&[0x30, 6, 0x0c, 0x84, 0xff, 0xff, 0xff, 0xff], 0, 0), too_long(2, 0xffff_ffff, 0));
+        assert_eq!(check(&[0xbf, 0x81, 0x01, 2, 0x04, 9], 10, 0), too_long(14, 9, 0));
+        for malformed in
             [&[0x30][..], &[0x30, 0x80], &[0x30, 0x85, 0, 0, 0, 0, 1], &[0x1f, 0x80], &[0x30, 0x82, 1]]
         {
-            assert_eq!(check(none, 0, 0), Err(Error::NoLength { at: 0 }), "{none:?}");
+            assert_eq!(check(malformed, 0, 0), Err(Error::NoLength { at: 0 }), "{malformed:?}");
         }
     }
 

@@ -47,8 +47,8 @@ mod tests {
     #[test]
     fn only_the_elements_of_sets_are_sorted() {
         let (a, b, set) = ([0x0c, 1, b'a'], [0x0c, 2, b'b', b'b'], [SET, 7]);
-        let with = |set: &[&[u8]]| [&[0x30, 16][..], &b, &a, &set.concat()].concat();
-        assert_eq!(sort(&with(&[&set, &b, &a])), with(&[&set, &a, &b]));
-        assert_eq!(sort(&with(&[&set, &a, &b])), with(&[&set, &a, &b]));
+        let sequence_with = |set: &[&[u8]]| [&[0x30, 16][..], &b, &a, &set.concat()].concat();
+        assert_eq!(sort(&sequence_with(&[&set, &b, &a])), sequence_with(&[&set, &a, &b]));
+        assert_eq!(sort(&sequence_with(&[&set, &a, &b])), sequence_with(&[&set, &a, &b]));
     }
 }

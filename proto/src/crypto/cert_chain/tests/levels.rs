@@ -10,8 +10,8 @@ use super::*;
 #[test]
 fn later_levels_accept_all_chains_of_level_1() {
     for vector in CHAINS.iter() {
-        let later = judge(FeatureLevel::NEWEST, byte_strings(vector, "chain"), vector).is_ok();
-        let is_new = || SECOND.iter().any(|other| other.valid() && is_same(other, vector));
+        let later = verify_as(FeatureLevel::NEWEST, byte_strings(vector, "chain"), vector).is_ok();
+        let is_new = || LEVEL_2_CHAINS.iter().any(|other| other.valid() && has_same_input(other, vector));
         assert_eq!(later, vector.valid() || is_new(), "{}", vector.name);
     }
     for vector in ANCHORS.iter().filter(|vector| vector.valid()) {
@@ -22,14 +22,14 @@ fn later_levels_accept_all_chains_of_level_1() {
 
 #[test]
 fn level_1_accepts_no_new_chains() {
-    for vector in SECOND.iter() {
+    for vector in LEVEL_2_CHAINS.iter() {
         assert!(
-            judge(FeatureLevel::FIRST, byte_strings(vector, "chain"), vector).is_err(),
+            verify_as(FeatureLevel::FIRST, byte_strings(vector, "chain"), vector).is_err(),
             "{}",
             vector.name
         );
     }
-    for vector in SECOND_ANCHORS.iter().filter(|vector| vector.valid()) {
+    for vector in LEVEL_2_ANCHORS.iter().filter(|vector| vector.valid()) {
         let anchor = Anchor::parse(vector.bytes("certificate")).unwrap();
         assert_eq!(anchor.level(), FeatureLevel::SECOND, "{}", vector.name);
     }
@@ -37,21 +37,22 @@ fn level_1_accepts_no_new_chains() {
 
 #[test]
 fn a_path_is_remembered_for_its_level() {
-    let vector = SECOND.iter().find(|vector| vector.name == "mail-host").unwrap();
+    let vector = LEVEL_2_CHAINS.iter().find(|vector| vector.name == "mail-host").unwrap();
     let (chain, anchors) = (Chain::parse(byte_strings(vector, "chain")).unwrap(), anchors(vector));
-    let memo = VerifyCache::default();
-    let judge = |level| chain.verify_cached_at(level, &anchors, &memo, ALICE, time(vector, "at")).is_ok();
+    let cache = VerifyCache::default();
+    let verify_as =
+        |level| chain.verify_cached_at(level, &anchors, &cache, ALICE, time(vector, "at")).is_ok();
     assert_eq!(
-        [FeatureLevel::NEWEST, FeatureLevel::FIRST, FeatureLevel::NEWEST].map(judge),
+        [FeatureLevel::NEWEST, FeatureLevel::FIRST, FeatureLevel::NEWEST].map(verify_as),
         [true, false, true]
     );
 }
 
-fn is_same(one: &Vector, other: &Vector) -> bool {
+fn has_same_input(one: &Vector, other: &Vector) -> bool {
     ["chain", "anchors", "address", "at"].iter().all(|field| one.value(field) == other.value(field))
 }
 
-/// DER as a tree, so that a change leaves all lengths right.
+/// A DER value as a tree, so that its lengths stay correct after an edit.
 #[derive(Clone, Debug)]
 struct Node {
     tag: u8,
@@ -67,13 +68,13 @@ enum Content {
 impl Node {
     fn read(bytes: &[u8]) -> Option<Vec<Self>> {
         let values = der::Reader::new(bytes).read_all().ok()?;
-        Some(values.iter().map(|value| Self::of(value.tag, value.content)).collect())
+        Some(values.iter().map(|value| Self::new(value.tag, value.content)).collect())
     }
 
-    fn of(tag: u8, bytes: &[u8]) -> Self {
+    fn new(tag: u8, bytes: &[u8]) -> Self {
         // An extension holds DER in an OCTET STRING.
-        let is_open = tag & 0x20 != 0 || (tag == der::OCTET_STRING && bytes.len() > 1);
-        let nodes = Some(bytes).filter(|_| is_open).and_then(Self::read);
+        let has_children = tag & 0x20 != 0 || (tag == der::OCTET_STRING && bytes.len() > 1);
+        let nodes = Some(bytes).filter(|_| has_children).and_then(Self::read);
         Self { tag, content: nodes.map_or_else(|| Content::Bytes(bytes.to_vec()), Content::Nodes) }
     }
 
@@ -96,19 +97,18 @@ fn write(nodes: &[Node]) -> Vec<u8> {
     nodes.iter().flat_map(Node::write).collect()
 }
 
-/// The node at `place`, counted from the first on, each before those within it.
-fn find(nodes: &[Node], mut place: usize) -> Option<&Node> {
+/// The node with this pre-order index.
+fn find(nodes: &[Node], mut index: usize) -> Option<&Node> {
     for node in nodes {
         match &node.content {
-            _ if place == 0 => return Some(node),
-            Content::Nodes(inner) if place < node.count() => return find(inner, place - 1),
-            _ => place -= node.count(),
+            _ if index == 0 => return Some(node),
+            Content::Nodes(inner) if index < node.count() => return find(inner, index - 1),
+            _ => index -= node.count(),
         }
     }
     None
 }
 
-/// How to change one node.
 #[derive(Clone, Debug)]
 enum Edit {
     Remove,
@@ -116,25 +116,25 @@ enum Edit {
     Tag(u8),
     Byte(Index, u8),
     Grow(Vec<u8>),
-    /// It takes the place of the next one, and that its own.
+    /// Swaps the node with its next sibling.
     Swap,
-    /// A node of another certificate takes its place.
+    /// Replaces the node with one from another certificate.
     Replace(Index, Index),
 }
 
 impl Edit {
-    /// Changes the node that [`find`] gives for `place`.
-    fn apply(&self, nodes: &mut Vec<Node>, mut place: usize) {
+    /// Changes the node that [`find`] gives for `index`.
+    fn apply(&self, nodes: &mut Vec<Node>, mut index: usize) {
         for at in 0..nodes.len() {
             let count = nodes[at].count();
-            if place == 0 {
+            if index == 0 {
                 return self.change(nodes, at);
             }
-            if place < count {
+            if index < count {
                 let Content::Nodes(inner) = &mut nodes[at].content else { return };
-                return self.apply(inner, place - 1);
+                return self.apply(inner, index - 1);
             }
-            place -= count;
+            index -= count;
         }
     }
 
@@ -149,8 +149,8 @@ impl Edit {
                 if let Content::Bytes(bytes) = &mut nodes[at].content
                     && !bytes.is_empty()
                 {
-                    let place = index.index(bytes.len());
-                    bytes[place] = *value;
+                    let offset = index.index(bytes.len());
+                    bytes[offset] = *value;
                 }
             }
             Self::Grow(more) => match &mut nodes[at].content {
@@ -170,7 +170,7 @@ impl Edit {
 }
 
 fn edit() -> impl Strategy<Value = Edit> {
-    let (index, byte) = (any::<Index>, any::<u8>);
+    let (any_index, byte) = (any::<Index>, any::<u8>);
     let tag = prop_oneof![
         byte(),
         prop::sample::select(&[1_u8, 2, 3, 5, 6, 0x0c, 0x13, 0x14, 0x16, 0x1e, 0x30, 0x31][..])
@@ -180,13 +180,13 @@ fn edit() -> impl Strategy<Value = Edit> {
         Just(Edit::Repeat),
         Just(Edit::Swap),
         tag.prop_map(Edit::Tag),
-        (index(), byte()).prop_map(|(place, value)| Edit::Byte(place, value)),
+        (any_index(), byte()).prop_map(|(index, value)| Edit::Byte(index, value)),
         prop::collection::vec(byte(), 1..4).prop_map(Edit::Grow),
-        (index(), index()).prop_map(|(vector, node)| Edit::Replace(vector, node)),
+        (any_index(), any_index()).prop_map(|(vector, node)| Edit::Replace(vector, node)),
     ]
 }
 
-/// The certificate, changed, and signed with the key in `issuer` if that is one of the vectors' own.
+/// Edits a certificate and signs it again. Returns `None` unless `issuer` has one of the vectors' Ed25519 keys.
 fn sign_changed(certificate: &[u8], issuer: &[u8], edits: &[(Index, Edit)]) -> Option<Vec<u8>> {
     let is_key = |key: &SigningKey| {
         let key = key.verifying_key().to_bytes();
@@ -197,10 +197,10 @@ fn sign_changed(certificate: &[u8], issuer: &[u8], edits: &[(Index, Edit)]) -> O
     let Content::Nodes(parts) = &mut certificate.first_mut()?.content else { return None };
     let (signed, rest) = parts.split_first()?;
     let mut signed = vec![signed.clone()];
-    for (place, edit) in edits {
-        // The first is what is signed as a whole.
+    for (target, edit) in edits {
+        // Skip node 0, which is the whole TBSCertificate.
         let count = signed.iter().map(Node::count).sum::<usize>();
-        edit.apply(&mut signed, 1 + place.index(count.max(2) - 1));
+        edit.apply(&mut signed, 1 + target.index(count.max(2) - 1));
     }
     let signed = write(&signed);
     let signature = der(der::BIT_STRING, &[&[0], &key.sign(&signed).to_bytes()[..]].concat());
@@ -212,30 +212,30 @@ proptest! {
 
     #[test]
     fn a_valid_certificate_stays_valid_at_a_later_level(
-        choice in any::<Index>(), place in any::<Index>(), edits in prop::collection::vec((any::<Index>(), edit()), 1..4),
+        choice in any::<Index>(), target in any::<Index>(), edits in prop::collection::vec((any::<Index>(), edit()), 1..4),
     ) {
         let vector = choice.get(&CHAINS);
         let (mut certificates, mut anchors) = (byte_strings(vector, "chain"), byte_strings(vector, "anchors"));
         prop_assume!(!certificates.is_empty() && !anchors.is_empty());
-        // The anchor may be the one that changes, too.
-        let place = place.index(certificates.len() + 1);
-        let issuer = certificates.get(place + 1).unwrap_or(&anchors[0]);
-        let changed = sign_changed(certificates.get(place).unwrap_or(&anchors[0]), issuer, &edits);
+        // The last index stands for the anchor.
+        let index = target.index(certificates.len() + 1);
+        let issuer = certificates.get(index + 1).unwrap_or(&anchors[0]);
+        let changed = sign_changed(certificates.get(index).unwrap_or(&anchors[0]), issuer, &edits);
         prop_assume!(changed.is_some());
         let changed = changed.unwrap();
-        // Whatever level 1 reads, the others read as well.
+        // Later levels parse everything that level 1 parses.
         if feature_level_1_rules::parse(std::slice::from_ref(&changed)).is_ok() {
             prop_assert!(Certificate::parse(&changed, 0).err().is_none());
         }
-        match certificates.get_mut(place) {
+        match certificates.get_mut(index) {
             Some(certificate) => *certificate = changed,
             None => anchors[0] = changed,
         }
         let Ok(anchors) = anchors.into_iter().map(Anchor::parse).collect::<Result<Vec<_>, _>>() else { return Ok(()) };
         let Ok(chain) = Chain::parse(certificates) else { return Ok(()) };
-        let judge = |level| chain.verify_at(level, &anchors, vector.text("address"), time(vector, "at"));
-        if judge(FeatureLevel::FIRST).is_ok() {
-            prop_assert_eq!(judge(FeatureLevel::NEWEST), Ok(()));
+        let verify_as = |level| chain.verify_at(level, &anchors, vector.text("address"), time(vector, "at"));
+        if verify_as(FeatureLevel::FIRST).is_ok() {
+            prop_assert_eq!(verify_as(FeatureLevel::NEWEST), Ok(()));
         }
     }
 }

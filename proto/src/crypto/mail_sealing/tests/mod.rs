@@ -36,7 +36,7 @@ fn sender() -> SealingKey {
     SealingKey::from_bytes(&[0x22; 32])
 }
 
-fn sealing(protocol: Protocol, exchange: ExchangeId) -> SealParameters {
+fn parameters(protocol: Protocol, exchange: ExchangeId) -> SealParameters {
     let access = match protocol {
         Protocol::Cmp1 => DecryptionPolicy::Cmp1,
         Protocol::Cmp2 => {
@@ -56,9 +56,9 @@ fn salt() -> Salt {
 }
 
 /// Seals `mail`, and returns the body and the commitment to its content.
-fn body(protocol: Protocol, mail: &[u8]) -> (Vec<u8>, Digest) {
+fn seal_body(protocol: Protocol, mail: &[u8]) -> (Vec<u8>, Digest) {
     let mut body = Vec::new();
-    let sealed = seal(&sealing(protocol, EXCHANGE), &salt(), mail, &mut body).unwrap();
+    let sealed = seal(&parameters(protocol, EXCHANGE), &salt(), mail, &mut body).unwrap();
     assert_eq!(sealed.digest, Digest::of(&body));
     assert_eq!(sealed.length, body.len() as u64);
     assert_eq!(sealed.content, content_commitment(&salt(), mail).unwrap());
@@ -80,13 +80,13 @@ fn header_of(body: &[u8]) -> (Header, Vec<u8>) {
     (Header::parse(&bytes).unwrap(), bytes)
 }
 
-/// Returns `body` with its header replaced by `text`.
+/// Returns `seal_body` with its header replaced by `text`.
 fn with_header(body: &[u8], text: &[u8]) -> Vec<u8> {
     let (_, old) = header_of(body);
     [text, &body[old.len()..]].concat()
 }
 
-/// Returns `body` with `change` applied to its stanza, and the header's MAC recomputed.
+/// Returns `seal_body` with `change` applied to its stanza, and the header's MAC recomputed.
 fn with_stanza(body: &[u8], protocol: Protocol, change: impl FnOnce(&mut Header)) -> Vec<u8> {
     let lock = inspect(body, protocol, EXCHANGE).unwrap().lock_for(&recipient()).unwrap();
     let key = *lock.unlock(&token()).unwrap();
@@ -99,9 +99,9 @@ fn with_stanza(body: &[u8], protocol: Protocol, change: impl FnOnce(&mut Header)
 fn a_sealed_mail_opens_byte_for_byte() {
     // The payload comes in chunks of 64 KiB, and the salt is the first 32 bytes of the first.
     for length in [0, 1, 65_503, 65_504, 65_505, 131_040, 3_000_000] {
-        let mail: Vec<u8> = (0..length).map(|place: u32| (place % 251) as u8).collect();
+        let mail: Vec<u8> = (0..length).map(|offset: u32| (offset % 251) as u8).collect();
         for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
-            let (body, content) = body(protocol, &mail);
+            let (body, content) = seal_body(protocol, &mail);
             let found = receive(&body, protocol, &token(), content).unwrap();
             assert!(found == mail, "{protocol}, {length} bytes");
         }
@@ -110,7 +110,7 @@ fn a_sealed_mail_opens_byte_for_byte() {
 
 #[test]
 fn sender_and_recipient_find_the_same_lock_and_nobody_else_any() {
-    let (body, _) = body(Protocol::Cmp2, b"mail");
+    let (body, _) = seal_body(Protocol::Cmp2, b"mail");
     let stanza = inspect(&body[..], Protocol::Cmp2, EXCHANGE).unwrap();
     let lock = stanza.lock_for(&recipient()).unwrap();
     assert_eq!(stanza.lock_for(&sender()).unwrap(), lock);
@@ -122,7 +122,7 @@ fn sender_and_recipient_find_the_same_lock_and_nobody_else_any() {
 
 #[test]
 fn in_cmp1_anybody_finds_the_lock() {
-    let (body, _) = body(Protocol::Cmp1, b"mail");
+    let (body, _) = seal_body(Protocol::Cmp1, b"mail");
     let stanza = inspect(&body[..], Protocol::Cmp1, EXCHANGE).unwrap();
     let lock = stanza.lock_in_the_open().unwrap();
     assert_eq!(stanza.lock_for(&recipient()).unwrap(), lock);
@@ -132,7 +132,7 @@ fn in_cmp1_anybody_finds_the_lock() {
 
 #[test]
 fn two_seals_of_one_mail_share_nothing() {
-    let (first, second) = (body(Protocol::Cmp2, b"mail").0, body(Protocol::Cmp2, b"mail").0);
+    let (first, second) = (seal_body(Protocol::Cmp2, b"mail").0, seal_body(Protocol::Cmp2, b"mail").0);
     let digest = |body: &[u8]| inspect(body, Protocol::Cmp2, EXCHANGE).unwrap().lock_digest();
     assert_ne!(digest(&first), digest(&second));
     assert_ne!(first[first.len() - 40..], second[second.len() - 40..]);
@@ -140,7 +140,7 @@ fn two_seals_of_one_mail_share_nothing() {
 
 #[test]
 fn every_other_token_leaves_the_mail_closed() {
-    let (body, content) = body(Protocol::Cmp1, b"mail");
+    let (body, content) = seal_body(Protocol::Cmp1, b"mail");
     let others = Verdict::ALL
         .into_iter()
         .filter(|verdict| *verdict != Verdict::Released)
@@ -157,8 +157,8 @@ fn generated_keys_differ_and_round_trip() {
     let mut rng = ChaCha20Rng::seed_from_u64(1);
     let (first, second) = (SealingKey::generate(&mut rng), SealingKey::generate(&mut rng));
     assert_ne!(first.public(), second.public());
-    let again = SealingKey::from_bytes(&first.to_bytes());
-    assert_eq!(again.public(), first.public());
+    let parsed = SealingKey::from_bytes(&first.to_bytes());
+    assert_eq!(parsed.public(), first.public());
     assert_eq!(SealingPublicKey::from_bytes(first.public().to_bytes()).unwrap(), first.public());
 }
 
@@ -202,22 +202,22 @@ fn open_vector(vector: &test_vectors::Vector) -> Result<Vec<u8>, Error> {
 proptest! {
     #[test]
     fn only_a_canonical_header_parses(
-        place in any::<prop::sample::Index>(),
-        what in prop_oneof![Just(Vec::new()), prop::collection::vec(any::<u8>(), 1..3), "[ \n=AB>-]{1,3}".prop_map(String::into_bytes)],
-        instead_of in 0_usize..3,
+        offset in any::<prop::sample::Index>(),
+        inserted in prop_oneof![Just(Vec::new()), prop::collection::vec(any::<u8>(), 1..3), "[ \n=AB>-]{1,3}".prop_map(String::into_bytes)],
+        removed_len in 0_usize..3,
         cmp2 in any::<bool>(),
     ) {
         let protocol = if cmp2 { Protocol::Cmp2 } else { Protocol::Cmp1 };
-        let (_, bytes) = header_of(&body(protocol, b"").0);
-        let place = place.index(bytes.len());
-        let rest = bytes.get(place + instead_of..).unwrap_or_default();
-        let changed = [&bytes[..place], &what, rest].concat();
+        let (_, bytes) = header_of(&seal_body(protocol, b"").0);
+        let offset = offset.index(bytes.len());
+        let rest = bytes.get(offset + removed_len..).unwrap_or_default();
+        let changed = [&bytes[..offset], &inserted, rest].concat();
         let parsed = header::read(&mut &changed[..]).and_then(|bytes| Ok((Header::parse(&bytes)?, bytes)));
         if let Ok((header, read)) = parsed {
-            let again = header.to_bytes(&FileKey::new(Box::new([0; 16])));
-            // All but the MAC, which is of another key.
-            prop_assert_eq!(again.len(), read.len());
-            prop_assert_eq!(&again[..again.len() - 44], &read[..read.len() - 44]);
+            let encoded = header.to_bytes(&FileKey::new(Box::new([0; 16])));
+            // Compare all but the MAC, which was computed with another key.
+            prop_assert_eq!(encoded.len(), read.len());
+            prop_assert_eq!(&encoded[..encoded.len() - 44], &read[..read.len() - 44]);
         }
     }
 }

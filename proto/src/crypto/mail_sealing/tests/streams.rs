@@ -5,10 +5,10 @@ use std::io::{self, Read, Write};
 
 use super::*;
 
-/// A reader and writer that fails after so many bytes.
-struct Failing(usize);
+/// A reader and writer that fails after this many bytes.
+struct FailAfter(usize);
 
-impl Read for Failing {
+impl Read for FailAfter {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.write(buffer)?;
         buffer[..length].fill(7);
@@ -16,7 +16,7 @@ impl Read for Failing {
     }
 }
 
-impl Write for Failing {
+impl Write for FailAfter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = bytes.len().min(self.0);
         self.0 -= length;
@@ -30,48 +30,48 @@ impl Write for Failing {
 
 #[test]
 fn a_failing_stream_accuses_nobody() {
-    let (body, content) = body(Protocol::Cmp1, &[5; 200_000]);
+    let (body, content) = seal_body(Protocol::Cmp1, &[5; 200_000]);
     let lock = inspect(&body[..], Protocol::Cmp1, EXCHANGE).unwrap().lock_in_the_open().unwrap();
     for length in [0, 10, 300, 1000, 100_000, body.len()] {
-        let input = body[..length].chain(Failing(0));
-        let refused = open(input, &lock, &token(), content, io::sink()).unwrap_err();
+        let input = body[..length].chain(FailAfter(0));
+        let error = open(input, &lock, &token(), content, io::sink()).unwrap_err();
         assert!(
-            matches!(&refused, Error::Read(error) if error.to_string().contains("fire")),
-            "{length}: {refused}"
+            matches!(&error, Error::Read(error) if error.to_string().contains("fire")),
+            "{length}: {error}"
         );
     }
-    let refused = open(&body[..], &lock, &token(), content, Failing(100_000)).unwrap_err();
-    assert!(matches!(&refused, Error::Write(error) if error.to_string().contains("fire")), "{refused}");
+    let error = open(&body[..], &lock, &token(), content, FailAfter(100_000)).unwrap_err();
+    assert!(matches!(&error, Error::Write(error) if error.to_string().contains("fire")), "{error}");
 
-    let sealing = sealing(Protocol::Cmp1, EXCHANGE);
-    assert!(matches!(seal(&sealing, &salt(), Failing(100_000), io::sink()), Err(Error::Read(_))));
-    for room in [0, 10, 300, 100_000] {
-        let sealed = seal(&sealing, &salt(), &[5; 200_000][..], Failing(room));
-        assert!(matches!(sealed, Err(Error::Write(_))), "{room}");
+    let parameters = parameters(Protocol::Cmp1, EXCHANGE);
+    assert!(matches!(seal(&parameters, &salt(), FailAfter(100_000), io::sink()), Err(Error::Read(_))));
+    for capacity in [0, 10, 300, 100_000] {
+        let sealed = seal(&parameters, &salt(), &[5; 200_000][..], FailAfter(capacity));
+        assert!(matches!(sealed, Err(Error::Write(_))), "{capacity}");
     }
-    assert!(matches!(content_commitment(&salt(), Failing(9)), Err(Error::Read(_))));
-    assert!(matches!(body_digest(Failing(9)), Err(Error::Read(_))));
-    assert!(matches!(inspect(Failing(0), Protocol::Cmp1, EXCHANGE), Err(Error::Read(_))));
+    assert!(matches!(content_commitment(&salt(), FailAfter(9)), Err(Error::Read(_))));
+    assert!(matches!(body_digest(FailAfter(9)), Err(Error::Read(_))));
+    assert!(matches!(inspect(FailAfter(0), Protocol::Cmp1, EXCHANGE), Err(Error::Read(_))));
 }
 
-/// Counts what goes in and out, and fails the test if much more is in than out.
-struct Lag<'c, S> {
+/// Counts the bytes that were read but not yet written, and fails the test if they are too many.
+struct Metered<'c, S> {
     stream: S,
-    held: &'c Cell<i64>,
+    buffered: &'c Cell<i64>,
 }
 
-impl<S: Read> Read for Lag<'_, S> {
+impl<S: Read> Read for Metered<'_, S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.stream.read(buffer)?;
-        self.held.set(self.held.get() + length as i64);
-        assert!(self.held.get() < 300_000, "{} bytes are held", self.held.get());
+        self.buffered.set(self.buffered.get() + length as i64);
+        assert!(self.buffered.get() < 300_000, "{} bytes are buffered", self.buffered.get());
         Ok(length)
     }
 }
 
-impl<S: Write> Write for Lag<'_, S> {
+impl<S: Write> Write for Metered<'_, S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.held.set(self.held.get() - bytes.len() as i64);
+        self.buffered.set(self.buffered.get() - bytes.len() as i64);
         self.stream.write(bytes)
     }
 
@@ -82,16 +82,16 @@ impl<S: Write> Write for Lag<'_, S> {
 
 #[test]
 fn any_size_goes_through_in_constant_memory() {
-    let (held, length) = (Cell::new(0), 20_000_000);
+    let (buffered, length) = (Cell::new(0), 20_000_000);
     let mut body = Vec::new();
-    let mail = Lag { stream: io::repeat(7).take(length), held: &held };
-    let out = Lag { stream: &mut body, held: &held };
-    let sealed = seal(&sealing(Protocol::Cmp1, EXCHANGE), &salt(), mail, out).unwrap();
+    let mail = Metered { stream: io::repeat(7).take(length), buffered: &buffered };
+    let out = Metered { stream: &mut body, buffered: &buffered };
+    let sealed = seal(&parameters(Protocol::Cmp1, EXCHANGE), &salt(), mail, out).unwrap();
 
     let lock = inspect(&body[..], Protocol::Cmp1, EXCHANGE).unwrap().lock_in_the_open().unwrap();
-    held.set(0);
-    let input = Lag { stream: &body[..], held: &held };
-    let out = Lag { stream: io::sink(), held: &held };
+    buffered.set(0);
+    let input = Metered { stream: &body[..], buffered: &buffered };
+    let out = Metered { stream: io::sink(), buffered: &buffered };
     assert_eq!(open(input, &lock, &token(), sealed.content, out).unwrap().bytes, length);
 }
 
@@ -111,6 +111,6 @@ fn a_container_holds_any_header_up_to_its_limit() {
         write_header(&vec![0; 65_537], io::sink()),
         Err(Error::ContainerHeader { limit: l, found: f }) if (l, f) == (limit, found)
     ));
-    assert!(matches!(read_header(Failing(9)), Err(Error::Magic { .. })));
-    assert!(matches!(read_header((&MAGIC[..]).chain(Failing(3))), Err(Error::Read(_))));
+    assert!(matches!(read_header(FailAfter(9)), Err(Error::Magic { .. })));
+    assert!(matches!(read_header((&MAGIC[..]).chain(FailAfter(3))), Err(Error::Read(_))));
 }
