@@ -8,7 +8,7 @@ use std::fs::File;
 use std::future::Future;
 use std::io::Write as _;
 use std::net::{IpAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
@@ -29,7 +29,8 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::{CommandOutput, dealer, run};
+use crate::release::Release;
+use crate::{CommandOutput, ctl, dealer};
 pub use epoch_change::{parse_epoch_start, wait_for_epoch_start};
 
 /// The timeout for any single step of a test. It is generous because machines are shared and slow: it only catches
@@ -198,11 +199,11 @@ impl Cluster {
 
     /// Prepares a cluster that has no key yet. Until it has one, `trust` has the right members and a throwaway key.
     pub fn prepare(settings: Settings, hosts: &[IpAddr]) -> anyhow::Result<Self> {
-        Self::prepare_with(&binary("fairpostctl"), settings, hosts)
+        Self::prepare_with(&Release::current_build(), settings, hosts)
     }
 
-    /// Like [`Self::prepare`], with the given `fairpostctl`, which may be of another version.
-    pub fn prepare_with(fairpostctl: &Path, settings: Settings, hosts: &[IpAddr]) -> anyhow::Result<Self> {
+    /// Like [`Self::prepare`], with the `fairpostctl` of `release`.
+    pub fn prepare_with(release: &Release, settings: Settings, hosts: &[IpAddr]) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("cluster");
         let (base, ports) = reserve_ports(settings.nodes)?;
@@ -210,8 +211,9 @@ impl Cluster {
         let hosts = if hosts.is_empty() { vec![] } else { vec!["--hosts".to_owned(), hosts.join(",")] };
         let faults = settings.faults.map_or(vec![], |faults| vec!["--faults".to_owned(), faults.to_string()]);
         let level = settings.level.map_or(vec![], |level| vec!["--level".to_owned(), level.to_string()]);
-        let output = Command::new(fairpostctl)
-            .args(["init", "--name", "test", "--dir"])
+        let output = ctl(["init", "--name", "test", "--dir"])
+            .release(release)
+            .command()
             .arg(&path)
             .args(["--nodes", &settings.nodes.to_string()])
             .args(["--base-port", &base.to_string()])
@@ -338,12 +340,9 @@ impl Cluster {
         Ok(file.write_all(lines.as_bytes())?)
     }
 
-    /// Runs `fairpostctl` against this cluster, with a longer timeout than the default: on a busy machine, a member
-    /// that is silent for a few seconds is not down.
-    pub async fn ctl(&self, words: &str) -> anyhow::Result<CommandOutput> {
-        let dir = self.path().display().to_string();
-        let words = words.split(' ').chain(["--timeout", "20", "--dir", &dir]);
-        run("fairpostctl", words, b"").await
+    /// Runs `fairpostctl` with the flags of [`crate::Ctl::cluster`].
+    pub async fn ctl(&self, line: &str) -> anyhow::Result<CommandOutput> {
+        ctl(line.split(' ')).cluster(self).output().await
     }
 
     /// Scrapes a node's Prometheus metrics.

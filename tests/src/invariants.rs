@@ -37,7 +37,7 @@ use serde_json::Value;
 use crate::fault_injection::failure_log_directory;
 use crate::rogue::ShareSource;
 use crate::rogue_cluster::{RogueCluster, client_options};
-use crate::{eventually, get_proof, get_share, mail, open, prove, request, run, sign_request};
+use crate::{ctl, eventually, get_proof, get_share, mail, open, prove, request, run, sign_request};
 
 /// How long the recipient tries to accept a mail, which the cluster may be unable to decide.
 const REDEEM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -466,13 +466,13 @@ async fn obtainable_tokens(stage: &RogueCluster, sealed: &SealedMail) -> anyhow:
 async fn collect_blames(stage: &RogueCluster, observations: &mut Observations) -> anyhow::Result<()> {
     let root = stage.cluster.path();
     let (dir, trust) = (root.display().to_string(), root.join("cluster.trust").display().to_string());
-    let listed = run("fairpostctl", ["blame", "list", "-o", "json", "--dir", &dir], b"").await?;
+    let listed = ctl(["blame", "list", "-o", "json", "--dir", &dir]).output().await?;
     let report: Value = serde_json::from_slice(&listed.out)?;
     let blames = report.get("blames").and_then(Value::as_array).cloned().unwrap_or_default();
     let names = blames.iter().filter_map(|blame| blame.get("member")?.as_str());
     observations.blamed.extend(names.map(str::to_owned));
     for node in &stage.cluster.nodes {
-        let exported = run("fairpostctl", ["blame", "export", &node.name, "--dir", &dir], b"").await?;
+        let exported = ctl(["blame", "export", &node.name, "--dir", &dir]).output().await?;
         if exported.out.is_empty() {
             continue;
         }

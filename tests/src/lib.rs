@@ -8,6 +8,7 @@ pub mod browser;
 pub mod chaos;
 mod cluster;
 mod command;
+mod ctl;
 pub mod damage;
 pub mod dealer;
 pub mod fault_injection;
@@ -28,6 +29,7 @@ pub use cluster::{
     with_timeout,
 };
 pub use command::{CommandOutput, kill_command, run, wait_for_output};
+pub use ctl::{Ctl, ctl};
 pub use fill::{FillOptions, FillReport, bytes_in, disk_usage, fill, fill_with_tokens, open_ledger};
 pub use memory_usage::{MeasuredRun, measure_memory, peak_memory};
 pub use people::{FraudulentMail, Parties, certified_identity, mail, open, prove};

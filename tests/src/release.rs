@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 
-use crate::{Cluster, CommandOutput, Settings, binary, eventually, run};
+use crate::{Cluster, CommandOutput, Settings, binary, ctl, eventually, run};
 
 /// The commit of version 0.1.0.
 pub const OLDEST: &str = "8b220a6";
@@ -63,13 +63,11 @@ impl Release {
 
     /// Starts servers of this version, and runs their key ceremony.
     pub async fn start_cluster(&self, settings: Settings) -> anyhow::Result<Cluster> {
-        let mut cluster = Cluster::prepare_with(&self.program("fairpostctl"), settings, &[])?;
+        let mut cluster = Cluster::prepare_with(self, settings, &[])?;
         cluster.nodes.iter_mut().for_each(|node| node.set_program(self.program("fairpostd")));
         (0..cluster.nodes.len()).try_for_each(|node| cluster.launch(node))?;
-        let dir = cluster.path().display().to_string();
-        let ceremony = ["key", "ceremony", "--timeout", "20", "--dir", &dir];
-        let run_ceremony =
-            async || (self.run("fairpostctl", ceremony).await.ok()?.code == Some(0)).then_some(());
+        let ceremony = ctl(["key", "ceremony"]).cluster(&cluster).release(self);
+        let run_ceremony = async || ceremony.stdout().await.ok();
         eventually("the key ceremony", run_ceremony).await?;
         cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust"))?;
         for node in 0..cluster.nodes.len() {

@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use fairpost_proto::ids::ExchangeId;
 
-use super::epoch_change::ctl;
 use super::{Cluster, eventually, wait_for_epoch_start};
+use crate::ctl;
 use crate::damage::surviving_proofs;
-use crate::run;
 
 impl Cluster {
     /// Backs up each node's key share into `directory`, with the operator's part of its key beside it, and the trust
@@ -21,9 +20,9 @@ impl Cluster {
         let dir = self.path().display().to_string();
         for node in &self.nodes {
             let (config, copy) = (node.config.display().to_string(), directory.join(&node.name));
-            fs::write(&copy, ctl(&["share", "copy", "--for-operators", "--config", &config]).await?)?;
+            fs::write(&copy, ctl(["share", "copy", "--for-operators", "--config", &config]).stdout().await?)?;
             let [part, copy] = [copy.with_extension("part"), copy].map(|path| path.display().to_string());
-            ctl(&["share", "key-part", "--dir", &dir, "--out", &part, &copy]).await?;
+            ctl(["share", "key-part", "--dir", &dir, "--out", &part, &copy]).stdout().await?;
         }
         Ok(())
     }
@@ -80,8 +79,7 @@ impl Cluster {
         let mut next = Box::pin(self.prepare_recovery_from_disks(&names)).await?;
         for node in 0..next.nodes.len() {
             let config = next.node(node)?.config.display().to_string();
-            let restored =
-                run("fairpostctl", ["backup", "restore", "--config", &config, &backup], b"").await?;
+            let restored = ctl(["backup", "restore", "--config", &config, &backup]).output().await?;
             ensure!(restored.code == Some(2), "{restored:?}");
             next.launch(node)?;
         }

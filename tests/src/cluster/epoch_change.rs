@@ -12,14 +12,7 @@ use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::ids::Timestamp;
 
 use super::{Cluster, Node, binary, reserve_ports};
-use crate::{CommandOutput, eventually, run};
-
-/// Runs `fairpostctl`, and returns its standard output. Fails unless the command succeeds.
-pub(super) async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
-    let output = run("fairpostctl", arguments, b"").await?;
-    ensure!(output.code == Some(0), "fairpostctl {}: {output:?}", arguments.join(" "));
-    Ok(output.out)
-}
+use crate::{CommandOutput, ctl, eventually};
 
 /// Parses the next epoch's start time from the output of `change apply`.
 pub fn parse_epoch_start(applied: &CommandOutput) -> Timestamp {
@@ -119,20 +112,8 @@ impl Cluster {
                 _ => format!("127.0.0.1:{port}"),
             };
             let dir_arg = dir.display().to_string();
-            let init_args = [
-                "node",
-                "init",
-                "--dir",
-                &dir_arg,
-                "--name",
-                name,
-                "--address",
-                &address,
-                "--listen",
-                &address,
-            ];
-            let join_args: Vec<&str> = join_args.iter().map(String::as_str).collect();
-            ctl(&[&init_args[..], &join_args].concat()).await?;
+            let init = ctl(["node", "init", "--dir", &dir_arg, "--name", name]);
+            init.args(["--address", &address, "--listen", &address]).args(join_args).stdout().await?;
             cards.push(dir.join("node.card").display().to_string());
             nodes.push(Node {
                 name: (*name).to_owned(),
@@ -148,9 +129,9 @@ impl Cluster {
         let cards = cards.iter().flat_map(|card| ["--card", card]);
         let new: Vec<&str> = ["change", "new", "--cluster", &trust].into_iter().chain(cards).collect();
         let change = path.join("cluster.change");
-        std::fs::write(&change, ctl(&[&new[..], options].concat()).await?)?;
+        std::fs::write(&change, ctl(new).args(options).stdout().await?)?;
         let (key, file) = (self.operator_key(), change.display().to_string());
-        ctl(&["change", "approve", "--cluster", &trust, "--operator", &key, &file]).await?;
+        ctl(["change", "approve", "--cluster", &trust, "--operator", &key, &file]).stdout().await?;
         for (name, _) in servers {
             std::fs::copy(&change, path.join(name).join("cluster.change"))?;
         }
@@ -185,7 +166,7 @@ impl Cluster {
         let trust = self.path().join("cluster.trust").display().to_string();
         let init_args =
             ["node", "init", "--dir", &dir_arg, "--name", name, "--address", &address, "--joins", &trust];
-        ctl(&init_args).await?;
+        ctl(init_args).stdout().await?;
         self.nodes.push(Node {
             name: name.to_owned(),
             config: dir.join("fairpostd.toml"),
@@ -204,9 +185,9 @@ impl Cluster {
     pub async fn reconfigure(&mut self, words: &[&str]) -> anyhow::Result<CommandOutput> {
         let (dir, file) = (self.path().display().to_string(), self.path().join("cluster.change"));
         let change = file.display().to_string();
-        std::fs::write(&file, ctl(&[words, &["--dir", &dir]].concat()).await?)?;
-        ctl(&["change", "approve", "--dir", &dir, &change]).await?;
-        let applied = run("fairpostctl", ["change", "apply", "--dir", &dir, &change], b"").await?;
+        std::fs::write(&file, ctl(words).args(["--dir", &dir]).stdout().await?)?;
+        ctl(["change", "approve", "--dir", &dir, &change]).stdout().await?;
+        let applied = ctl(["change", "apply", "--dir", &dir, &change]).output().await?;
         ensure!(applied.code == Some(0), "{applied:?}\n{}", self.log(0));
         self.trust = fairpost::trust::load(&self.path().join("cluster.trust"))?;
         Ok(applied)
@@ -307,7 +288,7 @@ impl Cluster {
         let (key, change) = (self.operator_key(), file(next, "cluster.change"));
         let args =
             ["change", "apply", "--cluster", &old_trust, "--operator", &key, "--out", &new_trust, &change];
-        let output = run("fairpostctl", args, b"").await?;
+        let output = ctl(args).output().await?;
         if output.code == Some(0) {
             next.trust = fairpost::trust::load(Path::new(&new_trust)).context("the new trust file")?;
         }

@@ -14,7 +14,7 @@ use fairpost_proto::request::Method;
 use fairpost_tests::damage::{false_erasure, verdict_file};
 use fairpost_tests::rogue::{ClientCall, ClientReply, Rogue};
 use fairpost_tests::{
-    Cluster, CommandOutput, Parties, Settings, call, eventually, get_proof, mail, open, request, run,
+    Cluster, CommandOutput, Parties, Settings, call, ctl, eventually, get_proof, mail, open, request,
     sign_request, wait_for_epoch_start, wait_for_proofs,
 };
 use tonic::Status;
@@ -81,8 +81,7 @@ async fn false_erasures_cost_no_proof() {
     let forged = false_erasure(&genuine).unwrap();
     let [backup, later, trust, config] = ["backup", "later", "cluster.trust", "n4/fairpostd.toml"]
         .map(|name| cluster.path().join(name).display().to_string());
-    let verify =
-        async |backup: &str| run("fairpostctl", ["backup", "verify", "--cluster", &trust, backup], b"").await;
+    let verify = async |backup: &str| ctl(["backup", "verify", "--cluster", &trust, backup]).output().await;
 
     assert_output(cluster.ctl(&format!("backup save {backup}")).await, 0, "");
     let file = verdict_file(cluster.trust.cluster(), false, std::slice::from_ref(&forged));
@@ -90,7 +89,7 @@ async fn false_erasures_cost_no_proof() {
     assert_output(verify(&backup).await, 4, "forged record");
     cluster.stop(ROGUE).await.unwrap();
     assert_output(
-        run("fairpostctl", ["backup", "restore", "--config", &config, &backup], b"").await,
+        ctl(["backup", "restore", "--config", &config, &backup]).output().await,
         0,
         "serves 0 exchanges",
     );

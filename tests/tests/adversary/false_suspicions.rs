@@ -14,7 +14,7 @@ use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue::{Censor, ForwardedBatch, decided_results, run_attack_scenario};
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole, party_command};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, member_channel, open, run, with_timeout};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, member_channel, open, with_timeout};
 use futures::future::try_join_all;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::sleep;
@@ -43,8 +43,7 @@ async fn probes_for_undecidable_commands_depose_nobody() {
     }
     let [dir, file] = ["", "stolen.crt"].map(|name| cluster.path().join(name).display().to_string());
     std::fs::write(&file, &revoked_parties.sender.chain().unwrap().certificates()[0]).unwrap();
-    let revoked = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &file], b"").await.unwrap();
-    assert_eq!(revoked.code, Some(0), "{revoked:?}");
+    ctl(["cert", "revoke", "--dir", &dir, &file]).expect(0).await;
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
     cluster.wait_for_epoch(1).await.unwrap();
     cluster.wait_for_hand_over(&[]).await.unwrap();

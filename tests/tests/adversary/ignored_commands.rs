@@ -11,7 +11,7 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_tests::rogue::{Censor, restart_scenario};
 use fairpost_tests::rogue_cluster::RogueCluster;
-use fairpost_tests::{Settings, eventually, prove, run};
+use fairpost_tests::{Settings, ctl, eventually, prove};
 
 use crate::cell::{Ally, Random, Role, Trace, run_cells_with, suspicion_count};
 
@@ -117,8 +117,7 @@ async fn a_leader_that_ignores_revocations_is_replaced() {
             let censor =
                 Censor { stage, reign: &leadership, branch: stage.branch.clone(), served: &stage.honest };
             let revoke = Box::pin(async {
-                let output = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &file], b"").await?;
-                ensure!(output.code == Some(0), "{output:?}");
+                ctl(["cert", "revoke", "--dir", &dir, &file]).stdout().await?;
                 Ok(Trace::default())
             });
             run_under_censorship(censor, |command| matches!(command, Command::Revoke(_)), random, revoke)

@@ -7,7 +7,7 @@ mod rogue;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
@@ -16,7 +16,7 @@ use fairpost_node::config::Config;
 use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::threshold_signing::Token;
 use fairpost_tests::{
-    Cluster, DEADLINE, Parties, Settings, binary, eventually, get_proof, open_ledger, wait_for_output,
+    Cluster, DEADLINE, Parties, Settings, eventually, get_proof, open_ledger, wait_for_output,
     wait_for_proofs, with_timeout,
 };
 use serde_json::Value;
@@ -244,8 +244,8 @@ async fn an_interrupted_export_resumes(cluster: &Cluster, desk: &Desk) {
 
 async fn an_export_handles_closed_pipes_and_full_disks(desk: &Desk) {
     let command = |line: &str| {
-        let mut command = Command::new(binary("fairpostctl"));
-        command.args(desk.split_arguments(line)).stderr(Stdio::piped());
+        let mut command = desk.ctl(line).command();
+        command.stderr(Stdio::piped());
         command
     };
     let line = "evidence export --dir % --node n1 --out -";
@@ -275,11 +275,10 @@ async fn an_export_handles_closed_pipes_and_full_disks(desk: &Desk) {
 
     // A file size limit simulates a full disk.
     let script = "ulimit -f 1; trap '' XFSZ; exec \"$@\"";
-    let mut limited = Command::new("sh");
-    limited.args(["-c", script, "sh"]).arg(binary("fairpostctl"));
+
     let export = "evidence export --dir % --node n1 --out @small";
-    let limited = limited.args(desk.split_arguments(export)).stderr(Stdio::piped()).spawn().unwrap();
-    let output = wait_for_output(limited).unwrap();
+    let mut limited = desk.ctl(export).wrapped_command("sh", &["-c", script, "sh"]);
+    let output = wait_for_output(limited.stderr(Stdio::piped()).spawn().unwrap()).unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.code() == Some(1) && stderr.contains("resumes where it stopped"), "{stderr}");
     assert!(!desk.path("small").exists() && desk.path("small.part").exists());
@@ -338,11 +337,7 @@ async fn the_cluster_is_audited(desk: &Desk) {
 async fn an_interrupted_export_is_reported(cluster: &mut Cluster, desk: &Desk) {
     cluster.signal(2, "STOP").unwrap();
     let line = "evidence export --dir % --node n3 --timeout 60 --out @late";
-    let export = Command::new(binary("fairpostctl"))
-        .args(desk.split_arguments(line))
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let export = desk.ctl(line).command().stderr(Stdio::piped()).spawn().unwrap();
     let id = export.id().to_string();
     let started = eventually("the export's start", async || {
         // The export installs its SIGINT handler before it waits for the node.
@@ -376,14 +371,8 @@ async fn a_terminated_audit_leaves_no_log(desk: &Desk, signal: &str) {
     let temporary = desk.path("temporary");
     fs::create_dir_all(&temporary).unwrap();
     // The tests may run under nohup, which ignores SIGHUP.
-    let audit = Command::new("env")
-        .arg("--default-signal=HUP")
-        .arg(binary("fairpostctl"))
-        .args(desk.split_arguments("audit --dir % --timeout 60"))
-        .env("TMPDIR", &temporary)
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut audit = desk.ctl("audit --dir % --timeout 60").wrapped_command("env", &["--default-signal=HUP"]);
+    let audit = audit.env("TMPDIR", &temporary).stderr(Stdio::piped()).spawn().unwrap();
     let fetched = eventually("the audit's download of n1's log", async || {
         let folder = fs::read_dir(&temporary).ok()?.next()?.ok()?.path();
         folder.join("n1.evidence").exists().then_some(())

@@ -8,10 +8,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, Parties, Settings, open};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, open};
 use serde_json::Value;
 
-use crate::helpers::{copy, ctl, path_string};
+use crate::helpers::{copy, path_string};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -19,7 +19,7 @@ const HOUR: Span = Span::from_seconds(3600);
 async fn verify(cluster: &Cluster, folder: &Path, is_valid: bool) -> Value {
     let trust = path_string(&cluster.path().join("cluster.trust"));
     let (code, folder) = (if is_valid { 0 } else { 4 }, path_string(folder));
-    let output = ctl(code, &["backup", "verify", "-o", "json", "--cluster", &trust, &folder]).await;
+    let output = ctl(["backup", "verify", "-o", "json", "--cluster", &trust, &folder]).expect(code).await;
     let report: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(report["valid"], is_valid, "{report}");
     report
@@ -44,7 +44,7 @@ async fn backup_and_audit_reject_a_dash_as_a_path() {
         "audit --dir nowhere --keep -",
         "audit --dir nowhere --proofs -",
     ] {
-        let output = ctl(64, &line.split(' ').collect::<Vec<_>>()).await;
+        let output = ctl(line.split(' ')).expect(64).await;
         assert!(output.contains("give a file name"), "{line}: {output}");
     }
 }
@@ -56,7 +56,7 @@ async fn a_repeated_backup_adds_only_new_records() {
     let client = cluster.client(0).unwrap();
     let work_dir = tempfile::tempdir().unwrap();
     let (dir, folder) = (path_string(&cluster.path()), work_dir.path().join("backup"));
-    let save = async |code| ctl(code, &["backup", "save", "--dir", &dir, &path_string(&folder)]).await;
+    let save = async |code| ctl(["backup", "save", "--dir", &dir, &path_string(&folder)]).expect(code).await;
     let decide = async |mails: usize| {
         for _ in 0..mails {
             let mut mail = people.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
@@ -70,11 +70,12 @@ async fn a_repeated_backup_adds_only_new_records() {
     assert!(output.contains("2 new log records") && output.contains("5 in all"), "{output}");
     let report = verify(&cluster, &folder, true).await;
     assert_eq!((&report["epochs"][0]["epoch"], &report["epochs"][0]["size"]), (&0.into(), &5.into()));
-    assert!(ctl(0, &["backup", "inspect", &path_string(&folder)]).await.contains(".evidence"));
+    assert!(ctl(["backup", "inspect", &path_string(&folder)]).expect(0).await.contains(".evidence"));
 
     // Another server continues the backup. It has no new log records, at most some late tokens.
     cluster.kill(0).unwrap();
-    let output = ctl(0, &["backup", "save", "--dir", &dir, "--node", "n2", &path_string(&folder)]).await;
+    let output =
+        ctl(["backup", "save", "--dir", &dir, "--node", "n2", &path_string(&folder)]).expect(0).await;
     assert!(output.contains("nothing is new") || output.contains("0 new log records"), "{output}");
     verify(&cluster, &folder, true).await;
 
@@ -117,18 +118,18 @@ async fn a_repeated_backup_adds_only_new_records() {
     // Another cluster's backup is neither continued nor restored, and a mix of two clusters is detected.
     let mut other = Cluster::start(Settings::default()).await.unwrap();
     let output =
-        ctl(1, &["backup", "save", "--dir", &path_string(&other.path()), &path_string(&folder)]).await;
+        ctl(["backup", "save", "--dir", &path_string(&other.path()), &path_string(&folder)]).expect(1).await;
     assert!(output.contains("use a separate directory for each cluster"), "{output}");
     let foreign = work_dir.path().join("strange");
-    ctl(0, &["backup", "save", "--dir", &path_string(&other.path()), &path_string(&foreign)]).await;
+    ctl(["backup", "save", "--dir", &path_string(&other.path()), &path_string(&foreign)]).expect(0).await;
     other.kill(0).unwrap();
     let report = verify(&cluster, &foreign, false).await;
     assert!(report.to_string().contains("of cluster"), "{report}");
     let config = path_string(&cluster.nodes[3].config);
-    let output = ctl(1, &["backup", "restore", "--config", &config, &path_string(&foreign)]).await;
+    let output = ctl(["backup", "restore", "--config", &config, &path_string(&foreign)]).expect(1).await;
     assert!(output.contains("nothing was restored"), "{output}");
     fs::write(foreign.join("cluster.trust"), "").unwrap();
-    let output = ctl(1, &["backup", "save", "--dir", &dir, &path_string(&foreign)]).await;
+    let output = ctl(["backup", "save", "--dir", &dir, &path_string(&foreign)]).expect(1).await;
     assert!(output.contains("use a separate directory for each cluster"), "{output}");
     let add_foreign_part = |folder: &Path| {
         let name = first_part(&foreign);

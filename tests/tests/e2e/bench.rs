@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_ops::bench::{LongRunOptions, Options, Progress, StopCondition, run_with};
-use fairpost_tests::{Cluster, CommandOutput, Settings, binary};
+use fairpost_tests::{Cluster, CommandOutput, Settings, ctl};
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -13,8 +13,8 @@ async fn bench(cluster: &Cluster, arguments: &str) -> CommandOutput {
     // Other tests share the machine, and delay elections.
     let args = ["bench", "--dir", dir.to_str().unwrap(), "--people", "5", "--timeout", "30"];
     // No timeout: a run takes as long as the machine needs for its exchanges, and gives up when none is answered.
-    let mut command = Command::new(binary("fairpostctl"));
-    let output = command.args(args).args(arguments.split_whitespace()).output().await.unwrap();
+    let output =
+        Command::from(ctl(args).args(arguments.split_whitespace()).command()).output().await.unwrap();
     CommandOutput {
         code: output.status.code(),
         out: output.stdout,

@@ -24,7 +24,7 @@ use fairpost_proto::ids::{ClusterId, Protocol, Span, Verdict};
 use fairpost_proto::key_ceremony::Message;
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use fairpost_tests::{
-    Cluster, CommandOutput, Parties, Settings, eventually, mail, open, prove, raft_group_request, run,
+    Cluster, CommandOutput, Parties, Settings, ctl, eventually, mail, open, prove, raft_group_request, run,
     with_timeout,
 };
 use rand::rngs::OsRng;
@@ -51,8 +51,7 @@ fn start_without_key(settings: Settings, running: &[usize]) -> Cluster {
 /// Runs `fairpostctl key ceremony` with these additional arguments.
 async fn ceremony(cluster: &Cluster, extra_args: &[&str]) -> CommandOutput {
     let folder = cluster.path().display().to_string();
-    let arguments = ["key", "ceremony", "--dir", &folder].into_iter().chain(extra_args.iter().copied());
-    with_timeout("the key ceremony", run("fairpostctl", arguments, b"")).await.unwrap().unwrap()
+    ctl(["key", "ceremony", "--dir", &folder]).args(extra_args).output().await.unwrap()
 }
 
 /// Runs `fairpostctl key ceremony` until it times out with an error that contains `expected`, and returns that error.
@@ -88,9 +87,7 @@ async fn assert_key_works(cluster: &mut Cluster, shareholders: &[usize]) {
         assert_eq!(remaining_files, BTreeSet::from(["transcript".to_owned()]), "node {node}");
         let transcript = data.join("ceremony/transcript").display().to_string();
         let trust = cluster.path().join("cluster.trust").display().to_string();
-        let verified =
-            run("fairpostctl", ["key", "verify", "--cluster", &trust, &transcript], b"").await.unwrap();
-        assert_eq!(verified.code, Some(0), "{}", verified.err);
+        ctl(["key", "verify", "--cluster", &trust, &transcript]).expect(0).await;
     }
     let people = Parties::new(cluster).unwrap();
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
@@ -119,10 +116,8 @@ async fn kill_at_each_step(victim: usize) -> BTreeSet<i32> {
     let mut cluster = start_without_key(Settings::default(), &[0, 1, 2, 3]);
     let mut killed = BTreeSet::new();
     let folder = cluster.path().display().to_string();
-    let mut running = std::pin::pin!(with_timeout(
-        "the key ceremony",
-        run("fairpostctl", ["key", "ceremony", "--dir", &folder], b"")
-    ));
+    let command = ctl(["key", "ceremony", "--dir", &folder]);
+    let mut running = std::pin::pin!(with_timeout("the key ceremony", command.output()));
     let others: Vec<CeremonyClient<_>> = (0..4)
         .filter(|node| *node != victim)
         .map(|node| CeremonyClient::new(cluster.operator_channel(node).unwrap()))
@@ -229,9 +224,8 @@ async fn where_a_member_is_excluded_it_serves_without_a_share() {
     );
     assert!(!Config::load(&cluster.nodes[5].config).unwrap().share.exists());
     let config = cluster.nodes[5].config.display().to_string();
-    let run_on_excluded = async |words: &str| {
-        run("fairpostctl", words.split(' ').chain(["--config", &config]), b"").await.unwrap()
-    };
+    let run_on_excluded =
+        async |words: &str| ctl(words.split(' ').chain(["--config", &config])).output().await.unwrap();
     for (words, expected) in
         [("config validate", "it has no key share"), ("cert renew", "created a new certificate")]
     {

@@ -1,11 +1,11 @@
 //! Tests the command-line tools as users run them against a live cluster: files, pipes and exit codes.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use fairpost_proto::ids::Protocol;
-use fairpost_tests::{Cluster, CommandOutput, Parties, Settings, binary, eventually, mail, run};
+use fairpost_tests::{Cluster, CommandOutput, Parties, Settings, ctl, eventually, mail, run};
 use serde_json::Value;
 
 use crate::helpers::split_arguments;
@@ -29,14 +29,18 @@ impl UserFiles {
         fs::write(self.path(name), bytes).unwrap();
     }
 
-    /// Runs a command: a word with a leading @ is a file in this folder, one with a leading % in the cluster's.
-    async fn run(&self, name: &str, line: &str, input: &[u8]) -> CommandOutput {
-        run(name, split_arguments(self.folder.path(), &self.cluster, line), input).await.unwrap()
+    fn arguments(&self, line: &str) -> Vec<OsString> {
+        split_arguments(self.folder.path(), &self.cluster, line)
+    }
+
+    /// Runs `fairpost`.
+    async fn run(&self, line: &str, input: &[u8]) -> CommandOutput {
+        run("fairpost", self.arguments(line), input).await.unwrap()
     }
 
     /// Runs `fairpost`, asserts its exit code, and returns its standard output.
     async fn expect(&self, code: i32, line: &str, input: &[u8]) -> Vec<u8> {
-        let output = self.run("fairpost", line, input).await;
+        let output = self.run(line, input).await;
         assert_eq!(output.code, Some(code), "fairpost {line}: {}", output.err);
         // Fraud is a result for `verify`, but an error for `open`.
         let is_error = !matches!(code, 0 | 5 | 6) || code == 6 && line.starts_with("open");
@@ -69,10 +73,7 @@ const RECIPIENT: &str = "--identity @recipient.id --cluster %cluster.trust";
 #[test]
 fn reports_and_trust_files_overwrite_no_key() {
     let folder = tempfile::tempdir().unwrap();
-    let run = |line: &str| {
-        let mut command = std::process::Command::new(fairpost_tests::binary("fairpostctl"));
-        command.args(line.split(' ')).current_dir(folder.path()).output().unwrap()
-    };
+    let run = |line: &str| ctl(line.split(' ')).command().current_dir(folder.path()).output().unwrap();
     assert!(run("operator new --out ada.key").status.success());
     for line in ["audit --report ada.key", "change apply --out ada.key cluster.change"] {
         let output = run(line);
@@ -86,10 +87,9 @@ fn a_full_disk_leaves_no_partial_ca() {
     let ca = folder.path().join("ca");
     // The limits leave room for nothing, for the key alone, and for key and certificate.
     for (bytes, code) in [("0", 1), ("300", 1), ("10000", 0)] {
-        let limited = format!("trap '' XFSZ; exec prlimit --fsize={bytes} \"$0\" ca init --dir \"$1\"");
-        let output =
-            Command::new("/bin/sh").args(["-c", &limited]).arg(binary("fairpostctl")).arg(&ca).output();
-        let output = output.unwrap();
+        let limited = format!("trap '' XFSZ; exec prlimit --fsize={bytes} \"$@\"");
+        let init = ctl(["ca", "init", "--dir"]).args([&ca]);
+        let output = init.wrapped_command("/bin/sh", &["-c", &limited, "sh"]).output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{bytes}: {output:?}");
         assert_eq!(fs::read_dir(&ca).unwrap().count(), if code == 0 { 2 } else { 0 }, "{bytes}");
     }
@@ -98,18 +98,18 @@ fn a_full_disk_leaves_no_partial_ca() {
 #[tokio::test]
 async fn operator_new_prints_the_key_id_that_proposals_show() {
     let files = UserFiles { folder: tempfile::tempdir().unwrap(), cluster: PathBuf::new() };
-    let ctl = async |line: &str| {
-        let output = files.run("fairpostctl", line, b"").await;
+    let succeed = async |line: &str| {
+        let output = ctl(files.arguments(line)).output().await.unwrap();
         assert_eq!(output.code, Some(0), "{line}: {}", output.err);
         output
     };
-    ctl("ca init --dir @ca").await;
-    ctl("node init --dir @n1 --name n1 --address 127.0.0.1:7401").await;
-    let new_operator = ctl("operator new --out @ada.key").await;
+    succeed("ca init --dir @ca").await;
+    succeed("node init --dir @n1 --name n1 --address 127.0.0.1:7401").await;
+    let new_operator = succeed("operator new --out @ada.key").await;
     files.write("ada.pub", &new_operator.out);
     let new = "proposal new --name post --card @n1/node.card --operator @ada.pub --anchor @ca/ca.crt";
-    files.write("proposal", &ctl(new).await.out);
-    let proposal = String::from_utf8(ctl("proposal show @proposal").await.out).unwrap();
+    files.write("proposal", &succeed(new).await.out);
+    let proposal = String::from_utf8(succeed("proposal show @proposal").await.out).unwrap();
     let id = new_operator.err.split_whitespace().last().expect("an id on standard error");
     let operator = proposal.lines().find(|line| line.contains("operator") && line.contains(id));
     assert!(operator.is_some(), "{id} is not in {proposal}");
@@ -189,7 +189,7 @@ async fn check_refusal_and_withdrawal(files: &UserFiles) {
         files.seal("sealed.eml", "--expires 1h").await;
         files.ok(&format!("{verb} {party} @sealed.eml")).await;
         files.ok(&format!("{verb} {party} @sealed.eml")).await;
-        let output = files.run("fairpost", &format!("open {RECIPIENT} @sealed.eml"), b"").await;
+        let output = files.run(&format!("open {RECIPIENT} @sealed.eml"), b"").await;
         assert_eq!((output.code, output.out.len()), (Some(1), 0));
         assert!(output.err.to_lowercase().contains(verdict), "{}", output.err);
         assert_eq!(files.verdict(SENDER, "sealed.eml").await, verdict);
@@ -203,7 +203,7 @@ async fn check_refusal_and_withdrawal(files: &UserFiles) {
     files.expect(1, &format!("open {SENDER} @sealed.eml"), b"").await;
     files.ok(&format!("open {RECIPIENT} @sealed.eml")).await;
     for line in [format!("refuse {RECIPIENT} @sealed.eml"), format!("withdraw {SENDER} @sealed.eml")] {
-        let late = files.run("fairpost", &line, b"").await;
+        let late = files.run(&line, b"").await;
         assert_eq!(late.code, Some(1), "{}", late.err);
         assert!(late.err.contains("Released"), "{}", late.err);
     }
@@ -232,14 +232,13 @@ async fn check_usage_errors(files: &UserFiles) {
     for line in
         ["", "seel", "open", "verify @proof", "seal --expires soon", "identity new nobody --out @x.id"]
     {
-        let output = files.run("fairpost", line, b"").await;
+        let output = files.run(line, b"").await;
         assert_eq!(output.code, Some(64), "{line}: {}", output.err);
     }
     for line in ["", "statu", "status", "init --dir @x --nodes 4 --faults 2"] {
-        let output = files.run("fairpostctl", line, b"").await;
-        assert_eq!(output.code, Some(64), "{line}: {}", output.err);
+        ctl(files.arguments(line)).expect(64).await;
     }
-    let missing = files.run("fairpost", &format!("open {RECIPIENT} @nowhere.eml"), b"").await;
+    let missing = files.run(&format!("open {RECIPIENT} @nowhere.eml"), b"").await;
     assert_eq!(missing.code, Some(1), "{}", missing.err);
     assert!(missing.err.contains("nowhere.eml"), "{}", missing.err);
     assert!(!Path::new(&files.path("x")).exists() && !files.path("x.id").exists());
@@ -262,7 +261,7 @@ async fn check_outages(files: &UserFiles, cluster: &mut Cluster) {
     cluster.kill(1).unwrap();
     wait_for_exit_code(cluster, 3).await;
     let without_quorum = async || {
-        let output = files.run("fairpost", &format!("open {RECIPIENT} --timeout 3s @sealed.eml"), b"").await;
+        let output = files.run(&format!("open {RECIPIENT} --timeout 3s @sealed.eml"), b"").await;
         // A node that is silent for a second counts as down, so the code may be 75.
         assert!(matches!(output.code, Some(3 | 75)) && output.out.is_empty(), "{output:?}");
         assert!(output.err.contains("fairpost: "), "{output:?}");

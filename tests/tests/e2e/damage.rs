@@ -10,10 +10,8 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::damage::{flip_bit, largest_table};
 use fairpost_tests::{
-    Cluster, Parties, Settings, eventually, get_proof, open, wait_for_epoch_start, wait_for_proofs,
+    Cluster, Parties, Settings, ctl, eventually, get_proof, open, wait_for_epoch_start, wait_for_proofs,
 };
-
-use crate::helpers::ctl;
 
 const ARCHIVED_LEDGER: &str = "history/epoch-0/ledger";
 const SET_ASIDE: &str = "history-epoch-0.damaged";
@@ -178,14 +176,14 @@ async fn a_backup_repairs_the_last_copies() {
     assert!(fixture.path(1, SET_ASIDE).exists());
 
     fixture.stop(1..2).await;
-    let output = ctl(0, &["storage", "abandon", "--config", &fixture.config(1)]).await;
+    let output = ctl(["storage", "abandon", "--config", &fixture.config(1)]).expect(0).await;
     let abandoned = PathBuf::from(output.split_whitespace().last().unwrap());
     fixture.start(1..2).await;
     assert!(abandoned.is_dir() && !fixture.path(1, SET_ASIDE).exists(), "{output}");
     assert!(fixture.has_alarm(1, SET_ASIDE).await.is_none());
 
     // This server has not noticed its damage yet.
-    let output = ctl(0, &["backup", "restore", "--config", &fixture.config(0), &backup]).await;
+    let output = ctl(["backup", "restore", "--config", &fixture.config(0), &backup]).expect(0).await;
     assert!(output.contains(&format!("serves {MAIL_COUNT} exchanges")), "{output}");
     fixture.start(0..1).await;
     fixture.wait_for_repair().await;
@@ -206,17 +204,18 @@ async fn ledgers_are_rebuilt_and_witness_databases_never() {
     for node in 0..2 {
         fixture.wait_for_alarm(node, "ledger is damaged").await;
     }
-    let output = ctl(2, &["doctor", "--scrub", "--timeout", "20", "--config", &fixture.config(0)]).await;
+    let output =
+        ctl(["doctor", "--scrub", "--timeout", "20", "--config", &fixture.config(0)]).expect(2).await;
     assert!(output.contains("DAMAGED"), "{output}");
     let output = fixture.expect(0, &format!("backup save {}/backup", fixture.cluster.path().display())).await;
     assert!(output.contains("of epoch 1 from n3"), "{output}");
 
     fixture.stop(0..2).await;
     let rebuild = ["storage", "rebuild", "--config", &fixture.config(0), "ledger"];
-    assert!(ctl(75, &rebuild).await.contains("nothing was changed"));
+    assert!(ctl(rebuild).expect(75).await.contains("nothing was changed"));
     fixture.start(1..2).await;
     assert!(fixture.has_alarm(1, "ledger is damaged").await.is_some(), "the alarm survives a restart");
-    ctl(0, &rebuild).await;
+    ctl(rebuild).expect(0).await;
     // The second server then rebuilds its ledger by itself.
     fixture.start(0..1).await;
     fixture.wait_for_repair().await;

@@ -13,11 +13,11 @@ use std::time::Duration;
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, mail, open, prove, run, wait_for_epoch_start};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, ctl, mail, open, prove, wait_for_epoch_start};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use crate::helpers::{approved_change, ctl};
+use crate::helpers::approved_change;
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -73,7 +73,7 @@ async fn apply_change_with_crashes(cluster: &mut Cluster, words: &[&str]) {
     let file = format!("{dir}/cluster.change");
     let apply = async {
         loop {
-            let applied = run("fairpostctl", ["change", "apply", "--dir", &dir, &file], b"").await.unwrap();
+            let applied = ctl(["change", "apply", "--dir", &dir, &file]).output().await.unwrap();
             if applied.code != Some(75) {
                 return applied;
             }
@@ -124,9 +124,8 @@ async fn a_lazy_operator_loses_no_mail() {
 
     let path = |name: &str| cluster.path().join(name).display().to_string();
     let (key, public, ca) = (path("cleo.key"), path("cleo.pub"), path("next-ca"));
-    fs::write(&public, run("fairpostctl", ["operator", "new", "--out", &key], b"").await.unwrap().out)
-        .unwrap();
-    ctl(0, &["ca", "init", "--dir", &ca, "--name", "Next CA"]).await;
+    fs::write(&public, ctl(["operator", "new", "--out", &key]).output().await.unwrap().out).unwrap();
+    ctl(["ca", "init", "--dir", &ca, "--name", "Next CA"]).expect(0).await;
     // `+name` stands for the card of a new server with that name.
     let changes = [
         "member replace n1 --with +n5",
@@ -193,14 +192,14 @@ async fn a_lazy_operator_loses_no_mail() {
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let newest = cluster.trust.view().epoch();
-    ctl(0, &["backup", "save", "--dir", &dir, "--timeout", "20", &backup]).await;
+    ctl(["backup", "save", "--dir", &dir, "--timeout", "20", &backup]).expect(0).await;
     let mut copies = Vec::new();
     for name in ["n10", "n11", "n12"] {
         let config =
             cluster.nodes.iter().find(|node| node.name == name).unwrap().config.display().to_string();
         let copy = off_site.path().join(name);
         let copy_args = ["share", "copy", "--config", &config, "--passphrase-file", &passphrase];
-        fs::write(&copy, run("fairpostctl", copy_args, b"").await.unwrap().out).unwrap();
+        fs::write(&copy, ctl(copy_args).output().await.unwrap().out).unwrap();
         copies.push(copy);
     }
     for server in members(&cluster) {
@@ -214,7 +213,8 @@ async fn a_lazy_operator_loses_no_mail() {
         ("n14", None),
     ];
     let mut recovered = cluster.prepare_recovery(&names, passphrase.as_ref()).await.unwrap();
-    ctl(0, &["backup", "restore", "--config", &recovered.nodes[0].config.display().to_string(), &backup])
+    ctl(["backup", "restore", "--config", &recovered.nodes[0].config.display().to_string(), &backup])
+        .expect(0)
         .await;
     (0..4).for_each(|server| recovered.launch(server).unwrap());
     let applied = cluster.apply_change(&mut recovered).await.unwrap();

@@ -28,17 +28,17 @@ use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_tests::{
-    Cluster, Parties, Settings, eventually, mail, open, parse_epoch_start, prove, run, wait_for_epoch_start,
+    Cluster, Parties, Settings, ctl, eventually, mail, open, parse_epoch_start, prove, wait_for_epoch_start,
 };
 
-use crate::helpers::{approved_change, ctl};
+use crate::helpers::approved_change;
 
 const HOUR: Span = Span::from_seconds(3600);
 
 /// Waits until all servers are ready and have no alarms, except about the test machine's disk usage.
 pub(crate) async fn wait_for_no_alarms(dir: &str) {
     let probe = async || {
-        let output = run("fairpostctl", ["status", "--dir", dir, "-o", "json"], b"").await.ok()?;
+        let output = ctl(["status", "--dir", dir, "-o", "json"]).output().await.ok()?;
         let report: serde_json::Value = serde_json::from_slice(&output.out).ok()?;
         let is_ready = report["nodes"].as_array()?.iter().all(|node| node["ready"] == true);
         let is_disk = |alarm: &serde_json::Value| Some(alarm["alarm"].as_str()?.starts_with("disk"));
@@ -185,15 +185,18 @@ async fn a_cancelled_change_is_never_applied() {
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
     let change = file.display().to_string();
     approved_refresh(&cluster).await;
-    let dry_run = ctl(0, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
+    let dry_run = ctl(["change", "apply", "--dry-run", "--dir", &dir, &change]).expect(0).await;
     assert!(
         dry_run.contains("the change can be applied")
             && dry_run.contains("regardless of how many are stored"),
         "{dry_run}"
     );
-    ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
+    ctl(["change", "cancel", "--dir", &dir, &change]).expect(0).await;
     assert!(
-        ctl(75, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await.contains("was cancelled")
+        ctl(["change", "apply", "--dry-run", "--dir", &dir, &change])
+            .expect(75)
+            .await
+            .contains("was cancelled")
     );
     wait_for_blocked_change("cancelled", &dir, &change).await;
 
@@ -203,13 +206,17 @@ async fn a_cancelled_change_is_never_applied() {
     std::fs::write(&passphrase, "twelve words").unwrap();
     std::fs::set_permissions(&passphrase, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
     let passphrase = passphrase.display().to_string();
-    ctl(0, &["share", "close", "--keep-open", "--config", &config, "--passphrase-file", &passphrase]).await;
+    ctl(["share", "close", "--keep-open", "--config", &config, "--passphrase-file", &passphrase])
+        .expect(0)
+        .await;
     approved_refresh(&cluster).await;
-    assert!(ctl(75, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await.contains("share open"));
+    assert!(
+        ctl(["change", "apply", "--dry-run", "--dir", &dir, &change]).expect(75).await.contains("share open")
+    );
     wait_for_blocked_change("n1: this server's previous key share is encrypted", &dir, &change).await;
     let open = ["share", "open", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase];
-    ctl(0, &open).await;
-    ctl(0, &["change", "apply", "--dir", &dir, &change]).await;
+    ctl(open).expect(0).await;
+    ctl(["change", "apply", "--dir", &dir, &change]).expect(0).await;
     // A quorum completes the change, and n1 is the slowest: it encrypts its share.
     let share = Path::new(&config).with_file_name("data/epochs/1/share.toml");
     let share = eventually("n1's new share", async || std::fs::read_to_string(&share).ok()).await.unwrap();
@@ -217,30 +224,28 @@ async fn a_cancelled_change_is_never_applied() {
     wait_for_no_alarms(&dir).await;
 
     // The owner closes the shares of both epochs, and an operator opens the newest remotely.
-    ctl(0, &["share", "close", "--config", &config, "--timeout", "60"]).await;
-    ctl(
-        0,
-        &[
-            "share",
-            "open",
-            "--dir",
-            &dir,
-            "--member",
-            "n1",
-            "--timeout",
-            "60",
-            "--passphrase-file",
-            &passphrase,
-        ],
-    )
+    ctl(["share", "close", "--config", &config, "--timeout", "60"]).expect(0).await;
+    ctl([
+        "share",
+        "open",
+        "--dir",
+        &dir,
+        "--member",
+        "n1",
+        "--timeout",
+        "60",
+        "--passphrase-file",
+        &passphrase,
+    ])
+    .expect(0)
     .await;
     // A closed share is erased too, after which it raises no alarm.
     cluster.wait_for_hand_over(&[]).await.unwrap();
     wait_for_no_alarms(&dir).await;
     cluster.wait_for_retirement(0).await.unwrap();
-    ctl(0, &open).await;
+    ctl(open).expect(0).await;
 
-    let late_cancellation = ctl(1, &["change", "cancel", "--dir", &dir, &change]).await;
+    let late_cancellation = ctl(["change", "cancel", "--dir", &dir, &change]).expect(1).await;
     assert!(late_cancellation.contains("too late"), "{late_cancellation}");
 }
 
@@ -279,8 +284,8 @@ async fn a_revoked_certificate_opens_no_further_mail() {
     let [certificate, file] = [&certificate, &approved].map(|path| path.display().to_string());
     let (ca, trust) = (format!("{dir}/ca"), format!("{dir}/cluster.trust"));
     let by_authority = ["ca", "revoke", "--ca", &ca, "--cluster", &trust, &certificate];
-    std::fs::write(&approved, run("fairpostctl", by_authority, b"").await.unwrap().out).unwrap();
-    ctl(0, &["cert", "revoke", "--dir", &dir, &certificate, &file]).await;
+    std::fs::write(&approved, ctl(by_authority).output().await.unwrap().out).unwrap();
+    ctl(["cert", "revoke", "--dir", &dir, &certificate, &file]).expect(0).await;
 
     let refused = open(&client, &people, &mut after_revocation).await.unwrap_err().to_string();
     assert!(refused.contains("certificate"), "{refused}");
@@ -295,7 +300,7 @@ async fn a_revoked_certificate_opens_no_further_mail() {
     let sender = cluster.path().join("anna.crt");
     std::fs::write(&sender, &people.sender.chain().unwrap().certificates()[0]).unwrap();
     let crl = revocation_list(&cluster.path().join("ca"), &sender).display().to_string();
-    ctl(2, &["cert", "revoke", "--dir", &dir, &certificate, &crl]).await;
+    ctl(["cert", "revoke", "--dir", &dir, &certificate, &crl]).expect(2).await;
 
     // The next epoch inherits the revocation.
     let first = format!("{dir}/first.trust");
@@ -308,7 +313,8 @@ async fn a_revoked_certificate_opens_no_further_mail() {
 
     // The first trust file leads to the newest epoch.
     let revoked =
-        ctl(0, &["cert", "revoke", "--dir", &dir, "--cluster", &first, &sender.display().to_string(), &crl])
+        ctl(["cert", "revoke", "--dir", &dir, "--cluster", &first, &sender.display().to_string(), &crl])
+            .expect(0)
             .await;
     assert!(revoked.contains("is revoked in epoch 1"), "{revoked}");
     let has_both = async || {
@@ -339,7 +345,7 @@ async fn a_change_ends_without_its_operator() {
     let is_past_start =
         async || cluster.status(0).await.ok().filter(|it| it.server_time_millis > from.millis());
     eventually("n1 to restart and pass the signed start time", is_past_start).await.unwrap();
-    let status = ctl(3, &["status", "--dir", &cluster.path().display().to_string()]).await;
+    let status = ctl(["status", "--dir", &cluster.path().display().to_string()]).expect(3).await;
     assert!(status.contains("n1 has signed a reconfiguration that ends its epoch"), "{status}");
     assert_eq!(
         cluster.status_report().await.unwrap()["change"]["change"],
@@ -356,7 +362,7 @@ async fn a_change_ends_without_its_operator() {
 
     // An operator with the old trust file gets the newest.
     let file = cluster.path().join("cluster.trust").display().to_string();
-    let fetched = ctl(0, &["change", "fetch", "--cluster", &file]).await;
+    let fetched = ctl(["change", "fetch", "--cluster", &file]).expect(0).await;
     assert!(fetched.contains("to epoch 1, from epoch"), "{fetched}");
     wait_for_no_alarms(&cluster.path().display().to_string()).await;
 }
@@ -369,12 +375,12 @@ async fn a_silent_newcomer_is_named_and_replaced() {
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     cluster.kill(4).unwrap();
     approved_change(&cluster, &["member", "replace", "n4", "--with", &card]).await;
-    let report = ctl(0, &["change", "show", "-o", "json", "--dir", &dir, &change]).await;
+    let report = ctl(["change", "show", "-o", "json", "--dir", &dir, &change]).expect(0).await;
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     assert_eq!((&report["members"][3]["name"], &report["leaves"][0]["name"]), (&"n5".into(), &"n4".into()));
     assert_eq!((&report["approvals"][0]["approved"], &report["approvals_needed"]), (&true.into(), &1.into()));
     wait_for_blocked_change("n5 is not participating", &dir, &change).await;
-    ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
+    ctl(["change", "cancel", "--dir", &dir, &change]).expect(0).await;
 
     let card = cluster.start_new_server("n6").await.unwrap().display().to_string();
     wait_for_epoch_start(&cluster.reconfigure(&["member", "replace", "n4", "--with", &card]).await.unwrap())
@@ -438,7 +444,7 @@ async fn sign_epoch_end(
 /// reason first.
 async fn wait_for_blocked_change(reason: &str, dir: &str, change: &str) {
     let reports_reason = async || {
-        let output = ctl(75, &["change", "apply", "--dir", dir, "--timeout", "3", change]).await;
+        let output = ctl(["change", "apply", "--dir", dir, "--timeout", "3", change]).expect(75).await;
         println!("{output}");
         output.contains(reason).then_some(())
     };
@@ -462,7 +468,7 @@ async fn a_change_survives_kills_at_any_step() {
     let apply = ["change", "apply", "--dir", &dir, "--timeout", "30", &change].map(str::to_owned);
     let applying = tokio::spawn(async move {
         loop {
-            let applied = run("fairpostctl", apply.clone(), b"").await.unwrap();
+            let applied = ctl(&apply).output().await.unwrap();
             if applied.code != Some(75) {
                 return applied;
             }

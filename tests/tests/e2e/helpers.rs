@@ -19,29 +19,21 @@ use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::rogue::Rogue;
 use fairpost_tests::{
-    Cluster, CommandOutput, Parties, Settings, certified_identity, eventually, mail, member_channel, open,
-    run,
+    Cluster, CommandOutput, Ctl, Parties, Settings, certified_identity, ctl, eventually, mail,
+    member_channel, open,
 };
 use serde_json::Value;
 use tonic::transport::Channel;
 
 pub(crate) use self::stage::{Stage, run_scenario};
 
-/// Runs `fairpostctl` and asserts its exit code. Returns standard output followed by standard error.
-pub(crate) async fn ctl(code: i32, arguments: &[&str]) -> String {
-    let output = run("fairpostctl", arguments, b"").await.unwrap();
-    assert_eq!(output.code, Some(code), "fairpostctl {}: {output:?}", arguments.join(" "));
-    String::from_utf8(output.out).unwrap() + &output.err
-}
-
 /// Proposes a reconfiguration by running `fairpostctl` with these arguments, approves it as the operator, and leaves it
 /// in `cluster.change`.
 pub(crate) async fn approved_change(cluster: &Cluster, args: &[&str]) -> ApprovedChange {
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
-    let args = [args, &["--dir", &dir]].concat();
-    let output = run("fairpostctl", args, b"").await.unwrap();
+    let output = ctl(args).args(["--dir", &dir]).output().await.unwrap();
     std::fs::write(&file, output.out).unwrap();
-    ctl(0, &["change", "approve", "--dir", &dir, &file.display().to_string()]).await;
+    ctl(["change", "approve", "--dir", &dir, &file.display().to_string()]).expect(0).await;
     reconfiguration::read(&file).unwrap()
 }
 
@@ -60,17 +52,17 @@ impl Desk {
         self.folder.path().join(name)
     }
 
-    pub(crate) fn split_arguments(&self, line: &str) -> Vec<OsString> {
-        split_arguments(self.folder.path(), &self.cluster, line)
+    /// An argument `@file` is a path in the working directory, and `%file` a path in the cluster's directory.
+    pub(crate) fn ctl(&self, line: &str) -> Ctl {
+        ctl(split_arguments(self.folder.path(), &self.cluster, line))
     }
 
-    /// Runs `fairpostctl`. An argument `@file` is a path in the working directory, and `%file` a path in the cluster's
-    /// directory. Commands that contact members get a longer timeout than the default, because on a busy machine a
-    /// healthy member may be silent for several seconds.
+    /// Runs [`Self::ctl`]. Commands that contact members get a longer timeout than the default, because on a busy
+    /// machine a healthy member may be silent for several seconds.
     pub(crate) async fn run(&self, line: &str) -> CommandOutput {
         let contacts_members = line.contains("--dir %") || line.contains("--operator");
         let timeout_flag = if contacts_members && !line.contains("--timeout") { " --timeout 10" } else { "" };
-        run("fairpostctl", self.split_arguments(&format!("{line}{timeout_flag}")), b"").await.unwrap()
+        self.ctl(&format!("{line}{timeout_flag}")).output().await.unwrap()
     }
 
     /// Like [`Self::run`], but asserts the exit code and returns standard output.

@@ -20,7 +20,7 @@ use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::damage::false_erasure;
 use fairpost_tests::{
-    Cluster, FillOptions, Parties, Settings, disk_usage, eventually, fill_with_tokens, get_proof, mail,
+    Cluster, FillOptions, Parties, Settings, ctl, disk_usage, eventually, fill_with_tokens, get_proof, mail,
     member_channel, open, prove, wait_for_archived_epochs, wait_for_epoch_start,
 };
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -30,7 +30,7 @@ use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 
-use crate::helpers::{approved_change, ctl};
+use crate::helpers::approved_change;
 
 const HOUR: Span = Span::from_seconds(3600);
 /// In chunks of 256 KiB: more than one of the batches that a member stores, and less than two.
@@ -73,7 +73,7 @@ async fn lost_history_is_reported_and_restored() {
     let (mut cluster, people, mut sealed) = start_with_past_epoch().await;
     let dir = cluster.path().display().to_string();
     let (backup, change) = (format!("{dir}/backup"), format!("{dir}/cluster.change"));
-    ctl(0, &["backup", "save", "--dir", &dir, "--timeout", "20", &backup]).await;
+    ctl(["backup", "save", "--dir", &dir, "--timeout", "20", &backup]).expect(0).await;
     for node in 0..4 {
         cluster.stop(node).await.unwrap();
         fs::remove_dir_all(cluster.data_directory(node).join("history")).unwrap();
@@ -97,19 +97,23 @@ async fn lost_history_is_reported_and_restored() {
     approved_change(&cluster, &["member", "replace", "n4", "--with", &card]).await;
     let apply = ["change", "apply", "--dir", &dir, &change];
     for flags in [&["--dry-run"][..], &["--timeout", "1"]] {
-        let output = ctl(75, &[&apply[..], flags].concat()).await;
+        let output = ctl(apply).args(flags).expect(75).await;
         assert!(output.contains("0 of the remaining members store the history of epoch 0"), "{output}");
     }
-    ctl(0, &[&apply[..], &["--force"]].concat()).await;
+    ctl(apply).args(["--force"]).expect(0).await;
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     cluster.wait_for_hand_over(&["n4"]).await.unwrap();
-    ctl(0, &["alarm", "acknowledge", "--dir", &dir, "--timeout", "20", "--alarm", "history-lost"]).await;
+    ctl(["alarm", "acknowledge", "--dir", &dir, "--timeout", "20", "--alarm", "history-lost"])
+        .expect(0)
+        .await;
     let report = cluster.status_report().await.unwrap();
     let mut alarms = report["alarm_details"].as_array().unwrap().iter();
     assert!(alarms.any(|alarm| alarm["alarm"] == "history-lost" && alarm["acknowledged_until"].is_string()));
 
     cluster.stop(0).await.unwrap();
-    ctl(0, &["backup", "restore", "--config", &cluster.nodes[0].config.display().to_string(), &backup]).await;
+    ctl(["backup", "restore", "--config", &cluster.nodes[0].config.display().to_string(), &backup])
+        .expect(0)
+        .await;
     cluster.launch(0).unwrap();
     cluster.wait_for_history().await.unwrap();
     assert_proves_alone(&mut cluster, 4, &people, &mut sealed).await;
@@ -169,8 +173,9 @@ async fn a_reconfiguration_copies_no_stored_mail() {
     }
     let dir = cluster.path().display().to_string();
     let backup = format!("{dir}/backup");
-    ctl(0, &["backup", "save", "--dir", &dir, "--timeout", "60", &backup]).await;
-    let verified = ctl(0, &["backup", "verify", "--cluster", &format!("{dir}/cluster.trust"), &backup]).await;
+    ctl(["backup", "save", "--dir", &dir, "--timeout", "60", &backup]).expect(0).await;
+    let verified =
+        ctl(["backup", "verify", "--cluster", &format!("{dir}/cluster.trust"), &backup]).expect(0).await;
     assert!(verified.contains(&EXCHANGES.to_string()), "{verified}");
 }
 

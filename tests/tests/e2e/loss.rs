@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove, wait_for_epoch_start};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, prove, wait_for_epoch_start};
 
-use crate::helpers::{ctl, path_string};
+use crate::helpers::path_string;
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -19,23 +19,18 @@ async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) 
         (other.with_file_name("n3"), other.with_file_name("n3.part"), path_string(&cluster.path()));
     fs::write(
         &copy,
-        ctl(0, &["share", "copy", "--for-operators", "--config", &path_string(&cluster.nodes[2].config)])
+        ctl(["share", "copy", "--for-operators", "--config", &path_string(&cluster.nodes[2].config)])
+            .expect(0)
             .await,
     )
     .unwrap();
     let out = path_string(&part);
     let key_part = ["share", "key-part", "--dir", &dir, "--out", &out];
-    assert!(
-        ctl(1, &[&key_part[..], &[&path_string(other)]].concat())
-            .await
-            .contains("is encrypted with a passphrase")
-    );
+    assert!(ctl(key_part).args([other]).expect(1).await.contains("is encrypted with a passphrase"));
     let member = path_string(&cluster.nodes[0].config.with_file_name("identity.key"));
-    let refused = ctl(1, &[&key_part[..], &["--operator", &member, &path_string(&copy)]].concat()).await;
+    let refused = ctl(key_part).args(["--operator", &member, &path_string(&copy)]).expect(1).await;
     assert!(refused.contains("does not belong to an operator"), "{refused}");
-    assert!(
-        ctl(0, &[&key_part[..], &[&path_string(&copy)]].concat()).await.contains("the share backup of n3")
-    );
+    assert!(ctl(key_part).args([&copy]).expect(0).await.contains("the share backup of n3"));
     assert_eq!(fs::metadata(&part).unwrap().permissions().mode() & 0o777, 0o600);
     let quoted: String =
         fs::read_to_string(&part).unwrap().lines().flat_map(|line| ["> ", line, "\r\n"]).collect();
@@ -43,12 +38,10 @@ async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) 
 
     let (new, trust) = (path_string(&copy.with_file_name("new")), format!("{dir}/cluster.trust"));
     let init = ["node", "init", "--dir", &new, "--name", "n3", "--address", "127.0.0.1:1", "--joins", &trust];
-    let refused = ctl(
-        1,
-        &[&init[..], &["--copy", &path_string(&copy), "--passphrase-file", &path_string(passphrase)]]
-            .concat(),
-    )
-    .await;
+    let refused = ctl(init)
+        .args(["--copy", &path_string(&copy), "--passphrase-file", &path_string(passphrase)])
+        .expect(1)
+        .await;
     assert!(refused.contains("is encrypted with the operators' keys"), "{refused}");
     copy
 }
@@ -80,12 +73,12 @@ async fn a_cluster_outlives_all_its_disks() {
             "--passphrase-file",
             &path_string(&passphrase),
         ];
-        fs::write(&copy, ctl(0, &copy_args).await).unwrap();
+        fs::write(&copy, ctl(copy_args).expect(0).await).unwrap();
         copies.push(copy);
     }
     copies.push(Box::pin(copy_for_operators(&old_cluster, &copies[0], &passphrase)).await);
     let backup = path_string(&off_site.path().join("backup"));
-    ctl(0, &["backup", "save", "--dir", &dir, &backup]).await;
+    ctl(["backup", "save", "--dir", &dir, &backup]).expect(0).await;
     // These verdicts come after the last backup. A slow machine may miss a deadline, so the step is retried.
     let seal_short_lived = || people.seal(&old_cluster, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
     let decided = eventually("two verdicts before their deadline", async || {
@@ -112,7 +105,9 @@ async fn a_cluster_outlives_all_its_disks() {
     ];
     let mut next = old_cluster.prepare_recovery(&names, &passphrase).await.unwrap();
     for server in 0..4 {
-        ctl(0, &["backup", "restore", "--config", &path_string(&next.nodes[server].config), &backup]).await;
+        ctl(["backup", "restore", "--config", &path_string(&next.nodes[server].config), &backup])
+            .expect(0)
+            .await;
         next.launch(server).unwrap();
     }
     let applied = old_cluster.apply_change(&mut next).await.unwrap();

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use fairpost_tests::{Cluster, MeasuredRun, Settings, binary, measure_memory};
+use fairpost_tests::{Cluster, MeasuredRun, Settings, binary, ctl, measure_memory};
 
 use crate::helpers::split_arguments;
 
@@ -313,30 +313,30 @@ fn closed_pipes_cause_no_panic(files: &UserFiles) {
 
 /// Checks file names and variables that are not UTF-8, and numbers that overflow.
 fn bad_names_and_variables_cause_no_panic(files: &UserFiles) {
-    let run = |name: &str, args: Vec<OsString>, variable: (&str, OsString)| {
-        let mut command = Command::new(binary(name));
-        command.args(args).env(variable.0, variable.1).stdin(Stdio::null());
+    let run = |mut command: Command, variable: (&str, OsString)| {
+        command.env(variable.0, variable.1).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let output = fairpost_tests::wait_for_output(command.spawn().unwrap()).unwrap();
         let err = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(!err.contains("panicked"), "{name}, {}: {err}", variable.0);
+        assert!(!err.contains("panicked"), "{command:?}: {err}");
         (output.status.code(), err)
     };
+    let client = |args: Vec<OsString>| {
+        let mut command = Command::new(binary("fairpost"));
+        command.args(args);
+        command
+    };
+    let arguments = |line: &str| split_arguments(files.folder.path(), &files.cluster, line);
     let non_utf8 = || OsString::from_vec(b"\xff\xfe\x1b[2J".to_vec());
-    let (code, err) = run("fairpost", vec!["show".into(), non_utf8()], ("NOTHING", "".into()));
+    let (code, err) = run(client(vec!["show".into(), non_utf8()]), ("NOTHING", "".into()));
     assert_eq!(code, Some(1), "{err}");
-    let (code, err) = run(
-        "fairpost",
-        split_arguments(files.folder.path(), &files.cluster, "show @piped.eml"),
-        ("FAIRPOST_CLUSTER", non_utf8()),
-    );
+    let (code, err) = run(client(arguments("show @piped.eml")), ("FAIRPOST_CLUSTER", non_utf8()));
     assert_eq!(code, Some(1), "{err}");
-    let open = split_arguments(files.folder.path(), &files.cluster, &format!("open {RECIPIENT} @piped.eml"));
-    let (code, err) = run("fairpost", open, ("FAIRPOST_TIMEOUT", "99999999999999999999d".into()));
+    let open = client(arguments(&format!("open {RECIPIENT} @piped.eml")));
+    let (code, err) = run(open, ("FAIRPOST_TIMEOUT", "99999999999999999999d".into()));
     assert_eq!(code, Some(64), "{err}");
 
-    let config =
-        || split_arguments(files.folder.path(), &files.cluster, "config show --config %n1/fairpostd.toml");
+    let show_config = ctl(arguments("config show --config %n1/fairpostd.toml"));
     for (variable, value) in [
         ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", "18446744073709551615"),
         ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", "-1"),
@@ -345,9 +345,9 @@ fn bad_names_and_variables_cause_no_panic(files: &UserFiles) {
         ("FAIRPOSTD_LISTEN", "nowhere:99999"),
         ("FAIRPOSTD_RAFT", "{a=1"),
     ] {
-        let (code, err) = run("fairpostctl", config(), (variable, value.into()));
+        let (code, err) = run(show_config.command(), (variable, value.into()));
         assert_eq!(code, Some(1), "{variable}={value}: {err}");
     }
-    let (_, err) = run("fairpostctl", config(), ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", non_utf8()));
+    let (_, err) = run(show_config.command(), ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", non_utf8()));
     assert!(!err.contains("panicked"), "{err}");
 }

@@ -22,7 +22,7 @@ use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, CommandOutput, Parties, Settings, call, eventually, mail, open, prove, request, run,
+    Cluster, CommandOutput, Parties, Settings, call, ctl, eventually, mail, open, prove, request,
     sign_request,
 };
 use rustls_pki_types::ServerName;
@@ -33,21 +33,15 @@ use tonic::{Code, Status};
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// Runs `fairpostctl` with exactly these arguments. Unlike [`Cluster::ctl`], it adds no directory and no timeout.
-async fn run_fairpostctl(words: &str, input: &[u8]) -> CommandOutput {
-    run("fairpostctl", words.split(' '), input).await.unwrap()
-}
-
 /// Runs `fairpostctl share` with a long timeout, because deriving a key from a passphrase is slow on a busy machine.
 async fn run_share_command(words: &str, input: &[u8]) -> CommandOutput {
-    run_fairpostctl(&format!("share {words} --timeout 60"), input).await
+    ctl(format!("share {words} --timeout 60").split(' ')).stdin(input).output().await.unwrap()
 }
 
 /// Tries to drain a member without which there is no quorum, and returns the refusal. The default timeout keeps
 /// the wait for the other members short.
 async fn refused_drain(cluster: &Cluster, name: &str) -> CommandOutput {
-    let output =
-        run_fairpostctl(&format!("member drain {name} --dir {}", cluster.path().display()), b"").await;
+    let output = ctl(["member", "drain", name, "--dir"]).args([cluster.path()]).output().await.unwrap();
     assert_eq!(output.code, Some(2), "{output:?}");
     output
 }
@@ -419,7 +413,7 @@ async fn renew_certificate() {
     let path = cluster.nodes[NODE].config.display().to_string();
     let renew = async || {
         let try_renew = async || {
-            let renewed = run_fairpostctl(&format!("cert renew --config {path}"), b"").await;
+            let renewed = ctl(format!("cert renew --config {path}").split(' ')).output().await.unwrap();
             // A busy node may not confirm the reload in time.
             assert!(matches!(renewed.code, Some(0 | 75)), "{renewed:?}");
             (renewed.code == Some(0)).then_some(())
@@ -474,8 +468,7 @@ async fn renew_certificate() {
     let expiring = cluster.ctl("cert expiry --within 36500").await.unwrap();
     assert_eq!(expiring.code, Some(2), "{expiring:?}");
     cluster.stop(NODE).await.unwrap();
-    let while_stopped = run_fairpostctl(&format!("cert renew --config {path}"), b"").await;
-    assert_eq!(while_stopped.code, Some(75), "{while_stopped:?}");
+    ctl(format!("cert renew --config {path}").split(' ')).expect(75).await;
     cluster.launch(NODE).unwrap();
     cluster.wait_ready(NODE).await.unwrap();
     deliver_and_prove(&cluster, &people, NODE).await;
@@ -553,11 +546,10 @@ async fn run_doctor_and_debug_bundle() {
     cluster.wait_ready(2).await.unwrap();
     // `doctor` also works with only one member's configuration.
     let local =
-        run_fairpostctl(&format!("doctor -o json --config {}", cluster.nodes[0].config.display()), b"").await;
+        ctl(["doctor", "-o", "json", "--config"]).args([&cluster.nodes[0].config]).output().await.unwrap();
     assert!(levels(&local, "member").contains(&("n4".into(), "warning".into())), "{local:?}");
     assert!(levels(&local, "configuration").contains(&("n1".into(), "ok".into())), "{local:?}");
-    let nowhere = run_fairpostctl("doctor --config /nowhere/fairpostd.toml", b"").await;
-    assert_eq!(nowhere.code, Some(2), "{nowhere:?}");
+    ctl(["doctor", "--config", "/nowhere/fairpostd.toml"]).expect(2).await;
 
     // Secrets that somebody has written into a log by hand are redacted too.
     let log = cluster.path().join("n1.log");

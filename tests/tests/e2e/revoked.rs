@@ -5,9 +5,9 @@ use std::fs;
 use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::rogue_cluster::wait_for_equal_raft_logs;
-use fairpost_tests::{Cluster, Parties, Settings, eventually, prove, run, wait_for_epoch_start};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, prove, run, wait_for_epoch_start};
 
-use crate::helpers::{ctl, path_string, seal_and_open};
+use crate::helpers::{path_string, seal_and_open};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn open_and_identity_check_name_the_revocation() {
@@ -33,8 +33,7 @@ async fn open_and_identity_check_name_the_revocation() {
     {
         let (certificate, before) = (file("revoked.crt"), fairpost::now());
         fs::write(&certificate, &person.chain().unwrap().certificates()[0]).unwrap();
-        let revoked = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &certificate], b"").await.unwrap();
-        assert_eq!(revoked.code, Some(0), "{revoked:?}");
+        ctl(["cert", "revoke", "--dir", &dir, &certificate]).expect(0).await;
         wait_for_equal_raft_logs(&cluster, &[0, 1, 2, 3]).await.unwrap();
         let since = client.revocation(person).await.unwrap().unwrap().recorded.unwrap();
         assert!((before..=fairpost::now()).contains(&since));
@@ -68,19 +67,20 @@ async fn only_operators_revoke_a_renewed_key() {
     people.sender.install(&renewed.unwrap(), fairpost::now()).unwrap();
 
     let by_ca =
-        ctl(0, &["ca", "revoke", "--ca", &path_string(&cluster.ca_directory()), "--cluster", &trust, &file])
+        ctl(["ca", "revoke", "--ca", &path_string(&cluster.ca_directory()), "--cluster", &trust, &file])
+            .expect(0)
             .await;
     fs::write(&approval, by_ca).unwrap();
-    ctl(0, &["cert", "revoke", "--dir", &dir, &file, &approval]).await;
+    ctl(["cert", "revoke", "--dir", &dir, &file, &approval]).expect(0).await;
     let mut delivered = seal_and_open(&cluster, &people, 0).await;
 
     let revoke = ["cert", "revoke", "--dir", &dir, &file];
-    assert!(ctl(1, &revoke).await.contains("-badsig"));
+    assert!(ctl(revoke).expect(1).await.contains("-badsig"));
     // Corrupt the signature, as OpenSSL's `-badsig` does.
     *old.last_mut().unwrap() ^= 1;
     fs::write(&file, old).unwrap();
     for _repeated in 0..2 {
-        ctl(0, &revoke).await;
+        ctl(revoke).expect(0).await;
     }
     for is_inherited in [false, true] {
         if is_inherited {
@@ -99,7 +99,7 @@ async fn only_operators_revoke_a_renewed_key() {
         assert!(client.revocation(&people.sender).await.unwrap().is_some());
         assert_eq!(prove(&client, &people, &mut delivered).await.unwrap().verdict, Verdict::Released);
     }
-    let listed = ctl(0, &["cert", "revocations", "--dir", &dir]).await;
+    let listed = ctl(["cert", "revocations", "--dir", &dir]).expect(0).await;
     assert!(listed.contains(" certificate\n") && listed.contains(" key\n"), "{listed}");
     seal_and_open(&cluster, &Parties::new(&cluster).unwrap(), 0).await;
 }
@@ -112,7 +112,7 @@ async fn removing_a_ca_warns_of_open_mails() {
     let [dir, old, next] =
         [cluster.path(), cluster.ca_directory().join("ca.crt"), folder.path().join("ca.crt")]
             .map(|it| path_string(&it));
-    let removed = ctl(0, &["authority", "remove", "--dir", &dir, &old, "--with", &next]).await;
+    let removed = ctl(["authority", "remove", "--dir", &dir, &old, "--with", &next]).expect(0).await;
     assert!(removed.contains("strands its users' open mails"), "{removed}");
-    assert!(!ctl(0, &["authority", "add", "--dir", &dir, &next]).await.contains("open mails"));
+    assert!(!ctl(["authority", "add", "--dir", &dir, &next]).expect(0).await.contains("open mails"));
 }

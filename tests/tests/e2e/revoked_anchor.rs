@@ -2,7 +2,7 @@
 
 use fairpost_ops::operator::{OperatorCredentials, read_key};
 use fairpost_ops::revocation;
-use fairpost_tests::{Cluster, Settings, run};
+use fairpost_tests::{Cluster, Settings, ctl};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoking_an_anchor_names_the_right_command() {
@@ -10,8 +10,7 @@ async fn revoking_an_anchor_names_the_right_command() {
     let (anchor, key) = (cluster.ca_directory().join("ca.crt"), cluster.path().join("operator/operator.key"));
     let (dir, file) = (cluster.path().display().to_string(), anchor.display().to_string());
     for flags in [&[][..], &["--only-approve"]] {
-        let args = [&["cert", "revoke", "--dir", &dir, &file], flags].concat();
-        let output = run("fairpostctl", args, b"").await.unwrap();
+        let output = ctl(["cert", "revoke", "--dir", &dir, &file]).args(flags).output().await.unwrap();
         assert!(output.code == Some(1) && output.err.contains("fairpostctl authority remove"), "{output:?}");
     }
 

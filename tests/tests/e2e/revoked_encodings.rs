@@ -7,12 +7,10 @@ use fairpost::identity::Identity;
 use fairpost_api::v1::ListRevokedRequest;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, wait_for_epoch_start};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, wait_for_epoch_start};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, IsCa, Issuer, KeyPair, SanType,
 };
-
-use crate::helpers::ctl;
 
 /// A CA with a P-256 key, and two certificates for `person` that differ only in their signatures. All are PEM.
 fn certify_twice(person: &Identity) -> (String, [String; 2]) {
@@ -43,7 +41,7 @@ async fn a_revocation_outlasts_signatures_and_ledgers() {
     // With one node down, each of the others has to confirm the revocation.
     cluster.kill(3).unwrap();
     fs::write(&file, revoked).unwrap();
-    ctl(0, &["cert", "revoke", "--dir", &dir, &file]).await;
+    ctl(["cert", "revoke", "--dir", &dir, &file]).expect(0).await;
     let result = client.redeem(&people.recipient, &after).await;
     assert!(
         matches!(&result, Err(Error::Rejected(rejection)) if rejection.reason == Reason::Certificate),

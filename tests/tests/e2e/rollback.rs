@@ -2,6 +2,7 @@
 //! Also tests nodes that have lost their Raft log or all their data.
 
 use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fairpost_api::v1::{NodeStatus, ShareState, State};
@@ -39,38 +40,50 @@ async fn wait_for_fencing(cluster: &Cluster) -> NodeStatus {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolled_back_node_learns_it_from_peers_and_stops_signing() {
-    let scenario = tokio::time::timeout(Duration::from_secs(900), roll_back_node());
-    scenario.await.expect("the rollback's steps end within the timeout");
+    let steps = Box::pin(async {
+        let mut cluster = Cluster::start(Settings::default()).await.unwrap();
+        let people = Parties::new(&cluster).unwrap();
+        let first_mail = seal_and_open(&cluster, &people, 0).await;
+        wait_for_votes(&cluster, 0).await;
+        cluster.stop(NODE).await.unwrap();
+        let data = Config::load(&cluster.nodes[NODE].config).unwrap().data;
+        copy(&data, &data.with_file_name("old"));
+        a_restarted_node_signs_at_once(&mut cluster, &people).await;
+        let last_vote = a_rollback_is_detected_with_a_peer_down(&mut cluster, &data).await;
+        a_fenced_node_casts_no_vote(&cluster, &people, last_vote).await;
+        let (channel, id) = (cluster.channel(NODE).unwrap(), cluster.trust.cluster());
+        let parts = get_proof(&channel, id, &people.sender, first_mail.nro()).await.unwrap();
+        assert_eq!(parts.state(), State::Released, "the fenced node still serves its proofs");
+        the_fence_survives_a_restart_without_peers(&mut cluster, &people).await;
+        a_fenced_node_with_a_damaged_share_is_a_learner(&mut cluster).await;
+        the_newest_data_lifts_the_fence(&mut cluster, &people, &data).await;
+    });
+    let steps = tokio::time::timeout(Duration::from_secs(900), steps);
+    steps.await.expect("the rollback's steps end within the timeout");
 }
 
-async fn roll_back_node() {
-    let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = Parties::new(&cluster).unwrap();
-    let first = seal_and_open(&cluster, &people, 0).await;
-    wait_for_votes(&cluster, 0).await;
-    cluster.stop(NODE).await.unwrap();
-    let data = Config::load(&cluster.nodes[NODE].config).unwrap().data;
-    let old = data.with_file_name("old");
-    copy(&data, &old);
-
-    // A node that is merely restarted signs again at once.
+async fn a_restarted_node_signs_at_once(cluster: &mut Cluster, people: &Parties) {
     let started = Instant::now();
     cluster.launch(NODE).unwrap();
     cluster.wait_ready(NODE).await.unwrap();
     println!("from start to ready: {:?}", started.elapsed());
     for node in OTHERS {
-        seal_and_open(&cluster, &people, node).await;
+        seal_and_open(cluster, people, node).await;
     }
-    wait_for_votes(&cluster, 0).await;
+    wait_for_votes(cluster, 0).await;
+}
+
+/// Replaces `data` by its copy `old`, and keeps it as `new`. Returns the sequence of the last vote in the copy.
+async fn a_rollback_is_detected_with_a_peer_down(cluster: &mut Cluster, data: &Path) -> u64 {
     let newest = cluster.status(NODE).await.unwrap().voted_sequence;
     cluster.stop(NODE).await.unwrap();
-    // The rollback is detected even with one of the peers down.
+
     cluster.stop(2).await.unwrap();
-    fs::rename(&data, data.with_file_name("new")).unwrap();
-    fs::rename(&old, &data).unwrap();
+    fs::rename(data, data.with_file_name("new")).unwrap();
+    fs::rename(data.with_file_name("old"), data).unwrap();
 
     cluster.launch(NODE).unwrap();
-    let status = wait_for_fencing(&cluster).await;
+    let status = wait_for_fencing(cluster).await;
     assert!(status.voted_sequence < newest, "{} of {newest}", status.voted_sequence);
     cluster.launch(2).unwrap();
     cluster.wait_ready(2).await.unwrap();
@@ -78,36 +91,38 @@ async fn roll_back_node() {
     assert!(metrics.lines().any(|line| line == "fairpost_share_usable 0"), "{metrics}");
     let log = cluster.log(NODE);
     assert!(log.contains("data was rolled back: a member has a newer signature"), "{log}");
+    status.voted_sequence
+}
 
-    // The other three are a quorum, and the fenced node still serves its proofs.
+async fn a_fenced_node_casts_no_vote(cluster: &Cluster, people: &Parties, last_vote: u64) {
     for node in OTHERS {
-        let mut sealed = seal_and_open(&cluster, &people, node).await;
-        let report = prove(&cluster.client(node).unwrap(), &people, &mut sealed).await.unwrap();
+        let mut sealed = seal_and_open(cluster, people, node).await;
+        let report = prove(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap();
         assert!(!report.voters.contains(&cluster.nodes[NODE].name), "{:?}", report.voters);
     }
-    let after = wait_for_fencing(&cluster).await;
-    assert_eq!(after.voted_sequence, status.voted_sequence, "the fenced node has cast no vote");
-    let (channel, id) = (cluster.channel(NODE).unwrap(), cluster.trust.cluster());
-    let parts = get_proof(&channel, id, &people.sender, first.nro()).await.unwrap();
-    assert_eq!(parts.state(), State::Released);
 
-    // The node stays fenced after a restart, even with all peers down.
+    assert_eq!(wait_for_fencing(cluster).await.voted_sequence, last_vote, "the fenced node has cast no vote");
+}
+
+async fn the_fence_survives_a_restart_without_peers(cluster: &mut Cluster, people: &Parties) {
     for node in OTHERS {
         cluster.stop(node).await.unwrap();
     }
     cluster.kill(NODE).unwrap();
     cluster.launch(NODE).unwrap();
-    wait_for_fencing(&cluster).await;
+    wait_for_fencing(cluster).await;
     for node in OTHERS {
         cluster.launch(node).unwrap();
     }
     for node in OTHERS {
         cluster.wait_ready(node).await.unwrap();
     }
-    seal_and_open(&cluster, &people, 1).await;
-    wait_for_fencing(&cluster).await;
+    seal_and_open(cluster, people, 1).await;
+    wait_for_fencing(cluster).await;
+}
 
-    // It also stays out of elections if its share is damaged, although it then signs nothing anyway.
+/// The node stays out of elections, although it could sign nothing anyway. Leaves it stopped, with its share intact.
+async fn a_fenced_node_with_a_damaged_share_is_a_learner(cluster: &mut Cluster) {
     cluster.stop(NODE).await.unwrap();
     let share = Config::load(&cluster.nodes[NODE].config).unwrap().share;
     let intact_share = fs::read(&share).unwrap();
@@ -121,15 +136,17 @@ async fn roll_back_node() {
         .await
         .unwrap_or_else(|error| panic!("{error:#}\n{}", cluster.log(NODE)));
 
-    // With its newest data directory back, the node signs again.
     cluster.stop(NODE).await.unwrap();
     fs::write(&share, intact_share).unwrap();
-    fs::remove_dir_all(&data).unwrap();
-    fs::rename(data.with_file_name("new"), &data).unwrap();
+}
+
+async fn the_newest_data_lifts_the_fence(cluster: &mut Cluster, people: &Parties, data: &Path) {
+    fs::remove_dir_all(data).unwrap();
+    fs::rename(data.with_file_name("new"), data).unwrap();
     cluster.launch(NODE).unwrap();
     cluster.wait_ready(NODE).await.unwrap();
-    seal_and_open(&cluster, &people, NODE).await;
-    wait_for_votes(&cluster, 0).await;
+    seal_and_open(cluster, people, NODE).await;
+    wait_for_votes(cluster, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,12 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use fairpost_node::keys::write_private;
-use fairpost_tests::{Cluster, Settings, eventually};
-
-/// Like [`crate::helpers::ctl`], with the arguments in one line.
-async fn ctl_line(code: i32, line: String) -> String {
-    crate::helpers::ctl(code, &line.split(' ').collect::<Vec<_>>()).await
-}
+use fairpost_tests::{Cluster, Settings, ctl, eventually};
 
 async fn wait_for_backup_states(cluster: &Cluster, expected: [&str; 4]) {
     let have_states = async || {
@@ -29,26 +24,28 @@ async fn wait_for_metric_line(cluster: &Cluster, node: usize, line: &str) {
 async fn stale_share_backups_are_shown_or_renewed() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let dir = cluster.path().display().to_string();
-    let (copy, escrow) = (format!("{dir}/n1.copy"), format!("{dir}/n2/share.escrow"));
-    let [n1, n2] = ["n1", "n2"].map(|name| format!("--config {dir}/{name}/fairpostd.toml"));
-    write_private(Path::new(&format!("{dir}/pass")), "twelve words").unwrap();
-    let check = format!("share check --passphrase-file {dir}/pass {copy}");
+    let (copy, escrow, passphrase) =
+        (format!("{dir}/n1.copy"), format!("{dir}/n2/share.escrow"), format!("{dir}/pass"));
+    let [n1, n2] = ["n1", "n2"].map(|name| format!("{dir}/{name}/fairpostd.toml"));
+    write_private(Path::new(&passphrase), "twelve words").unwrap();
+    let check_n1_copy = || ctl(["share", "check", "--passphrase-file", &passphrase, &copy]);
+    let copy_n1 = ctl(["share", "copy", "--config", &n1, "--passphrase-file", &passphrase]);
+    let escrow_n2 = ctl(["share", "copy", "--config", &n2, "--for-operators"]);
     wait_for_backup_states(&cluster, ["missing"; 4]).await;
 
-    fs::write(&copy, ctl_line(0, format!("share copy {n1} --passphrase-file {dir}/pass")).await).unwrap();
-    fs::write(&escrow, ctl_line(0, format!("share copy {n2} --for-operators")).await).unwrap();
+    fs::write(&copy, copy_n1.expect(0).await).unwrap();
+    fs::write(&escrow, escrow_n2.expect(0).await).unwrap();
     let config = cluster.nodes[1].config.clone();
     fs::write(&config, format!("share_escrow = 'share.escrow'\n{}", fs::read_to_string(&config).unwrap()))
         .unwrap();
     cluster.stop(1).await.unwrap();
     cluster.launch(1).unwrap();
     wait_for_backup_states(&cluster, ["current", "current", "missing", "missing"]).await;
-    assert!(
-        ctl_line(1, format!("{check} {n2}")).await.contains("is the backup of n1, but this server is n2")
-    );
+    let refusal = check_n1_copy().args(["--config", &n2]).expect(1).await;
+    assert!(refusal.contains("is the backup of n1, but this server is n2"), "{refusal}");
     // Simulate a backup by an earlier version, which left no record.
     fs::remove_file(cluster.data_directory(0).join("share-backup-0")).unwrap();
-    assert!(ctl_line(0, format!("{check} {n1}")).await.contains("of n1 for epoch 0"));
+    assert!(check_n1_copy().args(["--config", &n1]).expect(0).await.contains("of n1 for epoch 0"));
     cluster.wait_healthy().await.unwrap();
 
     let applied = cluster.reconfigure(&["key", "refresh"]).await.unwrap();
@@ -61,17 +58,16 @@ async fn stale_share_backups_are_shown_or_renewed() {
     }
     wait_for_metric_line(&cluster, 0, "fairpost_share_backup_stale 1").await;
     wait_for_metric_line(&cluster, 1, "fairpost_share_backup_stale 0").await;
-    assert!(ctl_line(1, format!("{check} --dir {dir}")).await.contains("is from epoch 0"));
-    assert!(ctl_line(1, format!("share check --dir {dir} {escrow}")).await.contains("--key-part"));
-    ctl_line(0, format!("share key-part --dir {dir} --out {dir}/part {escrow}")).await;
-    let renewed = ctl_line(0, format!("share check --dir {dir} --key-part {dir}/part {escrow}")).await;
+    assert!(check_n1_copy().args(["--dir", &dir]).expect(1).await.contains("is from epoch 0"));
+    assert!(ctl(["share", "check", "--dir", &dir, &escrow]).expect(1).await.contains("--key-part"));
+    let part = format!("{dir}/part");
+    ctl(["share", "key-part", "--dir", &dir, "--out", &part, &escrow]).expect(0).await;
+    let renewed = ctl(["share", "check", "--dir", &dir, "--key-part", &part, &escrow]).expect(0).await;
     assert!(renewed.contains("of n2 for epoch 1"), "{renewed}");
 
     // The owner has not entrusted the share to a new operator.
     let (before, public) = (fs::read(&escrow).unwrap(), format!("{dir}/ben.pub"));
-    let new_operator =
-        fairpost_tests::run("fairpostctl", ["operator", "new", "--out", &format!("{dir}/ben.key")], b"")
-            .await;
+    let new_operator = ctl(["operator", "new", "--out", &format!("{dir}/ben.key")]).output().await;
     fs::write(&public, new_operator.unwrap().out).unwrap();
     cluster.reconfigure(&["operator", "add", &public]).await.unwrap();
     let problem =
@@ -84,7 +80,7 @@ async fn stale_share_backups_are_shown_or_renewed() {
     );
     wait_for_backup_states(&cluster, ["stale", "stale", "missing", "missing"]).await;
     assert_eq!(fs::read(&escrow).unwrap(), before);
-    fs::write(&escrow, ctl_line(0, format!("share copy {n2} --for-operators")).await).unwrap();
+    fs::write(&escrow, escrow_n2.expect(0).await).unwrap();
     wait_for_backup_states(&cluster, ["stale", "current", "missing", "missing"]).await;
     wait_for_metric_line(&cluster, 1, "fairpost_conditions{kind=\"escrow\"} 0").await;
 }

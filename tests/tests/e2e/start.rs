@@ -13,7 +13,7 @@ use fairpost_ops::operator;
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proposal_approval::ApprovedProposal;
-use fairpost_tests::{Cluster, Parties, Settings, dealer, eventually, mail, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, dealer, eventually, mail, open, prove, run};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -223,8 +223,7 @@ async fn a_node_refuses_to_start_if_its_data_disk_is_not_mounted() {
     assert!(cluster.stop(0).await.unwrap().success());
     let variants = ConfigVariants::new(&cluster.nodes[0].config);
     let validate = async |config: &Path| {
-        let words = ["config".as_ref(), "validate".as_ref(), "--config".as_ref(), config.as_os_str()];
-        let output = run("fairpostctl", words, b"").await.unwrap();
+        let output = ctl(["config", "validate", "--config"]).args([config]).output().await.unwrap();
         (output.code, output.err)
     };
     assert_eq!(validate(&cluster.nodes[0].config).await.0, Some(0));
@@ -253,19 +252,8 @@ async fn a_wrong_passphrase_file_does_not_validate() {
     assert!(cluster.stop(0).await.unwrap().success());
     let variants = ConfigVariants::new(&cluster.nodes[0].config);
     let (valid, other) = (variants.file("right", "a passphrase\n"), variants.file("other", "another\n"));
-    let ctl = async |words: &[&std::ffi::OsStr]| run("fairpostctl", words, b"").await.unwrap();
-    let config = cluster.nodes[0].config.as_os_str();
-    let closed = ctl(&[
-        "share".as_ref(),
-        "close".as_ref(),
-        "--keep-open".as_ref(),
-        "--config".as_ref(),
-        config,
-        "--passphrase-file".as_ref(),
-        valid.as_os_str(),
-    ])
-    .await;
-    assert_eq!(closed.code, Some(0), "{closed:?}");
+    let close = ctl(["share", "close", "--keep-open", "--config"]).args([&cluster.nodes[0].config]);
+    close.args(["--passphrase-file"]).args([&valid]).expect(0).await;
     for (file, code, expected) in [
         (None, 0, ""),
         (Some(valid), 0, ""),
@@ -273,8 +261,7 @@ async fn a_wrong_passphrase_file_does_not_validate() {
         (Some("/nowhere".into()), 1, "does not unlock the key share"),
     ] {
         let config = variants.config(|config| config.passphrase = file.clone());
-        let output =
-            ctl(&["config".as_ref(), "validate".as_ref(), "--config".as_ref(), config.as_os_str()]).await;
+        let output = ctl(["config", "validate", "--config"]).args([config]).output().await.unwrap();
         assert!(output.code == Some(code) && output.err.contains(expected), "{file:?}: {output:?}");
     }
 }

@@ -2,72 +2,83 @@
 //! full disk, a closed pipe.
 
 use std::fs::{self, File};
-use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use fairpost_tests::{Cluster, Settings, binary, eventually, wait_for_output};
+use fairpost_tests::{Cluster, Ctl, Settings, ctl, eventually, wait_for_output};
 
-/// Runs `fairpostctl` with this standard output.
-fn run_fairpostctl(args: &str, out: Stdio) -> Output {
-    let mut command = Command::new(binary("fairpostctl"));
-    command.args(args.split(' ')).stdin(Stdio::null()).stdout(out).stderr(Stdio::piped());
-    wait_for_output(command.spawn().unwrap()).unwrap()
+use crate::helpers::path_string;
+
+/// Asserts the command's exit code, and that its output contains `message`.
+async fn assert_exit(command: Ctl, code: i32, message: &str) {
+    let text = command.expect(code).await;
+    assert!(text.contains(message), "{command:?}: expected {message:?}, found: {text}");
+    assert!(!text.contains("panicked"), "{command:?}: {text}");
 }
 
-/// Runs `fairpostctl`, and asserts its exit code and that its output contains `message`.
-fn assert_exit(args: &str, expected: i32, message: &str) {
-    let output = run_fairpostctl(args, Stdio::piped());
-    let text =
-        format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert_eq!(output.status.code(), Some(expected), "{args}: {text}");
-    assert!(text.contains(message), "{args}: expected {message:?}, found: {text}");
-    assert!(!text.contains("panicked"), "{args}: {text}");
+fn spawn(command: Ctl, stdout: Stdio) -> Child {
+    command.command().stdin(Stdio::null()).stdout(stdout).stderr(Stdio::piped()).spawn().unwrap()
 }
-
-/// A longer timeout than the default, because on a busy machine a member that is silent for a few seconds is not down.
-/// The directory follows.
-const LONG_TIMEOUT_AND_DIR: &str = "--timeout 20 --dir";
 
 const READ_ONLY_COMMANDS: [&str; 7] =
     ["status", "health", "member list", "cert expiry", "blame list", "refusals", "exchange list"];
 
+#[tokio::test]
+async fn bad_arguments_are_reported_without_a_running_cluster() {
+    let cluster = Cluster::create(Settings::default()).unwrap();
+    for verb in READ_ONLY_COMMANDS {
+        let command = || ctl(verb.split(' '));
+        let missing_file = "/nowhere/at/all/cluster.trust: No such file";
+        assert_exit(command().args(["--dir", "/nowhere/at/all"]), 1, missing_file).await;
+        let zero_timeout = command().args(["--timeout", "0", "--dir"]).args([cluster.path()]);
+        assert_exit(zero_timeout, 64, "expected 0.05 to 300").await;
+        assert_exit(command(), 64, "--dir").await;
+    }
+    assert_exit(ctl(["doctor"]), 64, "--config").await;
+    assert_exit(ctl(["share", "open", "--member", "n1"]), 64, "specify --dir, or --cluster and --operator")
+        .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn trouble_is_reported_with_a_clear_message_and_exit_code() {
-    tokio::time::timeout(Duration::from_secs(900), provoke_errors())
+    let steps = Box::pin(async {
+        let mut cluster = Cluster::start(Settings::default()).await.unwrap();
+        let mut other = Cluster::start(Settings::default()).await.unwrap();
+        a_missing_approval_and_an_unknown_member_are_named(&cluster).await;
+        a_foreign_operator_is_refused_without_an_outage_report(&cluster, &other).await;
+        a_foreign_server_at_n1s_address_is_refused(&mut cluster, &mut other).await;
+        a_full_disk_is_an_error_but_a_closed_pipe_is_not(&cluster);
+        a_lost_quorum_is_reported(&mut cluster).await;
+        a_stopped_cluster_is_reported(&mut cluster).await;
+        an_interrupted_bundle_leaves_no_file(&cluster).await;
+    });
+    tokio::time::timeout(Duration::from_secs(900), steps)
         .await
         .expect("the error cases end within the timeout");
 }
 
-async fn provoke_errors() {
-    let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let other = Cluster::start(Settings::default()).await.unwrap();
-    let (dir, other_dir) = (cluster.path().display().to_string(), other.path().display().to_string());
-    for verb in READ_ONLY_COMMANDS {
-        assert_exit(
-            &format!("{verb} --dir /nowhere/at/all"),
-            1,
-            "/nowhere/at/all/cluster.trust: No such file",
-        );
-        assert_exit(&format!("{verb} --timeout 0 --dir {dir}"), 64, "expected 0.05 to 300");
-        assert_exit(verb, 64, "--dir");
-    }
-    assert_exit(&format!("upgrade finish --dir {dir} --approval /nowhere"), 1, "/nowhere: No such file");
-    assert_exit("doctor", 64, "--config");
-    assert_exit("share open --member n1", 64, "specify --dir, or --cluster and --operator");
-    assert_exit(&format!("member drain n9 --dir {dir}"), 64, "the members are n1, n2, n3, n4");
+async fn a_missing_approval_and_an_unknown_member_are_named(cluster: &Cluster) {
+    let dir = cluster.path().display().to_string();
+    let finish = ctl(["upgrade", "finish", "--dir", &dir, "--approval", "/nowhere"]);
+    assert_exit(finish, 1, "/nowhere: No such file").await;
+    assert_exit(ctl(["member", "drain", "n9", "--dir", &dir]), 64, "the members are n1, n2, n3, n4").await;
+}
 
-    // Another cluster's operator is refused, which is not reported as an outage.
-    let foreign_operator =
-        format!("--timeout 20 --cluster {dir}/cluster.trust --operator {other_dir}/operator/operator.key");
-    let refused = "this key is not an operator key of this cluster: only operators and members may call this";
+async fn a_foreign_operator_is_refused_without_an_outage_report(cluster: &Cluster, other: &Cluster) {
+    let trust = path_string(&cluster.path().join("cluster.trust"));
+    let key = path_string(&other.path().join("operator/operator.key"));
+    let command =
+        |verb: &str| ctl(verb.split(' ')).args(["--timeout", "20", "--cluster", &trust, "--operator", &key]);
+    let refusal = "this key is not an operator key of this cluster: only operators and members may call this";
     let others = READ_ONLY_COMMANDS.into_iter().filter(|verb| *verb != "exchange list");
     for verb in others.chain(["member step-down", "audit"]) {
-        assert_exit(&format!("{verb} {foreign_operator}"), 1, refused);
+        assert_exit(command(verb), 1, refusal).await;
     }
-    assert_exit(&format!("doctor {foreign_operator}"), 2, refused);
-    assert_exit(&format!("exchange list {foreign_operator}"), 1, "refuses: only operators");
-    // Another cluster's server answers at n1's address, and is refused.
+    assert_exit(command("doctor"), 2, refusal).await;
+    assert_exit(command("exchange list"), 1, "refuses: only operators").await;
+}
+
+async fn a_foreign_server_at_n1s_address_is_refused(cluster: &mut Cluster, other: &mut Cluster) {
     let own_config = fs::read_to_string(cluster.nodes[0].config.as_path()).unwrap();
     let foreign_config = fs::read_to_string(other.nodes[0].config.as_path()).unwrap();
     let listen = |text: &str| text.lines().find(|line| line.starts_with("listen")).unwrap().to_owned();
@@ -78,7 +89,6 @@ async fn provoke_errors() {
         .filter(|line| !line.starts_with("metrics_listen"))
         .map(|line| format!("{line}\n"))
         .collect();
-    let mut other = other;
     other.stop(0).await.unwrap();
     fs::write(&other.nodes[0].config, impostor).unwrap();
     other.launch(0).unwrap();
@@ -91,22 +101,17 @@ async fn provoke_errors() {
     let text = eventually("`status` to report the impostor", impostor_status).await.unwrap();
     assert!(text.contains("TLS certificate belongs to identity key"), "{text}");
     other.stop(0).await.unwrap();
+}
 
-    // Standard output is a full disk, or a closed pipe.
+fn a_full_disk_is_an_error_but_a_closed_pipe_is_not(cluster: &Cluster) {
     for verb in READ_ONLY_COMMANDS {
+        let command = || ctl(verb.split(' ')).cluster(cluster);
         let full = File::options().write(true).open("/dev/full").unwrap();
-        let output = run_fairpostctl(&format!("{verb} {LONG_TIMEOUT_AND_DIR} {dir}"), full.into());
+        let output = wait_for_output(spawn(command(), full.into())).unwrap();
         let err = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(1), "{verb}: {err}");
         assert!(err.contains("No space left on device"), "{verb}: {err}");
-        let mut child = Command::new(binary("fairpostctl"))
-            .args(verb.split(' ').chain(LONG_TIMEOUT_AND_DIR.split(' ')))
-            .arg(&dir)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let mut child = spawn(command(), Stdio::piped());
         drop(child.stdout.take());
         let output = wait_for_output(child).unwrap();
         let err = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -114,51 +119,45 @@ async fn provoke_errors() {
         let is_quiet = err.lines().all(|line| verb == "health" && line.contains("backup on record"));
         assert!(matches!(output.status.code(), Some(0 | 2)) && is_quiet, "{verb}: {output:?}");
     }
-
-    // First half the cluster is down, but not its leader, and then all of it.
-    let leader = cluster.leader().await.unwrap();
-    let second = (1..4).find(|node| *node != leader).unwrap();
-    cluster.stop(second).await.unwrap();
-    assert_exit(&format!("status {LONG_TIMEOUT_AND_DIR} {dir}"), 3, "no quorum");
-    assert_exit(&format!("health {LONG_TIMEOUT_AND_DIR} {dir}"), 3, "no quorum");
-    assert_exit(&format!("member list {LONG_TIMEOUT_AND_DIR} {dir}"), 3, "no answer");
-    // The other running node may have called an election meanwhile, and then there is no leader.
-    let step_down =
-        run_fairpostctl(&format!("member step-down {LONG_TIMEOUT_AND_DIR} {dir}"), Stdio::piped());
-    let (found, err) = (step_down.status.code(), String::from_utf8_lossy(&step_down.stderr));
-    let expected_errors = [(Some(3), "an election requires 3"), (Some(1), "no known leader")];
-    assert!(
-        expected_errors.iter().any(|(code, reason)| found == *code && err.contains(reason)),
-        "{step_down:?}"
-    );
-    assert_exit(&format!("cert expiry {LONG_TIMEOUT_AND_DIR} {dir}"), 2, "does not answer");
-    assert_exit(&format!("doctor {LONG_TIMEOUT_AND_DIR} {dir}"), 2, "bring the members listed above back up");
-    for node in (1..4).filter(|node| *node != second) {
-        cluster.stop(node).await.unwrap();
-    }
-    for (verb, expected) in
-        [("status", 75), ("health", 75), ("member list", 75), ("blame list", 75), ("refusals", 75)]
-    {
-        assert_exit(&format!("{verb} --dir {dir}"), expected, "n1");
-    }
-    an_interrupted_bundle_leaves_no_file(&cluster, Path::new(&dir)).await;
 }
 
-async fn an_interrupted_bundle_leaves_no_file(cluster: &Cluster, dir: &Path) {
+/// Stops a follower. With n1, half the cluster is then down.
+async fn a_lost_quorum_is_reported(cluster: &mut Cluster) {
+    let leader = cluster.leader().await.unwrap();
+    cluster.stop((1..4).find(|node| *node != leader).unwrap()).await.unwrap();
+    assert_exit(ctl(["status"]).cluster(cluster), 3, "no quorum").await;
+    assert_exit(ctl(["health"]).cluster(cluster), 3, "no quorum").await;
+    assert_exit(ctl(["member", "list"]).cluster(cluster), 3, "no answer").await;
+    // The other running node may have called an election meanwhile, and then there is no leader.
+    let step_down = cluster.ctl("member step-down").await.unwrap();
+    let expected_errors = [(Some(3), "an election requires 3"), (Some(1), "no known leader")];
+    assert!(
+        expected_errors
+            .iter()
+            .any(|(code, reason)| step_down.code == *code && step_down.err.contains(reason)),
+        "{step_down:?}"
+    );
+    assert_exit(ctl(["cert", "expiry"]).cluster(cluster), 2, "does not answer").await;
+    assert_exit(ctl(["doctor"]).cluster(cluster), 2, "bring the members listed above back up").await;
+}
+
+async fn a_stopped_cluster_is_reported(cluster: &mut Cluster) {
+    for node in 0..4 {
+        if cluster.process_id(node).is_some() {
+            cluster.stop(node).await.unwrap();
+        }
+    }
+    for verb in ["status", "health", "member list", "blame list", "refusals"] {
+        assert_exit(ctl(verb.split(' ')).args(["--dir"]).args([cluster.path()]), 75, "n1").await;
+    }
+}
+
+async fn an_interrupted_bundle_leaves_no_file(cluster: &Cluster) {
     // This listener accepts connections and never answers.
     let address = cluster.trust.view().members()[3].address.clone();
     let silent = tokio::net::TcpListener::bind(&address).await.unwrap();
-    let out = dir.join("bundle.tar");
-    let mut child = Command::new(binary("fairpostctl"))
-        .args(["debug", "bundle", "--timeout", "20", "--dir"])
-        .arg(dir)
-        .arg("--out")
-        .arg(&out)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let out = path_string(&cluster.path().join("bundle.tar"));
+    let mut child = spawn(ctl(["debug", "bundle", "--out", &out]).cluster(cluster), Stdio::piped());
     // The first connection, from the bundle's `doctor` step, shows that the command is running.
     let (_connection, _) = silent.accept().await.unwrap();
     let signal = fairpost_tests::kill_command().args(["-INT", &child.id().to_string()]).status().unwrap();
@@ -166,7 +165,7 @@ async fn an_interrupted_bundle_leaves_no_file(cluster: &Cluster, dir: &Path) {
     let status = child.wait().unwrap();
     assert_eq!(status.code(), Some(130), "{status:?}");
     let remaining_files: Vec<_> =
-        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        fs::read_dir(cluster.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert!(
         !remaining_files.iter().any(|name| name.to_string_lossy().starts_with("bundle")),
         "{remaining_files:?}"
@@ -178,8 +177,8 @@ async fn an_interrupted_bundle_leaves_no_file(cluster: &Cluster, dir: &Path) {
 fn an_interrupted_init_leaves_no_partial_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = folder.path().join("cluster");
-    let mut child = Command::new(binary("fairpostctl"))
-        .args(["init", "--nodes", "40", "--dir"])
+    let mut child = ctl(["init", "--nodes", "40", "--dir"])
+        .command()
         .arg(&cluster)
         .stdin(Stdio::null())
         .stdout(Stdio::null())

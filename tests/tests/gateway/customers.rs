@@ -1,7 +1,7 @@
 //! Tests revoking, replacing and removing a customer's identity while the gateway runs.
 
 use fairpost::{Identity, SealedMail};
-use fairpost_tests::{eventually, run};
+use fairpost_tests::{ctl, eventually};
 use serde_json::Value;
 
 use super::browser::Browser;
@@ -30,8 +30,7 @@ pub(crate) async fn revoke(provider: &TestProvider, certificate: &[u8]) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, certificate).unwrap();
     let (cluster, file) = (provider.cluster.path().display().to_string(), file.path().display().to_string());
-    let revoked = run("fairpostctl", ["cert", "revoke", "--dir", &cluster, &file], b"").await.unwrap();
-    assert_eq!(revoked.code, Some(0), "{revoked:?}");
+    ctl(["cert", "revoke", "--dir", &cluster, &file]).expect(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

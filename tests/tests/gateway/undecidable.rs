@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use fairpost_tests::{Cluster, Settings, eventually, run, wait_for_epoch_start};
+use fairpost_tests::{Cluster, Settings, ctl, eventually, wait_for_epoch_start};
 
 use super::browser::Browser;
 use super::site::TestProvider;
@@ -77,31 +77,20 @@ async fn a_disaster_recovery_is_reported() {
         ["passphrase", "backup", "n1", "n2", "n3"].map(|name| directory.path().join(name));
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
-    let ctl = async |line: String| {
-        let output = run("fairpostctl", line.split(' '), b"").await.unwrap();
-        assert_eq!(output.code, Some(0), "{output:?}");
-        output.out
-    };
     let lost_cluster = &mut provider.cluster;
     for (node, copy) in lost_cluster.nodes.iter().zip([&n1, &n2, &n3]) {
-        let line = format!(
-            "share copy --config {} --passphrase-file {}",
-            node.config.display(),
-            passphrase.display()
-        );
-        fs::write(copy, ctl(line).await).unwrap();
+        let share_copy = ctl(["share", "copy", "--config"]).args([&node.config]).args(["--passphrase-file"]);
+        fs::write(copy, share_copy.args([&passphrase]).stdout().await.unwrap()).unwrap();
     }
-    ctl(format!("backup save --dir {} {}", lost_cluster.path().display(), backup.display())).await;
+    ctl(["backup", "save", "--dir"]).args([&lost_cluster.path(), &backup]).expect(0).await;
     (0..4).for_each(|server| lost_cluster.kill(server).unwrap());
     let names = [("n1", Some(&*n1)), ("n2", Some(&*n2)), ("n3", Some(&*n3)), ("n5", None)];
     let mut new_cluster = lost_cluster.prepare_recovery(&names, &passphrase).await.unwrap();
     for server in 0..4 {
-        ctl(format!(
-            "backup restore --config {} {}",
-            new_cluster.nodes[server].config.display(),
-            backup.display()
-        ))
-        .await;
+        ctl(["backup", "restore", "--config"])
+            .args([&new_cluster.nodes[server].config, &backup])
+            .expect(0)
+            .await;
         new_cluster.launch(server).unwrap();
     }
     wait_for_epoch_start(&lost_cluster.apply_change(&mut new_cluster).await.unwrap()).await;

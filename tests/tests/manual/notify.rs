@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use fairpost_tests::{Cluster, Settings, eventually, run};
+use fairpost_tests::{Cluster, Settings, ctl, eventually};
 use tempfile::TempDir;
 
 /// The timeout for the next message.
@@ -77,8 +77,7 @@ async fn systemd_is_notified_of_each_node_state() {
     assert!(messages.contains(&"READY=1".to_owned()), "{messages:?}");
 
     let directory = cluster.path().display().to_string();
-    let output = run("fairpostctl", ["key", "ceremony", "--dir", &directory], b"").await.unwrap();
-    assert_eq!(output.code, Some(0), "{}", output.err);
+    ctl(["key", "ceremony", "--dir", &directory]).expect(0).await;
     let messages = systemd.wait_for("readiness", |message| message.starts_with("STATUS=ready; leader n"));
     assert!(messages.iter().any(|message| message == "WATCHDOG=1"), "{messages:?}");
 

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::process::Command;
 
-use fairpost_tests::binary;
+use fairpost_tests::ctl;
 
 use crate::expression;
 use crate::metrics::documented;
@@ -123,8 +122,7 @@ fn each_command_on_a_page_exists() {
     }
     assert!(commands.len() > 20, "{commands:?}");
     for (subcommand, options) in commands {
-        let output =
-            Command::new(binary("fairpostctl")).args(subcommand.split(' ')).arg("--help").output().unwrap();
+        let output = ctl(subcommand.split(' ')).command().arg("--help").output().unwrap();
         assert!(
             output.status.success(),
             "fairpostctl {subcommand}: {}",

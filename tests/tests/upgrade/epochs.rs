@@ -4,17 +4,9 @@ use std::fs;
 
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_tests::release::{RELEASED_WITH_EPOCHS, Release};
-use fairpost_tests::{Settings, eventually, wait_for_epoch_start};
+use fairpost_tests::{Settings, ctl, eventually, wait_for_epoch_start};
 
-use crate::site::{Shutdown, UpgradeCluster, release_ctl};
-
-/// Runs the `fairpostctl` of `release` on the cluster's directory, asserts success, and returns its standard output.
-async fn ctl_output(upgrade: &UpgradeCluster, release: &Release, line: &str) -> Vec<u8> {
-    let directory = upgrade.cluster.path().display().to_string();
-    let output = release.run("fairpostctl", line.split(' ').chain(["--dir", &directory])).await.unwrap();
-    assert_eq!(output.code, Some(0), "{line}: {output:?}");
-    output.out
-}
+use crate::site::{Shutdown, UpgradeCluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_epochs_upgrade_and_downgrade_under_load() {
@@ -28,10 +20,11 @@ async fn two_epochs_upgrade_and_downgrade_under_load() {
     let first_epoch_mail = upgrade.parties.exchange(&old).await;
     let load = upgrade.start_load();
 
-    let change = upgrade.cluster.path().join("cluster.change").display().to_string();
-    fs::write(&change, ctl_output(&upgrade, &old, "key refresh").await).unwrap();
-    ctl_output(&upgrade, &old, &format!("change approve {change}")).await;
-    ctl_output(&upgrade, &old, &format!("change apply {change}")).await;
+    let dir = upgrade.cluster.path().display().to_string();
+    let change = format!("{dir}/cluster.change");
+    fs::write(&change, ctl(["key", "refresh", "--dir", &dir]).release(&old).stdout().await.unwrap()).unwrap();
+    ctl(["change", "approve", &change, "--dir", &dir]).release(&old).expect(0).await;
+    ctl(["change", "apply", &change, "--dir", &dir]).release(&old).expect(0).await;
     upgrade.cluster.trust = fairpost::trust::load(&upgrade.cluster.path().join("cluster.trust")).unwrap();
     let second_epoch_members = upgrade.cluster.trust.view().members().to_vec();
 
@@ -51,7 +44,7 @@ async fn two_epochs_upgrade_and_downgrade_under_load() {
         Box::pin(upgrade.change_version(node, &old, &new, Shutdown::Drained)).await;
     }
 
-    let finish = release_ctl(&upgrade.cluster, &new, "upgrade finish").await;
+    let finish = upgrade.cluster.ctl("upgrade finish").await.unwrap();
     assert_eq!(finish.code, Some(0), "{finish:?}");
     for node in 0..4 {
         upgrade.cluster.wait_for_retirement(node).await.unwrap();

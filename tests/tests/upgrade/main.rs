@@ -24,8 +24,6 @@ use fairpost_tests::release::{
     BEFORE_REINSTATEMENTS, LATEST, Release,
 };
 
-use site::release_ctl;
-
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_change_their_version_under_load() {
     Box::pin(scenarios::versions_change_under_load(Release::from_commit(LATEST).unwrap(), async |_| {}))
@@ -99,7 +97,7 @@ async fn clients_of_0_2_outlive_their_servers() {
 
 async fn clients_outlive_their_servers(commit: &str) {
     let finish = async |cluster: &Cluster| {
-        let output = release_ctl(cluster, &Release::current_build(), "upgrade finish").await;
+        let output = cluster.ctl("upgrade finish").await.unwrap();
         // It exits with 2 if this version has no higher level than the release.
         let is_newest = cluster.trust.view().parameters().feature_level == FeatureLevel::NEWEST.get();
         assert_eq!(output.code, Some(if is_newest { 2 } else { 0 }), "{output:?}");

@@ -1,11 +1,11 @@
 //! Tests the rolling upgrade from version 0.1.0, and the downgrade to it. It has to compile one more version, so
 //! only `make test-long` runs this.
 
-use fairpost_tests::eventually;
 use fairpost_tests::release::{OLDEST, Release};
+use fairpost_tests::{ctl, eventually};
 
 use crate::scenarios;
-use crate::site::{UpgradeCluster, release_ctl, validate_config};
+use crate::site::UpgradeCluster;
 
 impl UpgradeCluster {
     /// The current `fairpostctl` makes a leader of the old version step down, and reports that it can't name a
@@ -15,7 +15,7 @@ impl UpgradeCluster {
         let is_transfer_refused = async || {
             let leader = self.cluster.leader().await.ok()?;
             let line = format!("member step-down --to {}", self.cluster.nodes[(leader + 1) % 4].name);
-            let output = release_ctl(&self.cluster, &self.new, &line).await;
+            let output = self.cluster.ctl(&line).await.unwrap();
             assert_ne!(output.code, Some(0), "{output:?}");
             output
                 .err
@@ -25,9 +25,8 @@ impl UpgradeCluster {
         eventually("the refusal to transfer leadership to a named member", is_transfer_refused)
             .await
             .unwrap();
-        let has_stepped_down = async || {
-            (release_ctl(&self.cluster, &self.new, "member step-down").await.code == Some(0)).then_some(())
-        };
+        let has_stepped_down =
+            async || (self.cluster.ctl("member step-down").await.unwrap().code == Some(0)).then_some(());
         eventually("a successful `member step-down`", has_stepped_down).await.unwrap();
     }
 
@@ -36,8 +35,9 @@ impl UpgradeCluster {
         let config = self.cluster.nodes[node].config.clone();
         let original = std::fs::read(&config).unwrap();
         self.cluster.append_config(node, &format!("\n{section}\n")).unwrap();
-        assert_eq!(validate_config(&self.new, &config).await.code, Some(0));
-        let refusal = validate_config(&self.old, &config).await;
+        let validate = ctl(["config", "validate", "--config"]).args([&config]);
+        validate.expect(0).await;
+        let refusal = validate.release(&self.old).output().await.unwrap();
         assert!(refusal.code == Some(1) && refusal.err.contains("disk"), "{refusal:?}");
         std::fs::write(&config, original).unwrap();
     }

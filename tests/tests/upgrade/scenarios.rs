@@ -6,7 +6,7 @@ use fairpost_tests::release::Release;
 use fairpost_tests::{Cluster, Settings, wait_for_epoch_start};
 
 use crate::desk::Party;
-use crate::site::{Shutdown, UpgradeCluster, release_ctl};
+use crate::site::{Shutdown, UpgradeCluster};
 
 /// Upgrades, downgrades and upgrades again. `before_upgrade` runs under load while all servers have the old version.
 pub(crate) async fn versions_change_under_load(
@@ -56,12 +56,12 @@ pub(crate) async fn level_rises_under_load(old: Release) {
         (upgrade.new.clone(), upgrade.start_load(), upgrade.parties.seal(&old).await);
     for node in 0..4 {
         if node == 3 {
-            let refusal = release_ctl(&upgrade.cluster, &new, "upgrade finish").await;
+            let refusal = upgrade.cluster.ctl("upgrade finish").await.unwrap();
             assert_eq!(refusal.code, Some(2), "one server lacks the level: {refusal:?}");
         }
         Box::pin(upgrade.change_version(node, &old, &new, Shutdown::Drained)).await;
     }
-    let finish = release_ctl(&upgrade.cluster, &new, "upgrade finish").await;
+    let finish = upgrade.cluster.ctl("upgrade finish").await.unwrap();
     assert!(String::from_utf8_lossy(&finish.out).contains("level 5"), "{finish:?}");
     tokio::join!(upgrade.parties.exchange(&old), upgrade.parties.open(&old, &pending_mail));
     load.await;

@@ -1,12 +1,11 @@
 //! A cluster whose servers change versions as described in docs/operating/upgrade.md.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use fairpost_node::config::Config;
 use fairpost_tests::release::Release;
-use fairpost_tests::{Cluster, CommandOutput, Settings, eventually};
+use fairpost_tests::{Cluster, Settings, ctl, eventually};
 use futures::future::join_all;
 
 use crate::desk::CliParties;
@@ -28,16 +27,6 @@ pub(crate) struct UpgradeCluster {
     pub(crate) parties: Arc<CliParties>,
     pub(crate) old: Release,
     pub(crate) new: Release,
-}
-
-/// Like `Cluster::ctl`, with the `fairpostctl` of `release`.
-pub(crate) async fn release_ctl(cluster: &Cluster, release: &Release, line: &str) -> CommandOutput {
-    let directory = cluster.path().display().to_string();
-    release.run("fairpostctl", line.split(' ').chain(["--timeout", "20", "--dir", &directory])).await.unwrap()
-}
-
-pub(crate) async fn validate_config(release: &Release, config: &Path) -> CommandOutput {
-    release.run("fairpostctl", ["config", "validate", "--config", config.to_str().unwrap()]).await.unwrap()
 }
 
 impl UpgradeCluster {
@@ -71,7 +60,7 @@ impl UpgradeCluster {
     /// Waits until `health` reports all servers ready. Ignores its exit code: the test's disk may be almost full.
     async fn wait_until_healthy(&self, release: &Release) {
         let are_all_ready = async || {
-            let health = release_ctl(&self.cluster, release, "health").await;
+            let health = ctl(["health"]).cluster(&self.cluster).release(release).output().await.unwrap();
             String::from_utf8_lossy(&health.out).contains(": 4 of 4 ready").then_some(())
         };
         eventually("`health` with 4 of 4 servers ready", are_all_ready).await.unwrap();
@@ -87,8 +76,7 @@ impl UpgradeCluster {
     ) {
         let name = self.cluster.nodes[node].name.clone();
         if shutdown == Shutdown::Drained {
-            let drained = release_ctl(&self.cluster, to, &format!("member drain {name}")).await;
-            assert_eq!(drained.code, Some(0), "{name}: {drained:?}");
+            ctl(["member", "drain", &name]).cluster(&self.cluster).release(to).expect(0).await;
             let status = self.cluster.stop(node).await.unwrap();
             // Version 0.2.0 can crash after it has stopped, if a background thread is still in RocksDB.
             let crashed_at_exit = status.code().is_none() && *from != Release::current_build();
@@ -100,8 +88,8 @@ impl UpgradeCluster {
             let data = Config::load(&self.cluster.nodes[node].config).unwrap().data;
             std::fs::remove_dir_all(data.join("ledger")).unwrap();
         }
-        let validated = validate_config(to, &self.cluster.nodes[node].config).await;
-        assert_eq!(validated.code, Some(0), "{validated:?}");
+        let config = &self.cluster.nodes[node].config;
+        ctl(["config", "validate", "--config"]).args([config]).release(to).expect(0).await;
         self.cluster.nodes[node].set_program(to.program("fairpostd"));
         self.cluster.launch(node).unwrap();
         self.cluster.wait_ready(node).await.unwrap();
@@ -123,9 +111,9 @@ impl UpgradeCluster {
             });
             join_all(checks).await;
         }
-        let audit = release_ctl(&self.cluster, release, "audit").await;
-        assert_eq!(audit.code, Some(0), "{audit:?}");
-        let blames = release_ctl(&self.cluster, release, "blame list -o json").await;
+        ctl(["audit"]).cluster(&self.cluster).release(release).expect(0).await;
+        let list_blames = ctl(["blame", "list", "-o", "json"]).cluster(&self.cluster).release(release);
+        let blames = list_blames.output().await.unwrap();
         let blames: serde_json::Value = serde_json::from_slice(&blames.out).unwrap();
         assert_eq!(blames["blames"], serde_json::json!([]));
         for node in 0..4 {

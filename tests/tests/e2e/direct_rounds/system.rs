@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairpost::client::{Client, Event, Options};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::{ListRevocationsRequest, SetDrainedRequest, StepDownRequest};
-use fairpost_tests::{certified_identity, run, wait_for_epoch_start};
+use fairpost_tests::{certified_identity, ctl, wait_for_epoch_start};
 use futures::future::join_all;
 use serde_json::Value;
 
@@ -109,9 +109,7 @@ async fn a_direct_verdict_is_audited_and_recovered() {
     let mut next = Box::pin(cluster.prepare_recovery_from_disks(&["n1", "n2", "n3", "n4"])).await.unwrap();
     for node in 0..4 {
         let (config, backup) = (path_string(&next.nodes[node].config), path_string(&desk.path("backup")));
-        let restored =
-            run("fairpostctl", ["backup", "restore", "--config", &config, &backup], b"").await.unwrap();
-        assert_eq!(restored.code, Some(0), "{restored:?}");
+        ctl(["backup", "restore", "--config", &config, &backup]).expect(0).await;
         next.launch(node).unwrap();
     }
     let applied = cluster.apply_change(&mut next).await.unwrap();

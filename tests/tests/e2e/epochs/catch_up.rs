@@ -1,12 +1,12 @@
 //! Tests that a new member catches up without a quorum of the old ones.
 
 use fairpost_proto::ids::{Protocol, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, prove};
 
 use super::hand_over::client;
 use super::revocations::{assert_rejected, revoke_sender};
 use super::{HOUR, approved_change, reshare};
-use crate::helpers::{ctl, path_string};
+use crate::helpers::path_string;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_member_needs_no_old_quorum() {
@@ -22,16 +22,14 @@ async fn a_late_member_needs_no_old_quorum() {
     let card = path_string(&cluster.start_new_server("n5").await.unwrap());
     reshare(&cluster, &approved_change(&cluster, &["member", "replace", "n4", "--with", &card]).await).await;
     cluster.kill(4).unwrap();
-    ctl(
-        0,
-        &[
-            "change",
-            "apply",
-            "--dir",
-            &path_string(&cluster.path()),
-            &path_string(&cluster.path().join("cluster.change")),
-        ],
-    )
+    ctl([
+        "change",
+        "apply",
+        "--dir",
+        &path_string(&cluster.path()),
+        &path_string(&cluster.path().join("cluster.change")),
+    ])
+    .expect(0)
     .await;
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     for member in 0..3 {

@@ -20,7 +20,7 @@ use fairpost_proto::request::Method;
 use fairpost_tests::rogue::restart_scenario;
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole};
 use fairpost_tests::{
-    Cluster, Parties, Settings, call, eventually, mail, member_channel, open, parse_epoch_start, prove,
+    Cluster, Parties, Settings, call, ctl, eventually, mail, member_channel, open, parse_epoch_start, prove,
     request, sign_request, wait_for_epoch_start,
 };
 use futures::future::join_all;
@@ -30,7 +30,7 @@ use super::{
     HOUR, approved_refresh, end_request, reshare, reshare_with_log, sign_epoch_end, start_next_epoch,
     wait_for_no_alarms,
 };
-use crate::helpers::{ctl, run_scenario};
+use crate::helpers::run_scenario;
 
 const NAMES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 /// With [`SHORT_LIFETIME`], every receipt is so close to its deadline that a server records when it saw it.
@@ -239,7 +239,7 @@ async fn an_abandoned_epoch_is_never_decided_again() {
     for server in 0..4 {
         new.stop(server).await.unwrap();
         let config = new.nodes[server].config.display().to_string();
-        ctl(0, &["node", "retire", "--config", &config, "--epoch", "0", "--force"]).await;
+        ctl(["node", "retire", "--config", &config, "--epoch", "0", "--force"]).expect(0).await;
         new.launch(server).unwrap();
     }
     sleep_until(from.plus(Span::from_seconds(1))).await;
@@ -348,7 +348,7 @@ async fn closings_keep_the_verdicts_of_a_level_3_hand_over() {
     assert!(cluster.data_directory(0).join("epochs/1/data/claims-before-1").exists());
 
     // The last change is applied before the previous epoch has begun, and it adds a new member.
-    ctl(0, &["upgrade", "finish", "--dir", &dir]).await;
+    ctl(["upgrade", "finish", "--dir", &dir]).expect(0).await;
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
     wait_for_epoch_start(&cluster.reconfigure(&["member", "add", &card]).await.unwrap()).await;

@@ -9,12 +9,12 @@ use fairpost_api::v1::ForgoOldShareRequest;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_tests::{
-    Cluster, Parties, Settings, eventually, is_undecided, mail, open, prove, wait_for_epoch_start,
+    Cluster, Parties, Settings, ctl, eventually, is_undecided, mail, open, prove, wait_for_epoch_start,
 };
 
 use super::hand_over::{client, share_file};
 use super::{HOUR, approved_refresh, wait_for_blocked_change, wait_for_no_alarms};
-use crate::helpers::{copy, ctl, path_string};
+use crate::helpers::{copy, path_string};
 
 pub(super) fn passphrase_file(cluster: &Cluster) -> PathBuf {
     let path = cluster.path().join("passphrase");
@@ -35,7 +35,7 @@ async fn restart(cluster: &mut Cluster, node: usize, damage: impl FnOnce(&Path))
 
 async fn dry_run(cluster: &Cluster, code: i32, expected: &str) {
     let (dir, change) = (path_string(&cluster.path()), path_string(&cluster.path().join("cluster.change")));
-    let output = ctl(code, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
+    let output = ctl(["change", "apply", "--dry-run", "--dir", &dir, &change]).expect(code).await;
     assert!(output.contains(expected), "{output}");
 }
 
@@ -73,7 +73,8 @@ async fn a_refresh_heals_lost_and_locked_shares() {
     let mut pending = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     let config = path_string(&cluster.nodes[0].config);
     let passphrase = path_string(&passphrase_file(&cluster));
-    ctl(0, &["share", "close", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase])
+    ctl(["share", "close", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase])
+        .expect(0)
         .await;
     restart(&mut cluster, 0, |_| ()).await;
 
@@ -168,7 +169,8 @@ async fn a_locked_member_can_be_replaced() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let (config, passphrase) =
         (path_string(&cluster.nodes[3].config), path_string(&passphrase_file(&cluster)));
-    ctl(0, &["share", "close", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase])
+    ctl(["share", "close", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase])
+        .expect(0)
         .await;
     let card = path_string(&cluster.start_new_server("n5").await.unwrap());
     cluster.reconfigure(&["member", "replace", "n4", "--with", &card]).await.unwrap();

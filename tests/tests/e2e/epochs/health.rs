@@ -3,10 +3,10 @@
 use std::fs;
 
 use fairpost_api::v1::epochs_client::EpochsClient;
-use fairpost_tests::{Cluster, Parties, Settings, eventually};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually};
 
 use super::{approved_refresh, end_request, reshare};
-use crate::helpers::{ctl, path_string, seal_and_open};
+use crate::helpers::{path_string, seal_and_open};
 
 /// Waits until `command` exits with `code` and prints `expected`.
 async fn wait_for_output_with(cluster: &Cluster, command: &str, code: i32, expected: &str) {
@@ -74,8 +74,9 @@ async fn a_returning_old_server_raises_an_alarm() {
 
     let certificate = next.path().join("sender.crt");
     fs::write(&certificate, &Parties::new(&old).unwrap().sender.chain().unwrap().certificates()[0]).unwrap();
-    let revoked =
-        ctl(0, &["cert", "revoke", "--dir", &path_string(&next.path()), &path_string(&certificate)]).await;
+    let revoked = ctl(["cert", "revoke", "--dir", &path_string(&next.path()), &path_string(&certificate)])
+        .expect(0)
+        .await;
     assert!(!revoked.contains("epoch 0"), "{revoked}");
 
     let share = old.nodes[3].config.with_file_name("share.toml");

@@ -6,10 +6,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use fairpost_proto::ids::Span;
-use fairpost_tests::{Cluster, Settings, eventually, wait_for_epoch_start};
+use fairpost_tests::{Cluster, Settings, ctl, eventually, wait_for_epoch_start};
 
 use super::{approved_change, approved_refresh, reshare, sign_epoch_end, wait_for_no_alarms};
-use crate::helpers::ctl;
 
 const MINUTE: Span = Span::from_seconds(60);
 
@@ -20,8 +19,9 @@ async fn start_cluster() -> Cluster {
 /// Waits until all servers sign in the next epoch, without an operator driving the change.
 async fn wait_for_next_epoch(cluster: &Cluster) {
     let dir = cluster.path().display().to_string();
-    let fetched =
-        async || ctl(0, &["change", "fetch", "--dir", &dir]).await.contains("to epoch 1, from").then_some(());
+    let fetched = async || {
+        ctl(["change", "fetch", "--dir", &dir]).expect(0).await.contains("to epoch 1, from").then_some(())
+    };
     eventually("the next epoch", fetched).await.unwrap();
     wait_for_no_alarms(&dir).await;
 }
@@ -51,7 +51,7 @@ async fn only_one_of_two_concurrent_changes_takes_effect() {
         assert_eq!(resharing_files(&cluster), Vec::<PathBuf>::new(), "the other change's share is deleted");
 
         let (dir, change) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
-        ctl(1, &["change", "apply", "--dir", &dir, &change.display().to_string()]).await;
+        ctl(["change", "apply", "--dir", &dir, &change.display().to_string()]).expect(1).await;
     }
 }
 
@@ -70,7 +70,7 @@ async fn a_late_newcomer_joins_by_a_later_change() {
     };
     tokio::join!(shares, late);
     let (dir, change) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
-    ctl(0, &["change", "cancel", "--dir", &dir, &change.display().to_string()]).await;
+    ctl(["change", "cancel", "--dir", &dir, &change.display().to_string()]).expect(0).await;
     wait_for_epoch_start(&cluster.reconfigure(&["member", "replace", "n4", "--with", &card]).await.unwrap())
         .await;
     wait_for_no_alarms(&dir).await;
@@ -84,10 +84,10 @@ async fn no_new_share_is_stored_unencrypted() {
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let (config_arg, passphrase) = (config.display().to_string(), passphrase.display().to_string());
     let owner_args = ["--config", &config_arg, "--timeout", "60", "--passphrase-file", &passphrase];
-    ctl(0, &[&["share", "close", "--keep-open"], &owner_args[..]].concat()).await;
+    ctl(["share", "close", "--keep-open"]).args(owner_args).expect(0).await;
     let open = [&["share", "open"], &owner_args[..]].concat();
     let opened = async || {
-        let output = fairpost_tests::run("fairpostctl", &open, b"").await.ok()?;
+        let output = ctl(&open).output().await.ok()?;
         (output.code == Some(0) && String::from_utf8_lossy(&output.out).contains("can participate"))
             .then_some(())
     };
@@ -103,7 +103,7 @@ async fn no_new_share_is_stored_unencrypted() {
     cluster.launch(0).unwrap();
     let dir = cluster.path().display().to_string();
     let apply_args = ["change", "apply", "--dir", &dir, &format!("{dir}/cluster.change")];
-    ctl(0, &apply_args).await;
+    ctl(apply_args).expect(0).await;
     let share = config.with_file_name("data/epochs/1/share.toml");
     assert!(!share.exists());
     eventually("an open share", opened).await.unwrap();

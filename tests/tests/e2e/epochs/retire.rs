@@ -11,10 +11,10 @@ use fairpost_ops::key_share::read_copy;
 use fairpost_ops::local_servers;
 use fairpost_proto::ids::Protocol;
 use fairpost_tests::rogue_cluster::client_options;
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove, run, wait_for_epoch_start};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, prove, wait_for_epoch_start};
 
 use super::HOUR;
-use crate::helpers::{ctl, path_string};
+use crate::helpers::path_string;
 
 /// Checks that `share copy` with the original configuration file backs up the newest key share.
 async fn copies_the_newest_share(cluster: &Cluster) {
@@ -22,8 +22,9 @@ async fn copies_the_newest_share(cluster: &Cluster) {
     fs::write(&passphrase, "twelve words").unwrap();
     fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
     let config = path_string(&cluster.nodes[0].config);
-    let backup =
-        ctl(0, &["share", "copy", "--config", &config, "--passphrase-file", &path_string(&passphrase)]).await;
+    let backup = ctl(["share", "copy", "--config", &config, "--passphrase-file", &path_string(&passphrase)])
+        .expect(0)
+        .await;
     fs::write(&copy, backup).unwrap();
     read_copy(&copy, cluster.trust.view(), BackupKey::Passphrase(&Passphrase::new(b"twelve words").unwrap()))
         .unwrap();
@@ -64,7 +65,7 @@ async fn one_process_and_port_serve_every_epoch() {
     open(&client(), &people, &mut early).await.unwrap();
     let config = path_string(&cluster.nodes[0].config);
     let retire = ["node", "retire", "--config", &config, "--epoch", "0"];
-    assert!(ctl(1, &retire).await.contains("that a reconfiguration has replaced"));
+    assert!(ctl(retire).expect(1).await.contains("that a reconfiguration has replaced"));
 
     refresh(&mut cluster).await;
     let (mut second, resources_in_epoch_1) = (seal(), resources(&cluster, 0));
@@ -87,18 +88,17 @@ async fn one_process_and_port_serve_every_epoch() {
     );
 
     // Commands with the original configuration and trust file keep working.
-    assert!(ctl(0, &retire).await.contains("no action is needed"));
+    assert!(ctl(retire).expect(0).await.contains("no action is needed"));
     copies_the_newest_share(&cluster).await;
-    assert!(ctl(0, &["config", "validate", "--config", &config]).await.starts_with(&config));
+    assert!(ctl(["config", "validate", "--config", &config]).expect(0).await.starts_with(&config));
     let stored_copy = Config::load(&local_servers::newest(Path::new(&config)).unwrap()).unwrap();
     let derived = local_servers::load_newest(Path::new(&config)).unwrap();
     // The previous epoch's share is gone, and the harness sets `disk` in the server's environment.
     let derived = Config { joins: None, disk: stored_copy.disk, ..derived };
     assert_eq!(derived, Config { joins: None, ..stored_copy });
-    ctl(0, &["cert", "renew", "--config", &config]).await;
+    ctl(["cert", "renew", "--config", &config]).expect(0).await;
     cluster.wait_healthy().await.unwrap();
-    let status =
-        run("fairpostctl", [&["status", "-o", "json"], &first_trust_args[..]].concat(), b"").await.unwrap();
+    let status = ctl(["status", "-o", "json"]).args(first_trust_args).output().await.unwrap();
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&status.out).unwrap()["epoch"], 2);
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
@@ -113,7 +113,7 @@ async fn one_process_and_port_serve_every_epoch() {
         let config = &cluster.nodes[server].config;
         let data = Config::load(&local_servers::newest(config).unwrap()).unwrap().data;
         (1..4).for_each(|member| drop(fs::remove_file(data.join(format!("claims-before-{member}")))));
-        ctl(0, &["node", "retire", "--config", &path_string(config), "--epoch", "1", "--force"]).await;
+        ctl(["node", "retire", "--config", &path_string(config), "--epoch", "1", "--force"]).expect(0).await;
     }
     (0..4).for_each(|server| cluster.launch(server).unwrap());
     let refused = open(&client(), &people, &mut abandoned).await.unwrap_err();
@@ -130,8 +130,7 @@ async fn a_removed_operator_loses_access_to_every_epoch() {
     let path = |name: &str| path_string(&cluster.path().join(name));
     let (own_key, cleo, public) = (path("operator/operator.key"), path("cleo.key"), path("cleo.pub"));
     let (trust, first_trust, out) = (path("cluster.trust"), path("first.trust"), path("export"));
-    fs::write(&public, run("fairpostctl", ["operator", "new", "--out", &cleo], b"").await.unwrap().out)
-        .unwrap();
+    fs::write(&public, ctl(["operator", "new", "--out", &cleo]).output().await.unwrap().out).unwrap();
     wait_for_epoch_start(&cluster.reconfigure(&["operator", "add", &public]).await.unwrap()).await;
     fs::copy(&trust, &first_trust).unwrap();
     let removed = fairpost_ops::operator::read_key(Path::new(&cleo)).unwrap().verifying_key();
@@ -154,9 +153,9 @@ async fn a_removed_operator_loses_access_to_every_epoch() {
     }
     for (key, is_allowed) in [(&cleo, false), (&own_key, true)] {
         let save = ["backup", "save", "--cluster", &first_trust, "--operator", key, "--timeout", "20", &out];
-        let saved = run("fairpostctl", save, b"").await.unwrap();
+        let saved = ctl(save).output().await.unwrap();
         assert_eq!(matches!(saved.code, Some(0 | 2)), is_allowed, "{saved:?}");
     }
     let drain = ["member", "drain", "n1", "--cluster", &first_trust, "--operator", &cleo];
-    assert_ne!(run("fairpostctl", drain, b"").await.unwrap().code, Some(0));
+    assert_ne!(ctl(drain).output().await.unwrap().code, Some(0));
 }

@@ -12,14 +12,14 @@ use fairpost_proto::ids::{Digest, Protocol};
 use fairpost_proto::request::Method;
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_tests::{
-    Cluster, Parties, Settings, call, eventually, mail, open, request, run, sign_request,
+    Cluster, Parties, Settings, call, ctl, eventually, mail, open, request, sign_request,
     wait_for_epoch_start,
 };
 use tonic::Code;
 
 use super::HOUR;
 use super::healing::passphrase_file;
-use crate::helpers::{ctl, path_string};
+use crate::helpers::path_string;
 
 fn certificate(person: &Identity) -> Vec<u8> {
     person.chain().unwrap().certificates()[0].clone()
@@ -84,11 +84,8 @@ async fn revocations_outlive_their_epoch_and_their_signers() {
 
     // In the next epoch one operator's approval is too few, so its log takes neither revocation.
     let (key, public) = (cluster.path().join("cleo.key"), cluster.path().join("cleo.pub"));
-    fs::write(
-        &public,
-        run("fairpostctl", ["operator", "new", "--out", &path_string(&key)], b"").await.unwrap().out,
-    )
-    .unwrap();
+    fs::write(&public, ctl(["operator", "new", "--out", &path_string(&key)]).output().await.unwrap().out)
+        .unwrap();
     let applied =
         cluster.reconfigure(&["operator", "add", &path_string(&public), "--agreeing", "2"]).await.unwrap();
     revoke_sender(&cluster, &late).await;
@@ -141,30 +138,29 @@ async fn a_recovery_keeps_the_revocations() {
             "--passphrase-file",
             &path_string(&passphrase),
         ];
-        fs::write(copy, run("fairpostctl", args, b"").await.unwrap().out).unwrap();
+        fs::write(copy, ctl(args).output().await.unwrap().out).unwrap();
     }
 
     // One survivor is enough for a backup, although it cannot show that the others have no more.
     (1..4).for_each(|node| old.kill(node).unwrap());
     let (dir, backup) = (path_string(&old.path()), path_string(&old.path().join("backup")));
     let save = ["backup", "save", "--timeout", "20", "--dir", &dir, &backup];
-    assert!(ctl(2, &save).await.contains("1 certificate revocations"));
+    assert!(ctl(save).expect(2).await.contains("1 certificate revocations"));
     fs::write(old.path().join("backup/revocations"), "damaged").unwrap();
     let verified =
-        run("fairpostctl", ["backup", "verify", "--cluster", &format!("{dir}/cluster.trust"), &backup], b"")
-            .await;
+        ctl(["backup", "verify", "--cluster", &format!("{dir}/cluster.trust"), &backup]).output().await;
     assert!(String::from_utf8_lossy(&verified.unwrap().out).contains("NOT valid"));
-    ctl(2, &save).await;
+    ctl(save).expect(2).await;
     old.kill(0).unwrap();
 
     let names = copies.iter().map(|(name, copy)| (*name, Some(copy.as_path()))).chain([("n5", None)]);
     let mut next = old.prepare_recovery(&names.collect::<Vec<_>>(), &passphrase).await.unwrap();
-    ctl(0, &["backup", "restore", "--config", &path_string(&next.nodes[3].config), &backup]).await;
+    ctl(["backup", "restore", "--config", &path_string(&next.nodes[3].config), &backup]).expect(0).await;
     fs::remove_file(next.path().join("n1/cluster.change")).unwrap();
     (0..4).for_each(|node| next.launch(node).unwrap());
     let dry_run =
         ["change", "apply", "--dry-run", "--dir", &dir, &path_string(&next.path().join("cluster.change"))];
-    let is_ready = async || (run("fairpostctl", dry_run, b"").await.ok()?.code == Some(0)).then_some(());
+    let is_ready = async || (ctl(dry_run).output().await.ok()?.code == Some(0)).then_some(());
     eventually("servers that are ready for the change", is_ready).await.unwrap();
     wait_for_epoch_start(&old.apply_change(&mut next).await.unwrap()).await;
     for node in 0..4 {

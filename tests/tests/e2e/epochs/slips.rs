@@ -11,12 +11,12 @@ use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Protocol};
 use fairpost_proto::reinstatement::Reinstatement;
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, prove};
 use prost::Message as _;
 use tonic::Code;
 
 use super::{HOUR, approved_change, approved_refresh, reshare, sign_epoch_end, wait_for_no_alarms};
-use crate::helpers::{ctl, path_string};
+use crate::helpers::path_string;
 
 async fn start_cluster() -> Cluster {
     Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap()
@@ -25,7 +25,7 @@ async fn start_cluster() -> Cluster {
 /// Runs `fairpostctl change` on the cluster's change file.
 async fn run_change(cluster: &Cluster, code: i32, words: &[&str]) -> String {
     let (dir, file) = (path_string(&cluster.path()), path_string(&cluster.path().join("cluster.change")));
-    ctl(code, &[&["change"], words, &["--dir", &dir, &file]].concat()).await
+    ctl(["change"]).args(words).args(["--dir", &dir, &file]).expect(code).await
 }
 
 /// Cancels the change at one server. Returns whether that server has already signed it.
@@ -64,8 +64,8 @@ async fn a_reinstatement_completes_a_half_cancelled_change() {
     approved_change(&cluster, &["key", "refresh", "--days", "3"]).await;
     let other = run_change(&cluster, 1, &["apply"]).await;
     let saved = other.split_once("saved as ").unwrap().1.trim();
-    ctl(0, &["change", "approve", "--dir", &dir, saved]).await;
-    assert!(ctl(75, &["change", "apply", "--dir", &dir, saved]).await.contains("change reinstate"));
+    ctl(["change", "approve", "--dir", &dir, saved]).expect(0).await;
+    assert!(ctl(["change", "apply", "--dir", &dir, saved]).expect(75).await.contains("change reinstate"));
 
     let by_members = cluster.nodes.iter().map(|node| {
         let key = operator::read_key(&node.config.with_file_name("identity.key")).unwrap();
@@ -82,8 +82,8 @@ async fn a_reinstatement_completes_a_half_cancelled_change() {
 
     // The last server misses the reinstatement, and must get its new share all the same.
     cluster.kill(3).unwrap();
-    ctl(0, &["change", "reinstate", "--dir", &dir, saved]).await;
-    ctl(0, &["change", "apply", "--dir", &dir, saved]).await;
+    ctl(["change", "reinstate", "--dir", &dir, saved]).expect(0).await;
+    ctl(["change", "apply", "--dir", &dir, saved]).expect(0).await;
     cluster.launch(3).unwrap();
     cluster.wait_for_epoch(1).await.unwrap();
     wait_for_no_alarms(&dir).await;

@@ -16,11 +16,11 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::{EpochStart, write_starts};
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, parse_epoch_start, prove};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, parse_epoch_start, prove};
 use tonic::Code;
 
 use super::{HOUR, approved_refresh, end_request, reshare_with_log};
-use crate::helpers::{ctl, path_string};
+use crate::helpers::path_string;
 
 /// Asks for the opposite verdicts, and then has a new mail decided. Returns whether `doctor` objects to the starts.
 async fn check_verdicts_unchanged(
@@ -53,7 +53,7 @@ async fn refresh_from(cluster: &mut Cluster, past: Timestamp) -> u64 {
 
     let signed = EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
     cluster.wait_for_epoch(2).await.unwrap();
-    ctl(0, &["change", "fetch", "--dir", &path_string(&cluster.path())]).await;
+    ctl(["change", "fetch", "--dir", &path_string(&cluster.path())]).expect(0).await;
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     signed.into_inner().asked.unwrap().from_millis
 }
@@ -87,7 +87,7 @@ async fn backdate(cluster: &mut Cluster, past: Timestamp) {
 /// Recovers from backups, with a time of loss that is before all mails. One more mail is read after the backup.
 async fn recover_too_early(old: &mut Cluster, people: &Parties) -> Cluster {
     let (dir, backup) = (path_string(&old.path()), path_string(&old.path().join("backup")));
-    ctl(0, &["backup", "save", "--dir", &dir, &backup]).await;
+    ctl(["backup", "save", "--dir", &dir, &backup]).expect(0).await;
     // A mail's creation time is rounded down to whole seconds.
     let saved = fairpost::now().seconds();
     eventually("the next second", async || (fairpost::now().seconds() > saved).then_some(())).await.unwrap();
@@ -97,8 +97,9 @@ async fn recover_too_early(old: &mut Cluster, people: &Parties) -> Cluster {
     for (node, (_, copy)) in copies.iter().enumerate() {
         let (config, part) =
             (path_string(&old.nodes[node].config), path_string(&copy.with_extension("part")));
-        fs::write(copy, ctl(0, &["share", "copy", "--for-operators", "--config", &config]).await).unwrap();
-        ctl(0, &["share", "key-part", "--dir", &dir, "--out", &part, &path_string(copy)]).await;
+        fs::write(copy, ctl(["share", "copy", "--for-operators", "--config", &config]).expect(0).await)
+            .unwrap();
+        ctl(["share", "key-part", "--dir", &dir, "--out", &part, &path_string(copy)]).expect(0).await;
         old.kill(node).unwrap();
     }
     let names = copies.each_ref().map(|(name, copy)| (*name, Some(copy.as_path())));
@@ -114,7 +115,9 @@ async fn recover_too_early(old: &mut Cluster, people: &Parties) -> Cluster {
         fs::write(next.nodes[node].config.with_file_name("cluster.change"), &change).unwrap();
         // The others have no history when they start.
         if node == 0 {
-            ctl(0, &["backup", "restore", "--config", &path_string(&next.nodes[node].config), &backup]).await;
+            ctl(["backup", "restore", "--config", &path_string(&next.nodes[node].config), &backup])
+                .expect(0)
+                .await;
         }
         next.launch(node).unwrap();
     }

@@ -95,7 +95,6 @@ async fn a_raised_log_level_lasts_until_the_restart() {
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
     cluster.wait_ready(0).await.unwrap();
-    let local_args = format!("debug log --config {}", cluster.nodes[0].config.display());
-    let local = run_fairpostctl(&local_args, b"").await;
+    let local = ctl(["debug", "log", "--config"]).args([&cluster.nodes[0].config]).output().await.unwrap();
     assert_eq!(String::from_utf8(local.out).unwrap(), configured);
 }

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use fairpost_tests::Cluster;
+use fairpost_tests::{Cluster, ctl};
 use tonic_reflection::pb::v1alpha::ServerReflectionRequest;
 use tonic_reflection::pb::v1alpha::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1alpha::server_reflection_request::MessageRequest;
@@ -38,10 +38,8 @@ with grpc.secure_channel(address, grpc.ssl_channel_credentials(root_certificates
 pub(super) async fn the_shown_certificate_is_a_root(python: &Python, cluster: &Cluster, work_dir: &Path) {
     let [first, second, ..] = cluster.trust.view().members() else { panic!("expected at least two members") };
     let trust = work_dir.join("cluster.trust");
-    let cert_show = |args: Vec<String>| async move {
-        let args = ["cert", "show"].map(str::to_owned).into_iter().chain(args);
-        fairpost_tests::run("fairpostctl", args, b"").await.unwrap()
-    };
+    let cert_show =
+        |args: Vec<String>| async move { ctl(["cert", "show"]).args(args).output().await.unwrap() };
     let remote_args = |name: &str| vec!["--cluster".to_owned(), trust.display().to_string(), name.to_owned()];
     let remote = cert_show(remote_args(&first.name)).await;
     assert_eq!(remote.code, Some(0), "{}", remote.err);

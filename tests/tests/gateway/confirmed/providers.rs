@@ -10,7 +10,7 @@ use fairpost::identification::TrustedCa;
 use fairpost::{delivery_certificate, file_import};
 use fairpost_proto::ids::Digest;
 use fairpost_tests::postfix::MailServer;
-use fairpost_tests::{Cluster, Settings, binary, eventually, run};
+use fairpost_tests::{Cluster, Settings, binary, ctl, eventually, run};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -88,10 +88,10 @@ impl Providers {
         };
         let cas = self.path("cas.pem");
         fs::write(&cas, ["first", "second", "hsm"].map(read_cas).concat().concat()).unwrap();
-        let (ctl, directory) = (binary("fairpostctl"), format!("--dir {}", self.cluster.path().display()));
-        fs::write(self.path("change"), self.succeed(&ctl, &format!("authority add {directory} {cas}")))
-            .unwrap();
-        let description = self.succeed(&ctl, &format!("change show {directory} change"));
+        let (dir, change) = (self.cluster.path().display().to_string(), self.path("change"));
+        fs::write(&change, ctl(["authority", "add", "--dir", &dir, &cas]).stdout().await.unwrap()).unwrap();
+        let description = ctl(["change", "show", "--dir", &dir, &change]).stdout().await.unwrap();
+        let description = String::from_utf8(description).unwrap();
         for scope in [
             "mail of example.org, which may certify only example.org",
             "of example.org, which may certify any",

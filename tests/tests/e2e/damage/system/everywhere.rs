@@ -13,10 +13,10 @@ use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_node::reconfiguration::epoch_files::EpochFilePaths;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::damage::{database_files, largest_table};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, open, prove, wait_for_proofs};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, open, prove, wait_for_proofs};
 
 use super::DamageCluster;
-use crate::helpers::{copy, ctl};
+use crate::helpers::copy;
 
 const ALL_NAMES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
@@ -80,11 +80,9 @@ impl DamageCluster {
     async fn recover(&mut self, names: &[&str], backup: &str) -> Cluster {
         let mut next = Box::pin(self.cluster.prepare_recovery_from_disks(names)).await.unwrap();
         for node in 0..names.len() {
-            ctl(
-                0,
-                &["backup", "restore", "--config", &next.nodes[node].config.display().to_string(), backup],
-            )
-            .await;
+            ctl(["backup", "restore", "--config", &next.nodes[node].config.display().to_string(), backup])
+                .expect(0)
+                .await;
             next.launch(node).unwrap();
         }
         let applied = self.cluster.apply_change(&mut next).await.unwrap();
@@ -114,7 +112,7 @@ impl DamageCluster {
     }
 
     async fn verify(&self, code: i32, words: &[&str]) -> String {
-        ctl(code, &[&["backup", "verify", "--cluster", &self.file("cluster.trust")], words].concat()).await
+        ctl(["backup", "verify", "--cluster", &self.file("cluster.trust")]).args(words).expect(code).await
     }
 }
 
@@ -249,7 +247,7 @@ async fn a_backup_notices_the_rollback_of_all() {
     fixture.start(0..4).await;
     fixture.deliver(pending).await;
     fixture.expect(0, &save).await;
-    let inventory = ctl(0, &["backup", "inspect", &backup]).await;
+    let inventory = ctl(["backup", "inspect", &backup]).expect(0).await;
     fixture.stop(0..4).await;
     for data in (0..4).map(|node| fixture.cluster.data_directory(node)) {
         fs::remove_dir_all(&data).unwrap();
@@ -272,7 +270,7 @@ async fn a_backup_notices_the_rollback_of_all() {
         output.contains("n1 has another verdict") && output.contains("diverged/diverged/0000-"),
         "{output}"
     );
-    assert_eq!(ctl(0, &["backup", "inspect", &backup]).await, inventory);
+    assert_eq!(ctl(["backup", "inspect", &backup]).expect(0).await, inventory);
     fixture.verify(0, &[&format!("{backup}/diverged")]).await;
 
     fixture.stop(0..1).await;
@@ -283,7 +281,7 @@ async fn a_backup_notices_the_rollback_of_all() {
     // Version 0.4.0 did not notice a rollback while it saved into `continued`.
     fs::rename(format!("{backup}/diverged"), format!("{backup}/continued")).unwrap();
     fixture.stop(0..1).await;
-    let output = ctl(2, &["backup", "restore", "--config", &fixture.config(0), &backup]).await;
+    let output = ctl(["backup", "restore", "--config", &fixture.config(0), &backup]).expect(2).await;
     assert!(output.contains("skipped 1 verdicts that contradict"), "{output}");
 }
 
@@ -338,7 +336,7 @@ async fn verdicts_without_proofs_are_never_fine() {
     assert!(fixture.verify(2, &["--data", &data, &fresh]).await.contains("1 of them exist only there: KEEP"));
     fixture.verify(1, &["--data", &backup, &fresh]).await;
     fixture.stop(0..1).await;
-    ctl(0, &["backup", "restore", "--config", &fixture.config(0), "--data", &data, &backup]).await;
+    ctl(["backup", "restore", "--config", &fixture.config(0), "--data", &data, &backup]).expect(0).await;
     fixture.start(0..1).await;
     fixture.assert_all_released().await;
     fixture.expect(0, &save).await;

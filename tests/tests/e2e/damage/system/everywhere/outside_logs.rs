@@ -15,9 +15,10 @@ use fairpost_node::store::{
 };
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_tests::ctl;
 
 use super::{ALL_NAMES, DamageCluster};
-use crate::helpers::{copy, ctl};
+use crate::helpers::copy;
 
 impl DamageCluster {
     /// Runs `work` on the witness database and the ledger of a stopped server.
@@ -133,17 +134,19 @@ async fn proofs_outside_all_logs_survive_a_recovery() {
     let _old = fixture.recover(&ALL_NAMES, &backup).await;
     fixture.stop(0..1).await;
     for (code, data) in [(0, &unsaved), (2, &tokens), (2, &votes), (0, &halves)] {
-        let output =
-            ctl(code, &["backup", "restore", "--config", &fixture.config(0), "--data", data, &backup]).await;
+        let output = ctl(["backup", "restore", "--config", &fixture.config(0), "--data", data, &backup])
+            .expect(code)
+            .await;
         assert_eq!(output.contains("1 of them exist only there: KEEP"), code == 2, "{output}");
     }
     assert!(
-        ctl(2, &["backup", "restore", "--config", &fixture.config(0), &older])
+        ctl(["backup", "restore", "--config", &fixture.config(0), &older])
+            .expect(2)
             .await
             .contains("diverged may have")
     );
     copy(Path::new(&backup), Path::new(&older));
-    ctl(0, &["backup", "restore", "--config", &fixture.config(0), &older]).await;
+    ctl(["backup", "restore", "--config", &fixture.config(0), &older]).expect(0).await;
     fixture.start(0..1).await;
     fixture.assert_all_released().await;
 }
