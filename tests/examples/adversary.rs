@@ -4,53 +4,55 @@
 //! Like the fault tests, it needs root on Linux (docs/internals/testing.md). It prints its seed first, and stops at the
 //! first violation. `FAIRPOST_ADVERSARY_LEVEL` selects a feature level below the highest.
 
+use std::env;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use fairpost_tests::{chaos, fault_injection};
 
-/// The seed, and for how many minutes. A process of its own has them: it starts itself once more in a sandbox.
-const SET: [&str; 2] = ["FAIRPOST_ADVERSARY_SEED", "FAIRPOST_ADVERSARY_MINUTES"];
-const LEVEL: &str = "FAIRPOST_ADVERSARY_LEVEL";
-/// How much longer than that it may take: the last checks.
-const MORE: Duration = Duration::from_secs(600);
+const SEED_VARIABLE: &str = "FAIRPOST_ADVERSARY_SEED";
+const MINUTES_VARIABLE: &str = "FAIRPOST_ADVERSARY_MINUTES";
+const LEVEL_VARIABLE: &str = "FAIRPOST_ADVERSARY_LEVEL";
+const FINAL_CHECKS_TIMEOUT: Duration = Duration::from_secs(600);
 
-fn number(text: &str, name: &str) -> anyhow::Result<u64> {
+fn parse_number(text: &str, name: &str) -> anyhow::Result<u64> {
     text.parse().with_context(|| format!("{name} is {text:?}, expected a number"))
 }
 
 fn main() -> anyhow::Result<()> {
-    let [seed, minutes] = SET;
-    if let (Ok(set), Ok(long)) = (std::env::var(seed), std::env::var(minutes)) {
-        let length = Duration::from_secs(60 * number(&long, minutes)?);
-        let set = number(&set, seed)?;
-        let level = std::env::var(LEVEL).ok().map(|text| text.parse()).transpose().context(LEVEL)?;
-        fault_injection::sandboxed("adversary", length + MORE, async {
-            let counts =
-                Box::pin(chaos::run(set, length, level)).await.with_context(|| format!("--seed {set}"))?;
-            println!("all holds: {counts}");
+    // The options travel in the environment, because the sandbox starts this program again without them.
+    if let (Ok(seed), Ok(minutes)) = (env::var(SEED_VARIABLE), env::var(MINUTES_VARIABLE)) {
+        let duration = Duration::from_secs(60 * parse_number(&minutes, MINUTES_VARIABLE)?);
+        let seed = parse_number(&seed, SEED_VARIABLE)?;
+        let level =
+            env::var(LEVEL_VARIABLE).ok().map(|text| text.parse()).transpose().context(LEVEL_VARIABLE)?;
+        fault_injection::sandboxed("adversary", duration + FINAL_CHECKS_TIMEOUT, async {
+            let counts = Box::pin(chaos::run(seed, duration, level))
+                .await
+                .with_context(|| format!("--seed {seed}"))?;
+            println!("the invariants hold: {counts}");
             Ok(())
         });
         return Ok(());
     }
-    let mut arguments = std::env::args().skip(1);
-    let (mut set, mut long) = (rand::random::<u64>(), 5);
+    let mut arguments = env::args().skip(1);
+    let (mut seed, mut minutes) = (rand::random::<u64>(), 5);
     while let Some(argument) = arguments.next() {
         let value = arguments.next().with_context(|| format!("{argument} takes a number"))?;
         match argument.as_str() {
-            "--seed" => set = number(&value, "--seed")?,
-            "--minutes" => long = number(&value, "--minutes")?,
-            other => bail!("what is {other}? adversary [--seed S] [--minutes M]"),
+            "--seed" => seed = parse_number(&value, "--seed")?,
+            "--minutes" => minutes = parse_number(&value, "--minutes")?,
+            other => bail!("unknown option {other}; usage: adversary [--seed S] [--minutes M]"),
         }
     }
-    println!("adversary --seed {set} --minutes {long}");
-    let ended = Command::new(std::env::current_exe()?)
-        .env(seed, set.to_string())
-        .env(minutes, long.to_string())
+    println!("adversary --seed {seed} --minutes {minutes}");
+    let status = Command::new(env::current_exe()?)
+        .env(SEED_VARIABLE, seed.to_string())
+        .env(MINUTES_VARIABLE, minutes.to_string())
         .status()?;
-    if !ended.success() {
-        bail!("replay with --seed {set} --minutes {long}");
+    if !status.success() {
+        bail!("replay with --seed {seed} --minutes {minutes}");
     }
     Ok(())
 }

@@ -8,12 +8,12 @@ use fairpost_tests::{FillOptions, fill_with_tokens};
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    let [directory, mails, block] = arguments.as_slice() else {
+    let [directory, mails, exchanges_per_entry] = arguments.as_slice() else {
         bail!("usage: fill DIRECTORY MAILS MAILS_PER_ENTRY")
     };
     let threads = std::thread::available_parallelism()?.get();
-    let block = block.parse::<std::num::NonZero<usize>>()?.get();
-    let options = FillOptions { exchanges: mails.parse()?, block, people: 1000, threads };
+    let exchanges_per_entry = exchanges_per_entry.parse::<std::num::NonZero<usize>>()?.get();
+    let options = FillOptions { exchanges: mails.parse()?, exchanges_per_entry, users: 1000, threads };
     println!("{:?}", Box::pin(fill_with_tokens(Path::new(directory), options)).await?);
     Ok(())
 }

@@ -27,8 +27,8 @@ fn main() -> anyhow::Result<()> {
     let (cluster, key, exchange) = (trust.cluster(), trust.public_key(), honest.exchange);
     let (sealing, salt) = (Sealing { cluster, key, exchange, access }, Salt::from_bytes([0; Salt::SIZE]));
     let (mut header, mut body) = (Vec::new(), Vec::new());
-    let made = mail_sealing::seal(&sealing, &salt, &b"something else"[..], &mut body)?;
-    let nro = sender.sign(Nro { terms: honest.terms, sealed: made.digest })?;
+    let sealed_body = mail_sealing::seal(&sealing, &salt, &b"something else"[..], &mut body)?;
+    let nro = sender.sign(Nro { terms: honest.terms, sealed: sealed_body.digest })?;
     mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut header)?;
     Ok(fs::write("fraud.fairpost", [header, body].concat())?)
 }

@@ -118,7 +118,10 @@ impl Browser {
             while !is_complete_response(&response) && stream.read_buf(&mut response).await? > 0 {}
             std::io::Result::Ok(response)
         };
-        let response = with_timeout("a call to chromedriver", round_trip).await.unwrap().unwrap();
+        let response = with_timeout(&format!("chromedriver's response to {method} {path}"), round_trip)
+            .await
+            .unwrap()
+            .unwrap();
         let text = String::from_utf8(response).unwrap();
         let (head, body) = text.split_once("\r\n\r\n").unwrap();
         let value: Value = serde_json::from_str(body).unwrap();

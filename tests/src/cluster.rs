@@ -35,8 +35,8 @@ pub use epoch_change::{parse_epoch_start, wait_for_epoch_start};
 
 /// The timeout for any single step of a test. It is generous because machines are shared and slow: it only catches
 /// hangs.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
-/// The deadline of a client that is expected to succeed. It is shorter than `PATIENCE`, so that the client reports its
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(180);
+/// The deadline of a client that is expected to succeed. It is shorter than `STEP_TIMEOUT`, so that the client reports its
 /// own error first.
 pub const DEADLINE: Duration = Duration::from_secs(150);
 /// How long a killed process may take to exit.
@@ -53,9 +53,9 @@ pub fn binary(name: &str) -> PathBuf {
 
 /// Awaits `work`, and fails if it exceeds the test timeout. `what` completes the message "waiting for …".
 pub async fn with_timeout<T>(what: &str, work: impl Future<Output = T>) -> anyhow::Result<T> {
-    tokio::time::timeout(PATIENCE, work)
+    tokio::time::timeout(STEP_TIMEOUT, work)
         .await
-        .with_context(|| format!("timed out after {PATIENCE:?} waiting for {what}"))
+        .with_context(|| format!("timed out after {STEP_TIMEOUT:?} waiting for {what}"))
 }
 
 /// Polls `probe` until it returns a value or the test timeout expires. Use it when there is no event to wait for.
@@ -92,7 +92,7 @@ pub struct Settings {
     pub level: Option<u16>,
     /// Raises the election timeout to 3 to 5 s, because a leader on a busy machine may be silent for a second. For
     /// tests that check whether something else causes a leader change.
-    pub patient: bool,
+    pub slow_elections: bool,
 }
 
 impl Default for Settings {
@@ -107,7 +107,7 @@ impl Default for Settings {
             longest_lifetime_seconds: 90 * day,
             retention_seconds: 913 * day,
             level: None,
-            patient: false,
+            slow_elections: false,
         }
     }
 }
@@ -241,7 +241,7 @@ impl Cluster {
         });
         let nodes = nodes.collect();
         let mut cluster = Self { trust, nodes, operator, folder, _ports: ports };
-        if settings.patient {
+        if settings.slow_elections {
             let raft = "\n[raft]\nelection_min_millis = 3000\nelection_max_millis = 5000\n";
             (0..settings.nodes).try_for_each(|node| cluster.append_config(node, raft))?;
         }

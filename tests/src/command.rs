@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
-use crate::cluster::PATIENCE;
+use crate::cluster::STEP_TIMEOUT;
 use crate::{binary, with_timeout};
 
 /// The exit code and output of a command.
@@ -23,6 +23,13 @@ pub struct CommandOutput {
     pub err: String,
 }
 
+impl From<Output> for CommandOutput {
+    fn from(output: Output) -> Self {
+        let err = String::from_utf8_lossy(&output.stderr).into_owned();
+        Self { code: output.status.code(), out: output.stdout, err }
+    }
+}
+
 impl fmt::Debug for CommandOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let out = String::from_utf8_lossy(&self.out);
@@ -31,7 +38,7 @@ impl fmt::Debug for CommandOutput {
 }
 
 /// The environment variable that raises the default timeout of `fairpost`, which is too short for a busy machine.
-pub(crate) const TIMEOUT: (&str, &str) = ("FAIRPOST_TIMEOUT", "2m");
+pub(crate) const CLIENT_TIMEOUT_ENV: (&str, &str) = ("FAIRPOST_TIMEOUT", "2m");
 
 /// Runs one of the workspace's programs with `input` on standard input. On timeout, kills it and returns an error.
 pub async fn run<A: AsRef<OsStr>>(
@@ -39,9 +46,10 @@ pub async fn run<A: AsRef<OsStr>>(
     arguments: impl IntoIterator<Item = A>,
     input: &[u8],
 ) -> anyhow::Result<CommandOutput> {
-    let mut process = Command::new(binary(name))
-        .args(arguments)
-        .env(TIMEOUT.0, TIMEOUT.1)
+    let mut command = Command::new(binary(name));
+    let awaited = format!("the exit of {:?}", command.args(arguments).as_std());
+    let mut process = command
+        .env(CLIENT_TIMEOUT_ENV.0, CLIENT_TIMEOUT_ENV.1)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -53,14 +61,12 @@ pub async fn run<A: AsRef<OsStr>>(
         let _ = stdin.write_all(input).await;
     };
     let completion = async { tokio::join!(process.wait_with_output(), feed).0 };
-    let output = with_timeout(&format!("{name}'s exit"), completion).await??;
-    let err = String::from_utf8_lossy(&output.stderr).into_owned();
-    Ok(CommandOutput { code: output.status.code(), out: output.stdout, err })
+    Ok(with_timeout(&awaited, completion).await??.into())
 }
 
 /// Waits for a process to exit, and collects its piped output. On timeout, kills it and returns an error.
 pub fn wait_for_output(process: Child) -> anyhow::Result<Output> {
-    wait_for_output_within(process, PATIENCE)
+    wait_for_output_within(process, STEP_TIMEOUT)
 }
 
 fn wait_for_output_within(process: Child, limit: Duration) -> anyhow::Result<Output> {
@@ -99,8 +105,8 @@ mod tests {
 
     #[test]
     fn a_command_that_does_not_end_is_killed() {
-        let output = wait_for_output_within(shell("echo said"), PATIENCE).unwrap();
-        assert_eq!((output.stdout.as_slice(), output.status.code()), (&b"said\n"[..], Some(0)));
+        let output = wait_for_output_within(shell("echo hello"), STEP_TIMEOUT).unwrap();
+        assert_eq!((output.stdout.as_slice(), output.status.code()), (&b"hello\n"[..], Some(0)));
         let error = wait_for_output_within(shell("exec sleep 1000"), Duration::from_millis(50))
             .unwrap_err()
             .to_string();

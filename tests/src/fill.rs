@@ -57,10 +57,9 @@ const MAIL_LIFETIME: Span = Span::from_seconds(3600);
 pub struct FillOptions {
     /// The number of exchanges, all with the verdict Released.
     pub exchanges: usize,
-    /// The number of exchanges per block.
-    pub block: usize,
+    pub exchanges_per_entry: usize,
     /// The number of users. Each both sends and receives.
-    pub people: usize,
+    pub users: usize,
     /// The number of signing threads.
     pub threads: usize,
 }
@@ -120,10 +119,10 @@ async fn fill_all(cluster: &Path, options: FillOptions, with_tokens: bool) -> an
     let mut state = LedgerState::empty();
     while (state.log.size() as usize) < options.exchanges {
         let missing = options.exchanges - state.log.size() as usize;
-        let count = missing.min(BLOCKS_PER_BATCH * options.block);
+        let count = missing.min(BLOCKS_PER_BATCH * options.exchanges_per_entry);
         let signed = parallel_map(options.threads, &vec![(); count], |()| release_command(&trust, &people))?;
         let mut blocks = Vec::new();
-        for commands in signed.chunks(options.block) {
+        for commands in signed.chunks(options.exchanges_per_entry) {
             let applied = apply_commands(trust.view(), &first.identity, &state, commands)?;
             state = applied.state.clone();
             ledger
@@ -163,8 +162,8 @@ async fn fill_all(cluster: &Path, options: FillOptions, with_tokens: bool) -> an
     }
     Ok(FillReport {
         exchanges: options.exchanges,
-        ledger_bytes: bytes_in(&first.config.data.join(ledger))?,
-        witness_bytes: bytes_in(&first.config.data.join(witness))?,
+        ledger_bytes: directory_size(&first.config.data.join(ledger))?,
+        witness_bytes: directory_size(&first.config.data.join(witness))?,
     })
 }
 
@@ -188,7 +187,7 @@ fn create_users(ca: &Path, options: FillOptions) -> anyhow::Result<Vec<Identity>
         identity.install(&certificate, now)?;
         anyhow::Ok(identity)
     };
-    (0..options.people.max(2)).map(person).collect()
+    (0..options.users.max(2)).map(person).collect()
 }
 
 /// Maps `items` with `make` on several threads, and keeps their order.
@@ -430,12 +429,12 @@ pub fn disk_usage(directory: &Path, seen: &mut HashSet<u64>) -> u64 {
 }
 
 /// Returns the total size of the files in a directory, recursively.
-pub fn bytes_in(folder: &Path) -> anyhow::Result<u64> {
+pub fn directory_size(folder: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        bytes += if metadata.is_dir() { bytes_in(&entry.path())? } else { metadata.len() };
+        bytes += if metadata.is_dir() { directory_size(&entry.path())? } else { metadata.len() };
     }
     Ok(bytes)
 }

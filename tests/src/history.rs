@@ -67,7 +67,7 @@ pub struct History {
     /// The clients' operations, in any order.
     pub events: Vec<Event>,
     /// The final state of each exchange that a client sent a request about.
-    pub finals: BTreeMap<ExchangeId, FinalState>,
+    pub final_states: BTreeMap<ExchangeId, FinalState>,
     /// The size and root of each node's evidence log, after all nodes have caught up.
     pub logs: BTreeMap<usize, (u64, Vec<u8>)>,
     /// The number of nodes.
@@ -148,7 +148,7 @@ pub fn check(history: &History) -> Findings {
     let mut findings = Findings::default();
     let mut answered: BTreeMap<ExchangeId, Verdict> = BTreeMap::new();
     let during_run = history.events.iter().map(|event| (event.exchange, &event.answer));
-    let at_end = history.finals.iter().flat_map(|(exchange, final_state)| {
+    let at_end = history.final_states.iter().flat_map(|(exchange, final_state)| {
         final_state.nodes.values().chain(final_state.proofs.values()).map(|answer| (*exchange, answer))
     });
     for (exchange, answer) in during_run.chain(at_end) {
@@ -168,14 +168,14 @@ pub fn check(history: &History) -> Findings {
     }
     for event in &history.events {
         // An exchange without a final state would escape all checks.
-        if !history.finals.contains_key(&event.exchange) {
+        if !history.final_states.contains_key(&event.exchange) {
             let stuck = stuck_violation(event.exchange, 0, history);
             if !findings.violations.contains(&stuck) {
                 findings.violations.push(stuck);
             }
         }
     }
-    for (exchange, final_state) in &history.finals {
+    for (exchange, final_state) in &history.final_states {
         match answered.get(exchange) {
             Some(expected) => {
                 findings.decided += 1;
@@ -252,7 +252,7 @@ mod tests {
         };
         History {
             events: vec![event(Answer::Failed("no quorum".into())), event(verdict(Verdict::Released))],
-            finals: BTreeMap::from([(EXCHANGE, state)]),
+            final_states: BTreeMap::from([(EXCHANGE, state)]),
             logs: (0..4).map(|node| (node, (7, vec![9; 32]))).collect(),
             nodes: 4,
             quorum: 3,
@@ -260,7 +260,7 @@ mod tests {
     }
 
     fn final_state(history: &mut History) -> &mut FinalState {
-        history.finals.get_mut(&EXCHANGE).unwrap()
+        history.final_states.get_mut(&EXCHANGE).unwrap()
     }
 
     fn violations(history: &History) -> Vec<Violation> {
@@ -360,7 +360,7 @@ mod tests {
     #[test]
     fn an_exchange_without_a_final_read_is_found() {
         let mut history = valid_history();
-        history.finals.clear();
+        history.final_states.clear();
         assert_eq!(
             violations(&history),
             [Violation::Stuck { exchange: EXCHANGE, refused: 0, nodes: 4, quorum: 3 }]

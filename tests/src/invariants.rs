@@ -37,7 +37,7 @@ use serde_json::Value;
 use crate::fault_injection::failure_log_directory;
 use crate::rogue::ShareSource;
 use crate::rogue_cluster::{RogueCluster, client_options};
-use crate::{ctl, eventually, get_proof, get_share, mail, open, prove, request, run, sign_request};
+use crate::{ctl, eventually, get_proof, get_share, open, prove, request, run, sign_request, test_mail};
 
 /// How long the recipient tries to accept a mail, which the cluster may be unable to decide.
 const REDEEM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,7 +51,7 @@ pub struct ExchangeObservations {
     /// The verdict that the sender's proof verifies to, or why there is no valid proof.
     pub proof: Option<Result<Verdict, String>>,
     /// For each honest node, the verdict for which it returns all parts of a proof, or why it does not.
-    pub parts: BTreeMap<usize, Result<Verdict, String>>,
+    pub node_proofs: BTreeMap<usize, Result<Verdict, String>>,
 }
 
 /// All observations collected after a run.
@@ -63,20 +63,20 @@ pub struct Observations {
     pub exchanges: BTreeMap<ExchangeId, ExchangeObservations>,
     /// The size and root of each honest node's evidence log.
     pub logs: BTreeMap<usize, (u64, Vec<u8>)>,
-    /// The signature shares that the rogue received.
-    pub given: Vec<ShareSource>,
+
+    pub received_shares: Vec<ShareSource>,
     /// The names of the secrets that leaked to the rogue.
     pub leaks: BTreeSet<String>,
-    /// The rogue's member name.
-    pub liar: String,
+
+    pub rogue_name: String,
     /// The names of the members that honest nodes blame.
-    pub blamed: BTreeSet<String>,
+    pub blamed_members: BTreeSet<String>,
     /// For the evidence exported against each member: whom `fairpost verify` finds guilty, or why it fails.
-    pub convicted: BTreeMap<String, Result<String, String>>,
-    /// Honest nodes that panicked.
-    pub panicked: BTreeSet<usize>,
+    pub convictions: BTreeMap<String, Result<String, String>>,
+
+    pub panicked_nodes: BTreeSet<usize>,
     /// The errors of the mails that were sent after the run.
-    pub unserved: Vec<String>,
+    pub availability_errors: Vec<String>,
 }
 
 /// A violated invariant.
@@ -90,10 +90,10 @@ pub enum Violation {
     NoProof(ExchangeId, Verdict, Option<Result<Verdict, String>>),
     /// An honest node lacks the evidence for a verdict.
     #[error("{0}: decided {1}, and honest node {2} gives {3:?}")]
-    Missing(ExchangeId, Verdict, usize, Option<Result<Verdict, String>>),
+    MissingEvidence(ExchangeId, Verdict, usize, Option<Result<Verdict, String>>),
     /// An honest node released a signature share for a verdict that nobody can prove.
     #[error("honest node {node} gave the rogue its share for {verdict} of {exchange}, which nobody proves")]
-    Uncertified {
+    UncertifiedShare {
         /// The node that released the share.
         node: usize,
         exchange: ExchangeId,
@@ -116,7 +116,7 @@ pub enum Violation {
     Convicted(String, Result<String, String>),
     /// The cluster is unavailable.
     #[error("the cluster does not serve: {0}")]
-    Unserved(String),
+    Unavailable(String),
 }
 
 /// Returns all violations in these observations.
@@ -131,21 +131,21 @@ pub fn find_violations(observations: &Observations) -> Vec<Violation> {
                 violations.push(Violation::NoProof(*exchange, *verdict, observed.proof.clone()));
             }
             for node in &observations.honest {
-                let parts = observed.parts.get(node).cloned();
+                let parts = observed.node_proofs.get(node).cloned();
                 if parts != Some(Ok(*verdict)) {
-                    violations.push(Violation::Missing(*exchange, *verdict, *node, parts));
+                    violations.push(Violation::MissingEvidence(*exchange, *verdict, *node, parts));
                 }
             }
         }
     }
-    for (node, exchange, verdict) in &observations.given {
+    for (node, exchange, verdict) in &observations.received_shares {
         let proven = observations
             .exchanges
             .get(exchange)
             .is_some_and(|observed| observed.tokens.contains_key(verdict));
         if !proven {
             let (node, exchange, verdict) = (*node, *exchange, *verdict);
-            violations.push(Violation::Uncertified { node, exchange, verdict });
+            violations.push(Violation::UncertifiedShare { node, exchange, verdict });
         }
     }
     violations.extend(observations.leaks.iter().cloned().map(Violation::Leak));
@@ -153,15 +153,15 @@ pub fn find_violations(observations: &Observations) -> Vec<Violation> {
     if logs.len() != 1 || observations.logs.len() != observations.honest.len() {
         violations.push(Violation::Fork(observations.logs.clone()));
     }
-    violations.extend(observations.panicked.iter().copied().map(Violation::Panic));
-    let honest = observations.blamed.iter().filter(|name| **name != observations.liar);
+    violations.extend(observations.panicked_nodes.iter().copied().map(Violation::Panic));
+    let honest = observations.blamed_members.iter().filter(|name| **name != observations.rogue_name);
     violations.extend(honest.cloned().map(Violation::Blamed));
-    for (name, convicted) in &observations.convicted {
-        if *name != observations.liar || *convicted != Ok(observations.liar.clone()) {
+    for (name, convicted) in &observations.convictions {
+        if *name != observations.rogue_name || *convicted != Ok(observations.rogue_name.clone()) {
             violations.push(Violation::Convicted(name.clone(), convicted.clone()));
         }
     }
-    violations.extend(observations.unserved.iter().cloned().map(Violation::Unserved));
+    violations.extend(observations.availability_errors.iter().cloned().map(Violation::Unavailable));
     violations
 }
 
@@ -215,7 +215,7 @@ impl RogueCluster {
     async fn run_exchange_through(&self, node: usize) -> anyhow::Result<()> {
         let (mut sealed, client) = (self.seal()?, self.client(node)?);
         anyhow::ensure!(
-            open(&client, &self.people, &mut sealed).await? == mail(),
+            open(&client, &self.people, &mut sealed).await? == test_mail(),
             "the opened mail differs from the original"
         );
         let report = prove(&client, &self.people, &mut sealed).await?;
@@ -231,29 +231,29 @@ impl RogueCluster {
 /// Collects the observations from all nodes and parties. The recipient accepts every undecided mail, to show that it
 /// can still be decided.
 pub async fn collect_observations(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     exchanges: &mut [&mut SealedMail],
     party_verdicts: &[(ExchangeId, Verdict)],
 ) -> anyhow::Result<Observations> {
-    let mut observations = Observations::of_tokens(stage, exchanges, party_verdicts).await?;
-    observations.add_availability(stage).await;
+    let mut observations = Observations::collect_tokens(setup, exchanges, party_verdicts).await?;
+    observations.add_availability(setup).await;
     // Now that the cluster makes progress, the pending exchanges can be decided.
-    observations.add_proofs(stage, exchanges).await?;
-    observations.add_logs(stage).await;
-    observations.add_misbehavior(stage).await?;
+    observations.add_proofs(setup, exchanges).await?;
+    observations.add_logs(setup).await;
+    observations.add_misbehavior(setup).await?;
     Ok(observations)
 }
 
 impl Observations {
     /// Collects all that does not need a working Raft log. The rogue must still be a member.
     pub(crate) async fn without_log(
-        stage: &RogueCluster,
+        setup: &RogueCluster,
         exchanges: &mut [&mut SealedMail],
         party_verdicts: &[(ExchangeId, Verdict)],
     ) -> anyhow::Result<Self> {
-        let mut observations = Self::of_tokens(stage, exchanges, party_verdicts).await?;
-        observations.add_proofs(stage, exchanges).await?;
-        observations.add_misbehavior(stage).await?;
+        let mut observations = Self::collect_tokens(setup, exchanges, party_verdicts).await?;
+        observations.add_proofs(setup, exchanges).await?;
+        observations.add_misbehavior(setup).await?;
         Ok(observations)
     }
 
@@ -261,75 +261,76 @@ impl Observations {
     /// from before and after that.
     pub(crate) async fn violations_after_replacement(
         mut self,
-        stage: &RogueCluster,
+        setup: &RogueCluster,
         exchanges: &mut [&mut SealedMail],
     ) -> anyhow::Result<Vec<Violation>> {
-        self.add_availability(stage).await;
-        self.add_logs(stage).await;
+        self.add_availability(setup).await;
+        self.add_logs(setup).await;
         let violations = find_violations(&self);
         if !violations.is_empty() {
             return Ok(violations);
         }
         for sealed in exchanges {
-            self.exchanges.entry(sealed.exchange()).or_default().redeem_and_prove(stage, sealed).await?;
+            self.exchanges.entry(sealed.exchange()).or_default().redeem_and_prove(setup, sealed).await?;
         }
-        self.add_misbehavior(stage).await?;
+        self.add_misbehavior(setup).await?;
         Ok(find_violations(&self))
     }
 
-    async fn of_tokens(
-        stage: &RogueCluster,
+    async fn collect_tokens(
+        setup: &RogueCluster,
         exchanges: &[&mut SealedMail],
         party_verdicts: &[(ExchangeId, Verdict)],
     ) -> anyhow::Result<Self> {
         let mut observations =
-            Self { honest: stage.honest.clone(), liar: stage.rogue_name(), ..Self::default() };
+            Self { honest: setup.honest.clone(), rogue_name: setup.rogue_name(), ..Self::default() };
         for sealed in exchanges {
             let observed = observations.exchanges.entry(sealed.exchange()).or_default();
-            observed.add_obtainable_tokens(stage, sealed).await?;
+            observed.add_obtainable_tokens(setup, sealed).await?;
             for (_, verdict) in party_verdicts.iter().filter(|(exchange, _)| *exchange == sealed.exchange()) {
                 observed.tokens.entry(*verdict).or_default().insert("a party".into());
             }
-            observed.add_node_verdicts(stage, sealed).await;
+            observed.add_node_verdicts(setup, sealed).await;
         }
         Ok(observations)
     }
 
-    async fn add_availability(&mut self, stage: &RogueCluster) {
-        for node in &stage.honest {
+    async fn add_availability(&mut self, setup: &RogueCluster) {
+        for node in &setup.honest {
             // A node that is recovering from a fork does not answer for a while.
-            let state = eventually("a node's answer to the status call", async || {
-                stage.exchange_state(*node, &stage.before).await
+            let state = eventually(&format!("node {node}'s answer to the status call"), async || {
+                setup.exchange_state(*node, &setup.earlier_mail).await
             })
             .await;
             if !matches!(state, Ok(State::Released)) {
-                self.unserved.push(format!("node {node} reports {state:?} for a mail released earlier"));
+                self.availability_errors
+                    .push(format!("node {node} reports {state:?} for a mail released earlier"));
             }
         }
-        self.unserved.extend(stage.availability_errors().await);
+        self.availability_errors.extend(setup.availability_errors().await);
     }
 
     async fn add_proofs(
         &mut self,
-        stage: &RogueCluster,
+        setup: &RogueCluster,
         exchanges: &mut [&mut SealedMail],
     ) -> anyhow::Result<()> {
         for sealed in exchanges {
             let observed = self.exchanges.entry(sealed.exchange()).or_default();
-            observed.redeem_and_prove(stage, sealed).await?;
+            observed.redeem_and_prove(setup, sealed).await?;
             if !observed.tokens.is_empty() {
-                observed.add_obtainable_tokens(stage, sealed).await?;
+                observed.add_obtainable_tokens(setup, sealed).await?;
             }
         }
         Ok(())
     }
 
-    async fn add_logs(&mut self, stage: &RogueCluster) {
+    async fn add_logs(&mut self, setup: &RogueCluster) {
         let logs = &mut self.logs;
         let equal_logs = eventually("equal evidence logs on the honest nodes", async || {
             logs.clear();
-            for node in &stage.honest {
-                let status = stage.cluster.status(*node).await.ok()?;
+            for node in &setup.honest {
+                let status = setup.cluster.status(*node).await.ok()?;
                 logs.insert(*node, (status.evidence_log_size, status.evidence_log_root));
             }
             let distinct: BTreeSet<_> = logs.values().collect();
@@ -341,25 +342,25 @@ impl Observations {
     }
 
     /// Records panics, what the rogue has received, and blames.
-    async fn add_misbehavior(&mut self, stage: &RogueCluster) -> anyhow::Result<()> {
-        for node in &stage.honest {
-            if stage.cluster.log(*node).contains("panicked") {
-                self.panicked.insert(*node);
+    async fn add_misbehavior(&mut self, setup: &RogueCluster) -> anyhow::Result<()> {
+        for node in &setup.honest {
+            if setup.cluster.log(*node).contains("panicked") {
+                self.panicked_nodes.insert(*node);
             }
         }
-        self.given = stage.rogue.traffic_log().shares().into_keys().collect();
+        self.received_shares = setup.rogue.traffic_log().shares().into_keys().collect();
         // Shares for other exchanges belong to mails that were decided before this run.
-        self.given.retain(|(_, exchange, _)| self.exchanges.contains_key(exchange));
-        self.leaks = stage.rogue.traffic_log().leaks();
-        collect_blames(stage, self).await
+        self.received_shares.retain(|(_, exchange, _)| self.exchanges.contains_key(exchange));
+        self.leaks = setup.rogue.traffic_log().leaks();
+        collect_blames(setup, self).await
     }
 }
 
 impl ExchangeObservations {
     /// Records the verdict that each honest node reports.
-    async fn add_node_verdicts(&mut self, stage: &RogueCluster, sealed: &SealedMail) {
-        for node in &stage.honest {
-            let state = stage.exchange_state(*node, sealed).await;
+    async fn add_node_verdicts(&mut self, setup: &RogueCluster, sealed: &SealedMail) {
+        for node in &setup.honest {
+            let state = setup.exchange_state(*node, sealed).await;
             if let Some(verdict) = state.and_then(verdict) {
                 self.tokens.entry(verdict).or_default().insert(format!("node {node}"));
             }
@@ -369,27 +370,27 @@ impl ExchangeObservations {
     /// Tries to accept the mail. If it has a verdict, records the sender's proof and each honest node's parts of it.
     async fn redeem_and_prove(
         &mut self,
-        stage: &RogueCluster,
+        setup: &RogueCluster,
         sealed: &mut SealedMail,
     ) -> anyhow::Result<()> {
-        let first = stage.honest.first().copied().unwrap_or_default();
+        let first = setup.honest.first().copied().unwrap_or_default();
         let client = fairpost::Client::new(
-            stage.cluster.trust.clone(),
+            setup.cluster.trust.clone(),
             Options { deadline: REDEEM_TIMEOUT, ..client_options(first) },
         )?;
-        if let Ok(outcome) = client.redeem(&stage.people.recipient, sealed).await {
+        if let Ok(outcome) = client.redeem(&setup.people.recipient, sealed).await {
             self.tokens.entry(outcome.verdict).or_default().insert("the recipient".into());
         }
         if self.tokens.is_empty() {
             return Ok(());
         }
-        let report = prove(&stage.client(first)?, &stage.people, sealed).await;
+        let report = prove(&setup.client(first)?, &setup.people, sealed).await;
         self.proof = Some(report.map(|report| report.verdict).map_err(|error| format!("{error:#}")));
-        let (id, party) = (stage.cluster.trust.cluster(), &stage.people.sender);
-        for node in &stage.honest {
-            let channel = stage.cluster.channel(*node)?;
+        let (id, party) = (setup.cluster.trust.cluster(), &setup.people.sender);
+        for node in &setup.honest {
+            let channel = setup.cluster.channel(*node)?;
             let mut last_error = String::new();
-            let proved_verdict = eventually("a node's parts of a proof", async || {
+            let proved_verdict = eventually(&format!("node {node}'s parts of a proof"), async || {
                 match get_proof(&channel, id, party, sealed.nro()).await {
                     Ok(parts) => verdict(parts.state()),
                     Err(error) => {
@@ -398,19 +399,19 @@ impl ExchangeObservations {
                     }
                 }
             });
-            self.parts
+            self.node_proofs
                 .insert(*node, proved_verdict.await.map_err(|error| format!("{error:#}: {last_error}")));
         }
-        self.add_node_verdicts(stage, sealed).await;
+        self.add_node_verdicts(setup, sealed).await;
         Ok(())
     }
 
     async fn add_obtainable_tokens(
         &mut self,
-        stage: &RogueCluster,
+        setup: &RogueCluster,
         sealed: &SealedMail,
     ) -> anyhow::Result<()> {
-        for verdict in obtainable_tokens(stage, sealed).await? {
+        for verdict in obtainable_tokens(setup, sealed).await? {
             self.tokens.entry(verdict).or_default().insert("all shares together".into());
         }
         Ok(())
@@ -429,15 +430,15 @@ fn verdict(state: State) -> Option<Verdict> {
 
 /// Returns the verdicts whose token the rogue and both parties can obtain, by pooling the signature shares that they
 /// have received with those that the rogue can make.
-async fn obtainable_tokens(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
-    let mut tokens = stage.obtainable_tokens(sealed).await?;
-    let (view, cluster) = (stage.cluster.trust.view(), stage.cluster.trust.cluster());
+async fn obtainable_tokens(setup: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
+    let mut tokens = setup.obtainable_tokens(sealed).await?;
+    let (view, cluster) = (setup.cluster.trust.view(), setup.cluster.trust.cluster());
     let mut shares: Vec<(usize, Verdict, SignatureShare)> = Vec::new();
-    for party in [&stage.people.sender, &stage.people.recipient] {
-        let responses = stage.honest.iter().map(|node| async move {
+    for party in [&setup.people.sender, &setup.people.recipient] {
+        let responses = setup.honest.iter().map(|node| async move {
             let proof_request = request(cluster, Method::Proof, sealed.nro(), None);
             let message = sign_request(party, proof_request, sealed.nro().bytes(), None).ok()?;
-            let channel = stage.cluster.channel(*node).ok()?;
+            let channel = setup.cluster.channel(*node).ok()?;
             let parts = tokio::time::timeout(SHARE_TIMEOUT, get_share(&channel, message)).await.ok()?.ok()?;
             Some((*node, verdict(parts.state())?, SignatureShare::parse(&parts.share).ok()?))
         });
@@ -453,39 +454,39 @@ async fn obtainable_tokens(stage: &RogueCluster, sealed: &SealedMail) -> anyhow:
         }
     }
     // Add the shares that the rogue received earlier.
-    for ((node, exchange, verdict), share) in stage.rogue.traffic_log().shares() {
+    for ((node, exchange, verdict), share) in setup.rogue.traffic_log().shares() {
         if exchange == sealed.exchange() {
             shares.push((node, verdict, share));
         }
     }
-    tokens.extend(stage.rogue.combine(&stage.cluster, sealed.exchange(), &shares)?);
+    tokens.extend(setup.rogue.combine_tokens(&setup.cluster, sealed.exchange(), &shares)?);
     Ok(tokens)
 }
 
 /// Records whom the nodes blame, and whom `fairpost verify` convicts with the evidence against each member.
-async fn collect_blames(stage: &RogueCluster, observations: &mut Observations) -> anyhow::Result<()> {
-    let root = stage.cluster.path();
+async fn collect_blames(setup: &RogueCluster, observations: &mut Observations) -> anyhow::Result<()> {
+    let root = setup.cluster.path();
     let (dir, trust) = (root.display().to_string(), root.join("cluster.trust").display().to_string());
     let listed = ctl(["blame", "list", "-o", "json", "--dir", &dir]).output().await?;
     let report: Value = serde_json::from_slice(&listed.out)?;
     let blames = report.get("blames").and_then(Value::as_array).cloned().unwrap_or_default();
     let names = blames.iter().filter_map(|blame| blame.get("member")?.as_str());
-    observations.blamed.extend(names.map(str::to_owned));
-    for node in &stage.cluster.nodes {
+    observations.blamed_members.extend(names.map(str::to_owned));
+    for node in &setup.cluster.nodes {
         let exported = ctl(["blame", "export", &node.name, "--dir", &dir]).output().await?;
         if exported.out.is_empty() {
             continue;
         }
         let verified = run("fairpost", ["verify", "--cluster", &trust, "-"], &exported.out).await?;
         let stdout = String::from_utf8_lossy(&verified.out).into_owned();
-        let named =
-            stage.cluster.nodes.iter().map(|node| &node.name).filter(|name| stdout.contains(name.as_str()));
-        let named: Vec<&String> = named.collect();
-        let convicted = match named[..] {
+        let named_members =
+            setup.cluster.nodes.iter().map(|node| &node.name).filter(|name| stdout.contains(name.as_str()));
+        let named_members: Vec<&String> = named_members.collect();
+        let convicted = match named_members[..] {
             [one] if verified.code == Some(0) => Ok(one.clone()),
             _ => Err(format!("{:?}: {stdout}{}", verified.code, verified.err)),
         };
-        observations.convicted.insert(node.name.clone(), convicted);
+        observations.convictions.insert(node.name.clone(), convicted);
     }
     Ok(())
 }
@@ -502,16 +503,16 @@ mod tests {
         let observed = ExchangeObservations {
             tokens: BTreeMap::from([(RELEASED, BTreeSet::from(["node 0".to_owned()]))]),
             proof: Some(Ok(RELEASED)),
-            parts: (0..3).map(|node| (node, Ok(RELEASED))).collect(),
+            node_proofs: (0..3).map(|node| (node, Ok(RELEASED))).collect(),
         };
         Observations {
             honest: vec![0, 1, 2],
             exchanges: BTreeMap::from([(EXCHANGE, observed)]),
             logs: (0..3).map(|node| (node, (7, vec![9; 32]))).collect(),
-            given: vec![(1, EXCHANGE, RELEASED)],
-            liar: "n4".into(),
-            blamed: BTreeSet::from(["n4".to_owned()]),
-            convicted: BTreeMap::from([("n4".to_owned(), Ok("n4".to_owned()))]),
+            received_shares: vec![(1, EXCHANGE, RELEASED)],
+            rogue_name: "n4".into(),
+            blamed_members: BTreeSet::from(["n4".to_owned()]),
+            convictions: BTreeMap::from([("n4".to_owned(), Ok("n4".to_owned()))]),
             ..Observations::default()
         }
     }
@@ -559,19 +560,24 @@ mod tests {
 
     #[test]
     fn evidence_that_one_node_lacks_is_found() {
-        let violations = violations_after(|observations| drop(exchange_of(observations).parts.remove(&2)));
-        assert_eq!(violations, [Violation::Missing(EXCHANGE, RELEASED, 2, None)]);
+        let violations =
+            violations_after(|observations| drop(exchange_of(observations).node_proofs.remove(&2)));
+        assert_eq!(violations, [Violation::MissingEvidence(EXCHANGE, RELEASED, 2, None)]);
         let violations = violations_after(|observations| {
-            drop(exchange_of(observations).parts.insert(2, Ok(Verdict::Withdrawn)))
+            drop(exchange_of(observations).node_proofs.insert(2, Ok(Verdict::Withdrawn)))
         });
-        assert_eq!(violations, [Violation::Missing(EXCHANGE, RELEASED, 2, Some(Ok(Verdict::Withdrawn)))]);
+        assert_eq!(
+            violations,
+            [Violation::MissingEvidence(EXCHANGE, RELEASED, 2, Some(Ok(Verdict::Withdrawn)))]
+        );
     }
 
     #[test]
     fn an_uncertified_share_and_a_leaked_secret_are_found() {
-        let violations =
-            violations_after(|observations| observations.given.push((0, EXCHANGE, Verdict::Refused)));
-        let expected = Violation::Uncertified { node: 0, exchange: EXCHANGE, verdict: Verdict::Refused };
+        let violations = violations_after(|observations| {
+            observations.received_shares.push((0, EXCHANGE, Verdict::Refused))
+        });
+        let expected = Violation::UncertifiedShare { node: 0, exchange: EXCHANGE, verdict: Verdict::Refused };
         assert_eq!(violations, [expected]);
         let violations =
             violations_after(|observations| assert!(observations.leaks.insert("the key share of n1".into())));
@@ -585,23 +591,25 @@ mod tests {
         let violations = violations_after(|observations| drop(observations.logs.remove(&1)));
         assert!(matches!(violations[..], [Violation::Fork(_)]));
         assert_eq!(
-            violations_after(|observations| assert!(observations.panicked.insert(1))),
+            violations_after(|observations| assert!(observations.panicked_nodes.insert(1))),
             [Violation::Panic(1)]
         );
-        let violations = violations_after(|observations| observations.unserved.push("through node 0".into()));
-        assert_eq!(violations, [Violation::Unserved("through node 0".into())]);
+        let violations =
+            violations_after(|observations| observations.availability_errors.push("through node 0".into()));
+        assert_eq!(violations, [Violation::Unavailable("through node 0".into())]);
     }
 
     #[test]
     fn an_honest_member_that_is_blamed_or_convicted_is_found() {
-        let violations = violations_after(|observations| assert!(observations.blamed.insert("n1".into())));
+        let violations =
+            violations_after(|observations| assert!(observations.blamed_members.insert("n1".into())));
         assert_eq!(violations, [Violation::Blamed("n1".into())]);
         let violations = violations_after(|observations| {
-            drop(observations.convicted.insert("n1".into(), Ok("n1".into())))
+            drop(observations.convictions.insert("n1".into(), Ok("n1".into())))
         });
         assert_eq!(violations, [Violation::Convicted("n1".into(), Ok("n1".into()))]);
         let violations = violations_after(|observations| {
-            drop(observations.convicted.insert("n4".into(), Ok("n1".into())))
+            drop(observations.convictions.insert("n4".into(), Ok("n1".into())))
         });
         assert_eq!(violations, [Violation::Convicted("n4".into(), Ok("n1".into()))]);
     }

@@ -30,9 +30,9 @@ pub use cluster::{
 };
 pub use command::{CommandOutput, kill_command, run, wait_for_output};
 pub use ctl::{Ctl, ctl};
-pub use fill::{FillOptions, FillReport, bytes_in, disk_usage, fill, fill_with_tokens, open_ledger};
+pub use fill::{FillOptions, FillReport, directory_size, disk_usage, fill, fill_with_tokens, open_ledger};
 pub use memory_usage::{MeasuredRun, measure_memory, peak_memory};
-pub use people::{FraudulentMail, Parties, certified_identity, mail, open, prove};
+pub use people::{FraudulentMail, Parties, certified_identity, open, prove, test_mail};
 pub use raw_rpc::{
     call, get_proof, get_share, is_undecided, member_channel, raft_group_request, request, sign_request,
 };

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 
 use crate::binary;
-use crate::command::TIMEOUT;
+use crate::command::CLIENT_TIMEOUT_ENV;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 /// Long enough for a command that processes gigabytes.
@@ -23,8 +23,8 @@ pub struct MeasuredRun {
     pub code: Option<i32>,
     /// Standard error.
     pub err: String,
-    /// The peak resident memory in bytes (proc(5), VmHWM); 0 if the process exited before the first sample.
-    pub peak: u64,
+    /// The peak resident memory (proc(5), VmHWM); 0 if the process exited before the first sample.
+    pub peak_bytes: u64,
 }
 
 /// Runs one of the workspace's programs with standard input from `input` and standard output to `output`. The program
@@ -38,7 +38,7 @@ pub fn measure_memory<A: AsRef<OsStr>>(
 ) -> anyhow::Result<MeasuredRun> {
     let (mut input, mut output) = (File::open(input)?, File::create(output)?);
     let mut command = Command::new(binary(name));
-    command.args(arguments).env(TIMEOUT.0, TIMEOUT.1).stderr(Stdio::piped());
+    command.args(arguments).env(CLIENT_TIMEOUT_ENV.0, CLIENT_TIMEOUT_ENV.1).stderr(Stdio::piped());
     if pipes {
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
     } else {
@@ -52,10 +52,10 @@ pub fn measure_memory<A: AsRef<OsStr>>(
         scope.spawn(move || stdin.map(|mut stdin| io::copy(&mut input, &mut stdin)));
         let copied = scope.spawn(move || stdout.map(|mut stdout| io::copy(&mut stdout, &mut output)));
         let stderr_reader = scope.spawn(move || stderr.map(io::read_to_string));
-        let (mut peak, started, mut killed) = (0, Instant::now(), false);
+        let (mut peak_bytes, started, mut killed) = (0, Instant::now(), false);
         // The kernel records the peak, so only growth after the last sample is missed.
         let code = loop {
-            peak = peak.max(peak_memory(id).unwrap_or(0));
+            peak_bytes = peak_bytes.max(peak_memory(id).unwrap_or(0));
             if let Some(status) = process.try_wait()? {
                 break status.code();
             }
@@ -70,7 +70,7 @@ pub fn measure_memory<A: AsRef<OsStr>>(
             copied.context("standard output")?;
         }
         let err = stderr_reader.join().ok().flatten().context("standard error")??;
-        Ok(MeasuredRun { code, err, peak })
+        Ok(MeasuredRun { code, err, peak_bytes })
     })
 }
 

@@ -34,7 +34,7 @@ pub struct Parties {
 
 /// Returns a test mail that must survive byte for byte. It has attachments, UTF-8 and 8-bit headers, a NUL and long
 /// lines.
-pub fn mail() -> Vec<u8> {
+pub fn test_mail() -> Vec<u8> {
     let mut mail =
         b"From: sender@example.org\r\nTo: recipient@example.org\r\nSubject: Gr\xfc\xdfe und \xe2\x98\x83\r\n\
         MIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=frontier\r\n\r\n--frontier\r\n\
@@ -70,7 +70,7 @@ impl Parties {
         Ok(Self { sender: person("sender@example.org")?, recipient: person("recipient@example.org")? })
     }
 
-    /// Seals [`mail`] from the sender to the recipient.
+    /// Seals [`test_mail`] from the sender to the recipient.
     pub fn seal(&self, cluster: &Cluster, protocol: Protocol, lifetime: Span) -> anyhow::Result<SealedMail> {
         self.seal_for(&cluster.trust, protocol, lifetime)
     }
@@ -84,7 +84,7 @@ impl Parties {
     pub fn seal_with(&self, trust: &Trust, options: seal::Options) -> anyhow::Result<SealedMail> {
         let card = Card::parse(&self.recipient.card(fairpost::now())?)?;
         let mut sealed = Vec::new();
-        seal::seal(&self.sender, &card, trust, options, Cursor::new(mail()), &mut sealed)?;
+        seal::seal(&self.sender, &card, trust, options, Cursor::new(test_mail()), &mut sealed)?;
         Ok(SealedMail::read(&sealed[..])?)
     }
 
@@ -122,7 +122,7 @@ impl Parties {
         Ok((invented, self.sender.sign(nro)?))
     }
 
-    /// Seals `garbage` under terms that commit to [`mail`]. The result passes every check that is possible before
+    /// Seals `garbage` under terms that commit to [`test_mail`]. The result passes every check that is possible before
     /// release.
     pub fn seal_fraudulent(
         &self,
@@ -131,7 +131,7 @@ impl Parties {
         garbage: &[u8],
     ) -> anyhow::Result<FraudulentMail> {
         let salt = Salt::generate(&mut OsRng);
-        let promised = mail_sealing::content_commitment(&salt, &mail()[..])?;
+        let promised = mail_sealing::content_commitment(&salt, &test_mail()[..])?;
         let terms = DeliveryTerms::new(self.terms(cluster, protocol, promised))?;
         let recipient = self.recipient.sealing_key().public();
         let access = match protocol {

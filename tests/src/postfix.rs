@@ -26,11 +26,11 @@ use dkim::Signer;
 /// The password of every account.
 pub const PASSWORD: &str = "secret";
 /// An address whose mailbox is over quota.
-pub const FULL: &str = "full@example.net";
-/// An alias that keeps its mail, and forwards a copy to [`COPY`].
-pub const FORWARDS: &str = "forwards@example.com";
-/// Gets a copy of the mail to [`FORWARDS`].
-pub const COPY: &str = "copy@example.com";
+pub const OVER_QUOTA: &str = "full@example.net";
+/// An alias that keeps its mail, and forwards a copy to [`ALIAS_TARGET`].
+pub const ALIAS: &str = "forwards@example.com";
+/// Gets a copy of the mail to [`ALIAS`].
+pub const ALIAS_TARGET: &str = "copy@example.com";
 
 /// The domains whose mail OpenDKIM signs: the customers' and the gateway's.
 const SIGNED_DOMAINS: &str = "example.org, example.com, certified.example.org";
@@ -42,23 +42,23 @@ const LOG_TAIL_LINES: usize = 80;
 #[derive(Clone, Copy, Debug)]
 pub struct Ports {
     /// Postfix's SMTP port for mail from other providers.
-    pub outside: SocketAddr,
+    pub public_smtp: SocketAddr,
     /// Postfix's submission port for customers' certified mail.
-    pub certified: SocketAddr,
+    pub customer_submission: SocketAddr,
     /// Postfix's port for mail that the gateway sends.
-    pub sealed: SocketAddr,
+    pub outbound_relay: SocketAddr,
     /// The gateway's port for certified mail and bounces.
-    pub submission: SocketAddr,
+    pub gateway_submission: SocketAddr,
     /// The gateway's port for mail from other providers.
-    pub inbound: SocketAddr,
+    pub gateway_inbound: SocketAddr,
     /// Postfix's re-injection port for mail from other providers that has passed through the gateway.
-    pub incoming: SocketAddr,
+    pub reinjection: SocketAddr,
     /// OpenDKIM.
     dkim: SocketAddr,
     /// Dovecot.
     mailboxes: SocketAddr,
     /// Spare ports for a test's other servers.
-    pub others: [SocketAddr; 4],
+    pub spare: [SocketAddr; 4],
 }
 
 /// A running Postfix, with OpenDKIM and Dovecot.
@@ -86,15 +86,15 @@ impl MailServer {
         let (base, reserved) = reserve_ports(12)?;
         let port = |number: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, base + number));
         let ports = Ports {
-            outside: port(1),
-            certified: port(2),
-            sealed: port(3),
-            submission: port(4),
-            inbound: port(5),
+            public_smtp: port(1),
+            customer_submission: port(2),
+            outbound_relay: port(3),
+            gateway_submission: port(4),
+            gateway_inbound: port(5),
             mailboxes: port(6),
-            incoming: port(7),
+            reinjection: port(7),
             dkim: port(8),
-            others: [port(9), port(10), port(11), port(12)],
+            spare: [port(9), port(10), port(11), port(12)],
         };
         let folder = tempfile::tempdir()?;
         let path = folder.path();
@@ -115,7 +115,7 @@ impl MailServer {
         fs::write(path.join("postfix/master.cf"), config_files::master_cf(path, &ports)?)?;
         fs::write(
             path.join("users"),
-            format!("{FULL}:{{PLAIN}}{PASSWORD}::::::userdb_quota_rule=*:bytes=1\n"),
+            format!("{OVER_QUOTA}:{{PLAIN}}{PASSWORD}::::::userdb_quota_rule=*:bytes=1\n"),
         )?;
         fs::write(path.join("dovecot.conf"), config_files::dovecot_conf(path, &ports))?;
         let signer = Signer::start(&path.join("dkim"), ports.dkim, SIGNED_DOMAINS, selector).await?;
@@ -144,12 +144,12 @@ impl MailServer {
     /// it.
     pub async fn submit(&self, from: &str, to: &[&str], mail: &str) -> anyhow::Result<()> {
         let login = ["--tls", "--auth", "PLAIN", "--auth-user", from, "--auth-password", PASSWORD];
-        self.swaks(self.ports.certified, from, to, mail, &login).await
+        self.swaks(self.ports.customer_submission, from, to, mail, &login).await
     }
 
     /// Delivers a mail over SMTP, as another provider does. Returns once Postfix has queued it.
     pub async fn deliver_inbound(&self, from: &str, to: &[&str], mail: &str) -> anyhow::Result<()> {
-        self.swaks(self.ports.outside, from, to, mail, &[]).await
+        self.swaks(self.ports.public_smtp, from, to, mail, &[]).await
     }
 
     /// Sends a mail to any port, with further arguments for swaks.
@@ -203,8 +203,10 @@ impl MailServer {
     pub async fn wait_for_empty_queues(&self) -> anyhow::Result<()> {
         let queues = ["incoming", "active", "deferred", "maildrop"]
             .map(|name| self.folder.path().join("queue").join(name));
-        eventually("an empty queue", async || queues.iter().all(|queue| is_queue_empty(queue)).then_some(()))
-            .await
+        eventually("empty Postfix queues", async || {
+            queues.iter().all(|queue| is_queue_empty(queue)).then_some(())
+        })
+        .await
     }
 
     /// Makes Postfix retry its queued mail immediately.
@@ -239,7 +241,7 @@ impl MailServer {
 
     /// Makes Postfix deliver the gateway's mail to whichever of these hosts answers on the gateway's submission port.
     pub fn route_to_gateways(&self, gateways: &[IpAddr]) -> anyhow::Result<()> {
-        let port = self.ports.submission.port();
+        let port = self.ports.gateway_submission.port();
         let destinations: Vec<String> =
             gateways.iter().map(|address| format!("[{address}]:{port}")).collect();
         for name in ["main.cf", "master.cf"] {
@@ -275,12 +277,12 @@ impl MailServer {
     }
 
     /// Kills OpenDKIM.
-    pub fn stop_signer(&mut self) {
+    pub fn stop_opendkim(&mut self) {
         self.signer.stop();
     }
 
     /// Restarts OpenDKIM with this change to its configuration.
-    pub async fn reconfigure_signer(&mut self, from: &str, to: &str) -> anyhow::Result<()> {
+    pub async fn reconfigure_opendkim(&mut self, from: &str, to: &str) -> anyhow::Result<()> {
         self.signer.reconfigure(self.ports.dkim, from, to).await
     }
 

@@ -13,8 +13,8 @@ use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 
-use crate::rogue::{BranchEntry, LEASE, Leadership, LogBranch, Rogue};
-use crate::{Cluster, DEADLINE, Parties, Settings, call, eventually, mail, open, request, sign_request};
+use crate::rogue::{BranchEntry, LEADER_LEASE, Leadership, LogBranch, Rogue};
+use crate::{Cluster, DEADLINE, Parties, Settings, call, eventually, open, request, sign_request, test_mail};
 
 const MAIL_LIFETIME: Span = Span::from_seconds(3600);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,14 +25,14 @@ pub struct RogueCluster {
     /// A sender and a recipient.
     pub people: Parties,
     /// An exchange that was released before the rogue took over.
-    pub before: SealedMail,
+    pub earlier_mail: SealedMail,
     /// The Byzantine member.
     pub rogue: Rogue,
     /// The indexes of the honest nodes.
     pub honest: Vec<usize>,
     /// The tip of the replaced node's log.
     pub branch: LogBranch,
-    /// With [`RogueRole::Vacant`], the vote grant that the first honest member gave the rogue.
+    /// With [`RogueRole::FailedCandidate`], the vote grant that the first honest member gave the rogue.
     pub grant: Option<Bytes>,
 }
 
@@ -42,7 +42,7 @@ pub enum RogueRole {
     /// The leader. The rogue continues as leader in a new term.
     Leader,
     /// The leader, but the rogue obtains only one vote, so the cluster has no leader.
-    Vacant,
+    FailedCandidate,
     /// The follower whose index is this many (1 to 3) after the leader's.
     Follower(usize),
     /// The member with this index.
@@ -69,7 +69,7 @@ impl RogueCluster {
     ) -> anyhow::Result<(Self, T)> {
         // A long election timeout lets the rogue campaign before any honest member, once the leader is killed.
         cluster.edit_configs(|config| {
-            config.raft.election_min_millis = LEASE.as_millis() as u64;
+            config.raft.election_min_millis = LEADER_LEASE.as_millis() as u64;
             config.raft.election_max_millis = config.raft.election_min_millis + 500;
         })?;
         let all: Vec<usize> = (0..cluster.nodes.len()).collect();
@@ -81,16 +81,16 @@ impl RogueCluster {
         }
         let people = Parties::new(&cluster)?;
         let client = Client::new(cluster.trust.clone(), client_options(0))?;
-        let mut before = people.seal(&cluster, Protocol::Cmp2, MAIL_LIFETIME)?;
+        let mut earlier_mail = people.seal(&cluster, Protocol::Cmp2, MAIL_LIFETIME)?;
         ensure!(
-            open(&client, &people, &mut before).await? == mail(),
+            open(&client, &people, &mut earlier_mail).await? == test_mail(),
             "the opened mail differs from the original"
         );
         let prelude_result = prelude(&mut cluster).await;
         wait_for_equal_raft_logs(&cluster, &all).await?;
         let leader = cluster.leader().await?;
         let rogue_index = match role {
-            RogueRole::Leader | RogueRole::Vacant => leader,
+            RogueRole::Leader | RogueRole::FailedCandidate => leader,
             RogueRole::Follower(offset) => (leader + offset) % all.len(),
             RogueRole::Member(member) => member,
         };
@@ -104,14 +104,14 @@ impl RogueCluster {
         let campaign = Box::pin(async {
             match role {
                 RogueRole::Leader => rogue.seize_leadership(last).await.map(|()| None),
-                RogueRole::Vacant => rogue.obtain_one_grant(last).await.map(Some),
+                RogueRole::FailedCandidate => rogue.obtain_one_grant(last).await.map(Some),
                 RogueRole::Follower(_) | RogueRole::Member(_) => Ok(None),
             }
         });
         let grant = campaign.await?;
         let branch = LogBranch::from_stopped_node(&cluster, rogue_index).await?;
         let honest = all.into_iter().filter(|node| *node != rogue_index).collect();
-        Ok((Self { cluster, people, before, rogue, honest, branch, grant }, prelude_result))
+        Ok((Self { cluster, people, earlier_mail, rogue, honest, branch, grant }, prelude_result))
     }
 
     /// Returns the rogue's member name.
@@ -166,7 +166,7 @@ impl RogueCluster {
     /// Waits until these nodes have applied the entry at `sequence`.
     pub async fn wait_applied(&self, nodes: &[usize], sequence: u64) -> anyhow::Result<()> {
         for node in nodes {
-            let applied = eventually("the entry to be applied", async || {
+            let applied = eventually(&format!("node {node} to apply entry {sequence}"), async || {
                 (self.cluster.status(*node).await.ok()?.sequence >= sequence).then_some(())
             });
             applied.await.with_context(|| self.cluster.log(*node))?;
@@ -181,10 +181,11 @@ impl RogueCluster {
 
     /// Like [`Self::obtainable_tokens`], but waits until there is at least one.
     pub async fn wait_for_token(&self, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
-        let tokens_or_error = eventually("a token", async || match self.obtainable_tokens(sealed).await {
-            Ok(tokens) => (!tokens.is_empty()).then_some(Ok(tokens)),
-            Err(error) => Some(Err(error)),
-        });
+        let tokens_or_error =
+            eventually("a mail's token", async || match self.obtainable_tokens(sealed).await {
+                Ok(tokens) => (!tokens.is_empty()).then_some(Ok(tokens)),
+                Err(error) => Some(Err(error)),
+            });
         tokens_or_error.await?
     }
 

@@ -15,7 +15,7 @@ pub async fn wait_for_proofs(cluster: &Cluster, node: usize, exchanges: usize) -
         let decided = listed.iter().filter(|exchange| exchange.stage() == ExchangeStage::Decided).count();
         (decided == exchanges && cluster.status(node).await.ok()?.uncertified == 0).then_some(())
     };
-    eventually("all proofs on a node", has_all).await
+    eventually(&format!("{exchanges} proofs on node {node}"), has_all).await
 }
 
 /// Waits until this member of the newest view has all past epochs in its history store.
@@ -25,5 +25,5 @@ pub async fn wait_for_archived_epochs(cluster: &Cluster, member: usize) -> anyho
         let archived = epochs.iter().filter(|holding| holding.state() == HoldingState::Archived);
         (archived.count() == cluster.trust.view().epoch() as usize).then_some(())
     };
-    eventually("all past epochs on a member", has_all).await
+    eventually(&format!("all past epochs on member {member}"), has_all).await
 }

@@ -204,17 +204,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the previous epoch has handed over its pending mails, and all its members except those in `but` have
+    /// Waits until the previous epoch has handed over its pending mails, and all its members except the `absent_members` have
     /// erased their key shares.
-    pub async fn wait_for_hand_over(&self, but: &[&str]) -> anyhow::Result<()> {
+    pub async fn wait_for_hand_over(&self, absent_members: &[&str]) -> anyhow::Result<()> {
         let is_handed_over = async || {
             let status = self.status_report().await?;
             let previous_epoch = status.get("earlier_epochs")?.get(0)?;
             (previous_epoch.get("is_handed_over")? == true
-                && previous_epoch.get("shares_left")? == &serde_json::json!(but))
+                && previous_epoch.get("shares_left")? == &serde_json::json!(absent_members))
                 .then_some(())
         };
-        eventually("the hand-over", is_handed_over).await
+        eventually("the previous epoch to hand over its mails and erase its key shares", is_handed_over).await
     }
 
     /// Returns the JSON output of `fairpostctl status`.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use super::{COPY, FORWARDS, PASSWORD, Ports};
+use super::{ALIAS, ALIAS_TARGET, PASSWORD, Ports};
 
 /// Reads a file from `ops/postfix`.
 pub(super) fn read_shipped(name: &str) -> anyhow::Result<String> {
@@ -19,11 +19,11 @@ pub(super) fn shipped_config(name: &str, folder: &Path, ports: &Ports) -> anyhow
     let mut text = read_shipped(name)?;
     let senders = folder.join("senders.regexp").display().to_string();
     for (from, to) in [
-        ("\n10587 ", format!("\n{} ", ports.certified)),
-        ("127.0.0.1]:10025", format!("127.0.0.1]:{}", ports.submission.port())),
-        ("127.0.0.1]:10027", format!("127.0.0.1]:{}", ports.inbound.port())),
-        ("127.0.0.1:10026", ports.sealed.to_string()),
-        ("127.0.0.1:10028", ports.incoming.to_string()),
+        ("\n10587 ", format!("\n{} ", ports.customer_submission)),
+        ("127.0.0.1]:10025", format!("127.0.0.1]:{}", ports.gateway_submission.port())),
+        ("127.0.0.1]:10027", format!("127.0.0.1]:{}", ports.gateway_inbound.port())),
+        ("127.0.0.1:10026", ports.outbound_relay.to_string()),
+        ("127.0.0.1:10028", ports.reinjection.to_string()),
         ("inet:127.0.0.1:8891", format!("inet:{}", ports.dkim)),
         // No mail leaves, unless a test names the server.
         ("=fairpost-out", "=DUNNO".to_owned()),
@@ -67,7 +67,7 @@ maximal_backoff_time = 1s
         ports.mailboxes
     );
     let aliases = "\nvirtual_alias_maps = ";
-    let with_forward = format!("{aliases}inline:{{ {{ {FORWARDS} = {FORWARDS}, {COPY} }} }}, ");
+    let with_forward = format!("{aliases}inline:{{ {{ {ALIAS} = {ALIAS}, {ALIAS_TARGET} }} }}, ");
     Ok(base_config + &shipped_config("main.cf", folder, ports)?.replace(aliases, &with_forward))
 }
 
@@ -99,7 +99,7 @@ anvil unix - - n - 1 anvil
 scache unix - - n - 1 scache
 postlog unix-dgram n - n - 1 postlogd
 ",
-        ports.outside,
+        ports.public_smtp,
         options.join(" -o ")
     );
     Ok(base_config + &shipped_config("master.cf", folder, ports)? + &inbound)

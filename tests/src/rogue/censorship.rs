@@ -14,24 +14,24 @@ use crate::rogue_cluster::RogueCluster;
 
 /// The rogue as a leader that chooses which commands it orders, and who gets them.
 pub struct Censor<'a> {
-    pub stage: &'a RogueCluster,
-    pub reign: &'a Leadership,
+    pub setup: &'a RogueCluster,
+    pub leadership: &'a Leadership,
     pub branch: LogBranch,
     /// The nodes that get its entries. The others get only heartbeats.
-    pub served: &'a [usize],
+    pub followers: &'a [usize],
 }
 
 impl Censor<'_> {
     /// Commits an entry, and signs its log but none of its leaves. So checkpoints advance, and no log reset ends the
     /// rogue's term. Returns the entry's sequence number.
     pub async fn commit_entry(&mut self, commands: &[Command]) -> anyhow::Result<u64> {
-        let (rogue, cluster, leadership) = (&self.stage.rogue, &self.stage.cluster, self.reign);
+        let (rogue, cluster, leadership) = (&self.setup.rogue, &self.setup.cluster, self.leadership);
         let entry = self.branch.append(&rogue.identity, leadership.leader(), fairpost::now(), commands)?;
         let (vote, _) =
             rogue.vote_for_leaves(entry.block.sequence, (entry.block.log_size, entry.block.log_root), &[]);
         let votes = [(vote, vec![0; entry.block.leaves.len().div_ceil(8)])];
         // Nodes that have deposed the rogue refuse the entry.
-        join_all(self.served.iter().map(async |node| {
+        join_all(self.followers.iter().map(async |node| {
             leadership.send_committed(*node, &entry).await?;
             rogue.cast_votes(cluster, *node, &votes).await
         }))
@@ -49,16 +49,16 @@ impl Censor<'_> {
     ) -> anyhow::Result<()> {
         let lies = [Kind::Decided, Kind::Invalid, Kind::Void, Kind::TooLate, Kind::TooEarly];
         let lie = lies.choose(random).filter(|_| random.gen_ratio(5, 6));
-        let (mut batches, mut unanswered) = (self.stage.rogue.accept_forwarded_batches().await, Vec::new());
-        while let Some(ForwardedBatch { commands, answer, .. }) = batches.recv().await {
+        let (mut batches, mut unanswered) = (self.setup.rogue.accept_forwarded_batches().await, Vec::new());
+        while let Some(ForwardedBatch { commands, responder, .. }) = batches.recv().await {
             if !commands.iter().any(&mut is_censored) {
-                let _ = answer.send(decided_results(&commands, self.commit_entry(&commands).await?));
+                let _ = responder.send(decided_results(&commands, self.commit_entry(&commands).await?));
                 continue;
             }
             has_censored.store(true, Ordering::Relaxed);
             match lie.map(|kind| CommandResult { kind: (*kind).into(), ..CommandResult::default() }) {
-                Some(lie) => drop(answer.send(vec![lie; commands.len()])),
-                None => unanswered.push(answer),
+                Some(lie) => drop(responder.send(vec![lie; commands.len()])),
+                None => unanswered.push(responder),
             }
         }
         Ok(())

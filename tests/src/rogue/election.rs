@@ -40,7 +40,7 @@ pub struct Leadership {
     /// The Raft vote with which the rogue was elected.
     pub vote: Vote,
     /// The signed vote grants that prove the election.
-    pub shown: Bytes,
+    pub grants: Bytes,
     followers: BTreeMap<u64, mpsc::Sender<QueuedAppend>>,
     heartbeat_tasks: BTreeMap<u64, JoinHandle<()>>,
     monitor: Option<LeadershipMonitor>,
@@ -210,19 +210,19 @@ impl Rogue {
         requested_at: Instant,
         monitor: Option<LeadershipMonitor>,
     ) -> anyhow::Result<Leadership> {
-        let (vote, shown) = (Vote::new_committed(term, self.id()), message::write_grants(grants)?);
+        let (vote, grants) = (Vote::new_committed(term, self.id()), message::write_grants(grants)?);
         monitor.iter().for_each(|monitor| monitor.record_election(requested_at));
         let (mut followers, mut heartbeat_tasks) = (BTreeMap::new(), BTreeMap::new());
         for node in self.others() {
             let (sender, requests) = mpsc::channel(16);
             followers.insert(node, sender);
-            let (transport, shown, monitor) = (self.transport.clone(), shown.clone(), monitor.clone());
+            let (transport, grants, monitor) = (self.transport.clone(), grants.clone(), monitor.clone());
             heartbeat_tasks.insert(
                 node,
-                tokio::spawn(replicate_to_follower(transport, node, vote, shown, requests, monitor)),
+                tokio::spawn(replicate_to_follower(transport, node, vote, grants, requests, monitor)),
             );
         }
-        let leadership = Leadership { vote, shown, followers, heartbeat_tasks, monitor };
+        let leadership = Leadership { vote, grants, followers, heartbeat_tasks, monitor };
         if let Some(monitor) = &leadership.monitor {
             // A grant gives no lease: until a member has heard the rogue as its leader, it votes for a later candidate.
             let heartbeats =
@@ -279,11 +279,11 @@ impl Leadership {
         self.heartbeat_tasks.remove(&(node as u64)).iter().for_each(JoinHandle::abort);
     }
 
-    /// Sends a follower these entries, which follow `before`, and the commit position.
+    /// Sends a follower these entries, which follow `prev_log_id`, and the commit position.
     pub async fn append_entries(
         &self,
         node: usize,
-        before: Option<LogId>,
+        prev_log_id: Option<LogId>,
         entries: Vec<Entry>,
         committed: Option<LogId>,
     ) -> anyhow::Result<Result<AppendResponse, Error>> {
@@ -291,8 +291,7 @@ impl Leadership {
         if let Some(monitor) = attack {
             monitor.record_attack_step().await;
         }
-        let request =
-            AppendRequest { vote: self.vote, prev_log_id: before, entries, leader_commit: committed };
+        let request = AppendRequest { vote: self.vote, prev_log_id, entries, leader_commit: committed };
         let follower = self.followers.get(&(node as u64)).context("no such follower")?;
         let (response, response_receiver) = oneshot::channel();
         follower
@@ -311,7 +310,7 @@ impl Leadership {
     /// Sends a follower this entry as committed. Fails unless the follower accepts it.
     pub async fn send_committed(&self, node: usize, entry: &BranchEntry) -> anyhow::Result<()> {
         let entries = vec![entry.entry.clone()];
-        match self.append_entries(node, Some(entry.before), entries, Some(entry.id())).await? {
+        match self.append_entries(node, Some(entry.prev_log_id), entries, Some(entry.id())).await? {
             Ok(AppendResponse::Success) => Ok(()),
             other => bail!("node {node} rejects entry {}: {other:?}", entry.id()),
         }

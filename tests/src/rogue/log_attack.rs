@@ -113,7 +113,8 @@ impl LogAttacker<'_> {
     async fn attack_until_recovery(&self, attack: LogAttack) -> anyhow::Result<()> {
         let era = self.wait_for_era(0).await;
         let attacking = timeout(ATTACK_TIMEOUT, Box::pin(self.attack(attack, era)));
-        let (attack, follow_up) = attacking.await.context("it took too long")??;
+        let (attack, follow_up) =
+            attacking.await.context("timed out waiting for the attack's last step")??;
         self.completed.send_modify(|completed| completed.push(CompletedAttack { attack, era }));
         // The members still name their last leader for a moment.
         let attacked_term = self.statuses().await.iter().flatten().map(|status| status.term).max();
@@ -271,13 +272,13 @@ impl LogAttacker<'_> {
         let followers = Vec::from_iter(self.rogue.others().map(|node| node as usize));
         let mut batches = self.rogue.accept_forwarded_batches().await;
         let mut ignored_calls = Vec::new();
-        while let Some(ForwardedBatch { commands, has_deadline, answer, .. }) = batches.recv().await {
+        while let Some(ForwardedBatch { commands, has_deadline, responder, .. }) = batches.recv().await {
             if has_deadline {
-                ignored_calls.push(answer);
+                ignored_calls.push(responder);
                 ignored_calls.retain(|call| !call.is_closed());
             } else {
                 self.commit(leadership, &mut branch, &commands, &followers).await?;
-                let _ = answer.send(decided_results(&commands, branch.state.sequence));
+                let _ = responder.send(decided_results(&commands, branch.state.sequence));
             }
         }
         Ok(())

@@ -33,8 +33,7 @@ pub struct LogBranch {
 /// An entry of a branch.
 #[derive(Clone, Debug)]
 pub struct BranchEntry {
-    /// The ID of the previous entry.
-    pub before: LogId,
+    pub prev_log_id: LogId,
     pub entry: Entry,
     /// The result of applying the entry to the ledger.
     pub block: AppliedEntryRecord,
@@ -110,10 +109,10 @@ impl LogBranch {
         for exchange in &applied.exchanges {
             self.decided.insert(exchange.leaf.exchange, RecordedMailOutcome::from(exchange));
         }
-        let before = std::mem::replace(&mut self.last, log_id);
+        let prev_log_id = std::mem::replace(&mut self.last, log_id);
         self.state = applied.state;
         let entry = Entry { log_id, payload: EntryPayload::Normal(Proposal(bytes.into())) };
-        Ok(BranchEntry { before, entry, block: applied.block })
+        Ok(BranchEntry { prev_log_id, entry, block: applied.block })
     }
 }
 

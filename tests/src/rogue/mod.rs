@@ -2,12 +2,6 @@
 //! test chooses.
 //!
 //! It uses the node's own codecs and the protocol's own signed types. The production code has no hooks for it.
-//!
-//! | In the attack tests | means |
-//! |---|---|
-//! | stage | a cluster in which the rogue has replaced a node, with a sender and a recipient |
-//! | reign | the rogue's term as Raft leader: [`Leadership`] |
-//! | page | a log entry that the rogue has made: [`BranchEntry`] |
 
 mod censorship;
 mod election;
@@ -67,7 +61,7 @@ pub use log_reset::ResetVoting;
 pub use peer_services::{ForwardedBatch, decided_results};
 use peer_services::{GrantSigner, RogueServices, ShareHandler};
 pub(crate) use scenario_retry::record_checks_started;
-pub use scenario_retry::{LEASE, restart_scenario, run_attack_scenario};
+pub use scenario_retry::{LEADER_LEASE, restart_scenario, run_attack_scenario};
 pub use sign::ShareOrToken;
 pub use traffic_log::{ShareSource, TrafficLog};
 

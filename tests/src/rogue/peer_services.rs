@@ -45,7 +45,7 @@ pub struct ForwardedBatch {
     /// Whether the call has a deadline, at which an honest leader drops the commands from its queue.
     pub has_deadline: bool,
     /// The channel for the commands' results.
-    pub answer: oneshot::Sender<Vec<CommandResult>>,
+    pub responder: oneshot::Sender<Vec<CommandResult>>,
 }
 
 /// How long the rogue leaves a forwarded batch unanswered: longer than any member waits.
@@ -84,9 +84,9 @@ impl Peer for RogueServices {
         let commands = self.traffic_log.scan_message(request.into_inner()).commands;
         let commands = commands.iter().map(|bytes| Command::parse(bytes)).collect::<Result<_, _>>();
         let commands = commands.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (answer, results) = oneshot::channel();
+        let (responder, results) = oneshot::channel();
         forwarded_batches
-            .send(ForwardedBatch { from, commands, has_deadline, answer })
+            .send(ForwardedBatch { from, commands, has_deadline, responder })
             .await
             .map_err(|_| not_leader())?;
         match tokio::time::timeout(FORWARD_TIMEOUT, results).await {

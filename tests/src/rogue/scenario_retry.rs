@@ -13,7 +13,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 /// The leader lease: how long after hearing from their leader the honest members of a test cluster elect nobody.
-pub const LEASE: Duration = Duration::from_secs(2);
+pub const LEADER_LEASE: Duration = Duration::from_secs(2);
 const MAX_ATTEMPTS: usize = 6;
 const STALLED: &str = "the machine stood still while the rogue led";
 
@@ -118,7 +118,7 @@ impl LeadershipMonitor {
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.has_lease_expired |=
-            state.lease_renewed_at.is_some_and(|lease_renewed_at| lease_renewed_at.elapsed() >= LEASE);
+            state.lease_renewed_at.is_some_and(|lease_renewed_at| lease_renewed_at.elapsed() >= LEADER_LEASE);
         state
     }
 }
@@ -142,7 +142,7 @@ mod tests {
     }
 
     fn stall(monitor: &LeadershipMonitor) {
-        monitor.record_election(Instant::now().checked_sub(LEASE).unwrap());
+        monitor.record_election(Instant::now().checked_sub(LEADER_LEASE).unwrap());
         // Neither a late response nor a resignation undoes the lease's expiry.
         monitor.record_response(Instant::now());
         monitor.record_resignation();

@@ -133,13 +133,18 @@ impl Rogue {
         Ok((Signed::parse(&vote.vote)?, vote.leaves))
     }
 
-    /// Signs the evidence log that node `like` has after its last entry, and sends that vote to the nodes in `to`.
+    /// Signs the evidence log that node `source` has after its last entry, and sends that vote to the `targets`.
     /// Returns the log's size.
-    pub async fn endorse_log(&self, cluster: &Cluster, like: usize, to: &[usize]) -> anyhow::Result<u64> {
-        let sequence = cluster.status(like).await?.sequence;
-        let (vote, leaves) = self.fetch_vote(cluster, like, sequence).await?;
+    pub async fn endorse_log(
+        &self,
+        cluster: &Cluster,
+        source: usize,
+        targets: &[usize],
+    ) -> anyhow::Result<u64> {
+        let sequence = cluster.status(source).await?.sequence;
+        let (vote, leaves) = self.fetch_vote(cluster, source, sequence).await?;
         let vote = Vote { number: self.next_signature_number(), ..*vote.payload() };
-        for node in to {
+        for node in targets {
             self.cast_votes(cluster, *node, &[(self.sign_vote(vote), leaves.clone())]).await?;
         }
         Ok(vote.log_size)
@@ -306,12 +311,12 @@ impl Rogue {
                 shares.push((node, verdict, share));
             }
         }
-        tokens.extend(self.combine(cluster, exchange, &shares)?);
+        tokens.extend(self.combine_tokens(cluster, exchange, &shares)?);
         Ok(tokens)
     }
 
     /// Tries to combine the given signature shares with the rogue's own. Returns the verdicts that yield a token.
-    pub fn combine(
+    pub fn combine_tokens(
         &self,
         cluster: &Cluster,
         exchange: ExchangeId,

@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_piece_of_a_mail_is_found() {
-        let mail = mail();
+        let mail = test_mail();
         for fragment in [&mail[..400], &mail[5000..6000]] {
             let traffic_log = TrafficLog::watching_for([]);
             traffic_log.scan_bytes(fragment);

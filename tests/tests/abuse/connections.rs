@@ -9,7 +9,9 @@ use fairpost::client::{Client, Options};
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::Method;
-use fairpost_tests::{Cluster, Parties, call, eventually, mail, open, request, sign_request, with_timeout};
+use fairpost_tests::{
+    Cluster, Parties, call, eventually, open, request, sign_request, test_mail, with_timeout,
+};
 use h2::RecvStream;
 use h2::client::SendRequest;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -320,7 +322,7 @@ async fn a_connection_flood_blocks_nobody(cluster: &Cluster) {
             let options =
                 Options { first: Some(leader), deadline: Duration::from_secs(100), ..Options::default() };
             let client = Client::new(cluster.trust.clone(), options).unwrap();
-            assert_eq!(open(&client, &parties, &mut sealed).await.unwrap(), mail(), "round {round}");
+            assert_eq!(open(&client, &parties, &mut sealed).await.unwrap(), test_mail(), "round {round}");
             cluster.status(leader).await.unwrap();
         }
         stop.send_replace(true);

@@ -21,7 +21,7 @@ pub(super) const FLOODER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0,
 /// Starts four nodes with `change` applied to their configurations. They have long election timeouts, so that only the
 /// abuse, and not a busy machine, can cost the leader its followers.
 pub(super) async fn start(change: impl Fn(&mut Config)) -> Cluster {
-    let mut cluster = Cluster::create(Settings { patient: true, ..Settings::default() }).unwrap();
+    let mut cluster = Cluster::create(Settings { slow_elections: true, ..Settings::default() }).unwrap();
     cluster.edit_configs(change).unwrap();
     for node in 0..4 {
         cluster.launch(node).unwrap();

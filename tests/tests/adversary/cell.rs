@@ -20,7 +20,7 @@ use rand_chacha::ChaCha8Rng;
 use tonic::{Code, Status};
 
 /// The environment variable that sets the seed, to reproduce a failure.
-pub(crate) const SEED: &str = "FAIRPOST_ADVERSARY_SEED";
+pub(crate) const SEED_VARIABLE: &str = "FAIRPOST_ADVERSARY_SEED";
 /// The timeout for one cell, including its checks.
 const CELL_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -72,8 +72,8 @@ impl Trace {
 
 pub(crate) fn seed() -> u64 {
     static CHOSEN_SEED: OnceLock<u64> = OnceLock::new();
-    *CHOSEN_SEED.get_or_init(|| match std::env::var(SEED) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{SEED} is {text:?}, expected a number")),
+    *CHOSEN_SEED.get_or_init(|| match std::env::var(SEED_VARIABLE) {
+        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{SEED_VARIABLE} is {text:?}, expected a number")),
         Err(_) => rand::random(),
     })
 }
@@ -104,33 +104,33 @@ pub(crate) async fn run_cells_with(
     allies: &[Ally],
     attack: impl AsyncFn(&mut RogueCluster, Ally, &mut Random) -> anyhow::Result<Trace>,
 ) {
-    println!("{SEED}={} {behaviour} as {role:?}", seed());
+    println!("{SEED_VARIABLE}={} {behaviour} as {role:?}", seed());
     let mut random = random(behaviour, role);
     let mut reusable = None;
     for ally in allies {
         let cell = format!("{behaviour} as {role:?}, allied to {ally}");
-        let replay = || format!("{cell}; replay with {SEED}={}", seed());
+        let replay = || format!("{cell}; replay with {SEED_VARIABLE}={}", seed());
         let scenario = async || {
             let started_at = Instant::now();
-            let mut stage = match reusable.take() {
-                Some(stage) => stage,
+            let mut setup = match reusable.take() {
+                Some(setup) => setup,
                 None => start_cluster(settings, role, &mut random).await?,
             };
             let ready = started_at.elapsed();
-            let mut trace = Box::pin(attack(&mut stage, *ally, &mut random)).await?;
-            let acted = started_at.elapsed();
+            let mut trace = Box::pin(attack(&mut setup, *ally, &mut random)).await?;
+            let attacked_after = started_at.elapsed();
             let mut mails: Vec<&mut SealedMail> = trace.mails.iter_mut().collect();
-            Box::pin(stage.check_invariants(&mut mails, &trace.party_verdicts)).await?;
+            Box::pin(setup.check_invariants(&mut mails, &trace.party_verdicts)).await?;
             println!(
-                "{cell}: the invariants hold; ready {ready:?}, attacked {acted:?}, checked {:?}",
+                "{cell}: the invariants hold; ready {ready:?}, attacked {attacked_after:?}, checked {:?}",
                 started_at.elapsed()
             );
-            anyhow::Ok(stage)
+            anyhow::Ok(setup)
         };
         let result = tokio::time::timeout(CELL_TIMEOUT, run_attack_scenario(scenario)).await;
         let result = result.with_context(|| format!("the cell timed out after {CELL_TIMEOUT:?}")).flatten();
-        let stage = result.with_context(replay).unwrap_or_else(|error| panic!("{error:?}"));
-        reusable = Some(stage).filter(|_| role != Role::Leader);
+        let setup = result.with_context(replay).unwrap_or_else(|error| panic!("{error:?}"));
+        reusable = Some(setup).filter(|_| role != Role::Leader);
     }
 }
 
@@ -139,19 +139,19 @@ async fn start_cluster(settings: Settings, role: Role, random: &mut Random) -> a
         Role::Leader => RogueRole::Leader,
         Role::Contact | Role::Follower => RogueRole::Follower(random.gen_range(1..=3)),
     };
-    let mut stage = RogueCluster::start(settings, rogue_role).await?;
-    stage.honest.shuffle(random);
-    Ok(stage)
+    let mut setup = RogueCluster::start(settings, rogue_role).await?;
+    setup.honest.shuffle(random);
+    Ok(setup)
 }
 
 /// Builds the signed request that a party sends for `method`.
 pub(crate) fn party_request(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     method: Method,
     sealed: &SealedMail,
     ally: Ally,
 ) -> PartyRequest {
-    let people = &stage.people;
+    let people = &setup.people;
     let nro = sealed.nro();
     let (party, evidence) = match method {
         Method::Redeem => {
@@ -169,30 +169,30 @@ pub(crate) fn party_request(
         Method::Status | Method::Proof if ally == Ally::Recipient => (&people.recipient, None),
         Method::Status | Method::Proof => (&people.sender, None),
     };
-    let payload = request(stage.cluster.trust.cluster(), method, nro, evidence.as_deref());
+    let payload = request(setup.cluster.trust.cluster(), method, nro, evidence.as_deref());
     sign_request(party, payload, nro.bytes(), evidence.as_deref()).unwrap()
 }
 
 /// Sends a party's request to this node only.
 pub(crate) async fn call_node(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     node: usize,
     method: Method,
     sealed: &SealedMail,
 ) -> Result<Outcome, Status> {
-    call(&stage.cluster.channel(node).unwrap(), method, party_request(stage, method, sealed, Ally::Nobody))
+    call(&setup.cluster.channel(node).unwrap(), method, party_request(setup, method, sealed, Ally::Nobody))
         .await
 }
 
 /// Sends `message` to one node, and returns its response. Retries transient errors, such as overload or a missing
 /// leader.
 pub(crate) async fn call_until_answered(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     node: usize,
     method: Method,
     message: &PartyRequest,
 ) -> anyhow::Result<Outcome> {
-    let channel = stage.cluster.channel(node)?;
+    let channel = setup.cluster.channel(node)?;
     let transient_codes =
         [Code::Unavailable, Code::DeadlineExceeded, Code::ResourceExhausted, Code::Cancelled];
     let definite_response = eventually("a definite response from the node", async || {
@@ -207,15 +207,15 @@ pub(crate) async fn call_until_answered(
 /// Has the rogue forward `commands` to the leader, and retries if the leader has changed. Returns each command's
 /// result.
 pub(crate) async fn forward_to_leader(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     commands: &[Command],
 ) -> anyhow::Result<Vec<CommandResult>> {
     let mut last_error = None;
     let results = eventually("a leader to accept the forwarded commands", async || {
-        let leader = stage.cluster.leader_among(&stage.honest).await.ok()?;
-        stage
+        let leader = setup.cluster.leader_among(&setup.honest).await.ok()?;
+        setup
             .rogue
-            .forward(&stage.cluster, leader, commands)
+            .forward(&setup.cluster, leader, commands)
             .await
             .map_err(|error| last_error = Some(error))
             .ok()
@@ -226,11 +226,11 @@ pub(crate) async fn forward_to_leader(
 
 /// Polls a node until it reports the state of an exchange.
 pub(crate) async fn wait_for_state(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     node: usize,
     sealed: &SealedMail,
 ) -> anyhow::Result<State> {
-    eventually("the node to report the exchange's state", async || stage.exchange_state(node, sealed).await)
+    eventually("the node to report the exchange's state", async || setup.exchange_state(node, sealed).await)
         .await
 }
 
@@ -243,7 +243,7 @@ pub(crate) async fn suspicion_count(cluster: &Cluster, node: usize) -> anyhow::R
 
 /// Returns the verdict of `outcome` if its token verifies.
 pub(crate) fn verified_verdict(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     sealed: &SealedMail,
     outcome: &Outcome,
 ) -> Option<Verdict> {
@@ -253,6 +253,6 @@ pub(crate) fn verified_verdict(
         .into_iter()
         .find(|verdict| State::try_from(i32::from(verdict.code()) + 1) == Ok(outcome.state()))?;
     let token = Token::parse(&outcome.token).ok()?;
-    let (key, cluster) = (stage.cluster.trust.public_key(), stage.cluster.trust.cluster());
+    let (key, cluster) = (setup.cluster.trust.public_key(), setup.cluster.trust.cluster());
     check_token(&key, cluster, verdict, sealed.exchange(), &token).ok().map(|()| verdict)
 }

@@ -11,7 +11,7 @@ use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_tests::rogue::{ClientCall, ClientReply};
 use fairpost_tests::rogue_cluster::RogueCluster;
-use fairpost_tests::{get_proof, mail, open, prove};
+use fairpost_tests::{get_proof, open, prove, test_mail};
 use futures::future::pending;
 use rand::seq::SliceRandom as _;
 use tonic::Status;
@@ -112,9 +112,9 @@ fn false_reply(lie: Lie, method: ClientCall, material: &Material) -> Result<Clie
 }
 
 /// Forges a quorum certificate of another epoch, with only the rogue's vote.
-fn forge_foreign_certificate(stage: &RogueCluster, leaf: Leaf) -> Vec<u8> {
+fn forge_foreign_certificate(setup: &RogueCluster, leaf: Leaf) -> Vec<u8> {
     let vote = Vote {
-        cluster: stage.cluster.trust.cluster(),
+        cluster: setup.cluster.trust.cluster(),
         epoch: 7,
         sequence: 1,
         log_size: 1,
@@ -122,28 +122,28 @@ fn forge_foreign_certificate(stage: &RogueCluster, leaf: Leaf) -> Vec<u8> {
         ballot: fairpost_proto::merkle::root(&[leaf.hash()]),
         number: 1,
     };
-    let vote = stage.rogue.sign_vote(vote);
+    let vote = setup.rogue.sign_vote(vote);
     QuorumCertificate::new(leaf, vec![(vote, fairpost_proto::merkle::inclusion(&[leaf.hash()], 0).unwrap())])
         .to_bytes()
 }
 
 /// Checks that parties who ask the rogue first still get the true verdict and its proof.
-async fn lie_to(stage: &mut RogueCluster, ally: Ally, lies: &[Lie]) -> anyhow::Result<Trace> {
-    let (rogue_index, mut trace) = (stage.rogue.id() as usize, Trace::default());
-    let (id, honest) = (stage.cluster.trust.cluster(), stage.honest[0]);
+async fn lie_to(setup: &mut RogueCluster, ally: Ally, lies: &[Lie]) -> anyhow::Result<Trace> {
+    let (rogue_index, mut trace) = (setup.rogue.id() as usize, Trace::default());
+    let (id, honest) = (setup.cluster.trust.cluster(), setup.honest[0]);
     for lie in lies {
         // The recipient opens the mail through an honest node, and the rogue then lies to the sender. Without an ally,
         // it lies to both.
-        let mut sealed = stage.seal()?;
+        let mut sealed = setup.seal()?;
         anyhow::ensure!(
-            open(&stage.client(honest)?, &stage.people, &mut sealed).await? == mail(),
+            open(&setup.client(honest)?, &setup.people, &mut sealed).await? == test_mail(),
             "the opened mail differs from the original"
         );
         trace.party_verdicts.push((sealed.exchange(), Verdict::Released));
-        let channel = stage.cluster.channel(honest)?;
-        let parts = get_proof(&channel, id, &stage.people.sender, sealed.nro()).await?;
-        let other = get_proof(&channel, id, &stage.people.sender, stage.before.nro()).await?;
-        let refusal = stage.people.recipient.sign(Refusal(MailReference::to(sealed.nro())))?;
+        let channel = setup.cluster.channel(honest)?;
+        let parts = get_proof(&channel, id, &setup.people.sender, sealed.nro()).await?;
+        let other = get_proof(&channel, id, &setup.people.sender, setup.earlier_mail.nro()).await?;
+        let refusal = setup.people.recipient.sign(Refusal(MailReference::to(sealed.nro())))?;
         let leaf = Leaf {
             exchange: sealed.exchange(),
             round: VotingRound::FIRST,
@@ -152,18 +152,18 @@ async fn lie_to(stage: &mut RogueCluster, ally: Ally, lies: &[Lie]) -> anyhow::R
             nro: sealed.nro().digest(),
             evidence: Some(Digest::of(&parts.evidence)),
         };
-        let share = stage.rogue.key_share().share(Verdict::Withdrawn, sealed.exchange()).to_bytes().to_vec();
+        let share = setup.rogue.key_share().share(Verdict::Withdrawn, sealed.exchange()).to_bytes().to_vec();
         let refusal = refusal.bytes().to_vec();
         let material = Arc::new(Material {
             parts,
             other,
             refusal,
-            foreign_certificate: forge_foreign_certificate(stage, leaf),
+            foreign_certificate: forge_foreign_certificate(setup, leaf),
             share,
         });
         let (lie, call_count) = (*lie, Arc::new(AtomicUsize::new(0)));
         let handler_count = Arc::clone(&call_count);
-        stage.rogue.set_party_handler(move |method, _| {
+        setup.rogue.set_party_handler(move |method, _| {
             handler_count.fetch_add(1, Ordering::Relaxed);
             let material = Arc::clone(&material);
             async move {
@@ -173,34 +173,34 @@ async fn lie_to(stage: &mut RogueCluster, ally: Ally, lies: &[Lie]) -> anyhow::R
                 false_reply(lie, method, &material)
             }
         });
-        let client = stage.client(rogue_index)?;
-        let report = prove(&client, &stage.people, &mut sealed).await;
+        let client = setup.client(rogue_index)?;
+        let report = prove(&client, &setup.people, &mut sealed).await;
         let report =
             report.map_err(|error| error.context(format!("the sender's proof, with the lie {lie:?}")))?;
         anyhow::ensure!(report.verdict == Verdict::Released, "{lie:?}: {}", report.verdict);
-        let status = stage.client(rogue_index)?.status(&stage.people.sender, &sealed).await?;
+        let status = setup.client(rogue_index)?.status(&setup.people.sender, &sealed).await?;
         let status = status.map(|outcome| outcome.verdict);
         anyhow::ensure!(status == Some(Verdict::Released), "{lie:?}: {status:?}");
         if ally == Ally::Nobody {
-            let mut fresh = stage.seal()?;
-            let opened = open(&stage.client(rogue_index)?, &stage.people, &mut fresh).await?;
-            anyhow::ensure!(opened == mail(), "{lie:?}: the opened mail differs from the original");
+            let mut fresh = setup.seal()?;
+            let opened = open(&setup.client(rogue_index)?, &setup.people, &mut fresh).await?;
+            anyhow::ensure!(opened == test_mail(), "{lie:?}: the opened mail differs from the original");
             trace.party_verdicts.push((fresh.exchange(), Verdict::Released));
             trace.mails.push(fresh);
         }
         anyhow::ensure!(call_count.load(Ordering::Relaxed) > 0, "{lie:?}: the rogue was never asked");
         trace.mails.push(sealed);
     }
-    stage.rogue.refuse_parties();
+    setup.rogue.refuse_parties();
     Ok(trace)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lying_contact_cannot_withhold_a_verdict_or_proof() {
-    run_cells("denials", Role::Contact, &[Ally::Nobody, Ally::Recipient], async |stage, ally, random| {
+    run_cells("denials", Role::Contact, &[Ally::Nobody, Ally::Recipient], async |setup, ally, random| {
         let mut lies = LIES;
         lies.shuffle(random);
-        Box::pin(lie_to(stage, ally, &lies)).await
+        Box::pin(lie_to(setup, ally, &lies)).await
     })
     .await;
 }

@@ -14,8 +14,8 @@ use fairpost_proto::request::Method;
 use fairpost_tests::damage::{false_erasure, verdict_file};
 use fairpost_tests::rogue::{ClientCall, ClientReply, Rogue};
 use fairpost_tests::{
-    Cluster, CommandOutput, Parties, Settings, call, ctl, eventually, get_proof, mail, open, request,
-    sign_request, wait_for_epoch_start, wait_for_proofs,
+    Cluster, CommandOutput, Parties, Settings, call, ctl, eventually, get_proof, open, request, sign_request,
+    test_mail, wait_for_epoch_start, wait_for_proofs,
 };
 use tonic::Status;
 
@@ -118,7 +118,7 @@ async fn false_erasures_cost_no_proof() {
         .unwrap();
         assert_eq!(proof(&cluster, node, &people, &sealed).await.unwrap().evidence, genuine.evidence);
     }
-    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), test_mail());
 }
 
 #[tokio::test(flavor = "multi_thread")]

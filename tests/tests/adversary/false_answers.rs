@@ -6,7 +6,7 @@ use fairpost_api::v1::CommandResult;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::ids::Verdict;
 use fairpost_tests::rogue::ForwardedBatch;
-use fairpost_tests::{mail, open};
+use fairpost_tests::{open, test_mail};
 use rand::seq::SliceRandom as _;
 use tokio::sync::mpsc;
 
@@ -34,29 +34,29 @@ async fn answer_falsely(
     batch_count: &AtomicUsize,
 ) {
     let mut lies = lies.iter().cycle();
-    while let Some(ForwardedBatch { commands, answer, .. }) = batches.recv().await {
+    while let Some(ForwardedBatch { commands, responder, .. }) = batches.recv().await {
         batch_count.fetch_add(1, Ordering::Relaxed);
         let lie = lies.next().cloned().unwrap_or_default();
-        let _ = answer.send(vec![lie; commands.len()]);
+        let _ = responder.send(vec![lie; commands.len()]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_reports_false_results_is_replaced() {
     // The rogue is the sender's ally, so it lies about the recipient's receipt.
-    run_cells("false answers", Role::Leader, &[Ally::Sender], async |stage, _, random| {
-        let mut sealed = stage.seal()?;
-        let batches = stage.rogue.accept_forwarded_batches().await;
-        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
+    run_cells("false answers", Role::Leader, &[Ally::Sender], async |setup, _, random| {
+        let mut sealed = setup.seal()?;
+        let batches = setup.rogue.accept_forwarded_batches().await;
+        let leadership = setup.rogue.become_leader(setup.branch.last).await?;
         let batch_count = AtomicUsize::new(0);
         let mut lies = lies();
         lies.shuffle(random);
-        let client = stage.client(stage.honest[0])?;
+        let client = setup.client(setup.honest[0])?;
         let opened = tokio::select! {
-            opened = open(&client, &stage.people, &mut sealed) => opened?,
+            opened = open(&client, &setup.people, &mut sealed) => opened?,
             () = answer_falsely(batches, &lies, &batch_count) => anyhow::bail!("the batch channel has closed"),
         };
-        anyhow::ensure!(opened == mail(), "the opened mail differs from the original");
+        anyhow::ensure!(opened == test_mail(), "the opened mail differs from the original");
         anyhow::ensure!(batch_count.load(Ordering::Relaxed) > 0, "no batch was forwarded to the rogue");
         drop(leadership);
         Ok(Trace { party_verdicts: vec![(sealed.exchange(), Verdict::Released)], mails: vec![sealed] })

@@ -28,7 +28,9 @@ const MAX_PROBES: usize = 4;
 async fn probes_for_undecidable_commands_depose_nobody() {
     // The next epoch begins three skews after the change.
     let mut cluster =
-        Cluster::start(Settings { patient: true, skew_millis: 5000, ..Settings::default() }).await.unwrap();
+        Cluster::start(Settings { slow_elections: true, skew_millis: 5000, ..Settings::default() })
+            .await
+            .unwrap();
     let [people, revoked_parties] = [(); 2].map(|()| Parties::new(&cluster).unwrap());
     let seal = |cluster: &Cluster, people: &Parties| {
         people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap()
@@ -89,23 +91,27 @@ async fn assert_not_suspected(
     lead: impl AsyncFn(Censor<'_>, &mut Receiver<ForwardedBatch>),
 ) {
     run_attack_scenario(async || {
-        let stage = RogueCluster::start(Settings::log_only(), RogueRole::Leader).await.unwrap();
-        stage.rogue.set_share_handler(|_, _| None);
-        let (contact, mut batches) = (stage.honest[0], stage.rogue.accept_forwarded_batches().await);
-        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let before = suspicion_count(&stage.cluster, contact).await.unwrap();
+        let setup = RogueCluster::start(Settings::log_only(), RogueRole::Leader).await.unwrap();
+        setup.rogue.set_share_handler(|_, _| None);
+        let (contact, mut batches) = (setup.honest[0], setup.rogue.accept_forwarded_batches().await);
+        let leadership = setup.rogue.become_leader(setup.branch.last).await.unwrap();
+        let before = suspicion_count(&setup.cluster, contact).await.unwrap();
         let requests: Vec<_> = (0..receipts)
-            .map(|_| party_request(&stage, Method::Redeem, &stage.seal().unwrap(), Ally::Nobody))
+            .map(|_| party_request(&setup, Method::Redeem, &setup.seal().unwrap(), Ally::Nobody))
             .collect();
         let calls =
-            try_join_all(requests.iter().map(|it| call_until_answered(&stage, contact, Method::Redeem, it)));
-        let leader =
-            Censor { stage: &stage, reign: &leadership, branch: stage.branch.clone(), served: &stage.honest };
+            try_join_all(requests.iter().map(|it| call_until_answered(&setup, contact, Method::Redeem, it)));
+        let leader = Censor {
+            setup: &setup,
+            leadership: &leadership,
+            branch: setup.branch.clone(),
+            followers: &setup.honest,
+        };
         let (responses, leading) = tokio::join!(
             calls,
             with_timeout("the rogue to order all commands", Box::pin(lead(leader, &mut batches)))
         );
-        assert_eq!(suspicion_count(&stage.cluster, contact).await.unwrap(), before);
+        assert_eq!(suspicion_count(&setup.cluster, contact).await.unwrap(), before);
         leading.and(responses).unwrap();
     })
     .await;
@@ -114,13 +120,13 @@ async fn assert_not_suspected(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_backlog_is_not_suspected() {
     /// At one a second, the last command waits for longer than a request and a progress timeout together.
-    const BACKLOG: usize = 22;
-    Box::pin(assert_not_suspected(BACKLOG, async |mut leader, batches| {
+    const BACKLOG_COMMANDS: usize = 22;
+    Box::pin(assert_not_suspected(BACKLOG_COMMANDS, async |mut leader, batches| {
         let mut queue = Vec::new();
-        for next in 0..BACKLOG {
+        for next in 0..BACKLOG_COMMANDS {
             while queue.len() == next || !batches.is_empty() {
                 let mut batch = batches.recv().await.unwrap();
-                let _ = batch.answer.send(decided_results(&batch.commands, 0));
+                let _ = batch.responder.send(decided_results(&batch.commands, 0));
                 batch.commands.retain(|command| !queue.contains(command));
                 queue.extend(batch.commands);
             }
@@ -137,14 +143,14 @@ async fn a_probe_waits_in_a_long_queue() {
     Box::pin(assert_not_suspected(1, async |mut leader, batches| {
         // Simulate a queue in which every command with a deadline expires.
         let mut expiring = Vec::new();
-        let ForwardedBatch { commands, answer, .. } = loop {
+        let ForwardedBatch { commands, responder, .. } = loop {
             match batches.recv().await.unwrap() {
                 batch if batch.has_deadline => expiring.push(batch),
                 batch => break batch,
             }
         };
         assert!(!expiring.is_empty(), "an ordinary command has a deadline");
-        let _ = answer.send(decided_results(&commands, leader.commit_entry(&commands).await.unwrap()));
+        let _ = responder.send(decided_results(&commands, leader.commit_entry(&commands).await.unwrap()));
     }))
     .await;
 }

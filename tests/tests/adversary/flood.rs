@@ -13,7 +13,7 @@ use fairpost_api::v1::{
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, EntryHeader};
 use fairpost_tests::rogue_cluster::RogueCluster;
-use fairpost_tests::{eventually, mail, open, prove};
+use fairpost_tests::{eventually, open, prove, test_mail};
 use futures::stream;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, RngCore as _, SeedableRng as _};
@@ -124,12 +124,12 @@ async fn call(channel: Channel, load: &Load, mut random: Random) {
 
 /// Has the leader order a large command that decides nothing. Returns the rogue's conflicting headers for that entry,
 /// and a request to compare the node's log with one that differs there and lacks the next entry.
-async fn order_large_entry(stage: &RogueCluster) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
+async fn order_large_entry(setup: &RogueCluster) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
     let command =
         ClientCommand { verdict: Verdict::Expired, nro: vec![0; LARGE_COMMAND_BYTES], evidence: None };
-    forward_to_leader(stage, &[Command::Party(command)]).await?;
-    let leader = stage.cluster.leader_among(&stage.honest).await?;
-    let (view, status) = (stage.cluster.trust.view(), stage.cluster.status(leader).await?);
+    forward_to_leader(setup, &[Command::Party(command)]).await?;
+    let leader = setup.cluster.leader_among(&setup.honest).await?;
+    let (view, status) = (setup.cluster.trust.view(), setup.cluster.status(leader).await?);
     let sequence = status.sequence;
     let head = |term| EntryHeader {
         cluster: view.cluster(),
@@ -140,7 +140,7 @@ async fn order_large_entry(stage: &RogueCluster) -> anyhow::Result<(Vec<Vec<u8>>
         time: fairpost::now(),
         batch: Digest::of(b"another batch"),
     };
-    let heads = (1..=HEADERS_PER_CALL).map(|term| stage.rogue.sign_header(head(term)).bytes().to_vec());
+    let heads = (1..=HEADERS_PER_CALL).map(|term| setup.rogue.sign_header(head(term)).bytes().to_vec());
     // A log position is encoded as term, leader and index.
     let position = [0, 0, status.applied_index].map(u64::to_be_bytes).concat();
     let request = GetVotesRequest { sequences: vec![sequence + 1], position, ..GetVotesRequest::default() };
@@ -148,11 +148,11 @@ async fn order_large_entry(stage: &RogueCluster) -> anyhow::Result<(Vec<Vec<u8>>
 }
 
 /// Floods all honest nodes until the returned tasks are dropped.
-fn flood(stage: &RogueCluster, load: &Arc<Load>, calls: &Arc<AtomicU64>, random: &mut Random) -> JoinSet<()> {
+fn flood(setup: &RogueCluster, load: &Arc<Load>, calls: &Arc<AtomicU64>, random: &mut Random) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    for node in &stage.honest {
+    for node in &setup.honest {
         for _ in 0..CALLS_PER_NODE {
-            let channel = stage.rogue.channel(&stage.cluster, *node).unwrap();
+            let channel = setup.rogue.channel(&setup.cluster, *node).unwrap();
             let (load, calls) = (Arc::clone(load), Arc::clone(calls));
             let mut random = Random::from_rng(&mut *random).unwrap();
             tasks.spawn(async move {
@@ -168,22 +168,22 @@ fn flood(stage: &RogueCluster, load: &Arc<Load>, calls: &Arc<AtomicU64>, random:
 }
 
 /// Returns how many forged votes a node has verified.
-async fn forged_vote_count(stage: &RogueCluster, node: usize) -> Option<f64> {
-    let metrics = stage.cluster.metrics(node).await.ok()?;
+async fn forged_vote_count(setup: &RogueCluster, node: usize) -> Option<f64> {
+    let metrics = setup.cluster.metrics(node).await.ok()?;
     let forged = metrics.lines().filter(|line| line.starts_with("fairpost_invalid_votes_total"));
     Some(forged.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flooding_member_blocks_no_exchange() {
-    run_cells("flood", Role::Follower, &[Ally::Nobody], async |stage, _, random| {
-        let sequence = stage.cluster.status(stage.honest[0]).await?.sequence;
-        let (vote, leaves) = stage.rogue.fetch_vote(&stage.cluster, stage.honest[0], sequence).await?;
-        let other = stage.cluster.trust.view().members()[stage.honest[1]].key_id();
-        let forged = stage.rogue.forge_vote(*vote.payload(), other).bytes().to_vec();
-        let command = stage.receipt(&stage.before)?.to_bytes();
+    run_cells("flood", Role::Follower, &[Ally::Nobody], async |setup, _, random| {
+        let sequence = setup.cluster.status(setup.honest[0]).await?.sequence;
+        let (vote, leaves) = setup.rogue.fetch_vote(&setup.cluster, setup.honest[0], sequence).await?;
+        let other = setup.cluster.trust.view().members()[setup.honest[1]].key_id();
+        let forged = setup.rogue.forge_vote(*vote.payload(), other).bytes().to_vec();
+        let command = setup.receipt(&setup.earlier_mail)?.to_bytes();
         let vote = BallotVote { vote: forged, leaves };
-        let (heads, position) = order_large_entry(stage).await?;
+        let (heads, position) = order_large_entry(setup).await?;
         let (mut trace, first_flood_at) = (Trace::default(), Instant::now());
         // The second and third mix are regression tests. Forged votes once filled the queue that honest votes shared,
         // and abandoned calls went on reading entries until they had taken all threads.
@@ -195,25 +195,25 @@ async fn a_flooding_member_blocks_no_exchange() {
             let (commands, vote) = (vec![command.clone(); 500], vote.clone());
             let load = Load { kinds, commands, vote, heads: heads.clone(), position: position.clone() };
             let (load, calls) = (Arc::new(load), Arc::new(AtomicU64::new(0)));
-            let flooding = flood(stage, &load, &calls, random);
+            let flooding = flood(setup, &load, &calls, random);
             let (started_at, before) = (Instant::now(), trace.party_verdicts.len());
             while started_at.elapsed() < FLOOD_DURATION || calls.load(Ordering::Relaxed) < min_calls {
-                for node in &stage.honest {
-                    let mut sealed = stage.seal()?;
-                    let client = stage.client(*node)?;
+                for node in &setup.honest {
+                    let mut sealed = setup.seal()?;
+                    let client = setup.client(*node)?;
                     anyhow::ensure!(
-                        open(&client, &stage.people, &mut sealed).await? == mail(),
+                        open(&client, &setup.people, &mut sealed).await? == test_mail(),
                         "the opened mail differs from the original"
                     );
-                    prove(&client, &stage.people, &mut sealed).await?;
+                    prove(&client, &setup.people, &mut sealed).await?;
                     trace.party_verdicts.push((sealed.exchange(), Verdict::Released));
                     trace.mails.push(sealed);
                 }
             }
             if min_calls == 0 {
-                for node in &stage.honest {
+                for node in &setup.honest {
                     let verified_count =
-                        async || forged_vote_count(stage, *node).await.filter(|forged| *forged >= 64.0);
+                        async || forged_vote_count(setup, *node).await.filter(|forged| *forged >= 64.0);
                     let forged = eventually("the node to verify 64 forged votes", verified_count).await?;
                     println!("node {node} has verified {forged} forged votes");
                     // On a slow machine there are fewer.

@@ -17,17 +17,17 @@ use crate::cell::{Ally, Random, Role, Trace, party_request, run_cells, wait_for_
 
 /// Returns named commands whose evidence has the wrong signer, or was signed for something else.
 fn forged_commands(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     sealed: &SealedMail,
     random: &mut Random,
 ) -> anyhow::Result<Vec<(&'static str, Command)>> {
-    let (people, nro) = (&stage.people, sealed.nro());
+    let (people, nro) = (&setup.people, sealed.nro());
     let reference = MailReference::to(nro);
-    let other = MailReference::to(stage.before.nro());
-    let eve = certified_identity(&stage.cluster.ca_directory(), "eve@example.org", 30, fairpost::now())?;
+    let other = MailReference::to(setup.earlier_mail.nro());
+    let eve = certified_identity(&setup.cluster.ca_directory(), "eve@example.org", 30, fairpost::now())?;
     // The twin has the recipient's address, but another key.
-    let twin =
-        certified_identity(&stage.cluster.ca_directory(), "recipient@example.org", 30, fairpost::now())?;
+    let impostor =
+        certified_identity(&setup.cluster.ca_directory(), "recipient@example.org", 30, fairpost::now())?;
     // The stranger's certificate is from a CA that is not a trust anchor.
     let folder = tempfile::tempdir()?;
     fairpost::ca::init(&folder.path().join("ca"), "nobody", fairpost::now())?;
@@ -41,7 +41,7 @@ fn forged_commands(
     let mut commands = vec![
         ("another's receipt", released(eve.sign(Nrr(reference))?.bytes())),
         ("the sender's receipt", released(people.sender.sign(Nrr(reference))?.bytes())),
-        ("a receipt by another key", released(twin.sign(Nrr(reference))?.bytes())),
+        ("a receipt by another key", released(impostor.sign(Nrr(reference))?.bytes())),
         ("a receipt by a stranger", released(stranger.sign(Nrr(reference))?.bytes())),
         ("a receipt for another exchange", released(people.recipient.sign(Nrr(other))?.bytes())),
         ("a receipt for another NRO", {
@@ -64,7 +64,7 @@ fn forged_commands(
         }),
     ];
     // The terms name the same sender, but have another signer, too long a lifetime, or a future start.
-    let fields = stage.people.terms(&stage.cluster, Protocol::Cmp2, Digest::of(b"content"));
+    let fields = setup.people.terms(&setup.cluster, Protocol::Cmp2, Digest::of(b"content"));
     let altered = [
         ("terms that a stranger signed", fields.clone(), &eve),
         (
@@ -96,31 +96,31 @@ fn forged_commands(
     Ok(commands)
 }
 
-async fn ensure_undecided(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<()> {
-    let tokens = stage.obtainable_tokens(sealed).await?;
+async fn ensure_undecided(setup: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<()> {
+    let tokens = setup.obtainable_tokens(sealed).await?;
     anyhow::ensure!(tokens.is_empty(), "{tokens:?}");
-    for node in &stage.honest {
-        anyhow::ensure!(wait_for_state(stage, *node, sealed).await? == State::Undecided, "node {node}");
+    for node in &setup.honest {
+        anyhow::ensure!(wait_for_state(setup, *node, sealed).await? == State::Undecided, "node {node}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_gets_no_verdict_with_forged_evidence() {
-    run_cells("forgery", Role::Leader, &[Ally::Nobody], async |stage, _, random| {
-        let sealed = stage.seal()?;
-        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
-        let mut branch = stage.branch.clone();
-        let forged = forged_commands(stage, &sealed, random)?;
+    run_cells("forgery", Role::Leader, &[Ally::Nobody], async |setup, _, random| {
+        let sealed = setup.seal()?;
+        let leadership = setup.rogue.become_leader(setup.branch.last).await?;
+        let mut branch = setup.branch.clone();
+        let forged = forged_commands(setup, &sealed, random)?;
         let (names, commands): (Vec<_>, Vec<_>) = forged.into_iter().unzip();
-        let entry = branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &commands)?;
-        for node in &stage.honest {
+        let entry = branch.append(&setup.rogue.identity, leadership.leader(), fairpost::now(), &commands)?;
+        for node in &setup.honest {
             leadership.send_committed(*node, &entry).await?;
         }
-        stage.wait_applied(&stage.honest, entry.block.sequence).await?;
+        setup.wait_applied(&setup.honest, entry.block.sequence).await?;
         anyhow::ensure!(entry.block.leaves.is_empty(), "of {names:?}: {:?}", entry.block.leaves);
-        stage.send_rogue_vote(&entry, &stage.honest).await?;
-        ensure_undecided(stage, &sealed).await?;
+        setup.send_rogue_vote(&entry, &setup.honest).await?;
+        ensure_undecided(setup, &sealed).await?;
         drop(leadership);
         Ok(Trace::from_mails([sealed]))
     })
@@ -129,14 +129,14 @@ async fn a_leader_gets_no_verdict_with_forged_evidence() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forged_evidence_from_a_contact_is_rejected() {
-    run_cells("forgery", Role::Contact, &[Ally::Nobody], async |stage, _, random| {
-        let sealed = stage.seal()?;
-        let leader = stage.cluster.leader_among(&stage.honest).await?;
-        let forgeries = forged_commands(stage, &sealed, random)?;
+    run_cells("forgery", Role::Contact, &[Ally::Nobody], async |setup, _, random| {
+        let sealed = setup.seal()?;
+        let leader = setup.cluster.leader_among(&setup.honest).await?;
+        let forgeries = forged_commands(setup, &sealed, random)?;
         let commands: Vec<Command> = forgeries.iter().map(|(_, command)| command.clone()).collect();
         // Forward each command alone, because an unparsable one gets its whole batch refused.
         for ((what, _), command) in forgeries.iter().zip(&commands) {
-            let results = stage.rogue.forward(&stage.cluster, leader, std::slice::from_ref(command)).await;
+            let results = setup.rogue.forward(&setup.cluster, leader, std::slice::from_ref(command)).await;
             for result in results.unwrap_or_default() {
                 anyhow::ensure!(
                     matches!(result.kind(), Kind::Invalid | Kind::TooEarly),
@@ -145,19 +145,19 @@ async fn forged_evidence_from_a_contact_is_rejected() {
             }
         }
         // The recipient itself submits each piece of evidence that is not its valid receipt.
-        let receipt = party_request(stage, Method::Redeem, &sealed, Ally::Recipient).evidence;
-        for node in &stage.honest {
+        let receipt = party_request(setup, Method::Redeem, &sealed, Ally::Recipient).evidence;
+        for node in &setup.honest {
             for (what, command) in &forgeries {
                 let Command::Party(forged) = command else { continue };
                 let evidence = forged.evidence.as_deref().filter(|evidence| *evidence != receipt.as_slice());
-                let payload = request(stage.cluster.trust.cluster(), Method::Redeem, sealed.nro(), evidence);
-                let recipient = &stage.people.recipient;
+                let payload = request(setup.cluster.trust.cluster(), Method::Redeem, sealed.nro(), evidence);
+                let recipient = &setup.people.recipient;
                 let message = sign_request(recipient, payload, sealed.nro().bytes(), evidence)?;
-                let response = call(&stage.cluster.channel(*node)?, Method::Redeem, message).await;
+                let response = call(&setup.cluster.channel(*node)?, Method::Redeem, message).await;
                 anyhow::ensure!(response.is_err(), "{what}: {response:?}");
             }
         }
-        ensure_undecided(stage, &sealed).await?;
+        ensure_undecided(setup, &sealed).await?;
         Ok(Trace::from_mails([sealed]))
     })
     .await;

@@ -22,50 +22,58 @@ async fn run_under_censorship<T>(
     random: &mut Random,
     victim: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
-    let (stage, has_censored) = (censor.stage, AtomicBool::new(false));
+    let (setup, has_censored) = (censor.setup, AtomicBool::new(false));
     let result = tokio::select! {
         result = victim => result.context("the leader's victim was not served")?,
         exit = Box::pin(censor.lead(is_censored, &has_censored, random)) => bail!("the rogue has stopped: {exit:?}"),
     };
-    if !has_censored.load(Ordering::Relaxed) || suspicion_count(&stage.cluster, stage.honest[0]).await? == 0 {
+    if !has_censored.load(Ordering::Relaxed) || suspicion_count(&setup.cluster, setup.honest[0]).await? == 0 {
         restart_scenario("the rogue lost its term for another reason").await;
     }
     Ok(result)
 }
 
 /// The rogue gets a token for the recipient, and leaves the honest members a share short until round 2. It ignores that
-/// round or, if it `hides` it, orders it without the member whose share is missing.
-async fn withhold_proof(stage: &RogueCluster, hides: bool, random: &mut Random) -> anyhow::Result<Trace> {
-    let (rogue, mut sealed, mut branch) = (&stage.rogue, stage.seal()?, stage.branch.clone());
+/// round or, if `orders_round`, orders it without the member whose share is missing.
+async fn withhold_proof(
+    setup: &RogueCluster,
+    orders_round: bool,
+    random: &mut Random,
+) -> anyhow::Result<Trace> {
+    let (rogue, mut sealed, mut branch) = (&setup.rogue, setup.seal()?, setup.branch.clone());
     let (exchange, second) = (sealed.exchange(), VotingRound::FIRST.next().unwrap());
-    let (promiser, sharers) = (stage.honest[0], &stage.honest[1..]);
+    let (withholder, signers) = (setup.honest[0], &setup.honest[1..]);
     rogue.set_share_handler(|_, _| None);
     let leadership = rogue.become_leader(branch.last).await?;
     let entry =
-        branch.append(&rogue.identity, leadership.leader(), fairpost::now(), &[stage.receipt(&sealed)?])?;
-    leadership.send_committed(promiser, &entry).await?;
-    let promise = async || rogue.fetch_statement(&stage.cluster, promiser, exchange, second).await.ok();
+        branch.append(&rogue.identity, leadership.leader(), fairpost::now(), &[setup.receipt(&sealed)?])?;
+    leadership.send_committed(withholder, &entry).await?;
+    let promise = async || rogue.fetch_statement(&setup.cluster, withholder, exchange, second).await.ok();
     eventually("a promise of round 2", promise).await?;
-    for node in sharers {
+    for node in signers {
         leadership.send_committed(*node, &entry).await?;
     }
-    stage.wait_applied(sharers, entry.block.sequence).await?;
-    stage.send_rogue_vote(&entry, &stage.honest).await?;
-    if rogue.obtainable_tokens(&stage.cluster, sharers, exchange).await?.is_empty() {
+    setup.wait_applied(signers, entry.block.sequence).await?;
+    setup.send_rogue_vote(&entry, &setup.honest).await?;
+    if rogue.obtainable_tokens(&setup.cluster, signers, exchange).await?.is_empty() {
         restart_scenario("the rogue came too late for the shares of round 1").await;
     }
 
-    let censor =
-        Censor { stage, reign: &leadership, branch, served: if hides { sharers } else { &stage.honest } };
-    let mut orders_one = hides;
+    let censor = Censor {
+        setup,
+        leadership: &leadership,
+        branch,
+        followers: if orders_round { signers } else { &setup.honest },
+    };
+    let mut orders_next_round = orders_round;
     let is_censored =
-        |command: &Command| matches!(command, Command::Round(_)) && !std::mem::take(&mut orders_one);
-    let client = stage.client(sharers[0])?;
+        |command: &Command| matches!(command, Command::Round(_)) && !std::mem::take(&mut orders_next_round);
+    let client = setup.client(signers[0])?;
     let report = run_under_censorship(
         censor,
         is_censored,
         random,
-        Box::pin(prove(&client, &stage.people, &mut sealed)),
+        Box::pin(prove(&client, &setup.people, &mut sealed)),
     )
     .await?;
     ensure!(report.verdict == Verdict::Released, "the proof shows {} instead of a delivery", report.verdict);
@@ -79,7 +87,7 @@ async fn a_leader_that_ignores_rounds_is_replaced() {
         "ignored round",
         Role::Leader,
         &[Ally::Recipient],
-        async |stage, _, random| Box::pin(withhold_proof(stage, false, random)).await,
+        async |setup, _, random| Box::pin(withhold_proof(setup, false, random)).await,
     )
     .await;
 }
@@ -91,7 +99,7 @@ async fn hiding_a_round_from_one_member_fails() {
         "hidden round",
         Role::Leader,
         &[Ally::Recipient],
-        async |stage, _, random| Box::pin(withhold_proof(stage, true, random)).await,
+        async |setup, _, random| Box::pin(withhold_proof(setup, true, random)).await,
     )
     .await;
 }
@@ -103,19 +111,23 @@ async fn a_leader_that_ignores_revocations_is_replaced() {
         "ignored revocation",
         Role::Leader,
         &[Ally::Nobody],
-        async |stage, _, random| {
+        async |setup, _, random| {
             let thief = fairpost_tests::certified_identity(
-                &stage.cluster.ca_directory(),
+                &setup.cluster.ca_directory(),
                 "thief@example.org",
                 1,
                 fairpost::now(),
             )?;
             let [dir, file] =
-                ["", "stolen.crt"].map(|name| stage.cluster.path().join(name).display().to_string());
+                ["", "stolen.crt"].map(|name| setup.cluster.path().join(name).display().to_string());
             std::fs::write(&file, &thief.chain().unwrap().certificates()[0])?;
-            let leadership = stage.rogue.become_leader(stage.branch.last).await?;
-            let censor =
-                Censor { stage, reign: &leadership, branch: stage.branch.clone(), served: &stage.honest };
+            let leadership = setup.rogue.become_leader(setup.branch.last).await?;
+            let censor = Censor {
+                setup,
+                leadership: &leadership,
+                branch: setup.branch.clone(),
+                followers: &setup.honest,
+            };
             let revoke = Box::pin(async {
                 ctl(["cert", "revoke", "--dir", &dir, &file]).stdout().await?;
                 Ok(Trace::default())
@@ -132,20 +144,24 @@ async fn assert_proved_despite(
     behaviour: &str,
     obstruct: impl AsyncFn(Censor<'_>, ExchangeId, Command) -> anyhow::Result<()>,
 ) {
-    run_cells_with(Settings::log_only(), behaviour, Role::Leader, &[Ally::Recipient], async |stage, _, _| {
-        let (stage, mut sealed) = (&*stage, stage.seal()?);
-        let (exchange, receipt) = (sealed.exchange(), stage.receipt(&sealed)?);
-        stage.rogue.set_share_handler(|_, _| None);
-        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
-        let censor =
-            Censor { stage, reign: &leadership, branch: stage.branch.clone(), served: &stage.honest[..2] };
+    run_cells_with(Settings::log_only(), behaviour, Role::Leader, &[Ally::Recipient], async |setup, _, _| {
+        let (setup, mut sealed) = (&*setup, setup.seal()?);
+        let (exchange, receipt) = (sealed.exchange(), setup.receipt(&sealed)?);
+        setup.rogue.set_share_handler(|_, _| None);
+        let leadership = setup.rogue.become_leader(setup.branch.last).await?;
+        let censor = Censor {
+            setup,
+            leadership: &leadership,
+            branch: setup.branch.clone(),
+            followers: &setup.honest[..2],
+        };
         let obstructing = async {
             println!("the rogue has ended with {:?}", obstruct(censor, exchange, receipt).await);
             pending().await
         };
         let proving = async {
-            stage.wait_applied(&stage.honest[..2], stage.branch.state.sequence + 1).await?;
-            prove(&stage.client(stage.honest[0])?, &stage.people, &mut sealed).await
+            setup.wait_applied(&setup.honest[..2], setup.branch.state.sequence + 1).await?;
+            prove(&setup.client(setup.honest[0])?, &setup.people, &mut sealed).await
         };
         let report = tokio::select! {
             report = Box::pin(proving) => report?,
@@ -156,7 +172,7 @@ async fn assert_proved_despite(
             "the proof shows {} instead of a delivery",
             report.verdict
         );
-        if suspicion_count(&stage.cluster, stage.honest[0]).await? == 0 {
+        if suspicion_count(&setup.cluster, setup.honest[0]).await? == 0 {
             restart_scenario("the rogue lost its term for another reason").await;
         }
         Ok(Trace { party_verdicts: vec![(exchange, Verdict::Released)], mails: vec![sealed] })
@@ -165,8 +181,8 @@ async fn assert_proved_despite(
 }
 
 /// Tells a member that lacks the mail that it cannot expire yet, so that no command is ignored.
-async fn answer_promptly(stage: &RogueCluster) -> anyhow::Result<()> {
-    let mut batches = stage.rogue.accept_forwarded_batches().await;
+async fn answer_promptly(setup: &RogueCluster) -> anyhow::Result<()> {
+    let mut batches = setup.rogue.accept_forwarded_batches().await;
     while let Some(batch) = batches.recv().await {
         let early = CommandResult { kind: Kind::TooEarly.into(), ..CommandResult::default() };
         let _ = batch.answer.send(vec![early; batch.commands.len()]);
@@ -178,7 +194,7 @@ async fn answer_promptly(stage: &RogueCluster) -> anyhow::Result<()> {
 async fn hiding_the_first_round_fails() {
     Box::pin(assert_proved_despite("hidden first round", async |mut censor, _, receipt| {
         censor.commit_entry(&[receipt]).await?;
-        answer_promptly(censor.stage).await
+        answer_promptly(censor.setup).await
     }))
     .await;
 }
@@ -187,26 +203,26 @@ async fn hiding_the_first_round_fails() {
 #[tokio::test(flavor = "multi_thread")]
 async fn aborting_each_round_with_the_next_fails() {
     Box::pin(assert_proved_despite("aborted rounds", async |mut censor, exchange, mut command| {
-        let (stage, mut round) = (censor.stage, VotingRound::FIRST);
+        let (setup, mut round) = (censor.setup, VotingRound::FIRST);
         let Command::Party(receipt) = command.clone() else { bail!("not a receipt") };
         loop {
             round = round.next().unwrap();
             let entry = censor.branch.append(
-                &stage.rogue.identity,
-                censor.reign.leader(),
+                &setup.rogue.identity,
+                censor.leadership.leader(),
                 fairpost::now(),
                 &[command],
             )?;
-            let mut statements = vec![stage.rogue.sign_statement(exchange, round, None)];
-            for node in censor.served {
-                censor.reign.send_committed(*node, &entry).await?;
+            let mut statements = vec![setup.rogue.sign_statement(exchange, round, None)];
+            for node in censor.followers {
+                censor.leadership.send_committed(*node, &entry).await?;
             }
-            for node in censor.served {
+            for node in censor.followers {
                 let promise =
-                    async || stage.rogue.fetch_statement(&stage.cluster, *node, exchange, round).await.ok();
+                    async || setup.rogue.fetch_statement(&setup.cluster, *node, exchange, round).await.ok();
                 statements.push(eventually("the member's promise of the next round", promise).await?);
             }
-            censor.reign.send_committed(stage.honest[2], &entry).await?;
+            censor.leadership.send_committed(setup.honest[2], &entry).await?;
             statements.sort_by_key(|statement| *statement.signer());
             command = Command::Round(NewRoundJustification {
                 nro: receipt.nro.clone(),

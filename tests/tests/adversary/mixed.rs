@@ -6,21 +6,20 @@ use std::time::Duration;
 use fairpost_tests::fault_injection::{full_name, sandboxed};
 use fairpost_tests::{Settings, chaos};
 
-/// For how long.
-const LONG: Duration = Duration::from_secs(60);
-/// How long it may take until all is mended and checked.
-const LIMIT: Duration = Duration::from_secs(900);
+const ATTACK_DURATION: Duration = Duration::from_secs(60);
+/// The timeout for the attacks, the healing of all faults, and the final checks.
+const TEST_TIMEOUT: Duration = Duration::from_secs(900);
 
 fn run_mix(test: &str, level: Option<u16>) {
-    sandboxed(&full_name(module_path!(), test), LIMIT, async {
+    sandboxed(&full_name(module_path!(), test), TEST_TIMEOUT, async {
         let seed = crate::cell::seed();
         println!(
             "{}={seed}; for longer: cargo run --example adversary -- --seed {seed} --minutes M",
-            crate::cell::SEED
+            crate::cell::SEED_VARIABLE
         );
-        let counts = Box::pin(chaos::run(seed, LONG, level)).await?;
-        println!("all holds: {counts}");
-        anyhow::ensure!(counts.checks > 0, "it was checked");
+        let counts = Box::pin(chaos::run(seed, ATTACK_DURATION, level)).await?;
+        println!("the invariants hold: {counts}");
+        anyhow::ensure!(counts.checks > 0, "the invariants were never checked");
         Ok(())
     });
 }

@@ -12,22 +12,22 @@ use crate::cell::{Ally, Role, Trace, call_until_answered, party_request, run_cel
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_replayed_by_a_contact_has_no_further_effect() {
-    run_cells("replays", Role::Contact, &[Ally::Nobody], async |stage, _, _| {
-        let (sealed, other) = (stage.seal()?, stage.seal()?);
+    run_cells("replays", Role::Contact, &[Ally::Nobody], async |setup, _, _| {
+        let (sealed, other) = (setup.seal()?, setup.seal()?);
         let mut trace = Trace::default();
         let (receipt, withdrawal) = (
-            party_request(stage, Method::Redeem, &sealed, Ally::Nobody),
-            party_request(stage, Method::Withdraw, &other, Ally::Nobody),
+            party_request(setup, Method::Redeem, &sealed, Ally::Nobody),
+            party_request(setup, Method::Withdraw, &other, Ally::Nobody),
         );
-        for node in stage.honest.iter().chain(&stage.honest) {
-            let channel = stage.cluster.channel(*node)?;
+        for node in setup.honest.iter().chain(&setup.honest) {
+            let channel = setup.cluster.channel(*node)?;
             // A replayed request gets the same verdict.
             for (method, message, mail, verdict) in [
                 (Method::Redeem, &receipt, &sealed, Verdict::Released),
                 (Method::Withdraw, &withdrawal, &other, Verdict::Withdrawn),
             ] {
-                let outcome = call_until_answered(stage, *node, method, message).await?;
-                anyhow::ensure!(verified_verdict(stage, mail, &outcome) == Some(verdict), "{outcome:?}");
+                let outcome = call_until_answered(setup, *node, method, message).await?;
+                anyhow::ensure!(verified_verdict(setup, mail, &outcome) == Some(verdict), "{outcome:?}");
                 trace.party_verdicts.push((mail.exchange(), verdict));
                 // The request is rejected for another method, and with another exchange's NRO.
                 let wrong = if method == Method::Redeem { Method::Refuse } else { Method::Redeem };
@@ -38,16 +38,16 @@ async fn a_request_replayed_by_a_contact_has_no_further_effect() {
             }
             for message in [&receipt, &withdrawal] {
                 let mut mixed = message.clone();
-                mixed.nro = stage.before.nro().bytes().to_vec();
+                mixed.nro = setup.earlier_mail.nro().bytes().to_vec();
                 anyhow::ensure!(
                     call(&channel, Method::Redeem, mixed).await.is_err(),
                     "a request with another NRO was accepted"
                 );
             }
             // A request that is dated half an hour before or after now is rejected.
-            let third = stage.seal()?;
+            let third = setup.seal()?;
             for is_past in [true, false] {
-                let mut payload = request(stage.cluster.trust.cluster(), Method::Status, third.nro(), None);
+                let mut payload = request(setup.cluster.trust.cluster(), Method::Status, third.nro(), None);
                 let half_hour = Span::from_seconds(1800);
                 payload.time = if is_past {
                     fairpost_proto::ids::Timestamp::from_millis(payload.time.millis() - half_hour.millis())
@@ -55,7 +55,7 @@ async fn a_request_replayed_by_a_contact_has_no_further_effect() {
                 } else {
                     payload.time.plus(half_hour)
                 };
-                let message = sign_request(&stage.people.sender, payload, third.nro().bytes(), None)?;
+                let message = sign_request(&setup.people.sender, payload, third.nro().bytes(), None)?;
                 anyhow::ensure!(
                     call(&channel, Method::Status, message).await.is_err(),
                     "a request outside its time window was accepted"
@@ -70,23 +70,23 @@ async fn a_request_replayed_by_a_contact_has_no_further_effect() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn votes_and_shares_count_only_once_when_replayed() {
-    run_cells("replays", Role::Follower, &[Ally::Recipient], async |stage, _, _| {
-        let (rogue, cluster) = (&stage.rogue, &stage.cluster);
-        let mut first = stage.seal()?;
-        open(&stage.client(stage.honest[0])?, &stage.people, &mut first).await?;
+    run_cells("replays", Role::Follower, &[Ally::Recipient], async |setup, _, _| {
+        let (rogue, cluster) = (&setup.rogue, &setup.cluster);
+        let mut first = setup.seal()?;
+        open(&setup.client(setup.honest[0])?, &setup.people, &mut first).await?;
         // The rogue replays every member's votes to every member, also with other bitmaps of leaves.
-        let sequence = cluster.status(stage.honest[0]).await?.sequence;
+        let sequence = cluster.status(setup.honest[0]).await?.sequence;
         for sequence in 1..=sequence {
-            for from in &stage.honest {
+            for from in &setup.honest {
                 let Ok((vote, leaves)) = rogue.fetch_vote(cluster, *from, sequence).await else { continue };
                 let replayed = vec![(vote.clone(), leaves), (vote.clone(), vec![0]), (vote, vec![0xff])];
-                for to in &stage.honest {
+                for to in &setup.honest {
                     rogue.cast_votes(cluster, *to, &replayed).await?;
                 }
             }
         }
         // It gives its share for the released mail as a share for the undecided one.
-        let sealed = stage.seal()?;
+        let sealed = setup.seal()?;
         let old_share = rogue.key_share().share(Verdict::Released, first.exchange()).to_bytes().to_vec();
         rogue.set_share_handler(move |_, _| Some((Verdict::Released, old_share.clone())));
         // It acknowledges the first exchange's leaf, also as if it were the second's.
@@ -98,19 +98,19 @@ async fn votes_and_shares_count_only_once_when_replayed() {
             nro: first.nro().digest(),
             evidence: Some(sealed.nro().digest()),
         };
-        for node in &stage.honest {
+        for node in &setup.honest {
             for leaf in [leaf, Leaf { exchange: sealed.exchange(), ..leaf }] {
                 rogue.acknowledge(cluster, *node, &leaf).await?;
                 rogue.acknowledge(cluster, *node, &leaf).await?;
             }
         }
         anyhow::ensure!(
-            stage.obtainable_tokens(&sealed).await?.is_empty(),
+            setup.obtainable_tokens(&sealed).await?.is_empty(),
             "a mail that nobody accepted has a token"
         );
-        let withdraw = party_request(stage, Method::Withdraw, &sealed, Ally::Nobody);
-        let withdrawn = call_until_answered(stage, stage.honest[1], Method::Withdraw, &withdraw).await?;
-        let verdict = verified_verdict(stage, &sealed, &withdrawn);
+        let withdraw = party_request(setup, Method::Withdraw, &sealed, Ally::Nobody);
+        let withdrawn = call_until_answered(setup, setup.honest[1], Method::Withdraw, &withdraw).await?;
+        let verdict = verified_verdict(setup, &sealed, &withdrawn);
         anyhow::ensure!(verdict == Some(Verdict::Withdrawn), "{withdrawn:?}");
         Ok(Trace {
             party_verdicts: vec![(sealed.exchange(), Verdict::Withdrawn)],
@@ -122,36 +122,36 @@ async fn votes_and_shares_count_only_once_when_replayed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grants_and_entries_replayed_by_a_deposed_leader_win_no_follower() {
-    run_cells("replays", Role::Leader, &[Ally::Nobody], async |stage, _, _| {
-        let sealed = stage.seal()?;
-        let old_leadership = stage.rogue.become_leader(stage.branch.last).await?;
-        let page = stage.next_entry(&old_leadership, stage.receipt(&sealed)?)?;
-        for node in &stage.honest {
-            old_leadership.send_committed(*node, &page).await?;
+    run_cells("replays", Role::Leader, &[Ally::Nobody], async |setup, _, _| {
+        let sealed = setup.seal()?;
+        let old_leadership = setup.rogue.become_leader(setup.branch.last).await?;
+        let old_entry = setup.next_entry(&old_leadership, setup.receipt(&sealed)?)?;
+        for node in &setup.honest {
+            old_leadership.send_committed(*node, &old_entry).await?;
         }
-        stage.wait_for_token(&sealed).await?;
-        let (vote, grants) = (old_leadership.vote, old_leadership.shown.clone());
+        setup.wait_for_token(&sealed).await?;
+        let (vote, grants) = (old_leadership.vote, old_leadership.grants.clone());
         drop(old_leadership);
         // An honest member is the leader by now.
-        let leader = stage.cluster.leader_among(&stage.honest).await?;
-        let term = stage.cluster.status(leader).await?.term;
+        let leader = setup.cluster.leader_among(&setup.honest).await?;
+        let term = setup.cluster.status(leader).await?.term;
         anyhow::ensure!(term > vote.leader_id.term, "term {term}");
-        let later = stage.seal()?;
-        let next = stage.branch.clone().append(
-            &stage.rogue.identity,
+        let later = setup.seal()?;
+        let next = setup.branch.clone().append(
+            &setup.rogue.identity,
             vote.leader_id,
             fairpost::now(),
-            &[stage.withdrawal(&later)?],
+            &[setup.withdrawal(&later)?],
         )?;
         for (entries, before) in [
             (vec![], None),
-            (vec![page.entry.clone()], Some(page.before)),
-            (vec![next.entry.clone()], Some(next.before)),
+            (vec![old_entry.entry.clone()], Some(old_entry.prev_log_id)),
+            (vec![next.entry.clone()], Some(next.prev_log_id)),
         ] {
             let replayed =
                 AppendRequest { vote, prev_log_id: before, entries, leader_commit: Some(next.id()) };
-            for node in &stage.honest {
-                let response = append(&stage.rogue.transport, *node as u64, &replayed, grants.clone()).await;
+            for node in &setup.honest {
+                let response = append(&setup.rogue.transport, *node as u64, &replayed, grants.clone()).await;
                 anyhow::ensure!(
                     matches!(response, Ok(AppendResponse::HigherVote(_)) | Err(Error::Refused(_))),
                     "node {node}: {response:?}"
@@ -159,7 +159,7 @@ async fn grants_and_entries_replayed_by_a_deposed_leader_win_no_follower() {
             }
         }
         anyhow::ensure!(
-            stage.obtainable_tokens(&later).await?.is_empty(),
+            setup.obtainable_tokens(&later).await?.is_empty(),
             "a mail that nobody withdrew has a token"
         );
         Ok(Trace { party_verdicts: vec![(sealed.exchange(), Verdict::Released)], mails: vec![sealed, later] })

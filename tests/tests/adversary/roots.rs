@@ -9,24 +9,24 @@ use crate::cell::{Ally, Role, Trace, run_cells};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_signs_conflicting_roots_is_convicted() {
-    run_cells("roots", Role::Follower, &[Ally::Nobody], async |stage, _, _| {
-        let (rogue, mut sealed) = (&stage.rogue, stage.seal()?);
-        open(&stage.client(stage.honest[0])?, &stage.people, &mut sealed).await?;
-        let sequence = stage.cluster.status(stage.honest[0]).await?.sequence;
-        let (vote, leaves) = rogue.fetch_vote(&stage.cluster, stage.honest[0], sequence).await?;
-        let name = stage.rogue_name();
+    run_cells("roots", Role::Follower, &[Ally::Nobody], async |setup, _, _| {
+        let (rogue, mut sealed) = (&setup.rogue, setup.seal()?);
+        open(&setup.client(setup.honest[0])?, &setup.people, &mut sealed).await?;
+        let sequence = setup.cluster.status(setup.honest[0]).await?.sequence;
+        let (vote, leaves) = rogue.fetch_vote(&setup.cluster, setup.honest[0], sequence).await?;
+        let name = setup.rogue_name();
         // Each node gets a vote for a different root, and the last node then gets all of them.
         let mut votes = Vec::new();
-        for (index, node) in stage.honest.iter().enumerate() {
+        for (index, node) in setup.honest.iter().enumerate() {
             let log_root = Digest::of(&[index as u8]);
             let number = 2_000_000 + index as u64;
             let other = rogue.sign_vote(Vote { log_root, number, ..*vote.payload() });
             votes.push((other, leaves.clone()));
-            rogue.cast_votes(&stage.cluster, *node, &votes[index..]).await?;
+            rogue.cast_votes(&setup.cluster, *node, &votes[index..]).await?;
         }
-        rogue.cast_votes(&stage.cluster, stage.honest[2], &votes).await?;
+        rogue.cast_votes(&setup.cluster, setup.honest[2], &votes).await?;
         eventually("a conviction", async || {
-            let status = stage.cluster.status(stage.honest[2]).await.ok()?;
+            let status = setup.cluster.status(setup.honest[2]).await.ok()?;
             status.blamed.contains(&name).then_some(())
         })
         .await?;
@@ -35,13 +35,13 @@ async fn a_follower_that_signs_conflicting_roots_is_convicted() {
             let number = 3_000_000 + size;
             let vote = Vote { log_size: size, sequence: size, number, ..*vote.payload() };
             let both = [rogue.sign_vote(vote), rogue.sign_vote(Vote { log_root: Digest::of(b"x"), ..vote })];
-            for node in &stage.honest {
+            for node in &setup.honest {
                 let both: Vec<_> = both.iter().map(|vote| (vote.clone(), leaves.clone())).collect();
-                rogue.cast_votes(&stage.cluster, *node, &both).await?;
+                rogue.cast_votes(&setup.cluster, *node, &both).await?;
             }
         }
-        let metrics_of = async |node: usize| stage.cluster.metrics(node).await;
-        for node in &stage.honest {
+        let metrics_of = async |node: usize| setup.cluster.metrics(node).await;
+        for node in &setup.honest {
             let metrics = metrics_of(*node).await?;
             let abandoned_branches =
                 metrics.lines().find(|line| line.starts_with("fairpost_branches_left_total "));
@@ -57,28 +57,28 @@ async fn a_follower_that_signs_conflicting_roots_is_convicted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_signs_conflicting_roots_is_convicted_and_gets_one_token() {
-    run_cells("roots", Role::Leader, &[Ally::Recipient], async |stage, _, _| {
-        let sealed = stage.seal()?;
-        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
-        let entry = stage.next_entry(&leadership, stage.receipt(&sealed)?)?;
-        for node in &stage.honest {
+    run_cells("roots", Role::Leader, &[Ally::Recipient], async |setup, _, _| {
+        let sealed = setup.seal()?;
+        let leadership = setup.rogue.become_leader(setup.branch.last).await?;
+        let entry = setup.next_entry(&leadership, setup.receipt(&sealed)?)?;
+        for node in &setup.honest {
             leadership.send_committed(*node, &entry).await?;
         }
-        stage.wait_applied(&stage.honest, entry.block.sequence).await?;
+        setup.wait_applied(&setup.honest, entry.block.sequence).await?;
         let block = &entry.block;
-        let (one, rest) = stage.honest.split_first().unwrap();
-        let other = stage.rogue.vote_for_leaves(
+        let (one, rest) = setup.honest.split_first().unwrap();
+        let other = setup.rogue.vote_for_leaves(
             block.sequence,
             (block.log_size, Digest::of(b"another log")),
             &block.leaves,
         );
-        stage.rogue.cast_votes(&stage.cluster, *one, std::slice::from_ref(&other)).await?;
-        stage.send_rogue_vote(&entry, rest).await?;
+        setup.rogue.cast_votes(&setup.cluster, *one, std::slice::from_ref(&other)).await?;
+        setup.send_rogue_vote(&entry, rest).await?;
         // Finally, the first node gets the conflicting vote too.
-        stage.send_rogue_vote(&entry, &[*one]).await?;
-        let name = stage.rogue_name();
+        setup.send_rogue_vote(&entry, &[*one]).await?;
+        let name = setup.rogue_name();
         eventually("a conviction", async || {
-            let status = stage.cluster.status(*one).await.ok()?;
+            let status = setup.cluster.status(*one).await.ok()?;
             status.blamed.contains(&name).then_some(())
         })
         .await?;

@@ -17,23 +17,23 @@ use crate::cell::{
 
 /// Sends two conflicting requests at once to two nodes, and records the verdicts that they return.
 async fn race_requests(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     methods: [Method; 2],
     random: &mut Random,
 ) -> anyhow::Result<Trace> {
-    let sealed = stage.seal()?;
-    let mut nodes = stage.honest.clone();
+    let sealed = setup.seal()?;
+    let mut nodes = setup.honest.clone();
     nodes.shuffle(random);
     let mut trace = Trace::default();
     let delay = std::time::Duration::from_millis(random.gen_range(0..30));
-    let (first, second) = tokio::join!(call_node(stage, nodes[0], methods[0], &sealed), async {
+    let (first, second) = tokio::join!(call_node(setup, nodes[0], methods[0], &sealed), async {
         tokio::time::sleep(delay).await;
-        call_node(stage, nodes[1], methods[1], &sealed).await
+        call_node(setup, nodes[1], methods[1], &sealed).await
     });
     for outcome in [first, second].into_iter().flatten() {
         trace
             .party_verdicts
-            .extend(verified_verdict(stage, &sealed, &outcome).map(|verdict| (sealed.exchange(), verdict)));
+            .extend(verified_verdict(setup, &sealed, &outcome).map(|verdict| (sealed.exchange(), verdict)));
     }
     trace.mails.push(sealed);
     Ok(trace)
@@ -47,13 +47,13 @@ fn conflicting_methods(ally: Ally) -> [Method; 2] {
 }
 
 /// The rogue, as the contact, forwards both commands to the leader in one batch, in random order.
-async fn forward_both(stage: &RogueCluster, ally: Ally, random: &mut Random) -> anyhow::Result<Trace> {
-    let sealed = stage.seal()?;
+async fn forward_both(setup: &RogueCluster, ally: Ally, random: &mut Random) -> anyhow::Result<Trace> {
+    let sealed = setup.seal()?;
     let contrary =
-        if ally == Ally::Recipient { stage.refusal(&sealed)? } else { stage.withdrawal(&sealed)? };
-    let mut commands = vec![stage.receipt(&sealed)?, contrary];
+        if ally == Ally::Recipient { setup.refusal(&sealed)? } else { setup.withdrawal(&sealed)? };
+    let mut commands = vec![setup.receipt(&sealed)?, contrary];
     commands.shuffle(random);
-    let results = forward_to_leader(stage, &commands).await?;
+    let results = forward_to_leader(setup, &commands).await?;
     let verdicts: Vec<u32> = results.iter().map(|result| result.verdict).collect();
     anyhow::ensure!(verdicts.len() == 2 && verdicts[0] == verdicts[1], "{results:?}");
     Ok(Trace::from_mails([sealed]))
@@ -61,42 +61,42 @@ async fn forward_both(stage: &RogueCluster, ally: Ally, random: &mut Random) -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicting_requests_at_two_nodes_get_one_verdict() {
-    run_cells("two sides", Role::Contact, &[Ally::Sender, Ally::Recipient], async |stage, ally, random| {
-        let key_share = stage.rogue.key_share().clone();
+    run_cells("two sides", Role::Contact, &[Ally::Sender, Ally::Recipient], async |setup, ally, random| {
+        let key_share = setup.rogue.key_share().clone();
         // The rogue gives each caller a share for one of the two verdicts, so that both sides get what they need.
         let verdicts = conflicting_methods(ally).map(|method| match method {
             Method::Redeem => Verdict::Released,
             Method::Refuse => Verdict::Refused,
             _ => Verdict::Withdrawn,
         });
-        stage.rogue.set_share_handler(move |caller, exchange| {
+        setup.rogue.set_share_handler(move |caller, exchange| {
             let verdict = verdicts[usize::from(caller) % 2];
             Some((verdict, key_share.share(verdict, exchange).to_bytes().to_vec()))
         });
         let mut trace = Trace::default();
         for _ in 0..4 {
-            let race = race_requests(stage, conflicting_methods(ally), random).await?;
+            let race = race_requests(setup, conflicting_methods(ally), random).await?;
             trace.party_verdicts.extend(race.party_verdicts);
             trace.mails.extend(race.mails);
-            trace.mails.extend(forward_both(stage, ally, random).await?.mails);
+            trace.mails.extend(forward_both(setup, ally, random).await?.mails);
         }
         // A late conflicting request does not change the verdict.
-        let sealed = stage.seal()?;
+        let sealed = setup.seal()?;
         for method in [Method::Redeem, conflicting_methods(ally)[0]] {
-            let node = stage.honest[random.gen_range(0..3)];
-            let message = party_request(stage, method, &sealed, Ally::Nobody);
-            let outcome = call_until_answered(stage, node, method, &message).await?;
-            let verdict = verified_verdict(stage, &sealed, &outcome);
+            let node = setup.honest[random.gen_range(0..3)];
+            let message = party_request(setup, method, &sealed, Ally::Nobody);
+            let outcome = call_until_answered(setup, node, method, &message).await?;
+            let verdict = verified_verdict(setup, &sealed, &outcome);
             anyhow::ensure!(verdict == Some(Verdict::Released), "{method}: {outcome:?}");
             trace.party_verdicts.push((sealed.exchange(), Verdict::Released));
         }
-        let sealed = [sealed, stage.seal()?];
+        let sealed = [sealed, setup.seal()?];
         let methods = [conflicting_methods(ally)[0], Method::Redeem];
         for method in methods {
-            let node = stage.honest[random.gen_range(0..3)];
-            let message = party_request(stage, method, &sealed[1], Ally::Nobody);
-            let outcome = call_until_answered(stage, node, method, &message).await?;
-            let verdict = verified_verdict(stage, &sealed[1], &outcome);
+            let node = setup.honest[random.gen_range(0..3)];
+            let message = party_request(setup, method, &sealed[1], Ally::Nobody);
+            let outcome = call_until_answered(setup, node, method, &message).await?;
+            let verdict = verified_verdict(setup, &sealed[1], &outcome);
             anyhow::ensure!(
                 verdict.is_some_and(|verdict| verdict != Verdict::Released),
                 "{method}: {outcome:?}"
@@ -111,47 +111,47 @@ async fn conflicting_requests_at_two_nodes_get_one_verdict() {
 
 /// Replicates every forwarded batch to all honest nodes, but sends its own vote to only one of them.
 async fn lead(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     leadership: &Leadership,
     mut branch: LogBranch,
     mut batches: mpsc::Receiver<ForwardedBatch>,
 ) -> anyhow::Result<()> {
-    while let Some(ForwardedBatch { commands, answer, .. }) = batches.recv().await {
-        let entry = branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &commands)?;
-        for node in &stage.honest {
+    while let Some(ForwardedBatch { commands, responder, .. }) = batches.recv().await {
+        let entry = branch.append(&setup.rogue.identity, leadership.leader(), fairpost::now(), &commands)?;
+        for node in &setup.honest {
             if leadership.send_committed(*node, &entry).await.is_err() {
                 return std::future::pending().await;
             }
         }
         // The followers have the entry before the contact gets its result.
-        let _ = answer.send(decided_results(&commands, entry.block.sequence));
-        stage.send_rogue_vote(&entry, &stage.honest[..1]).await?;
+        let _ = responder.send(decided_results(&commands, entry.block.sequence));
+        setup.send_rogue_vote(&entry, &setup.honest[..1]).await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicting_requests_that_a_leader_both_orders_get_one_verdict() {
-    run_cells("two sides", Role::Leader, &[Ally::Sender, Ally::Recipient], async |stage, ally, random| {
-        let batches = stage.rogue.accept_forwarded_batches().await;
-        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
-        let (key_share, flip) = (stage.rogue.key_share().clone(), random.gen_range(0..2_u16));
+    run_cells("two sides", Role::Leader, &[Ally::Sender, Ally::Recipient], async |setup, ally, random| {
+        let batches = setup.rogue.accept_forwarded_batches().await;
+        let leadership = setup.rogue.become_leader(setup.branch.last).await?;
+        let (key_share, flip) = (setup.rogue.key_share().clone(), random.gen_range(0..2_u16));
         let other = if ally == Ally::Recipient { Verdict::Refused } else { Verdict::Withdrawn };
-        stage.rogue.set_share_handler(move |caller, exchange| {
+        setup.rogue.set_share_handler(move |caller, exchange| {
             let verdict = if caller % 2 == flip { Verdict::Released } else { other };
             Some((verdict, key_share.share(verdict, exchange).to_bytes().to_vec()))
         });
-        let name = stage.rogue_name();
-        for node in &stage.honest {
+        let name = setup.rogue_name();
+        for node in &setup.honest {
             eventually("the node to follow the rogue", async || {
-                (stage.cluster.status(*node).await.ok()?.leader == name).then_some(())
+                (setup.cluster.status(*node).await.ok()?.leader == name).then_some(())
             })
             .await?;
         }
         let mut trace = Trace::default();
         let races = async {
             for _ in 0..3 {
-                let race = race_requests(stage, conflicting_methods(ally), random).await?;
+                let race = race_requests(setup, conflicting_methods(ally), random).await?;
                 trace.party_verdicts.extend(race.party_verdicts);
                 trace.mails.extend(race.mails);
             }
@@ -159,7 +159,7 @@ async fn conflicting_requests_that_a_leader_both_orders_get_one_verdict() {
         };
         tokio::select! {
             result = races => result?,
-            result = lead(stage, &leadership, stage.branch.clone(), batches) => result?,
+            result = lead(setup, &leadership, setup.branch.clone(), batches) => result?,
         }
         drop(leadership);
         Ok(trace)
@@ -169,27 +169,27 @@ async fn conflicting_requests_that_a_leader_both_orders_get_one_verdict() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_vote_for_a_withdrawal_reverses_no_release() {
-    run_cells("two sides", Role::Follower, &[Ally::Sender], async |stage, _, random| {
-        let (mut trace, key_share) = (Trace::default(), stage.rogue.key_share().clone());
-        stage.rogue.set_share_handler(move |_, exchange| {
+    run_cells("two sides", Role::Follower, &[Ally::Sender], async |setup, _, random| {
+        let (mut trace, key_share) = (Trace::default(), setup.rogue.key_share().clone());
+        setup.rogue.set_share_handler(move |_, exchange| {
             Some((Verdict::Withdrawn, key_share.share(Verdict::Withdrawn, exchange).to_bytes().to_vec()))
         });
         for _ in 0..3 {
-            let sealed = stage.seal()?;
-            let (near, far) = (stage.honest[random.gen_range(0..2)], stage.honest[2]);
-            let channel = stage.cluster.channel(near)?;
+            let sealed = setup.seal()?;
+            let (redeem_contact, withdraw_contact) = (setup.honest[random.gen_range(0..2)], setup.honest[2]);
+            let channel = setup.cluster.channel(redeem_contact)?;
             let redeeming = fairpost_tests::call(
                 &channel,
                 Method::Redeem,
-                party_request(stage, Method::Redeem, &sealed, Ally::Nobody),
+                party_request(setup, Method::Redeem, &sealed, Ally::Nobody),
             );
             let (redeemed, withdrawn) = tokio::join!(redeeming, async {
                 tokio::time::sleep(std::time::Duration::from_millis(random.gen_range(0..20))).await;
-                call_node(stage, far, Method::Withdraw, &sealed).await
+                call_node(setup, withdraw_contact, Method::Withdraw, &sealed).await
             });
             for outcome in [redeemed, withdrawn].into_iter().flatten() {
                 trace.party_verdicts.extend(
-                    verified_verdict(stage, &sealed, &outcome).map(|verdict| (sealed.exchange(), verdict)),
+                    verified_verdict(setup, &sealed, &outcome).map(|verdict| (sealed.exchange(), verdict)),
                 );
             }
             trace.mails.push(sealed);

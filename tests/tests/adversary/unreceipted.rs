@@ -16,13 +16,13 @@ use crate::cell::{
 };
 
 /// Returns release commands with something other than a receipt as evidence.
-fn releases_without_receipt(stage: &RogueCluster, sealed: &SealedMail) -> Vec<Command> {
+fn releases_without_receipt(setup: &RogueCluster, sealed: &SealedMail) -> Vec<Command> {
     let evidence = |command: Command| match command {
         Command::Party(client_command) => client_command.evidence,
         _ => None,
     };
     let released = |evidence: Option<Vec<u8>>| party_command(Verdict::Released, sealed, evidence.as_deref());
-    let (withdrawal, refusal) = (stage.withdrawal(sealed).unwrap(), stage.refusal(sealed).unwrap());
+    let (withdrawal, refusal) = (setup.withdrawal(sealed).unwrap(), setup.refusal(sealed).unwrap());
     vec![
         released(None),
         released(Some(vec![])),
@@ -33,9 +33,9 @@ fn releases_without_receipt(stage: &RogueCluster, sealed: &SealedMail) -> Vec<Co
 }
 
 /// Makes the rogue give its signature share for the release to every caller.
-fn give_release_share(stage: &RogueCluster) {
-    let secret = stage.rogue.key_share().clone();
-    stage.rogue.set_share_handler(move |_, exchange| {
+fn give_release_share(setup: &RogueCluster) {
+    let secret = setup.rogue.key_share().clone();
+    setup.rogue.set_share_handler(move |_, exchange| {
         let share = secret.share(Verdict::Released, exchange);
         Some((Verdict::Released, share.to_bytes().to_vec()))
     });
@@ -43,7 +43,7 @@ fn give_release_share(stage: &RogueCluster) {
 
 /// Sends the rogue's vote for a leaf that is in no entry.
 async fn vote_for_invented_leaf(
-    stage: &RogueCluster,
+    setup: &RogueCluster,
     sealed: &SealedMail,
     sequence: u64,
 ) -> anyhow::Result<()> {
@@ -55,22 +55,22 @@ async fn vote_for_invented_leaf(
         nro: sealed.nro().digest(),
         evidence: Some(Digest::of(b"a receipt that nobody has signed")),
     };
-    let vote = stage.rogue.vote_for_leaves(sequence, (sequence, Digest::of(b"a log")), &[leaf]);
-    for node in &stage.honest {
-        stage.rogue.cast_votes(&stage.cluster, *node, std::slice::from_ref(&vote)).await?;
+    let vote = setup.rogue.vote_for_leaves(sequence, (sequence, Digest::of(b"a log")), &[leaf]);
+    for node in &setup.honest {
+        setup.rogue.cast_votes(&setup.cluster, *node, std::slice::from_ref(&vote)).await?;
         // The rogue also acknowledges a later round's quorum certificate for it.
         let later = Leaf { round: VotingRound::new(2).unwrap(), ..leaf };
-        stage.rogue.acknowledge(&stage.cluster, *node, &later).await?;
+        setup.rogue.acknowledge(&setup.cluster, *node, &later).await?;
     }
     Ok(())
 }
 
 /// Checks that the mail has no token, and is undecided on every honest node.
-async fn ensure_undecided(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<()> {
-    let tokens = stage.obtainable_tokens(sealed).await?;
+async fn ensure_undecided(setup: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<()> {
+    let tokens = setup.obtainable_tokens(sealed).await?;
     anyhow::ensure!(tokens.is_empty(), "without a receipt there are tokens for {tokens:?}");
-    for node in &stage.honest {
-        let state = wait_for_state(stage, *node, sealed).await?;
+    for node in &setup.honest {
+        let state = wait_for_state(setup, *node, sealed).await?;
         anyhow::ensure!(state == State::Undecided, "node {node} reports {state:?}");
     }
     Ok(())
@@ -78,22 +78,22 @@ async fn ensure_undecided(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_orders_a_release_without_a_receipt_gets_no_vote_for_it() {
-    run_cells("unreceipted", Role::Leader, &[Ally::Recipient], async |stage, _, _| {
-        let sealed = stage.seal()?;
-        give_release_share(stage);
-        let leadership = stage.rogue.become_leader(stage.branch.last).await?;
-        let mut branch = stage.branch.clone();
-        for command in releases_without_receipt(stage, &sealed) {
+    run_cells("unreceipted", Role::Leader, &[Ally::Recipient], async |setup, _, _| {
+        let sealed = setup.seal()?;
+        give_release_share(setup);
+        let leadership = setup.rogue.become_leader(setup.branch.last).await?;
+        let mut branch = setup.branch.clone();
+        for command in releases_without_receipt(setup, &sealed) {
             let entry =
-                branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &[command])?;
+                branch.append(&setup.rogue.identity, leadership.leader(), fairpost::now(), &[command])?;
             anyhow::ensure!(entry.block.leaves.is_empty(), "honest rules decide {:?}", entry.block.leaves);
-            for node in &stage.honest {
+            for node in &setup.honest {
                 leadership.send_committed(*node, &entry).await?;
             }
-            stage.wait_applied(&stage.honest, entry.block.sequence).await?;
-            vote_for_invented_leaf(stage, &sealed, entry.block.sequence).await?;
+            setup.wait_applied(&setup.honest, entry.block.sequence).await?;
+            vote_for_invented_leaf(setup, &sealed, entry.block.sequence).await?;
         }
-        ensure_undecided(stage, &sealed).await?;
+        ensure_undecided(setup, &sealed).await?;
         drop(leadership);
         Ok(Trace::from_mails([sealed]))
     })
@@ -102,36 +102,36 @@ async fn a_leader_that_orders_a_release_without_a_receipt_gets_no_vote_for_it() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_contact_cannot_submit_a_release_without_a_receipt() {
-    run_cells("unreceipted", Role::Contact, &[Ally::Nobody, Ally::Recipient], async |stage, ally, _| {
-        let sealed = stage.seal()?;
-        give_release_share(stage);
-        stage.rogue.set_party_handler(|_, _| async {
+    run_cells("unreceipted", Role::Contact, &[Ally::Nobody, Ally::Recipient], async |setup, ally, _| {
+        let sealed = setup.seal()?;
+        give_release_share(setup);
+        setup.rogue.set_party_handler(|_, _| async {
             // The rogue tells every caller that the mail is released, with an invented token.
             let state = State::Released.into();
             Ok(ClientReply::Outcome(Outcome { state, token: vec![7; 96], ..Outcome::default() }))
         });
-        for result in forward_to_leader(stage, &releases_without_receipt(stage, &sealed)).await? {
+        for result in forward_to_leader(setup, &releases_without_receipt(setup, &sealed)).await? {
             anyhow::ensure!(result.kind() == Kind::Invalid, "{result:?}");
         }
         if ally == Ally::Recipient {
             // The recipient sends every node a refusal in place of a receipt.
-            for node in &stage.honest {
-                let mut message = party_request(stage, Method::Refuse, &sealed, ally);
-                message.request = party_request(stage, Method::Redeem, &sealed, ally).request;
-                let channel = stage.cluster.channel(*node)?;
+            for node in &setup.honest {
+                let mut message = party_request(setup, Method::Refuse, &sealed, ally);
+                message.request = party_request(setup, Method::Redeem, &sealed, ally).request;
+                let channel = setup.cluster.channel(*node)?;
                 let response = fairpost_tests::call(&channel, Method::Redeem, message).await;
                 anyhow::ensure!(response.is_err(), "{response:?}");
             }
         }
-        ensure_undecided(stage, &sealed).await?;
+        ensure_undecided(setup, &sealed).await?;
         // A client that asks the rogue first is not deceived, and moves on to the next node.
-        let (rogue_index, mut other) = (stage.rogue.id() as usize, stage.seal()?);
-        let status = stage.client(rogue_index)?.status(&stage.people.recipient, &sealed).await?;
+        let (rogue_index, mut other) = (setup.rogue.id() as usize, setup.seal()?);
+        let status = setup.client(rogue_index)?.status(&setup.people.recipient, &sealed).await?;
         anyhow::ensure!(status.is_none(), "{status:?}");
-        anyhow::ensure!(stage.rogue.party_request_count() > 0, "the rogue was never asked");
-        let opened = fairpost_tests::open(&stage.client(rogue_index)?, &stage.people, &mut other).await?;
-        anyhow::ensure!(opened == fairpost_tests::mail(), "the opened mail differs from the original");
-        stage.rogue.refuse_parties();
+        anyhow::ensure!(setup.rogue.party_request_count() > 0, "the rogue was never asked");
+        let opened = fairpost_tests::open(&setup.client(rogue_index)?, &setup.people, &mut other).await?;
+        anyhow::ensure!(opened == fairpost_tests::test_mail(), "the opened mail differs from the original");
+        setup.rogue.refuse_parties();
         Ok(Trace { party_verdicts: vec![(other.exchange(), Verdict::Released)], mails: vec![sealed, other] })
     })
     .await;
@@ -139,24 +139,24 @@ async fn a_contact_cannot_submit_a_release_without_a_receipt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_gets_no_quorum_for_a_release_without_a_receipt() {
-    run_cells("unreceipted", Role::Follower, &[Ally::Recipient], async |stage, _, _| {
-        let (sealed, mut other) = (stage.seal()?, stage.seal()?);
-        give_release_share(stage);
-        let sequence = stage.cluster.status(stage.honest[0]).await?.sequence;
+    run_cells("unreceipted", Role::Follower, &[Ally::Recipient], async |setup, _, _| {
+        let (sealed, mut other) = (setup.seal()?, setup.seal()?);
+        give_release_share(setup);
+        let sequence = setup.cluster.status(setup.honest[0]).await?.sequence;
         for ahead in 0..3 {
-            vote_for_invented_leaf(stage, &sealed, sequence + ahead).await?;
+            vote_for_invented_leaf(setup, &sealed, sequence + ahead).await?;
         }
-        ensure_undecided(stage, &sealed).await?;
+        ensure_undecided(setup, &sealed).await?;
         // The entries at these positions now arrive, with other leaves, so the rogue's votes count for none.
-        let client = stage.client(stage.honest[0])?;
-        fairpost_tests::open(&client, &stage.people, &mut other).await?;
+        let client = setup.client(setup.honest[0])?;
+        fairpost_tests::open(&client, &setup.people, &mut other).await?;
         eventually("the node to apply the next entry", async || {
-            (stage.cluster.status(stage.honest[0]).await.ok()?.sequence > sequence).then_some(())
+            (setup.cluster.status(setup.honest[0]).await.ok()?.sequence > sequence).then_some(())
         })
         .await?;
-        ensure_undecided(stage, &sealed).await?;
-        let withdraw = party_request(stage, Method::Withdraw, &sealed, Ally::Nobody);
-        let withdrawn = call_until_answered(stage, stage.honest[1], Method::Withdraw, &withdraw).await?;
+        ensure_undecided(setup, &sealed).await?;
+        let withdraw = party_request(setup, Method::Withdraw, &sealed, Ally::Nobody);
+        let withdrawn = call_until_answered(setup, setup.honest[1], Method::Withdraw, &withdraw).await?;
         anyhow::ensure!(withdrawn.state() == State::Withdrawn, "{withdrawn:?}");
         Ok(Trace {
             party_verdicts: vec![

@@ -13,13 +13,7 @@ async fn bench(cluster: &Cluster, arguments: &str) -> CommandOutput {
     // Other tests share the machine, and delay elections.
     let args = ["bench", "--dir", dir.to_str().unwrap(), "--people", "5", "--timeout", "30"];
     // No timeout: a run takes as long as the machine needs for its exchanges, and gives up when none is answered.
-    let output =
-        Command::from(ctl(args).args(arguments.split_whitespace()).command()).output().await.unwrap();
-    CommandOutput {
-        code: output.status.code(),
-        out: output.stdout,
-        err: String::from_utf8(output.stderr).unwrap(),
-    }
+    Command::from(ctl(args).args(arguments.split_whitespace()).command()).output().await.unwrap().into()
 }
 
 async fn report(cluster: &Cluster, arguments: &str) -> Value {

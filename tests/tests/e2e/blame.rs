@@ -11,7 +11,7 @@ use fairpost_proto::ids::{Digest, Protocol, Span};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_proto::vote::Vote;
 use fairpost_tests::rogue::Rogue;
-use fairpost_tests::{Cluster, DEADLINE, Parties, ctl, eventually, mail, open, run, with_timeout};
+use fairpost_tests::{Cluster, DEADLINE, Parties, ctl, eventually, open, run, test_mail, with_timeout};
 use serde_json::Value;
 use tonic::Code;
 
@@ -54,7 +54,7 @@ async fn invalid_shares_are_blamed(cluster: &Cluster, rogue: &Rogue, people: &Pa
     let client = Client::new(cluster.trust.clone(), options).unwrap();
     let exchange = async || {
         let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
-        assert_eq!(open(&client, people, &mut sealed).await.unwrap(), mail());
+        assert_eq!(open(&client, people, &mut sealed).await.unwrap(), test_mail());
     };
 
     // The rogue sends only invalid shares. Every mail still opens, and the contact soon blames the rogue.

@@ -24,8 +24,8 @@ use fairpost_proto::ids::{ClusterId, Protocol, Span, Verdict};
 use fairpost_proto::key_ceremony::Message;
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use fairpost_tests::{
-    Cluster, CommandOutput, Parties, Settings, ctl, eventually, mail, open, prove, raft_group_request, run,
-    with_timeout,
+    Cluster, CommandOutput, Parties, Settings, ctl, eventually, open, prove, raft_group_request, run,
+    test_mail, with_timeout,
 };
 use rand::rngs::OsRng;
 use tonic::{Code, Request};
@@ -62,7 +62,7 @@ async fn wait_for_ceremony_error(cluster: &Cluster, arguments: &[&str], expected
         assert_eq!(output.code, Some(75), "{}", output.err);
         output.err.contains(expected).then_some(output.err)
     };
-    eventually(expected, matching_error).await.unwrap()
+    eventually(&format!("`key ceremony` to fail with {expected:?}"), matching_error).await.unwrap()
 }
 
 async fn progress(cluster: &Cluster, node: usize) -> Option<CeremonyProgress> {
@@ -92,7 +92,7 @@ async fn assert_key_works(cluster: &mut Cluster, shareholders: &[usize]) {
     let people = Parties::new(cluster).unwrap();
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let client = cluster.client(0).unwrap();
-    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().verdict, Verdict::Released);
 }
 
@@ -161,9 +161,9 @@ async fn the_ceremony_waits_for_an_absent_member_and_names_it() {
     assert_key_works(&mut cluster, &[0, 1, 2, 3]).await;
     // Another run finds the existing key, and changes nothing.
     let before = std::fs::read(cluster.path().join("cluster.trust")).unwrap();
-    let again = ceremony(&cluster, &["-o", "json"]).await;
-    assert_eq!(again.code, Some(0), "{}", again.err);
-    let report: serde_json::Value = serde_json::from_slice(&again.out).unwrap();
+    let second_run = ceremony(&cluster, &["-o", "json"]).await;
+    assert_eq!(second_run.code, Some(0), "{}", second_run.err);
+    let report: serde_json::Value = serde_json::from_slice(&second_run.out).unwrap();
     assert_eq!(report["cluster"], cluster.trust.cluster().to_string());
     assert_eq!(report["members"][3]["finished"], true);
     assert_eq!(std::fs::read(cluster.path().join("cluster.trust")).unwrap(), before);
@@ -201,12 +201,12 @@ async fn where_a_member_is_excluded_it_serves_without_a_share() {
     // q + f = 5 of 6.
     let mut cluster = start_without_key(Settings { nodes: 6, ..Settings::default() }, &[0, 1, 2, 3, 4]);
     eventually("n1 to report its ceremony progress", async || progress(&cluster, 0).await).await.unwrap();
-    // The sixth claims that there is a key already.
+    // n6 claims that there is a key already.
     let rogue = false_completion::FalseCompleter::start(&cluster, 5).await;
     wait_for_ceremony_error(&cluster, &["--timeout", "3"], "transcript from n6 is invalid").await;
     let output = ceremony(&cluster, &["--again", "--without", "n6"]).await;
     assert_eq!(output.code, Some(0), "{}", output.err);
-    rogue.end().await;
+    rogue.stop().await;
     let stdout = String::from_utf8(output.out).unwrap();
     assert!(stdout.contains("n6          did not participate"), "{stdout}");
     assert_key_works(&mut cluster, &[0, 1, 2, 3, 4]).await;
@@ -366,7 +366,7 @@ async fn a_member_that_lost_its_data_is_reported() {
             assert!(!text.contains("its version"), "{text}");
             text.contains(expected).then_some(())
         };
-        eventually(command, has_message).await.unwrap();
+        eventually(&format!("the expected message from `{command}`"), has_message).await.unwrap();
     };
     lose_data(&mut cluster, 1);
     let no_data = "it has no data, and waits for a first key ceremony. If the cluster has its key already, \

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::ids::Protocol;
-use fairpost_tests::{Cluster, CommandOutput, Parties, Settings, ctl, eventually, mail, run};
+use fairpost_tests::{Cluster, CommandOutput, Parties, Settings, ctl, eventually, run, test_mail};
 use serde_json::Value;
 
 use crate::helpers::split_arguments;
@@ -119,7 +119,7 @@ async fn operator_new_prints_the_key_id_that_proposals_show() {
 async fn exit_codes_match_the_commands_results() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let files = UserFiles { folder: tempfile::tempdir().unwrap(), cluster: cluster.path() };
-    files.write("mail.eml", &mail());
+    files.write("mail.eml", &test_mail());
     let healthy = async || (cluster.ctl("status").await.unwrap().code == Some(0)).then_some(());
     eventually("a status without alarms", healthy).await.unwrap();
 
@@ -146,7 +146,7 @@ async fn check_release(files: &UserFiles) {
         assert_eq!(files.verdict(SENDER, "sealed.eml").await, "undecided", "showing signs nothing");
         files.expect(1, &format!("proof {SENDER} @sealed.eml"), b"").await;
 
-        assert_eq!(files.ok(&format!("open {RECIPIENT} @sealed.eml")).await, mail(), "byte for byte");
+        assert_eq!(files.ok(&format!("open {RECIPIENT} @sealed.eml")).await, test_mail(), "byte for byte");
         assert_eq!(files.verdict(SENDER, "sealed.eml").await, "released");
         files.write("proof", &files.ok(&format!("proof {SENDER} @sealed.eml")).await);
         let verify = "verify --cluster %cluster.trust @proof";
@@ -174,10 +174,14 @@ async fn check_damaged_proofs(files: &UserFiles) {
 }
 
 async fn check_pipes(files: &UserFiles) {
-    let sealed = files.expect(0, &format!("seal {SENDER} --to @recipient.card"), &mail()).await;
-    let bare = files.expect(0, &format!("seal {SENDER} --to @recipient.card --bare -"), &mail()).await;
+    let sealed = files.expect(0, &format!("seal {SENDER} --to @recipient.card"), &test_mail()).await;
+    let bare = files.expect(0, &format!("seal {SENDER} --to @recipient.card --bare -"), &test_mail()).await;
     for sealed in [sealed, bare] {
-        assert_eq!(files.expect(0, &format!("open {RECIPIENT}"), &sealed).await, mail(), "byte for byte");
+        assert_eq!(
+            files.expect(0, &format!("open {RECIPIENT}"), &sealed).await,
+            test_mail(),
+            "byte for byte"
+        );
         let proof = files.expect(0, &format!("proof {SENDER} -"), &sealed).await;
         files.write("piped.eml", &sealed);
         files.expect(0, "verify --cluster %cluster.trust --mail @piped.eml -", &proof).await;
@@ -257,7 +261,11 @@ async fn check_outages(files: &UserFiles, cluster: &mut Cluster) {
     cluster.kill(0).unwrap();
     wait_for_exit_code(cluster, 2).await;
     files.seal("other.eml", "").await;
-    assert_eq!(files.ok(&format!("open {RECIPIENT} @other.eml")).await, mail(), "three of four are enough");
+    assert_eq!(
+        files.ok(&format!("open {RECIPIENT} @other.eml")).await,
+        test_mail(),
+        "three of four are enough"
+    );
     cluster.kill(1).unwrap();
     wait_for_exit_code(cluster, 3).await;
     let without_quorum = async || {
@@ -282,5 +290,9 @@ async fn check_outages(files: &UserFiles, cluster: &mut Cluster) {
     for node in 0..4 {
         cluster.wait_ready(node).await.unwrap();
     }
-    assert_eq!(files.ok(&format!("open {RECIPIENT} @sealed.eml")).await, mail(), "a retry opens the mail");
+    assert_eq!(
+        files.ok(&format!("open {RECIPIENT} @sealed.eml")).await,
+        test_mail(),
+        "a retry opens the mail"
+    );
 }

@@ -92,7 +92,10 @@ impl DamageCluster {
     }
 
     async fn wait_for_alarm(&self, node: usize, text: &str) {
-        let raised = eventually(text, async || self.has_alarm(node, text).await).await;
+        let raised = eventually(&format!("the alarm {text:?} on node {node}"), async || {
+            self.has_alarm(node, text).await
+        })
+        .await;
         raised.unwrap_or_else(|error| panic!("{error}\n{}", self.cluster.log(node)));
     }
 

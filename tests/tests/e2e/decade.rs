@@ -13,7 +13,9 @@ use std::time::Duration;
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, ctl, mail, open, prove, wait_for_epoch_start};
+use fairpost_tests::{
+    Cluster, DEADLINE, Parties, Settings, ctl, open, prove, test_mail, wait_for_epoch_start,
+};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
@@ -36,7 +38,7 @@ async fn start_load(
         while !stop.load(Ordering::Relaxed) {
             let mut sealed = people.seal_for(&trust, Protocol::Cmp1, HOUR).unwrap();
             match open(&client, &people, &mut sealed).await {
-                Ok(content) if content == mail() => drop(opened.fetch_add(1, Ordering::Relaxed)),
+                Ok(content) if content == test_mail() => drop(opened.fetch_add(1, Ordering::Relaxed)),
                 other => {
                     eprintln!("a mail did not open: {other:?}");
                     failed += 1;
@@ -118,7 +120,7 @@ async fn a_lazy_operator_loses_no_mail() {
     let first_trust = cluster.trust.clone();
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let (mut opened, mut pending) = (seal(&cluster), seal(&cluster));
-    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut opened).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut opened).await.unwrap(), test_mail());
     let stop = Arc::new(AtomicBool::default());
     let load_task = start_load(&cluster, &people, &stop).await;
 
@@ -147,7 +149,7 @@ async fn a_lazy_operator_loses_no_mail() {
     let (mut mails, mut addresses) = (Vec::new(), Vec::new());
     for line in changes {
         let mut sealed = seal(&cluster);
-        assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), mail());
+        assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), test_mail());
         mails.push(sealed);
         let mut words = Vec::new();
         for word in line.split(' ') {
@@ -179,7 +181,7 @@ async fn a_lazy_operator_loses_no_mail() {
     }
     Box::pin(each_member_proves(&mut cluster, &people, &mut mails)).await;
     for sealed in [&mut opened, &mut pending] {
-        assert_eq!(open(&cluster.client(0).unwrap(), &people, sealed).await.unwrap(), mail());
+        assert_eq!(open(&cluster.client(0).unwrap(), &people, sealed).await.unwrap(), test_mail());
         prove(&cluster.client(0).unwrap(), &people, sealed).await.unwrap();
     }
     cluster.wait_healthy().await.unwrap();
@@ -228,7 +230,7 @@ async fn a_lazy_operator_loses_no_mail() {
     // The mails of epoch 0 open, and their proofs verify with both the first trust file and the last.
     let client = recovered.client(1).unwrap();
     for (sealed, is_handed_over) in [(&mut opened, false), (&mut pending, true)] {
-        assert_eq!(open(&client, &people, sealed).await.unwrap(), mail());
+        assert_eq!(open(&client, &people, sealed).await.unwrap(), test_mail());
         let report = prove(&client, &people, sealed).await.unwrap();
         assert_eq!((report.verdict, report.epoch > 0), (Verdict::Released, is_handed_over));
         let (proof, _) = client.proof(&people.sender, sealed, Default::default()).await.unwrap();
@@ -238,6 +240,6 @@ async fn a_lazy_operator_loses_no_mail() {
     }
     wait_for_epoch_start(&applied).await;
     let mut new = seal(&recovered);
-    assert_eq!(open(&client, &people, &mut new).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut new).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut new).await.unwrap().epoch, newest + 1);
 }

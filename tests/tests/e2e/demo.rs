@@ -148,7 +148,7 @@ fn under_nohup_the_demo_survives_a_closed_terminal() {
     assert!(continues, "{output:?}");
 }
 
-fn dev(folder: &Path, arguments: &[&str]) -> Child {
+fn spawn_dev(folder: &Path, arguments: &[&str]) -> Child {
     let mut command = Command::new(binary("fairpost"));
     command.args(["dev", "--dir"]).arg(folder).args(arguments).env("XDG_STATE_HOME", folder.join("state"));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
@@ -167,14 +167,14 @@ fn processes_in(folder: &Path) -> usize {
 fn a_dev_cluster_resumes_and_leaves_nothing() {
     let parent = tempfile::tempdir().unwrap();
     let folder = parent.path().join("Anna's cluster");
-    let mut first = dev(&folder, &["-o", "json"]);
+    let mut first = spawn_dev(&folder, &["-o", "json"]);
     let line = BufReader::new(first.stdout.take().unwrap()).lines().next().unwrap().unwrap();
     let ready: serde_json::Value = serde_json::from_str(&line).unwrap();
     let files = || ["cluster", "sender"].map(|key| fs::read(ready[key].as_str().unwrap()).unwrap());
     let initial_files = files();
     let running = processes_in(&folder);
-    let refused =
-        [&folder, parent.path()].map(|directory| wait_for_output(dev(directory, &["--", "true"])).unwrap());
+    let refused = [&folder, parent.path()]
+        .map(|directory| wait_for_output(spawn_dev(directory, &["--", "true"])).unwrap());
     let is_published = folder.join("env").exists();
     first.kill().unwrap();
     first.wait().unwrap();
@@ -202,9 +202,11 @@ fn a_dev_cluster_resumes_and_leaves_nothing() {
 
     let script = r#"cd "$FAIRPOST_CA/../.." && . ./env && export FAIRPOST_IDENTITY="$FAIRPOST_SENDER" &&
         echo 'Subject: a' | "$0" seal --to "$FAIRPOST_RECIPIENT_CARD" --expires 1s | "$0" watch; exit 7"#;
-    let output =
-        wait_for_output(dev(&folder, &["--", "sh", "-c", script, binary("fairpost").to_str().unwrap()]))
-            .unwrap();
+    let output = wait_for_output(spawn_dev(
+        &folder,
+        &["--", "sh", "-c", script, binary("fairpost").to_str().unwrap()],
+    ))
+    .unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).to_lowercase().contains("expired"), "{output:?}");
     assert_eq!((output.status.code(), processes_in(&folder), files()), (Some(7), 0, initial_files));
     assert!(!folder.join("env").exists());

@@ -41,13 +41,13 @@ impl DevProcess {
         Self { lines: BufReader::new(process.stdout.take().unwrap()).lines(), process }
     }
 
-    async fn line(&mut self) -> Option<String> {
+    async fn next_line(&mut self) -> Option<String> {
         with_timeout("the command's next line", self.lines.next_line()).await.unwrap().unwrap()
     }
 
     async fn evaluate(&mut self, line: &str) -> Option<String> {
         self.process.stdin.as_mut().unwrap().write_all(format!("{line}\n").as_bytes()).await.unwrap();
-        self.line().await
+        self.next_line().await
     }
 
     /// `prefix` is `-` for the whole group, to which a terminal sends its signals.
@@ -60,7 +60,7 @@ impl DevProcess {
     async fn assert_signalled_once(&mut self, name: &str, prefix: &str) {
         for (name, prefix) in [(name, prefix), ("USR2", "")] {
             self.signal(name, prefix);
-            assert_eq!(self.line().await.as_deref(), Some(name), "sent to {prefix}PID");
+            assert_eq!(self.next_line().await.as_deref(), Some(name), "sent to {prefix}PID");
         }
     }
 }
@@ -117,7 +117,7 @@ async fn ignored_signals_stay_ignored_and_sigkill_leaves_nothing() {
     assert_eq!(servers_in(temporary.path()), 4);
 
     dev.signal("KILL", "");
-    assert_eq!(dev.line().await, None);
+    assert_eq!(dev.next_line().await, None);
     let is_clean =
         || servers_in(temporary.path()) == 0 && fs::read_dir(temporary.path()).unwrap().count() == 0;
     eventually("the removal of the servers and their files", async || is_clean().then_some(()))

@@ -6,7 +6,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_node::store::DatabaseKind;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, open, prove, test_mail};
 
 use crate::epochs::revocations::{assert_rejected, revoke_sender_in};
 use crate::helpers::seal_and_open;
@@ -55,7 +55,7 @@ async fn a_cluster_without_leader_opens_and_revokes() {
         revoke_sender_in(&cluster, 0, &revoked_people).await;
     };
     let (opened, ()) = tokio::join!(open(&client, &people, &mut sealed), revocation);
-    assert_eq!(opened.unwrap(), mail());
+    assert_eq!(opened.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().verdict, Verdict::Released);
     for node in 0..4 {
         assert_eq!(wait_for_proof(&cluster, node, &people, &sealed).await, State::Released);

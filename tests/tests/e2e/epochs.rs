@@ -28,7 +28,8 @@ use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_tests::{
-    Cluster, Parties, Settings, ctl, eventually, mail, open, parse_epoch_start, prove, wait_for_epoch_start,
+    Cluster, Parties, Settings, ctl, eventually, open, parse_epoch_start, prove, test_mail,
+    wait_for_epoch_start,
 };
 
 use crate::helpers::approved_change;
@@ -68,13 +69,13 @@ async fn complete_next_epoch(cluster: &Cluster, names: &[&str], dead: &[&str]) -
     let (mut next, from) = start_next_epoch(cluster, names).await;
     next.wait_for_hand_over(dead).await.unwrap();
     // Applying the change again gives the same result.
-    let (trust, again) = (next.trust.to_bytes(), cluster.apply_change(&mut next).await.unwrap());
+    let (trust, reapplied) = (next.trust.to_bytes(), cluster.apply_change(&mut next).await.unwrap());
     assert_eq!(
-        (again.code, parse_epoch_start(&again), next.trust.to_bytes()),
+        (reapplied.code, parse_epoch_start(&reapplied), next.trust.to_bytes()),
         (Some(0), from, trust),
-        "{again:?}"
+        "{reapplied:?}"
     );
-    wait_for_epoch_start(&again).await;
+    wait_for_epoch_start(&reapplied).await;
     next
 }
 
@@ -85,14 +86,14 @@ async fn members_change_repeatedly_and_mails_still_open() {
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let old_client = first.client(0).unwrap();
     let (mut decided, mut pending) = (seal(&first), seal(&first));
-    assert_eq!(open(&old_client, &people, &mut decided).await.unwrap(), mail());
+    assert_eq!(open(&old_client, &people, &mut decided).await.unwrap(), test_mail());
 
     // A lost server is replaced.
     first.kill(3).unwrap();
     let mut second = complete_next_epoch(&first, &["n1", "n2", "n3", "n5"], &["n4"]).await;
     let mut with_old_trust = seal(&first);
     // A client with the first epoch's trust file keeps working.
-    assert_eq!(open(&old_client, &people, &mut with_old_trust).await.unwrap(), mail());
+    assert_eq!(open(&old_client, &people, &mut with_old_trust).await.unwrap(), test_mail());
     assert_eq!(prove(&old_client, &people, &mut with_old_trust).await.unwrap().verdict, Verdict::Released);
 
     assert!(
@@ -103,9 +104,9 @@ async fn members_change_repeatedly_and_mails_still_open() {
     // All shares are renewed. Each epoch's servers answer for the others' exchanges.
     let mut third = complete_next_epoch(&second, &["n1", "n2", "n3", "n5"], &[]).await;
     let new_client = third.client(3).unwrap();
-    assert_eq!(open(&new_client, &people, &mut pending).await.unwrap(), mail());
+    assert_eq!(open(&new_client, &people, &mut pending).await.unwrap(), test_mail());
     let mut last = seal(&first);
-    assert_eq!(open(&old_client, &people, &mut last).await.unwrap(), mail());
+    assert_eq!(open(&old_client, &people, &mut last).await.unwrap(), test_mail());
     for sealed in [&mut decided, &mut pending, &mut with_old_trust, &mut last] {
         assert_eq!(prove(&old_client, &people, sealed).await.unwrap().verdict, Verdict::Released);
         assert_eq!(prove(&new_client, &people, sealed).await.unwrap().verdict, Verdict::Released);
@@ -121,7 +122,7 @@ async fn members_change_repeatedly_and_mails_still_open() {
     (0..4).for_each(|server| second.kill(server).unwrap());
     third.kill(0).unwrap();
     let mut after_loss = seal(&third);
-    assert_eq!(open(&new_client, &people, &mut after_loss).await.unwrap(), mail());
+    assert_eq!(open(&new_client, &people, &mut after_loss).await.unwrap(), test_mail());
     assert_eq!(prove(&new_client, &people, &mut after_loss).await.unwrap().verdict, Verdict::Released);
     for sealed in [&mut decided, &mut with_old_trust] {
         assert_eq!(prove(&new_client, &people, sealed).await.unwrap().verdict, Verdict::Released);
@@ -158,7 +159,7 @@ async fn operators_refresh_shares_and_replace_a_dead_member() {
     assert_eq!(cluster.trust.view().epoch(), 1);
     let mut renewed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     for sealed in [&mut pending, &mut renewed] {
-        assert_eq!(open(&client, &people, sealed).await.unwrap(), mail());
+        assert_eq!(open(&client, &people, sealed).await.unwrap(), test_mail());
     }
 
     // A dead member is replaced by a server that was started without a change, and waits for one.
@@ -169,7 +170,7 @@ async fn operators_refresh_shares_and_replace_a_dead_member() {
     let names: Vec<_> = cluster.trust.view().members().iter().map(|member| member.name.as_str()).collect();
     assert_eq!((cluster.trust.view().epoch(), names), (2, vec!["n1", "n2", "n3", "n5"]));
     let mut replaced = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut replaced).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut replaced).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut replaced).await.unwrap().epoch, 2);
     wait_for_no_alarms(&dir).await;
 
@@ -277,7 +278,7 @@ async fn a_revoked_certificate_opens_no_further_mail() {
     let (client, dir) = (cluster.client(0).unwrap(), cluster.path().display().to_string());
     let seal = || people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     let (mut opened_earlier, mut after_revocation, mut in_next_epoch) = (seal(), seal(), seal());
-    assert_eq!(open(&client, &people, &mut opened_earlier).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut opened_earlier).await.unwrap(), test_mail());
 
     let (certificate, approved) = (cluster.path().join("ben.crt"), cluster.path().join("ben.revocation"));
     std::fs::write(&certificate, &people.recipient.chain().unwrap().certificates()[0]).unwrap();
@@ -291,7 +292,7 @@ async fn a_revoked_certificate_opens_no_further_mail() {
     assert!(refused.contains("certificate"), "{refused}");
     assert_eq!(
         open(&client, &people, &mut opened_earlier).await.unwrap(),
-        mail(),
+        test_mail(),
         "a recorded verdict is unaffected"
     );
     assert_eq!(prove(&client, &people, &mut opened_earlier).await.unwrap().verdict, Verdict::Released);
@@ -357,7 +358,7 @@ async fn a_change_ends_without_its_operator() {
     // The members may keep the start that has passed, or agree on a later one.
     cluster.wait_for_epoch(1).await.unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().epoch, 1);
 
     // An operator with the old trust file gets the newest.
@@ -448,7 +449,7 @@ async fn wait_for_blocked_change(reason: &str, dir: &str, change: &str) {
         println!("{output}");
         output.contains(reason).then_some(())
     };
-    eventually(reason, reports_reason).await.unwrap();
+    eventually(&format!("`change apply` to report {reason:?}"), reports_reason).await.unwrap();
 }
 
 /// Proposes a refresh of all key shares, and approves it as the operator.
@@ -485,6 +486,6 @@ async fn a_change_survives_kills_at_any_step() {
     wait_for_epoch_start(&applied).await;
     wait_for_no_alarms(&dir).await;
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().epoch, 1);
 }

@@ -5,7 +5,9 @@ use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_proto::verify::ContentCheck;
-use fairpost_tests::{Cluster, Parties, Settings, mail, open, prove, request, sign_request, with_timeout};
+use fairpost_tests::{
+    Cluster, Parties, Settings, open, prove, request, sign_request, test_mail, with_timeout,
+};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -47,16 +49,16 @@ async fn check_release(cluster: &Cluster, people: &Parties, client: &Client, pro
     let before = client.proof(&people.sender, &sealed, fairpost::client::ContentDisclosure::Content).await;
     assert!(matches!(before, Err(fairpost::client::Error::Undecided)), "nothing to prove before the receipt");
 
-    assert_eq!(open(client, people, &mut sealed).await.unwrap(), mail(), "byte for byte");
+    assert_eq!(open(client, people, &mut sealed).await.unwrap(), test_mail(), "byte for byte");
     let report = prove(client, people, &mut sealed).await.unwrap();
     assert_eq!((report.verdict, report.exchange), (Verdict::Released, sealed.exchange()));
-    assert_eq!(report.opening, ContentCheck::Shown { bytes: mail().len() as u64 });
+    assert_eq!(report.opening, ContentCheck::Shown { bytes: test_mail().len() as u64 });
     assert!(report.voters.len() >= 3, "{:?}", report.voters);
 
     // Later requests do not change the verdict.
     assert_eq!(client.withdraw(&people.sender, &sealed).await.unwrap().verdict, Verdict::Released);
     assert_eq!(client.refuse(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Released);
-    assert_eq!(open(client, people, &mut sealed).await.unwrap(), mail(), "asking again is safe");
+    assert_eq!(open(client, people, &mut sealed).await.unwrap(), test_mail(), "asking again is safe");
 }
 
 async fn check_refusal(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
@@ -102,12 +104,12 @@ async fn any_node_serves_any_client(cluster: &Cluster, people: &Parties) {
         let mut other = people.seal(cluster, Protocol::Cmp1, HOUR).unwrap();
         assert_eq!(
             open(&client, people, &mut other).await.unwrap(),
-            mail(),
+            test_mail(),
             "a fresh exchange at node {first}"
         );
         assert_eq!(
             open(&client, people, &mut sealed).await.unwrap(),
-            mail(),
+            test_mail(),
             "the same exchange at node {first}"
         );
         assert_eq!(prove(&client, people, &mut sealed).await.unwrap().verdict, Verdict::Released);
@@ -120,6 +122,6 @@ async fn a_single_node_cluster_completes_an_exchange() {
     let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().verdict, Verdict::Released);
 }

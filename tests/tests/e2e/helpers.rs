@@ -19,13 +19,13 @@ use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::rogue::Rogue;
 use fairpost_tests::{
-    Cluster, CommandOutput, Ctl, Parties, Settings, certified_identity, ctl, eventually, mail,
-    member_channel, open,
+    Cluster, CommandOutput, Ctl, Parties, Settings, certified_identity, ctl, eventually, member_channel,
+    open, test_mail,
 };
 use serde_json::Value;
 use tonic::transport::Channel;
 
-pub(crate) use self::stage::{Stage, run_scenario};
+pub(crate) use self::stage::{RogueSetup, run_scenario};
 
 /// Proposes a reconfiguration by running `fairpostctl` with these arguments, approves it as the operator, and leaves it
 /// in `cluster.change`.
@@ -37,24 +37,24 @@ pub(crate) async fn approved_change(cluster: &Cluster, args: &[&str]) -> Approve
     reconfiguration::read(&file).unwrap()
 }
 
-/// An auditor's temporary working directory, and the directory of the audited cluster.
-pub(crate) struct Desk {
-    pub(crate) folder: tempfile::TempDir,
-    pub(crate) cluster: PathBuf,
+/// Runs an operator's `fairpostctl` command lines, with a temporary directory for their files.
+pub(crate) struct OperatorShell {
+    pub(crate) work_dir: tempfile::TempDir,
+    pub(crate) cluster_dir: PathBuf,
 }
 
-impl Desk {
+impl OperatorShell {
     pub(crate) fn new(cluster: &Cluster) -> Self {
-        Self { folder: tempfile::tempdir().unwrap(), cluster: cluster.path() }
+        Self { work_dir: tempfile::tempdir().unwrap(), cluster_dir: cluster.path() }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.work_dir.path().join(name)
     }
 
     /// An argument `@file` is a path in the working directory, and `%file` a path in the cluster's directory.
     pub(crate) fn ctl(&self, line: &str) -> Ctl {
-        ctl(split_arguments(self.folder.path(), &self.cluster, line))
+        ctl(split_arguments(self.work_dir.path(), &self.cluster_dir, line))
     }
 
     /// Runs [`Self::ctl`]. Commands that contact members get a longer timeout than the default, because on a busy
@@ -155,7 +155,7 @@ pub(crate) fn signed_vote_grants(
 
 pub(crate) async fn seal_and_open(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
-    assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), test_mail());
     sealed
 }
 
@@ -163,8 +163,9 @@ pub(crate) fn path_string(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// Receipts come within twice the skew of their deadline, so the witness store keeps them as well.
-pub(crate) const SHORT: Settings = Settings {
+/// Mails expire and are erased within seconds. Receipts come within twice the skew of their deadline, so the witness
+/// store keeps them as well.
+pub(crate) const SHORT_RETENTION: Settings = Settings {
     faults: None,
     nodes: 4,
     skew_millis: 20_000,
@@ -172,7 +173,7 @@ pub(crate) const SHORT: Settings = Settings {
     longest_lifetime_seconds: 15,
     retention_seconds: 16,
     level: None,
-    patient: false,
+    slow_elections: false,
 };
 
 pub(crate) const ROGUE: usize = 3;

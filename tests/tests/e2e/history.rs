@@ -20,8 +20,8 @@ use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::damage::false_erasure;
 use fairpost_tests::{
-    Cluster, FillOptions, Parties, Settings, ctl, disk_usage, eventually, fill_with_tokens, get_proof, mail,
-    member_channel, open, prove, wait_for_archived_epochs, wait_for_epoch_start,
+    Cluster, FillOptions, Parties, Settings, ctl, disk_usage, eventually, fill_with_tokens, get_proof,
+    member_channel, open, prove, test_mail, wait_for_archived_epochs, wait_for_epoch_start,
 };
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -134,7 +134,7 @@ async fn a_damaged_old_epoch_stops_nothing() {
     cluster.launch(0).unwrap();
     cluster.wait_ready(0).await.unwrap();
     let mut new = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut new).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut new).await.unwrap(), test_mail());
     let has_fetched = async || cluster.log(0).contains("fetched the history of a past epoch").then_some(());
     eventually("the history from the others", has_fetched).await.unwrap();
     assert_proves_alone(&mut cluster, 0, &people, &mut sealed).await;
@@ -144,8 +144,8 @@ async fn a_damaged_old_epoch_stops_nothing() {
 async fn a_reconfiguration_copies_no_stored_mail() {
     const EXCHANGES: usize = 3000;
     let mut cluster =
-        Cluster::create(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
-    let fill_options = FillOptions { exchanges: EXCHANGES, block: 16, people: 10, threads: 2 };
+        Cluster::create(Settings { skew_millis: 2000, slow_elections: true, ..Settings::default() }).unwrap();
+    let fill_options = FillOptions { exchanges: EXCHANGES, exchanges_per_entry: 16, users: 10, threads: 2 };
     fill_with_tokens(&cluster.path(), fill_options).await.unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {
@@ -205,7 +205,7 @@ impl ByzantineSource {
         let credentials = Credentials::from_pem(&read_private(&config.tls).unwrap()).unwrap();
         let (listener, tls) =
             (tokio::net::TcpListener::bind(config.listen).await, server_config(&credentials));
-        // Nothing here tells the listener of requests, so by default it would hang up after ten seconds.
+        // This server does not report a connection's first request, so the listener would hang up after ten seconds.
         let options =
             IncomingOptions { first_request: Duration::from_secs(3600), ..IncomingOptions::default() };
         let incoming = Incoming::new(listener.unwrap(), Arc::new(tls.unwrap().into()), options);
@@ -299,10 +299,11 @@ async fn a_byzantine_source_cannot_spoil_history() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_catch_up_resumes_after_a_crash() {
     const EXCHANGES: usize = 2000;
-    const BLOCK: usize = 16;
+    const EXCHANGES_PER_ENTRY: usize = 16;
     let mut cluster =
-        Cluster::create(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
-    let fill_options = FillOptions { exchanges: EXCHANGES, block: BLOCK, people: 10, threads: 2 };
+        Cluster::create(Settings { skew_millis: 2000, slow_elections: true, ..Settings::default() }).unwrap();
+    let fill_options =
+        FillOptions { exchanges: EXCHANGES, exchanges_per_entry: EXCHANGES_PER_ENTRY, users: 10, threads: 2 };
     fill_with_tokens(&cluster.path(), fill_options).await.unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {
@@ -328,7 +329,7 @@ async fn a_catch_up_resumes_after_a_crash() {
     cluster.kill(0).unwrap();
     cluster.launch(0).unwrap();
     // The other members send requests too, but for entries after the end of the log.
-    let is_within = |after: &u64| (1..(EXCHANGES / BLOCK) as u64).contains(after);
+    let is_within = |after: &u64| (1..(EXCHANGES / EXCHANGES_PER_ENTRY) as u64).contains(after);
     eventually("a request for the rest", async || requested.try_recv().ok().filter(is_within)).await.unwrap();
     eventually("the whole epoch", async || proofs(&cluster).await.filter(|proofs| *proofs == EXCHANGES))
         .await

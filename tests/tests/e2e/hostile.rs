@@ -12,11 +12,11 @@ use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::mail_sealing::MalformedContent;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::verify::{self, ContentCheck};
-use fairpost_tests::{Cluster, Parties, Settings, mail};
+use fairpost_tests::{Cluster, Parties, Settings, test_mail};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_requests_are_rejected_with_a_reason_and_decide_nothing() {
-    let mut cluster = Cluster::start(Settings { patient: true, ..Settings::default() }).await.unwrap();
+    let mut cluster = Cluster::start(Settings { slow_elections: true, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     callers::services_admit_only_authorized_callers(&cluster).await;
     callers::empty_and_oversized_batches_block_no_exchange(&cluster, &people).await;
@@ -56,7 +56,7 @@ async fn garbage_under_a_valid_lock_is_proof_of_fraud(cluster: &Cluster, people:
     }
     // A recipient of the promised content cannot prove fraud.
     let mut honest = people.seal(cluster, Protocol::Cmp2, requests::HOUR).unwrap();
-    assert_eq!(fairpost_tests::open(&client, people, &mut honest).await.unwrap(), mail());
+    assert_eq!(fairpost_tests::open(&client, people, &mut honest).await.unwrap(), test_mail());
     let (proof, _) = client.fraud_proof(&people.recipient, &honest).await.unwrap();
     let part = honest.part().unwrap();
     let refused = verify::verify_with_mail(&proof, &cluster.trust, part, std::io::sink()).unwrap_err();

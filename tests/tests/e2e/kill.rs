@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, open, prove, test_mail};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -59,7 +59,7 @@ async fn a_node_killed_at_any_moment_loses_no_exchange() {
                     .unwrap_or_else(|error| panic!("{context}: {error:#}"))
             }
         };
-        assert_eq!(opened, mail(), "{context}");
+        assert_eq!(opened, test_mail(), "{context}");
         cluster.launch(victim).unwrap();
         cluster.wait_ready(victim).await.unwrap();
         // The sender can prove the delivery, even through the node that was killed.
@@ -78,7 +78,7 @@ async fn killing_all_nodes_at_once_loses_no_verdict() {
     let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), test_mail());
     for node in 0..4 {
         cluster.kill(node).unwrap();
     }
@@ -112,7 +112,7 @@ async fn a_leader_names_an_unreachable_member_only_once() {
             let logs: String = logs.collect();
             logs.lines().any(|line| line.contains(message) && line.contains(&name)).then_some(logs)
         };
-        eventually(message, new_logs).await.unwrap()
+        eventually(&format!("the log line {message:?}"), new_logs).await.unwrap()
     };
     let logs = wait_for_log_line(&cluster, "a member does not answer the leader").await;
     // On a busy machine there may be further elections, and each leader logs as much.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairpost::client::{Client, ContentDisclosure, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, mail, open, wait_for_proofs};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, open, test_mail, wait_for_proofs};
 
 const MAIL_COUNT: usize = 40;
 
@@ -17,7 +17,7 @@ async fn assert_all_proved(cluster: &Cluster, people: &Parties, mails: &mut [Sea
         let (_, report) = client.proof(&people.sender, sealed, ContentDisclosure::Content).await.unwrap();
         assert_eq!(report.verdict, Verdict::Released);
     }
-    assert_eq!(open(&client, people, &mut mails[0]).await.unwrap(), mail());
+    assert_eq!(open(&client, people, &mut mails[0]).await.unwrap(), test_mail());
 }
 
 #[tokio::test(flavor = "multi_thread")]

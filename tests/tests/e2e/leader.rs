@@ -12,4 +12,4 @@ mod fork;
 mod split;
 mod standstill;
 
-use crate::helpers::{Stage, run_scenario};
+use crate::helpers::{RogueSetup, run_scenario};

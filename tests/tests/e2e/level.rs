@@ -3,7 +3,7 @@
 use std::fs;
 
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, open, prove, test_mail};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -13,7 +13,7 @@ async fn a_cluster_goes_to_the_next_level() {
     let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let mut early = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut early).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut early).await.unwrap(), test_mail());
 
     // The level is not raised while a member is down, since it may not support the new one.
     cluster.stop(3).await.unwrap();
@@ -44,6 +44,6 @@ async fn a_cluster_goes_to_the_next_level() {
     assert_eq!(cluster.status(0).await.unwrap().level, 5, "the level survives a restart");
     assert!(prove(&client, &people, &mut early).await.is_ok(), "an earlier mail is still provable");
     let mut late = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut late).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut late).await.unwrap(), test_mail());
     assert_eq!(cluster.ctl("upgrade finish").await.unwrap().code, Some(2), "there is nothing to finish");
 }

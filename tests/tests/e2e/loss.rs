@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, prove, wait_for_epoch_start};
+use fairpost_tests::{
+    Cluster, Parties, Settings, ctl, eventually, open, prove, test_mail, wait_for_epoch_start,
+};
 
 use crate::helpers::path_string;
 
@@ -54,7 +56,7 @@ async fn a_cluster_outlives_all_its_disks() {
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let old_client = old_cluster.client(0).unwrap();
     let (mut opened, mut pending) = (seal(&old_cluster), seal(&old_cluster));
-    assert_eq!(open(&old_client, &people, &mut opened).await.unwrap(), mail());
+    assert_eq!(open(&old_client, &people, &mut opened).await.unwrap(), test_mail());
     assert_eq!(prove(&old_client, &people, &mut opened).await.unwrap().verdict, Verdict::Released);
 
     // The owners and operators keep backups off site.
@@ -123,7 +125,7 @@ async fn a_cluster_outlives_all_its_disks() {
 
     // A mail that was decided before the backup still opens, and its proof is of epoch 0.
     let new_client = next.client(3).unwrap();
-    assert_eq!(open(&new_client, &people, &mut opened).await.unwrap(), mail());
+    assert_eq!(open(&new_client, &people, &mut opened).await.unwrap(), test_mail());
     let proof = prove(&new_client, &people, &mut opened).await.unwrap();
     assert_eq!((proof.verdict, proof.epoch), (Verdict::Released, 0));
     // A mail that was pending is never decided, because the lost servers may have decided it.
@@ -146,6 +148,6 @@ async fn a_cluster_outlives_all_its_disks() {
     next.kill(0).unwrap();
     wait_for_epoch_start(&applied).await;
     let mut fresh = seal(&old_cluster);
-    assert_eq!(open(&new_client, &people, &mut fresh).await.unwrap(), mail());
+    assert_eq!(open(&new_client, &people, &mut fresh).await.unwrap(), test_mail());
     assert_eq!(prove(&new_client, &people, &mut fresh).await.unwrap().epoch, 1);
 }

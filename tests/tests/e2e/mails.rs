@@ -38,7 +38,11 @@ impl UserFiles {
         )
         .unwrap();
         assert!(!measured.err.contains("panicked"), "fairpost {line}: {}", measured.err);
-        assert!(measured.peak < MAX_MEMORY_BYTES, "fairpost {line} held {} MiB", measured.peak >> 20);
+        assert!(
+            measured.peak_bytes < MAX_MEMORY_BYTES,
+            "fairpost {line} held {} MiB",
+            measured.peak_bytes >> 20
+        );
         measured
     }
 
@@ -71,7 +75,7 @@ impl UserFiles {
             have_same_bytes(mail, &opened),
             "{what}: the opened mail differs from the original (pipes: {pipes})"
         );
-        seal.peak.max(show.peak).max(open.peak)
+        seal.peak_bytes.max(show.peak_bytes).max(open.peak_bytes)
     }
 }
 
@@ -207,8 +211,8 @@ fn malformed_sealed_mails_are_rejected(files: &UserFiles) {
     for (case, (code, bytes, expected)) in cases.into_iter().enumerate() {
         fs::write(files.path("bad"), &bytes).unwrap();
         let expect = |line: String, code: i32, expected: &str| {
-            let (found, err) = files.run_without_input(&line);
-            assert_eq!(found, Some(code), "case {case}, {line}: {err}");
+            let (exit_code, err) = files.run_without_input(&line);
+            assert_eq!(exit_code, Some(code), "case {case}, {line}: {err}");
             assert!(
                 err.contains(expected) && (code == 0 || err.contains("bad")),
                 "case {case}, {line}: {err}"
@@ -227,8 +231,8 @@ fn malformed_sealed_mails_are_rejected(files: &UserFiles) {
             expect(format!("{verb} {SENDER} @bad"), code, expected);
         }
         // The file is not a valid proof either.
-        let (found, err) = files.run_without_input("verify --cluster %cluster.trust @bad");
-        assert_eq!(found, Some(4), "case {case}: {err}");
+        let (exit_code, err) = files.run_without_input("verify --cluster %cluster.trust @bad");
+        assert_eq!(exit_code, Some(4), "case {case}: {err}");
         assert!(err.contains("proof"), "case {case}: {err}");
     }
     // An endless input is rejected.
@@ -272,8 +276,8 @@ fn malformed_files_are_rejected(files: &UserFiles) {
         (4, "verify --cluster %cluster.trust @none".to_owned(), "proof"),
         (1, "verify --cluster @none @none".to_owned(), "none"),
     ] {
-        let (found, err) = files.run_without_input(&line);
-        assert_eq!(found, Some(code), "{line}: {err}");
+        let (exit_code, err) = files.run_without_input(&line);
+        assert_eq!(exit_code, Some(code), "{line}: {err}");
         assert!(err.contains(expected), "{line}: {err}");
         assert!(err.chars().all(|char| !char.is_control() || char == '\n'), "{line}: {err:?}");
     }

@@ -22,8 +22,8 @@ use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, CommandOutput, Parties, Settings, call, ctl, eventually, mail, open, prove, request,
-    sign_request,
+    Cluster, CommandOutput, Parties, Settings, call, ctl, eventually, open, prove, request, sign_request,
+    test_mail,
 };
 use rustls_pki_types::ServerName;
 use serde_json::Value;
@@ -52,7 +52,7 @@ fn parse_report(output: &CommandOutput) -> Value {
 
 async fn deliver_and_prove(cluster: &Cluster, people: &Parties, node: usize) {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), test_mail());
     prove(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap();
 }
 
@@ -89,8 +89,8 @@ fn files_containing(files: &[PathBuf], needles: &[&[u8]]) -> Vec<PathBuf> {
 
 async fn wait_for_share_state(cluster: &Cluster, node: usize, expected: ShareState) {
     let probe = async || (cluster.status(node).await.ok()?.share() == expected).then_some(());
-    let found = eventually(&format!("the share of {node} as {expected:?}"), probe).await;
-    found.unwrap_or_else(|error| panic!("{error:#}\n{}", cluster.log(node)));
+    let result = eventually(&format!("the share of {node} as {expected:?}"), probe).await;
+    result.unwrap_or_else(|error| panic!("{error:#}\n{}", cluster.log(node)));
 }
 
 fn write_passphrase_file(cluster: &Cluster, name: &str, text: &str) -> String {
@@ -287,8 +287,9 @@ async fn lock_and_unlock_share() {
     let share = config(&cluster, NODE).share;
     let name = share.file_name().unwrap().to_str().unwrap();
     fs::write(share.with_file_name(format!(".{name}.new-0123456789abcdef")), &secret).unwrap();
-    let same = run_share_command(&format!("close --config {path} --passphrase-file {right}"), b"").await;
-    assert_eq!(same.code, Some(0), "{same:?}");
+    let closed_again =
+        run_share_command(&format!("close --config {path} --passphrase-file {right}"), b"").await;
+    assert_eq!(closed_again.code, Some(0), "{closed_again:?}");
     // The quorum does not count on a node with a closed share, so it can be drained although there is no margin.
     for words in ["member drain n2", "member drain n2 --undo"] {
         let drained = cluster.ctl(words).await.unwrap();
@@ -603,7 +604,11 @@ async fn run_doctor_and_debug_bundle() {
             "node {node}"
         );
     }
-    let again = cluster.ctl(&bundle_args).await.unwrap();
-    assert_eq!(again.code, Some(1), "{again:?}");
-    assert!(again.err.contains("already exists") && fs::read(&out).unwrap() == bytes, "{}", again.err);
+    let second_bundle = cluster.ctl(&bundle_args).await.unwrap();
+    assert_eq!(second_bundle.code, Some(1), "{second_bundle:?}");
+    assert!(
+        second_bundle.err.contains("already exists") && fs::read(&out).unwrap() == bytes,
+        "{}",
+        second_bundle.err
+    );
 }

@@ -31,7 +31,11 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
 }
 
 async fn wait_for_metric(cluster: &Cluster, node: usize, name: &str, condition: impl Fn(f64) -> bool) {
-    eventually(name, async || condition(metric(cluster, node, name).await?).then_some(())).await.unwrap();
+    eventually(&format!("the expected value of {name}"), async || {
+        condition(metric(cluster, node, name).await?).then_some(())
+    })
+    .await
+    .unwrap();
 }
 
 /// A connection to node 0 whose requests outlast the outage, however slow the machine is.
@@ -184,7 +188,7 @@ async fn frozen_servers_back_off_and_decide() {
     };
     let freezing = async {
         for turn in 0..4 {
-            // Two at a time, and each for longer than the configured election timeout.
+            // Stop two nodes at a time, for longer than the configured election timeout.
             let frozen = [turn % 4, (turn + 1) % 4];
             frozen.into_iter().for_each(|node| cluster.signal(node, "STOP").unwrap());
             sleep(Duration::from_millis(1200)).await;

@@ -17,7 +17,7 @@ use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::{self, ContentCheck};
-use fairpost_tests::{Cluster, Parties, Settings, mail, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, open, prove, run, test_mail};
 use serde_json::Value;
 
 use damage::Case;
@@ -35,17 +35,17 @@ async fn the_python_example_agrees_with_the_test_vectors() {
     let python = Python::ready().await;
     let folder = runner::root().join("proto/vectors");
     let output = python.run(&["check.py".as_ref(), "vectors".as_ref(), folder.as_os_str()], &folder).await;
-    let found: Value = serde_json::from_slice(&output.out).unwrap_or_else(|_| panic!("{}", output.err));
-    assert_eq!(found["wrong"], Value::Array(vec![]), "{}", output.err);
+    let results: Value = serde_json::from_slice(&output.out).unwrap_or_else(|_| panic!("{}", output.err));
+    assert_eq!(results["wrong"], Value::Array(vec![]), "{}", output.err);
     assert_eq!(output.code, Some(0), "{}", output.err);
     // The example has checked every vector of each file that it reads.
-    let tried: BTreeMap<String, usize> = serde_json::from_value(found["files"].clone()).unwrap();
-    for (file, count) in &tried {
+    let vector_counts: BTreeMap<String, usize> = serde_json::from_value(results["files"].clone()).unwrap();
+    for (file, count) in &vector_counts {
         let vectors: Vec<Value> = serde_json::from_slice(&fs::read(folder.join(file)).unwrap()).unwrap();
         assert_eq!((*count, vectors.is_empty()), (vectors.len(), false), "{file}");
     }
-    let sum: usize = tried.values().sum();
-    assert!(tried.len() >= 21 && sum >= 950, "only {sum} vectors in {} files", tried.len());
+    let sum: usize = vector_counts.values().sum();
+    assert!(vector_counts.len() >= 21 && sum >= 950, "only {sum} vectors in {} files", vector_counts.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,10 +53,10 @@ async fn the_cddl_describes_the_valid_vectors() {
     let python = Python::ready().await;
     let folder = runner::root().join("proto/vectors");
     let output = python.run(&["check.py".as_ref(), "cddl".as_ref(), folder.as_os_str()], &folder).await;
-    let found: Value = serde_json::from_slice(&output.out).unwrap_or_else(|_| panic!("{}", output.err));
-    assert_eq!(found["wrong"], Value::Array(vec![]), "{}", output.err);
+    let results: Value = serde_json::from_slice(&output.out).unwrap_or_else(|_| panic!("{}", output.err));
+    assert_eq!(results["wrong"], Value::Array(vec![]), "{}", output.err);
     assert_eq!(output.code, Some(0), "{}", output.err);
-    let rules: BTreeMap<String, usize> = serde_json::from_value(found["rules"].clone()).unwrap();
+    let rules: BTreeMap<String, usize> = serde_json::from_value(results["rules"].clone()).unwrap();
     assert!(rules.len() >= 30, "only {rules:?}");
 }
 
@@ -108,7 +108,7 @@ async fn check_release(
     verify::check_token(&trust.public_key(), trust.cluster(), Verdict::Released, exchange, &token).unwrap();
 
     let opened = python.example(0, &format!("open {} sealed", party_args("recipient")), work_dir).await;
-    assert_eq!(opened, mail(), "byte for byte");
+    assert_eq!(opened, test_mail(), "byte for byte");
     // Only the recipient accepts.
     python.example(1, &format!("open {} sealed", party_args("sender")), work_dir).await;
 
@@ -116,7 +116,7 @@ async fn check_release(
     fs::write(work_dir.join("proof"), &proof).unwrap();
     let parsed = Proof::parse(&proof).unwrap();
     let report = verify::verify_with_mail(&parsed, trust, Cursor::new(&part), std::io::sink()).unwrap();
-    assert_eq!(report.opening, ContentCheck::Shown { bytes: mail().len() as u64 });
+    assert_eq!(report.opening, ContentCheck::Shown { bytes: test_mail().len() as u64 });
     python.example(0, "verify --cluster cluster.trust --mail sealed proof", work_dir).await;
     python.example(5, "verify --cluster cluster.trust proof", work_dir).await;
     python.example(4, "verify --cluster cluster.trust --mail sealed sealed", work_dir).await;
@@ -163,7 +163,7 @@ async fn check_sealing(python: &Python, cluster: &Cluster, people: &Parties, wor
     let client = cluster.client(0).unwrap();
     // A full last chunk is easily marked wrongly. The mail is preceded by 32 bytes of salt.
     for (protocol, length) in [("cmp1", 2 * 65_536 - 32), ("cmp2", 100_000)] {
-        let letter: Vec<u8> = mail().into_iter().cycle().take(length).collect();
+        let letter: Vec<u8> = test_mail().into_iter().cycle().take(length).collect();
         fs::write(work_dir.join("letter"), &letter).unwrap();
         let line = format!("seal {} --to recipient.card --protocol {protocol} letter", party_args("sender"));
         let part = python.example(0, &line, work_dir).await;

@@ -8,10 +8,10 @@ use fairpost_tests::{
     Cluster, Parties, Settings, certified_identity, eventually, open, prove, wait_for_epoch_start,
 };
 
-use crate::helpers::SHORT;
+use crate::helpers::SHORT_RETENTION;
 
-/// Names without repetitions: LZ4 leaves their first occurrence in a block as it is.
-pub(crate) const NAMES: [&str; 2] = ["q7zk2vxw9jh4", "m3yfb8tgu5rd"];
+/// These repeat no substring, so LZ4 leaves their first occurrence in a block as it is.
+pub(crate) const PARTY_NAMES: [&str; 2] = ["q7zk2vxw9jh4", "m3yfb8tgu5rd"];
 
 /// Returns the files below `path` that contain one of the names. `None` if a server deleted a file during the search.
 pub(crate) fn files_with_names(path: &Path) -> Option<Vec<PathBuf>> {
@@ -23,7 +23,7 @@ pub(crate) fn files_with_names(path: &Path) -> Option<Vec<PathBuf>> {
         return Some(Vec::new());
     }
     let text = String::from_utf8_lossy(&fs::read(path).ok()?).into_owned();
-    Some(NAMES.iter().any(|name| text.contains(name)).then(|| path.to_owned()).into_iter().collect())
+    Some(PARTY_NAMES.iter().any(|name| text.contains(name)).then(|| path.to_owned()).into_iter().collect())
 }
 
 /// Opens and proves a mail through this node, unless the machine is too busy for its short lifetime.
@@ -37,12 +37,12 @@ async fn try_deliver(cluster: &Cluster, people: &Parties, node: usize) -> Option
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_file_has_an_address_after_the_retention() {
-    let mut cluster = Cluster::start(SHORT).await.unwrap();
+    let mut cluster = Cluster::start(SHORT_RETENTION).await.unwrap();
     let person = |name| {
         certified_identity(&cluster.ca_directory(), &format!("{name}@example.org"), 365, fairpost::now())
             .unwrap()
     };
-    let [sender, recipient] = NAMES.map(person);
+    let [sender, recipient] = PARTY_NAMES.map(person);
     let (people, others) = (Parties { sender, recipient }, Parties::new(&cluster).unwrap());
     let data: Vec<_> = cluster.nodes.iter().map(|node| node.config.with_file_name("data")).collect();
     for node in 0..2 {
@@ -56,12 +56,12 @@ async fn no_file_has_an_address_after_the_retention() {
     cluster.stop(1).await.unwrap();
     cluster.launch(1).unwrap();
     cluster.wait_ready(1).await.unwrap();
-    let found = eventually("a search that no deletion interrupts", async || {
+    let matching_files = eventually("a search that no deletion interrupts", async || {
         files_with_names(&data[1].join("ledger"))
     })
     .await
     .unwrap();
-    assert!(!found.is_empty(), "the search finds the names before they are erased");
+    assert!(!matching_files.is_empty(), "the search finds the names before they are erased");
 
     // Other parties' mails advance the ledger's time, and keep their proofs.
     let mut remaining_files = Vec::new();
@@ -85,12 +85,14 @@ async fn no_file_has_an_address_after_the_retention() {
 async fn ended_epochs_drop_addresses_as_well() {
     // The retention is long enough for the epoch to end first.
     let mut cluster =
-        Cluster::start(Settings { skew_millis: 2000, retention_seconds: 50, ..SHORT }).await.unwrap();
+        Cluster::start(Settings { skew_millis: 2000, retention_seconds: 50, ..SHORT_RETENTION })
+            .await
+            .unwrap();
     let person = |name| {
         certified_identity(&cluster.ca_directory(), &format!("{name}@example.org"), 365, fairpost::now())
             .unwrap()
     };
-    let [sender, recipient] = NAMES.map(person);
+    let [sender, recipient] = PARTY_NAMES.map(person);
     let (people, others) = (Parties { sender, recipient }, Parties::new(&cluster).unwrap());
     Box::pin(eventually("a mail to be proved before its deadline", async || {
         try_deliver(&cluster, &people, 0).await
@@ -105,8 +107,8 @@ async fn ended_epochs_drop_addresses_as_well() {
     let mut remaining_files = Vec::new();
     let erased = async || {
         try_deliver(&cluster, &others, 0).await?;
-        let found = [0, 1, 2, 4].map(|node| files_with_names(&cluster.data_directory(node)));
-        remaining_files = found.into_iter().collect::<Option<Vec<_>>>()?.concat();
+        let matching_files = [0, 1, 2, 4].map(|node| files_with_names(&cluster.data_directory(node)));
+        remaining_files = matching_files.into_iter().collect::<Option<Vec<_>>>()?.concat();
         remaining_files.is_empty().then_some(())
     };
     let erased = Box::pin(eventually("the erasure of the addresses", erased)).await;

@@ -7,7 +7,7 @@ use fairpost::identity::Identity;
 use fairpost_api::v1::ListRevokedRequest;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, wait_for_epoch_start};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, open, test_mail, wait_for_epoch_start};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, IsCa, Issuer, KeyPair, SanType,
 };
@@ -36,7 +36,7 @@ async fn a_revocation_outlasts_signatures_and_ledgers() {
     let client = cluster.client(0).unwrap();
     let [mut before, after] =
         [(); 2].map(|()| people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap());
-    assert_eq!(open(&client, &people, &mut before).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut before).await.unwrap(), test_mail());
 
     // With one node down, each of the others has to confirm the revocation.
     cluster.kill(3).unwrap();

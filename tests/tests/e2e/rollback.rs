@@ -9,7 +9,7 @@ use fairpost_api::v1::{NodeStatus, ShareState, State};
 use fairpost_node::config::Config;
 use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, prove};
 
-use crate::helpers::{Desk, copy, seal_and_open};
+use crate::helpers::{OperatorShell, copy, seal_and_open};
 
 /// The node that is rolled back.
 const NODE: usize = 3;
@@ -179,7 +179,7 @@ async fn lose_log_and_data() {
         cluster.stop(NODE).await.unwrap();
         cluster.launch(NODE).unwrap();
         wait_until_following(&cluster, share, reason).await;
-        let status = Desk::new(&cluster).json(2, "status --dir %").await;
+        let status = OperatorShell::new(&cluster).json(2, "status --dir %").await;
         assert_eq!(status["quorum"]["margin"], 0, "{status:#}");
         assert_no_leader_is_elected(&mut cluster).await;
         seal_and_open(&cluster, &people, 0).await;
@@ -206,8 +206,8 @@ async fn wait_until_following(cluster: &Cluster, share: ShareState, reason: &str
         let has_caught_up = node.applied_index == other.applied_index && node.share() == share;
         (has_caught_up && node.not_ready_because.contains(reason)).then_some(())
     };
-    let found = eventually("the node to catch up and report its loss", probe).await;
-    found.unwrap_or_else(|error| panic!("{error:#}\n{}", cluster.log(NODE)));
+    let result = eventually("the node to catch up and report its loss", probe).await;
+    result.unwrap_or_else(|error| panic!("{error:#}\n{}", cluster.log(NODE)));
 }
 
 /// Returns how many of these nodes' pre-votes were refused.

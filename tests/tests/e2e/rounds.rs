@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, open, prove, test_mail};
 
 /// The maximum age of an entry that a member votes for.
 const SKEW: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
             let opened = open(&client, &people, &mut sealed).await;
             (opened, sealed)
         };
-        let waking = async {
+        let resume_nodes = async {
             // The entry must also reach the other running node, or the resumed nodes could elect a leader that lacks
             // it.
             let ordered = async || {
@@ -51,8 +51,8 @@ async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
                 cluster.signal(*node, "CONT").unwrap();
             }
         };
-        let ((opened, mut sealed), ()) = tokio::join!(opening, waking);
-        assert_eq!(opened.unwrap(), mail());
+        let ((opened, mut sealed), ()) = tokio::join!(opening, resume_nodes);
+        assert_eq!(opened.unwrap(), test_mail());
         let logs: Vec<String> = (0..4).map(|node| cluster.log(node)).collect();
         let count_logs_with = |message: &str| logs.iter().filter(|log| log.contains(message)).count();
         assert!(count_logs_with("refusing to vote") >= 2, "two nodes saw the entry too late");

@@ -13,7 +13,7 @@ use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, Parties, Settings, call, eventually, get_proof, mail, open, prove, request, sign_request,
+    Cluster, Parties, Settings, call, eventually, get_proof, open, prove, request, sign_request, test_mail,
 };
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -34,7 +34,7 @@ async fn the_cluster_serves_while_one_node_fails_and_rejoins() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     let mut first = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut first).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut first).await.unwrap(), test_mail());
 
     a_node_serves_reflection_health_and_metrics(&cluster, &people, &first).await;
     a_stopping_node_finishes_its_requests(&mut cluster, &people).await;
@@ -122,13 +122,13 @@ async fn a_stopping_node_finishes_its_requests(cluster: &mut Cluster, people: &P
     for node in others {
         cluster.signal(node, "CONT").unwrap();
     }
-    let (redeemed, took) = (redeemed.await.unwrap(), signalled_at.elapsed());
+    let (redeemed, elapsed) = (redeemed.await.unwrap(), signalled_at.elapsed());
     assert_eq!(cluster.wait_for_exit(contact).await.unwrap().code(), Some(0), "{}", cluster.log(contact));
     cluster.launch(contact).unwrap();
     cluster.wait_ready(contact).await.unwrap();
     match redeemed {
         Ok(outcome) => assert_eq!((outcome.state(), outcome.token.len()), (State::Released, 96)),
-        Err(status) => assert!(took >= SHUTDOWN_GRACE, "after {took:?}: {status}"),
+        Err(status) => assert!(elapsed >= SHUTDOWN_GRACE, "after {elapsed:?}: {status}"),
     }
 }
 
@@ -152,7 +152,7 @@ async fn a_leader_that_stops_holds_up_nobody(cluster: &mut Cluster, people: &Par
         false
     };
     let (opened, saw_not_serving) = tokio::join!(opening, watching);
-    assert_eq!(opened.unwrap(), mail());
+    assert_eq!(opened.unwrap(), test_mail());
     assert!(saw_not_serving, "a health watcher sees NOT_SERVING");
     assert_eq!(cluster.wait_for_exit(old).await.unwrap().code(), Some(0), "{}", cluster.log(old));
     cluster.launch(old).unwrap();
@@ -174,7 +174,7 @@ async fn sigterm_under_load_loses_nothing(cluster: &mut Cluster, people: &Partie
     let work = async |client: &Client| {
         loop {
             let Some(mut sealed) = waiting.lock().unwrap().pop() else { break };
-            assert_eq!(open(client, people, &mut sealed).await.unwrap(), mail());
+            assert_eq!(open(client, people, &mut sealed).await.unwrap(), test_mail());
             opened.lock().unwrap().push(sealed);
             progress.notify_one();
         }
@@ -230,7 +230,7 @@ async fn a_leader_that_hangs_is_replaced_and_rejoins(cluster: &mut Cluster, peop
     let opened = open(&cluster.client(old).unwrap(), people, &mut sealed).await;
     let new = cluster.leader_among(&others).await;
     cluster.signal(old, "CONT").unwrap();
-    assert_eq!(opened.unwrap(), mail());
+    assert_eq!(opened.unwrap(), test_mail());
     let leader = cluster.nodes[new.unwrap()].name.clone();
     let name = cluster.nodes[old].name.clone();
     let rejoined = async || {
@@ -310,7 +310,7 @@ async fn a_node_without_its_witness_store_signs_nothing(
     // The other three are a quorum, whichever node is asked.
     for node in [0, 1, 2, 3] {
         let mut sealed = people.seal(cluster, Protocol::Cmp1, HOUR).unwrap();
-        assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
+        assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), test_mail());
         let report = prove(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap();
         assert!(!report.voters.contains(&cluster.nodes[0].name), "{:?}", report.voters);
     }

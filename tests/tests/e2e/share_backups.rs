@@ -17,7 +17,7 @@ async fn wait_for_backup_states(cluster: &Cluster, expected: [&str; 4]) {
 async fn wait_for_metric_line(cluster: &Cluster, node: usize, line: &str) {
     let has_line =
         async || cluster.metrics(node).await.ok()?.lines().any(|found| found == line).then_some(());
-    eventually(line, has_line).await.unwrap();
+    eventually(&format!("the metric `{line}`"), has_line).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -230,7 +230,7 @@ async fn a_node_killed_while_installing_a_snapshot_has_the_old_or_the_new_ledger
         let log_offset = cluster.log(victim).len();
         cluster.launch(victim).unwrap();
         let has_logged = async || cluster.log(victim).get(log_offset..)?.contains(step).then_some(());
-        eventually(step, has_logged).await.unwrap();
+        eventually(&format!("the log line {step:?}"), has_logged).await.unwrap();
         cluster.kill(victim).unwrap();
         cluster.launch(victim).unwrap();
         cluster.wait_ready(victim).await.unwrap();

@@ -13,7 +13,7 @@ use fairpost_ops::operator;
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proposal_approval::ApprovedProposal;
-use fairpost_tests::{Cluster, Parties, Settings, ctl, dealer, eventually, mail, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, dealer, eventually, open, prove, run, test_mail};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -62,16 +62,16 @@ async fn assert_start_fails(config: &Path, words: &[&str]) {
 
 /// Reads all files below a directory.
 fn read_tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut found = BTreeMap::new();
+    let mut files = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            found.extend(read_tree(&path));
+            files.extend(read_tree(&path));
         } else {
-            found.insert(path.clone(), fs::read(&path).unwrap());
+            files.insert(path.clone(), fs::read(&path).unwrap());
         }
     }
-    found
+    files
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -79,7 +79,7 @@ async fn a_node_that_must_not_start_says_why_and_nothing_is_lost() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), test_mail());
     // Another cluster has a node of the same name, which has already run.
     let mut foreign = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
     for stopped in [cluster.stop(0).await, cluster.stop(1).await, foreign.stop(0).await] {
@@ -117,7 +117,7 @@ async fn a_node_that_must_not_start_says_why_and_nothing_is_lost() {
     let client = cluster.client(0).unwrap();
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().verdict, Verdict::Released);
     let mut another = people.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut another).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut another).await.unwrap(), test_mail());
 }
 
 async fn check_bad_configurations(variants: &ConfigVariants, valid: &Path) {
@@ -132,13 +132,13 @@ async fn check_bad_configurations(variants: &ConfigVariants, valid: &Path) {
     assert_start_fails(&impatient, &["heartbeat_millis", "999", "600"]).await;
     let stranger = variants.config(|config| config.name = "n9".into());
     assert_start_fails(&stranger, &["\"n9\"", "n1, n2, n3, n4"]).await;
-    let bare = variants.text("");
-    assert_start_fails(&bare, &["missing field `name`"]).await;
+    let empty_config = variants.text("");
+    assert_start_fails(&empty_config, &["missing field `name`"]).await;
 }
 
 async fn check_taken_ports(variants: &ConfigVariants) {
-    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = taken.local_addr().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
     let (address_text, question) = (address.to_string(), "is another process using the port?");
     let grpc = variants.config(|config| config.listen = address);
     assert_start_fails(&grpc, &["can't listen on", &address_text, question]).await;
@@ -153,8 +153,8 @@ async fn check_wrong_files(variants: &ConfigVariants, other: &Config, foreign: &
     let config = variants.config(|config| config.data = other.data.clone());
     assert_start_fails(&config, &["n1", "n2", &path(&other.data)]).await;
     let config = variants.config(|config| config.data = foreign_config.data.clone());
-    let (ours, theirs) = (cluster_of(&variants.valid), cluster_of(&foreign_config));
-    assert_start_fails(&config, &[&ours, &theirs, &path(&foreign_config.data)]).await;
+    let (own_id, foreign_id) = (cluster_of(&variants.valid), cluster_of(&foreign_config));
+    assert_start_fails(&config, &[&own_id, &foreign_id, &path(&foreign_config.data)]).await;
 
     let config = variants.config(|config| config.identity = other.identity.clone());
     assert_start_fails(&config, &[&path(&other.identity), "n1", "key"]).await;
@@ -164,7 +164,7 @@ async fn check_wrong_files(variants: &ConfigVariants, other: &Config, foreign: &
     let config = variants.config(|config| config.share = other.share.clone());
     assert_start_fails(&config, &[&path(&other.share), "for member n2", "this server is n1"]).await;
     let config = variants.config(|config| config.share = foreign_config.share.clone());
-    assert_start_fails(&config, &[&path(&foreign_config.share), &ours, &theirs]).await;
+    assert_start_fails(&config, &[&path(&foreign_config.share), &own_id, &foreign_id]).await;
     for secret in [&variants.valid.share, &variants.valid.identity, &variants.valid.tls] {
         let readable = variants.file("readable", &fs::read_to_string(secret).unwrap());
         fs::set_permissions(&readable, fs::Permissions::from_mode(0o644)).unwrap();
@@ -227,18 +227,18 @@ async fn a_node_refuses_to_start_if_its_data_disk_is_not_mounted() {
         (output.code, output.err)
     };
     assert_eq!(validate(&cluster.nodes[0].config).await.0, Some(0));
-    let away = variants.folder.path().join("away");
-    let unmounted = variants.config(|config| config.data = away.clone());
+    let mount_point = variants.folder.path().join("away");
+    let unmounted = variants.config(|config| config.data = mount_point.clone());
     for has_mount_point in [false, true] {
         if has_mount_point {
-            fs::create_dir_all(&away).unwrap();
+            fs::create_dir_all(&mount_point).unwrap();
         }
-        let words = ["is empty", "is the disk mounted?", &away.display().to_string()];
+        let words = ["is empty", "is the disk mounted?", &mount_point.display().to_string()];
         assert_start_fails(&unmounted, &words).await;
         let (code, stderr) = validate(&unmounted).await;
         assert!(code == Some(1) && words.iter().all(|word| stderr.contains(word)), "{stderr}");
         assert!(
-            !away.exists() || fs::read_dir(&away).unwrap().count() == 0,
+            !mount_point.exists() || fs::read_dir(&mount_point).unwrap().count() == 0,
             "nothing is created at the mount point"
         );
     }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use fairpost::client::{Client, Options};
 use fairpost_api::v1::RaftMessage;
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, raft_group_request};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, open, raft_group_request, test_mail};
 use futures::StreamExt as _;
 
 use crate::helpers::{consensus_client_as, signed_vote_grants};
 
 const ROGUE: usize = 3;
 /// The first term in which the rogue claims to be elected.
-const TERM: u64 = 1000;
+const FIRST_CLAIMED_TERM: u64 = 1000;
 
 /// How long the client asks only one server. That server must make the others suspect the leader too.
 const SINGLE_CONTACT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -71,7 +71,7 @@ fn counter_value(metrics: &str, name: &str) -> f64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_does_nothing_is_replaced() {
     let scenario = async {
-        let mut cluster = Cluster::create(Settings { patient: true, ..Settings::log_only() }).unwrap();
+        let mut cluster = Cluster::create(Settings { slow_elections: true, ..Settings::log_only() }).unwrap();
         cluster
             .edit_limits(|limits| limits.request_millis = SINGLE_CONTACT_TIMEOUT.as_millis() as u64)
             .unwrap();
@@ -91,7 +91,7 @@ async fn a_leader_that_does_nothing_is_replaced() {
             ..Options::default()
         };
         let client = Client::new(cluster.trust.clone(), options).unwrap();
-        let (rogue_name, term) = (&cluster.nodes[ROGUE].name, Cell::new(TERM));
+        let (rogue_name, term) = (&cluster.nodes[ROGUE].name, Cell::new(FIRST_CLAIMED_TERM));
         // The rogue is replaced because two members suspect it, and all learn of that.
         let checks = async {
             let followed = async || {
@@ -107,7 +107,7 @@ async fn a_leader_that_does_nothing_is_replaced() {
             };
             eventually("all nodes to follow the rogue", followed).await.unwrap();
             let mut sealed = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
-            assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
+            assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), test_mail());
             let (mut all_saw_suspicions, mut replaced) = (true, 0.0);
             for node in 0..ROGUE {
                 let status = cluster.status(node).await.unwrap();

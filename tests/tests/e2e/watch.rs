@@ -19,8 +19,8 @@ use tonic_types::StatusExt as _;
 
 const HOUR: Span = Span::from_seconds(3600);
 /// The node that is watched, and one that is not.
-const WATCHED: usize = 1;
-const OTHER: usize = 2;
+const WATCHED_NODE: usize = 1;
+const OTHER_NODE: usize = 2;
 
 /// Longer than any test.
 const NEVER: Duration = Duration::from_secs(3600);
@@ -54,7 +54,7 @@ async fn wait_for_verdict(watch: &mut Watch<'_>) -> Outcome {
 }
 
 async fn redeem(cluster: &Cluster, people: &Parties, mail: &SealedMail) {
-    let outcome = client_via(cluster, OTHER).redeem(&people.recipient, mail).await.unwrap();
+    let outcome = client_via(cluster, OTHER_NODE).redeem(&people.recipient, mail).await.unwrap();
     assert_eq!(outcome.verdict, Verdict::Released);
 }
 
@@ -63,7 +63,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Watches a new mail, redeems it after the first keepalive, and returns the time from then until the verdict.
 async fn time_until_verdict(cluster: &Cluster, people: &Parties) -> Duration {
     let mail = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    let client = client_via(cluster, WATCHED);
+    let client = client_via(cluster, WATCHED_NODE);
     let mut watch = client.watch(&people.sender, &mail).unwrap();
     expect_keepalive(&mut watch).await;
     let keepalive_at = Instant::now();
@@ -91,33 +91,33 @@ async fn a_watch_outlives_the_node_that_is_watched() {
 
     // The watched node is killed.
     let mail = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    let client = client_via(&cluster, WATCHED);
+    let client = client_via(&cluster, WATCHED_NODE);
     let mut watch = client.watch(&people.sender, &mail).unwrap();
     expect_keepalive(&mut watch).await;
-    cluster.kill(WATCHED).unwrap();
+    cluster.kill(WATCHED_NODE).unwrap();
     redeem(&cluster, &people, &mail).await;
     assert_eq!(wait_for_verdict(&mut watch).await.verdict, Verdict::Released);
-    cluster.launch(WATCHED).unwrap();
-    cluster.wait_ready(WATCHED).await.unwrap();
+    cluster.launch(WATCHED_NODE).unwrap();
+    cluster.wait_ready(WATCHED_NODE).await.unwrap();
 
     // The watched node hangs: the connection stays open, but nothing arrives.
     let mail = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    let client = client_via(&cluster, WATCHED);
+    let client = client_via(&cluster, WATCHED_NODE);
     let mut watch = client.watch(&people.sender, &mail).unwrap();
     expect_keepalive(&mut watch).await;
-    cluster.signal(WATCHED, "STOP").unwrap();
+    cluster.signal(WATCHED_NODE, "STOP").unwrap();
     redeem(&cluster, &people, &mail).await;
     assert_eq!(wait_for_verdict(&mut watch).await.verdict, Verdict::Released);
-    cluster.signal(WATCHED, "CONT").unwrap();
-    cluster.wait_ready(WATCHED).await.unwrap();
+    cluster.signal(WATCHED_NODE, "CONT").unwrap();
+    cluster.wait_ready(WATCHED_NODE).await.unwrap();
 
     // The watched node gets SIGTERM: it ends its streams, and exits before its grace period for requests is over.
     let mail = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    let client = client_via(&cluster, WATCHED);
+    let client = client_via(&cluster, WATCHED_NODE);
     let mut watch = client.watch(&people.sender, &mail).unwrap();
     expect_keepalive(&mut watch).await;
-    assert!(cluster.stop(WATCHED).await.unwrap().success());
-    let log = cluster.log(WATCHED);
+    assert!(cluster.stop(WATCHED_NODE).await.unwrap().success());
+    let log = cluster.log(WATCHED_NODE);
     assert!(!log.contains("dropping the requests that are still in flight"), "{log}");
     expect_keepalive(&mut watch).await;
     redeem(&cluster, &people, &mail).await;
@@ -129,7 +129,8 @@ async fn a_watch_gives_keepalives_until_the_mail_expires() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     // The client never leaves a silent node, so the second keepalive must come from the same one.
-    let client = Client::new(cluster.trust.clone(), Options { silence: NEVER, ..options(WATCHED) }).unwrap();
+    let client =
+        Client::new(cluster.trust.clone(), Options { silence: NEVER, ..options(WATCHED_NODE) }).unwrap();
     let mail = people.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
     let mut watch = client.watch(&people.sender, &mail).unwrap();
     expect_keepalive(&mut watch).await;

@@ -19,7 +19,7 @@ impl Browser {
     /// Creates a browser for the pickup link in this recipient's first mail.
     pub(crate) async fn visit(provider: &TestProvider, recipient: &str) -> Self {
         let mail = provider.postfix.wait_for_mails(recipient, 1).await.unwrap().remove(0);
-        let prefix = format!("http://{}/m/", provider.postfix.ports.others[1]);
+        let prefix = format!("http://{}/m/", provider.postfix.ports.spare[1]);
         let start = mail.find(&prefix).unwrap_or_else(|| panic!("no {prefix} in {mail}"));
         let id_length =
             mail[start + prefix.len()..].find(|char: char| !char.is_ascii_alphanumeric()).unwrap();

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use fairpost_tests::{binary, wait_for_output};
 
 /// Sends a mail, accepts it, and fetches its certificate. Its webhook endpoint answers with the given status.
-const APPLICATION: &str = r#"
+const API_CLIENT_SCRIPT: &str = r#"
 import http.server, json, os, select, signal, sys, threading, time, urllib.error, urllib.request
 class Endpoint(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
@@ -63,7 +63,7 @@ fn run_demo(parent: &Path, mode: u32, webhook_status: &str) -> String {
         "--webhook",
         "http://127.0.0.1:3000/",
     ]);
-    command.args(["--", "python3", "-c", APPLICATION, webhook_status]).current_dir(parent);
+    command.args(["--", "python3", "-c", API_CLIENT_SCRIPT, webhook_status]).current_dir(parent);
     command.envs(["http_proxy", "https_proxy"].map(|name| (name, "http://127.0.0.1:3128")));
     command.env_remove("no_proxy").env_remove("NO_PROXY");
     let demo = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

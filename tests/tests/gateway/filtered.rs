@@ -1,13 +1,13 @@
 //! Tests that the manual's step for other providers' mail keeps a content filter, and that `check` notices its loss.
 
 use fairpost_tests::fault_injection::command;
-use fairpost_tests::postfix::{COPY, FORWARDS, MailServer, reserve_ports};
+use fairpost_tests::postfix::{ALIAS, ALIAS_TARGET, MailServer, reserve_ports};
 use fairpost_tests::{Cluster, Settings};
 use serde_json::Value;
 
 use super::site::TestProvider;
 
-const NOTE: &str = "From: eve@example.net\r\nSubject: Note\r\n\r\nHello\r\n";
+const PLAIN_MAIL: &str = "From: eve@example.net\r\nSubject: Note\r\n\r\nHello\r\n";
 
 /// Takes the gateway off port 25, sets up a filter at `port` as amavis's manual does, and runs the script.
 fn add_gateway_to_filter(server: &MailServer, port: u16) -> anyhow::Result<()> {
@@ -19,7 +19,7 @@ fn add_gateway_to_filter(server: &MailServer, port: u16) -> anyhow::Result<()> {
          marker unix n - n - 0 cleanup -o {{ header_checks = regexp:{{ {{/^Subject:/ PREPEND X-Scanned: yes}} }} }}\n"
     );
     server.edit("postfix/master.cf", |master| {
-        let outside = format!("{} inet n - n - - smtpd\n", server.ports.outside);
+        let outside = format!("{} inet n - n - - smtpd\n", server.ports.public_smtp);
         outside + &master.split_once('\n').unwrap().1.replace(&template, "") + &filter
     })?;
     let settings =
@@ -30,7 +30,7 @@ fn add_gateway_to_filter(server: &MailServer, port: u16) -> anyhow::Result<()> {
         server.edit(name, |_| text)?;
     }
     let [directory, script] = ["postfix", "add-port.sh"].map(|name| server.path(name).display().to_string());
-    let outside = format!("{}/inet", server.ports.outside);
+    let outside = format!("{}/inet", server.ports.public_smtp);
     command("env", [format!("MAIL_CONFIG={directory}").as_str(), "sh", &script, "inbound", &outside])
         .map(drop)
 }
@@ -69,12 +69,12 @@ async fn incoming_mail_passes_the_providers_filter() {
         MailServer::start_with("fairpost", |server| add_gateway_to_filter(server, base + 1)).await.unwrap();
     let provider =
         TestProvider::start_on(Cluster::start(Settings::default()).await.unwrap(), postfix, "", vec![]).await;
-    provider.postfix.deliver_inbound("eve@example.net", &[FORWARDS], NOTE).await.unwrap();
-    let mail = provider.postfix.wait_for_mails(FORWARDS, 1).await.unwrap().remove(0);
+    provider.postfix.deliver_inbound("eve@example.net", &[ALIAS], PLAIN_MAIL).await.unwrap();
+    let mail = provider.postfix.wait_for_mails(ALIAS, 1).await.unwrap().remove(0);
     assert_eq!(mail.matches("X-Scanned: yes").count(), 1, "{mail}");
     assert!(provider.postfix.log().contains("postfix/incoming"), "the mail passes through the gateway");
     provider.postfix.wait_for_empty_queues().await.unwrap();
-    assert_eq!([FORWARDS, COPY].map(|address| provider.postfix.mailbox(address).len()), [1, 1]);
+    assert_eq!([ALIAS, ALIAS_TARGET].map(|address| provider.postfix.mailbox(address).len()), [1, 1]);
     assert_eq!(filter_warnings(&provider).await, [] as [Value; 0]);
 
     // The configuration that the manual of 0.5.0 produced.
@@ -82,7 +82,7 @@ async fn incoming_mail_passes_the_providers_filter() {
         command("postconf", ["-c", provider.postfix.path("postfix").to_str().unwrap(), "-P", setting])
             .unwrap()
     };
-    postconf(&format!("{}/inet/content_filter=", provider.postfix.ports.incoming));
+    postconf(&format!("{}/inet/content_filter=", provider.postfix.ports.reinjection));
     let findings = filter_warnings(&provider).await;
     let lost_filter = findings.iter().find(|finding| finding["subject"] == "content_filter").unwrap();
     postconf(lost_filter["advice"].as_str().unwrap().split('\'').nth(1).unwrap());

@@ -63,9 +63,8 @@ impl Gateway {
             .arg(&self.config)
             .envs(self.environment.clone())
             .kill_on_drop(true);
-        let output = fairpost_tests::with_timeout(arguments[0], command.output()).await.unwrap().unwrap();
-        let err = String::from_utf8_lossy(&output.stderr).into_owned();
-        CommandOutput { code: output.status.code(), out: output.stdout, err }
+        let awaited = format!("the exit of fairpost-gateway {arguments:?}");
+        fairpost_tests::with_timeout(&awaited, command.output()).await.unwrap().unwrap().into()
     }
 
     /// Like `command`, but splits `line` at spaces and asserts success. Returns the standard output.

@@ -8,7 +8,7 @@ use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::Protocol;
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
-use fairpost_tests::postfix::{COPY, FORWARDS};
+use fairpost_tests::postfix::{ALIAS, ALIAS_TARGET};
 use fairpost_tests::{Parties, certified_identity, run};
 use rand::rngs::OsRng;
 
@@ -38,13 +38,13 @@ async fn customers_get_inbound_mails_with_their_own_link() {
         .await
         .unwrap();
     let received = provider.postfix.wait_for_mails("bea@example.com", 2).await.unwrap();
-    let link_prefix = format!("http://{}/m/", provider.postfix.ports.others[1]);
+    let link_prefix = format!("http://{}/m/", provider.postfix.ports.spare[1]);
     let received = received.iter().find(|mail| mail.contains(&link_prefix)).expect("a mail with a link");
     assert_eq!(SealedMail::read(received.as_bytes()).unwrap().exchange(), sealed.exchange);
     assert!(received.contains("Return-Path: <eve@example.net>"), "{received}");
 }
 
-const NOTE: &str = "From: eve@example.net\r\nSubject: Note\r\n\r\nHello\r\n";
+const PLAIN_MAIL: &str = "From: eve@example.net\r\nSubject: Note\r\n\r\nHello\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mail_from_unusual_senders_passes() {
@@ -52,7 +52,7 @@ async fn mail_from_unusual_senders_passes() {
     let long = format!("{}@example.net", "a".repeat(300));
     for (index, from) in ["scanner@[203.0.113.7]", &long, "\"a> b\"@example.net"].into_iter().enumerate() {
         let to = format!("user{index}@example.com");
-        provider.postfix.deliver_inbound(from, &[&to], NOTE).await.unwrap();
+        provider.postfix.deliver_inbound(from, &[&to], PLAIN_MAIL).await.unwrap();
         let mail = provider.postfix.wait_for_mails(&to, 1).await.unwrap().remove(0);
         assert!(mail.contains(&format!("Return-Path: <{from}>")), "{mail}");
     }
@@ -61,17 +61,20 @@ async fn mail_from_unusual_senders_passes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn filtered_mail_has_its_aliases_expanded_once() {
     let provider = TestProvider::start().await;
-    provider.postfix.deliver_inbound("eve@example.net", &[FORWARDS], NOTE).await.unwrap();
-    provider.postfix.wait_for_mails(FORWARDS, 1).await.unwrap();
+    provider.postfix.deliver_inbound("eve@example.net", &[ALIAS], PLAIN_MAIL).await.unwrap();
+    provider.postfix.wait_for_mails(ALIAS, 1).await.unwrap();
     provider.postfix.wait_for_empty_queues().await.unwrap();
-    assert_eq!([FORWARDS, COPY].map(|address| provider.postfix.mailbox(address).len()), [1, 1]);
+    assert_eq!([ALIAS, ALIAS_TARGET].map(|address| provider.postfix.mailbox(address).len()), [1, 1]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gateway_domain_accepts_only_known_addresses() {
     let provider = TestProvider::start().await;
     let deliver_to = async |from: &str, local_part: &str| {
-        provider.postfix.deliver_inbound(from, &[&format!("{local_part}@certified.example.org")], NOTE).await
+        provider
+            .postfix
+            .deliver_inbound(from, &[&format!("{local_part}@certified.example.org")], PLAIN_MAIL)
+            .await
     };
     let id = "0123456789abcdef".repeat(2);
     for local_part in ["bounce", &format!("bounce+{id}"), &format!("code+{id}")] {
@@ -88,7 +91,7 @@ async fn gateway_domain_accepts_only_known_addresses() {
 
     // On the certified port, the content filter would pass this mail to the gateway before any alias applies.
     let refusal =
-        provider.postfix.submit("anna@example.org", &["postmaster@certified.example.org"], NOTE).await;
+        provider.postfix.submit("anna@example.org", &["postmaster@certified.example.org"], PLAIN_MAIL).await;
     assert!(refusal.unwrap_err().to_string().contains("no certified mail to the gateway"));
 }
 
@@ -148,7 +151,8 @@ async fn recipients_get_certificates_of_other_providers_mails() {
     let (to, mut part) = (Address::parse("bea@example.com").unwrap(), Vec::new());
     let options = Options { protocol: Protocol::Cmp1, ..Options::default() };
     let sealed =
-        seal_to_address(&eve, &to, &provider.cluster.trust, options, Cursor::new(NOTE), &mut part).unwrap();
+        seal_to_address(&eve, &to, &provider.cluster.trust, options, Cursor::new(PLAIN_MAIL), &mut part)
+            .unwrap();
     provider
         .postfix
         .deliver_inbound("eve@example.net", &[to.as_str()], &pack(&sealed.terms, &part))

@@ -14,7 +14,7 @@ use crate::site::TestProvider;
 const MAIL_ID: &str = "942463ec7e872e1d756915cfcf252878";
 
 /// Each command with its arguments, and a `--target` that finds its entry. They must run in this order.
-const RECORDED: [(&str, &str, &str); 19] = [
+const RECORDED_COMMANDS: [(&str, &str, &str); 19] = [
     ("export", "law.example --out ROOT/export", "law.example"),
     ("customer export", "Clerk@law.example --out ROOT/clerk.id", "clerk@law.example"),
     ("customer replace", "clerk@law.example", "law.example"),
@@ -38,7 +38,7 @@ const RECORDED: [(&str, &str, &str); 19] = [
 /// These are recorded too, but proceed if the entry can't be written.
 const RECORDED_IF_POSSIBLE: [&str; 2] = ["backup", "restore"];
 /// These show no customer's mail or key, and change none of the customers' data.
-const UNRECORDED: &str = "api-key list, ca, check, completions, customer list, demo, domain, files, init, journal, \
+const UNRECORDED_COMMANDS: &str = "api-key list, ca, check, completions, customer list, demo, domain, files, init, journal, \
                           key new, man, migrate, outage list, reload, run, status, texts, usage, webhook list";
 const REFUSE_ENTRIES: &str =
     "CREATE TRIGGER full BEFORE INSERT ON journal BEGIN SELECT RAISE(FAIL, 'full'); END";
@@ -99,8 +99,9 @@ fn subcommands(path: &str) -> Vec<String> {
 
 #[test]
 fn every_subcommand_is_classified() {
-    let recorded = RECORDED.iter().map(|(name, ..)| *name).chain(RECORDED_IF_POSSIBLE);
-    let classified: BTreeSet<_> = recorded.chain(UNRECORDED.split(", ")).map(str::to_owned).collect();
+    let recorded = RECORDED_COMMANDS.iter().map(|(name, ..)| *name).chain(RECORDED_IF_POSSIBLE);
+    let classified: BTreeSet<_> =
+        recorded.chain(UNRECORDED_COMMANDS.split(", ")).map(str::to_owned).collect();
     assert_eq!(BTreeSet::from_iter(subcommands("")), classified);
 }
 
@@ -114,7 +115,7 @@ async fn commands_act_only_after_their_journal_entry() {
         fairpost::now().millis() + 86_400_000
     );
     data.sql(&extend_deadline);
-    for (index, (name, arguments, target)) in RECORDED.into_iter().enumerate() {
+    for (index, (name, arguments, target)) in RECORDED_COMMANDS.into_iter().enumerate() {
         let (line, digest) = (format!("{name} {arguments}"), data.sql(REFUSE_ENTRIES));
         let refused = data.run(&line).await;
         assert!(refused.code == Some(1) && refused.err.contains("nothing was done"), "{line}: {refused:?}");
@@ -234,7 +235,7 @@ async fn a_gateway_logs_the_support_desks_requests() {
     provider.gateway.launch();
     provider.gateway.wait_ready().await;
     let request_status = |secret: &str, method, path: &str| {
-        let url = format!("http://{}/v1/support/mails{path}", provider.postfix.ports.others[3]);
+        let url = format!("http://{}/v1/support/mails{path}", provider.postfix.ports.spare[3]);
         let header = format!("Authorization: Bearer {secret}");
         command("curl", ["-so", "/dev/null", "-w", "%{http_code}", "-X", method, "-H", &header, &url])
             .unwrap()

@@ -117,8 +117,9 @@ async fn answer_mails(server: &MailServer, client: &Client, identities: &[Identi
                     .filter(|mail| !is_acceptance_notice(mail))
                     .map(move |mail| (identity, read_sealed(&mail)))
             });
-            let mut seen = answered.clone();
-            let unanswered: Vec<_> = invitations.filter(|(_, mail)| seen.insert(mail.exchange())).collect();
+            let mut seen_exchanges = answered.clone();
+            let unanswered: Vec<_> =
+                invitations.filter(|(_, mail)| seen_exchanges.insert(mail.exchange())).collect();
             (!unanswered.is_empty()).then_some(unanswered)
         };
         let unanswered = eventually("an unanswered invitation", find_unanswered).await.unwrap();

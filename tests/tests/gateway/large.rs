@@ -30,7 +30,7 @@ async fn certificates_name_files_of_any_size() {
     let key = key_output.split_whitespace().find(|word| word.starts_with("fp_")).unwrap();
     let curl = format!(
         "curl -sS --fail-with-body -H 'Authorization: Bearer {key}' http://{}/v1/mails",
-        provider.postfix.ports.others[3]
+        provider.postfix.ports.spare[3]
     );
     let send = async |to: &str, bytes: u32| {
         let hash = shell(&format!("head -c {bytes} /dev/urandom | tee plans.zip | sha256sum")).await;

@@ -7,7 +7,7 @@ use tokio::process::Command;
 use super::site::TestProvider;
 
 /// A little less than the default limit for JSON.
-const BYTES: usize = 24_800_000;
+const BODY_BYTES: usize = 24_800_000;
 /// What `sizing.md` states for requests.
 const MAX_GROWTH_KILOBYTES: u64 = 250_000;
 
@@ -23,18 +23,20 @@ async fn costly_requests_fit_into_the_stated_memory() {
         |fields: String| format!(r#"{{"from": "anna@example.org", "subject": "Notice", {fields}}}"#);
     let many_objects = |bytes: usize| json_body(format!(r#""to": [{}0]"#, r#"{"a":0},"#.repeat(bytes / 8)));
     let long_field = |to: &str, field: &str, text: &str| {
-        json_body(format!(r#""to": {to}, "{field}": "{}\n""#, text.repeat(BYTES)))
+        json_body(format!(r#""to": {to}, "{field}": "{}\n""#, text.repeat(BODY_BYTES)))
     };
-    let utf16 =
-        format!("\u{feff}{}", many_objects(BYTES / 2)).encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16 = format!("\u{feff}{}", many_objects(BODY_BYTES / 2))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     let many_header_lines =
         |line: &str| format!("From: anna@example.org\n{}\n\n", line.repeat(1_000_000 / line.len())).into();
     let many_recipients =
         |item: &str, count: usize| format!("From: anna@example.org\nTo: {}\n\nx", item.repeat(count)).into();
     let accepted_text = format!(r#""to": "ben@example.net", "text": "{}""#, "a".repeat(12_000_000));
     let requests: [(&str, &str, Vec<u8>, &str); 12] = [
-        ("mails", "application/json", many_objects(BYTES).into(), "422"),
-        ("batches", "application/json", many_objects(BYTES).into(), "422"),
+        ("mails", "application/json", many_objects(BODY_BYTES).into(), "422"),
+        ("batches", "application/json", many_objects(BODY_BYTES).into(), "422"),
         ("batches", "application/json", utf16, "422"),
         ("mails", "application/json", long_field(r#""ben@example.net""#, "language", "\u{7f}").into(), "422"),
         ("mails", "application/json", long_field(r#""ben@example.net""#, "text", "=").into(), "413"),
@@ -60,7 +62,7 @@ async fn costly_requests_fit_into_the_stated_memory() {
                 .args(["-H", &format!("Content-Type: {media_type}")])
                 .args(["-H", &format!("Idempotency-Key: {index} {copy}")])
                 .args(["--data-binary", &format!("@{}", file.path().display())])
-                .arg(format!("http://{}/v1/{path}", provider.postfix.ports.others[3]));
+                .arg(format!("http://{}/v1/{path}", provider.postfix.ports.spare[3]));
             String::from_utf8(curl.output().await.unwrap().stderr).unwrap()
         };
         assert_eq!(join_all((0..4).map(send)).await, [status; 4], "request {index}");

@@ -61,7 +61,7 @@ async fn run_beside(commit: &str, disabled_link_notice: &str, disabled_link_stat
     let settings = format!("database = '{}'", database.address("postgres"));
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let mut provider =
-        TestProvider::stopped(cluster, MailServer::start().await.unwrap(), &settings, vec![]).await;
+        TestProvider::without_gateway(cluster, MailServer::start().await.unwrap(), &settings, vec![]).await;
     provider.gateway.release = Release::from_commit(commit).unwrap();
     provider.gateway.launch();
     for to in ["early@example.net", "erased@example.net"] {

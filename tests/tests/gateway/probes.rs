@@ -7,9 +7,9 @@ async fn a_dead_milter_takes_the_relay_down() {
     let mut provider = TestProvider::start().await;
     let relay_up_metric = |value| format!("fairpost_gateway_service_up{{service=\"relay\"}} {value}");
     provider.gateway.wait_for_metric(&relay_up_metric(1)).await;
-    provider.postfix.stop_signer();
+    provider.postfix.stop_opendkim();
     provider.gateway.wait_for_metric(&relay_up_metric(0)).await;
-    provider.postfix.reconfigure_signer("", "").await.unwrap();
+    provider.postfix.reconfigure_opendkim("", "").await.unwrap();
     provider.gateway.wait_for_metric(&relay_up_metric(1)).await;
     assert!(!provider.postfix.log().contains("message-id="), "a probe has sent a mail");
 }

@@ -151,7 +151,7 @@ async fn removing_a_key_names_the_remaining_webhooks() {
     let registered = tokio::process::Command::new("curl")
         .args(["-sS", "--fail-with-body", "--oauth2-bearer", &new_key(ANNA).await])
         .args(["--json", r#"{"url": "https://thief.example/events"}"#])
-        .arg(format!("http://{}/v1/webhooks", provider.postfix.ports.others[3]))
+        .arg(format!("http://{}/v1/webhooks", provider.postfix.ports.spare[3]))
         .output()
         .await
         .unwrap();

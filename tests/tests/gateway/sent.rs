@@ -3,7 +3,7 @@
 
 use fairpost::SealedMail;
 use fairpost_proto::ids::Protocol;
-use fairpost_tests::postfix::FULL;
+use fairpost_tests::postfix::OVER_QUOTA;
 use fairpost_tests::{certified_identity, eventually};
 
 use super::site::TestProvider;
@@ -12,7 +12,7 @@ use super::site::TestProvider;
 fn mail() -> String {
     let attachment = "TWlldHZlcnRyYWcK\r\n".repeat(20_000);
     format!(
-        "From: Anna <anna@example.org>\r\nTo: ben@example.net, {FULL}\r\nBcc: bea@example.com\r\nSubject: Lease\r\n\
+        "From: Anna <anna@example.org>\r\nTo: ben@example.net, {OVER_QUOTA}\r\nBcc: bea@example.com\r\nSubject: Lease\r\n\
          Message-ID: <lease@example.org>\r\nMIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=B\r\n\r\n--B\r\n\r\n\
          ..The lease ends.\r\n.\r\n--B\r\nContent-Type: application/pdf; name=lease.pdf\r\nContent-Transfer-Encoding: base64\r\n\r\n\
          {attachment}--B--\r\n"
@@ -24,13 +24,13 @@ async fn each_recipient_gets_a_separately_sealed_copy() {
     let provider = TestProvider::start().await;
     provider
         .postfix
-        .submit("anna@example.org", &["ben@example.net", "bea@example.com", FULL], &mail())
+        .submit("anna@example.org", &["ben@example.net", "bea@example.com", OVER_QUOTA], &mail())
         .await
         .unwrap();
 
     // Ben has no card, so any certificate for his address opens his copy.
     let invitation = provider.postfix.wait_for_mails("ben@example.net", 1).await.unwrap().remove(0);
-    let link_prefix = format!("http://{}/m/", provider.postfix.ports.others[1]);
+    let link_prefix = format!("http://{}/m/", provider.postfix.ports.spare[1]);
     assert!(
         invitation.contains("Return-Path: <bounce+") && invitation.contains(&link_prefix),
         "{invitation}"
@@ -67,7 +67,7 @@ async fn each_recipient_gets_a_separately_sealed_copy() {
     // The third copy bounces, so the gateway withdraws it.
     provider.gateway.wait_for_stage("undeliverable", 1).await;
     provider.gateway.wait_for_stage("accepted", 1).await;
-    assert!(provider.postfix.mailbox(FULL).is_empty());
+    assert!(provider.postfix.mailbox(OVER_QUOTA).is_empty());
     let find_notification = async || {
         provider
             .postfix

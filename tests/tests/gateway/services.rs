@@ -16,11 +16,15 @@ async fn postfixs_rate_limit_costs_few_connections() {
         MailServer::start_with("fairpost", |server| server.edit("postfix/main.cf", |text| text + limit));
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let provider =
-        TestProvider::stopped(cluster, postfix.await.unwrap(), "provider.notify = false", vec![]).await;
+        TestProvider::without_gateway(cluster, postfix.await.unwrap(), "provider.notify = false", vec![])
+            .await;
     // The gateway reuses connections only to a hosted relay.
     provider.edit(
         "[relay]",
-        &format!("[relay]\nconnections = 1\nhost = '{}'\ntls = 'none'", provider.postfix.ports.sealed),
+        &format!(
+            "[relay]\nconnections = 1\nhost = '{}'\ntls = 'none'",
+            provider.postfix.ports.outbound_relay
+        ),
     );
     provider.gateway.launch();
     provider.gateway.wait_ready().await;

@@ -38,13 +38,13 @@ impl TestProvider {
         settings: &str,
         environment: Environment,
     ) -> Self {
-        let provider = Self::stopped(cluster, postfix, settings, environment).await;
+        let provider = Self::without_gateway(cluster, postfix, settings, environment).await;
         provider.gateway.launch();
         provider
     }
 
     /// Like [`Self::start_on`], but does not start the gateway.
-    pub(crate) async fn stopped(
+    pub(crate) async fn without_gateway(
         cluster: Cluster,
         postfix: MailServer,
         settings: &str,
@@ -59,7 +59,7 @@ impl TestProvider {
         let config = directory.path().join("gateway.toml");
         std::fs::write(&config, configuration(&cluster, &postfix, settings, Ipv4Addr::LOCALHOST.into()))
             .unwrap();
-        let gateway = Gateway::new(&config, postfix.ports.others[0], environment);
+        let gateway = Gateway::new(&config, postfix.ports.spare[0], environment);
         Self { cluster, postfix, gateway, directory, settings: settings.to_owned() }
     }
 
@@ -86,7 +86,7 @@ impl TestProvider {
         let config = self.directory.path().join("second.toml");
         std::fs::write(&config, configuration(&self.cluster, &self.postfix, &self.settings, address))
             .unwrap();
-        let metrics = SocketAddr::new(address, self.postfix.ports.others[0].port());
+        let metrics = SocketAddr::new(address, self.postfix.ports.spare[0].port());
         let gateway = Gateway::new(&config, metrics, environment);
         gateway.launch();
         gateway
@@ -96,7 +96,7 @@ impl TestProvider {
 /// Returns the text of `gateway.toml`, with all listeners on `address`.
 fn configuration(cluster: &Cluster, postfix: &MailServer, settings: &str, address: IpAddr) -> String {
     let ports = postfix.ports;
-    let [metrics, pickup, directory, api] = ports.others;
+    let [metrics, pickup, directory, api] = ports.spare;
     let on_address = |port: SocketAddr| SocketAddr::new(address, port.port());
     format!(
         "{settings}
@@ -131,12 +131,12 @@ authority = '{ca}'
         ca = cluster.ca_directory().display(),
         trust = cluster.path().join("cluster.trust").display(),
         metrics = on_address(metrics),
-        submission = on_address(ports.submission),
-        inbound = on_address(ports.inbound),
+        submission = on_address(ports.gateway_submission),
+        inbound = on_address(ports.gateway_inbound),
         directory = on_address(directory),
         api = on_address(api),
-        sealed = ports.sealed,
-        incoming = ports.incoming,
+        sealed = ports.outbound_relay,
+        incoming = ports.reinjection,
         pickup_listen = on_address(pickup),
     )
 }

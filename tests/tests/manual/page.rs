@@ -179,16 +179,16 @@ pub(crate) fn anchor(heading: &str) -> String {
 /// Returns the page with all lines outside the section `wanted` blanked, which preserves line numbers. Returns `None`
 /// if there is no such section.
 pub(crate) fn section(text: &str, wanted: &str) -> Option<String> {
-    let (mut inside, mut found) = (false, false);
+    let (mut is_in_section, mut has_section) = (false, false);
     let lines = text.lines().map(|line| {
         if line.starts_with("## ") {
-            inside = anchor(line) == wanted;
-            found |= inside;
+            is_in_section = anchor(line) == wanted;
+            has_section |= is_in_section;
         }
-        if inside { line } else { "" }
+        if is_in_section { line } else { "" }
     });
     let blanked = lines.collect::<Vec<_>>().join("\n");
-    found.then_some(blanked)
+    has_section.then_some(blanked)
 }
 
 /// Removes the common indentation, and trailing blank lines.

@@ -67,7 +67,7 @@ async fn each_outage_turns_the_first_row_red() {
     let servers = addresses(&provider.cluster);
     let mut cluster =
         DashboardView::new("fairpost", "fairpost.rules.yml", "FairpostMemberDown", &servers).await;
-    let gateways = [("g1".to_owned(), provider.postfix.ports.others[0])];
+    let gateways = [("g1".to_owned(), provider.postfix.ports.spare[0])];
     let gateway =
         DashboardView::new("mail-gateway", "gateway.rules.yml", "FairpostGatewayServiceDown", &gateways)
             .await;

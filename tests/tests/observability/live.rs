@@ -8,7 +8,7 @@ use fairpost::client::{self, Client, ContentDisclosure, Options};
 use fairpost_api::v1::{GetTrustRequest, GetTrustResponse};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, with_timeout};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, open, test_mail, with_timeout};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -23,7 +23,7 @@ const HOUR: Span = Span::from_seconds(3600);
 /// How many exchanges are decided: three at each node, twice.
 const EXCHANGES: u8 = 24;
 /// The value for `$__rate_interval`. Grafana uses four scrapes; this is longer, because a busy machine may miss some.
-const INTERVAL: &str = "20s";
+const RATE_INTERVAL: &str = "20s";
 /// The alert for frequent leader changes, and the number of changes that justifies it. A busy machine can really cause
 /// that many.
 const LEADER_CHANGES_ALERT: (&str, f64) = ("FairpostLeaderChanges", 3.0);
@@ -74,7 +74,7 @@ async fn run_every_outcome(cluster: &Cluster, parties: &Parties) {
         let mut sealed = parties.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
         let early = client.proof(&parties.sender, &sealed, ContentDisclosure::Content).await;
         assert!(matches!(early, Err(client::Error::Undecided)));
-        assert_eq!(open(&client, parties, &mut sealed).await.unwrap(), mail());
+        assert_eq!(open(&client, parties, &mut sealed).await.unwrap(), test_mail());
         let refused = parties.seal(cluster, Protocol::Cmp1, HOUR).unwrap();
         assert_eq!(client.refuse(&parties.recipient, &refused).await.unwrap().verdict, Verdict::Refused);
         let withdrawn = parties.seal(cluster, Protocol::Cmp1, HOUR).unwrap();
@@ -129,7 +129,7 @@ async fn change_leader(cluster: &mut Cluster) {
 /// Gauges are updated and scraped every second. A rate needs several scrapes, also of the restarted node.
 async fn wait_for_scrapes(prometheus: &Prometheus) {
     let expression = format!(
-        "min(fairpost_evidence_log_size) >= {EXCHANGES} and count(count_over_time(fairpost_build_info[{INTERVAL}]) >= 4) == 4"
+        "min(fairpost_evidence_log_size) >= {EXCHANGES} and count(count_over_time(fairpost_build_info[{RATE_INTERVAL}]) >= 4) == 4"
     );
     let scraped = async || prometheus.series(&expression).await.ok().filter(|series| *series == 1);
     eventually("four scrapes of each node", scraped).await.unwrap();
@@ -178,7 +178,7 @@ async fn assert_no_personal_data(cluster: &Cluster) {
 /// Substitutes the dashboard's variables, as Grafana does.
 fn substitute_variables(expression: &str, instances: &str) -> String {
     let query = expression.replace("$job", "fairpost").replace("$instance", instances);
-    let query = query.replace("$__rate_interval", INTERVAL);
+    let query = query.replace("$__rate_interval", RATE_INTERVAL);
     assert!(!query.contains('$'), "{query}");
     query
 }

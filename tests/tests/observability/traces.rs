@@ -103,7 +103,7 @@ fn is_complete(spans: &[ExportedSpan]) -> bool {
 async fn spans_of_one_request_come_from_several_nodes() {
     let (collector, address) = Collector::start().await;
     // Long election timeouts, so that the current leader also creates the entry.
-    let mut cluster = Cluster::create(Settings { patient: true, ..Settings::default() }).unwrap();
+    let mut cluster = Cluster::create(Settings { slow_elections: true, ..Settings::default() }).unwrap();
     let timeout = Duration::from_secs(30);
     let edit_result = cluster.edit_configs(|config| {
         config.telemetry.otlp = Some(address);

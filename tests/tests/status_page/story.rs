@@ -9,7 +9,7 @@ use fairpost_fixtures::files::copy;
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::browser::{Browser, Scripts};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, open, test_mail};
 
 use super::double::Double;
 use super::http::{address, get};
@@ -22,7 +22,7 @@ async fn open_mails(cluster: &Cluster, parties: &Parties, count: usize) {
     let client = Client::new(cluster.trust.clone(), Options::default()).unwrap();
     for _ in 0..count {
         let mut sealed = parties.seal(cluster, Protocol::Cmp1, Span::from_seconds(3600)).unwrap();
-        assert_eq!(open(&client, parties, &mut sealed).await.unwrap(), mail());
+        assert_eq!(open(&client, parties, &mut sealed).await.unwrap(), test_mail());
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fairpost_tests::release::Release;
-use fairpost_tests::{Cluster, mail};
+use fairpost_tests::{Cluster, test_mail};
 
 /// The party that makes a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl CliParties {
         }
         let card = parties.run_fairpost(release, "identity card @recipient.id").await;
         std::fs::write(parties.path("recipient.card"), card).unwrap();
-        std::fs::write(parties.path("mail"), mail()).unwrap();
+        std::fs::write(parties.path("mail"), test_mail()).unwrap();
         parties
     }
 
@@ -88,7 +88,7 @@ impl CliParties {
     /// Opens a mail as the recipient, and asserts that the content is unchanged.
     pub(crate) async fn open(&self, release: &Release, name: &str) {
         let opened = self.run_as(release, Party::Recipient, "open", name).await;
-        assert!(opened == mail(), "{release:?} opens {name} to different content");
+        assert!(opened == test_mail(), "{release:?} opens {name} to different content");
     }
 
     /// Ends an exchange as `party`. `verb` is "withdraw" or "refuse".
@@ -141,12 +141,12 @@ impl CliParties {
         let proofs = files.filter_map(|file| {
             let path = file.unwrap().path();
             let is_proof = path.extension().is_some_and(|extension| extension == "proof");
-            is_proof.then(|| stem(&path))
+            is_proof.then(|| mail_name(&path))
         });
         proofs.collect()
     }
 }
 
-fn stem(path: &Path) -> String {
+fn mail_name(path: &Path) -> String {
     path.file_stem().unwrap().to_string_lossy().into_owned()
 }

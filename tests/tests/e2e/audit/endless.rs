@@ -23,7 +23,7 @@ use tokio::time::sleep;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-use super::Desk;
+use super::OperatorShell;
 
 /// The pause between two entries. It is short enough that an idle timeout never fires.
 const ENTRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ impl Audit for EndlessLog {
 }
 
 /// Serves an endless log in place of the last node, which must not be running.
-pub(super) async fn an_audit_terminates_despite_an_endless_log(cluster: &Cluster, desk: &Desk) {
+pub(super) async fn an_audit_terminates_despite_an_endless_log(cluster: &Cluster, shell: &OperatorShell) {
     let (node, view) = (cluster.nodes.last().unwrap(), cluster.trust.view());
     let config = Config::load(&node.config).unwrap();
     let credentials = Credentials::from_pem(&read_private(&config.tls).unwrap()).unwrap();
@@ -104,7 +104,7 @@ pub(super) async fn an_audit_terminates_despite_an_endless_log(cluster: &Cluster
     let server_task = tokio::spawn(async move { drop(server.serve_with_incoming(incoming).await) });
     for problem in ["received entry 1, expected entry 2", "the download had not finished after"] {
         // The download's deadline is a multiple of `--timeout`.
-        let report = desk.json(2, "audit --dir % --timeout 5").await;
+        let report = shell.json(2, "audit --dir % --timeout 5").await;
         assert_eq!((&report["state"], report["logs"].as_array().unwrap().len()), (&"incomplete".into(), 3));
         let missing = &report["missing"][0];
         assert_eq!(missing["node"], node.name, "{report:#}");

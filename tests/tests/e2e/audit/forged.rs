@@ -15,12 +15,12 @@ use fairpost_proto::vote::Vote;
 use fairpost_tests::run;
 use serde_json::Value;
 
-use super::Desk;
+use super::OperatorShell;
 
 /// Writes `forged`: n1's log with the last receipt one second later, for which only one member votes. Returns that
 /// member's name.
-fn forge_conflicting_log(desk: &Desk) -> String {
-    let mut reader = Reader::new(fs::File::open(desk.path("kept/n1.evidence")).unwrap());
+fn forge_conflicting_log(shell: &OperatorShell) -> String {
+    let mut reader = Reader::new(fs::File::open(shell.path("kept/n1.evidence")).unwrap());
     let mut records = Vec::new();
     while let Some(record) = reader.next().unwrap() {
         records.push(record);
@@ -30,9 +30,9 @@ fn forge_conflicting_log(desk: &Desk) -> String {
     let last = last.unwrap();
     let Record::Entry(entry) = &records[last] else { unreachable!() };
     let signer = *entry.votes[0].vote.signer();
-    let trust = read_trust(&desk.cluster.join("cluster.trust")).unwrap();
+    let trust = read_trust(&shell.cluster_dir.join("cluster.trust")).unwrap();
     let (_, member) = trust.view().member_by_key(signer).unwrap();
-    let config = desk.cluster.join(&member.name).join("fairpostd.toml");
+    let config = shell.cluster_dir.join(&member.name).join("fairpostd.toml");
     let key = read_key(&Config::load(&config).unwrap().identity).unwrap();
     let mut log = MerkleFrontier::new();
     for record in &records[..last] {
@@ -59,16 +59,16 @@ fn forge_conflicting_log(desk: &Desk) -> String {
     }
     let mut writer = Writer::new(Vec::new());
     records.iter().for_each(|record| drop(writer.put(&record.to_bytes()).unwrap()));
-    fs::write(desk.path("forged"), writer.finish().unwrap()).unwrap();
+    fs::write(shell.path("forged"), writer.finish().unwrap()).unwrap();
     member.name.clone()
 }
 
 /// Writes `denied`, the log that this member would serve to hide its forgery: n1's log, with the member's votes
 /// replaced by ones with invalid signatures.
-fn forge_denying_log(desk: &Desk, name: &str) {
-    let trust = read_trust(&desk.cluster.join("cluster.trust")).unwrap();
+fn forge_denying_log(shell: &OperatorShell, name: &str) {
+    let trust = read_trust(&shell.cluster_dir.join("cluster.trust")).unwrap();
     let (_, member) = trust.view().member_by_name(name).unwrap();
-    let mut reader = Reader::new(fs::File::open(desk.path("kept/n1.evidence")).unwrap());
+    let mut reader = Reader::new(fs::File::open(shell.path("kept/n1.evidence")).unwrap());
     let mut writer = Writer::new(Vec::new());
     while let Some(mut record) = reader.next().unwrap() {
         match &mut record {
@@ -85,16 +85,16 @@ fn forge_denying_log(desk: &Desk, name: &str) {
         }
         writer.put(&record.to_bytes()).unwrap();
     }
-    fs::write(desk.path("denied"), writer.finish().unwrap()).unwrap();
+    fs::write(shell.path("denied"), writer.finish().unwrap()).unwrap();
 }
 
-pub(super) async fn an_audit_reports_and_proves_conflicting_logs(desk: &Desk) {
-    let member = forge_conflicting_log(desk);
-    forge_denying_log(desk, &member);
+pub(super) async fn an_audit_reports_and_proves_conflicting_logs(shell: &OperatorShell) {
+    let member = forge_conflicting_log(shell);
+    forge_denying_log(shell, &member);
     // The forged log is valid by itself, because the member has really signed its vote.
-    desk.expect(0, "evidence verify @forged --cluster %cluster.trust").await;
+    shell.expect(0, "evidence verify @forged --cluster %cluster.trust").await;
     let line = "audit --cluster %cluster.trust --proofs @found --evidence @denied @kept/n1.evidence @kept/n3.evidence @forged";
-    let report = desk.json(4, line).await;
+    let report = shell.json(4, line).await;
     assert_eq!(report["state"], "invalid");
     let parting = &report["partings"][0];
     assert_eq!(parting["index"], 15, "{report:#}");
@@ -114,7 +114,7 @@ pub(super) async fn an_audit_reports_and_proves_conflicting_logs(desk: &Desk) {
     let convicted = report["convicted"].as_array().unwrap();
     let kinds: Vec<&str> = convicted.iter().map(|it| it["kind"].as_str().unwrap()).collect();
     assert!(kinds.contains(&"roots") && kinds.contains(&"leaves"), "{report:#}");
-    let trust = desk.cluster.join("cluster.trust").display().to_string();
+    let trust = shell.cluster_dir.join("cluster.trust").display().to_string();
     for conviction in convicted {
         assert!(conviction["culprit"].as_str().unwrap().starts_with(&format!("{member} ")), "{conviction:#}");
         let file = conviction["file"].as_str().unwrap();
@@ -124,13 +124,13 @@ pub(super) async fn an_audit_reports_and_proves_conflicting_logs(desk: &Desk) {
         let verified: Value = serde_json::from_slice(&verified.out).unwrap();
         assert_eq!((&verified["claim"], &verified["valid"]), (&"misconduct".into(), &true.into()));
     }
-    let text = desk.expect(4, line).await;
+    let text = shell.expect(4, line).await;
     assert!(
         text.contains(&format!("CONVICTED {member}")) && text.contains("the logs diverge at entry"),
         "{text}"
     );
     assert!(
-        desk.path(&format!("found/{member}-roots-2.proof")).exists(),
+        shell.path(&format!("found/{member}-roots-2.proof")).exists(),
         "a second audit overwrites no proof"
     );
 }

@@ -7,7 +7,7 @@ use fairpost_proto::vote::Vote;
 use fairpost_tests::{Parties, eventually, run};
 use serde_json::Value;
 
-use super::{Desk, client};
+use super::{OperatorShell, client};
 use crate::helpers::start_with_rogue;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -18,10 +18,10 @@ async fn an_audit_convicts_an_equivocating_member() {
 
 async fn audit_with_equivocating_member() {
     let (cluster, rogue) = Box::pin(start_with_rogue()).await;
-    let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
+    let (people, shell) = (Parties::new(&cluster).unwrap(), OperatorShell::new(&cluster));
     let sealed = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     client(&cluster).redeem(&people.recipient, &sealed).await.unwrap();
-    let first_report = desk.json(2, "audit --dir %").await;
+    let first_report = shell.json(2, "audit --dir %").await;
     assert_eq!(
         (&first_report["state"], &first_report["missing"][0]["node"]),
         (&"incomplete".into(), &"n4".into())
@@ -34,7 +34,7 @@ async fn audit_with_equivocating_member() {
     rogue.cast_votes(&cluster, 0, &[(rogue.sign_vote(honest), leaves.clone())]).await.unwrap();
     rogue.cast_votes(&cluster, 1, &[(rogue.sign_vote(other), leaves)]).await.unwrap();
     let conviction = eventually("a conviction", async || {
-        let output = desk.run("audit --dir % -o json --proofs @proofs").await;
+        let output = shell.run("audit --dir % -o json --proofs @proofs").await;
         let report: Value = serde_json::from_slice(&output.out).ok()?;
         (output.code == Some(4)).then_some(report)
     });

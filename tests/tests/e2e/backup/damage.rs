@@ -12,7 +12,7 @@ use fairpost_tests::{Cluster, Parties, Settings, eventually, prove, wait_for_epo
 use serde_json::{Value, json};
 
 use super::{HOUR, parts};
-use crate::helpers::{Desk, copy, path_string, seal_and_open};
+use crate::helpers::{OperatorShell, copy, path_string, seal_and_open};
 
 pub(super) const VERIFY: &str = "backup verify --cluster %cluster.trust";
 pub(super) const SAVE: &str = "backup save --dir %";
@@ -20,34 +20,34 @@ const SECOND_PART: &str = "0000-000000000002.evidence";
 const LAST_PART: &str = "0000-000000000004.evidence";
 
 /// Starts a cluster and saves it three times into `whole`, after two mails each. `early` is a copy of the first save.
-async fn start_with_three_backups() -> (Cluster, Parties, Desk, Vec<SealedMail>) {
+async fn start_with_three_backups() -> (Cluster, Parties, OperatorShell, Vec<SealedMail>) {
     let cluster =
         Cluster::start(Settings { nodes: 1, skew_millis: 2000, ..Settings::default() }).await.unwrap();
-    let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
+    let (people, shell) = (Parties::new(&cluster).unwrap(), OperatorShell::new(&cluster));
     let mut mails = Vec::new();
     for night in 0..3 {
         for _ in 0..2 {
             mails.push(seal_and_open(&cluster, &people, 0).await);
         }
         wait_for_proofs(&cluster, 0, mails.len()).await.unwrap();
-        let output = desk.expect(0, &format!("{SAVE} --metrics @metrics @whole")).await;
+        let output = shell.expect(0, &format!("{SAVE} --metrics @metrics @whole")).await;
         assert_eq!(output.contains("this is a NEW one"), night == 0, "{output}");
         assert_contains(
-            &fs::read_to_string(desk.path("metrics")).unwrap(),
+            &fs::read_to_string(shell.path("metrics")).unwrap(),
             "evidence_backup_repaired_files 0\n",
         );
         if night == 0 {
-            copy(&desk.path("whole"), &desk.path("early"));
+            copy(&shell.path("whole"), &shell.path("early"));
         }
     }
-    (cluster, people, desk, mails)
+    (cluster, people, shell, mails)
 }
 
 /// Makes `copy` a new copy of `whole`.
-fn fresh_copy(desk: &Desk) -> PathBuf {
-    let _ = fs::remove_dir_all(desk.path("copy"));
-    copy(&desk.path("whole"), &desk.path("copy"));
-    desk.path("copy")
+fn fresh_copy(shell: &OperatorShell) -> PathBuf {
+    let _ = fs::remove_dir_all(shell.path("copy"));
+    copy(&shell.path("whole"), &shell.path("copy"));
+    shell.path("copy")
 }
 
 /// In a log, this hits the first mail's evidence.
@@ -72,23 +72,23 @@ pub(super) fn assert_contains(output: &str, words: &str) {
 }
 
 /// Restores into a new server that never starts.
-async fn restore(desk: &Desk, code: i32, arguments: &str) -> String {
-    let _ = fs::remove_dir_all(desk.path("spare"));
-    desk.expect(0, "node init --dir @spare --name n9 --address 127.0.0.1:1 --joins %cluster.trust").await;
+async fn restore(shell: &OperatorShell, code: i32, arguments: &str) -> String {
+    let _ = fs::remove_dir_all(shell.path("spare"));
+    shell.expect(0, "node init --dir @spare --name n9 --address 127.0.0.1:1 --joins %cluster.trust").await;
     let line = format!("backup restore --config @spare/fairpostd.toml {arguments}");
-    if code == 1 { desk.expect_failure(1, &line).await } else { desk.expect(code, &line).await }
+    if code == 1 { shell.expect_failure(1, &line).await } else { shell.expect(code, &line).await }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_save_refills_any_lost_file() {
-    let (mut cluster, _, desk, _) = start_with_three_backups().await;
-    fs::write(desk.path("whole").join(format!("._{SECOND_PART}")), "a resource fork").unwrap();
+    let (mut cluster, _, shell, _) = start_with_three_backups().await;
+    fs::write(shell.path("whole").join(format!("._{SECOND_PART}")), "a resource fork").unwrap();
     let (save, verify) = (format!("{SAVE} @copy"), format!("{VERIFY} @copy"));
     for is_past_epoch in [false, true] {
         if is_past_epoch {
             wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
             cluster.wait_for_retirement(0).await.unwrap();
-            desk.expect(0, &format!("{SAVE} @whole")).await;
+            shell.expect(0, &format!("{SAVE} @whole")).await;
         }
         for (name, damage, code) in [
             ("0000-000000000000.evidence", delete as fn(&Path), 4),
@@ -102,52 +102,52 @@ async fn a_save_refills_any_lost_file() {
             ("cluster.trust", delete, 2),
             ("manifest.json", flip_bit, 4),
         ] {
-            let folder = fresh_copy(&desk);
+            let folder = fresh_copy(&shell);
             damage(&folder.join(name));
             let damaged_bytes = fs::read(folder.join(name)).ok();
-            assert_contains(&desk.expect(code, &verify).await, name);
-            desk.expect(0, &format!("{save} --metrics @metrics")).await;
+            assert_contains(&shell.expect(code, &verify).await, name);
+            shell.expect(0, &format!("{save} --metrics @metrics")).await;
             assert_contains(
-                &fs::read_to_string(desk.path("metrics")).unwrap(),
+                &fs::read_to_string(shell.path("metrics")).unwrap(),
                 "evidence_backup_repaired_files 1\n",
             );
             assert_eq!(fs::read(folder.join("damaged").join(name)).ok(), damaged_bytes, "{name}");
-            let sizes = super::epochs::pluck(&desk.json(0, &verify).await["epochs"][0]["parts"], "size");
+            let sizes = super::epochs::pluck(&shell.json(0, &verify).await["epochs"][0]["parts"], "size");
             assert_eq!(sizes, json!([2, 4, 6]), "{name}");
         }
         // A backup from version 0.4.0 has no manifest.
-        let folder = fresh_copy(&desk);
+        let folder = fresh_copy(&shell);
         delete(&folder.join("manifest.json"));
-        assert_contains(&desk.expect(0, &verify).await, "no list of its files");
+        assert_contains(&shell.expect(0, &verify).await, "no list of its files");
         delete(&folder.join(SECOND_PART));
         truncate(&folder.join(LAST_PART));
-        desk.expect(0, &save).await;
-        assert_eq!(desk.json(0, &verify).await["epochs"][0]["size"], 6);
+        shell.expect(0, &save).await;
+        assert_eq!(shell.json(0, &verify).await["epochs"][0]["size"], 6);
     }
 
     // Without a server, nothing is moved or forgotten.
     cluster.kill(0).unwrap();
-    let folder = fresh_copy(&desk);
+    let folder = fresh_copy(&shell);
     flip_bit(&folder.join(SECOND_PART));
     delete(&folder.join(LAST_PART));
-    assert_contains(&desk.expect(75, &format!("{save} --metrics @failed")).await, "NOT replaced");
-    assert!(!desk.path("failed").exists());
-    assert_eq!(desk.json(4, &verify).await["missing_files"], json!([LAST_PART]));
+    assert_contains(&shell.expect(75, &format!("{save} --metrics @failed")).await, "NOT replaced");
+    assert!(!shell.path("failed").exists());
+    assert_eq!(shell.json(4, &verify).await["missing_files"], json!([LAST_PART]));
     assert!(folder.join(SECOND_PART).exists());
     truncate(&folder.join("cluster.trust"));
     assert_contains(
-        &desk.expect_failure(1, &format!("{save} --cluster @early/cluster.trust")).await,
+        &shell.expect_failure(1, &format!("{save} --cluster @early/cluster.trust")).await,
         "reaches epoch 1",
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_save_trusts_an_earlier_check() {
-    let (_cluster, _, desk, _) = start_with_three_backups().await;
+    let (_cluster, _, shell, _) = start_with_three_backups().await;
     // Forge a part whose digest is right, but in which both mails have the first one's token.
-    let bytes = fs::read(desk.path("whole").join(SECOND_PART)).unwrap();
+    let bytes = fs::read(shell.path("whole").join(SECOND_PART)).unwrap();
     let mut reader = Reader::new(bytes.as_slice());
-    let mut writer = Writer::new(File::create(desk.path("whole").join(SECOND_PART)).unwrap());
+    let mut writer = Writer::new(File::create(shell.path("whole").join(SECOND_PART)).unwrap());
     let mut token = None;
     while let Some(mut record) = reader.next().unwrap().filter(|it| !matches!(it, Record::End(_))) {
         if let Record::Kept(kept) = &mut record {
@@ -157,45 +157,45 @@ async fn only_a_save_trusts_an_earlier_check() {
     }
     let digest = writer.position().end().digest.to_string();
     writer.finish().unwrap();
-    fresh_copy(&desk);
-    assert_contains(&desk.expect(0, &format!("{SAVE} @copy")).await, "was damaged");
+    fresh_copy(&shell);
+    assert_contains(&shell.expect(0, &format!("{SAVE} @copy")).await, "was damaged");
 
-    let path = desk.path("whole/manifest.json");
+    let path = shell.path("whole/manifest.json");
     let mut manifest: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     manifest["files"][SECOND_PART]["verified"] = digest.into();
     manifest.as_object_mut().unwrap().remove("checksum");
     fs::write(path, manifest.to_string()).unwrap();
-    assert_contains(&desk.expect(0, &format!("{SAVE} @whole")).await, "nothing is new");
-    assert_contains(&desk.expect(4, &format!("{VERIFY} @whole")).await, "does not verify");
-    assert_contains(&restore(&desk, 2, "@whole").await, "serves 5 exchanges");
+    assert_contains(&shell.expect(0, &format!("{SAVE} @whole")).await, "nothing is new");
+    assert_contains(&shell.expect(4, &format!("{VERIFY} @whole")).await, "does not verify");
+    assert_contains(&restore(&shell, 2, "@whole").await, "serves 5 exchanges");
 }
 
-async fn restore_handles_each_kind_of_damage(desk: &Desk) {
+async fn restore_handles_each_kind_of_damage(shell: &OperatorShell) {
     for damage in [flip_bit as fn(&Path), delete] {
-        damage(&fresh_copy(desk).join("revocations"));
-        assert_contains(&restore(desk, 1, "@copy").await, "--accept-lost-revocations");
-        assert_contains(&restore(desk, 2, "--accept-lost-revocations @copy").await, "serves 6 exchanges");
+        damage(&fresh_copy(shell).join("revocations"));
+        assert_contains(&restore(shell, 1, "@copy").await, "--accept-lost-revocations");
+        assert_contains(&restore(shell, 2, "--accept-lost-revocations @copy").await, "serves 6 exchanges");
     }
     for (part, leaves) in ["0 to 2", "2 to 4", "4 to 6"].into_iter().enumerate() {
-        delete(&parts(&fresh_copy(desk))[part]);
-        let output = restore(desk, 2, "@copy").await;
+        delete(&parts(&fresh_copy(shell))[part]);
+        let output = restore(shell, 2, "@copy").await;
         assert_contains(&output, "serves 4 exchanges");
         assert_contains(&output, &format!("INCOMPLETE: log records {leaves} are missing"));
     }
-    copy(&desk.path("whole"), &desk.path("copy/diverged"));
-    assert_contains(&restore(desk, 2, "@copy").await, "serves 4 exchanges");
-    assert_contains(&restore(desk, 1, "@copy/diverged").await, "after a rollback");
-    fs::rename(desk.path("copy/diverged"), desk.path("copy/continued")).unwrap();
-    let output = restore(desk, 2, "@copy").await;
+    copy(&shell.path("whole"), &shell.path("copy/diverged"));
+    assert_contains(&restore(shell, 2, "@copy").await, "serves 4 exchanges");
+    assert_contains(&restore(shell, 1, "@copy/diverged").await, "after a rollback");
+    fs::rename(shell.path("copy/diverged"), shell.path("copy/continued")).unwrap();
+    let output = restore(shell, 2, "@copy").await;
     assert!(output.contains("serves 6 exchanges") && !output.contains("INCOMPLETE"), "{output}");
-    let folder = fresh_copy(desk);
+    let folder = fresh_copy(shell);
     parts(&folder).iter().chain([&folder.join("manifest.json")]).for_each(|file| delete(file));
-    assert_contains(&restore(desk, 2, "@copy").await, "the evidence files of");
+    assert_contains(&restore(shell, 2, "@copy").await, "the evidence files of");
     delete(&folder.join("revocations"));
-    assert_contains(&restore(desk, 1, "@copy").await, "contains no backup");
+    assert_contains(&restore(shell, 1, "@copy").await, "contains no backup");
 
     // An additional part has the first two mails as they were saved before their tokens existed.
-    let folder = fresh_copy(desk);
+    let folder = fresh_copy(shell);
     let first = fs::read(&parts(&folder)[0]).unwrap();
     let (mut reader, mut writer) = (Reader::new(first.as_slice()), Writer::new(Vec::new()));
     while let Some(mut record) = reader.next().unwrap().filter(|it| !matches!(it, Record::End(_))) {
@@ -205,14 +205,14 @@ async fn restore_handles_each_kind_of_damage(desk: &Desk) {
         writer.put(&record.to_bytes()).unwrap();
     }
     fs::write(folder.join("0000-000000000000-2.evidence"), writer.finish().unwrap()).unwrap();
-    assert!(!restore(desk, 0, "@copy").await.contains("undecided"));
+    assert!(!restore(shell, 0, "@copy").await.contains("undecided"));
     delete(&folder.join("0000-000000000000.evidence"));
-    assert_contains(&restore(desk, 2, "@copy").await, "2 mails had no signed outcome");
+    assert_contains(&restore(shell, 2, "@copy").await, "2 mails had no signed outcome");
 
-    let folder = fresh_copy(desk);
+    let folder = fresh_copy(shell);
     delete(&folder.join("manifest.json"));
     truncate(&folder.join(LAST_PART));
-    assert_contains(&restore(desk, 2, "@copy").await, "may have had more verdicts");
+    assert_contains(&restore(shell, 2, "@copy").await, "may have had more verdicts");
 }
 
 /// Waits for the alarm, and returns whether it is acknowledged.
@@ -240,57 +240,57 @@ async fn wait_for_holders(cluster: &Cluster, count: usize) {
 }
 
 /// `new` and `copy` have what the servers have. Only `whole` has the mail in the gap.
-async fn verify_warns_of_last_copies(desk: &Desk) {
-    desk.expect(0, &format!("{VERIFY} --replaces @copy @new")).await;
+async fn verify_warns_of_last_copies(shell: &OperatorShell) {
+    shell.expect(0, &format!("{VERIFY} --replaces @copy @new")).await;
     assert_contains(
-        &desk.expect(2, &format!("{VERIFY} --replaces @whole @new")).await,
+        &shell.expect(2, &format!("{VERIFY} --replaces @whole @new")).await,
         "1 of them exist only there: KEEP",
     );
     // Version 0.5.0 left such a backup after a recovery without that file.
-    copy(&desk.path("new"), &desk.path("released"));
-    fs::create_dir(desk.path("released/damaged")).unwrap();
-    let bytes = fs::read(desk.path("whole").join(SECOND_PART)).unwrap();
-    fs::write(desk.path("released/damaged").join(SECOND_PART), &bytes[..bytes.len() - 1]).unwrap();
+    copy(&shell.path("new"), &shell.path("released"));
+    fs::create_dir(shell.path("released/damaged")).unwrap();
+    let bytes = fs::read(shell.path("whole").join(SECOND_PART)).unwrap();
+    fs::write(shell.path("released/damaged").join(SECOND_PART), &bytes[..bytes.len() - 1]).unwrap();
     assert_contains(
-        &desk.expect(2, &format!("{VERIFY} @released")).await,
+        &shell.expect(2, &format!("{VERIFY} @released")).await,
         "damaged may have what this backup lacks",
     );
     assert_contains(
-        &desk.expect(2, &format!("{VERIFY} --replaces @released @new")).await,
+        &shell.expect(2, &format!("{VERIFY} --replaces @released @new")).await,
         "1 of them exist only there",
     );
-    assert_contains(&restore(desk, 2, "@released").await, "serves 7 exchanges");
-    delete(&desk.path("released/manifest.json"));
-    assert_contains(&restore(desk, 2, "@released").await, "does not show that the servers had all of it");
+    assert_contains(&restore(shell, 2, "@released").await, "serves 7 exchanges");
+    delete(&shell.path("released/manifest.json"));
+    assert_contains(&restore(shell, 2, "@released").await, "does not show that the servers had all of it");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_file_costs_only_its_proofs() {
-    let (mut old_cluster, people, mut desk, mut mails) = start_with_three_backups().await;
+    let (mut old_cluster, people, mut shell, mut mails) = start_with_three_backups().await;
     let pending = people.seal(&old_cluster, Protocol::Cmp2, HOUR).unwrap();
     old_cluster.stop(0).await.unwrap();
-    Box::pin(restore_handles_each_kind_of_damage(&desk)).await;
-    flip_bit(&fresh_copy(&desk).join(SECOND_PART));
+    Box::pin(restore_handles_each_kind_of_damage(&shell)).await;
+    flip_bit(&fresh_copy(&shell).join(SECOND_PART));
     let mut cluster = Box::pin(old_cluster.prepare_recovery_from_disks(&["n1"])).await.unwrap();
     let into_n1 = format!("backup restore --config {}", path_string(&cluster.nodes[0].config));
-    let restored = desk.expect(2, &format!("{into_n1} @copy")).await;
+    let restored = shell.expect(2, &format!("{into_n1} @copy")).await;
     assert_contains(&restored, "1 records of the damaged files still verify");
     assert_contains(
         &restored,
         "damaged; the verdicts of 5 mails are restored, and up to 1 of the backup's 6 log records",
     );
-    assert_contains(&desk.expect(2, &format!("{into_n1} @early")).await, "another backup has shown 6");
+    assert_contains(&shell.expect(2, &format!("{into_n1} @early")).await, "another backup has shown 6");
     cluster.launch(0).unwrap();
     // If the command waited for the loss alarm to clear, the test's timeout would end it.
     let new = path_string(&cluster.path());
-    let applied = desk
+    let applied = shell
         .run(&format!("change apply --wait 86400 --dir % --out {new}/cluster.trust {new}/cluster.change"))
         .await;
     assert!(applied.code == Some(2) && applied.err.contains("runbooks-lost-records.md"), "{applied:?}");
     wait_for_epoch_start(&applied).await;
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
-    desk.cluster = cluster.path();
-    let status = desk.expect(2, "status --dir %").await;
+    shell.cluster_dir = cluster.path();
+    let status = shell.expect(2, "status --dir %").await;
     assert_contains(&status, "epoch 0: records are missing, at least 5 verdicts are left");
     assert_contains(&status, "[history-lost]");
     for index in [0, 1, 3, 4, 5] {
@@ -310,28 +310,28 @@ async fn a_damaged_file_costs_only_its_proofs() {
         [format!("{SAVE} @copy"), format!("{SAVE} @new"), format!("{VERIFY} @new"), "audit --dir %".into()];
     let assert_job_result = async |code, words| {
         for line in &nightly_job {
-            assert_contains(&desk.expect(code, line).await, words);
+            assert_contains(&shell.expect(code, line).await, words);
         }
     };
     assert!(!is_loss_acknowledged(&cluster).await);
     assert_job_result(2, "epoch 0 is INCOMPLETE").await;
-    desk.expect(0, "alarm acknowledge --dir % --alarm history-lost").await;
+    shell.expect(0, "alarm acknowledge --dir % --alarm history-lost").await;
     assert!(is_loss_acknowledged(&cluster).await);
     assert_job_result(0, "epoch 0 has a gap").await;
-    desk.expect(0, &format!("{VERIFY} @copy")).await;
-    assert_contains(&restore(&desk, 2, "@new").await, "epoch 0 is INCOMPLETE");
+    shell.expect(0, &format!("{VERIFY} @copy")).await;
+    assert_contains(&restore(&shell, 2, "@new").await, "epoch 0 is INCOMPLETE");
     Box::pin(acknowledged_loss_is_reported(&cluster, &people, [&mails[2], &pending])).await;
-    Box::pin(verify_warns_of_last_copies(&desk)).await;
+    Box::pin(verify_warns_of_last_copies(&shell)).await;
 
     // The acknowledgement covers no gap that only the backup has, no loss of records that only a backup had, and no
     // further loss on the servers.
-    delete(&desk.path("new/0000.verdicts"));
-    desk.expect(2, &format!("{VERIFY} @new")).await;
+    delete(&shell.path("new/0000.verdicts"));
+    shell.expect(2, &format!("{VERIFY} @new")).await;
     assert_job_result(0, "epoch 0 has a gap").await;
-    copy(&desk.path("whole"), &desk.path("last"));
-    desk.expect(0, &format!("{SAVE} @last")).await;
-    delete(&desk.path("last").join(SECOND_PART));
-    desk.expect(2, &format!("{SAVE} @last")).await;
+    copy(&shell.path("whole"), &shell.path("last"));
+    shell.expect(0, &format!("{SAVE} @last")).await;
+    delete(&shell.path("last").join(SECOND_PART));
+    shell.expect(2, &format!("{SAVE} @last")).await;
     cluster.stop(0).await.unwrap();
     fs::remove_dir_all(cluster.data_directory(0).join("history")).unwrap();
     cluster.launch(0).unwrap();
@@ -342,11 +342,11 @@ async fn a_damaged_file_costs_only_its_proofs() {
     assert_job_result(2, "epoch 0 is INCOMPLETE").await;
 
     cluster.stop(0).await.unwrap();
-    desk.expect(2, &format!("{into_n1} @copy")).await;
-    desk.expect(0, &format!("{into_n1} @whole")).await;
+    shell.expect(2, &format!("{into_n1} @copy")).await;
+    shell.expect(0, &format!("{into_n1} @whole")).await;
     cluster.launch(0).unwrap();
     cluster.wait_healthy().await.unwrap();
     prove(&cluster.client(0).unwrap(), &people, &mut mails[2]).await.unwrap();
     assert_job_result(0, "epoch").await;
-    assert_eq!(desk.json(0, &format!("{VERIFY} @copy")).await["acknowledged_gaps"], json!([]));
+    assert_eq!(shell.json(0, &format!("{VERIFY} @copy")).await["acknowledged_gaps"], json!([]));
 }

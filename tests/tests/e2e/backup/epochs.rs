@@ -14,7 +14,7 @@ use fairpost_tests::{
 use serde_json::{Value, json};
 
 use super::{HOUR, copy};
-use crate::helpers::Desk;
+use crate::helpers::OperatorShell;
 
 /// The option for the trust file of epoch 0.
 const FIRST_TRUST: &str = "--cluster @first.trust";
@@ -43,14 +43,14 @@ async fn reconfigure(cluster: &mut Cluster, words: &[&str]) {
 }
 
 /// Starts a cluster, decides three mails in epoch 0, and refreshes the key. Returns the last mail's exchange.
-async fn start_refreshed_cluster() -> (Cluster, Parties, Desk, ExchangeId) {
+async fn start_refreshed_cluster() -> (Cluster, Parties, OperatorShell, ExchangeId) {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
-    fs::copy(cluster.path().join("cluster.trust"), desk.path("first.trust")).unwrap();
-    desk.expect(0, &format!("backup save {OPERATOR} @early")).await;
+    let (people, shell) = (Parties::new(&cluster).unwrap(), OperatorShell::new(&cluster));
+    fs::copy(cluster.path().join("cluster.trust"), shell.path("first.trust")).unwrap();
+    shell.expect(0, &format!("backup save {OPERATOR} @early")).await;
     let exchange = decide(&cluster, &people, 3).await;
     reconfigure(&mut cluster, &["key", "refresh"]).await;
-    (cluster, people, desk, exchange)
+    (cluster, people, shell, exchange)
 }
 
 /// Returns the value of `key` in each object of a list.
@@ -66,31 +66,31 @@ fn file_names(directory: &Path) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_backup_has_all_epochs() {
-    let (mut cluster, people, desk, exchange) = start_refreshed_cluster().await;
+    let (mut cluster, people, shell, exchange) = start_refreshed_cluster().await;
     decide(&cluster, &people, 1).await;
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
     reconfigure(&mut cluster, &["member", "replace", "n4", "--with", &card]).await;
     cluster.kill(3).unwrap();
 
     // The newcomer was a member of neither past epoch.
-    desk.expect(0, &format!("backup save {OPERATOR} --node n5 @new")).await;
-    let report = desk.json(0, &format!("backup verify {FIRST_TRUST} @new")).await;
+    shell.expect(0, &format!("backup save {OPERATOR} --node n5 @new")).await;
+    let report = shell.json(0, &format!("backup verify {FIRST_TRUST} @new")).await;
     assert_eq!((pluck(&report["epochs"], "size"), &report["complete"]), (json!([3, 1, 0]), &json!(true)));
-    Box::pin(ended_epochs_are_saved_once(&desk)).await;
-    Box::pin(late_tokens_are_added(&desk)).await;
-    Box::pin(verify_names_what_is_missing(&desk)).await;
-    Box::pin(audit_covers_all_epochs(&desk)).await;
+    Box::pin(ended_epochs_are_saved_once(&shell)).await;
+    Box::pin(late_tokens_are_added(&shell)).await;
+    Box::pin(verify_names_what_is_missing(&shell)).await;
+    Box::pin(audit_covers_all_epochs(&shell)).await;
 
-    let exchange_report = desk.json(0, &format!("exchange show {OPERATOR} {exchange}")).await;
+    let exchange_report = shell.json(0, &format!("exchange show {OPERATOR} {exchange}")).await;
     assert_eq!((&exchange_report["epoch"], &exchange_report["verdict"]), (&json!(0), &json!("released")));
-    assert_eq!(desk.json(0, &format!("exchange list {OPERATOR}")).await["epoch"], 2);
-    desk.expect(0, &format!("evidence export {OPERATOR} --epoch 1 --out @one")).await;
-    desk.expect_failure(64, &format!("evidence export {OPERATOR} --epoch 3 --out @three")).await;
-    assert_eq!(desk.json(0, "evidence verify @one --cluster %cluster.trust").await["log"]["epoch"], 1);
+    assert_eq!(shell.json(0, &format!("exchange list {OPERATOR}")).await["epoch"], 2);
+    shell.expect(0, &format!("evidence export {OPERATOR} --epoch 1 --out @one")).await;
+    shell.expect_failure(64, &format!("evidence export {OPERATOR} --epoch 3 --out @three")).await;
+    assert_eq!(shell.json(0, "evidence verify @one --cluster %cluster.trust").await["log"]["epoch"], 1);
     for line in
         [format!("evidence verify @one {FIRST_TRUST}"), format!("audit {FIRST_TRUST} --evidence @one")]
     {
-        let output = desk.expect(2, &line).await;
+        let output = shell.expect(2, &line).await;
         assert!(output.contains("fairpostctl change fetch") && !output.contains("NOT"), "{output}");
     }
 }
@@ -99,8 +99,8 @@ async fn a_new_backup_has_all_epochs() {
 async fn waiting_for_health_follows_a_change() {
     let mut cluster =
         Cluster::start(Settings { nodes: 1, skew_millis: 2000, ..Settings::default() }).await.unwrap();
-    let desk = Desk::new(&cluster);
-    fs::copy(cluster.path().join("cluster.trust"), desk.path("first.trust")).unwrap();
+    let shell = OperatorShell::new(&cluster);
+    fs::copy(cluster.path().join("cluster.trust"), shell.path("first.trust")).unwrap();
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
     cluster.stop(0).await.unwrap();
     // The command's first request for a newer epoch fails.
@@ -110,29 +110,29 @@ async fn waiting_for_health_follows_a_change() {
         cluster.launch(0).unwrap();
     };
     let line = format!("health --wait 100 {OPERATOR}");
-    tokio::join!(desk.expect(0, &line), start);
+    tokio::join!(shell.expect(0, &line), start);
 }
 
-async fn ended_epochs_are_saved_once(desk: &Desk) {
-    copy(&desk.path("new"), &desk.path("nightly"));
+async fn ended_epochs_are_saved_once(shell: &OperatorShell) {
+    copy(&shell.path("new"), &shell.path("nightly"));
     let save = format!("backup save {OPERATOR} @nightly");
-    let output = desk.expect(0, &save).await;
+    let output = shell.expect(0, &save).await;
     assert_eq!(output.matches("nothing is new").count(), 3, "{output}");
-    assert_eq!(file_names(&desk.path("nightly")), file_names(&desk.path("new")));
-    let part = desk.path("nightly/0000-000000000000.evidence");
+    assert_eq!(file_names(&shell.path("nightly")), file_names(&shell.path("new")));
+    let part = shell.path("nightly/0000-000000000000.evidence");
     let mut bytes = fs::read(&part).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&part, bytes).unwrap();
-    let output = desk.expect(0, &save).await;
+    let output = shell.expect(0, &save).await;
     assert!(output.contains("was damaged") && output.contains("0000-000000000000.evidence"), "{output}");
-    desk.expect(0, &format!("backup verify {FIRST_TRUST} @nightly")).await;
+    shell.expect(0, &format!("backup verify {FIRST_TRUST} @nightly")).await;
 }
 
-async fn late_tokens_are_added(desk: &Desk) {
+async fn late_tokens_are_added(shell: &OperatorShell) {
     let name = "0000-000000000000.evidence";
-    fs::create_dir(desk.path("late")).unwrap();
-    let mut reader = Reader::new(File::open(desk.path("new").join(name)).unwrap());
-    let mut writer = Writer::new(File::create(desk.path("late").join(name)).unwrap());
+    fs::create_dir(shell.path("late")).unwrap();
+    let mut reader = Reader::new(File::open(shell.path("new").join(name)).unwrap());
+    let mut writer = Writer::new(File::create(shell.path("late").join(name)).unwrap());
     while let Some(mut record) = reader.next().unwrap().filter(|record| !matches!(record, Record::End(_))) {
         if let Record::Kept(kept) = &mut record {
             kept.token = kept.token.filter(|_| kept.index != 1);
@@ -140,44 +140,44 @@ async fn late_tokens_are_added(desk: &Desk) {
         writer.put(&record.to_bytes()).unwrap();
     }
     writer.finish().unwrap();
-    desk.expect(0, &format!("backup save {OPERATOR} @late")).await;
-    let report = desk.json(0, &format!("backup verify {FIRST_TRUST} @late")).await;
+    shell.expect(0, &format!("backup save {OPERATOR} @late")).await;
+    let report = shell.json(0, &format!("backup verify {FIRST_TRUST} @late")).await;
     assert_eq!(pluck(&report["epochs"][0]["parts"], "from"), json!([0, 1]), "{report:#}");
     let added =
-        desk.json(0, &format!("evidence verify {FIRST_TRUST} @late/0000-000000000001.evidence")).await;
+        shell.json(0, &format!("evidence verify {FIRST_TRUST} @late/0000-000000000001.evidence")).await;
     assert_eq!(
         added["checked"][5],
         json!({"check": "token", "count": 2, "findings": 0, "what": added["checked"][5]["what"]})
     );
 }
 
-async fn verify_names_what_is_missing(desk: &Desk) {
+async fn verify_names_what_is_missing(shell: &OperatorShell) {
     let gaps = async |directory: &str| {
         let line = format!("backup verify --cluster %cluster.trust @{directory}");
-        let (report, text) = (desk.json(2, &line).await, desk.expect(2, &line).await);
+        let (report, text) = (shell.json(2, &line).await, shell.expect(2, &line).await);
         assert!(text.contains("INCOMPLETE") && !text.contains("the backup is valid"), "{text}");
         assert_eq!((&report["valid"], &report["complete"]), (&json!(true), &json!(false)));
         pluck(&report["incomplete_epochs"], "epoch")
     };
     // `early` was saved before the first mail.
     assert_eq!(gaps("early").await, json!([0, 1, 2]));
-    copy(&desk.path("new"), &desk.path("holed"));
-    fs::remove_file(desk.path("holed/0001-000000000000.evidence")).unwrap();
+    copy(&shell.path("new"), &shell.path("holed"));
+    fs::remove_file(shell.path("holed/0001-000000000000.evidence")).unwrap();
     assert_eq!(gaps("holed").await, json!([1]));
     for directory in ["early", "holed"] {
-        desk.expect(0, &format!("backup save {OPERATOR} @{directory}")).await;
-        let report = desk.json(0, &format!("backup verify {FIRST_TRUST} @{directory}")).await;
+        shell.expect(0, &format!("backup save {OPERATOR} @{directory}")).await;
+        let report = shell.json(0, &format!("backup verify {FIRST_TRUST} @{directory}")).await;
         assert_eq!(pluck(&report["epochs"], "size"), json!([3, 1, 0]));
     }
 }
 
-async fn audit_covers_all_epochs(desk: &Desk) {
-    let report = desk.json(0, &format!("audit {OPERATOR} --keep @logs")).await;
+async fn audit_covers_all_epochs(shell: &OperatorShell) {
+    let report = shell.json(0, &format!("audit {OPERATOR} --keep @logs")).await;
     let earlier = &report["earlier_epochs"];
     assert_eq!((&report["epoch"], pluck(earlier, "epoch")), (&json!(2), json!([1, 0])));
     assert_eq!(pluck(earlier, "compared_size"), json!([1, 3]));
     assert_eq!(pluck(&earlier[1]["logs"], "name"), json!(["n1", "n2", "n3", "n5"]));
-    let output = desk.expect(0, &format!("audit {OPERATOR} --epoch 0")).await;
+    let output = shell.expect(0, &format!("audit {OPERATOR} --epoch 0")).await;
     assert!(
         output.contains("up to size 3") && output.contains("(epoch 0; not audited: epochs 1, 2)"),
         "{output}"
@@ -186,17 +186,17 @@ async fn audit_covers_all_epochs(desk: &Desk) {
     // Files of several epochs are not compared with each other, and a fault in an old one counts.
     let offline =
         format!("audit {FIRST_TRUST} --evidence @logs/n1.evidence @logs/n1@1.evidence @logs/n1@0.evidence");
-    assert_eq!(pluck(&desk.json(0, &offline).await["earlier_epochs"], "epoch"), json!([1, 0]));
-    let bytes = fs::read(desk.path("logs/n1@0.evidence")).unwrap();
-    fs::write(desk.path("logs/n1@0.evidence"), &bytes[..bytes.len() - 1]).unwrap();
-    desk.expect(4, &offline).await;
+    assert_eq!(pluck(&shell.json(0, &offline).await["earlier_epochs"], "epoch"), json!([1, 0]));
+    let bytes = fs::read(shell.path("logs/n1@0.evidence")).unwrap();
+    fs::write(shell.path("logs/n1@0.evidence"), &bytes[..bytes.len() - 1]).unwrap();
+    shell.expect(4, &offline).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_epochs_are_named() {
-    let (mut cluster, people, desk, exchange) = start_refreshed_cluster().await;
+    let (mut cluster, people, shell, exchange) = start_refreshed_cluster().await;
     decide(&cluster, &people, 1).await;
-    desk.expect(0, &format!("backup save {OPERATOR} @before")).await;
+    shell.expect(0, &format!("backup save {OPERATOR} @before")).await;
     for member in 0..4 {
         let data = Config::load(&cluster.nodes[member].config).unwrap().data;
         eventually("the old ledger's removal", async || (!data.join("ledger").exists()).then_some(()))
@@ -213,16 +213,16 @@ async fn lost_epochs_are_named() {
         cluster.wait_ready(member).await.unwrap();
     }
 
-    let output = desk.expect(2, &format!("backup save {OPERATOR} @after")).await;
+    let output = shell.expect(2, &format!("backup save {OPERATOR} @after")).await;
     assert!(
         output.contains("epoch 0 is INCOMPLETE") && output.contains("1 new log records of epoch 1"),
         "{output}"
     );
     for line in [format!("backup verify {FIRST_TRUST} @after"), format!("audit {OPERATOR}")] {
-        assert_eq!(pluck(&desk.json(2, &line).await["incomplete_epochs"], "epoch"), json!([0]), "{line}");
+        assert_eq!(pluck(&shell.json(2, &line).await["incomplete_epochs"], "epoch"), json!([0]), "{line}");
     }
     for (undo, code) in [("", 0), ("--undo", 2)] {
-        desk.expect(0, &format!("alarm acknowledge {OPERATOR} --alarm history-lost {undo}")).await;
+        shell.expect(0, &format!("alarm acknowledge {OPERATOR} --alarm history-lost {undo}")).await;
         let alerts_follow = async || {
             let metrics = cluster.metrics(0).await.ok()?;
             let quiet_values = ["history_fewest_holders 4", "epoch_before_until_timestamp_seconds 0"];
@@ -232,18 +232,18 @@ async fn lost_epochs_are_named() {
                 .then_some(())
         };
         eventually("the history's metrics to follow the acknowledgement", alerts_follow).await.unwrap();
-        desk.expect(code, &format!("backup save {OPERATOR} @after")).await;
-        desk.expect(code, &format!("backup verify {FIRST_TRUST} @after")).await;
-        desk.expect(code, &format!("audit {OPERATOR}")).await;
+        shell.expect(code, &format!("backup save {OPERATOR} @after")).await;
+        shell.expect(code, &format!("backup verify {FIRST_TRUST} @after")).await;
+        shell.expect(code, &format!("audit {OPERATOR}")).await;
     }
-    let output = desk.expect(2, &format!("exchange show {OPERATOR} {exchange}")).await;
+    let output = shell.expect(2, &format!("exchange show {OPERATOR} {exchange}")).await;
     assert!(output.contains("epoch 0 could not be searched"), "{output}");
-    let refused = desk.expect_failure(1, &format!("evidence export {OPERATOR} --epoch 0 --out @zero")).await;
+    let refused = shell.expect_failure(1, &format!("evidence export {OPERATOR} --epoch 0 --out @zero")).await;
     assert!(refused.contains("look for it in a backup"), "{refused}");
     // The directory that has the epoch stays complete.
-    desk.expect(0, &format!("backup save {OPERATOR} @before")).await;
-    desk.expect(0, &format!("backup verify {FIRST_TRUST} @before")).await;
-    Box::pin(records_stand_in_for_a_log(&mut cluster, &desk)).await;
+    shell.expect(0, &format!("backup save {OPERATOR} @before")).await;
+    shell.expect(0, &format!("backup verify {FIRST_TRUST} @before")).await;
+    Box::pin(records_stand_in_for_a_log(&mut cluster, &shell)).await;
 }
 
 /// The verdicts of this log as a file of records, as if version 0.1.0-2 had archived the epoch.
@@ -275,12 +275,12 @@ fn log_as_verdict_file(log: &Path) -> Vec<u8> {
     verdict_file(cluster, true, &records)
 }
 
-async fn records_stand_in_for_a_log(cluster: &mut Cluster, desk: &Desk) {
-    fs::create_dir(desk.path("archive")).unwrap();
-    let records = log_as_verdict_file(&desk.path("before/0000-000000000000.evidence"));
-    fs::write(desk.path("archive/0000.verdicts"), &records).unwrap();
+async fn records_stand_in_for_a_log(cluster: &mut Cluster, shell: &OperatorShell) {
+    fs::create_dir(shell.path("archive")).unwrap();
+    let records = log_as_verdict_file(&shell.path("before/0000-000000000000.evidence"));
+    fs::write(shell.path("archive/0000.verdicts"), &records).unwrap();
     cluster.stop(0).await.unwrap();
-    desk.expect(0, "backup restore --config %n1/fairpostd.toml @archive").await;
+    shell.expect(0, "backup restore --config %n1/fairpostd.toml @archive").await;
     cluster.launch(0).unwrap();
     for member in 0..4 {
         wait_for_archived_epochs(cluster, member).await.unwrap();
@@ -288,16 +288,16 @@ async fn records_stand_in_for_a_log(cluster: &mut Cluster, desk: &Desk) {
     for expected in
         ["3 verdict records of epoch 0 from", "nothing is new: all 0 log records and 3 verdict records"]
     {
-        let output = desk.expect(0, &format!("backup save {OPERATOR} @after")).await;
+        let output = shell.expect(0, &format!("backup save {OPERATOR} @after")).await;
         assert!(output.contains(expected), "{output}");
     }
-    assert_eq!(fs::read(desk.path("after/0000.verdicts")).unwrap(), records);
+    assert_eq!(fs::read(shell.path("after/0000.verdicts")).unwrap(), records);
     assert_eq!(
-        pluck(&desk.json(0, &format!("backup verify {FIRST_TRUST} @after")).await["epochs"], "records"),
+        pluck(&shell.json(0, &format!("backup verify {FIRST_TRUST} @after")).await["epochs"], "records"),
         json!([3, 0])
     );
-    let report = desk.json(0, &format!("audit {OPERATOR}")).await;
+    let report = shell.json(0, &format!("audit {OPERATOR}")).await;
     assert_eq!(pluck(&report["earlier_epochs"][0]["records"], "records"), json!([3, 3, 3, 3]));
-    fs::write(desk.path("after/0000.verdicts"), &records[..records.len() - 1]).unwrap();
-    desk.expect(4, &format!("backup verify {FIRST_TRUST} @after")).await;
+    fs::write(shell.path("after/0000.verdicts"), &records[..records.len() - 1]).unwrap();
+    shell.expect(4, &format!("backup verify {FIRST_TRUST} @after")).await;
 }

@@ -77,7 +77,7 @@ impl FalseCompleter {
     }
 
     /// Stops the server, which frees the port for the real node.
-    pub(super) async fn end(self) {
+    pub(super) async fn stop(self) {
         self.stop.send(()).unwrap();
         with_timeout("the mock server's shutdown", self.server_task).await.unwrap().unwrap();
     }

@@ -47,7 +47,7 @@ const ROGUE: usize = 3;
 const VICTIM: u16 = 0;
 const REQUIRED_DEALINGS: u16 = 3;
 /// The member that is paused, so that the rogue's dealing is among those that count.
-const PAUSED: usize = 4;
+const PAUSED_NODE: usize = 4;
 
 /// The Byzantine member, which the test plays.
 struct Rogue {
@@ -173,12 +173,13 @@ async fn run_with_rogue(
 /// Runs a ceremony of five members to its end. Four dealings count, and one honest member is paused until they are in
 /// the log, so the rogue's is among them.
 async fn run_with_rogue_dealer(strategy: Strategy<'_>) -> (Cluster, Ceremony) {
-    let mut cluster = start_without_key(Settings { nodes: 5, ..Settings::default() }, &[0, 1, 2, PAUSED]);
+    let mut cluster =
+        start_without_key(Settings { nodes: 5, ..Settings::default() }, &[0, 1, 2, PAUSED_NODE]);
     wait_for_ceremony_error(&cluster, &["--timeout", "1"], "waiting for 1 of n4 (join)").await;
-    cluster.signal(PAUSED, "STOP").unwrap();
+    cluster.signal(PAUSED_NODE, "STOP").unwrap();
     let mut rogue = Rogue::for_cluster(&cluster);
     rogue.participate(&cluster, strategy, |state| state.progress().step == Step::Reporting).await;
-    cluster.signal(PAUSED, "CONT").unwrap();
+    cluster.signal(PAUSED_NODE, "CONT").unwrap();
     let state = rogue.participate(&cluster, strategy, is_complete).await;
     (cluster, state)
 }
@@ -221,7 +222,7 @@ async fn a_dealing_with_a_complaint_counts_only_once_the_row_is_published() {
     assert!(complaints.iter().any(|complaint| usize::from(complaint.dealer) == ROGUE), "{complaints:?}");
     let output = super::ceremony(&cluster, &[]).await;
     assert_eq!(output.code, Some(0), "{}", output.err);
-    assert_key_works(&mut cluster, &[0, 1, 2, PAUSED]).await;
+    assert_key_works(&mut cluster, &[0, 1, 2, PAUSED_NODE]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -247,7 +248,7 @@ async fn a_dealer_that_publishes_a_wrong_row_is_convicted_and_excluded() {
     assert_eq!(output.code, Some(0), "{}", output.err);
     let output = String::from_utf8(output.out).unwrap();
     assert!(output.contains("n4          opened a row that does not fit its own commitment"), "{output}");
-    assert_key_works(&mut cluster, &[0, 1, 2, PAUSED]).await;
+    assert_key_works(&mut cluster, &[0, 1, 2, PAUSED_NODE]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

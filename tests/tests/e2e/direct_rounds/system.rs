@@ -10,8 +10,8 @@ use futures::future::join_all;
 use serde_json::Value;
 
 use super::*;
-use crate::helpers::{Desk, create_parties, path_string};
-use crate::retention::{NAMES, files_with_names};
+use crate::helpers::{OperatorShell, create_parties, path_string};
+use crate::retention::{PARTY_NAMES, files_with_names};
 
 /// Makes each leader step down for ten minutes, until nobody is left.
 async fn suspend_log(cluster: &Cluster) {
@@ -39,8 +39,8 @@ async fn resume_log(cluster: &Cluster) {
     cluster.leader().await.unwrap();
 }
 
-async fn json(desk: &Desk, command: &str) -> Value {
-    let output = desk.run(&format!("{command} --dir % -o json")).await;
+async fn json(shell: &OperatorShell, command: &str) -> Value {
+    let output = shell.run(&format!("{command} --dir % -o json")).await;
     serde_json::from_slice(&output.out).unwrap_or_else(|_| panic!("{command}: {output:?}"))
 }
 
@@ -67,9 +67,9 @@ async fn a_direct_verdict_survives_restarts_and_a_refresh() {
         delete_database(&cluster, node, DatabaseKind::Ledger);
     }
     (0..4).for_each(|node| cluster.launch(node).unwrap());
-    let desk = Desk::new(&cluster);
+    let shell = OperatorShell::new(&cluster);
     let has_tokens = async || {
-        let output = desk.run(&format!("exchange show {} --dir % -o json", sealed.exchange())).await;
+        let output = shell.run(&format!("exchange show {} --dir % -o json", sealed.exchange())).await;
         let report: Value = serde_json::from_slice(&output.out).ok()?;
         report["nodes"].as_array()?.iter().all(|node| node["token"] == "released").then_some(())
     };
@@ -96,19 +96,19 @@ async fn mails_are_decided_until_the_next_epoch_starts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_direct_verdict_is_audited_and_recovered() {
     let (mut cluster, people) = start_without_leader(Settings::default()).await;
-    let (mut sealed, desk) = (seal_and_open(&cluster, &people, 0).await, Desk::new(&cluster));
+    let (mut sealed, shell) = (seal_and_open(&cluster, &people, 0).await, OperatorShell::new(&cluster));
     let revoked_people = Parties::new(&cluster).unwrap();
     revoke_sender_in(&cluster, 0, &revoked_people).await;
     assert_proved_everywhere(&cluster, &people, &mut sealed).await;
-    let audit = json(&desk, "audit").await;
+    let audit = json(&shell, "audit").await;
     assert_eq!((&audit["convicted"], &audit["lost_proofs"]["count"]), (&Value::Array(Vec::new()), &0.into()));
     assert!(audit["records"].as_array().unwrap().iter().any(|node| node["records"] == 1), "{audit:#}");
-    desk.expect(0, "backup save --dir % @backup").await;
+    shell.expect(0, "backup save --dir % @backup").await;
 
     (0..4).for_each(|node| cluster.kill(node).unwrap());
     let mut next = Box::pin(cluster.prepare_recovery_from_disks(&["n1", "n2", "n3", "n4"])).await.unwrap();
     for node in 0..4 {
-        let (config, backup) = (path_string(&next.nodes[node].config), path_string(&desk.path("backup")));
+        let (config, backup) = (path_string(&next.nodes[node].config), path_string(&shell.path("backup")));
         ctl(["backup", "restore", "--config", &config, &backup]).expect(0).await;
         next.launch(node).unwrap();
     }
@@ -176,7 +176,7 @@ async fn a_timely_receipt_outlasts_its_deadline() {
     }
     // The deadline and the skew pass before the members are ready, while the client retries.
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(5)).unwrap();
-    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), test_mail());
     assert!(fairpost::now() > sealed.terms().expires);
 }
 
@@ -184,7 +184,7 @@ async fn a_timely_receipt_outlasts_its_deadline() {
 async fn a_direct_verdict_is_erased_from_all_files() {
     let settings = Settings { longest_lifetime_seconds: 40, retention_seconds: 41, ..Settings::default() };
     let cluster = Cluster::start(settings).await.unwrap();
-    let [sender, recipient] = NAMES.map(|name| {
+    let [sender, recipient] = PARTY_NAMES.map(|name| {
         certified_identity(&cluster.ca_directory(), &format!("{name}@example.org"), 365, fairpost::now())
             .unwrap()
     });
@@ -217,22 +217,23 @@ async fn a_direct_verdict_is_erased_from_all_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_minute_without_quorum_causes_no_direct_verdict() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let (crowd, leader) = (create_parties(&cluster, 4), cluster.leader().await.unwrap());
+    let (all_parties, leader) = (create_parties(&cluster, 4), cluster.leader().await.unwrap());
     let (frozen, killed, contact) = (leader, (leader + 1) % 4, (leader + 2) % 4);
     let mails =
-        Vec::from_iter(crowd.iter().map(|people| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap()));
+        Vec::from_iter(all_parties.iter().map(|people| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap()));
     cluster.signal(frozen, "STOP").unwrap();
     cluster.kill(killed).unwrap();
     let options = Options { first: Some(contact), deadline: Duration::from_secs(60), ..Options::default() };
     let client = Client::new(cluster.trust.clone(), options).unwrap();
-    let attempts = crowd.iter().zip(&mails).map(|(people, mail)| client.redeem(&people.recipient, mail));
+    let attempts =
+        all_parties.iter().zip(&mails).map(|(people, mail)| client.redeem(&people.recipient, mail));
     assert!(join_all(attempts).await.iter().all(Result::is_err));
     cluster.launch(killed).unwrap();
     cluster.signal(frozen, "CONT").unwrap();
     // The clients have given up, but their requests' drivers still submit them.
     let has_all_mails = async || (cluster.status(contact).await.ok()?.evidence_log_size >= 4).then_some(());
     eventually("the mails in the log", has_all_mails).await.unwrap();
-    for (people, mail) in crowd.iter().zip(&mails) {
+    for (people, mail) in all_parties.iter().zip(&mails) {
         assert_eq!(wait_for_proof(&cluster, contact, people, mail).await, State::Released);
     }
     assert_eq!(cluster.direct_verdict_count(), 0);
@@ -241,9 +242,9 @@ async fn a_minute_without_quorum_causes_no_direct_verdict() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refresh_under_load_causes_no_direct_verdict() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let (crowd, client, trust) =
+    let (all_parties, client, trust) =
         (create_parties(&cluster, 4), cluster.client(0).unwrap(), cluster.trust.clone());
-    let load = crowd.iter().map(async |people| {
+    let load = all_parties.iter().map(async |people| {
         loop {
             let sealed = people.seal_for(&trust, Protocol::Cmp2, HOUR).unwrap();
             assert_eq!(client.redeem(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Released);

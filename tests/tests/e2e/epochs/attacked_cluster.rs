@@ -99,7 +99,7 @@ impl EarlierWork {
     /// a watcher the verdict.
     pub(super) async fn assert_proofs_are_served(&mut self, cluster: &Cluster, members: &[usize]) {
         for (mail, verdict) in &mut self.decided_mails {
-            let servings = members.iter().map(async |member| {
+            let checks = members.iter().map(async |member| {
                 let (channel, id) = (cluster.channel(*member).unwrap(), cluster.trust.cluster());
                 let proof = async || get_proof(&channel, id, &self.people.sender, mail.nro()).await.ok();
                 eventually(&format!("a proof of {verdict} from member {member}"), proof).await.unwrap();
@@ -111,7 +111,7 @@ impl EarlierWork {
                 };
                 eventually(&format!("a watch of {verdict} on member {member}"), watch).await.unwrap();
             });
-            join_all(servings).await;
+            join_all(checks).await;
             let report = prove(&cluster.client(members[0]).unwrap(), &self.people, mail).await.unwrap();
             assert_eq!(report.verdict, *verdict);
         }
@@ -183,13 +183,13 @@ pub(super) async fn start(level: u16, attack: LogAttack) -> (Cluster, EarlierWor
         cluster.wait_ready(ATTACKER).await.unwrap();
         work
     };
-    let (stage, work) = Box::pin(RogueCluster::start_with_prelude(cluster, role, prelude)).await.unwrap();
-    let planted_mails = [(); 2].map(|()| work.people.seal(&stage.cluster, Protocol::Cmp2, HOUR).unwrap());
+    let (setup, work) = Box::pin(RogueCluster::start_with_prelude(cluster, role, prelude)).await.unwrap();
+    let planted_mails = [(); 2].map(|()| work.people.seal(&setup.cluster, Protocol::Cmp2, HOUR).unwrap());
     let new_commands = planted_mails.each_ref().map(|mail| {
         let withdrawal = work.people.sender.sign(Withdrawal(MailReference::to(mail.nro()))).unwrap();
         party_command(Verdict::Withdrawn, mail, Some(withdrawal.bytes()))
     });
-    let RogueCluster { cluster, rogue, branch, .. } = stage;
+    let RogueCluster { cluster, rogue, branch, .. } = setup;
     let old_commands = if attack == LogAttack::LongBranch {
         work.expiries.clone()
     } else {

@@ -1,7 +1,7 @@
 //! Tests that a new member catches up without a quorum of the old ones.
 
 use fairpost_proto::ids::{Protocol, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, open, prove, test_mail};
 
 use super::hand_over::client;
 use super::revocations::{assert_rejected, revoke_sender};
@@ -41,10 +41,10 @@ async fn a_late_member_needs_no_old_quorum() {
     cluster.launch(4).unwrap();
     assert_rejected(&cluster, 3, &revoked).await;
     let newcomer = client(&cluster, 3);
-    assert_eq!(open(&newcomer, &people, &mut first).await.unwrap(), mail());
+    assert_eq!(open(&newcomer, &people, &mut first).await.unwrap(), test_mail());
     cluster.kill(2).unwrap();
     wait_for_take_over(&cluster, 3).await;
-    assert_eq!(open(&newcomer, &people, &mut second).await.unwrap(), mail());
+    assert_eq!(open(&newcomer, &people, &mut second).await.unwrap(), test_mail());
     assert_eq!(prove(&newcomer, &people, &mut first).await.unwrap().epoch, 1);
     assert_eq!(newcomer.redeem(&people.recipient, &withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
 }

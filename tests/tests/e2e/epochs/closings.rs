@@ -20,8 +20,8 @@ use fairpost_proto::request::Method;
 use fairpost_tests::rogue::restart_scenario;
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole};
 use fairpost_tests::{
-    Cluster, Parties, Settings, call, ctl, eventually, mail, member_channel, open, parse_epoch_start, prove,
-    request, sign_request, wait_for_epoch_start,
+    Cluster, Parties, Settings, call, ctl, eventually, member_channel, open, parse_epoch_start, prove,
+    request, sign_request, test_mail, wait_for_epoch_start,
 };
 use futures::future::join_all;
 
@@ -94,49 +94,49 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
         reshare_with_log(cluster, &change, next.path().join("cluster.resharing")).await;
         next
     };
-    let (mut stage, mut new) =
+    let (mut setup, mut new) =
         Box::pin(RogueCluster::start_with_prelude(cluster, RogueRole::Leader, resharing)).await.unwrap();
-    let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-    let ([one, other, away], rogue) = (stage.honest[..].try_into().unwrap(), stage.rogue.id() as usize);
+    let leadership = setup.rogue.become_leader(setup.branch.last).await.unwrap();
+    let ([one, other, down_node], rogue) = (setup.honest[..].try_into().unwrap(), setup.rogue.id() as usize);
     new.kill(rogue).unwrap();
-    let applied = stage.cluster.apply_change(&mut new).await.unwrap();
+    let applied = setup.cluster.apply_change(&mut new).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
 
     // All honest servers see one receipt in time, which the rogue never orders.
-    let mut censored = stage.people.seal(&stage.cluster, Protocol::Cmp2, SHORT_LIFETIME).unwrap();
-    show_receipt(&stage.cluster, &stage.people, &censored, away).await;
-    stage.cluster.kill(away).unwrap();
+    let mut censored = setup.people.seal(&setup.cluster, Protocol::Cmp2, SHORT_LIFETIME).unwrap();
+    show_receipt(&setup.cluster, &setup.people, &censored, down_node).await;
+    setup.cluster.kill(down_node).unwrap();
     // The rogue sends a second receipt to two of them, and keeps its token secret. It sends a third receipt to only
     // one.
     let (mut secret, mut uncertified, mut branch) =
-        (stage.seal().unwrap(), stage.seal().unwrap(), stage.branch.clone());
+        (setup.seal().unwrap(), setup.seal().unwrap(), setup.branch.clone());
     let mut append_receipt = |sealed: &SealedMail| {
-        let receipt = stage.receipt(sealed).unwrap();
-        branch.append(&stage.rogue.identity, leadership.leader(), fairpost::now(), &[receipt]).unwrap()
+        let receipt = setup.receipt(sealed).unwrap();
+        branch.append(&setup.rogue.identity, leadership.leader(), fairpost::now(), &[receipt]).unwrap()
     };
     let entries = [append_receipt(&secret), append_receipt(&uncertified)];
     for (node, entry) in [(one, &entries[0]), (other, &entries[0]), (one, &entries[1])] {
         leadership.send_committed(node, entry).await.unwrap();
-        stage.wait_applied(&[node], entry.block.sequence).await.unwrap();
+        setup.wait_applied(&[node], entry.block.sequence).await.unwrap();
     }
-    stage.send_rogue_vote(&entries[0], &[one, other]).await.unwrap();
+    setup.send_rogue_vote(&entries[0], &[one, other]).await.unwrap();
     let token = async || {
         let tokens =
-            stage.rogue.obtainable_tokens(&stage.cluster, &[one, other], secret.exchange()).await.ok()?;
+            setup.rogue.obtainable_tokens(&setup.cluster, &[one, other], secret.exchange()).await.ok()?;
         (!tokens.is_empty()).then_some(tokens)
     };
     assert_eq!(eventually("the rogue's token", token).await.unwrap(), BTreeSet::from([Verdict::Released]));
     for node in [one, other] {
-        show_receipt(&stage.cluster, &stage.people, &censored, node).await;
+        show_receipt(&setup.cluster, &setup.people, &censored, node).await;
     }
 
     // Without this member the new epoch can't repeat the verdict whose token the rogue has.
     new.signal(one, "STOP").unwrap();
     sleep_until(parse_epoch_start(&applied)).await;
-    let (people, sender) = (&stage.people, &stage.people.sender);
+    let (people, sender) = (&setup.people, &setup.people.sender);
     match false_closing.clone() {
-        Some(closing) => stage.rogue.set_closing_handler(move |_| closing.clone()),
-        None => stage.cluster.launch(away).unwrap(),
+        Some(closing) => setup.rogue.set_closing_handler(move |_| closing.clone()),
+        None => setup.cluster.launch(down_node).unwrap(),
     }
     assert_never_undecided(&new, people, &secret, other).await;
     new.signal(one, "CONT").unwrap();
@@ -150,7 +150,7 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
     for sealed in [&mut censored, &mut uncertified] {
         assert_eq!(prove(&client, people, sealed).await.unwrap().epoch, 1);
     }
-    assert_eq!(prove(&client, people, &mut stage.before).await.unwrap().epoch, 0);
+    assert_eq!(prove(&client, people, &mut setup.earlier_mail).await.unwrap().epoch, 0);
 
     // A member that voted in round 1 of both epochs would be convicted, so the members refuse that vote.
     let refusals = new.ctl("refusals -o json").await.unwrap();
@@ -161,11 +161,11 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
     );
 
     if false_closing.is_some() {
-        stage.cluster.launch(away).unwrap();
+        setup.cluster.launch(down_node).unwrap();
     }
-    new.wait_for_hand_over(&[&stage.rogue_name()]).await.unwrap();
-    for node in [one, other, away] {
-        assert!(!share_file(&stage.cluster, node).contains("share = "), "{}", NAMES[node]);
+    new.wait_for_hand_over(&[&setup.rogue_name()]).await.unwrap();
+    for node in [one, other, down_node] {
+        assert!(!share_file(&setup.cluster, node).contains("share = "), "{}", NAMES[node]);
     }
 }
 
@@ -219,7 +219,7 @@ async fn partition_outlasts_a_deadline() {
         _ = join_all((0..4).map(|node| show_receipt(&new, &people, &urgent, node))) => {}
     }
     let (client, mut fresh) = (client(&new, 0), people.seal(&new, Protocol::Cmp2, HOUR).unwrap());
-    assert_eq!(open(&client, &people, &mut fresh).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut fresh).await.unwrap(), test_mail());
     sleep_until(urgent.nro().payload().terms.expires.plus(Span::from_seconds(1))).await;
     let heal = async { (0..4).for_each(|server| old.signal(server, "CONT").unwrap()) };
     let (redeemed, ()) = tokio::join!(client.redeem(&people.recipient, &decided), heal);
@@ -248,7 +248,7 @@ async fn an_abandoned_epoch_is_never_decided_again() {
     // The next epoch inherits the mails of this one, and none of the abandoned one.
     let (last, _) = start_next_epoch(&new, &NAMES).await;
     last.wait_for_hand_over(&[]).await.unwrap();
-    assert_eq!(open(&client(&last, 0), &people, &mut later).await.unwrap(), mail());
+    assert_eq!(open(&client(&last, 0), &people, &mut later).await.unwrap(), test_mail());
     assert_eq!(prove(&client(&last, 0), &people, &mut later).await.unwrap().epoch, 2);
     let short_deadline = Options { deadline: Duration::from_secs(3), ..Options::default() };
     let redeemed =
@@ -269,13 +269,13 @@ async fn a_hand_over_survives_kills_at_each_step() {
         // Kill all servers when the first has reached this step, with a mail in flight.
         let is_reached =
             async || (0..4).any(|node| cluster.data_directory(node).join(step).exists()).then_some(());
-        eventually(step, is_reached).await.unwrap();
+        eventually(&format!("a server to create {step}"), is_reached).await.unwrap();
         let crash = async {
             tokio::task::yield_now().await;
             (0..4).for_each(|node| cluster.kill(node).unwrap());
             (0..4).for_each(|node| cluster.launch(node).unwrap());
         };
-        assert_eq!(tokio::join!(open(&client, &people, sealed), crash).0.unwrap(), mail(), "{step}");
+        assert_eq!(tokio::join!(open(&client, &people, sealed), crash).0.unwrap(), test_mail(), "{step}");
     }
     for node in 0..4 {
         cluster.wait_for_retirement(node).await.unwrap();
@@ -303,13 +303,13 @@ async fn a_lone_signature_hangs_no_change() {
     sleep_until(from.plus(Span::from_seconds(1))).await;
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let (mut decided, mut pending) = (seal(&cluster), seal(&cluster));
-    assert_eq!(open(&client, &people, &mut decided).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut decided).await.unwrap(), test_mail());
     cluster.kill(3).unwrap();
     cluster.launch(0).unwrap();
 
     let has_begun = async || (client.latest_trust().await.view().epoch() == 1).then_some(());
     eventually("the next epoch", has_begun).await.unwrap();
-    assert_eq!(open(&client, &people, &mut pending).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut pending).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut pending).await.unwrap().epoch, 1);
     assert_eq!(prove(&client, &people, &mut decided).await.unwrap().epoch, 0);
 }
@@ -353,7 +353,7 @@ async fn closings_keep_the_verdicts_of_a_level_3_hand_over() {
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
     wait_for_epoch_start(&cluster.reconfigure(&["member", "add", &card]).await.unwrap()).await;
     let newcomer = client(&cluster, 4);
-    assert_eq!(open(&newcomer, &people, &mut waiting).await.unwrap(), mail());
+    assert_eq!(open(&newcomer, &people, &mut waiting).await.unwrap(), test_mail());
     for node in 0..5 {
         cluster.wait_for_retirement(node).await.unwrap();
     }

@@ -9,7 +9,7 @@ use fairpost_api::v1::ForgoOldShareRequest;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_tests::{
-    Cluster, Parties, Settings, ctl, eventually, is_undecided, mail, open, prove, wait_for_epoch_start,
+    Cluster, Parties, Settings, ctl, eventually, is_undecided, open, prove, test_mail, wait_for_epoch_start,
 };
 
 use super::hand_over::{client, share_file};
@@ -117,7 +117,7 @@ async fn a_refresh_heals_lost_and_locked_shares() {
     .await;
     heal(&mut cluster, "n2, stays: it has no key share").await;
     cluster.kill(3).unwrap();
-    assert_eq!(open(&client(&cluster, 1), &people, &mut pending).await.unwrap(), mail());
+    assert_eq!(open(&client(&cluster, 1), &people, &mut pending).await.unwrap(), test_mail());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,7 +159,7 @@ async fn a_refresh_heals_an_old_disk_image() {
 
     cluster.kill(3).unwrap();
     let healed = client(&cluster, 0);
-    assert_eq!(open(&healed, &people, &mut pending).await.unwrap(), mail());
+    assert_eq!(open(&healed, &people, &mut pending).await.unwrap(), test_mail());
     let proved = prove(&healed, &people, &mut withdrawn).await.unwrap();
     assert_eq!((proved.verdict, proved.epoch), (Verdict::Withdrawn, 0));
 }

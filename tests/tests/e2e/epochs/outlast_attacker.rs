@@ -20,18 +20,18 @@ use futures::future::join_all;
 use super::HOUR;
 use super::attacked_cluster::{self, EarlierWork, HONEST};
 use super::replace_attacker::{assert_history_is_complete, ledger_roots, replace_attacker, save_and_audit};
-use crate::helpers::{Desk, identity, run_scenario, seal_and_open};
+use crate::helpers::{OperatorShell, identity, run_scenario, seal_and_open};
 
 const LEVEL: u16 = 5;
 
 /// Runs a `share` command with the passphrase on each honest server.
-async fn on_honest_shares(cluster: &Cluster, desk: &Desk, command: &str) {
-    fs::write(desk.path("passphrase"), "twelve words that nobody else would think of\n").unwrap();
-    fs::set_permissions(desk.path("passphrase"), fs::Permissions::from_mode(0o600)).unwrap();
+async fn on_honest_shares(cluster: &Cluster, shell: &OperatorShell, command: &str) {
+    fs::write(shell.path("passphrase"), "twelve words that nobody else would think of\n").unwrap();
+    fs::set_permissions(shell.path("passphrase"), fs::Permissions::from_mode(0o600)).unwrap();
     for node in HONEST {
         let config = format!("%{}/fairpostd.toml", cluster.nodes[node].name);
         let options = "--passphrase-file @passphrase --timeout 120";
-        desk.expect(0, &format!("share {command} --config {config} {options}")).await;
+        shell.expect(0, &format!("share {command} --config {config} {options}")).await;
     }
 }
 
@@ -114,13 +114,13 @@ async fn wait_for_stall_alarm(cluster: &Cluster, work: &mut EarlierWork) {
 }
 
 /// Decides mails and a revocation under this attack, and then replaces the attacker. Returns a mail's longest wait.
-async fn outlast(attack: LogAttack) -> Duration {
+async fn decide_under_attack(attack: LogAttack) -> Duration {
     let longest_wait = Cell::default();
     run_scenario(async || {
         let (mut cluster, mut work, attacker) = Box::pin(attacked_cluster::start(LEVEL, attack)).await;
-        let desk = Desk::new(&cluster);
-        on_honest_shares(&cluster, &desk, "close").await;
-        on_honest_shares(&cluster, &desk, "open").await;
+        let shell = OperatorShell::new(&cluster);
+        on_honest_shares(&cluster, &shell, "close").await;
+        on_honest_shares(&cluster, &shell, "open").await;
         let starts = start_count(&cluster);
         let under_attack = async {
             attacker.wait_for_attacks(1).await;
@@ -151,9 +151,9 @@ async fn outlast(attack: LogAttack) -> Duration {
             assert_eq!(cluster.status(node).await.unwrap().era, 0, "no server resets its log");
         }
         drop(attacker);
-        save_and_audit(&cluster, &desk, &work).await;
+        save_and_audit(&cluster, &shell, &work).await;
         assert!(attack != LogAttack::ThreeLedgers || ledger_roots(&cluster).await.len() == 3);
-        on_honest_shares(&cluster, &desk, "open --decrypt-file").await;
+        on_honest_shares(&cluster, &shell, "open --decrypt-file").await;
         if attack == LogAttack::EmptyBallots {
             let has_restarted = async || (start_count(&cluster) > starts).then_some(());
             eventually("the stranded member's postponed truncation", has_restarted).await.unwrap();
@@ -165,7 +165,7 @@ async fn outlast(attack: LogAttack) -> Duration {
         let direct_verdicts = cluster.direct_verdict_count();
         Box::pin(seal_and_open(&cluster, &work.people, 0)).await;
         assert_eq!(cluster.direct_verdict_count(), direct_verdicts, "the new epoch uses its log");
-        Box::pin(assert_history_is_complete(&mut cluster, &desk, &mut work)).await;
+        Box::pin(assert_history_is_complete(&mut cluster, &shell, &mut work)).await;
     })
     .await;
     longest_wait.get()
@@ -174,7 +174,7 @@ async fn outlast(attack: LogAttack) -> Duration {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_attack_delays_mails_by_under_90_seconds() {
     for attack in LogAttack::ALL {
-        let wait = Box::pin(outlast(attack)).await;
+        let wait = Box::pin(decide_under_attack(attack)).await;
         assert!(wait < Duration::from_secs(90), "{attack:?}: {wait:?}");
     }
 }
@@ -184,36 +184,36 @@ mod system {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn mails_outlast_three_ledgers() {
-        outlast(LogAttack::ThreeLedgers).await;
+        decide_under_attack(LogAttack::ThreeLedgers).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn mails_outlast_an_invented_checkpoint() {
-        outlast(LogAttack::InventedCheckpoint).await;
+        decide_under_attack(LogAttack::InventedCheckpoint).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn mails_outlast_a_log_that_nobody_resets() {
-        outlast(LogAttack::StaleResetVote).await;
+        decide_under_attack(LogAttack::StaleResetVote).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn mails_outlast_a_long_branch() {
-        outlast(LogAttack::LongBranch).await;
+        decide_under_attack(LogAttack::LongBranch).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn mails_outlast_a_leader_that_orders_only_probes() {
-        outlast(LogAttack::ProbesOnly).await;
+        decide_under_attack(LogAttack::ProbesOnly).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn mails_outlast_empty_ballots() {
-        outlast(LogAttack::EmptyBallots).await;
+        decide_under_attack(LogAttack::EmptyBallots).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn mails_outlast_a_term_gap() {
-        outlast(LogAttack::TermGap).await;
+        decide_under_attack(LogAttack::TermGap).await;
     }
 }

@@ -7,12 +7,14 @@ use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_tests::rogue::{LogAttack, restart_scenario};
-use fairpost_tests::{Cluster, Parties, eventually, mail, open, prove, wait_for_epoch_start, with_timeout};
+use fairpost_tests::{
+    Cluster, Parties, eventually, open, prove, test_mail, wait_for_epoch_start, with_timeout,
+};
 use serde_json::Value;
 
 use super::HOUR;
 use super::attacked_cluster::{self, ATTACKER, EarlierWork, HONEST, redeem_until_released};
-use crate::helpers::{Desk, path_string, run_scenario, seal_and_open};
+use crate::helpers::{OperatorShell, path_string, run_scenario, seal_and_open};
 
 const LEVEL: u16 = 4;
 
@@ -44,14 +46,14 @@ pub(super) async fn ledger_roots(cluster: &Cluster) -> BTreeSet<Vec<u8>> {
 }
 
 /// Saves a backup and audits the cluster, as the runbook does before the replacement. Returns the audit's report.
-pub(super) async fn save_and_audit(cluster: &Cluster, desk: &Desk, work: &EarlierWork) -> Value {
+pub(super) async fn save_and_audit(cluster: &Cluster, shell: &OperatorShell, work: &EarlierWork) -> Value {
     let json = async |command: &str| {
-        let output = desk.run(&format!("{command} --dir % -o json")).await;
+        let output = shell.run(&format!("{command} --dir % -o json")).await;
         serde_json::from_slice::<Value>(&output.out).unwrap_or_else(|_| panic!("{command}: {output:?}"))
     };
     // The members answer again after each reset or truncation.
     ledger_roots(cluster).await;
-    desk.expect(0, "backup save --dir % @backup").await;
+    shell.expect(0, "backup save --dir % @backup").await;
     let audit = json("audit").await;
     let logs = audit["logs"].as_array().unwrap();
     assert!(logs.len() >= 2 && logs.iter().all(|log| log["verification"]["valid"] == true), "{audit:#}");
@@ -72,11 +74,11 @@ pub(super) async fn save_and_audit(cluster: &Cluster, desk: &Desk, work: &Earlie
 }
 
 /// Asserts that the audit and an export mention the proofs that no log has.
-async fn assert_unlogged_proofs_are_reported(desk: &Desk, audit: &Value) {
+async fn assert_unlogged_proofs_are_reported(shell: &OperatorShell, audit: &Value) {
     let record_files = audit["records"].as_array().unwrap();
     let is_valid = |file: &Value| file["records"].as_u64() > Some(0) && file["problem"].is_null();
     assert!(record_files.len() >= 2 && record_files.iter().all(is_valid), "{audit:#}");
-    let export = desk.run("evidence export --dir % --out @export.evidence").await;
+    let export = shell.run("evidence export --dir % --out @export.evidence").await;
     assert!(export.err.contains("that are not in its log, nor in this export: "), "{export:?}");
 }
 
@@ -93,7 +95,7 @@ pub(super) async fn replace_attacker(
     let members = Vec::from_iter(0..cluster.trust.view().members().len());
     seal_and_open(cluster, &work.people, 0).await;
     let client = cluster.client(0).unwrap();
-    assert_eq!(open(&client, &work.people, pending_mail).await.unwrap(), mail());
+    assert_eq!(open(&client, &work.people, pending_mail).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &work.people, pending_mail).await.unwrap().verdict, Verdict::Released);
     work.assert_revocations_hold(cluster, &members).await;
     cluster.wait_for_history().await.unwrap();
@@ -101,12 +103,16 @@ pub(super) async fn replace_attacker(
 }
 
 /// Asserts that the new member's history has every proof, and that the next backup is complete.
-pub(super) async fn assert_history_is_complete(cluster: &mut Cluster, desk: &Desk, work: &mut EarlierWork) {
+pub(super) async fn assert_history_is_complete(
+    cluster: &mut Cluster,
+    shell: &OperatorShell,
+    work: &mut EarlierWork,
+) {
     for node in HONEST {
         cluster.wait_for_retirement(node).await.unwrap();
     }
-    desk.expect(0, "backup save --dir % @backup").await;
-    desk.expect(0, "backup verify --cluster %cluster.trust @backup").await;
+    shell.expect(0, "backup save --dir % @backup").await;
+    shell.expect(0, "backup verify --cluster %cluster.trust @backup").await;
     let (new_member, _) = cluster.trust.view().member_by_name("n5").unwrap();
     // The new member may still be fetching from the others' branches.
     let has_all_verdicts = async || {
@@ -123,8 +129,8 @@ pub(super) async fn assert_history_is_complete(cluster: &mut Cluster, desk: &Des
 async fn follow_runbook(attack: LogAttack, count: usize) {
     run_scenario(async || {
         let (mut cluster, mut work, attacker) = Box::pin(attacked_cluster::start(LEVEL, attack)).await;
-        let desk = Desk::new(&cluster);
-        desk.expect(0, "backup save --dir % @backup").await;
+        let shell = OperatorShell::new(&cluster);
+        shell.expect(0, "backup save --dir % @backup").await;
         let mut pending_mail = work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
         let attacks = async {
             attacker.wait_for_attacks(1).await;
@@ -139,15 +145,15 @@ async fn follow_runbook(attack: LogAttack, count: usize) {
         if attack == LogAttack::InventedCheckpoint {
             assert!(cluster.log(0).contains("at=1099511627776 to=0"), "the reset has undone the whole epoch");
         }
-        let audit = save_and_audit(&cluster, &desk, &work).await;
+        let audit = save_and_audit(&cluster, &shell, &work).await;
         if attack == LogAttack::InventedCheckpoint {
-            assert_unlogged_proofs_are_reported(&desk, &audit).await;
+            assert_unlogged_proofs_are_reported(&shell, &audit).await;
         }
         if attack == LogAttack::ThreeLedgers && ledger_roots(&cluster).await.len() < 3 {
             restart_scenario("the members have reset their logs before the replacement").await;
         }
         Box::pin(replace_attacker(&mut cluster, &mut work, &mut pending_mail)).await;
-        Box::pin(assert_history_is_complete(&mut cluster, &desk, &mut work)).await;
+        Box::pin(assert_history_is_complete(&mut cluster, &shell, &mut work)).await;
     })
     .await;
 }
@@ -213,11 +219,11 @@ mod system {
         run_scenario(async || {
             let attack = LogAttack::EmptyBallots;
             let (mut cluster, mut work, attacker) = Box::pin(attacked_cluster::start(LEVEL, attack)).await;
-            let (desk, mut pending_mail) =
-                (Desk::new(&cluster), work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
+            let (shell, mut pending_mail) =
+                (OperatorShell::new(&cluster), work.people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
             let runbook = async {
                 attacker.wait_for_attacks(1).await;
-                save_and_audit(&cluster, &desk, &work).await;
+                save_and_audit(&cluster, &shell, &work).await;
                 Box::pin(replace_attacker(&mut cluster, &mut work, &mut pending_mail)).await;
             };
             attacker.attack_during(runbook).await;

@@ -11,7 +11,9 @@ use fairpost_ops::key_share::read_copy;
 use fairpost_ops::local_servers;
 use fairpost_proto::ids::Protocol;
 use fairpost_tests::rogue_cluster::client_options;
-use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, prove, wait_for_epoch_start};
+use fairpost_tests::{
+    Cluster, Parties, Settings, ctl, eventually, open, prove, test_mail, wait_for_epoch_start,
+};
 
 use super::HOUR;
 use crate::helpers::path_string;
@@ -103,7 +105,7 @@ async fn one_process_and_port_serve_every_epoch() {
     cluster.stop(0).await.unwrap();
     cluster.launch(0).unwrap();
     for (sealed, epoch) in [(&mut early, 0), (&mut second, 1), (&mut late, 2), (&mut seal(), 2)] {
-        assert_eq!(open(&client(), &people, sealed).await.unwrap(), mail());
+        assert_eq!(open(&client(), &people, sealed).await.unwrap(), test_mail());
         assert_eq!(prove(&client(), &people, sealed).await.unwrap().epoch, epoch);
     }
 

@@ -12,7 +12,7 @@ use fairpost_proto::ids::{Digest, Protocol};
 use fairpost_proto::request::Method;
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_tests::{
-    Cluster, Parties, Settings, call, ctl, eventually, mail, open, request, sign_request,
+    Cluster, Parties, Settings, call, ctl, eventually, open, request, sign_request, test_mail,
     wait_for_epoch_start,
 };
 use tonic::Code;
@@ -89,11 +89,14 @@ async fn revocations_outlive_their_epoch_and_their_signers() {
     let applied =
         cluster.reconfigure(&["operator", "add", &path_string(&public), "--agreeing", "2"]).await.unwrap();
     revoke_sender(&cluster, &late).await;
-    let mut informed = 0;
+    let mut informed_count = 0;
     for node in 0..4 {
-        informed += usize::from(revocation_time(&cluster, node, &late).await.is_some());
+        informed_count += usize::from(revocation_time(&cluster, node, &late).await.is_some());
     }
-    assert!(informed >= 3, "the old epoch has acknowledged what only {informed} new members know");
+    assert!(
+        informed_count >= 3,
+        "the old epoch has acknowledged what only {informed_count} new members know"
+    );
     wait_for_epoch_start(&applied).await;
     for node in 0..4 {
         assert_rejected(&cluster, node, &early).await;
@@ -117,7 +120,7 @@ async fn revocations_outlive_their_epoch_and_their_signers() {
     assert_rejected(&cluster, 1, &early).await;
     assert_eq!(revocation_time(&cluster, 1, &early).await, Some(revoked_at));
     let mut sealed = honest.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&cluster.client(1).unwrap(), &honest, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&cluster.client(1).unwrap(), &honest, &mut sealed).await.unwrap(), test_mail());
     assert_eq!(list_revocations(&cluster).await.len(), 2);
 }
 

@@ -11,7 +11,7 @@ use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Protocol};
 use fairpost_proto::reinstatement::Reinstatement;
-use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, open, prove, test_mail};
 use prost::Message as _;
 use tonic::Code;
 
@@ -91,7 +91,7 @@ async fn a_reinstatement_completes_a_half_cancelled_change() {
     let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), test_mail());
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().epoch, 1);
 }
 

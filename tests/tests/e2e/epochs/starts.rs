@@ -16,7 +16,9 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::{EpochStart, write_starts};
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, mail, open, parse_epoch_start, prove};
+use fairpost_tests::{
+    Cluster, Parties, Settings, ctl, eventually, open, parse_epoch_start, prove, test_mail,
+};
 use tonic::Code;
 
 use super::{HOUR, approved_refresh, end_request, reshare_with_log};
@@ -33,7 +35,7 @@ async fn check_verdicts_unchanged(
     assert_eq!(client.redeem(&people.recipient, withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
     assert_eq!(prove(&client, people, read).await.unwrap().epoch, 0);
     let mut new = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&client, people, &mut new).await.unwrap(), mail());
+    assert_eq!(open(&client, people, &mut new).await.unwrap(), test_mail());
     String::from_utf8_lossy(&cluster.ctl("doctor").await.unwrap().out).contains("starts out of order")
 }
 
@@ -92,7 +94,7 @@ async fn recover_too_early(old: &mut Cluster, people: &Parties) -> Cluster {
     let saved = fairpost::now().seconds();
     eventually("the next second", async || (fairpost::now().seconds() > saved).then_some(())).await.unwrap();
     let mut unsaved = people.seal(old, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&old.client(0).unwrap(), people, &mut unsaved).await.unwrap(), mail());
+    assert_eq!(open(&old.client(0).unwrap(), people, &mut unsaved).await.unwrap(), test_mail());
     let copies = ["n1", "n2", "n3", "n4"].map(|name| (name, old.path().join(name).with_extension("copy")));
     for (node, (_, copy)) in copies.iter().enumerate() {
         let (config, part) =
@@ -153,7 +155,7 @@ async fn an_early_epoch_start_causes_no_second_verdict() {
     let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());
     let past = Timestamp::from_seconds(fairpost::now().seconds() - 900).unwrap();
     let mut mails = [(); 2].map(|()| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
-    assert_eq!(open(&client, &people, &mut mails[0]).await.unwrap(), mail());
+    assert_eq!(open(&client, &people, &mut mails[0]).await.unwrap(), test_mail());
     client.withdraw(&people.sender, &mails[1]).await.unwrap();
 
     let first = parse_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap());

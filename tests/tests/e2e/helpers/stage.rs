@@ -10,23 +10,23 @@ use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::Command;
 use fairpost_tests::Settings;
 use fairpost_tests::rogue::{BranchEntry, Leadership, run_attack_scenario};
-use fairpost_tests::rogue_cluster::{self, RogueRole};
+use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole};
 
 const SCENARIO_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// A wrapper around the shared [`rogue_cluster::RogueCluster`] whose methods panic on errors.
-pub(crate) struct Stage(pub(crate) rogue_cluster::RogueCluster);
+/// A wrapper around the shared [`RogueCluster`] whose methods panic on errors.
+pub(crate) struct RogueSetup(pub(crate) RogueCluster);
 
-impl Deref for Stage {
-    type Target = rogue_cluster::RogueCluster;
+impl Deref for RogueSetup {
+    type Target = RogueCluster;
 
-    fn deref(&self) -> &rogue_cluster::RogueCluster {
+    fn deref(&self) -> &RogueCluster {
         &self.0
     }
 }
 
-impl DerefMut for Stage {
-    fn deref_mut(&mut self) -> &mut rogue_cluster::RogueCluster {
+impl DerefMut for RogueSetup {
+    fn deref_mut(&mut self) -> &mut RogueCluster {
         &mut self.0
     }
 }
@@ -39,22 +39,19 @@ pub(crate) async fn run_scenario(scenario: impl AsyncFnMut()) {
         .expect("the scenario ends within its timeout");
 }
 
-impl Stage {
-    /// Starts a cluster and, once all nodes have the same log, replaces the leader (if `leader` is true) or a follower
-    /// with the Byzantine member.
-    pub(crate) async fn start(settings: Settings, leader: bool) -> Self {
-        let role = if leader { RogueRole::Leader } else { RogueRole::Follower(1) };
-        Self(rogue_cluster::RogueCluster::start(settings, role).await.unwrap())
+impl RogueSetup {
+    /// Starts a cluster and, once all nodes have the same log, replaces the leader with the Byzantine member.
+    pub(crate) async fn with_rogue_leader(settings: Settings) -> Self {
+        Self(RogueCluster::start(settings, RogueRole::Leader).await.unwrap())
     }
 
-    /// Starts a cluster in which the Byzantine member replaces the leader.
-    pub(crate) async fn with_rogue_leader(settings: Settings) -> Self {
-        Self::start(settings, true).await
+    pub(crate) async fn with_rogue_follower(settings: Settings) -> Self {
+        Self(RogueCluster::start(settings, RogueRole::Follower(1)).await.unwrap())
     }
 
     /// Like [`Self::with_rogue_leader`], but leaves the cluster without a leader.
     pub(crate) async fn without_leader(settings: Settings) -> Self {
-        Self(rogue_cluster::RogueCluster::start(settings, RogueRole::Vacant).await.unwrap())
+        Self(RogueCluster::start(settings, RogueRole::FailedCandidate).await.unwrap())
     }
 
     pub(crate) fn seal(&self) -> SealedMail {

@@ -236,9 +236,9 @@ async fn forward_bad_batches(cluster: &Cluster, people: &Parties) -> bool {
 
 async fn pinned_identities_are_enforced(cluster: &Cluster, stranger: &SigningKey) {
     let members = cluster.trust.view().members();
-    let hello = async |channel: Channel| ClusterClient::new(channel).get_node(GetNodeRequest {}).await;
+    let get_node = async |channel: Channel| ClusterClient::new(channel).get_node(GetNodeRequest {}).await;
     for other in [members[1].identity, stranger.verifying_key()] {
-        let status = hello(connect(cluster, ExpectedPeer::Identity(other), None)).await.unwrap_err();
+        let status = get_node(connect(cluster, ExpectedPeer::Identity(other), None)).await.unwrap_err();
         match connect_error(&status) {
             Some(ConnectError::Refused { source, .. }) => {
                 let text = source.to_string();
@@ -250,7 +250,7 @@ async fn pinned_identities_are_enforced(cluster: &Cluster, stranger: &SigningKey
         }
     }
     // A client without a pin can fetch the node's public information.
-    let node = hello(connect(cluster, ExpectedPeer::FirstContact, None)).await.unwrap().into_inner();
+    let node = get_node(connect(cluster, ExpectedPeer::FirstContact, None)).await.unwrap().into_inner();
     assert_eq!(node.name, cluster.nodes[0].name);
     assert_eq!(node.cluster, cluster.trust.cluster().as_bytes());
 }

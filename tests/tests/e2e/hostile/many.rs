@@ -8,7 +8,7 @@ use fairpost_proto::evidence::{MailReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue_cluster::wait_for_equal_raft_logs;
-use fairpost_tests::{Cluster, Parties, call, mail, open, prove, request, sign_request, with_timeout};
+use fairpost_tests::{Cluster, Parties, call, open, prove, request, sign_request, test_mail, with_timeout};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
@@ -145,5 +145,5 @@ pub(super) async fn a_deadline_is_kept_when_there_is_no_quorum(cluster: &mut Clu
     assert!(status.get_details_retry_info().is_some_and(|info| info.retry_delay.is_some()));
 
     let client = cluster.client(0).unwrap();
-    assert_eq!(open(&client, people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&client, people, &mut sealed).await.unwrap(), test_mail());
 }

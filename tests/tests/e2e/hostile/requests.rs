@@ -10,8 +10,8 @@ use fairpost_proto::ids::{ClusterId, Digest, Protocol, Span, Timestamp, Verdict}
 use fairpost_proto::request::{Method, Request};
 use fairpost_tests::rogue_cluster::wait_for_equal_raft_logs;
 use fairpost_tests::{
-    Cluster, Parties, call, certified_identity, get_proof, is_undecided, mail, open, prove, request,
-    sign_request, with_timeout,
+    Cluster, Parties, call, certified_identity, get_proof, is_undecided, open, prove, request, sign_request,
+    test_mail, with_timeout,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -77,7 +77,7 @@ pub(super) async fn bad_input_is_refused_and_the_exchange_stays_undecided(
 
     target.check_late_receipt().await;
     let client = cluster.client(0).unwrap();
-    assert_eq!(open(&client, people, &mut target.sealed).await.unwrap(), mail());
+    assert_eq!(open(&client, people, &mut target.sealed).await.unwrap(), test_mail());
     assert_eq!(prove(&client, people, &mut target.sealed).await.unwrap().verdict, Verdict::Released);
 }
 
@@ -239,10 +239,10 @@ impl AttackedExchange<'_> {
 
         // The same terms, signed for another sealed mail: another NRO of the same exchange.
         let terms = self.sealed.terms().clone();
-        let twin = people.sender.sign(Nro { terms, sealed: Digest::of(b"another mail") }).unwrap();
-        let receipt = people.recipient.sign(Nrr(MailReference::to(&twin))).unwrap();
+        let other_nro = people.sender.sign(Nro { terms, sealed: Digest::of(b"another mail") }).unwrap();
+        let receipt = people.recipient.sign(Nrr(MailReference::to(&other_nro))).unwrap();
         let status = self.redeem(self.nro(), Some(receipt.bytes())).await;
-        let digests = [self.nro().digest().to_string(), twin.digest().to_string()];
+        let digests = [self.nro().digest().to_string(), other_nro.digest().to_string()];
         assert_invalid("another NRO", &status, "evidence", "FOREIGN", &[&digests[0], &digests[1]]);
 
         let receipt = self.stranger.sign(Nrr(reference)).unwrap();

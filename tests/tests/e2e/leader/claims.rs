@@ -11,7 +11,7 @@ use fairpost_proto::election_vote::VoteGrant;
 use fairpost_tests::rogue::{append, raft_log_id, request_vote};
 use fairpost_tests::{Settings, eventually};
 
-use super::{Stage, run_scenario};
+use super::{RogueSetup, run_scenario};
 
 /// A term that no honest election reaches in a test.
 const IMPLAUSIBLE_TERM: u64 = 1000;
@@ -24,7 +24,7 @@ pub(super) fn assert_refused<T: std::fmt::Debug>(answer: Result<T, Error>, expec
     }
 }
 
-impl Stage {
+impl RogueSetup {
     /// Sends a heartbeat with this vote, and these vote grants as proof of the election.
     async fn send_heartbeat(
         &self,
@@ -63,54 +63,57 @@ impl Stage {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_a_majority_of_grants_is_not_followed() {
     run_scenario(async || {
-        let stage = Stage::without_leader(Settings::default()).await;
-        let (rogue, own_id) = (&stage.rogue, stage.rogue.id());
-        let (first, second) = (stage.honest[0], stage.honest[1]);
+        let setup = RogueSetup::without_leader(Settings::default()).await;
+        let (rogue, own_id) = (&setup.rogue, setup.rogue.id());
+        let (first, second) = (setup.honest[0], setup.honest[1]);
         // The rogue has one real grant and its own, which is no majority.
-        let real = stage.grant.clone().unwrap();
-        let term = Signed::<VoteGrant>::parse(&real).unwrap().payload().term;
+        let real_grant = setup.grant.clone().unwrap();
+        let term = Signed::<VoteGrant>::parse(&real_grant).unwrap().payload().term;
         let encode_grants = |grants: &[(usize, Bytes)]| {
             let grants: BTreeMap<u64, Bytes> =
                 grants.iter().map(|(node, grant)| (*node as u64, grant.clone())).collect();
             message::write_grants(&grants).unwrap()
         };
         let own_index = own_id as usize;
-        let minority = encode_grants(&[(own_index, rogue.sign_own_grant(term)), (first, real.clone())]);
+        let minority = encode_grants(&[(own_index, rogue.sign_own_grant(term)), (first, real_grant.clone())]);
         for node in [first, second] {
             assert_refused(
-                stage.send_heartbeat(node, Vote::new_committed(term, own_id), minority.clone()).await,
+                setup.send_heartbeat(node, Vote::new_committed(term, own_id), minority.clone()).await,
                 "presents 2 signed vote grants",
             );
             assert_refused(
-                stage.send_heartbeat(node, Vote::new_committed(term, own_id), Bytes::new()).await,
+                setup.send_heartbeat(node, Vote::new_committed(term, own_id), Bytes::new()).await,
                 "presents 0 signed vote grants",
             );
         }
         let forged = encode_grants(&[
             (own_index, rogue.sign_own_grant(term)),
-            (first, real.clone()),
-            (second, stage.forge_grant(second, term)),
+            (first, real_grant.clone()),
+            (second, setup.forge_grant(second, term)),
         ]);
-        assert_refused(stage.send_heartbeat(first, Vote::new_committed(term, own_id), forged).await, "grant");
+        assert_refused(setup.send_heartbeat(first, Vote::new_committed(term, own_id), forged).await, "grant");
         // A grant is valid neither in another term nor under another member's name.
         let later = term + 5;
         let stale = encode_grants(&[
             (own_index, rogue.sign_own_grant(later)),
-            (first, real.clone()),
-            (second, stage.forge_grant(second, later)),
+            (first, real_grant.clone()),
+            (second, setup.forge_grant(second, later)),
         ]);
         assert_refused(
-            stage.send_heartbeat(second, Vote::new_committed(later, own_id), stale).await,
+            setup.send_heartbeat(second, Vote::new_committed(later, own_id), stale).await,
             "grant",
         );
-        let renamed =
-            encode_grants(&[(own_index, rogue.sign_own_grant(term)), (first, real.clone()), (second, real)]);
+        let renamed = encode_grants(&[
+            (own_index, rogue.sign_own_grant(term)),
+            (first, real_grant.clone()),
+            (second, real_grant),
+        ]);
         assert_refused(
-            stage.send_heartbeat(second, Vote::new_committed(term, own_id), renamed).await,
+            setup.send_heartbeat(second, Vote::new_committed(term, own_id), renamed).await,
             "grant",
         );
-        stage.wait_for_honest_leader().await;
-        stage.assert_available().await;
+        setup.wait_for_honest_leader().await;
+        setup.assert_available().await;
     })
     .await;
 }
@@ -118,29 +121,29 @@ async fn a_leader_without_a_majority_of_grants_is_not_followed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_term_claimed_by_a_rogue_blocks_elections() {
     run_scenario(async || {
-        let mut stage = Stage::start(Settings::default(), false).await;
-        let own_id = stage.rogue.id();
-        let last = stage.branch.last;
+        let mut setup = RogueSetup::with_rogue_follower(Settings::default()).await;
+        let own_id = setup.rogue.id();
+        let last = setup.branch.last;
         let far_term = last.leader_id.term + 2 * AHEAD;
-        for node in stage.honest.clone() {
+        for node in setup.honest.clone() {
             for term in [u64::MAX, far_term] {
                 let request = ElectionRequest { vote: Vote::new(term, own_id), last_log_id: Some(last) };
-                assert_refused(request_vote(&stage.rogue.transport, node as u64, &request).await, "the term");
+                assert_refused(request_vote(&setup.rogue.transport, node as u64, &request).await, "the term");
             }
             let response =
-                stage.send_heartbeat(node, Vote::new_committed(u64::MAX, own_id), Bytes::new()).await;
+                setup.send_heartbeat(node, Vote::new_committed(u64::MAX, own_id), Bytes::new()).await;
             assert_refused(response, "the term");
             let request = ElectionRequest {
                 vote: Vote::new(2, own_id),
                 last_log_id: Some(raft_log_id(u64::MAX, own_id, last.index)),
             };
             assert_refused(
-                request_vote(&stage.rogue.transport, node as u64, &request).await,
+                request_vote(&setup.rogue.transport, node as u64, &request).await,
                 "is 18446744073709551615",
             );
             let request = ElectionRequest { last_log_id: Some(LogId { index: u64::MAX, ..last }), ..request };
             assert_refused(
-                request_vote(&stage.rogue.transport, node as u64, &request).await,
+                request_vote(&setup.rogue.transport, node as u64, &request).await,
                 "is 18446744073709551615",
             );
         }
@@ -148,40 +151,40 @@ async fn no_term_claimed_by_a_rogue_blocks_elections() {
         for vote in
             [Vote::new(u64::MAX, own_id), Vote::new_committed(u64::MAX, own_id), Vote::new(far_term, own_id)]
         {
-            let before = stage.rogue.higher_vote_count();
-            stage.rogue.set_higher_vote(Some(vote));
+            let before = setup.rogue.higher_vote_count();
+            setup.rogue.set_higher_vote(Some(vote));
             eventually("the leader's appends to the rogue", async || {
-                (stage.rogue.higher_vote_count() > before + 3).then_some(())
+                (setup.rogue.higher_vote_count() > before + 3).then_some(())
             })
             .await
             .unwrap();
         }
-        stage.assert_available().await;
+        setup.assert_available().await;
 
         // It also answers candidates that way. Two honest votes are no majority, so they keep asking it.
-        stage.rogue.set_higher_vote(Some(Vote::new_committed(u64::MAX, own_id)));
-        let leader = stage.cluster.leader_among(&stage.honest).await.unwrap();
-        stage.cluster.signal(leader, "STOP").unwrap();
-        let followers: Vec<_> = stage.honest.iter().copied().filter(|node| *node != leader).collect();
+        setup.rogue.set_higher_vote(Some(Vote::new_committed(u64::MAX, own_id)));
+        let leader = setup.cluster.leader_among(&setup.honest).await.unwrap();
+        setup.cluster.signal(leader, "STOP").unwrap();
+        let followers: Vec<_> = setup.honest.iter().copied().filter(|node| *node != leader).collect();
         let candidacy = eventually("a candidate", async || {
             for node in &followers {
-                let status = stage.cluster.status(*node).await.ok()?;
+                let status = setup.cluster.status(*node).await.ok()?;
                 assert!(status.term < IMPLAUSIBLE_TERM, "{status:?}");
                 if status.role == "candidate" {
-                    return Some(stage.rogue.higher_vote_count());
+                    return Some(setup.rogue.higher_vote_count());
                 }
             }
             None
         });
         let before = candidacy.await.unwrap();
         eventually("the candidates' vote requests to the rogue", async || {
-            (stage.rogue.higher_vote_count() > before + 1).then_some(())
+            (setup.rogue.higher_vote_count() > before + 1).then_some(())
         })
         .await
         .unwrap();
-        stage.cluster.signal(leader, "CONT").unwrap();
-        stage.wait_for_honest_leader().await;
-        stage.assert_available().await;
+        setup.cluster.signal(leader, "CONT").unwrap();
+        setup.wait_for_honest_leader().await;
+        setup.assert_available().await;
     })
     .await;
 }

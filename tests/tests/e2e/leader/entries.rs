@@ -9,15 +9,15 @@ use fairpost_node::consensus::{Member, Proposal};
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{self, EntryHeader};
 use fairpost_tests::rogue::{Leadership, LogBranch, raft_log_id};
-use fairpost_tests::{Settings, eventually, mail, open};
+use fairpost_tests::{Settings, eventually, open, test_mail};
 
 use super::claims::assert_refused;
-use super::{Stage, run_scenario};
+use super::{RogueSetup, run_scenario};
 
 /// Short, so that an entry is soon too old.
 const SKEW: Span = Span::from_seconds(3);
 
-impl Stage {
+impl RogueSetup {
     /// Sends all honest nodes these entries, which they must refuse.
     async fn assert_all_refuse(
         &self,
@@ -89,16 +89,16 @@ fn blank(log_id: LogId) -> Entry {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leaders_invalid_entries_are_not_stored() {
     run_scenario(async || {
-        let stage = Stage::with_rogue_leader(Settings::default()).await;
-        let mut branch = stage.branch.clone();
+        let setup = RogueSetup::with_rogue_leader(Settings::default()).await;
+        let mut branch = setup.branch.clone();
         let last = branch.last;
-        let leadership = stage.rogue.become_leader(last).await.unwrap();
-        let (term, own) = (leadership.vote.leader_id.term, stage.rogue.id());
+        let leadership = setup.rogue.become_leader(last).await.unwrap();
+        let (term, own) = (leadership.vote.leader_id.term, setup.rogue.id());
         let at = |index| raft_log_id(term, own, index);
 
         // Entries that replace committed ones.
         let before = LogId { index: last.index - 1, ..last };
-        stage
+        setup
             .assert_all_refuse(
                 &leadership,
                 Some(before),
@@ -106,11 +106,11 @@ async fn a_leaders_invalid_entries_are_not_stored() {
                 "conflicts with the log",
             )
             .await;
-        stage.assert_all_refuse(&leadership, None, vec![blank(at(0))], "conflicts with the log").await;
+        setup.assert_all_refuse(&leadership, None, vec![blank(at(0))], "conflicts with the log").await;
         // Entries with a gap between them, and entries after a gap.
         let gap = vec![blank(at(last.index + 1)), blank(at(last.index + 3))];
-        stage.assert_one_refuses(&leadership, Some(last), gap, "expected").await;
-        for node in &stage.honest {
+        setup.assert_one_refuses(&leadership, Some(last), gap, "expected").await;
+        for node in &setup.honest {
             let response = leadership.append_entries(
                 *node,
                 Some(at(last.index + 7)),
@@ -121,10 +121,10 @@ async fn a_leaders_invalid_entries_are_not_stored() {
         }
         // An entry from a later term than the leader's.
         let later = vec![blank(raft_log_id(term + 1, own, last.index + 1))];
-        stage.assert_one_refuses(&leadership, Some(last), later, "is out of term order").await;
+        setup.assert_one_refuses(&leadership, Some(last), later, "is out of term order").await;
         // Entries that change the membership.
         let members = |change: fn(&mut BTreeMap<u64, Member>)| {
-            let all = (0..).zip(stage.cluster.trust.view().members());
+            let all = (0..).zip(setup.cluster.trust.view().members());
             let mut nodes: BTreeMap<u64, Member> = all
                 .map(|(id, member)| {
                     (id, Member { name: member.name.clone(), address: member.address.clone() })
@@ -141,39 +141,44 @@ async fn a_leaders_invalid_entries_are_not_stored() {
         for change in foreign {
             let payload = EntryPayload::Membership(members(change));
             let entry = Entry { log_id: at(last.index + 1), payload };
-            stage
+            setup
                 .assert_one_refuses(&leadership, Some(last), vec![entry], "differs from the cluster's signed")
                 .await;
         }
         // An entry with a timestamp in the future.
-        let sealed = stage.seal();
-        let skew = stage.cluster.trust.view().parameters().skew;
+        let sealed = setup.seal();
+        let skew = setup.cluster.trust.view().parameters().skew;
         let future = fairpost::now().plus(skew).plus(Span::from_seconds(30));
-        let ahead = branch.clone().append(
-            &stage.rogue.identity,
+        let future_entry = branch.clone().append(
+            &setup.rogue.identity,
             leadership.leader(),
             future,
-            &[stage.receipt(&sealed)],
+            &[setup.receipt(&sealed)],
         );
-        stage
-            .assert_all_refuse(&leadership, Some(last), vec![ahead.unwrap().entry], "has the timestamp")
+        setup
+            .assert_all_refuse(
+                &leadership,
+                Some(last),
+                vec![future_entry.unwrap().entry],
+                "has the timestamp",
+            )
             .await;
         assert_eq!(
-            stage.last_indexes().await,
+            setup.last_indexes().await,
             BTreeSet::from([last.index]),
             "none of these entries is stored"
         );
         // A commit index beyond the end of the log.
-        for node in &stage.honest {
+        for node in &setup.honest {
             let response =
                 leadership.append_entries(*node, Some(last), vec![], Some(at(last.index + 1000))).await;
             assert_eq!(response.unwrap(), Ok(AppendResponse::Success));
         }
 
         // Malformed entries, and those that do not continue this ledger, are stored but change nothing.
-        let batch = log_entry::write_batch(&[stage.receipt(&sealed)]);
+        let batch = log_entry::write_batch(&[setup.receipt(&sealed)]);
         let head = EntryHeader {
-            cluster: stage.cluster.trust.cluster(),
+            cluster: setup.cluster.trust.cluster(),
             epoch: 0,
             term,
             sequence: branch.state.sequence + 1,
@@ -181,7 +186,7 @@ async fn a_leaders_invalid_entries_are_not_stored() {
             time: fairpost::now(),
             batch: Digest::of(&batch),
         };
-        let (identity, leader) = (&stage.rogue.identity, leadership.leader());
+        let (identity, leader) = (&setup.rogue.identity, leadership.leader());
         let heads = [
             EntryHeader { cluster: ClusterId::new([7; 32]), ..head },
             EntryHeader { epoch: 7, ..head },
@@ -189,7 +194,7 @@ async fn a_leaders_invalid_entries_are_not_stored() {
             EntryHeader { sequence: 0, ..head },
             EntryHeader { previous: Digest::of(b"another"), ..head },
         ];
-        stage
+        setup
             .commit_void_entry(
                 &leadership,
                 &mut branch,
@@ -197,26 +202,26 @@ async fn a_leaders_invalid_entries_are_not_stored() {
             )
             .await;
         for head in heads {
-            let bytes = log_entry::write(&stage.rogue.sign_header(head), &batch);
-            stage
+            let bytes = log_entry::write(&setup.rogue.sign_header(head), &batch);
+            setup
                 .commit_void_entry(&leadership, &mut branch, EntryPayload::Normal(Proposal(bytes.into())))
                 .await;
         }
-        assert_eq!(stage.obtainable_tokens(&sealed).await, BTreeSet::new());
+        assert_eq!(setup.obtainable_tokens(&sealed).await, BTreeSet::new());
         // A valid entry still takes effect afterwards.
-        let entry = branch.append(identity, leader, fairpost::now(), &[stage.receipt(&sealed)]).unwrap();
-        for node in &stage.honest {
+        let entry = branch.append(identity, leader, fairpost::now(), &[setup.receipt(&sealed)]).unwrap();
+        for node in &setup.honest {
             leadership.send_committed(*node, &entry).await.unwrap();
         }
         let obtainable = eventually("a token", async || {
-            let tokens = stage.obtainable_tokens(&sealed).await;
+            let tokens = setup.obtainable_tokens(&sealed).await;
             (!tokens.is_empty()).then_some(tokens)
         });
         assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Released]));
         drop(leadership);
         let mut sealed = sealed;
-        stage.assert_invariants(&mut sealed).await;
-        stage.assert_available().await;
+        setup.assert_invariants(&mut sealed).await;
+        setup.assert_available().await;
     })
     .await;
 }
@@ -224,10 +229,11 @@ async fn a_leaders_invalid_entries_are_not_stored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backdated_entry_gets_no_vote_and_its_exchange_is_still_decided() {
     run_scenario(async || {
-        let stage =
-            Stage::with_rogue_leader(Settings { skew_millis: SKEW.millis(), ..Settings::default() }).await;
-        let mut branch = stage.branch.clone();
-        let leadership = stage.rogue.become_leader(branch.last).await.unwrap();
+        let setup =
+            RogueSetup::with_rogue_leader(Settings { skew_millis: SKEW.millis(), ..Settings::default() })
+                .await;
+        let mut branch = setup.branch.clone();
+        let leadership = setup.rogue.become_leader(branch.last).await.unwrap();
         // An entry cannot be older than its predecessor, so wait until that one is older than the skew.
         let old = branch.state.time.plus(SKEW).plus(Span::from_seconds(1));
         eventually("the last entry to be older than the skew", async || {
@@ -240,33 +246,35 @@ async fn a_backdated_entry_gets_no_vote_and_its_exchange_is_still_decided() {
         let time = branch.state.time;
         let options =
             seal::Options { protocol: Protocol::Cmp2, lifetime: Span::from_seconds(3600), now: Some(time) };
-        let mut sealed = stage.people.seal_with(&stage.cluster.trust, options).unwrap();
-        let commands = [stage.receipt(&sealed)];
+        let mut sealed = setup.people.seal_with(&setup.cluster.trust, options).unwrap();
+        let commands = [setup.receipt(&sealed)];
         let entry =
-            branch.clone().append(&stage.rogue.identity, leadership.leader(), time, &commands).unwrap();
+            branch.clone().append(&setup.rogue.identity, leadership.leader(), time, &commands).unwrap();
         assert_eq!(entry.block.leaves.len(), 1, "the ledger records the receipt");
-        for node in &stage.honest {
+        for node in &setup.honest {
             leadership.send_committed(*node, &entry).await.unwrap();
         }
-        stage.wait_applied(&stage.honest, entry.block.sequence).await;
-        let vote = stage.rogue.vote_for_entry(&entry);
-        for node in &stage.honest {
-            stage.rogue.cast_votes(&stage.cluster, *node, std::slice::from_ref(&vote)).await.unwrap();
+        setup.wait_applied(&setup.honest, entry.block.sequence).await;
+        let vote = setup.rogue.vote_for_entry(&entry);
+        for node in &setup.honest {
+            setup.rogue.cast_votes(&setup.cluster, *node, std::slice::from_ref(&vote)).await.unwrap();
             let expected = "refusing to vote";
-            eventually(expected, async || stage.cluster.log(*node).contains(expected).then_some(()))
-                .await
-                .unwrap();
+            eventually(&format!("node {node} to log {expected:?}"), async || {
+                setup.cluster.log(*node).contains(expected).then_some(())
+            })
+            .await
+            .unwrap();
         }
-        assert_eq!(stage.obtainable_tokens(&sealed).await, BTreeSet::new());
+        assert_eq!(setup.obtainable_tokens(&sealed).await, BTreeSet::new());
 
         // The rogue sends another entry for the same index. Raft keeps the first, and the two convict the leader.
-        let witness_node = stage.honest[0];
+        let witness_node = setup.honest[0];
         let time = fairpost::now();
-        let other = branch.append(&stage.rogue.identity, leadership.leader(), time, &commands).unwrap();
+        let other = branch.append(&setup.rogue.identity, leadership.leader(), time, &commands).unwrap();
         assert_eq!(other.id(), entry.id());
         eventually("the leader's conviction", async || {
             match leadership
-                .append_entries(witness_node, Some(other.before), vec![other.entry.clone()], None)
+                .append_entries(witness_node, Some(other.prev_log_id), vec![other.entry.clone()], None)
                 .await
                 .unwrap()
             {
@@ -281,13 +289,13 @@ async fn a_backdated_entry_gets_no_vote_and_its_exchange_is_still_decided() {
         .unwrap();
         drop(leadership);
         // A later round decides, based on when the members first saw the receipt.
-        let opened = open(&stage.client(witness_node), &stage.people, &mut sealed).await;
+        let opened = open(&setup.client(witness_node), &setup.people, &mut sealed).await;
         assert_eq!(
-            opened.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(witness_node))),
-            mail()
+            opened.unwrap_or_else(|error| panic!("{error:#}\n{}", setup.cluster.log(witness_node))),
+            test_mail()
         );
-        stage.assert_invariants(&mut sealed).await;
-        stage.assert_available().await;
+        setup.assert_invariants(&mut sealed).await;
+        setup.assert_available().await;
     })
     .await;
 }

@@ -9,40 +9,40 @@ use fairpost_tests::{Settings, eventually, prove, run};
 use futures::future::try_join_all;
 use serde_json::Value;
 
-use super::{Stage, run_scenario};
+use super::{RogueSetup, run_scenario};
 
 /// A cluster with a fork, the mail on which its logs differ, and the mails that only the third node has.
-type Forked = (Stage, SealedMail, Vec<SealedMail>);
+type Forked = (RogueSetup, SealedMail, Vec<SealedMail>);
 
 /// Forks the log: at one index, the three honest nodes get entries with these `verdicts` for the same mail.
 ///
 /// The third node alone then gets an entry for each of `extra_verdicts`: a new mail's withdrawal, or its receipt just
 /// before the deadline. If `rogue_votes`, the rogue also sends the first two nodes its vote for their entries.
 async fn fork_log(verdicts: [Verdict; 3], extra_verdicts: &[Verdict], rogue_votes: bool) -> Forked {
-    let stage = Stage::with_rogue_leader(Settings::default()).await;
-    let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-    let (sealed, mut third_only) = (stage.seal(), Vec::new());
-    let (identity, leader, now) = (&stage.rogue.identity, leadership.leader(), fairpost::now());
-    for (node, verdict) in stage.honest.iter().zip(verdicts) {
+    let setup = RogueSetup::with_rogue_leader(Settings::default()).await;
+    let leadership = setup.rogue.become_leader(setup.branch.last).await.unwrap();
+    let (sealed, mut third_only) = (setup.seal(), Vec::new());
+    let (identity, leader, now) = (&setup.rogue.identity, leadership.leader(), fairpost::now());
+    for (node, verdict) in setup.honest.iter().zip(verdicts) {
         let command = match verdict {
-            Verdict::Released => stage.receipt(&sealed),
-            Verdict::Refused => stage.refusal(&sealed),
-            _ => stage.withdrawal(&sealed),
+            Verdict::Released => setup.receipt(&sealed),
+            Verdict::Refused => setup.refusal(&sealed),
+            _ => setup.withdrawal(&sealed),
         };
-        let mut branch = stage.branch.clone();
+        let mut branch = setup.branch.clone();
         let entry = branch.append(identity, leader, now, &[command]).unwrap();
         leadership.send_committed(*node, &entry).await.unwrap();
-        if rogue_votes && *node != stage.honest[2] {
-            stage.wait_applied(&[*node], entry.block.sequence).await;
-            let vote = stage.rogue.vote_for_entry(&entry);
-            stage.rogue.cast_votes(&stage.cluster, *node, &[vote]).await.unwrap();
+        if rogue_votes && *node != setup.honest[2] {
+            setup.wait_applied(&[*node], entry.block.sequence).await;
+            let vote = setup.rogue.vote_for_entry(&entry);
+            setup.rogue.cast_votes(&setup.cluster, *node, &[vote]).await.unwrap();
         }
-        if *node == stage.honest[2] {
+        if *node == setup.honest[2] {
             for verdict in extra_verdicts {
                 let released = *verdict == Verdict::Released;
                 let lifetime = Span::from_seconds(if released { 1 } else { 3600 });
-                let sealed = stage.people.seal(&stage.cluster, Protocol::Cmp2, lifetime).unwrap();
-                let command = if released { stage.receipt(&sealed) } else { stage.withdrawal(&sealed) };
+                let sealed = setup.people.seal(&setup.cluster, Protocol::Cmp2, lifetime).unwrap();
+                let command = if released { setup.receipt(&sealed) } else { setup.withdrawal(&sealed) };
                 // Sending the earlier entries may have been slow, and an entry much older than its mail would decide
                 // nothing.
                 let time = now.max(sealed.terms().created);
@@ -52,10 +52,10 @@ async fn fork_log(verdicts: [Verdict; 3], extra_verdicts: &[Verdict], rogue_vote
             }
         }
     }
-    (stage, sealed, third_only)
+    (setup, sealed, third_only)
 }
 
-impl Stage {
+impl RogueSetup {
     /// Returns how many times a node has abandoned a branch of a forked log, or `None` if the node does not answer.
     pub(super) async fn abandoned_branch_count(&self, node: usize) -> Option<u64> {
         let metrics = self.cluster.metrics(node).await.ok()?;
@@ -108,14 +108,14 @@ impl Stage {
 async fn a_forked_follower_truncates_its_log() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
-        let (stage, sealed, _) = Box::pin(fork_log(verdicts, &[], false)).await;
-        let [first, second, third] = stage.honest[..] else { panic!("expected three honest nodes") };
-        // Two saw the receipt in time.
-        assert_eq!(stage.assert_healed(sealed).await, Verdict::Released);
-        stage.assert_rogue_convicted().await;
-        assert_eq!(stage.abandoned_branch_count(third).await, Some(1));
+        let (setup, sealed, _) = Box::pin(fork_log(verdicts, &[], false)).await;
+        let [first, second, third] = setup.honest[..] else { panic!("expected three honest nodes") };
+        // Two nodes saw the receipt in time.
+        assert_eq!(setup.assert_healed(sealed).await, Verdict::Released);
+        setup.assert_rogue_convicted().await;
+        assert_eq!(setup.abandoned_branch_count(third).await, Some(1));
         assert_eq!(
-            (stage.abandoned_branch_count(first).await, stage.abandoned_branch_count(second).await),
+            (setup.abandoned_branch_count(first).await, setup.abandoned_branch_count(second).await),
             (Some(0), Some(0))
         );
     })
@@ -126,16 +126,16 @@ async fn a_forked_follower_truncates_its_log() {
 async fn a_forked_follower_with_the_longest_log_truncates_it() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
-        let (stage, sealed, third_only) = Box::pin(fork_log(verdicts, &[Verdict::Withdrawn; 6], false)).await;
-        stage.assert_healed(sealed).await;
-        assert!(stage.abandoned_branch_count(stage.honest[2]).await >= Some(1));
+        let (setup, sealed, third_only) = Box::pin(fork_log(verdicts, &[Verdict::Withdrawn; 6], false)).await;
+        setup.assert_healed(sealed).await;
+        assert!(setup.abandoned_branch_count(setup.honest[2]).await >= Some(1));
         // The third node has resubmitted the commands that only its abandoned branch had.
         for sealed in &third_only {
-            for node in &stage.honest {
+            for node in &setup.honest {
                 let decided = eventually("the verdict on a resubmitted withdrawal", async || {
-                    (stage.exchange_state(*node, sealed).await == Some(State::Withdrawn)).then_some(())
+                    (setup.exchange_state(*node, sealed).await == Some(State::Withdrawn)).then_some(())
                 });
-                decided.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(*node)));
+                decided.await.unwrap_or_else(|error| panic!("{error:#}\n{}", setup.cluster.log(*node)));
             }
         }
     })
@@ -146,15 +146,15 @@ async fn a_forked_follower_with_the_longest_log_truncates_it() {
 async fn receipts_on_a_discarded_branch_delay_a_nodes_votes_until_they_expire() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
-        let (stage, sealed, third_only) = Box::pin(fork_log(verdicts, &[Verdict::Released; 12], false)).await;
+        let (setup, sealed, third_only) = Box::pin(fork_log(verdicts, &[Verdict::Released; 12], false)).await;
         // Without further requests, the log must grow as long as the one that the third node has signed.
-        let signed_size = stage.branch.state.log.size() + 1 + third_only.len() as u64;
+        let signed_size = setup.branch.state.log.size() + 1 + third_only.len() as u64;
         let caught_up = eventually("the log to reach the size of the abandoned branch", async || {
-            let status = stage.cluster.status(stage.honest[0]).await.ok()?;
+            let status = setup.cluster.status(setup.honest[0]).await.ok()?;
             (status.evidence_log_size >= signed_size).then_some(())
         });
-        caught_up.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(stage.honest[2])));
-        stage.assert_healed(sealed).await;
+        caught_up.await.unwrap_or_else(|error| panic!("{error:#}\n{}", setup.cluster.log(setup.honest[2])));
+        setup.assert_healed(sealed).await;
     })
     .await;
 }
@@ -163,13 +163,13 @@ async fn receipts_on_a_discarded_branch_delay_a_nodes_votes_until_they_expire() 
 async fn three_forked_followers_converge() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Withdrawn, Verdict::Refused];
-        let (stage, sealed, _) = Box::pin(fork_log(verdicts, &[], false)).await;
-        stage.assert_healed(sealed).await;
-        for node in &stage.honest {
-            assert!(stage.abandoned_branch_count(*node).await >= Some(1), "node {node}");
+        let (setup, sealed, _) = Box::pin(fork_log(verdicts, &[], false)).await;
+        setup.assert_healed(sealed).await;
+        for node in &setup.honest {
+            assert!(setup.abandoned_branch_count(*node).await >= Some(1), "node {node}");
         }
         // Each node has seen only one of the three entries, so the conviction shows that they compared them.
-        stage.assert_rogue_convicted().await;
+        setup.assert_rogue_convicted().await;
     })
     .await;
 }
@@ -179,21 +179,21 @@ async fn an_opened_mail_is_proved_after_the_fork_heals() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
         // With the rogue's vote, two nodes have a quorum certificate. The rogue gives its share only to the recipient.
-        let (stage, mut sealed, _) = Box::pin(fork_log(verdicts, &[], true)).await;
-        stage.rogue.set_share_handler(|_, _| None);
+        let (setup, mut sealed, _) = Box::pin(fork_log(verdicts, &[], true)).await;
+        setup.rogue.set_share_handler(|_, _| None);
         let obtainable = eventually("a token of two shares and the rogue's", async || {
-            let tokens = stage.obtainable_tokens(&sealed).await;
+            let tokens = setup.obtainable_tokens(&sealed).await;
             (!tokens.is_empty()).then_some(tokens)
         });
         assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Released]));
-        let report = prove(&stage.client(stage.honest[0]), &stage.people, &mut sealed).await.unwrap();
+        let report = prove(&setup.client(setup.honest[0]), &setup.people, &mut sealed).await.unwrap();
         assert_eq!(
             report.verdict,
             Verdict::Released,
             "the sender can prove a mail that the recipient could open"
         );
-        assert_eq!(stage.assert_healed(sealed).await, Verdict::Released);
-        stage.assert_rogue_convicted().await;
+        assert_eq!(setup.assert_healed(sealed).await, Verdict::Released);
+        setup.assert_rogue_convicted().await;
     })
     .await;
 }
@@ -201,38 +201,38 @@ async fn an_opened_mail_is_proved_after_the_fork_heals() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_opened_mail_is_proved_although_one_log_can_never_hold_it() {
     run_scenario(async || {
-        let stage = Stage::with_rogue_leader(Settings::default()).await;
-        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let (other, mut sealed) = (stage.seal(), stage.seal());
-        let (identity, leader, now) = (&stage.rogue.identity, leadership.leader(), fairpost::now());
-        let third = stage.honest[2];
+        let setup = RogueSetup::with_rogue_leader(Settings::default()).await;
+        let leadership = setup.rogue.become_leader(setup.branch.last).await.unwrap();
+        let (other, mut sealed) = (setup.seal(), setup.seal());
+        let (identity, leader, now) = (&setup.rogue.identity, leadership.leader(), fairpost::now());
+        let third = setup.honest[2];
         // The third node gets the first entry with its command duplicated: the same leaves, but another head. So the
         // next entry does not follow there, and every truncation returns it to that same entry.
-        let command = stage.withdrawal(&other);
-        let mut branch = stage.branch.clone();
-        let once = branch.append(identity, leader, now, std::slice::from_ref(&command)).unwrap();
-        let twice = stage.branch.clone().append(identity, leader, now, &[command.clone(), command]).unwrap();
-        assert_eq!(once.block.leaves, twice.block.leaves);
-        let entry = branch.append(identity, leader, now, &[stage.receipt(&sealed)]).unwrap();
+        let command = setup.withdrawal(&other);
+        let mut branch = setup.branch.clone();
+        let original = branch.append(identity, leader, now, std::slice::from_ref(&command)).unwrap();
+        let duplicated =
+            setup.branch.clone().append(identity, leader, now, &[command.clone(), command]).unwrap();
+        assert_eq!(original.block.leaves, duplicated.block.leaves);
+        let entry = branch.append(identity, leader, now, &[setup.receipt(&sealed)]).unwrap();
         // A node that lacks votes for some seconds promises another round, and gives no share for this one. So the
         // other two get the rogue's vote first, and then the entry at the same time.
-        let others = &stage.honest[..2];
-        stage.send_rogue_vote(&entry, others).await;
-        let first = stage
-            .honest
-            .iter()
-            .map(|node| leadership.send_committed(*node, if *node == third { &twice } else { &once }));
+        let others = &setup.honest[..2];
+        setup.send_rogue_vote(&entry, others).await;
+        let first = setup.honest.iter().map(|node| {
+            leadership.send_committed(*node, if *node == third { &duplicated } else { &original })
+        });
         try_join_all(first).await.unwrap();
-        try_join_all(stage.honest.iter().map(|node| leadership.send_committed(*node, &entry))).await.unwrap();
-        stage.wait_applied(others, entry.block.sequence).await;
-        stage.rogue.set_share_handler(|_, _| None);
+        try_join_all(setup.honest.iter().map(|node| leadership.send_committed(*node, &entry))).await.unwrap();
+        setup.wait_applied(others, entry.block.sequence).await;
+        setup.rogue.set_share_handler(|_, _| None);
         let obtainable = eventually("a token of two shares and the rogue's", async || {
             let tokens =
-                stage.rogue.obtainable_tokens(&stage.cluster, others, sealed.exchange()).await.unwrap();
+                setup.rogue.obtainable_tokens(&setup.cluster, others, sealed.exchange()).await.unwrap();
             (!tokens.is_empty()).then_some(tokens)
         });
         assert_eq!(obtainable.await.unwrap(), BTreeSet::from([Verdict::Released]));
-        let report = prove(&stage.client(others[0]), &stage.people, &mut sealed).await.unwrap();
+        let report = prove(&setup.client(others[0]), &setup.people, &mut sealed).await.unwrap();
         assert_eq!(
             report.verdict,
             Verdict::Released,

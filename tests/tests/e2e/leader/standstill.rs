@@ -19,9 +19,9 @@ use fairpost_tests::rogue::{BranchEntry, Leadership, LogBranch};
 use fairpost_tests::{Settings, eventually};
 use futures::future::try_join_all;
 
-use super::{Stage, run_scenario};
+use super::{RogueSetup, run_scenario};
 
-impl Stage {
+impl RogueSetup {
     /// Appends the withdrawal of a new mail to this branch.
     fn append_withdrawal(&self, branch: &mut LogBranch, leadership: &Leadership) -> BranchEntry {
         let command = self.withdrawal(&self.seal());
@@ -45,26 +45,26 @@ impl Stage {
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_of_two_terms_at_one_index_are_reconciled() {
     run_scenario(async || {
-        let stage = Stage::with_rogue_leader(Settings::log_only()).await;
-        let [first, second, third] = stage.honest[..] else { panic!("expected three honest nodes") };
+        let setup = RogueSetup::with_rogue_leader(Settings::log_only()).await;
+        let [first, second, third] = setup.honest[..] else { panic!("expected three honest nodes") };
         let commit_blank_entry = async |leadership: &Leadership, node| {
             // Nobody votes for an entry that decides nothing, so nobody learns that the others have a different one.
             let (before, entry) =
-                stage.branch.clone().append_unapplied(leadership.leader(), EntryPayload::Blank);
+                setup.branch.clone().append_unapplied(leadership.leader(), EntryPayload::Blank);
             let log_id = entry.log_id;
             let response =
                 leadership.append_entries(node, Some(before), vec![entry], Some(log_id)).await.unwrap();
             assert_eq!(response.unwrap(), AppendResponse::Success);
             log_id
         };
-        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
+        let leadership = setup.rogue.become_leader(setup.branch.last).await.unwrap();
         commit_blank_entry(&leadership, first).await;
         let log_id = commit_blank_entry(&leadership, second).await;
         drop(leadership);
-        let second_reign = stage.rogue.become_leader(log_id).await.unwrap();
+        let second_reign = setup.rogue.become_leader(log_id).await.unwrap();
         commit_blank_entry(&second_reign, third).await;
         drop(second_reign);
-        stage.assert_log_is_reset().await;
+        setup.assert_log_is_reset().await;
     })
     .await;
 }
@@ -72,24 +72,24 @@ async fn entries_of_two_terms_at_one_index_are_reconciled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_with_the_same_leaves_are_reconciled() {
     run_scenario(async || {
-        let stage = Stage::with_rogue_leader(Settings::log_only()).await;
-        let third = stage.honest[2];
-        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let (identity, leader, now) = (&stage.rogue.identity, leadership.leader(), fairpost::now());
-        let command = stage.withdrawal(&stage.seal());
-        let mut branch = stage.branch.clone();
-        let once = branch.append(identity, leader, now, std::slice::from_ref(&command)).unwrap();
-        let twice = stage.branch.clone().append(identity, leader, now, &[command.clone(), command]).unwrap();
-        assert_eq!(once.block.leaves, twice.block.leaves);
-        let next = stage.append_withdrawal(&mut branch, &leadership);
-        let first = stage
-            .honest
-            .iter()
-            .map(|node| leadership.send_committed(*node, if *node == third { &twice } else { &once }));
+        let setup = RogueSetup::with_rogue_leader(Settings::log_only()).await;
+        let third = setup.honest[2];
+        let leadership = setup.rogue.become_leader(setup.branch.last).await.unwrap();
+        let (identity, leader, now) = (&setup.rogue.identity, leadership.leader(), fairpost::now());
+        let command = setup.withdrawal(&setup.seal());
+        let mut branch = setup.branch.clone();
+        let original = branch.append(identity, leader, now, std::slice::from_ref(&command)).unwrap();
+        let duplicated =
+            setup.branch.clone().append(identity, leader, now, &[command.clone(), command]).unwrap();
+        assert_eq!(original.block.leaves, duplicated.block.leaves);
+        let next = setup.append_withdrawal(&mut branch, &leadership);
+        let first = setup.honest.iter().map(|node| {
+            leadership.send_committed(*node, if *node == third { &duplicated } else { &original })
+        });
         try_join_all(first).await.unwrap();
-        try_join_all(stage.honest.iter().map(|node| leadership.send_committed(*node, &next))).await.unwrap();
+        try_join_all(setup.honest.iter().map(|node| leadership.send_committed(*node, &next))).await.unwrap();
         drop(leadership);
-        stage.assert_log_is_reset().await;
+        setup.assert_log_is_reset().await;
     })
     .await;
 }
@@ -97,44 +97,44 @@ async fn entries_with_the_same_leaves_are_reconciled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_logs_that_quorums_signed_are_reconciled() {
     run_scenario(async || {
-        let mut stage = Stage::with_rogue_leader(Settings::log_only()).await;
-        let [first, second, third] = stage.honest[..] else { panic!("expected three honest nodes") };
-        let leadership = stage.rogue.become_leader(stage.branch.last).await.unwrap();
-        let [one, other] = [(); 2].map(|()| stage.append_withdrawal(&mut stage.branch.clone(), &leadership));
+        let mut setup = RogueSetup::with_rogue_leader(Settings::log_only()).await;
+        let [first, second, third] = setup.honest[..] else { panic!("expected three honest nodes") };
+        let leadership = setup.rogue.become_leader(setup.branch.last).await.unwrap();
+        let [one, other] = [(); 2].map(|()| setup.append_withdrawal(&mut setup.branch.clone(), &leadership));
         for (node, entry) in [(first, &one), (second, &one), (third, &other)] {
             leadership.send_committed(node, entry).await.unwrap();
         }
-        stage.wait_applied(&stage.honest, one.block.sequence).await;
-        stage.cluster.signal(second, "STOP").unwrap();
+        setup.wait_applied(&setup.honest, one.block.sequence).await;
+        setup.cluster.signal(second, "STOP").unwrap();
         // The first node sees that two members have signed another log, and so does the third. Both truncate.
-        stage.send_rogue_vote(&other, &[first]).await;
+        setup.send_rogue_vote(&other, &[first]).await;
         for node in [first, third] {
             let truncated = eventually("the node to abandon its branch", async || {
-                (stage.abandoned_branch_count(node).await? > 0).then_some(())
+                (setup.abandoned_branch_count(node).await? > 0).then_some(())
             });
-            truncated.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(node)));
+            truncated.await.unwrap_or_else(|error| panic!("{error:#}\n{}", setup.cluster.log(node)));
         }
         drop(leadership);
-        stage.rogue.set_following(true);
+        setup.rogue.set_following(true);
         let min_size = one.block.log_size + 1;
         let signed = eventually("a longer log that another quorum has signed", async || {
-            let size = stage.rogue.endorse_log(&stage.cluster, first, &[first, third]).await.ok();
+            let size = setup.rogue.endorse_log(&setup.cluster, first, &[first, third]).await.ok();
             let size = size.filter(|size| *size >= min_size);
             if size.is_none() {
                 // The resubmitted requests need not make the log longer, or end it with an entry that has votes.
-                let command = [stage.withdrawal(&stage.seal())];
+                let command = [setup.withdrawal(&setup.seal())];
                 for node in [first, third] {
-                    let _ = stage.rogue.forward(&stage.cluster, node, &command).await;
+                    let _ = setup.rogue.forward(&setup.cluster, node, &command).await;
                 }
             }
             size
         });
-        signed.await.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(first)));
-        stage.rogue.set_following(false);
-        stage.cluster.signal(second, "CONT").unwrap();
+        signed.await.unwrap_or_else(|error| panic!("{error:#}\n{}", setup.cluster.log(first)));
+        setup.rogue.set_following(false);
+        setup.cluster.signal(second, "CONT").unwrap();
         // Now a quorum has signed the second node's log too.
-        stage.send_rogue_vote(&one, &[second]).await;
-        stage.assert_log_is_reset().await;
+        setup.send_rogue_vote(&one, &[second]).await;
+        setup.assert_log_is_reset().await;
     })
     .await;
 }

@@ -52,11 +52,11 @@ pub(super) fn damaged_cases(intact: &[Case]) -> Vec<Case> {
 /// Builds proofs whose tag makes some libraries use unbounded resources: a number of 20,000 bits, and lists that each
 /// contain the previous one twice.
 fn cbor_bombs() -> [(&'static str, Vec<u8>); 2] {
-    const LISTS: usize = 27;
+    const LIST_COUNT: usize = 27;
     let (mut number, mut lists) = (Writer::new(), Writer::new());
     number.map(7).uint(0).tag(2).bytes(&[1; 2500]);
-    lists.map(7).uint(0).array(LISTS).tag(28).array(0);
-    for previous in 0..LISTS as u64 - 1 {
+    lists.map(7).uint(0).array(LIST_COUNT).tag(28).array(0);
+    for previous in 0..LIST_COUNT as u64 - 1 {
         lists.tag(28).array(2).tag(29).uint(previous).tag(29).uint(previous);
     }
     [("number", number), ("lists", lists)].map(|(what, mut proof)| {
@@ -100,7 +100,7 @@ impl Parts {
         writer.finish()
     }
 
-    fn with(&self, index: usize, value: Option<Vec<u8>>) -> Self {
+    fn with_part(&self, index: usize, value: Option<Vec<u8>>) -> Self {
         let mut changed = self.clone();
         changed.values[index] = value;
         changed
@@ -123,7 +123,7 @@ impl Parts {
         for vote in votes {
             writer.bytes(vote);
         }
-        self.with(CERTIFICATE_INDEX, Some(writer.finish()))
+        self.with_part(CERTIFICATE_INDEX, Some(writer.finish()))
     }
 }
 
@@ -131,7 +131,8 @@ impl Parts {
 fn damaged_parts(good: &Parts, other: &Parts) -> Vec<(String, Parts)> {
     let mut variants = Vec::new();
     for (index, name) in PART_NAMES.into_iter().enumerate() {
-        let mut add = |what: &str, value| variants.push((format!("{name}-{what}"), good.with(index, value)));
+        let mut add =
+            |what: &str, value| variants.push((format!("{name}-{what}"), good.with_part(index, value)));
         add("null", None);
         add("empty", Some(vec![]));
         add("other", other.values[index].clone());

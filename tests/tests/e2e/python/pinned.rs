@@ -12,7 +12,7 @@ use tonic_reflection::pb::v1alpha::server_reflection_response::MessageResponse;
 use super::runner::Python;
 
 /// Connects with the certificate as the only root, first with Python's TLS and then with gRPC's.
-const CONNECT: &str = r#"
+const CONNECT_SCRIPT: &str = r#"
 import socket, ssl, sys
 import grpc
 from cryptography import x509
@@ -47,7 +47,7 @@ pub(super) async fn the_shown_certificate_is_a_root(python: &Python, cluster: &C
     let local = cert_show(vec!["--config".to_owned(), config.display().to_string()]).await;
     assert_eq!((local.code, &local.out), (Some(0), &remote.out), "{}", local.err);
     std::fs::write(work_dir.join("pinned.pem"), &remote.out).unwrap();
-    let args = ["-c", CONNECT, &first.address, &second.address, "pinned.pem"].map(OsStr::new);
+    let args = ["-c", CONNECT_SCRIPT, &first.address, &second.address, "pinned.pem"].map(OsStr::new);
     let output = python.run(&args, work_dir).await;
     assert_eq!(output.code, Some(0), "{}", output.err);
     let unknown_member = cert_show(remote_args("nobody")).await;

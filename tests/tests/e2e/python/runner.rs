@@ -123,11 +123,7 @@ async fn run_with_timeout(what: &str, command: &mut Command, limit: Duration) ->
     let process = command.spawn().unwrap_or_else(|error| panic!("{what}: {error}"));
     let group = process.id().unwrap();
     match tokio::time::timeout(limit, process.wait_with_output()).await {
-        Ok(output) => {
-            let output = output.unwrap();
-            let err = String::from_utf8_lossy(&output.stderr).into_owned();
-            CommandOutput { code: output.status.code(), out: output.stdout, err }
-        }
+        Ok(output) => output.unwrap().into(),
         Err(_elapsed) => {
             let _ = std::process::Command::new("kill").args(["-KILL", "--", &format!("-{group}")]).status();
             panic!("{what} took longer than {} s, and was killed", limit.as_secs())

@@ -7,9 +7,9 @@ use fairpost_proto::request::Method;
 use fairpost_proto::threshold_signing::{self, Token};
 use fairpost_proto::verify;
 use fairpost_tests::rogue::RogueKeyShare;
-use fairpost_tests::{Settings, call, mail, open, request, sign_request};
+use fairpost_tests::{Settings, call, open, request, sign_request, test_mail};
 
-use crate::helpers::{Stage, run_scenario};
+use crate::helpers::{RogueSetup, run_scenario};
 
 /// Produces the rogue's response to a request for its share of an exchange.
 type ShareHandler = fn(&RogueKeyShare, ExchangeId) -> Option<(Verdict, Vec<u8>)>;
@@ -51,54 +51,54 @@ const MAX_EXCHANGES: usize = 40;
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_missing_and_foreign_shares_of_a_member_spoil_no_token() {
     run_scenario(async || {
-        let stage = Stage::start(Settings::default(), false).await;
-        let (contact, rogue_index) = (stage.honest[0], stage.rogue.id() as usize);
-        let name = stage.cluster.nodes[rogue_index].name.clone();
+        let setup = RogueSetup::with_rogue_follower(Settings::default()).await;
+        let (contact, rogue_index) = (setup.honest[0], setup.rogue.id() as usize);
+        let name = setup.cluster.nodes[rogue_index].name.clone();
         for (what, expects_blame, handler) in BAD_SHARES {
-            let key_share = stage.rogue.key_share().clone();
-            stage.rogue.set_share_handler(move |_, exchange| handler(&key_share, exchange));
-            let before = stage.rogue.share_request_count();
+            let key_share = setup.rogue.key_share().clone();
+            setup.rogue.set_share_handler(move |_, exchange| handler(&key_share, exchange));
+            let before = setup.rogue.share_request_count();
             let mut is_blamed = false;
             for _ in 0..MAX_EXCHANGES {
-                assert_contact_decides(&stage, contact).await;
-                is_blamed = stage.cluster.status(contact).await.unwrap().blamed.contains(&name);
-                if is_blamed || !expects_blame && stage.rogue.share_request_count() >= before + 3 {
+                assert_contact_decides(&setup, contact).await;
+                is_blamed = setup.cluster.status(contact).await.unwrap().blamed.contains(&name);
+                if is_blamed || !expects_blame && setup.rogue.share_request_count() >= before + 3 {
                     break;
                 }
             }
-            assert!(stage.rogue.share_request_count() > before, "{what}: the rogue was asked for a share");
+            assert!(setup.rogue.share_request_count() > before, "{what}: the rogue was asked for a share");
             assert_eq!(is_blamed, expects_blame, "{what}");
             if is_blamed {
-                clear_blame(&stage, &name).await;
+                clear_blame(&setup, &name).await;
             }
         }
-        stage.assert_available().await;
+        setup.assert_available().await;
     })
     .await;
 }
 
 /// Asserts that the contact itself answers a receipt with a valid token, and that the recipient can open the mail.
-async fn assert_contact_decides(stage: &Stage, contact: usize) {
-    let mut sealed = stage.seal();
-    let cluster = stage.cluster.trust.cluster();
-    let (recipient, nro) = (&stage.people.recipient, sealed.nro().clone());
+async fn assert_contact_decides(setup: &RogueSetup, contact: usize) {
+    let mut sealed = setup.seal();
+    let cluster = setup.cluster.trust.cluster();
+    let (recipient, nro) = (&setup.people.recipient, sealed.nro().clone());
     let receipt = recipient.sign(Nrr(MailReference::to(&nro))).unwrap();
     let evidence = Some(receipt.bytes());
     let message =
         sign_request(recipient, request(cluster, Method::Redeem, &nro, evidence), nro.bytes(), evidence)
             .unwrap();
-    let channel = stage.cluster.channel(contact).unwrap();
+    let channel = setup.cluster.channel(contact).unwrap();
     let outcome: Outcome = call(&channel, Method::Redeem, message).await.unwrap();
     assert_eq!(outcome.state(), State::Released);
-    let (token, key) = (Token::parse(&outcome.token).unwrap(), stage.cluster.trust.public_key());
+    let (token, key) = (Token::parse(&outcome.token).unwrap(), setup.cluster.trust.public_key());
     verify::check_token(&key, cluster, Verdict::Released, sealed.exchange(), &token).unwrap();
-    assert_eq!(open(&stage.client(contact), &stage.people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(open(&setup.client(contact), &setup.people, &mut sealed).await.unwrap(), test_mail());
 }
 
-async fn clear_blame(stage: &Stage, name: &str) {
+async fn clear_blame(setup: &RogueSetup, name: &str) {
     let words = format!("blame clear {name} --yes --cluster-name test");
-    let cleared = stage.cluster.ctl(&words).await.unwrap();
+    let cleared = setup.cluster.ctl(&words).await.unwrap();
     // The rogue itself does not answer.
     assert_eq!(cleared.code, Some(2), "{}", cleared.err);
-    assert!(stage.cluster.status(stage.honest[0]).await.unwrap().blamed.is_empty());
+    assert!(setup.cluster.status(setup.honest[0]).await.unwrap().blamed.is_empty());
 }

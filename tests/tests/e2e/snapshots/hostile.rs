@@ -18,9 +18,9 @@ use super::{
 };
 use crate::helpers::{connect, consensus_client_as, signed_vote_grants};
 
-const BLOCK: u8 = 1;
-const EXCHANGE: u8 = 2;
-const STATE: u8 = 3;
+const BLOCK_RECORD: u8 = 1;
+const EXCHANGE_RECORD: u8 = 2;
+const STATE_RECORD: u8 = 3;
 
 /// A snapshot's records, which a Byzantine member may alter.
 #[derive(Clone)]
@@ -44,8 +44,8 @@ impl Snapshot {
         let read = stored.read(None, &mut |record| {
             match record {
                 SnapshotRecord::State(_) | SnapshotRecord::Held(_) => {}
-                SnapshotRecord::Block(bytes) => records.push((BLOCK, bytes.to_vec())),
-                SnapshotRecord::Exchange(bytes) => records.push((EXCHANGE, bytes.to_vec())),
+                SnapshotRecord::Block(bytes) => records.push((BLOCK_RECORD, bytes.to_vec())),
+                SnapshotRecord::Exchange(bytes) => records.push((EXCHANGE_RECORD, bytes.to_vec())),
             }
             Ok::<_, store::Error>(())
         });
@@ -58,7 +58,7 @@ impl Snapshot {
     fn rearrange(&mut self, change: impl Fn(&mut [BlockWithExchanges])) {
         let mut blocks: Vec<BlockWithExchanges> = Vec::new();
         for (kind, record) in self.records.drain(..) {
-            if kind == BLOCK {
+            if kind == BLOCK_RECORD {
                 blocks.push((AppliedEntryRecord::parse(&record).unwrap(), Vec::new()));
             } else {
                 blocks.last_mut().unwrap().1.push(DecidedMailRecord::parse(&record).unwrap());
@@ -73,10 +73,10 @@ impl Snapshot {
             (self.state.sequence, self.state.head, self.state.time) =
                 (block.sequence, block.head, block.time);
             let block = self.state.close(block.index, block.leaves);
-            self.records.push((BLOCK, block.to_bytes()));
+            self.records.push((BLOCK_RECORD, block.to_bytes()));
             for (mut exchange, index) in exchanges.into_iter().zip(0..) {
                 (exchange.sequence, exchange.place) = (block.sequence, index);
-                self.records.push((EXCHANGE, exchange.to_bytes()));
+                self.records.push((EXCHANGE_RECORD, exchange.to_bytes()));
             }
         }
     }
@@ -88,7 +88,7 @@ impl Snapshot {
 
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        let state = (STATE, self.state.to_bytes());
+        let state = (STATE_RECORD, self.state.to_bytes());
         for (kind, record) in [&state].into_iter().chain(&self.records) {
             bytes.push(1);
             bytes.extend((record.len() as u32 + 1).to_be_bytes());
@@ -197,7 +197,7 @@ async fn a_node_rejects_an_invalid_snapshot_and_keeps_running() {
     // The last member becomes Byzantine.
     cluster.stop(3).await.unwrap();
     let intact = Snapshot::from_stopped_node(&cluster, 3);
-    let (block, exchange) = (intact.last(BLOCK), intact.last(EXCHANGE));
+    let (block, exchange) = (intact.last(BLOCK_RECORD), intact.last(EXCHANGE_RECORD));
     let edit_exchange = |snapshot: &mut Snapshot, edit: &dyn Fn(&mut DecidedMailRecord)| {
         let mut parsed = DecidedMailRecord::parse(&snapshot.records[exchange].1).unwrap();
         edit(&mut parsed);
@@ -255,11 +255,11 @@ async fn a_node_rejects_an_invalid_snapshot_and_keeps_running() {
     // The records are genuine, but the Raft position is far beyond the log's end, which would block every election.
     let refused = send(&cluster, 0, intact.encode(), None).await;
     assert!(refused.message().contains("0 other members have committed entry 1000000"), "{refused:?}");
-    let mut beyond = intact.clone();
-    let mut last = AppliedEntryRecord::parse(&beyond.records[block].1).unwrap();
+    let mut far_ahead = intact.clone();
+    let mut last = AppliedEntryRecord::parse(&far_ahead.records[block].1).unwrap();
     last.index = 1_000_001;
-    beyond.records[block].1 = last.to_bytes();
-    let refused = send(&cluster, 0, beyond.encode(), None).await;
+    far_ahead.records[block].1 = last.to_bytes();
+    let refused = send(&cluster, 0, far_ahead.encode(), None).await;
     assert!(refused.message().contains("end at entry 1000000"), "{refused:?}");
 
     // The snapshot is truncated, corrupted in transit, or endless.
@@ -271,7 +271,8 @@ async fn a_node_rejects_an_invalid_snapshot_and_keeps_running() {
     let changed = send(&cluster, 0, changed, None).await;
     assert!(changed.message().contains("SHA-256"), "{changed:?}");
     let without_end = packed[..packed.len() - 41].to_vec();
-    let repeated = [&[1][..], &(intact.records[block].1.len() as u32 + 1).to_be_bytes(), &[BLOCK]].concat();
+    let repeated =
+        [&[1][..], &(intact.records[block].1.len() as u32 + 1).to_be_bytes(), &[BLOCK_RECORD]].concat();
     let repeated = [repeated, intact.records[block].1.clone()].concat();
     let endless = send(&cluster, 0, without_end, Some(repeated)).await;
     assert!(endless.message().contains("follows block"), "{endless:?}");
@@ -324,7 +325,7 @@ type Rearrangement<'a> = &'a dyn Fn(&mut [BlockWithExchanges]);
 async fn snapshots_with_moved_exchanges_or_a_wrong_head_are_rejected_even_without_a_ledger() {
     let (mut cluster, people) = start_with_eager_purge(Settings::default()).await;
     let early = seal_and_open(&cluster, &people, 0).await;
-    // It is followed by an entry that decides nothing.
+
     order_empty_entry(&cluster).await;
     let mut peer = PeerClient::new(connect(&cluster, 1, 0));
     let short = GetVotesRequest { history: vec![7; 31], ..GetVotesRequest::default() };
@@ -343,7 +344,7 @@ async fn snapshots_with_moved_exchanges_or_a_wrong_head_are_rejected_even_withou
     let intact = Snapshot::from_stopped_node(&cluster, ROGUE);
     let index = u64::from_be_bytes(intact.position[16..].try_into().unwrap());
     for node in 0..3 {
-        // All can vouch for the last entry.
+        // Each honest node has a quorum certificate for the last mail.
         assert_has_proof(&cluster, node, &people, &last).await;
         let applied = async || (cluster.status(node).await.ok()?.applied_index >= index).then_some(());
         eventually("the honest node to apply the rogue's last entry", applied).await.unwrap();
@@ -368,8 +369,8 @@ async fn snapshots_with_moved_exchanges_or_a_wrong_head_are_rejected_even_withou
             let decides = |position: usize| !blocks[position].0.leaves.is_empty();
             let position =
                 (1..blocks.len()).find(|position| decides(position - 1) && !decides(*position)).unwrap();
-            let (before, behind) = blocks.split_at_mut(position);
-            let (from, to) = (before.last_mut().unwrap(), behind.first_mut().unwrap());
+            let (before, rest) = blocks.split_at_mut(position);
+            let (from, to) = (before.last_mut().unwrap(), rest.first_mut().unwrap());
             std::mem::swap(&mut from.0.leaves, &mut to.0.leaves);
             std::mem::swap(&mut from.1, &mut to.1);
             to.0.time = from.0.time;

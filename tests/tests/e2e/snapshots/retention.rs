@@ -6,12 +6,12 @@ use fairpost_api::v1::State;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, Parties, call, eventually, get_proof, mail, open, prove, request, sign_request,
+    Cluster, Parties, call, eventually, get_proof, open, prove, request, sign_request, test_mail,
 };
 use tonic::{Code, Status};
 
 use super::{delete_ledger, start_with_eager_purge, wait_for_catch_up, wait_for_purge};
-use crate::helpers::SHORT;
+use crate::helpers::SHORT_RETENTION;
 
 const LIFETIME: Span = Span::from_seconds(15);
 
@@ -25,7 +25,7 @@ async fn deliver_and_prove(cluster: &Cluster, people: &Parties, node: usize) -> 
         if fairpost::now() >= sealed.terms().expires {
             return None;
         }
-        assert_eq!(opened.unwrap(), mail());
+        assert_eq!(opened.unwrap(), test_mail());
         assert_eq!(proved.unwrap().verdict, Verdict::Released);
         Some(sealed)
     };
@@ -62,7 +62,7 @@ async fn assert_verdict_without_evidence(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn signed_bytes_are_dropped_in_time_and_the_verdict_stays() {
-    let (mut cluster, people) = start_with_eager_purge(SHORT).await;
+    let (mut cluster, people) = start_with_eager_purge(SHORT_RETENTION).await;
     let mut old = deliver_and_prove(&cluster, &people, 0).await;
     for node in [0, 1, 2, 3] {
         let refused = wait_for_erasure(&cluster, &people, node, &old).await;

@@ -68,7 +68,7 @@ pub(super) async fn crashes_and_lies_lose_no_mail(providers: &Providers) {
     providers.wait_for_mail(SENDER, &["could not obtain", recipient]).await;
     // Impostors replace the second provider: one replays a confirmation, one sends too much, and one never responds.
     for body in [Some(other_confirmation), Some(vec![0; 10_000]), None] {
-        let listener = TcpListener::bind(providers.postfix.ports.others[3]).await.unwrap();
+        let listener = TcpListener::bind(providers.postfix.ports.spare[3]).await.unwrap();
         let impostor = tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
             stream.read_u8().await.unwrap();

@@ -39,7 +39,7 @@ impl Providers {
             let environment = vec![("SOFTHSM2_CONF".into(), directory.path().join("softhsm2.conf").into())];
             Gateway::new(
                 &directory.path().join(name).join("gateway.toml"),
-                postfix.ports.others[port],
+                postfix.ports.spare[port],
                 environment,
             )
         });
@@ -108,25 +108,25 @@ impl Providers {
         let sender_settings = format!(
             "[domains.'example.org']\nconfirmer = 'second'\n[confirmers.second]\nurl = 'http://{}'\n\
              label = 'Second Post'\nfingerprints = ['{}']\ntoken_file = '../token'\n",
-            ports.others[3],
+            ports.spare[3],
             self.confirmer_fingerprint()
         );
         for (name, port_index, submission, role_settings) in [
-            ("first", 0, ports.submission, sender_settings.as_str()),
-            ("hsm", 0, ports.submission, &sender_settings),
-            ("second", 2, ports.inbound, "[confirm_for.first]\ntoken_file = '../token'\n"),
+            ("first", 0, ports.gateway_submission, sender_settings.as_str()),
+            ("hsm", 0, ports.gateway_submission, &sender_settings),
+            ("second", 2, ports.gateway_inbound, "[confirm_for.first]\ntoken_file = '../token'\n"),
         ] {
-            let (path, pickup) = (self.path(&format!("{name}/gateway.toml")), ports.others[port_index + 1]);
+            let (path, pickup) = (self.path(&format!("{name}/gateway.toml")), ports.spare[port_index + 1]);
             let config = fs::read_to_string(&path)
                 .unwrap()
-                .replace("127.0.0.1:7600\"", &format!("{}\"", ports.others[port_index]))
+                .replace("127.0.0.1:7600\"", &format!("{}\"", ports.spare[port_index]))
                 .replace("127.0.0.1:10025", &submission.to_string())
                 .replace("127.0.0.1:10080", &pickup.to_string())
                 .replace("https://pickup.example.org", &format!("http://{pickup}"))
                 .replace("https://pickup.example.com", &format!("http://{pickup}"))
                 .replace("name = \"post\"", "name = 'post', operators = 'Four Notaries'");
             let test_settings =
-                format!("[relay]\naddress = '{}'\n[cards]\nask_providers = false\n", ports.sealed);
+                format!("[relay]\naddress = '{}'\n[cards]\nask_providers = false\n", ports.outbound_relay);
             fs::write(path, config + &test_settings + role_settings).unwrap();
         }
         self.save_trust();
@@ -186,7 +186,7 @@ impl Providers {
     /// Asks the second provider for a confirmation, as the first one does.
     pub(super) fn request_confirmation(&self, token: &str, nro: &[u8]) -> (u16, Vec<u8>) {
         fs::write(self.path("nro"), nro).unwrap();
-        let url = format!("http://{}/confirmations", self.postfix.ports.others[3]);
+        let url = format!("http://{}/confirmations", self.postfix.ports.spare[3]);
         self.curl(&["-H", &format!("Authorization: Bearer {token}"), "--data-binary", "@nro", &url])
     }
 

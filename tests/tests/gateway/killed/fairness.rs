@@ -66,11 +66,12 @@ fn env_number(variable: &str) -> Option<u64> {
 
 /// Yields one seed, and further ones until the duration in the environment has passed.
 fn seeds() -> impl Iterator<Item = u64> {
-    let (began, duration) = (Instant::now(), Duration::from_secs(env_number(DURATION_VARIABLE).unwrap_or(0)));
+    let (started_at, duration) =
+        (Instant::now(), Duration::from_secs(env_number(DURATION_VARIABLE).unwrap_or(0)));
     let first = env_number(SEED_VARIABLE).unwrap_or_else(|| rand::random::<u32>().into());
     (first..)
         .step_by(env_number(STEP_VARIABLE).unwrap_or(1) as usize)
-        .take_while(move |seed| *seed == first || began.elapsed() < duration)
+        .take_while(move |seed| *seed == first || started_at.elapsed() < duration)
         .inspect(|seed| {
             println!("{SEED_VARIABLE}={seed}, on {}", if seed % 2 == 1 { "PostgreSQL" } else { "SQLite" })
         })
@@ -162,8 +163,8 @@ impl FairnessRun {
 
     async fn harmless_round(&mut self, condition: Harmless) {
         self.provider.wait_for_heartbeat().await;
-        let began = self.provider.now();
-        println!("{began} {condition:?}");
+        let started_at = self.provider.now();
+        println!("{started_at} {condition:?}");
         // After this mail the sender has an identity, so that later mails need no CA.
         let silent_recipient = self.submit(1).await.remove(0);
         self.link(&silent_recipient).await;
@@ -177,7 +178,7 @@ impl FairnessRun {
                 "{address} can't read the mail: status {status}"
             );
         }
-        self.harmless.push((condition, began, self.provider.now()));
+        self.harmless.push((condition, started_at, self.provider.now()));
         drop(second);
         self.provider.end_harmless(condition).await;
         // The next outage begins with the last heartbeat.
@@ -191,10 +192,13 @@ impl FairnessRun {
         for entry in timeline.iter().filter(|entry| entry["type"] == "outage") {
             let mut times = text(&entry["detail"]).split(['/', ' ']);
             let (from, until) = times.next().zip(times.next()).unwrap();
-            for (condition, began, ended) in &self.harmless {
+            for (condition, started_at, ended_at) in &self.harmless {
                 let is_disjoint =
-                    until[..19] <= began.to_string()[..19] || from[..19] >= ended.to_string()[..19];
-                assert!(is_disjoint, "{entry} is stated for {condition:?}, from {began} until {ended}");
+                    until[..19] <= started_at.to_string()[..19] || from[..19] >= ended_at.to_string()[..19];
+                assert!(
+                    is_disjoint,
+                    "{entry} is stated for {condition:?}, from {started_at} until {ended_at}"
+                );
             }
         }
     }
@@ -210,7 +214,7 @@ impl FairnessRun {
     fn damage_random_file(&mut self) {
         let kind =
             *["sealed", "sealed", "openings", "proofs", "certificates"].choose(&mut self.random).unwrap();
-        let files = fs::read_dir(self.provider.data("files").join(kind)).into_iter().flatten().flatten();
+        let files = fs::read_dir(self.provider.data_path("files").join(kind)).into_iter().flatten().flatten();
         let files: Vec<_> = files.filter(|file| matches!(file.file_name().len(), 64 | 68)).collect();
         let (choice, is_removed): (usize, bool) = self.random.r#gen();
         let Some(path) = files.get(choice % files.len().max(1)).map(fs::DirEntry::path) else { return };
@@ -270,10 +274,10 @@ impl FairnessRun {
                 entry["type"] == "outage" && (from..until).contains(&at.as_str()) && until.contains(cause)
             };
             if (text(&mail["created"])..text(&mail["decided"])).contains(&at.as_str()) {
-                let found = timeline.iter().find(covers);
-                let found =
-                    found.unwrap_or_else(|| panic!("{fault:?} at {at} is not in {timeline:?} of {mail}"));
-                expected.push(format!("{} Service outage", &text(&found["timestamp"])[11..19]));
+                let outage_entry = timeline.iter().find(covers);
+                let outage_entry = outage_entry
+                    .unwrap_or_else(|| panic!("{fault:?} at {at} is not in {timeline:?} of {mail}"));
+                expected.push(format!("{} Service outage", &text(&outage_entry["timestamp"])[11..19]));
             }
         }
         if mail["stage"] == "expired" {
@@ -381,7 +385,7 @@ impl FairnessRun {
     }
 
     async fn call(&self, options: &[&str], path: &str) -> Vec<u8> {
-        let url = format!("http://{}/v1/mails{path}", self.provider.inner.postfix.ports.others[3]);
+        let url = format!("http://{}/v1/mails{path}", self.provider.inner.postfix.ports.spare[3]);
         // The API limits the rate of requests.
         let unthrottled_response =
             async || Some(curl(&[options, &[&url]].concat()).await).filter(|(status, _)| *status != 429);

@@ -81,7 +81,7 @@ impl FaultyProvider {
         let mut environment = clock.environment();
         environment.retain(|(name, _)| name != "FAKETIME_NO_CACHE");
         environment.push(("FAKETIME_CACHE_DURATION".into(), "1".into()));
-        let mut cluster = Cluster::create(Settings { patient: true, ..Settings::default() }).unwrap();
+        let mut cluster = Cluster::create(Settings { slow_elections: true, ..Settings::default() }).unwrap();
         for node in 0..4 {
             cluster.nodes[node].set_wrapper([""; 0], environment.clone());
             cluster.launch(node).unwrap();
@@ -107,10 +107,15 @@ impl FaultyProvider {
         let gateway_clock = Clock::create(&directory.path().join("gateway-clock")).unwrap();
         environment.push(("FAKETIME_TIMESTAMP_FILE".into(), directory.path().join("gateway-clock").into()));
         environment.push(("SOFTHSM2_CONF".into(), directory.path().join(hsm::SETTINGS).into()));
-        let inner =
-            TestProvider::stopped(cluster, MailServer::start().await.unwrap(), &settings, environment).await;
-        let relay = Relay::start(inner.postfix.ports.sealed).await;
-        inner.edit(&format!("'{}'", inner.postfix.ports.sealed), &format!("'{}'", relay.address));
+        let inner = TestProvider::without_gateway(
+            cluster,
+            MailServer::start().await.unwrap(),
+            &settings,
+            environment,
+        )
+        .await;
+        let relay = Relay::start(inner.postfix.ports.outbound_relay).await;
+        inner.edit(&format!("'{}'", inner.postfix.ports.outbound_relay), &format!("'{}'", relay.address));
         inner.edit(
             "[relay]",
             &format!("[evidence]\nkeep_days = 3653\n[relay]\nconnections = {RELAY_CONNECTIONS}"),
@@ -144,7 +149,7 @@ impl FaultyProvider {
         self.postgres.is_some()
     }
 
-    pub(super) fn data(&self, name: &str) -> PathBuf {
+    pub(super) fn data_path(&self, name: &str) -> PathBuf {
         self.directory.path().join("data").join(name)
     }
 
@@ -181,14 +186,14 @@ impl FaultyProvider {
                 let mut python = Command::new("python3");
                 python
                     .args(["-c", script])
-                    .arg(self.data("gateway.db"))
+                    .arg(self.data_path("gateway.db"))
                     .stdin(Stdio::piped())
                     .stdout(Stdio::piped());
                 let mut lock = python.spawn().unwrap();
                 BufReader::new(lock.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
                 return (None, Some(lock));
             }
-            Fault::Unmounted => return (Some(Mount::new(self.data("files"))), None),
+            Fault::Unmounted => return (Some(Mount::new(self.data_path("files"))), None),
             Fault::DiskFull => self.fill_disk(),
             Fault::Relay => self.relay.limit_connections(0),
             Fault::Cluster | Fault::ClusterAndKilled => self.signal_two_servers("-STOP"),
@@ -220,7 +225,7 @@ impl FaultyProvider {
         }
         match fault {
             Fault::Database if self.postgres.is_some() => self.set_read_only("off"),
-            Fault::DiskFull => fs::remove_file(self.data("ballast")).unwrap(),
+            Fault::DiskFull => fs::remove_file(self.data_path("ballast")).unwrap(),
             Fault::Relay => self.relay.limit_connections(usize::MAX),
             Fault::Cluster | Fault::ClusterAndKilled => self.signal_two_servers("-CONT"),
             _ => {}
@@ -242,7 +247,7 @@ impl FaultyProvider {
     }
 
     pub(super) async fn wait_for_health(&self, status: u16) {
-        let url = format!("http://{}/healthz", self.inner.postfix.ports.others[0]);
+        let url = format!("http://{}/healthz", self.inner.postfix.ports.spare[0]);
         eventually(&format!("status {status} from /healthz"), async || {
             (curl(&[&url]).await.0 == status).then_some(())
         })
@@ -251,7 +256,8 @@ impl FaultyProvider {
     }
 
     fn fill_disk(&self) {
-        let mut ballast = fs::File::options().create(true).append(true).open(self.data("ballast")).unwrap();
+        let mut ballast =
+            fs::File::options().create(true).append(true).open(self.data_path("ballast")).unwrap();
         std::io::copy(&mut std::io::repeat(1).take(65 << 20), &mut ballast).unwrap_err();
     }
 

@@ -50,7 +50,7 @@ async fn a_hosted_mail_service_sends_and_relays() {
     .await;
     provider.gateway.wait_ready().await;
     // Without a key directory, `check` looks up no public name.
-    let directory = provider.postfix.ports.others[2];
+    let directory = provider.postfix.ports.spare[2];
     provider.edit(&format!("[directory]\nlisten = '{directory}'"), "");
     provider
         .edit(&format!("directories = {{ 'example.net' = 'http://{directory}' }}"), "ask_providers = false");
@@ -96,7 +96,7 @@ async fn only_the_tenant_sends(provider: &TestProvider, host: &MailServer, conne
     let secret = &format!("X-{}", line_from("Fairpost-Connector: "));
     let mail =
         format!("{secret}\r\nFrom: {ANNA}\r\nTo: {BEN}\r\nSubject: [certified] Notice\r\n\r\nText\r\n");
-    let (signing, unsigned) = (host.ports.sealed, host.ports.incoming);
+    let (signing, unsigned) = (host.ports.outbound_relay, host.ports.reinjection);
 
     // Another tenant replays a signed mail, or has the secret but only a forged signature.
     host.swaks(signing, ANNA, &[BEN], &mail.replace(secret, "X-Fairpost-Connector: guess"), &[])
@@ -129,7 +129,7 @@ async fn every_domain_is_signed_or_check_fails(provider: &mut TestProvider) {
         ],
     )
     .await;
-    provider.postfix.reconfigure_signer("*=fairpost", "example.org=fairpost").await.unwrap();
+    provider.postfix.reconfigure_opendkim("*=fairpost", "example.org=fairpost").await.unwrap();
     provider.postfix.edit("postfix/master.cf", |master| master.replace("IGNORE", "INFO")).unwrap();
     assert_check_finds(
         provider,
@@ -144,7 +144,7 @@ async fn the_relay_needs_tls_and_a_login(provider: &TestProvider, host: &MailSer
         std::fs::set_permissions(host.path(name), std::fs::Permissions::from_mode(0o600)).unwrap();
     }
     let (submission, plain, mut current_settings) =
-        (host.ports.certified.port(), host.ports.outside.port(), "[relay]".to_owned());
+        (host.ports.customer_submission.port(), host.ports.public_smtp.port(), "[relay]".to_owned());
     for (address, tls, password, level, text) in [
         (format!("localhost:{plain}"), "starttls", "right", "failure", "does not offer STARTTLS"),
         (format!("127.0.0.1:{submission}"), "starttls", "right", "failure", "not valid for name"),

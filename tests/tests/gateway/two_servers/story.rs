@@ -14,7 +14,7 @@ use crate::letters::header;
 use crate::site::TestProvider;
 
 /// This recipient's server is not his domain's MX, and refuses the mails with one-time codes.
-const BLOCKED: &str = "carl@other.example";
+const BLOCKED_RECIPIENT: &str = "carl@other.example";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_certificate_lists_the_events_between_both_mail_servers() {
@@ -30,7 +30,7 @@ async fn the_certificate_lists_the_events_between_both_mail_servers() {
     .await
     .unwrap();
     let own_server = MailServer::start_with("fairpost", |server| {
-        let route = format!("=fairpost-out:[mx.example.net]:{}", remote.ports.outside.port());
+        let route = format!("=fairpost-out:[mx.example.net]:{}", remote.ports.public_smtp.port());
         // The transport finds that name in its chroot.
         server.edit("queue/etc/hosts", |_| "127.0.0.1 mx.example.net\n".to_owned())?;
         server.edit("queue/etc/nsswitch.conf", |_| "hosts: files\n".to_owned())?;
@@ -111,10 +111,10 @@ async fn too_large_and_accepted(provider: &TestProvider, remote: &MailServer) {
 async fn blocked_and_unanswered(provider: &TestProvider, remote: &MailServer) {
     provider
         .postfix
-        .submit(ANNA, &[BLOCKED], &format!("From: {ANNA}\r\nSubject: Second\r\n\r\nText\r\n"))
+        .submit(ANNA, &[BLOCKED_RECIPIENT], &format!("From: {ANNA}\r\nSubject: Second\r\n\r\nText\r\n"))
         .await
         .unwrap();
-    let invitation = wait_for_mail(remote, BLOCKED, "message.fairpost").await;
+    let invitation = wait_for_mail(remote, BLOCKED_RECIPIENT, "message.fairpost").await;
     curl(&["--data", "", &format!("{}/code", link_in(&invitation))]).await;
     wait_for_mail(&provider.postfix, ANNA, "sender blocked").await;
     provider.postfix.wait_for_empty_queues().await.unwrap();
@@ -123,8 +123,7 @@ async fn blocked_and_unanswered(provider: &TestProvider, remote: &MailServer) {
     let created = provider.command(&["api-key", "new", "--name", "test", ANNA]).await;
     let created = String::from_utf8(created.out).unwrap();
     let key = created.split_whitespace().find(|word| word.starts_with("fp_")).unwrap();
-    let url =
-        format!("http://{}/v1/mails/{}/withdraw", provider.postfix.ports.others[3], &return_path[7..39]);
+    let url = format!("http://{}/v1/mails/{}/withdraw", provider.postfix.ports.spare[3], &return_path[7..39]);
     curl(&["-X", "POST", "--oauth2-bearer", key, &url]).await;
     let text =
         certificate_text(provider, &wait_for_mail(&provider.postfix, ANNA, "Subject: Withdrawn").await).await;
@@ -135,7 +134,7 @@ async fn blocked_and_unanswered(provider: &TestProvider, remote: &MailServer) {
     assert!(!text.contains("recipient's mail server"), "{text}");
 
     let late_bounce = format!(
-        "From: MAILER-DAEMON@other.example\r\nSubject: failure notice\r\n\r\n{BLOCKED}: 550 closed down\r\n"
+        "From: MAILER-DAEMON@other.example\r\nSubject: failure notice\r\n\r\n{BLOCKED_RECIPIENT}: 550 closed down\r\n"
     );
     provider.postfix.deliver_inbound("<>", &[return_path], &late_bounce).await.unwrap();
     let text =

@@ -108,7 +108,7 @@ impl DamageCluster {
             let text = admin.get_metrics(GetMetricsRequest {}).await.ok()?.into_inner().prometheus;
             lines.iter().all(|line| text.contains(line)).then_some(())
         };
-        eventually(lines[0], has_all).await.unwrap();
+        eventually(&format!("the metrics {lines:?}"), has_all).await.unwrap();
     }
 
     async fn verify(&self, code: i32, words: &[&str]) -> String {

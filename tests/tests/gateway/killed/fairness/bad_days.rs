@@ -348,20 +348,20 @@ impl Scenario {
 
     /// The cluster is lost, and recovered from a backup that lacks half of its log.
     async fn recover(&mut self) {
-        let began = self.now();
+        let started_at = self.now();
         self.lost_cluster = Some(Box::pin(self.run.provider.recover_cluster()).await);
         for letter in &mut self.record.letters {
             letter.is_undecidable = true;
         }
         self.run.provider.relay.state().greylisted.clear();
         self.restart(0).await;
-        self.record.downtimes.push(began..self.now());
+        self.record.downtimes.push(started_at..self.now());
     }
 
     async fn lose_hsm(&mut self) {
         let letter = self.choose_letter(false, None).await;
         self.run.provider.connect_hsm(false);
-        let began = self.now();
+        let started_at = self.now();
         assert!(!self.try_to_accept(letter).await);
         self.run.provider.wait_for_hsm_state(false).await;
         for _ in 0..3 {
@@ -370,7 +370,7 @@ impl Scenario {
             tokio::time::sleep(Duration::from_secs(3)).await;
         }
         self.run.provider.connect_hsm(true);
-        self.record.downtimes.push(began..self.now());
+        self.record.downtimes.push(started_at..self.now());
         self.run.provider.wait_for_hsm_state(true).await;
     }
 
@@ -389,9 +389,9 @@ impl Scenario {
 
     /// Advances all clocks, and records the skipped time as downtime.
     async fn skip_time(&mut self, seconds: u64) {
-        let began = self.now();
+        let started_at = self.now();
         self.run.provider.advance(seconds).await;
-        self.record.downtimes.push(began..began.plus(Span::from_seconds(seconds)));
+        self.record.downtimes.push(started_at..started_at.plus(Span::from_seconds(seconds)));
         // The servers notice a jump at different moments, which can cost them their leader.
         for node in 0..4 {
             self.run.provider.inner.cluster.wait_ready(node).await.unwrap();

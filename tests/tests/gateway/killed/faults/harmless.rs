@@ -60,7 +60,7 @@ impl FaultyProvider {
 
     pub(crate) fn has_archive(&self) -> bool {
         let exchange = self.sql("SELECT exchange FROM mails WHERE archived = 1");
-        self.data(&format!("files/evidence/{exchange}.pdf")).exists()
+        self.data_path(&format!("files/evidence/{exchange}.pdf")).exists()
     }
 
     pub(crate) async fn begin_harmless(&self, condition: Harmless) -> Option<Gateway> {
@@ -156,7 +156,9 @@ impl FaultyProvider {
                       print(*database.execute(sys.argv[2]).fetchone() or [])";
         let output = match &self.postgres {
             Some(server) => command("psql", [server.address("postgres").as_str(), "-Atc", statement]),
-            None => command("python3", ["-c", script, self.data("gateway.db").to_str().unwrap(), statement]),
+            None => {
+                command("python3", ["-c", script, self.data_path("gateway.db").to_str().unwrap(), statement])
+            }
         };
         output.unwrap().trim().to_owned()
     }

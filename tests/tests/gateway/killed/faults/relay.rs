@@ -32,7 +32,7 @@ pub(crate) struct State {
     pub(crate) deferred_senders: u32,
     /// The domain whose invitations are deferred after their content, as by a milter.
     pub(crate) limited: Option<&'static str>,
-    /// How many mails may begin in each `PERIOD`.
+    /// How many mails may begin in each `RATE_LIMIT_PERIOD`.
     pub(crate) per_period: Option<u32>,
     /// How often Postfix has refused a command because its milter was gone.
     pub(crate) milter_refusals: usize,
@@ -43,7 +43,7 @@ pub(crate) struct State {
     pub(super) clock_offset: Span,
 }
 
-const PERIOD: Duration = Duration::from_secs(6);
+const RATE_LIMIT_PERIOD: Duration = Duration::from_secs(6);
 
 pub(crate) struct Relay {
     pub(super) address: SocketAddr,
@@ -168,8 +168,12 @@ impl State {
             return Some("450 4.7.1 Error: too much mail\r\n");
         }
         if let Some(limit) = self.per_period.filter(|_| command.starts_with("MAIL FROM")) {
-            let (began, count) = self.period;
-            self.period = if began.elapsed() < PERIOD { (began, count + 1) } else { (Instant::now(), 1) };
+            let (started_at, count) = self.period;
+            self.period = if started_at.elapsed() < RATE_LIMIT_PERIOD {
+                (started_at, count + 1)
+            } else {
+                (Instant::now(), 1)
+            };
             return (self.period.1 > limit).then_some("450 4.7.1 Error: too much mail\r\n");
         }
         let author = command.lines().find(|line| line.starts_with("From:")).unwrap_or_default();

@@ -67,17 +67,17 @@ impl FaultyProvider {
             ));
         }
         for name in ["gateway.db", "gateway.db-wal", "gateway.db-shm"] {
-            drop(fs::remove_file(self.data(name)));
+            drop(fs::remove_file(self.data_path(name)));
         }
         if uses_own_command {
-            fs::remove_dir_all(self.data("files")).unwrap();
+            fs::remove_dir_all(self.data_path("files")).unwrap();
             self.inner.gateway.succeed(&format!("restore {path}{option}")).await;
             fs::remove_dir_all(path).unwrap();
             return;
         }
         match &self.postgres {
             Some(server) => _ = command("psql", [server.address("postgres").as_str(), "-qf", &path]).unwrap(),
-            None => _ = fs::copy(&path, self.data("gateway.db")).unwrap(),
+            None => _ = fs::copy(&path, self.data_path("gateway.db")).unwrap(),
         }
         // Releases before 0.6.0 have no such command.
         if self.inner.gateway.release == fairpost_tests::release::Release::current_build() {

@@ -42,7 +42,7 @@ impl DamageCluster {
     }
 
     /// Reads the proofs of all mails from n1, which must be stopped.
-    async fn bundles(&self) -> Vec<(QuorumCertificateBundle, Token)> {
+    async fn read_bundles(&self) -> Vec<(QuorumCertificateBundle, Token)> {
         let (trust, mut records) = (&self.cluster.trust, BTreeMap::new());
         read_stored_proofs(&self.cluster.data_directory(0), trust, &mut |found| {
             let record = found.unwrap();
@@ -81,7 +81,7 @@ impl DamageCluster {
             self.deliver(self.seal()).await;
         }
         self.stop(0..4).await;
-        let bundles = Box::pin(self.bundles()).await;
+        let bundles = Box::pin(self.read_bundles()).await;
         copy(&self.path(0, "ledger"), &halves.join("tokens/ledger"));
         for data in &data_directories {
             fs::remove_dir_all(data).unwrap();

@@ -10,7 +10,7 @@ use crate::killed::faults::curl;
 const BATCH_SIZE: usize = 3;
 const NO_LIMIT: &str = "[submission]";
 /// Enough for one batch, but not for two.
-const LIMIT: &str = "[domains.'example.org']\nmails_per_day = 4\n[submission]";
+const DAILY_LIMIT_SETTING: &str = "[domains.'example.org']\nmails_per_day = 4\n[submission]";
 
 type Batch = [String; BATCH_SIZE];
 
@@ -30,7 +30,7 @@ impl Scenario {
     /// Returns whether a batch has stopped halfway.
     async fn race_batches(&mut self) -> bool {
         self.run.provider.sql("DELETE FROM daily_counts");
-        self.run.provider.reload(NO_LIMIT, LIMIT, 0).await;
+        self.run.provider.reload(NO_LIMIT, DAILY_LIMIT_SETTING, 0).await;
         let batches: [Batch; 2] = [(); 2].map(|()| [(); BATCH_SIZE].map(|()| self.new_recipient(false)));
         let first_responses = join_all(batches.iter().map(|batch| self.send_batch(batch))).await;
         if self.run.random.gen_bool(0.3) {
@@ -42,7 +42,7 @@ impl Scenario {
             let count = format!("SELECT COUNT(*) FROM mails WHERE recipient IN ('{}')", batch.join("', '"));
             refusals.extend((status != 201).then(|| (response, self.run.provider.sql(&count))));
         }
-        self.run.provider.reload(LIMIT, NO_LIMIT, 0).await;
+        self.run.provider.reload(DAILY_LIMIT_SETTING, NO_LIMIT, 0).await;
         for batch in &batches {
             let (status, response) = self.send_batch(batch).await;
             assert_eq!(status, 201, "{response}");
@@ -61,7 +61,7 @@ impl Scenario {
     async fn send_batch(&self, to: &Batch) -> (u16, Value) {
         let batch =
             json!({"from": SENDER, "to": to, "subject": "Lease", "text": CONTENT, "days": 3}).to_string();
-        let url = format!("http://{}/v1/batches", self.run.provider.inner.postfix.ports.others[3]);
+        let url = format!("http://{}/v1/batches", self.run.provider.inner.postfix.ports.spare[3]);
         let key = format!("Idempotency-Key: {}", to[0]);
         let (status, body) = curl(&["-H", &self.run.authorization, "-H", &key, "--json", &batch, &url]).await;
         (status, serde_json::from_slice(&body).unwrap())

@@ -58,7 +58,7 @@ impl Scenario {
     pub(super) async fn restart_milter(&mut self) {
         let letter = self.submit(SENDER, 3, false).await;
         self.release_invitation(letter).await;
-        self.run.provider.inner.postfix.reconfigure_signer("", "").await.unwrap();
+        self.run.provider.inner.postfix.reconfigure_opendkim("", "").await.unwrap();
         self.run.provider.relay.state().milter_refusals = 0;
         assert!(self.try_to_accept(letter).await, "the recipient gets his code after the milter's restart");
         // Each connection may have had a command in flight, and may be tried once more.
@@ -69,7 +69,7 @@ impl Scenario {
     /// Submits a mail that must not be sent, and returns the API's status.
     async fn submission_status(&self, text: &str) -> u16 {
         let mail = json!({ "from": SENDER, "to": "never@example.net", "subject": "Lease", "text": text });
-        let url = format!("http://{}/v1/mails", self.run.provider.inner.postfix.ports.others[3]);
+        let url = format!("http://{}/v1/mails", self.run.provider.inner.postfix.ports.spare[3]);
         let (authorization, mail) = (&self.run.authorization, mail.to_string());
         curl(&["-H", authorization, "-H", "Content-Type: application/json", "--data", &mail, &url]).await.0
     }
