@@ -202,7 +202,7 @@ fn report(
          {} contested; faults {counts:?}; longest time without any answer {longest_gap:?}; \
          equal logs {catch_up_time:?} after healing",
         history.events.len(),
-        history.finals.len(),
+        history.final_states.len(),
         answered.len(),
         findings.decided,
         findings.contested.len()

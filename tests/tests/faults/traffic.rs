@@ -7,7 +7,7 @@ use fairpost::client::Client;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::fault_injection::FaultCluster;
-use fairpost_tests::{eventually, mail, open, prove};
+use fairpost_tests::{eventually, open, prove, test_mail};
 
 pub(crate) const HOUR: Span = Span::from_seconds(3600);
 

@@ -13,7 +13,7 @@ use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::rogue_cluster::{client_options, party_command};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, member_channel, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, member_channel, open, prove, run, test_mail};
 use tonic::Code;
 
 use super::{HOUR, start_next_epoch};
@@ -73,7 +73,7 @@ async fn open_mails_outlive_the_old_servers() {
     // The pending mails need no old server, and the new servers tolerate a restart and the loss of one.
     (0..4).for_each(|server| new.kill(server).unwrap());
     (1..4).for_each(|server| new.launch(server).unwrap());
-    assert_eq!(open(&new_client, &people, &mut pending).await.unwrap(), mail());
+    assert_eq!(open(&new_client, &people, &mut pending).await.unwrap(), test_mail());
     assert_eq!(prove(&new_client, &people, &mut pending).await.unwrap().epoch, 1);
     assert_eq!(new_client.withdraw(&people.sender, &withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
     assert_eq!(
