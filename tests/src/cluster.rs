@@ -175,12 +175,8 @@ impl Cluster {
     /// Creates a cluster, starts all its nodes, and waits until they are ready.
     pub async fn start(settings: Settings) -> anyhow::Result<Self> {
         let mut cluster = Self::create(settings)?;
-        for index in 0..cluster.nodes.len() {
-            cluster.launch(index)?;
-        }
-        for index in 0..cluster.nodes.len() {
-            cluster.wait_ready(index).await?;
-        }
+        cluster.launch_each(0..cluster.nodes.len())?;
+        cluster.wait_each_ready(0..cluster.nodes.len()).await?;
         Ok(cluster)
     }
 
@@ -282,6 +278,10 @@ impl Cluster {
             .spawn()?;
         node.process = Some(process);
         Ok(())
+    }
+
+    pub fn launch_each(&mut self, nodes: impl IntoIterator<Item = usize>) -> anyhow::Result<()> {
+        nodes.into_iter().try_for_each(|node| self.launch(node))
     }
 
     /// Kills a node with SIGKILL and waits for it to exit. Times out if the process is blocked on a hung disk, because
@@ -464,6 +464,13 @@ impl Cluster {
         ready
             .and_then(|ready| ready)
             .with_context(|| format!("the log of node {index}:\n{}", self.log(index)))
+    }
+
+    pub async fn wait_each_ready(&mut self, nodes: impl IntoIterator<Item = usize>) -> anyhow::Result<()> {
+        for node in nodes {
+            self.wait_ready(node).await?;
+        }
+        Ok(())
     }
 
     /// Fetches a node's status from its admin API.

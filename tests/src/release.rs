@@ -65,14 +65,12 @@ impl Release {
     pub async fn start_cluster(&self, settings: Settings) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster::prepare_with(self, settings, &[])?;
         cluster.nodes.iter_mut().for_each(|node| node.set_program(self.program("fairpostd")));
-        (0..cluster.nodes.len()).try_for_each(|node| cluster.launch(node))?;
+        cluster.launch_each(0..cluster.nodes.len())?;
         let ceremony = ctl(["key", "ceremony"]).cluster(&cluster).release(self);
         let run_ceremony = async || ceremony.stdout().await.ok();
         eventually("the key ceremony", run_ceremony).await?;
         cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust"))?;
-        for node in 0..cluster.nodes.len() {
-            cluster.wait_ready(node).await?;
-        }
+        cluster.wait_each_ready(0..cluster.nodes.len()).await?;
         Ok(cluster)
     }
 }

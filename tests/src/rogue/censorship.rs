@@ -21,7 +21,12 @@ pub struct Censor<'a> {
     pub followers: &'a [usize],
 }
 
-impl Censor<'_> {
+impl<'a> Censor<'a> {
+    /// Continues the log that all nodes had when the rogue took over.
+    pub fn new(setup: &'a RogueCluster, leadership: &'a Leadership, followers: &'a [usize]) -> Self {
+        Self { setup, leadership, branch: setup.branch.clone(), followers }
+    }
+
     /// Commits an entry, and signs its log but none of its leaves. So checkpoints advance, and no log reset ends the
     /// rogue's term. Returns the entry's sequence number.
     pub async fn commit_entry(&mut self, commands: &[Command]) -> anyhow::Result<u64> {

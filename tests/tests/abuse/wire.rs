@@ -23,12 +23,8 @@ pub(super) const FLOODER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0,
 pub(super) async fn start(change: impl Fn(&mut Config)) -> Cluster {
     let mut cluster = Cluster::create(Settings { slow_elections: true, ..Settings::default() }).unwrap();
     cluster.edit_configs(change).unwrap();
-    for node in 0..4 {
-        cluster.launch(node).unwrap();
-    }
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     cluster
 }
 

@@ -129,7 +129,7 @@ async fn closings_and_forwarded_answers_erase_nothing() {
     let genuine = open_and_fetch_proof(&old, &people, &mut sealed).await;
     let forged = false_erasure(&genuine).unwrap();
     let mut new = old.prepare_successor(&["n1", "n2", "n3", "n4"]).await.unwrap();
-    (0..4).for_each(|node| new.launch(node).unwrap());
+    new.launch_each(0..4).unwrap();
     let applied = old.apply_change(&mut new).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
 

@@ -101,12 +101,7 @@ async fn assert_not_suspected(
             .collect();
         let calls =
             try_join_all(requests.iter().map(|it| call_until_answered(&setup, contact, Method::Redeem, it)));
-        let leader = Censor {
-            setup: &setup,
-            leadership: &leadership,
-            branch: setup.branch.clone(),
-            followers: &setup.honest,
-        };
+        let leader = Censor::new(&setup, &leadership, &setup.honest);
         let (responses, leading) = tokio::join!(
             calls,
             with_timeout("the rogue to order all commands", Box::pin(lead(leader, &mut batches)))

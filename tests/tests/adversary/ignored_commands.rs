@@ -59,12 +59,8 @@ async fn withhold_proof(
         restart_scenario("the rogue came too late for the shares of round 1").await;
     }
 
-    let censor = Censor {
-        setup,
-        leadership: &leadership,
-        branch,
-        followers: if orders_round { signers } else { &setup.honest },
-    };
+    let followers = if orders_round { signers } else { &setup.honest };
+    let censor = Censor { setup, leadership: &leadership, branch, followers };
     let mut orders_next_round = orders_round;
     let is_censored =
         |command: &Command| matches!(command, Command::Round(_)) && !std::mem::take(&mut orders_next_round);
@@ -122,12 +118,7 @@ async fn a_leader_that_ignores_revocations_is_replaced() {
                 ["", "stolen.crt"].map(|name| setup.cluster.path().join(name).display().to_string());
             std::fs::write(&file, &thief.chain().unwrap().certificates()[0])?;
             let leadership = setup.rogue.become_leader(setup.branch.last).await?;
-            let censor = Censor {
-                setup,
-                leadership: &leadership,
-                branch: setup.branch.clone(),
-                followers: &setup.honest,
-            };
+            let censor = Censor::new(setup, &leadership, &setup.honest);
             let revoke = Box::pin(async {
                 ctl(["cert", "revoke", "--dir", &dir, &file]).stdout().await?;
                 Ok(Trace::default())
@@ -149,12 +140,7 @@ async fn assert_proved_despite(
         let (exchange, receipt) = (sealed.exchange(), setup.receipt(&sealed)?);
         setup.rogue.set_share_handler(|_, _| None);
         let leadership = setup.rogue.become_leader(setup.branch.last).await?;
-        let censor = Censor {
-            setup,
-            leadership: &leadership,
-            branch: setup.branch.clone(),
-            followers: &setup.honest[..2],
-        };
+        let censor = Censor::new(setup, &leadership, &setup.honest[..2]);
         let obstructing = async {
             println!("the rogue has ended with {:?}", obstruct(censor, exchange, receipt).await);
             pending().await

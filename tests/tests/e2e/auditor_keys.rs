@@ -56,7 +56,7 @@ async fn an_auditor_key_only_reads() {
     cluster
         .edit_configs(|config| config.evidence_readers.extend((config.name == "n2").then(|| reader.clone())))
         .unwrap();
-    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    cluster.launch_each(0..4).unwrap();
     cluster.wait_healthy().await.unwrap();
     let [plain, opted_in] = [0, 1].map(|node| member_channel(&cluster, &key, node).unwrap());
     assert_eq!(

@@ -185,9 +185,7 @@ async fn another_proposal_replaces_a_waiting_ceremony() {
     let key = operator::read_key(&cluster.path().join("operator/operator.key")).unwrap();
     approved.approve(&key).unwrap();
     std::fs::write(&path, fairpost_ops::bootstrap_proposal::text(&approved)).unwrap();
-    for node in 0..4 {
-        cluster.launch(node).unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
     let output = ceremony(&cluster, &["-o", "json"]).await;
     assert_eq!(output.code, Some(0), "{}\n{}", output.err, cluster.log(0));
     let report: serde_json::Value = serde_json::from_slice(&output.out).unwrap();
@@ -345,9 +343,7 @@ async fn a_member_that_lost_its_data_is_reported() {
         Cluster::start(Settings { nodes: 2, skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let card = cluster.start_new_server("n3").await.unwrap().display().to_string();
     cluster.reconfigure(&["member", "add", &card]).await.unwrap();
-    for node in [1, 2] {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.wait_each_ready([1, 2]).await.unwrap();
     let lose_data = |cluster: &mut Cluster, node: usize| {
         cluster.kill(node).unwrap();
         let config = Config::load(&cluster.nodes[node].config).unwrap();

@@ -284,12 +284,8 @@ async fn check_outages(files: &UserFiles, cluster: &mut Cluster) {
     // Verification needs no server.
     files.expect(0, "verify --cluster %cluster.trust @proof", b"").await;
 
-    for node in 0..4 {
-        cluster.launch(node).unwrap();
-    }
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     assert_eq!(
         files.ok(&format!("open {RECIPIENT} @sealed.eml")).await,
         test_mail(),

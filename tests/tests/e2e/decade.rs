@@ -218,12 +218,10 @@ async fn a_lazy_operator_loses_no_mail() {
     ctl(["backup", "restore", "--config", &recovered.nodes[0].config.display().to_string(), &backup])
         .expect(0)
         .await;
-    (0..4).for_each(|server| recovered.launch(server).unwrap());
+    recovered.launch_each(0..4).unwrap();
     let applied = cluster.apply_change(&mut recovered).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}\n{}", recovered.log(0));
-    for server in 0..4 {
-        recovered.wait_ready(server).await.unwrap();
-    }
+    recovered.wait_each_ready(0..4).await.unwrap();
 
     recovered.wait_for_history().await.unwrap();
 

@@ -52,14 +52,10 @@ pub(crate) async fn wait_for_no_alarms(dir: &str) {
 /// Starts the next epoch's servers and applies the reconfiguration. Returns these servers and the epoch's start time.
 async fn start_next_epoch(cluster: &Cluster, names: &[&str]) -> (Cluster, Timestamp) {
     let mut next = cluster.prepare_successor(names).await.unwrap();
-    for server in 0..names.len() {
-        next.launch(server).unwrap();
-    }
+    next.launch_each(0..names.len()).unwrap();
     let applied = cluster.apply_change(&mut next).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}\n{}\n{}", next.log(0), cluster.log(0));
-    for server in 0..names.len() {
-        next.wait_ready(server).await.unwrap();
-    }
+    next.wait_each_ready(0..names.len()).await.unwrap();
     (next, parse_epoch_start(&applied))
 }
 

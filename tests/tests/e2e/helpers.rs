@@ -181,13 +181,9 @@ pub(crate) const ROGUE: usize = 3;
 /// Starts a cluster whose member [`ROGUE`] is Byzantine from the start.
 pub(crate) async fn start_with_rogue() -> (Cluster, Rogue) {
     let mut cluster = Cluster::create(Settings::default()).unwrap();
-    for node in 0..ROGUE {
-        cluster.launch(node).unwrap();
-    }
+    cluster.launch_each(0..ROGUE).unwrap();
     let rogue = Rogue::start(&cluster, ROGUE).await.unwrap();
-    for node in 0..ROGUE {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.wait_each_ready(0..ROGUE).await.unwrap();
     (cluster, rogue)
 }
 

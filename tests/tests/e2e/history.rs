@@ -78,7 +78,7 @@ async fn lost_history_is_reported_and_restored() {
         cluster.stop(node).await.unwrap();
         fs::remove_dir_all(cluster.data_directory(node).join("history")).unwrap();
     }
-    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    cluster.launch_each(0..4).unwrap();
     let is_reported = async || {
         let status = cluster.ctl("status").await.ok()?;
         let has_message = String::from_utf8_lossy(&status.out).contains("no member has a copy of epoch 0");
@@ -147,10 +147,8 @@ async fn a_reconfiguration_copies_no_stored_mail() {
         Cluster::create(Settings { skew_millis: 2000, slow_elections: true, ..Settings::default() }).unwrap();
     let fill_options = FillOptions { exchanges: EXCHANGES, exchanges_per_entry: 16, users: 10, threads: 2 };
     fill_with_tokens(&cluster.path(), fill_options).await.unwrap();
-    (0..4).for_each(|node| cluster.launch(node).unwrap());
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
     // While a member is down, the others keep the old epoch's databases.
     cluster.kill(3).unwrap();
@@ -305,10 +303,8 @@ async fn a_catch_up_resumes_after_a_crash() {
     let fill_options =
         FillOptions { exchanges: EXCHANGES, exchanges_per_entry: EXCHANGES_PER_ENTRY, users: 10, threads: 2 };
     fill_with_tokens(&cluster.path(), fill_options).await.unwrap();
-    (0..4).for_each(|node| cluster.launch(node).unwrap());
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     wait_for_epoch_start(&cluster.reconfigure(&["key", "refresh"]).await.unwrap()).await;
     for node in 0..4 {
         cluster.wait_for_retirement(node).await.unwrap();

@@ -82,12 +82,8 @@ async fn killing_all_nodes_at_once_loses_no_verdict() {
     for node in 0..4 {
         cluster.kill(node).unwrap();
     }
-    for node in 0..4 {
-        cluster.launch(node).unwrap();
-    }
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().verdict, Verdict::Released);
     assert_eq!(client.withdraw(&people.sender, &sealed).await.unwrap().verdict, Verdict::Released);
 }

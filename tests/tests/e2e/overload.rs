@@ -87,10 +87,8 @@ async fn survive_outage_under_load(level: Option<u16>) {
     let mut cluster = Cluster::create(Settings { level, ..Settings::default() }).unwrap();
     // Admitted requests keep their slots for the whole outage.
     cluster.edit_limits(|limits| limits.request_millis = 600_000).unwrap();
-    (0..4).for_each(|node| cluster.launch(node).unwrap());
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     let (all_parties, client) = (create_parties(&cluster, 100), cluster.client(0).unwrap());
     let (people, channel) = (&all_parties[0], channel_without_timeout(&cluster));
     let mut stored = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
@@ -140,10 +138,8 @@ async fn a_flood_is_shed_before_admission() {
     // At level 5 the flood would skip the window after 15 s, which a slow machine may need.
     let mut cluster = Cluster::create(Settings { level: Some(4), ..Settings::default() }).unwrap();
     cluster.edit_limits(|limits| limits.request_millis = 600_000).unwrap();
-    (0..4).for_each(|node| cluster.launch(node).unwrap());
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     let (all_parties, channel) = (create_parties(&cluster, 200), channel_without_timeout(&cluster));
     let seal = |pair: &Parties, lifetime| pair.seal(&cluster, Protocol::Cmp2, lifetime).unwrap();
     let (people, mut stored) = (&all_parties[0], seal(&all_parties[0], HOUR));

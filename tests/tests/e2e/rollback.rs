@@ -111,12 +111,8 @@ async fn the_fence_survives_a_restart_without_peers(cluster: &mut Cluster, peopl
     cluster.kill(NODE).unwrap();
     cluster.launch(NODE).unwrap();
     wait_for_fencing(cluster).await;
-    for node in OTHERS {
-        cluster.launch(node).unwrap();
-    }
-    for node in OTHERS {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(OTHERS).unwrap();
+    cluster.wait_each_ready(OTHERS).await.unwrap();
     seal_and_open(cluster, people, 1).await;
     wait_for_fencing(cluster).await;
 }
@@ -236,7 +232,5 @@ async fn assert_no_leader_is_elected(cluster: &mut Cluster) {
     };
     eventually("six refused pre-votes", have_campaigned).await.unwrap();
     cluster.launch(leader).unwrap();
-    for node in OTHERS {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.wait_each_ready(OTHERS).await.unwrap();
 }

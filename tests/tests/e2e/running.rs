@@ -210,9 +210,7 @@ async fn sigterm_under_load_loses_nothing(cluster: &mut Cluster, people: &Partie
         assert_eq!(cluster.wait_for_exit(node).await.unwrap().code(), Some(0), "{}", cluster.log(node));
         cluster.launch(node).unwrap();
     }
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.wait_each_ready(0..4).await.unwrap();
     let opened = opened.into_inner().unwrap();
     assert_eq!(opened.len(), MAIL_COUNT);
     let client = cluster.client(victim).unwrap();

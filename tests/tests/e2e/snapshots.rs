@@ -28,9 +28,7 @@ async fn start_with_eager_purge(settings: Settings) -> (Cluster, Parties) {
         cluster.append_config(node, "\n[log]\nkeep_bytes = 0\n").unwrap();
         cluster.launch(node).unwrap();
     }
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.wait_each_ready(0..4).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     (cluster, people)
 }

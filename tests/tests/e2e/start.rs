@@ -100,12 +100,8 @@ async fn a_node_that_must_not_start_says_why_and_nothing_is_lost() {
         }
     }
 
-    for node in [0, 1] {
-        cluster.launch(node).unwrap();
-    }
-    for node in [0, 1] {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each([0, 1]).unwrap();
+    cluster.wait_each_ready([0, 1]).await.unwrap();
     // The data directory is now in use: a second process with other ports is refused, and the first keeps working.
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     let second = variants.config(|config| (config.listen, config.metrics_listen) = (any, None));

@@ -75,12 +75,8 @@ async fn a_leader_that_does_nothing_is_replaced() {
         cluster
             .edit_limits(|limits| limits.request_millis = SINGLE_CONTACT_TIMEOUT.as_millis() as u64)
             .unwrap();
-        for node in 0..4 {
-            cluster.launch(node).unwrap();
-        }
-        for node in 0..4 {
-            cluster.wait_ready(node).await.unwrap();
-        }
+        cluster.launch_each(0..4).unwrap();
+        cluster.wait_each_ready(0..4).await.unwrap();
         let people = Parties::new(&cluster).unwrap();
         cluster.stop(ROGUE).await.unwrap();
         let options = Options {

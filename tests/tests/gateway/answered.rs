@@ -38,9 +38,7 @@ async fn each_recipients_answer_reaches_the_sender() {
         cluster.nodes[index].set_wrapper::<&str>([], clock.environment());
         cluster.launch(index).unwrap();
     }
-    for index in 0..cluster.nodes.len() {
-        cluster.wait_ready(index).await.unwrap();
-    }
+    cluster.wait_each_ready(0..cluster.nodes.len()).await.unwrap();
     let provider = TestProvider::start_with(cluster, "", clock.environment()).await;
     provider.postfix.submit(SENDER, &[ACCEPTER, DECLINER, IGNORER, OVER_QUOTA], &mail()).await.unwrap();
 

@@ -67,9 +67,7 @@ async fn systemd_is_notified_of_each_node_state() {
     let mut cluster = Cluster::prepare(Settings::default(), &[]).unwrap();
     let systemd = FakeSystemd::new();
     cluster.nodes[0].set_wrapper::<&str>([], systemd.environment());
-    for node in 0..4 {
-        cluster.launch(node).unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
     // The node reports READY before the key ceremony, although it serves little yet.
     let messages = systemd.wait_for("the wait for the key ceremony", |message| {
         message.starts_with("STATUS=waiting for the key ceremony")
@@ -86,9 +84,7 @@ async fn systemd_is_notified_of_each_node_state() {
         cluster.kill(node).unwrap();
     }
     systemd.wait_for("the loss of readiness", |message| message.starts_with("STATUS=not ready: "));
-    for node in 1..4 {
-        cluster.launch(node).unwrap();
-    }
+    cluster.launch_each(1..4).unwrap();
     systemd.wait_for("the return of readiness", |message| message.starts_with("STATUS=ready; leader n"));
 
     cluster.signal(0, "TERM").unwrap();
@@ -157,12 +153,8 @@ async fn secrets_can_be_credentials_of_the_service_manager() {
     let error = startup_error(&mut cluster).await;
     assert!(error.contains("is a read-only systemd credential"), "{error}");
     configure("");
-    for node in 0..4 {
-        cluster.launch(node).unwrap();
-    }
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     assert_eq!(cluster.stop(0).await.unwrap().code(), Some(0));
     install_credential(credentials.path(), &cluster, "share.toml", 0o400);
     for name in ["identity.key", "tls.pem", "share.toml"] {

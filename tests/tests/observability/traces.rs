@@ -111,12 +111,8 @@ async fn spans_of_one_request_come_from_several_nodes() {
         config.limits.request_millis = timeout.as_millis() as u64;
     });
     edit_result.unwrap();
-    for node in 0..4 {
-        cluster.launch(node).unwrap();
-    }
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
     let parties = Parties::new(&cluster).unwrap();
     let (leader, first, exchange) = loop {
         let leader = cluster.leader().await.unwrap();

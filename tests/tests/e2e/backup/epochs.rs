@@ -208,10 +208,8 @@ async fn lost_epochs_are_named() {
         fs::remove_dir_all(Config::load(&cluster.nodes[member].config).unwrap().data.join("history"))
             .unwrap();
     }
-    (0..4).for_each(|member| cluster.launch(member).unwrap());
-    for member in 0..4 {
-        cluster.wait_ready(member).await.unwrap();
-    }
+    cluster.launch_each(0..4).unwrap();
+    cluster.wait_each_ready(0..4).await.unwrap();
 
     let output = shell.expect(2, &format!("backup save {OPERATOR} @after")).await;
     assert!(

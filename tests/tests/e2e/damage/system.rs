@@ -20,7 +20,7 @@ impl DamageCluster {
     async fn assert_all_fail_to_start(&mut self, cause: &str) {
         for _ in 0..2 {
             let log_offsets = [0, 1, 2, 3].map(|node| self.cluster.log(node).len());
-            (0..4).for_each(|node| self.cluster.launch(node).unwrap());
+            self.cluster.launch_each(0..4).unwrap();
             for (node, offset) in log_offsets.into_iter().enumerate() {
                 let (exit_status, log) =
                     (self.cluster.wait_for_exit(node).await, self.cluster.log(node).split_off(offset));

@@ -66,7 +66,7 @@ async fn a_direct_verdict_survives_restarts_and_a_refresh() {
         cluster.stop(node).await.unwrap();
         delete_database(&cluster, node, DatabaseKind::Ledger);
     }
-    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    cluster.launch_each(0..4).unwrap();
     let shell = OperatorShell::new(&cluster);
     let has_tokens = async || {
         let output = shell.run(&format!("exchange show {} --dir % -o json", sealed.exchange())).await;

@@ -89,7 +89,7 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
     let cluster = Cluster::create(Settings { skew_millis: SKEW_MILLIS, ..Settings::default() }).unwrap();
     let resharing = async |cluster: &mut Cluster| {
         let mut next = cluster.prepare_successor(&NAMES).await.unwrap();
-        (0..4).for_each(|server| next.launch(server).unwrap());
+        next.launch_each(0..4).unwrap();
         let change = reconfiguration::read(&next.path().join("cluster.change")).unwrap();
         reshare_with_log(cluster, &change, next.path().join("cluster.resharing")).await;
         next
@@ -273,7 +273,7 @@ async fn a_hand_over_survives_kills_at_each_step() {
         let crash = async {
             tokio::task::yield_now().await;
             (0..4).for_each(|node| cluster.kill(node).unwrap());
-            (0..4).for_each(|node| cluster.launch(node).unwrap());
+            cluster.launch_each(0..4).unwrap();
         };
         assert_eq!(tokio::join!(open(&client, &people, sealed), crash).0.unwrap(), test_mail(), "{step}");
     }
@@ -299,7 +299,7 @@ async fn a_lone_signature_hangs_no_change() {
     let from =
         sign_epoch_end(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(9))).await;
     cluster.kill(0).unwrap();
-    (1..4).for_each(|node| cluster.launch(node).unwrap());
+    cluster.launch_each(1..4).unwrap();
     sleep_until(from.plus(Span::from_seconds(1))).await;
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let (mut decided, mut pending) = (seal(&cluster), seal(&cluster));

@@ -43,7 +43,7 @@ async fn lagging_members_deny_nothing_to_legacy_forwarders() {
     eventually("a server that lacks the verdict", lags).await.unwrap();
     assert_ne!(forwarded_status(&old, &people, &opened).await, Ok(State::Undecided));
 
-    (0..2).for_each(|server| old.launch(server).unwrap());
+    old.launch_each(0..2).unwrap();
     for (sealed, expected) in [(&opened, State::Released), (&unopened, State::Undecided)] {
         let forwarded_state = async || forwarded_status(&old, &people, sealed).await.ok();
         assert_eq!(

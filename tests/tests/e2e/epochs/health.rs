@@ -66,7 +66,7 @@ async fn a_returning_old_server_raises_an_alarm() {
     seal_and_open(&old, &Parties::new(&old).unwrap(), 0).await;
     (0..4).for_each(|node| old.kill(node).unwrap());
     let mut next = old.prepare_recovery_from_disks(&["n1", "n2", "n3", "n5"]).await.unwrap();
-    (0..4).for_each(|node| next.launch(node).unwrap());
+    next.launch_each(0..4).unwrap();
     let applied = old.apply_change(&mut next).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
     let is_quiet = async || (!next.status_report().await?.to_string().contains("old-servers")).then_some(());

@@ -117,7 +117,7 @@ async fn one_process_and_port_serve_every_epoch() {
         (1..4).for_each(|member| drop(fs::remove_file(data.join(format!("claims-before-{member}")))));
         ctl(["node", "retire", "--config", &path_string(config), "--epoch", "1", "--force"]).expect(0).await;
     }
-    (0..4).for_each(|server| cluster.launch(server).unwrap());
+    cluster.launch_each(0..4).unwrap();
     let refused = open(&client(), &people, &mut abandoned).await.unwrap_err();
     let is_over = |rejection: &Rejection| rejection.reason == Reason::Other("EPOCH_OVER".into());
     assert!(

@@ -110,7 +110,7 @@ async fn revocations_outlive_their_epoch_and_their_signers() {
     }
     (0..4).for_each(|node| cluster.kill(node).unwrap());
     fs::write(cluster.data_directory(1).join("epochs/1/data/revocations"), "damaged").unwrap();
-    (0..2).for_each(|node| cluster.launch(node).unwrap());
+    cluster.launch_each(0..2).unwrap();
     assert_rejected(&cluster, 0, &early).await;
     let has_alarm = async || {
         cluster.status_report().await?.to_string().contains("n2: it does not vote until").then_some(())
@@ -160,7 +160,7 @@ async fn a_recovery_keeps_the_revocations() {
     let mut next = old.prepare_recovery(&names.collect::<Vec<_>>(), &passphrase).await.unwrap();
     ctl(["backup", "restore", "--config", &path_string(&next.nodes[3].config), &backup]).expect(0).await;
     fs::remove_file(next.path().join("n1/cluster.change")).unwrap();
-    (0..4).for_each(|node| next.launch(node).unwrap());
+    next.launch_each(0..4).unwrap();
     let dry_run =
         ["change", "apply", "--dry-run", "--dir", &dir, &path_string(&next.path().join("cluster.change"))];
     let is_ready = async || (ctl(dry_run).output().await.ok()?.code == Some(0)).then_some(());

@@ -156,9 +156,7 @@ async fn lying_dealers_and_newcomers_are_named() {
         let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
         let mut next = cluster.prepare_successor(names).await.unwrap();
         let last = names.len() - 1;
-        for server in 0..last {
-            next.launch(server).unwrap();
-        }
+        next.launch_each(0..last).unwrap();
         let rogue = Rogue::serve(&cluster, &next, last, deals_wrong_secret).await;
         let applied = cluster.apply_change(&mut next).await.unwrap();
         assert_eq!(applied.code, Some(0), "{applied:?}\n{}", next.log(0));

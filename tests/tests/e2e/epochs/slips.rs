@@ -175,6 +175,6 @@ async fn a_recovery_refuses_beside_a_running_quorum() {
     assert!(
         run_change(&old, 75, &["apply", "--timeout", "1"]).await.contains("are ready, but 3 are required")
     );
-    (0..2).for_each(|node| new.launch(node).unwrap());
+    new.launch_each(0..2).unwrap();
     run_change(&old, 0, &["apply"]).await;
 }

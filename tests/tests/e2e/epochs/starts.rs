@@ -81,9 +81,7 @@ async fn backdate(cluster: &mut Cluster, past: Timestamp) {
             .unwrap();
         cluster.launch(node).unwrap();
     }
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.wait_each_ready(0..4).await.unwrap();
 }
 
 /// Recovers from backups, with a time of loss that is before all mails. One more mail is read after the backup.

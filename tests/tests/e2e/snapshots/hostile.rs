@@ -313,9 +313,7 @@ async fn elect_beyond_term(cluster: &mut Cluster, term: u64) {
         }
         cluster.stop(leader).await.unwrap();
         cluster.launch(leader).unwrap();
-        for node in 0..4 {
-            cluster.wait_ready(node).await.unwrap();
-        }
+        cluster.wait_each_ready(0..4).await.unwrap();
     }
 }
 
@@ -396,9 +394,7 @@ async fn snapshots_with_moved_exchanges_or_a_wrong_head_are_rejected_even_withou
     install(header(), &cluster, victim, intact.encode(), None).await.unwrap();
 
     cluster.launch(ROGUE).unwrap();
-    for node in 0..4 {
-        cluster.wait_ready(node).await.unwrap();
-    }
+    cluster.wait_each_ready(0..4).await.unwrap();
     elect_beyond_term(&mut cluster, term).await;
     let late = seal_and_open(&cluster, &people, victim).await;
     wait_for_catch_up(&cluster, victim, (victim + 1) % 4).await;

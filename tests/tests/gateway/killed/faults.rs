@@ -86,9 +86,7 @@ impl FaultyProvider {
             cluster.nodes[node].set_wrapper([""; 0], environment.clone());
             cluster.launch(node).unwrap();
         }
-        for node in 0..4 {
-            cluster.wait_ready(node).await.unwrap();
-        }
+        cluster.wait_each_ready(0..4).await.unwrap();
         // PostgreSQL runs as another user, and reads the clock's file.
         fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
         let postgres = has_postgres.then(postgres::Server::start);

@@ -393,9 +393,7 @@ impl Scenario {
         self.run.provider.advance(seconds).await;
         self.record.downtimes.push(started_at..started_at.plus(Span::from_seconds(seconds)));
         // The servers notice a jump at different moments, which can cost them their leader.
-        for node in 0..4 {
-            self.run.provider.inner.cluster.wait_ready(node).await.unwrap();
-        }
+        self.run.provider.inner.cluster.wait_each_ready(0..4).await.unwrap();
     }
 
     fn kill(&mut self) -> Timestamp {

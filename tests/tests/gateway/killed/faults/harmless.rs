@@ -92,9 +92,7 @@ impl FaultyProvider {
         }
         self.wait_for_health(200).await;
         // The servers notice a jump at different moments, which can cost them their leader.
-        for node in 0..4 {
-            self.inner.cluster.wait_ready(node).await.unwrap();
-        }
+        self.inner.cluster.wait_each_ready(0..4).await.unwrap();
     }
 
     pub(crate) async fn end_harmless(&self, condition: Harmless) {

@@ -37,9 +37,7 @@ impl FaultyProvider {
             new_cluster.nodes[node].set_wrapper([""; 0], environment.clone());
             new_cluster.launch(node).unwrap();
         }
-        for node in 0..4 {
-            new_cluster.wait_ready(node).await.unwrap();
-        }
+        new_cluster.wait_each_ready(0..4).await.unwrap();
         std::mem::replace(&mut self.inner.cluster, new_cluster)
     }
 
