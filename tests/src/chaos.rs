@@ -39,7 +39,7 @@ use tonic::Status;
 use crate::fault_injection::{Link, Network};
 use crate::rogue::{ClientReply, LogBranch};
 use crate::rogue_cluster::{RogueCluster, RogueRole, wait_for_equal_raft_logs};
-use crate::{Cluster, Settings, run as run_command};
+use crate::{Cluster, Settings, ctl};
 pub use last_attack::LastAttack;
 
 /// The rogue has the index after theirs.
@@ -258,7 +258,7 @@ impl ChaosTest {
     async fn clear_blame(&self) -> anyhow::Result<()> {
         let (dir, rogue) = (self.testbed.cluster.path().display().to_string(), self.testbed.rogue_name());
         let arguments = ["blame", "clear", &rogue, "--yes", "--cluster-name", "test", "--dir", &dir];
-        run_command("fairpostctl", arguments, b"").await?;
+        ctl(arguments).output().await?;
         Ok(())
     }
 
@@ -395,7 +395,7 @@ async fn run_attack(
         }
         Attack::Forgeries => {
             for sealed in contested {
-                let evidence = testbed.before.nro().bytes();
+                let evidence = testbed.earlier_mail.nro().bytes();
                 let forged = Verdict::ALL
                     .map(|verdict| crate::rogue_cluster::party_command(verdict, sealed, Some(evidence)));
                 for node in &testbed.honest {

@@ -95,7 +95,7 @@ async fn catch_up(testbed: &mut FaultCluster, missed_mib: u64) -> anyhow::Result
 
 scenario!(a_server_that_missed_much_comes_back_without_an_election, LONG, async {
     let missed_mib = std::env::var(MISSED_MIB_VAR).map_or(Ok(DEFAULT_MISSED_MIB), |text| text.parse())?;
-    let settings = Settings { patient: true, ..Settings::default() };
+    let settings = Settings { slow_elections: true, ..Settings::default() };
     let mut testbed = FaultCluster::start_with_disk_size("away", settings, 8, 256 + missed_mib).await?;
     if missed_mib > DEFAULT_MISSED_MIB {
         for node in 0..4 {

@@ -113,7 +113,8 @@ async fn shift_all_clocks(
 }
 
 scenario!(clocks_within_the_skew_cost_nothing, async {
-    let testbed = FaultCluster::start("clock-within", Settings { patient: true, ..settings() }, 1).await?;
+    let testbed =
+        FaultCluster::start("clock-within", Settings { slow_elections: true, ..settings() }, 1).await?;
     // The leader and the others lie up to nine tenths of the skew apart.
     for (leader_millis, other_millis) in [(4_500, -4_500), (-4_500, 4_500), (9_000, 0), (-9_000, 0), (0, 0)] {
         let mut leader_changes = 0;

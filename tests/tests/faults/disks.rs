@@ -8,7 +8,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::Verdict;
 use fairpost_tests::fault_injection::{Disk, FaultCluster};
-use fairpost_tests::{Settings, eventually, get_proof, open, run, wait_for_proofs};
+use fairpost_tests::{Settings, ctl, eventually, get_proof, open, wait_for_proofs};
 use futures::future::join_all;
 use tokio::time::timeout;
 
@@ -192,13 +192,13 @@ scenario!(a_full_disk_is_named_in_a_change, async {
     let mut testbed = FaultCluster::start("disk-full-in-change", Settings::default(), 1).await?;
     let (dir, file) = (testbed.cluster.path().to_owned(), testbed.cluster.path().join("cluster.change"));
     let (dir, file) = (dir.display().to_string(), file.display().to_string());
-    let proposal = run("fairpostctl", ["key", "refresh", "--dir", &dir], b"").await?;
+    let proposal = ctl(["key", "refresh", "--dir", &dir]).output().await?;
     std::fs::write(&file, proposal.out)?;
-    run("fairpostctl", ["change", "approve", "--dir", &dir, &file], b"").await?;
+    ctl(["change", "approve", "--dir", &dir, &file]).output().await?;
     let apply = ["change", "apply", "--dir", &dir, "--timeout", "5", &file];
     testbed.disks[1].fill()?;
     wait_for_disk_state(&testbed, 1, true).await?;
-    let output = run("fairpostctl", apply, b"").await?;
+    let output = ctl(apply).output().await?;
     println!("with a full disk: {}", output.err);
     ensure!(output.code == Some(75) && output.err.contains("n2"), "{output:?}");
     exchange(&testbed, &testbed.cluster.client(0)?).await?;
@@ -206,7 +206,7 @@ scenario!(a_full_disk_is_named_in_a_change, async {
     // The change resumes. Another disk fills up before the next epoch starts.
     testbed.disks[1].remove_ballast()?;
     let applied = eventually("a successful `change apply`", async || {
-        run("fairpostctl", apply, b"").await.ok().filter(|applied| applied.code == Some(0))
+        ctl(apply).output().await.ok().filter(|applied| applied.code == Some(0))
     });
     applied.await?;
     testbed.disks[2].fill()?;
@@ -215,7 +215,7 @@ scenario!(a_full_disk_is_named_in_a_change, async {
     exchanges(&testbed, &client, 5).await?;
     testbed.disks[2].remove_ballast()?;
     let are_all_ready = async || {
-        let health = run("fairpostctl", ["health", "--dir", &dir], b"").await.ok()?;
+        let health = ctl(["health", "--dir", &dir]).output().await.ok()?;
         String::from_utf8_lossy(&health.out).contains("4 of 4 ready").then_some(())
     };
     eventually("4 of 4 ready in the next epoch", are_all_ready).await?;

@@ -47,7 +47,7 @@ scenario!(a_broken_link_is_shown_and_survived, async {
 });
 
 scenario!(drain_relies_on_no_stuck_follower, async {
-    let settings = Settings { skew_millis: 10_000, patient: true, ..Settings::default() };
+    let settings = Settings { skew_millis: 10_000, slow_elections: true, ..Settings::default() };
     let testbed = FaultCluster::start("stuck-follower", settings, 9).await?;
     let leader = testbed.wait_for_leader().await?;
     let [stuck, other] = [1, 2].map(|step| (leader + step) % 4 + 1);

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use fairpost_tests::fault_injection::FaultCluster;
-use fairpost_tests::{Settings, binary, eventually, run};
+use fairpost_tests::{Settings, ctl, eventually, run, with_timeout};
 
 use crate::scenario;
 use crate::traffic::exchange;
@@ -31,13 +31,13 @@ scenario!(running_servers_fail_over_without_dns, async {
 });
 
 scenario!(commands_outlast_a_slow_lookup, async {
-    let settings = Settings { patient: true, ..Settings::default() };
+    let settings = Settings { slow_elections: true, ..Settings::default() };
     let mut testbed = FaultCluster::start_with_names("slow-dns", settings, 2).await?;
     testbed.cluster.wait_healthy().await?;
     let directory = testbed.cluster.path().display().to_string();
     let expect_output = async |command: &str, expected: &[&str]| {
         // The timeout is shorter than a lookup.
-        let output = run("fairpostctl", [command, "--timeout", "4", "--dir", &directory], b"").await?;
+        let output = ctl([command, "--timeout", "4", "--dir", &directory]).output().await?;
         let text = String::from_utf8_lossy(&output.out);
         ensure!(expected.iter().all(|part| text.contains(part)), "{expected:?}: {text}{}", output.err);
         Ok(())
@@ -55,11 +55,11 @@ scenario!(commands_outlast_a_slow_lookup, async {
 
     // `doctor` checks a server's own address only on that server's machine.
     testbed.resolvers.silence(0, 1);
-    let program = binary("fairpostctl").display().to_string();
     let config = testbed.cluster.nodes[0].config.display().to_string();
-    let doctor = ["nsenter", "--net=/run/netns/n1", "--", &program, "doctor", "--config", &config];
-    let output = run("/usr/bin/env", doctor, b"").await?;
-    ensure!(String::from_utf8_lossy(&output.out).contains("the name lookup of n1.test"), "{output:?}");
+    let mut doctor =
+        ctl(["doctor", "--config", &config]).wrapped_command("nsenter", &["--net=/run/netns/n1", "--"]);
+    let output = with_timeout("the report of `doctor`", doctor.kill_on_drop(true).output()).await??;
+    ensure!(String::from_utf8_lossy(&output.stdout).contains("the name lookup of n1.test"), "{output:?}");
 
     testbed.resolvers.silence(testbed.network.client_host(), 2);
     expect_output("health", &["nobody answered", "name lookup: "]).await?;

@@ -20,7 +20,10 @@ pub(crate) async fn open_and_check(
     client: &Client,
     sealed: &mut SealedMail,
 ) -> anyhow::Result<()> {
-    ensure!(open(client, &testbed.people, sealed).await? == mail(), "the opened mail is not the original");
+    ensure!(
+        open(client, &testbed.people, sealed).await? == test_mail(),
+        "the opened mail is not the original"
+    );
     Ok(())
 }
 

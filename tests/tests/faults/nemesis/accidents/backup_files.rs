@@ -15,7 +15,7 @@ use fairpost_proto::proof::Proof;
 use fairpost_proto::verify::verify;
 use fairpost_tests::damage::surviving_proofs;
 use fairpost_tests::history::Answer;
-use fairpost_tests::{CommandOutput, DEADLINE, eventually, run, wait_for_epoch_start, wait_for_proofs};
+use fairpost_tests::{CommandOutput, DEADLINE, ctl, eventually, wait_for_epoch_start, wait_for_proofs};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -243,8 +243,7 @@ impl AccidentRun {
     }
 
     async fn backup_command(&mut self, arguments: &str) -> anyhow::Result<CommandOutput> {
-        let output =
-            run("fairpostctl", ["backup"].into_iter().chain(arguments.split_whitespace()), b"").await?;
+        let output = ctl(["backup"].into_iter().chain(arguments.split_whitespace())).output().await?;
         self.transcript.push_str(&format!("$ backup {arguments}\n{output:?}\n"));
         Ok(output)
     }

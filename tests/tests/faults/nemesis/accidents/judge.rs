@@ -84,7 +84,7 @@ impl AccidentRun {
                 final_state.nodes.insert(node, answer);
                 final_state.proofs.extend(proof.map(|proof| (node, proof)));
             }
-            history.finals.insert(id, final_state);
+            history.final_states.insert(id, final_state);
         }
         let equal_logs = async || {
             let mut logs = BTreeMap::new();

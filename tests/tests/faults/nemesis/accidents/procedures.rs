@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use fairpost_tests::fault_injection::Clock;
-use fairpost_tests::{binary, with_timeout};
-use tokio::process::Command;
+use fairpost_tests::{ctl, with_timeout};
 
 use super::AccidentRun;
 use super::plan::{Accident, Lasts, Procedure};
@@ -15,8 +14,8 @@ use super::plan::{Accident, Lasts, Procedure};
 impl AccidentRun {
     /// Runs `fairpostctl`, with the operator's accident if the plan has one.
     pub(super) async fn run_ctl(&mut self, line: &str) -> anyhow::Result<Output> {
-        let mut command = Command::new(binary("fairpostctl"));
-        command.args(line.split(' ')).stdin(Stdio::null()).kill_on_drop(true);
+        let mut command = ctl(line.split(' ')).command();
+        command.stdin(Stdio::null()).kill_on_drop(true);
         match self.plan.accident {
             Accident::OperatorsClock { ahead_seconds } => {
                 let clock = Clock::create(&self.cluster.path().join("clock"))?;

@@ -78,7 +78,11 @@ impl Output {
 impl Machines {
     pub(super) async fn start() -> anyhow::Result<Self> {
         let mut machines = Self {
-            cluster: Cluster::create(Settings { skew_millis: 10_000, patient: true, ..Settings::default() })?,
+            cluster: Cluster::create(Settings {
+                skew_millis: 10_000,
+                slow_elections: true,
+                ..Settings::default()
+            })?,
             old_cluster: None,
             transcript: String::new(),
             home: tempfile::tempdir()?,
