@@ -30,7 +30,7 @@ use crate::store::{
     self, ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, MemberAndClusterId, MemoryBudget,
     WriteOps, Writer, WriterHandle,
 };
-use crate::testing::{LedgerMessages, Memory as LedgerMemory, OpenLedger, World, after};
+use crate::testing::{LedgerMessages, MemoryLedger, OpenLedger, TestSigners, after};
 
 /// Phrases with which a record's parse errors say where the fault is.
 const RECORD_ERROR_PHRASES: &[&str] = &[
@@ -46,8 +46,8 @@ const RECORD_ERROR_PHRASES: &[&str] = &[
 ];
 
 /// A ledger with a released, a withdrawn and a refused mail.
-fn sample_ledger() -> LedgerMemory {
-    let (world, mut ledger) = (World::new(), LedgerMemory::new());
+fn sample_ledger() -> MemoryLedger {
+    let (world, mut ledger) = (TestSigners::new(), MemoryLedger::new());
     let commands = [(1, Verdict::Released), (2, Verdict::Withdrawn), (3, Verdict::Refused)]
         .map(|(number, verdict)| world.command(number, verdict));
     let entry = world.entry(0, &ledger.state, after(10), &commands);
@@ -89,7 +89,7 @@ fn split_records(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 #[test]
 fn the_snapshot_reader_survives_fuzzing() {
-    let (ledger, retention) = (sample_ledger(), World::new().view.parameters().retention);
+    let (ledger, retention) = (sample_ledger(), TestSigners::new().view.parameters().retention);
     let mut records = vec![
         [&[3][..], &ledger.state.to_bytes()].concat(),
         [&[1][..], &ledger.blocks[0].to_bytes()].concat(),
@@ -161,7 +161,7 @@ fn stored_value_target<E: Display>(
 #[ignore = "needs much CPU time"]
 fn values_in_the_ledgers_database() {
     let memory = sample_ledger();
-    let world = World::new();
+    let world = TestSigners::new();
     let folder = tempfile::tempdir().unwrap();
     let ledger = world.ledger(folder.path());
     let (database, writer) = ledger.raw();
@@ -211,7 +211,7 @@ fn read_witness(store: &WitnessStore, block: &AppliedEntryRecord, leaf: &Leaf) -
 #[test]
 #[ignore = "needs much CPU time"]
 fn values_in_the_witnesss_database() {
-    let (world, memory) = (World::new(), sample_ledger());
+    let (world, memory) = (TestSigners::new(), sample_ledger());
     let block = memory.blocks[0].clone();
     let db = Arc::new(TestDatabase::new(DatabaseKind::Witness, WitnessStore::COLUMNS));
     let path = db.folder.path().join("share.toml");
@@ -337,7 +337,7 @@ fn file_target<T, E: Display>(
 
 #[test]
 fn file_parsers_survive_fuzzing() {
-    let world = World::new();
+    let world = TestSigners::new();
     let view = world.view.clone();
     let name = view.members()[0].name.clone();
     let seed_dir = tempfile::tempdir().unwrap();
@@ -375,7 +375,7 @@ fn message_target<M: Message + Default + 'static>(name: &'static str, seed: &M) 
 
 #[test]
 fn grpc_message_decoders_survive_fuzzing() {
-    let world = World::new();
+    let world = TestSigners::new();
     let command = world.command(1, Verdict::Released);
     let (nro, evidence) = (command.nro.clone(), command.evidence.clone().unwrap());
     let command = Command::Party(command).to_bytes();
@@ -430,7 +430,7 @@ fn grpc_message_decoders_survive_fuzzing() {
 
 #[test]
 fn tls_certificate_parsers_survive_fuzzing() {
-    let key = &World::new().identities[0];
+    let key = &TestSigners::new().identities[0];
     let credentials = Credentials::generate(key, &["n1.example.net".to_owned()], after(0)).unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let error_phrases = &["certificate", "binding", "TLS", "key"];

@@ -12,12 +12,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-pub(crate) use fairpost_fixtures::members::{CREATED, LIFETIME, World, after, anchor};
+pub(crate) use fairpost_fixtures::members::{CREATED, LIFETIME, TestSigners, after, anchor};
 pub(crate) use fairpost_fixtures::people::Person;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::Entry;
 
-pub(crate) use self::ledger::{LedgerMessages, Memory};
+pub(crate) use self::ledger::{LedgerMessages, MemoryLedger};
 use crate::keys::KeyShareFile;
 use crate::ledger::apply;
 use crate::signing::store::{SigningState, Store};
@@ -43,7 +43,7 @@ pub(crate) trait OpenLedger {
     fn ledger(&self, folder: &Path) -> Ledger;
 }
 
-impl OpenLedger for World {
+impl OpenLedger for TestSigners {
     fn ledger(&self, folder: &Path) -> Ledger {
         let owner = MemberAndClusterId { node: "n1".into(), cluster: self.view.cluster() };
         let folder = Arc::new(DataDir::open(folder, &owner).unwrap());
@@ -53,7 +53,13 @@ impl OpenLedger for World {
 }
 
 /// Commits an entry that decides exchange `number` at `time`.
-pub(crate) async fn decide(ledger: &Ledger, world: &World, number: u8, verdict: Verdict, time: Timestamp) {
+pub(crate) async fn decide(
+    ledger: &Ledger,
+    world: &TestSigners,
+    number: u8,
+    verdict: Verdict,
+    time: Timestamp,
+) {
     let state = ledger.state();
     let entry = Entry::parse(&world.entry(0, &state, time, &[world.command(number, verdict)])).unwrap();
     let applied = apply(&world.view, &state, &entry, state.sequence + 1, ledger).unwrap().unwrap();
@@ -84,7 +90,7 @@ impl Files {
 }
 
 /// Opens `member`'s store in `folder`.
-pub(crate) async fn open(folder: &Path, world: &World, member: usize) -> Opened {
+pub(crate) async fn open(folder: &Path, world: &TestSigners, member: usize) -> Opened {
     let database =
         Database::open(&folder.join("witness"), Store::COLUMNS, &MemoryBudget::new(8 << 20)).unwrap();
     let (writer, thread) =

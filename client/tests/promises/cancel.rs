@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use fairpost::client::{Client, ContentDisclosure, Event, OpenOutcome, Options};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
-use fairpost_fixtures::mock_cluster::{MAIL, World};
+use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 use fairpost_proto::ids::{Protocol, Verdict};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -38,7 +38,7 @@ async fn wait_for_tasks(max_tasks: impl Fn() -> usize) {
 }
 
 /// Watches until each node has accepted both connections, for calls and for watches. Their tasks stay alive.
-async fn open_all_connections(client: &Client, world: &World) {
+async fn open_all_connections(client: &Client, world: &MockCluster) {
     let mail = world.sealed_mail(Protocol::Cmp1);
     let mut watch = client.watch(&world.sender, &mail).unwrap();
     let all_connected = async {
@@ -58,7 +58,7 @@ fn a_cancelled_call_can_be_retried_and_leaks_no_task() {
         std::env::var(SEED_ENV).ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(rand::random::<u64>);
     println!("{SEED_ENV}={seed}");
     let mut random = StdRng::seed_from_u64(seed);
-    let world = World::new();
+    let world = MockCluster::new();
     // The nodes get their own runtime, so that only the client's tasks are counted.
     let node_runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let nodes = {

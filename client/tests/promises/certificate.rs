@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use fairpost::delivery_certificate::{self, Certificate, Contents, Language, ReadError};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
-use fairpost_fixtures::mock_cluster::{MAIL, World};
+use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
 use lopdf::{
@@ -28,7 +28,7 @@ const VERDICTS: [Verdict; 4] = [Verdict::Released, Verdict::Refused, Verdict::Ex
 
 /// A sealed mail with a proof of its verdict.
 struct DecidedMail {
-    world: Arc<World>,
+    world: Arc<MockCluster>,
     sealed: Vec<u8>,
     proof: Proof,
 }
@@ -39,7 +39,7 @@ impl DecidedMail {
     }
 
     fn with_protocol(protocol: Protocol, verdict: Verdict) -> Self {
-        let world = World::new();
+        let world = MockCluster::new();
         let (_, sealed) = world.seal(protocol);
         let parsed = SealedMail::read(sealed.as_slice()).unwrap();
         let proof = world.proof(&parsed, verdict, Claim::Verdict);

@@ -6,14 +6,14 @@ use fairpost::client::{Client, ContentDisclosure, Error, Event, Options};
 use fairpost::mail::{self, CoverMail};
 use fairpost::sealed_mail::{self, SealedMail};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
-use fairpost_fixtures::mock_cluster::{MAIL, World};
+use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::verify::{self, ContentCheck};
 
 use crate::workdir::fairpost_command;
 
 /// Long enough to be truncated far from both its header and its end.
-fn long_sealed_part(world: &World, protocol: Protocol) -> Vec<u8> {
+fn long_sealed_part(world: &MockCluster, protocol: Protocol) -> Vec<u8> {
     let options = fairpost::seal::Options { protocol, ..Default::default() };
     let (card, long_mail) = (world.card(), Cursor::new(MAIL.repeat(20_000)));
     let mut sealed = Vec::new();
@@ -33,7 +33,7 @@ fn restore_from_header(sealed: &[u8]) -> SealedMail {
 
 #[tokio::test]
 async fn a_saved_header_suffices_for_status_and_proof() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = Client::new(world.trust.clone(), Options::default()).unwrap();
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
@@ -57,7 +57,7 @@ async fn a_saved_header_suffices_for_status_and_proof() {
 
 #[tokio::test]
 async fn operations_that_need_the_content_fail_with_only_the_header() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = Client::new(world.trust.clone(), Options::default()).unwrap();
     let mut pending = restore_from_header(&long_sealed_part(&world, Protocol::Cmp2));
@@ -71,7 +71,7 @@ async fn operations_that_need_the_content_fail_with_only_the_header() {
 
 #[tokio::test]
 async fn a_mail_truncated_after_its_nro_is_still_identified() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = Client::new(world.trust.clone(), Options::default()).unwrap();
     let sealed = long_sealed_part(&world, Protocol::Cmp2);
@@ -99,7 +99,7 @@ async fn a_mail_truncated_after_its_nro_is_still_identified() {
 async fn commands_accept_a_mail_truncated_after_its_header() {
     const SENDER: &str = "--identity sender.id --cluster cluster.trust";
     const RECIPIENT: &str = "--identity recipient.id --cluster cluster.trust";
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let folder = world.write_files();
     let part = long_sealed_part(&world, Protocol::Cmp2);
@@ -145,7 +145,7 @@ async fn commands_accept_a_mail_truncated_after_its_header() {
 
 #[test]
 fn read_header_reads_little_beyond_the_header() {
-    let world = World::new();
+    let world = MockCluster::new();
     let sealed = long_sealed_part(&world, Protocol::Cmp1);
     let mut rest = sealed.as_slice();
     SealedMail::read_header(&mut rest).unwrap();

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use fairpost::mail::{self, CoverMail, MAGIC};
 use fairpost::{Card, Identity, SealedMail, ca, trust};
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_hostile::{Target, run};
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
@@ -71,7 +71,7 @@ fn the_sealed_part_search_survives_fuzzing() {
 
 #[test]
 fn the_sealed_mail_parser_survives_fuzzing() {
-    let world = World::new();
+    let world = MockCluster::new();
     let (_, part) = world.seal(Protocol::Cmp2);
     run(vec![
         Target::new("sealed-mail", |bytes: &[u8]| SealedMail::read(bytes).map(drop))
@@ -113,7 +113,7 @@ fn secret_file_target<T, E: std::fmt::Display>(
 
 #[test]
 fn the_parsers_of_users_files_survive_fuzzing() {
-    let world = World::new();
+    let world = MockCluster::new();
     let folder = world.write_files();
     let install = |bytes: &[u8]| {
         let mut identity = Identity::generate(Address::parse("carol@example.org").unwrap());

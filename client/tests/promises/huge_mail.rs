@@ -6,7 +6,7 @@ use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 
 use fairpost::spool::Spool;
 use fairpost::{SealedMail, mail, seal};
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_proto::ids::{Protocol, Verdict};
 
 use crate::own_process::{in_own_process, peak_memory};
@@ -76,7 +76,7 @@ impl Write for ComparingSink {
 #[ignore = "needs 4 GiB in TMPDIR"]
 fn a_gibibyte_is_sealed_mailed_read_and_opened_in_64_mib() {
     in_own_process(|| {
-        let world = World::new();
+        let world = MockCluster::new();
         // The sender seals the mail, and packs the sealed part into a cover mail.
         let mut part = Spool::new().unwrap();
         let options = seal::Options { protocol: Protocol::Cmp2, ..seal::Options::default() };

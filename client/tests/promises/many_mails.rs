@@ -3,7 +3,7 @@
 use fairpost::SealedMail;
 use fairpost::client::{Client, Error, Options};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_proto::ids::Protocol;
 use fairpost_proto::request::Method;
 use futures::future::join_all;
@@ -26,7 +26,7 @@ fn many_mails_are_followed_with_few_open_files() {
 }
 
 async fn query_all_mails() {
-    let world = World::new();
+    let world = MockCluster::new();
     let before = open_files();
     let mut mails: Vec<SealedMail> =
         (0..MAILS).map(|_| world.sealed_mail(Protocol::Cmp2).without_part()).collect();
@@ -44,5 +44,5 @@ async fn query_all_mails() {
     assert!(mail.part().is_err());
     let opened = client.open(&world.recipient, mail).await;
     assert!(matches!(opened, Err(Error::Io(_))), "{opened:?}");
-    assert!(world.asked_of(mail).iter().all(|(_, method)| *method == Method::Status));
+    assert!(world.requests_for(mail).iter().all(|(_, method)| *method == Method::Status));
 }

@@ -9,7 +9,7 @@ use fairpost_fixtures::mock_cluster::Behaviour::{
     Dead, ForgedEvidence, Hanging, Honest, Impostor, InventedNro, LiesOnce, Rejecting, Silent,
     SwappedVerdict, Unavailable, Undecided, Withholding, WrongToken,
 };
-use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World, client};
+use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, MockCluster, client};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::Claim;
 use fairpost_proto::request::Method;
@@ -43,8 +43,8 @@ fn short_deadline() -> Options {
 }
 
 /// A cluster in which only node 0 is alive, and a mail that is sealed before any call's timeout starts.
-fn start_one_node(first: Behaviour) -> (Behaviour, Arc<World>, JoinSet<()>, SealedMail) {
-    let world = World::new();
+fn start_one_node(first: Behaviour) -> (Behaviour, Arc<MockCluster>, JoinSet<()>, SealedMail) {
+    let world = MockCluster::new();
     let nodes = world.serve([first, Dead, Dead, Dead]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     (first, world, nodes, mail)
@@ -64,7 +64,7 @@ async fn a_mail_opens_and_is_proved_although_the_first_nodes_fail() {
         Rejecting,
         Impostor,
     ] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve([first, Honest, Honest, Honest]);
         let client = client(&world, options());
         let mut mail = world.sealed_mail(Protocol::Cmp2);
@@ -103,7 +103,7 @@ async fn a_response_with_a_wrong_token_is_rejected() {
 
 #[tokio::test]
 async fn a_proof_that_contradicts_the_reported_verdict_is_rejected() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([SwappedVerdict, Honest, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     client(&world, Options { first: Some(1), ..options() }).redeem(&world.recipient, &mail).await.unwrap();
@@ -114,7 +114,7 @@ async fn a_proof_that_contradicts_the_reported_verdict_is_rejected() {
         .unwrap();
     assert_eq!(report.verdict, Verdict::Released);
     let proof_nodes: Vec<usize> = world
-        .asked()
+        .requests()
         .iter()
         .filter(|(_, method)| *method == Method::Proof)
         .map(|(index, _)| *index)
@@ -125,7 +125,7 @@ async fn a_proof_that_contradicts_the_reported_verdict_is_rejected() {
 #[tokio::test]
 async fn no_node_withholds_the_receipt_from_the_sender_or_gives_another() {
     for byzantine in [Withholding, InventedNro] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve([byzantine, Honest, Honest, Honest]);
         let mail = world.sealed_mail(Protocol::Cmp2);
         let other = client(&world, Options { first: Some(1), ..long_attempts() });
@@ -138,7 +138,7 @@ async fn no_node_withholds_the_receipt_from_the_sender_or_gives_another() {
 
 #[tokio::test]
 async fn a_premature_claim_of_erased_evidence_is_rejected() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Withholding, Withholding, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp2);
     client(&world, Options { first: Some(2), ..long_attempts() })
@@ -154,7 +154,7 @@ async fn a_premature_claim_of_erased_evidence_is_rejected() {
 
 #[tokio::test]
 async fn a_recipient_gets_the_verdict_without_evidence_that_is_for_another_mail_with_the_same_terms() {
-    let world = World::new();
+    let world = MockCluster::new();
     // Honest nodes respond like this too, if the sender has signed two NROs.
     let _nodes = world.serve([InventedNro, Honest, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp2);
@@ -166,7 +166,7 @@ async fn a_recipient_gets_the_verdict_without_evidence_that_is_for_another_mail_
 
 #[tokio::test]
 async fn a_byzantine_node_is_asked_last_and_the_last_responder_first() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([WrongToken, Honest, Honest, Honest]);
     let client = client(&world, long_attempts());
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -179,7 +179,7 @@ async fn a_byzantine_node_is_asked_last_and_the_last_responder_first() {
 #[tokio::test]
 async fn undecided_or_a_rejection_from_one_node_is_not_trusted() {
     for byzantine in [Undecided, Rejecting] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve([byzantine, Honest, Honest, Honest]);
         let mail = world.sealed_mail(Protocol::Cmp1);
         client(&world, options()).redeem(&world.recipient, &mail).await.unwrap();
@@ -190,7 +190,7 @@ async fn undecided_or_a_rejection_from_one_node_is_not_trusted() {
 
 #[tokio::test]
 async fn an_unverifiable_response_is_trusted_if_enough_nodes_agree() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Rejecting, Undecided, Rejecting, Rejecting]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     let rejected = client(&world, options()).redeem(&world.recipient, &mail).await;
@@ -201,7 +201,7 @@ async fn an_unverifiable_response_is_trusted_if_enough_nodes_agree() {
     assert!(message.contains("Released"), "a timely receipt still counts: {message:?}");
     assert!(!message.contains('\x1b') && !message.contains("https"), "no text from a node: {message:?}");
 
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Undecided, Dead, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     let client = client(&world, options());
@@ -212,7 +212,7 @@ async fn an_unverifiable_response_is_trusted_if_enough_nodes_agree() {
 
 #[tokio::test]
 async fn too_late_from_a_byzantine_and_a_lagging_node_is_not_trusted() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Rejecting, Rejecting, Honest, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     // The recipient has accepted the mail before, but the response was lost.
@@ -244,7 +244,7 @@ async fn unreachable_nodes_and_no_quorum_are_different_errors() {
 
 #[tokio::test]
 async fn a_late_request_returns_the_existing_verdict() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
     for (first, verdict) in [(Method::Withdraw, Verdict::Withdrawn), (Method::Refuse, Verdict::Refused)] {
@@ -266,7 +266,7 @@ async fn a_late_request_returns_the_existing_verdict() {
 
 #[tokio::test]
 async fn a_query_after_the_deadline_expires_the_mail() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
     let seal_options = fairpost::seal::Options { lifetime: Span::from_seconds(1), ..Default::default() };
@@ -287,7 +287,7 @@ async fn a_query_after_the_deadline_expires_the_mail() {
 #[tokio::test]
 async fn garbage_under_a_valid_lock_gives_a_fraud_proof_that_verifies() {
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve([Honest; 4]);
         let client = client(&world, options());
         let mut mail = SealedMail::read(world.garbage(protocol).as_slice()).unwrap();
@@ -303,7 +303,7 @@ async fn garbage_under_a_valid_lock_gives_a_fraud_proof_that_verifies() {
 
 #[tokio::test]
 async fn no_receipt_is_signed_for_an_invalid_mail() {
-    let (world, other) = (World::new(), World::new());
+    let (world, other) = (MockCluster::new(), MockCluster::new());
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
     let foreign = other.sealed_mail(Protocol::Cmp1);
@@ -317,12 +317,12 @@ async fn no_receipt_is_signed_for_an_invalid_mail() {
     let wrong_lock = world.garbage_for(Protocol::Cmp2, [&world.sender, &world.sender]);
     let wrong_lock = SealedMail::read(wrong_lock.as_slice()).unwrap();
     assert!(matches!(client.redeem(&world.recipient, &wrong_lock).await, Err(Error::Sealed(_))));
-    assert_eq!(world.asked(), [], "no request was sent");
+    assert_eq!(world.requests(), [], "no request was sent");
 }
 
 #[tokio::test]
 async fn in_cmp2_a_proof_can_show_acceptance_without_content() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
     let mut mail = world.sealed_mail(Protocol::Cmp2);
@@ -335,7 +335,7 @@ async fn in_cmp2_a_proof_can_show_acceptance_without_content() {
 
 #[tokio::test]
 async fn an_invalid_lock_fails_only_a_proof_that_discloses_it() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
     let (sender, recipient) = (&world.sender, &world.recipient);
@@ -360,7 +360,7 @@ async fn an_invalid_lock_fails_only_a_proof_that_discloses_it() {
 
 #[tokio::test]
 async fn a_call_may_be_dropped_at_any_moment_and_made_again() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
     let mail = world.sealed_mail(Protocol::Cmp2);

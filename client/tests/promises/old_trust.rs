@@ -7,7 +7,7 @@ use std::time::Duration;
 use fairpost::client::{Client, ContentDisclosure, Event, Options};
 use fairpost::{Protocol, Trust, Verdict, trust, verify};
 use fairpost_fixtures::mock_cluster::Behaviour::{self, Dead, Honest, Silent, Unavailable};
-use fairpost_fixtures::mock_cluster::{MAIL, World};
+use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 use tokio::process::Command;
 use tokio::task::JoinSet;
 
@@ -21,8 +21,8 @@ fn client(trust: &Trust) -> Client {
 }
 
 /// The genesis trust file, and the cluster after two reconfigurations that replaced all servers and the CA.
-fn reconfigure_twice(first_members: [Behaviour; 4]) -> (Trust, Arc<World>, [JoinSet<()>; 3]) {
-    let first = World::new();
+fn reconfigure_twice(first_members: [Behaviour; 4]) -> (Trust, Arc<MockCluster>, [JoinSet<()>; 3]) {
+    let first = MockCluster::new();
     let second = first.successor();
     let third = second.successor();
     let nodes = [first.serve(first_members), second.serve(RETIRED_MEMBERS), third.serve([Honest; 4])];
@@ -55,7 +55,7 @@ async fn every_call_works_with_the_first_trust() {
 #[tokio::test]
 async fn only_present_members_confirm_a_posting() {
     for omits_newest_view in [false, true] {
-        let first = World::new();
+        let first = MockCluster::new();
         *first.omits_newest_view.lock().unwrap() = omits_newest_view;
         // One member fewer than a quorum will deny the next view.
         *first.stale_view_claims.lock().unwrap() = 2;
@@ -72,7 +72,7 @@ async fn only_present_members_confirm_a_posting() {
 
 #[tokio::test]
 async fn a_running_watch_moves_to_the_new_members() {
-    let first = World::new();
+    let first = MockCluster::new();
     let _old = first.serve([Unavailable; 4]);
     let (client, mail) = (client(&first.trust), first.sealed_mail(Protocol::Cmp2));
     assert_eq!(client.latest_trust().await.view().epoch(), 0);
@@ -86,17 +86,17 @@ async fn a_running_watch_moves_to_the_new_members() {
 
 #[tokio::test]
 async fn an_earlier_view_may_have_the_last_address() {
-    let first = World::new();
+    let first = MockCluster::new();
     let second = first.successor();
     let third = second.successor();
-    first.tell(&third.trust);
+    first.serve_trust(&third.trust);
     let _nodes = [first.serve([Dead, Dead, Honest, Dead]), second.serve([Dead; 4]), third.serve([Honest; 4])];
     assert_eq!(client(&second.trust).latest_trust().await.view().epoch(), 2);
 }
 
 #[tokio::test]
 async fn shares_of_the_epoch_before_make_a_token() {
-    let first = World::new();
+    let first = MockCluster::new();
     let _old = first.serve([Honest; 4]);
     let mail = first.sealed_mail(Protocol::Cmp2);
     client(&first.trust).redeem(&first.recipient, &mail).await.unwrap();
@@ -147,11 +147,11 @@ const ADVICE: &str = "ask the cluster's operators for the current trust file";
 async fn no_client_adopts_an_abandoned_view() {
     // The abandoned branch is shorter than the recovered one, as long, or longer.
     for length in 1..=3 {
-        let first = World::new();
+        let first = MockCluster::new();
         let second = first.successor();
         let recovered = second.successor();
         let abandoned = (0..length).fold(Arc::clone(&first), |world, _| world.successor());
-        first.tell(&abandoned.trust);
+        first.serve_trust(&abandoned.trust);
         let _nodes =
             [first.serve([Honest, Dead, Dead, Dead]), second.serve([Dead; 4]), recovered.serve([Dead; 4])];
         let options = Options { deadline: Duration::from_millis(200), ..Options::default() };
@@ -171,9 +171,9 @@ async fn no_client_adopts_an_abandoned_view() {
 
 #[tokio::test]
 async fn a_lagging_server_is_no_conflict() {
-    let first = World::new();
+    let first = MockCluster::new();
     let next = first.successor();
-    first.tell(&first.trust);
+    first.serve_trust(&first.trust);
     let _nodes = [first.serve([Honest; 4]), next.serve([Dead; 4])];
     let client = client(&next.trust);
     client.latest_trust().await;
@@ -182,7 +182,7 @@ async fn a_lagging_server_is_no_conflict() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_installed_trust_file_replaces_the_abandoned() {
-    let first = World::new();
+    let first = MockCluster::new();
     let (abandoned, recovered) = (first.successor(), first.successor());
     let _nodes = [first.serve([Honest; 4]), abandoned.serve([Dead; 4]), recovered.serve([Honest; 4])];
     let folder = recovered.write_files();
@@ -202,7 +202,7 @@ async fn an_installed_trust_file_replaces_the_abandoned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_identity_check_advises_only_if_it_fails_after_a_conflict() {
-    let first = World::new();
+    let first = MockCluster::new();
     let (world, other_branch) = (first.successor(), first.successor());
     let _nodes = [first.serve([Dead; 4]), world.serve([Honest; 4])];
     let (folder, other_folder) = (world.write_files(), other_branch.write_files());
@@ -211,7 +211,7 @@ async fn an_identity_check_advises_only_if_it_fails_after_a_conflict() {
         (&other_branch, &other_folder, 4, true),
         (&other_branch, &folder, 0, false),
     ] {
-        world.tell(&served.trust);
+        world.serve_trust(&served.trust);
         let mut command = Command::from(fairpost_command(&folder, "identity check --cluster cluster.trust"));
         let output = command.arg(identity_folder.join("recipient.id")).output().await.unwrap();
         assert_eq!(output.status.code(), Some(code), "{output:?}");

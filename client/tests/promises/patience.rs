@@ -8,7 +8,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::{
     Cut, Dead, Far, Firewalled, Forever, Hanging, Honest, Overloaded, Unavailable,
 };
-use fairpost_fixtures::mock_cluster::{BUSY, FAR, World, client};
+use fairpost_fixtures::mock_cluster::{BUSY, FAR, MockCluster, client};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use futures::future::join_all;
@@ -21,12 +21,12 @@ fn options() -> Options {
     Options { attempt: NEVER, deadline: HANG_TIMEOUT, first: Some(0), ..Options::default() }
 }
 
-pub(crate) fn asked_nodes(world: &World) -> Vec<usize> {
-    world.asked().iter().map(|(index, _)| *index).collect()
+pub(crate) fn asked_nodes(world: &MockCluster) -> Vec<usize> {
+    world.requests().iter().map(|(index, _)| *index).collect()
 }
 
 /// For requests that wait for new connections, and so may arrive in any order.
-fn sorted_asked_nodes(world: &World) -> Vec<usize> {
+fn sorted_asked_nodes(world: &MockCluster) -> Vec<usize> {
     let mut nodes = asked_nodes(world);
     nodes.sort_unstable();
     nodes
@@ -35,7 +35,7 @@ fn sorted_asked_nodes(world: &World) -> Vec<usize> {
 #[tokio::test]
 async fn a_node_that_hangs_costs_the_hedge_delay() {
     for hedge in [Some(Duration::from_millis(100)), None] {
-        let world = World::new();
+        let world = MockCluster::new();
         // Only node 1 responds, so the call can't finish earlier by combining shares.
         let _nodes = world.serve([Hanging, Honest, Hanging, Hanging]);
         let client = client(&world, Options { hedge, ..options() });
@@ -54,7 +54,7 @@ async fn a_node_that_hangs_costs_the_hedge_delay() {
 async fn a_connection_may_take_longer_to_make_than_an_attempt() {
     // Connecting may take two attempts' time, which leaves almost half of it as a margin for a busy machine.
     let attempt = FAR * 19 / 20;
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Far; 4]);
     let client = client(&world, Options { attempt, deadline: HANG_TIMEOUT, ..Options::default() });
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -67,7 +67,7 @@ async fn a_connection_may_take_longer_to_make_than_an_attempt() {
 
 #[tokio::test]
 async fn forgotten_connections_cost_less_than_an_attempt() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Firewalled; 4]);
     // The call has one attempt, which ends before the keepalive closes a connection.
     let attempt = Duration::from_secs(14);
@@ -83,7 +83,7 @@ async fn forgotten_connections_cost_less_than_an_attempt() {
 
 #[tokio::test]
 async fn at_most_f_plus_one_requests_are_in_flight() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Hanging, Hanging, Honest, Honest]);
     let hedge = Duration::from_millis(20);
     let client = client(&world, Options { hedge: Some(hedge), ..options() });
@@ -105,7 +105,7 @@ async fn at_most_f_plus_one_requests_are_in_flight() {
 
 #[tokio::test]
 async fn a_receipt_whose_deadline_is_near_goes_to_all_at_once() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Hanging, Hanging, Hanging, Honest]);
     let hedge = Some(NEVER);
     let client = client(&world, Options { hedge, ..options() });
@@ -118,7 +118,7 @@ async fn a_receipt_whose_deadline_is_near_goes_to_all_at_once() {
 
 #[tokio::test]
 async fn a_pending_receipt_is_broadcast_when_its_deadline_nears() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Hanging, Hanging, Hanging, Honest]);
     let client = client(&world, Options { hedge: Some(NEVER), ..options() });
     let parameters = world.trust.view().parameters();
@@ -134,14 +134,15 @@ async fn a_pending_receipt_is_broadcast_when_its_deadline_nears() {
 
 #[tokio::test]
 async fn an_overloaded_node_gets_no_hedged_request() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Hanging, Overloaded, Hanging, Hanging]);
     let hedge = Duration::from_millis(20);
     let client = client(&world, Options { hedge: Some(hedge), ..options() });
     for expected in [&[0, 1, 2][..], &[0, 2]] {
         let mail = world.sealed_mail(Protocol::Cmp1);
         let redeem_nodes = || {
-            let requests = world.asked_of(&mail).into_iter().filter(|(_, method)| *method == Method::Redeem);
+            let requests =
+                world.requests_for(&mail).into_iter().filter(|(_, method)| *method == Method::Redeem);
             requests.map(|(index, _)| index).collect::<BTreeSet<_>>()
         };
         let hedged = async {
@@ -158,7 +159,7 @@ async fn an_overloaded_node_gets_no_hedged_request() {
 
 #[tokio::test]
 async fn an_overloaded_cluster_gets_few_retries() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Overloaded; 4]);
     // Shorter than the retry delay that the nodes request.
     let client = client(&world, Options { deadline: Duration::from_secs(3), ..options() });
@@ -166,13 +167,13 @@ async fn an_overloaded_cluster_gets_few_retries() {
     for result in join_all(mails.iter().map(|mail| client.redeem(&world.recipient, mail))).await {
         assert!(result.unwrap_err().is_retryable());
     }
-    let redeems = world.asked().iter().filter(|(_, method)| *method == Method::Redeem).count();
+    let redeems = world.requests().iter().filter(|(_, method)| *method == Method::Redeem).count();
     assert!(redeems < 3 * mails.len(), "{redeems} requests, where each call would try all four nodes");
 }
 
 #[tokio::test]
 async fn others_are_asked_while_nodes_are_overloaded() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Overloaded, Overloaded, Overloaded, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     // Without hedging. A client that waited for each node's retry delay before asking the next would run into this
@@ -184,7 +185,7 @@ async fn others_are_asked_while_nodes_are_overloaded() {
 
 #[tokio::test]
 async fn nodes_are_retried_after_the_delay_that_they_request() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Overloaded, Unavailable, Dead, Dead]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     let deadline = Duration::from_secs(4);
@@ -224,7 +225,7 @@ async fn nodes_are_retried_after_the_delay_that_they_request() {
 async fn a_huge_requested_retry_delay_blocks_no_call() {
     // If the others can't combine a token, node 0 is asked for its share too.
     for others in [Honest, Cut] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve([Forever, others, others, others]);
         let mail = world.sealed_mail(Protocol::Cmp2);
         // Each call uses a new client, which asks node 0 first.
@@ -238,7 +239,7 @@ async fn a_huge_requested_retry_delay_blocks_no_call() {
 
 #[tokio::test]
 async fn a_client_can_be_told_to_wait_for_ever() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let forever = Duration::MAX;
     let options = Options {
@@ -259,7 +260,7 @@ async fn a_client_can_be_told_to_wait_for_ever() {
 
 #[tokio::test]
 async fn calls_and_clones_share_one_connection_to_each_node() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, options());
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -270,7 +271,7 @@ async fn calls_and_clones_share_one_connection_to_each_node() {
     let clones: Vec<Client> = (0..20).map(|_| client.clone()).collect();
     let calls = clones.iter().map(|clone| clone.status(&world.sender, &mail));
     assert!(join_all(calls).await.into_iter().all(|status| status.unwrap().is_none()));
-    assert!(world.asked().len() >= 80, "{:?}", world.asked().len());
+    assert!(world.requests().len() >= 80, "{:?}", world.requests().len());
     let connections = *world.connections.lock().unwrap();
     assert_eq!(connections[..3], [1, 1, 1]);
     assert!(connections.iter().all(|count| *count <= 1), "{connections:?}");
@@ -279,7 +280,7 @@ async fn calls_and_clones_share_one_connection_to_each_node() {
 #[tokio::test]
 async fn many_watches_do_not_starve_calls() {
     const MAX_STREAMS: u32 = 4;
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve_bounded([Honest; 4], Some(MAX_STREAMS));
     let client = client(&world, Options { first: Some(0), ..Options::default() });
     let mail = world.sealed_mail(Protocol::Cmp1);

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use fairpost::client::{self, Client, Options};
 use fairpost::{PostingProof, Protocol};
 use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Far, Honest, WrongToken};
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::MockCluster;
 
 use crate::NEVER;
 
 #[tokio::test]
 async fn a_quorum_proves_when_a_mail_was_posted() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest, WrongToken, Honest, Honest]);
     let (client, mail) =
         (Client::new(world.trust.clone(), Options::default()).unwrap(), world.sealed_mail(Protocol::Cmp2));
@@ -30,14 +30,14 @@ async fn a_quorum_proves_when_a_mail_was_posted() {
     assert!(matches!(error, client::Error::Stranger { .. }), "{error}");
 }
 
-fn client_without_timeouts(world: &World) -> Client {
+fn client_without_timeouts(world: &MockCluster) -> Client {
     let options = Options { deadline: NEVER, attempt: NEVER, ..Options::default() };
     Client::new(world.trust.clone(), options).unwrap()
 }
 
 #[tokio::test]
 async fn a_posting_in_the_newest_view_waits_for_no_trust_file() {
-    let world = World::new();
+    let world = MockCluster::new();
     *world.withholds_trust.lock().unwrap() = true;
     let _nodes = world.serve([Honest, Honest, Honest, Dead]);
     let (client, mail) = (client_without_timeouts(&world), world.sealed_mail(Protocol::Cmp2));
@@ -49,7 +49,7 @@ async fn a_posting_in_the_newest_view_waits_for_no_trust_file() {
 
 #[tokio::test]
 async fn occasional_postings_request_no_trust_file() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let (client, mail) = (client_without_timeouts(&world), world.sealed_mail(Protocol::Cmp2));
     client.post(&world.sender, &mail).await.unwrap();
@@ -66,7 +66,7 @@ async fn occasional_postings_request_no_trust_file() {
 
 #[tokio::test]
 async fn repeated_responses_of_one_member_confirm_no_view() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _successor = world.successor();
     *world.stale_view_claims.lock().unwrap() = 2;
     *world.withholds_trust.lock().unwrap() = true;
@@ -83,7 +83,7 @@ async fn repeated_responses_of_one_member_confirm_no_view() {
 
 #[tokio::test]
 async fn too_few_servers_prove_no_posting() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest, Dead, Honest, WrongToken]);
     let mail = world.sealed_mail(Protocol::Cmp2);
     // The call lasts until its timeout, which must leave a busy machine time to get the nodes' responses.
@@ -106,7 +106,7 @@ fn fairpost(folder: &Path, arguments: &[&str]) -> Output {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_proves_and_judges_a_posting() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let folder = world.write_files();
     std::fs::write(folder.join("mail.eml"), "Subject: Notice\r\n\r\nYour lease ends.\r\n").unwrap();

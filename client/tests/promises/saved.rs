@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairpost::sealed_mail::SealedMail;
 use fairpost::{Card, ca, file_import, mail, trust};
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::Claim;
 
@@ -91,7 +91,7 @@ fn saved_forms(text: &str) -> Vec<(&'static str, Vec<u8>)> {
 
 #[test]
 fn a_card_is_found_however_it_was_saved() {
-    let world = World::new();
+    let world = MockCluster::new();
     let text = world.recipient.card(fairpost::now()).unwrap();
     for (form, file) in saved_forms(&text) {
         let card = Card::parse(&file_import::text(file.as_slice()).unwrap());
@@ -105,7 +105,7 @@ fn a_card_is_found_however_it_was_saved() {
 
 #[test]
 fn trust_files_are_found_however_saved() {
-    let world = World::new();
+    let world = MockCluster::new();
     let path = world.folder.path().join("saved");
     for (form, file) in saved_forms(&trust::to_text(&world.trust)) {
         fs::write(&path, file).unwrap();
@@ -115,7 +115,7 @@ fn trust_files_are_found_however_saved() {
 }
 
 /// A cover mail, and the sealed part in it.
-fn cover_mail(world: &World) -> (String, Vec<u8>) {
+fn cover_mail(world: &MockCluster) -> (String, Vec<u8>) {
     let (sealed, part) = world.seal(Protocol::Cmp2);
     let cover = mail::CoverMail {
         from: &sealed.terms.sender.address,
@@ -138,7 +138,7 @@ fn find(file: &[u8]) -> Result<Vec<u8>, mail::Error> {
 
 #[test]
 fn sealed_parts_are_found_however_saved() {
-    let (mail, part) = cover_mail(&World::new());
+    let (mail, part) = cover_mail(&MockCluster::new());
     let body = &mail[mail.find("RlBTRUFMMQ").unwrap()..];
     let as_text = format!(
         "Content-Type: text/plain; name=\"ATT00001.txt\"\r\nContent-Transfer-Encoding: base64\r\n\r\n{}",
@@ -178,7 +178,7 @@ fn sealed_attachment(part: &[u8]) -> String {
 
 #[test]
 fn two_different_sealed_parts_are_reported() {
-    let world = World::new();
+    let world = MockCluster::new();
     let parts = [cover_mail(&world).1, cover_mail(&world).1];
     let [one, two] = parts.each_ref().map(|part| sealed_attachment(part));
     let error = find(multipart(&[&one, &two, &one]).as_bytes()).unwrap_err().to_string();
@@ -229,7 +229,7 @@ fn opaque_containers_are_reported_with_advice() {
 
 #[test]
 fn an_attachment_without_its_content_is_named() {
-    let (mail, _) = cover_mail(&World::new());
+    let (mail, _) = cover_mail(&MockCluster::new());
     let (header, content) = mail.split_at(mail.find("RlBTRUFMMQ").unwrap());
     let stripped = [header, &content[content.find("\r\n--").unwrap()..]].concat();
     for read in [SealedMail::read(stripped.as_bytes()), SealedMail::read_header(stripped.as_bytes())] {

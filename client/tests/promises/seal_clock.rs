@@ -157,6 +157,6 @@ async fn a_correct_clock_causes_no_warning() {
 #[tokio::test]
 async fn silent_nodes_delay_the_check_only_until_its_timeout() {
     // These nodes accept connections, but never respond.
-    let silent = fairpost_fixtures::mock_cluster::World::new();
+    let silent = fairpost_fixtures::mock_cluster::MockCluster::new();
     assert_eq!(ClockSkew::compare(&silent.trust, Duration::from_millis(50)).await, ClockSkew::Unknown);
 }

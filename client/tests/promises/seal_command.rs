@@ -5,7 +5,7 @@ use std::process::Output;
 
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
-use fairpost_fixtures::mock_cluster::{World, certified};
+use fairpost_fixtures::mock_cluster::{MockCluster, certified};
 use fairpost_proto::ids::{Protocol, Verdict};
 
 use crate::workdir::{Workdir, fairpost_command};
@@ -171,7 +171,7 @@ fn somebody_without_a_card_gets_a_mail() {
 fn nobody_gets_a_mail_if_one_fails() {
     let dir = Workdir::new();
     dir.add_user("carol");
-    let stranger = World::new().recipient.card(fairpost::now()).unwrap();
+    let stranger = MockCluster::new().recipient.card(fairpost::now()).unwrap();
     fs::write(dir.folder.join("stranger.card"), stranger).unwrap();
     fs::create_dir(dir.folder.join("sealed")).unwrap();
     let (carol, to_folder) = (["--to", "carol.card"], ["--output", "sealed"]);

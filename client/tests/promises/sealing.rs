@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use fairpost::sealed_mail::{self, SealedMail};
 use fairpost::{Address, Identity, seal};
-use fairpost_fixtures::mock_cluster::{MAIL, World, with_certificate};
+use fairpost_fixtures::mock_cluster::{MAIL, MockCluster, with_certificate};
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 
 #[test]
 fn a_sealed_mail_is_read_back_and_opens_only_with_the_release_token() {
-    let world = World::new();
+    let world = MockCluster::new();
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
         let (sealed, bytes) = world.seal(protocol);
         let mut mail = SealedMail::read(bytes.as_slice()).unwrap();
@@ -35,7 +35,7 @@ fn a_sealed_mail_is_read_back_and_opens_only_with_the_release_token() {
 
 #[test]
 fn an_address_alone_opens_for_any_valid_certificate() {
-    let world = World::new();
+    let world = MockCluster::new();
     let options = seal::Options { protocol: Protocol::Cmp1, ..seal::Options::default() };
     let mut bytes = Vec::new();
     let (recipient, mail) = (world.recipient.address(), std::io::Cursor::new(MAIL));
@@ -62,7 +62,7 @@ fn an_address_alone_opens_for_any_valid_certificate() {
     assert_eq!(out, MAIL);
 }
 
-fn new_certified_identity(world: &World, address: &Address) -> Identity {
+fn new_certified_identity(world: &MockCluster, address: &Address) -> Identity {
     with_certificate(
         Identity::generate(address.clone()),
         &world.folder.path().join("ca"),
@@ -73,7 +73,7 @@ fn new_certified_identity(world: &World, address: &Address) -> Identity {
 
 #[test]
 fn an_address_alone_has_no_cmp2() {
-    let world = World::new();
+    let world = MockCluster::new();
     let (mail, mut out) = (std::io::Cursor::new(MAIL), Vec::new());
     let (recipient, options) = (world.recipient.address(), seal::Options::default());
     let refused = seal::seal_to_address(&world.sender, recipient, &world.trust, options, mail, &mut out);
@@ -84,15 +84,15 @@ fn an_address_alone_has_no_cmp2() {
 
 #[test]
 fn in_cmp2_a_stranger_finds_no_lock_to_open() {
-    let world = World::new();
+    let world = MockCluster::new();
     let mail = world.sealed_mail(Protocol::Cmp2);
-    assert!(mail.lock_for(World::new().recipient.sealing_key()).is_err());
-    assert!(world.sealed_mail(Protocol::Cmp1).lock_for(World::new().recipient.sealing_key()).is_ok());
+    assert!(mail.lock_for(MockCluster::new().recipient.sealing_key()).is_err());
+    assert!(world.sealed_mail(Protocol::Cmp1).lock_for(MockCluster::new().recipient.sealing_key()).is_ok());
 }
 
 #[test]
 fn any_changed_byte_is_rejected() {
-    let world = World::new();
+    let world = MockCluster::new();
     let (_, bytes) = world.seal(Protocol::Cmp2);
     for offset in (0..bytes.len()).step_by(7).chain([bytes.len() - 1]) {
         let mut changed = bytes.clone();
@@ -105,14 +105,14 @@ fn any_changed_byte_is_rejected() {
 
 #[test]
 fn a_mail_for_another_cluster_is_refused() {
-    let (world, other) = (World::new(), World::new());
+    let (world, other) = (MockCluster::new(), MockCluster::new());
     let checked = world.sealed_mail(Protocol::Cmp1).check(&other.trust, fairpost::now());
     assert!(matches!(checked, Err(evidence::Error::ForeignCluster { .. })));
 }
 
 #[test]
 fn a_valid_mail_passes_the_check_on_a_clock_five_minutes_slow() {
-    let world = World::new();
+    let world = MockCluster::new();
     let mail = world.sealed_mail(Protocol::Cmp1);
     let check = |seconds_slow: u64| {
         let now = mail.terms().created.seconds() - seconds_slow;
@@ -126,7 +126,7 @@ fn a_valid_mail_passes_the_check_on_a_clock_five_minutes_slow() {
 
 #[test]
 fn a_mail_that_the_cluster_would_reject_is_not_sealed() {
-    let world = World::new();
+    let world = MockCluster::new();
     let error_for = |options: seal::Options| {
         let mut out = Vec::new();
         let mail = std::io::Cursor::new(MAIL);
@@ -145,7 +145,7 @@ fn a_mail_that_the_cluster_would_reject_is_not_sealed() {
 
 #[test]
 fn a_card_from_an_untrusted_ca_is_refused() {
-    let (world, other) = (World::new(), World::new());
+    let (world, other) = (MockCluster::new(), MockCluster::new());
     let mail = std::io::Cursor::new(MAIL);
     let sealed =
         seal::seal(&world.sender, &other.card(), &world.trust, seal::Options::default(), mail, Vec::new());
@@ -154,7 +154,7 @@ fn a_card_from_an_untrusted_ca_is_refused() {
 
 #[test]
 fn reused_options_date_each_mail_when_it_is_sealed() {
-    let world = World::new();
+    let world = MockCluster::new();
     let options = seal::Options::default();
     let started_at = fairpost::now().seconds();
     // Terms have whole seconds.

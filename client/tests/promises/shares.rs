@@ -10,7 +10,7 @@ use fairpost_fixtures::mock_cluster::Behaviour::{
     Cut, Dead, FewVotes, ForgedEvidence, Hanging, Honest, Late, Rejecting, Silent, Stuck, SwappedVerdict,
     Undecided, WrongShare, WrongToken,
 };
-use fairpost_fixtures::mock_cluster::{LATE, MAIL, World, client};
+use fairpost_fixtures::mock_cluster::{LATE, MAIL, MockCluster, client};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
 use futures::future::{join, join_all};
@@ -35,8 +35,8 @@ fn short_deadline() -> Options {
     Options { deadline: Duration::from_secs(4), ..options() }
 }
 
-fn asked_nodes(world: &World, mail: &SealedMail, method: Method) -> Vec<usize> {
-    world.asked_of(mail).iter().filter(|(_, other)| *other == method).map(|(node, _)| *node).collect()
+fn asked_nodes(world: &MockCluster, mail: &SealedMail, method: Method) -> Vec<usize> {
+    world.requests_for(mail).iter().filter(|(_, other)| *other == method).map(|(node, _)| *node).collect()
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn a_mail_opens_and_its_delivery_is_proved_although_no_node_collects_share
         [Undecided, Stuck, Stuck, Stuck],
         [Rejecting, Stuck, Stuck, Stuck],
     ] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve(nodes);
         let client = client(&world, options());
         let mut mail = world.sealed_mail(Protocol::Cmp2);
@@ -78,7 +78,7 @@ async fn a_mail_opens_and_its_delivery_is_proved_although_no_node_collects_share
 
 #[tokio::test]
 async fn shares_are_collected_for_any_existing_verdict() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Cut; 4]);
     let client = client(&world, options());
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -91,14 +91,14 @@ async fn shares_are_collected_for_any_existing_verdict() {
 
 #[tokio::test]
 async fn a_call_that_goes_well_asks_for_no_share() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, Options { hedge: Some(NEVER / 4), ..options() });
     let mail = world.sealed_mail(Protocol::Cmp2);
     assert!(client.status(&world.sender, &mail).await.unwrap().is_none());
     client.redeem(&world.recipient, &mail).await.unwrap();
     client.proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
-    assert!(world.asked_shares_of(&mail).is_empty());
+    assert!(world.share_requests_for(&mail).is_empty());
     assert_eq!(
         (asked_nodes(&world, &mail, Method::Redeem).len(), asked_nodes(&world, &mail, Method::Proof).len()),
         (1, 1)
@@ -107,7 +107,7 @@ async fn a_call_that_goes_well_asks_for_no_share() {
 
 #[tokio::test]
 async fn an_unavailable_node_starts_share_collection_at_once() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Cut; 4]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     client(&world, Options { hedge: Some(NEVER), ..options() })
@@ -118,7 +118,7 @@ async fn an_unavailable_node_starts_share_collection_at_once() {
 
 #[tokio::test]
 async fn an_invalid_share_is_discarded_and_its_sender_asked_last() {
-    let world = World::new();
+    let world = MockCluster::new();
     // Node 3's late share is needed once node 0's turns out to be invalid.
     let _nodes = world.serve([WrongShare, Cut, Cut, Late]);
     // Without hedging, shares are requested only after a node has reported its failure. Earlier, a node might know no
@@ -133,7 +133,7 @@ async fn an_invalid_share_is_discarded_and_its_sender_asked_last() {
     let (mail, started) = (world.sealed_mail(Protocol::Cmp1), Instant::now());
     assert_eq!(client.redeem(&world.recipient, &mail).await.unwrap().verdict, Verdict::Released);
     assert_ne!(asked_nodes(&world, &mail, Method::Redeem)[0], 0);
-    let (mut indices, elapsed) = (world.asked_shares_of(&mail), started.elapsed());
+    let (mut indices, elapsed) = (world.share_requests_for(&mail), started.elapsed());
     // Node 0 is asked too if the others take longer than a second.
     indices.retain(|index| *index != 0 || elapsed < Duration::from_secs(1));
     indices.sort_unstable();
@@ -144,7 +144,7 @@ async fn an_invalid_share_is_discarded_and_its_sender_asked_last() {
 async fn too_few_shares_are_an_error_that_says_how_many_and_why_the_others_are_missing() {
     let behaviours = [WrongShare, WrongToken, SwappedVerdict, ForgedEvidence, FewVotes];
     let clusters = behaviours.map(|byzantine| {
-        let world = World::new();
+        let world = MockCluster::new();
         let nodes = world.serve([Cut, byzantine, Cut, Dead]);
         let mail = world.sealed_mail(Protocol::Cmp1);
         (byzantine, world, nodes, mail)
@@ -173,7 +173,7 @@ async fn too_few_shares_are_an_error_that_says_how_many_and_why_the_others_are_m
 
 #[tokio::test]
 async fn a_node_that_is_silent_during_collection_is_asked_later_next_time() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Stuck; 4]);
     let client = client(&world, options());
     let mails = [(); 2].map(|()| world.sealed_mail(Protocol::Cmp1));
@@ -188,7 +188,7 @@ async fn a_node_that_is_silent_during_collection_is_asked_later_next_time() {
 
 /// Returns the result of `call`. Panics if it sends 20 requests, and none of them to node 3.
 async fn expect_last_node_asked<T>(
-    world: &World,
+    world: &MockCluster,
     mail: &SealedMail,
     method: Method,
     call: impl Future<Output = T>,
@@ -211,7 +211,7 @@ async fn expect_last_node_asked<T>(
 #[tokio::test]
 async fn one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_others_deny() {
     for nodes in [[Undecided, Dead, Dead, Honest], [Undecided, Undecided, Dead, Honest]] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve(nodes);
         let mail = world.sealed_mail(Protocol::Cmp2);
         client(&world, Options { first: Some(3), ..options() })
@@ -232,7 +232,7 @@ async fn one_honest_node_with_the_evidence_is_enough_for_the_sender_whatever_oth
 
 #[tokio::test]
 async fn undecided_from_too_few_nodes_is_not_trusted() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Undecided, Honest, Dead, Silent]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     let sender = client(&world, short_deadline());
@@ -242,7 +242,7 @@ async fn undecided_from_too_few_nodes_is_not_trusted() {
     assert_eq!(failures.len(), 4, "{failures:?}");
     assert!(matches!(proof, Err(Error::NotEnough { needed: 3, found: 2, .. })), "{proof:?}");
 
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Undecided, Honest, Dead, Honest]);
     let mail = world.sealed_mail(Protocol::Cmp1);
     let sender = client(&world, short_deadline());
@@ -253,12 +253,12 @@ async fn undecided_from_too_few_nodes_is_not_trusted() {
 
 #[tokio::test]
 async fn a_locally_combined_token_is_submitted_to_the_nodes() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Cut, Dead, Cut, Cut]);
     let (client, mail) = (client(&world, options()), world.sealed_mail(Protocol::Cmp2));
     let outcome = client.redeem(&world.recipient, &mail).await.unwrap();
     assert_eq!(outcome.verdict, Verdict::Released);
-    assert_eq!(world.handed(&mail, Verdict::Released), [0, 2, 3]);
+    assert_eq!(world.token_receivers(&mail, Verdict::Released), [0, 2, 3]);
 
     // A watch combines and submits the token too.
     let fast_polling = Options { second_opinion: HEDGE, ..options() };
@@ -266,5 +266,5 @@ async fn a_locally_combined_token_is_submitted_to_the_nodes() {
     let mut watch = client.watch(&world.sender, &mail).unwrap();
     while !matches!(watch.next().await.unwrap().unwrap(), Event::Decided(_)) {}
     assert!(watch.next().await.unwrap().is_none());
-    assert_eq!(world.handed(&mail, Verdict::Released), [0, 0, 2, 2, 3, 3]);
+    assert_eq!(world.token_receivers(&mail, Verdict::Released), [0, 0, 2, 2, 3, 3]);
 }

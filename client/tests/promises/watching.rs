@@ -8,7 +8,7 @@ use fairpost_fixtures::mock_cluster::Behaviour::{
     Babbling, Behind, Cut, Dead, Dropping, Forever, ForgedEvidence, Full, Hanging, Honest, Rejecting, Silent,
     Stuck, SwappedVerdict, Unavailable, Undecided, WrongToken,
 };
-use fairpost_fixtures::mock_cluster::{World, client};
+use fairpost_fixtures::mock_cluster::{MockCluster, client};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use futures::FutureExt as _;
@@ -33,7 +33,7 @@ fn long_attempts() -> Options {
     Options { attempt: HANG_TIMEOUT, ..options() }
 }
 
-async fn redeem_at_node_3(world: &World, mail: &SealedMail, options: Options) {
+async fn redeem_at_node_3(world: &MockCluster, mail: &SealedMail, options: Options) {
     client(world, Options { first: Some(3), ..options }).redeem(&world.recipient, mail).await.unwrap();
 }
 
@@ -61,7 +61,7 @@ async fn wait_for_verdict(watch: &mut Watch<'_>) -> Outcome {
 
 #[tokio::test]
 async fn a_watch_reports_undecided_at_once_and_then_the_verdict() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let (client, other) =
         (client(&world, long_attempts()), client(&world, Options { first: Some(2), ..long_attempts() }));
@@ -92,7 +92,7 @@ async fn a_watch_fails_over_to_the_next_node() {
         Rejecting,
         Dropping,
     ] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve([first, Honest, Honest, Honest]);
         let mail = world.sealed_mail(Protocol::Cmp1);
         // If only a timeout reveals the failure, a slow machine can make the next node time out too.
@@ -113,7 +113,7 @@ async fn a_watch_fails_over_to_the_next_node() {
 
 #[tokio::test]
 async fn a_refused_watch_polls_the_status() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Full; 4]);
     let watcher = client(&world, Options { deadline: HANG_TIMEOUT / 3, ..long_attempts() });
     let mail = world.sealed_mail(Protocol::Cmp2);
@@ -125,7 +125,7 @@ async fn a_refused_watch_polls_the_status() {
 
 #[tokio::test]
 async fn a_refused_watch_gets_the_status_although_one_node_is_down() {
-    let world = World::new();
+    let world = MockCluster::new();
     // The dead node is the first to be polled for the status.
     let _nodes = world.serve([Dead, Full, Full, Full]);
     // A second poll would come only after the test's timeout.
@@ -138,7 +138,7 @@ async fn a_refused_watch_gets_the_status_although_one_node_is_down() {
 
 #[tokio::test]
 async fn a_refused_watch_polls_again_well_before_its_timeout() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Full; 4]);
     let deadline = HANG_TIMEOUT / 3;
     let watcher = client(&world, Options { deadline, ..long_attempts() });
@@ -159,7 +159,7 @@ async fn a_refused_watch_polls_again_well_before_its_timeout() {
 
 #[tokio::test]
 async fn a_watched_node_that_lies_hides_nothing_for_long() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Undecided, Honest, Honest, Honest]);
     // A client that polled others only after an attempt's timeout or the idle timeout would get no verdict in time.
     let second_opinion = Duration::from_millis(400);
@@ -170,7 +170,7 @@ async fn a_watched_node_that_lies_hides_nothing_for_long() {
     redeem_at_node_3(&world, &mail, options()).await;
     assert_eq!(wait_for_verdict(&mut watch).await.verdict, Verdict::Released);
     assert_eq!(*world.watched.lock().unwrap(), [0], "node 0 sends keepalives, so it stays the watched node");
-    let requests = world.asked();
+    let requests = world.requests();
     let polls_of_node_0 = requests.iter().filter(|request| **request == (0, Method::Status)).count();
     assert_eq!(polls_of_node_0, 1, "node 0 gets the watch request, and no poll: {requests:?}");
 }
@@ -184,7 +184,7 @@ async fn a_watch_combines_shares_if_no_node_has_the_token() {
         [Dead, Cut, Cut, Cut],
         [WrongToken, Cut, Stuck, Cut],
     ] {
-        let world = World::new();
+        let world = MockCluster::new();
         let _nodes = world.serve(nodes);
         let second_opinion = Duration::from_millis(400);
         let watcher = client(&world, Options { second_opinion, ..options() });
@@ -201,7 +201,7 @@ async fn a_watch_combines_shares_if_no_node_has_the_token() {
 
 #[tokio::test]
 async fn nodes_are_asked_for_shares_after_a_quiet_time_and_ever_more_rarely() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let second_opinion = Duration::from_millis(600);
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -209,20 +209,20 @@ async fn nodes_are_asked_for_shares_after_a_quiet_time_and_ever_more_rarely() {
     let mut watch = quiet.watch(&world.sender, &mail).unwrap();
     expect_undecided(&mut watch).await;
     assert!(timeout(second_opinion, watch.next()).await.is_err(), "no further event");
-    assert!(world.asked_shares_of(&mail).is_empty(), "no share is requested before the polling interval");
+    assert!(world.share_requests_for(&mail).is_empty(), "no share is requested before the polling interval");
 
     let watcher = client(&world, Options { second_opinion, ..long_attempts() });
     let started = Instant::now();
     let mut watch = watcher.watch(&world.sender, &mail).unwrap();
     let all_asked = async {
-        while (0..4).any(|index| !world.asked_shares_of(&mail).contains(&index)) {
+        while (0..4).any(|index| !world.share_requests_for(&mail).contains(&index)) {
             let _event = timeout(second_opinion / 10, watch.next()).await;
         }
     };
     timeout(HANG_TIMEOUT, all_asked).await.expect("every node is asked for its share");
     let watch_forever = async { while watch.next().await.is_ok() {} };
     assert!(timeout(5 * second_opinion / 2, watch_forever).await.is_err(), "there is no verdict");
-    let (requests, elapsed) = (world.asked_shares_of(&mail), started.elapsed());
+    let (requests, elapsed) = (world.share_requests_for(&mail), started.elapsed());
     // With jitter, at least half of each backoff passes: retries come after 0.5, 1.5, 3.5 and 5.5 polling intervals,
     // and so on. That makes three requests unless the machine stalls. An ordinary call would send five.
     let (mut max_requests, mut next_request_at) = (0_usize, second_opinion);
@@ -238,7 +238,7 @@ async fn nodes_are_asked_for_shares_after_a_quiet_time_and_ever_more_rarely() {
 
 #[tokio::test]
 async fn a_flooding_node_is_reported_once_and_replaced() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Babbling, Honest, Honest, Honest]);
     let watcher = client(&world, long_attempts());
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -260,7 +260,7 @@ async fn a_flooding_node_is_reported_once_and_replaced() {
 
 #[tokio::test]
 async fn a_watched_node_that_falls_silent_is_left() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Undecided, Honest, Honest, Honest]);
     let silence = Duration::from_millis(300);
     let watcher = client(&world, Options { silence, ..long_attempts() });
@@ -274,7 +274,7 @@ async fn a_watched_node_that_falls_silent_is_left() {
 
 #[tokio::test]
 async fn a_watch_trusts_a_rejection_only_from_several_nodes() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Rejecting, Dead, Rejecting, Rejecting]);
     let client = client(&world, options());
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -286,7 +286,7 @@ async fn a_watch_trusts_a_rejection_only_from_several_nodes() {
 
 #[tokio::test]
 async fn a_retryable_rejection_does_not_end_a_watch() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Behind, Behind, Honest, Honest]);
     let watcher = client(&world, long_attempts());
     let mail = world.sealed_mail(Protocol::Cmp1);
@@ -303,7 +303,7 @@ async fn a_retryable_rejection_does_not_end_a_watch() {
 
 #[tokio::test]
 async fn a_watch_reports_unreachable_nodes_and_can_be_resumed() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Dead, Dead, Dead, Hanging]);
     let deadline = Duration::from_millis(400);
     // At each timeout, the request to node 3 is still in flight.
@@ -327,7 +327,7 @@ async fn a_watch_reports_unreachable_nodes_and_can_be_resumed() {
 
 #[tokio::test]
 async fn the_watch_timeout_runs_only_during_next() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Dead; 4]);
     let deadline = Duration::from_millis(300);
     let client = client(&world, Options { deadline, ..options() });
@@ -354,7 +354,7 @@ async fn the_watch_timeout_runs_only_during_next() {
 
 #[tokio::test]
 async fn after_the_deadline_a_watch_ends_with_expired() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Honest; 4]);
     let client = client(&world, Options { second_opinion: Duration::from_millis(300), ..options() });
     let made = fairpost::seal::Options { lifetime: Span::from_seconds(1), ..Default::default() };
@@ -366,7 +366,7 @@ async fn after_the_deadline_a_watch_ends_with_expired() {
 
 #[tokio::test]
 async fn a_watch_whose_next_is_dropped_again_and_again_misses_nothing() {
-    let world = World::new();
+    let world = MockCluster::new();
     let _nodes = world.serve([Silent, Honest, Honest, Honest]);
     let watcher = client(&world, options());
     let mail = world.sealed_mail(Protocol::Cmp2);
@@ -391,7 +391,7 @@ async fn a_watch_whose_next_is_dropped_again_and_again_misses_nothing() {
 
 #[tokio::test]
 async fn a_watch_sends_nothing_for_an_invalid_mail() {
-    let (world, other) = (World::new(), World::new());
+    let (world, other) = (MockCluster::new(), MockCluster::new());
     let client = client(&world, options());
     let foreign = other.sealed_mail(Protocol::Cmp1);
     assert!(matches!(client.watch(&world.recipient, &foreign), Err(Error::OtherCluster { .. })));

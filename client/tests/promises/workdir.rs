@@ -7,7 +7,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 
-use fairpost_fixtures::mock_cluster::{MAIL, World};
+use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 
 use crate::HANG_TIMEOUT;
 
@@ -35,7 +35,7 @@ pub(crate) fn watchdog(process: &Child) -> Sender<()> {
 
 /// A directory with `mail.eml`, and a mock cluster's trust file, CA, identities and recipient's card.
 pub(crate) struct Workdir {
-    pub(crate) world: Arc<World>,
+    pub(crate) world: Arc<MockCluster>,
     pub(crate) folder: PathBuf,
     /// Sets `FAIRPOST_OFFLINE`. Otherwise `seal` waits for the cluster's time, which mock nodes don't report.
     is_offline: bool,
@@ -43,14 +43,14 @@ pub(crate) struct Workdir {
 
 impl Workdir {
     pub(crate) fn new() -> Self {
-        Self::for_cluster(World::new())
+        Self::for_cluster(MockCluster::new())
     }
 
     pub(crate) fn online() -> Self {
         Self { is_offline: false, ..Self::new() }
     }
 
-    pub(crate) fn for_cluster(world: Arc<World>) -> Self {
+    pub(crate) fn for_cluster(world: Arc<MockCluster>) -> Self {
         let folder = world.write_files();
         fs::write(folder.join("mail.eml"), MAIL).unwrap();
         Self { world, folder, is_offline: true }

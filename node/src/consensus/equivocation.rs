@@ -63,11 +63,11 @@ mod tests {
     use super::*;
     use crate::ledger::LedgerState;
     use crate::store::{DatabaseKind, Writer};
-    use crate::testing::{LedgerMessages, World, after};
+    use crate::testing::{LedgerMessages, TestSigners, after};
 
     #[tokio::test]
     async fn only_two_headers_of_one_signer_and_position_are_reported() {
-        let world = World::new();
+        let world = TestSigners::new();
         let at = |index, bytes: Vec<u8>| {
             let log_id = LogId::new(CommittedLeaderId::new(1, 1), index);
             Entry { log_id, payload: EntryPayload::Normal(Proposal(Bytes::from(bytes))) }

@@ -167,11 +167,11 @@ mod tests {
 
     use super::*;
     use crate::ledger::CommandOutcome;
-    use crate::testing::{LIFETIME, Memory, World, after};
+    use crate::testing::{LIFETIME, MemoryLedger, TestSigners, after};
 
     #[test]
     fn only_a_locally_confirmed_rejection_ends_a_probe() {
-        let world = World::new();
+        let world = TestSigners::new();
         let parameters = world.view.parameters();
         let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
         let confirms = |kind: Kind, request: &ClientCommand, now| {
@@ -199,14 +199,19 @@ mod tests {
         }
     }
 
-    fn opening(world: &World, round: u32, members: usize, evidence: &[Verdict]) -> NewRoundJustification {
+    fn opening(
+        world: &TestSigners,
+        round: u32,
+        members: usize,
+        evidence: &[Verdict],
+    ) -> NewRoundJustification {
         let statements = (0..members).map(|member| world.statement(member, (1, round), after(20), |_| {}));
         world.opening(1, &statements.collect::<Vec<_>>(), evidence)
     }
 
     #[test]
     fn an_honest_leader_satisfies_every_probe() {
-        let (world, mut random) = (World::new(), ChaCha8Rng::seed_from_u64(1));
+        let (world, mut random) = (TestSigners::new(), ChaCha8Rng::seed_from_u64(1));
         let (view, level) = (&world.view, FeatureLevel::NEWEST);
         let (skew, grace) = (view.parameters().skew.millis() / 1000, view.parameters().grace.millis() / 1000);
         let mut commands = Verdict::ALL.map(|verdict| Command::from(world.command(1, verdict))).to_vec();
@@ -223,11 +228,13 @@ mod tests {
         let mut recorded = std::collections::HashSet::new();
         for _ in 0..40 {
             let now = *[60, LIFETIME, LIFETIME + grace, LIFETIME + grace + skew].choose(&mut random).unwrap();
-            let (mut ledger, leader_time) = (Memory::new(), after(random.gen_range(now - skew..=now + skew)));
+            let (mut ledger, leader_time) =
+                (MemoryLedger::new(), after(random.gen_range(now - skew..=now + skew)));
             commands.shuffle(&mut random);
             for command in &commands {
                 let Ok(effect) = verify(level, view, command, after(now)) else { continue };
-                let progress = |ledger: &Memory| effect.progress(ledger.state.level(view), ledger).unwrap();
+                let progress =
+                    |ledger: &MemoryLedger| effect.progress(ledger.state.level(view), ledger).unwrap();
                 if progress(&ledger) != Progress::Pending {
                     continue;
                 }
@@ -252,15 +259,15 @@ mod tests {
 
     #[test]
     fn an_upgrade_is_due_below_its_level() {
-        let (world, levels) = (World::new(), [FeatureLevel::FIRST, FeatureLevel::SECOND]);
+        let (world, levels) = (TestSigners::new(), [FeatureLevel::FIRST, FeatureLevel::SECOND]);
         let effect = verify(levels[0], &world.view, &world.upgrade(2, 3), after(60)).unwrap();
-        let progress = levels.map(|level| effect.progress(level, &Memory::new()).unwrap());
+        let progress = levels.map(|level| effect.progress(level, &MemoryLedger::new()).unwrap());
         assert_eq!(progress, [Progress::Pending, Progress::Recorded]);
     }
 
     #[test]
     fn padded_and_unsupported_commands_are_not_probed() {
-        let world = World::new();
+        let world = TestSigners::new();
         let is_probed = |level, command| verify(level, &world.view, &command, after(60)).is_ok();
         let mut opening = opening(&world, 2, 3, &[Verdict::Withdrawn]);
         assert!(is_probed(FeatureLevel::NEWEST, Command::Round(opening.clone())));

@@ -143,7 +143,7 @@ pub(super) fn may_have_other_verdicts(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     fn offer(state: HoldingState, root: u8, verdicts: u64) -> Holding {
         let (log_root, state) = (vec![root; 32], state.into());
@@ -161,8 +161,11 @@ mod tests {
     #[test]
     fn an_agreed_log_outranks_a_larger_offer() {
         let (honest, inflated) = (offer(HoldingState::Archived, 1, 5), offer(HoldingState::Archived, 2, 99));
-        let found =
-            sources(&World::new().trust(), &ArchivedEpochMetadata::default(), &[&inflated, &honest, &honest]);
+        let found = sources(
+            &TestSigners::new().trust(),
+            &ArchivedEpochMetadata::default(),
+            &[&inflated, &honest, &honest],
+        );
         assert_eq!(found.iter().map(|source| source.offer_index).collect::<Vec<_>>(), [1, 2, 0]);
         let lone = found[2];
         assert!(!lone.may_append && !lone.may_replace && lone.completeness == EpochImportStatus::Unfinished);
@@ -185,7 +188,7 @@ mod tests {
 
     #[test]
     fn a_lagging_first_copy_is_not_final() {
-        let world = World::new();
+        let world = TestSigners::new();
         let [short, long] = [39, 62].map(|verdicts| offer(HoldingState::Archived, 1, verdicts));
         let unarchived = offer(HoldingState::InLedger, 1, 0);
         let expects = |holdings: &[(usize, &Holding)]| {
@@ -209,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_single_remaining_copy_is_fetched() {
-        let (trust, own) = (World::new().trust(), ArchivedEpochMetadata::default());
+        let (trust, own) = (TestSigners::new().trust(), ArchivedEpochMetadata::default());
         let (none, ledger) = (offer(HoldingState::Missing, 0, 0), offer(HoldingState::InLedger, 0, 0));
         for (state, completeness) in [
             (HoldingState::Archived, EpochImportStatus::Complete),
@@ -229,7 +232,7 @@ mod tests {
         own.known_size = 6;
         let found = [5, 6].map(|log_size| {
             let offer = Holding { log_size, ..offer(HoldingState::Archived, 1, 5) };
-            sources(&World::new().trust(), &own, &[&offer, &offer])[0].completeness
+            sources(&TestSigners::new().trust(), &own, &[&offer, &offer])[0].completeness
         });
         assert_eq!(found, [EpochImportStatus::Partial, EpochImportStatus::Complete]);
     }

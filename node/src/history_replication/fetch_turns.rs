@@ -38,11 +38,11 @@ impl FetchTurns {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn a_trickling_source_gets_only_its_share() {
-        let (world, mut turns) = (World::new(), FetchTurns::default());
+        let (world, mut turns) = (TestSigners::new(), FetchTurns::default());
         let mut used = [Duration::ZERO; 2];
         while used[1] < Duration::from_secs(86_400) {
             let next = (0..2).min_by_key(|source| turns.length(world.key(*source))).unwrap();

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
     use crate::history_replication::Options;
     use crate::store::MemoryBudget;
-    use crate::testing::{World, after, until};
+    use crate::testing::{TestSigners, after, until};
 
     #[test]
     fn a_found_proof_hides_no_new_verdict() {
@@ -159,7 +159,7 @@ mod tests {
 
     #[tokio::test]
     async fn unchecked_verdicts_raise_an_alarm_at_once() {
-        let (world, data) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, data) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let options = Options {
             name: "n1".into(),
             data: data.path().to_owned(),

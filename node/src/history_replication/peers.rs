@@ -195,14 +195,14 @@ impl HistoryReplicator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[tokio::test]
     async fn a_former_members_report_of_a_later_epoch_is_ignored() {
         let channel = Channel::from_static("http://127.0.0.1:1").connect_lazy();
         let epochs = (0..3).map(|epoch| Holding { epoch, ..Holding::default() }).collect();
         let holdings = Some(Arc::new(Holdings { epochs, ..Holdings::default() }));
-        let member = World::new().view.members()[0].clone();
+        let member = TestSigners::new().view.members()[0].clone();
         let peer = Peer { member, epoch: 1, is_current: false, streams: channel.clone(), channel, holdings };
         assert_eq!([0, 1, 2].map(|epoch| peer.holding(epoch).is_some()), [true, true, false]);
     }

@@ -108,7 +108,7 @@ mod tests {
     use super::super::testing::{self, begin, state};
     use super::*;
     use crate::keys::write_private;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     /// The first member's configuration and file paths.
     fn member_files(folder: &Path) -> (Config, CeremonyFilePaths) {
@@ -120,7 +120,7 @@ mod tests {
         (config, paths)
     }
 
-    fn finished_ceremony(world: &World) -> (State, Vec<MemberSecrets>) {
+    fn finished_ceremony(world: &TestSigners) -> (State, Vec<MemberSecrets>) {
         let mut state = state(world, "ours");
         begin(&mut state, world);
         let secrets = testing::finish(&mut state, world);
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn files_are_installed_in_order_and_the_secrets_erased_last() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let (state, secrets) = finished_ceremony(&world);
         let (config, paths) = member_files(folder.path());
         state_file::StateFile::new(paths.kept.clone()).put(&secrets[0]).unwrap();
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_mismatched_share_is_discarded_and_the_ceremony_finishes() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let (state, secrets) = finished_ceremony(&world);
         let (config, paths) = member_files(folder.path());
         state_file::StateFile::new(paths.kept.clone()).put(&secrets[1]).unwrap();
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_share_is_encrypted_at_once_where_the_configuration_names_a_passphrase() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let (state, secrets) = finished_ceremony(&world);
         let (config, paths) = member_files(folder.path());
         let passphrase = folder.path().join("passphrase");
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_foreign_trust_file_or_unfinished_ceremony_fails_the_installation() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let (state, secrets) = finished_ceremony(&world);
         let (config, paths) = member_files(folder.path());
         for other in [armor::encode(armor::TRUST, &world.trust().to_bytes()), "no trust file".to_owned()] {

@@ -235,11 +235,11 @@ mod tests {
 
     use super::super::testing::{begin, finish, state};
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn only_a_complete_transcript_of_this_proposal_is_adopted() {
-        let world = World::new();
+        let world = TestSigners::new();
         let mut finished = state(&world, "ours");
         begin(&mut finished, &world);
         begin(&mut finished, &world);
@@ -270,7 +270,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_endless_transcript_does_not_block_fetching_another() {
-        let world = World::new();
+        let world = TestSigners::new();
         let mut finished = state(&world, "ours");
         begin(&mut finished, &world);
         finish(&mut finished, &world);

@@ -338,14 +338,14 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     /// tonic's default limit on the size of a received message.
     const MAX_GRPC_BYTES: usize = 4 * 1024 * 1024;
 
     #[test]
     fn the_progress_stays_readable_despite_many_equivocations() {
-        let proposal = Proposal::new("ours", World::new().view.constitution().draft()).unwrap();
+        let proposal = Proposal::new("ours", TestSigners::new().view.constitution().draft()).unwrap();
         let dealing = || vec![0; Message::MAX_BYTES];
         // 21 is `f` for 64 members.
         let equivocation = |_| {

@@ -101,10 +101,10 @@ mod tests {
 
     use super::super::testing::{begin, finish, state};
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     fn member_secrets() -> MemberSecrets {
-        let world = World::new();
+        let world = TestSigners::new();
         let mut state = state(&world, "kept");
         begin(&mut state, &world);
         finish(&mut state, &world).remove(0)

@@ -8,10 +8,10 @@ use fairpost_proto::proposal_approval::ApprovedProposal;
 use rand::rngs::OsRng;
 
 use super::state_machine::State;
-use crate::testing::World;
+use crate::testing::TestSigners;
 
 /// Returns the initial state of a ceremony among the world's members, for a proposal called `name`.
-pub(crate) fn state(world: &World, name: &str) -> State {
+pub(crate) fn state(world: &TestSigners, name: &str) -> State {
     let proposal = Proposal::new(name, world.view.constitution().draft()).unwrap();
     let ceremony = Ceremony::new(proposal.clone());
     State { ceremony, transcript: Transcript::new(ApprovedProposal::new(proposal)) }
@@ -25,7 +25,7 @@ fn apply_if_valid(state: &mut State, message: &[u8]) {
 }
 
 /// Starts a new attempt with all four members. Returns the message that starts it.
-pub(crate) fn begin(state: &mut State, world: &World) -> Vec<u8> {
+pub(crate) fn begin(state: &mut State, world: &TestSigners) -> Vec<u8> {
     let (begin, key) = (state.ceremony.begin(vec![0, 1, 2, 3]), &world.identities[0]);
     let message = Signed::sign(begin, key_id(&key.verifying_key()), key).bytes().to_vec();
     apply_if_valid(state, &message);
@@ -33,7 +33,7 @@ pub(crate) fn begin(state: &mut State, world: &World) -> Vec<u8> {
 }
 
 /// Runs the current attempt to completion. Returns each member's secrets.
-pub(super) fn finish(state: &mut State, world: &World) -> Vec<MemberSecrets> {
+pub(super) fn finish(state: &mut State, world: &TestSigners) -> Vec<MemberSecrets> {
     let mut all_secrets: Vec<Option<MemberSecrets>> = vec![None; world.identities.len()];
     while state.ceremony.outcome().is_none_or(|outcome| outcome.token.is_none()) {
         for (key, secrets) in world.identities.iter().zip(&mut all_secrets) {

@@ -122,7 +122,7 @@ mod tests {
 
     use super::super::testing::state;
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     /// Makes 100 calls, and returns the streams of those that are admitted.
     async fn open_unread_streams(
@@ -162,7 +162,7 @@ mod tests {
 
     #[tokio::test]
     async fn in_memory_transcripts_are_limited_during_the_ceremony() {
-        let state = state(&World::new(), "ours");
+        let state = state(&TestSigners::new(), "ours");
         let proposal = state.ceremony.proposal();
         let log = KeyCeremonyStateMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
         let transcripts = TranscriptDownloadService::new(TranscriptSource::Log(log));

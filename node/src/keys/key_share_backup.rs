@@ -212,11 +212,11 @@ mod tests {
     use fairpost_proto::armor;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn a_backup_decrypts_for_its_own_epoch() {
-        let (world, right) = (World::new(), Passphrase::new(b"right").unwrap());
+        let (world, right) = (TestSigners::new(), Passphrase::new(b"right").unwrap());
         let backup =
             EncryptedKeyShareBackup::new(&world.view, &world.identities[1], &world.shares[1], Some(&right))
                 .unwrap();

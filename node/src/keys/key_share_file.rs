@@ -502,11 +502,11 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     /// Writes n1's share to a file in a temporary directory.
-    fn plaintext_share() -> (World, tempfile::TempDir, PathBuf) {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    fn plaintext_share() -> (TestSigners, tempfile::TempDir, PathBuf) {
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let path = folder.path().join("share.toml");
         KeyShareFile::create(&path, &world.view, "n1", &world.shares[0]).unwrap();
         (world, folder, path)
@@ -638,7 +638,7 @@ mod tests {
 
     #[test]
     fn an_encrypted_share_of_another_member_or_bound_elsewhere_is_not_opened() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let file = |name: &str| folder.path().join(name);
         let passphrase = Passphrase::new(b"right").unwrap();
         for (index, name) in [(0, "n1"), (1, "n2")] {

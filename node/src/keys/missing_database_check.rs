@@ -23,11 +23,11 @@ mod tests {
     use super::*;
     use crate::keys::KeyShareFile;
     use crate::store::DatabaseKind;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn a_used_share_refuses_an_empty_data_directory() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name: &str| folder.path().join(name);
         let config = Config { data: file("data"), share: file("share.toml"), ..config };

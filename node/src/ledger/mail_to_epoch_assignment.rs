@@ -146,14 +146,14 @@ impl EpochTimeRange {
 mod tests {
     use super::*;
     use crate::ledger::mails_kept_by_old_members::tests::claims;
-    use crate::testing::{CREATED, World, after};
+    use crate::testing::{CREATED, TestSigners, after};
 
     #[test]
     fn each_exchange_has_one_epoch() {
         let (one, two, three) =
             (EpochTimeRange::default(), EpochTimeRange::default(), EpochTimeRange::default());
         let end = |seconds, is_agreed| EpochEndTime { with: after(seconds), is_agreed };
-        let nro = World::new().nro(1);
+        let nro = TestSigners::new().nro(1);
         assert_eq!(one.owner_of(nro.bytes()), EpochResponsibleForMail::This);
         one.end(end(5, false));
         assert_eq!(one.owner(after(6)), EpochResponsibleForMail::Next);
@@ -192,7 +192,7 @@ mod tests {
 
     /// Two exchanges of the first epoch: their NROs and ids.
     fn exchanges() -> [(Vec<u8>, ExchangeId); 2] {
-        let world = World::new();
+        let world = TestSigners::new();
         [1, 2]
             .map(|number| world.nro(number))
             .map(|nro| (nro.bytes().to_vec(), nro.payload().terms.exchange()))

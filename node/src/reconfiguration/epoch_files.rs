@@ -435,11 +435,11 @@ mod tests {
     use fairpost_proto::epoch::{EpochStart, write_starts};
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn stored_views_of_another_branch_are_ignored() {
-        let (world, data) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, data) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let extend_chain = |trust: &Trust, root: &[u8]| {
             let view =
                 trust.view().successor(world.view.constitution().clone(), 1, Digest::of(root)).unwrap();

@@ -94,11 +94,11 @@ pub fn agreed(trust: &Trust, signatures: &[ConfigSignature]) -> Result<Option<Cl
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{World, after};
+    use crate::testing::{TestSigners, after};
 
     #[test]
     fn a_false_start_spoils_no_quorum() {
-        let world = World::new();
+        let world = TestSigners::new();
         let view = world.view.successor(world.view.constitution().clone(), 0, Digest::of(b"")).unwrap();
         let start = EpochStart::new(&view, after(1));
         let verified_signature = |member: u16, start: Signed<EpochStart>| {

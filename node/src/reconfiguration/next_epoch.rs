@@ -326,9 +326,9 @@ mod tests {
     use fairpost_proto::ids::Timestamp;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
-    fn new_preparer(world: &World, config: Config) -> NextEpochPreparer {
+    fn new_preparer(world: &TestSigners, config: Config) -> NextEpochPreparer {
         let succession = Arc::new(StateKeptAcrossEpochs::new(
             config.clone(),
             Arc::new(world.identities[0].clone().into()),
@@ -345,7 +345,7 @@ mod tests {
 
     #[test]
     fn from_level_three_the_next_epoch_keeps_the_address() {
-        let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let preparer = new_preparer(&world, config(directory.path()));
         let member_on_card = |level| server_identity_file::check(&preparer.card(level).unwrap()).unwrap();
         assert_ne!(member_on_card(FeatureLevel::SECOND).address, world.view.members()[0].address);
@@ -354,7 +354,7 @@ mod tests {
 
     #[test]
     fn an_approved_change_creates_the_next_directory() {
-        let (world, root) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, root) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let (preparer, trust, level) =
             (new_preparer(&world, config(root.path())), world.trust(), FeatureLevel::SECOND);
         let card = preparer.card(level).unwrap();

@@ -306,20 +306,20 @@ impl ResetVoteTracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{World, after};
+    use crate::testing::{TestSigners, after};
 
     fn landmark(sequence: u64, history_byte: u8) -> LedgerEntryId {
         LedgerEntryId { sequence, history: Digest::new([history_byte; 32]) }
     }
 
     struct TestCluster {
-        world: World,
+        world: TestSigners,
         now: Instant,
     }
 
     impl TestCluster {
         fn new() -> Self {
-            Self { world: World::new(), now: Instant::now() }
+            Self { world: TestSigners::new(), now: Instant::now() }
         }
 
         fn tracker(&self, own_index: u16) -> ResetVoteTracker {

@@ -96,11 +96,11 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn trust_files_are_read_however_saved() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let config = Config { trust: folder.path().join("cluster.trust"), ..config };
         let text = armor::encode(armor::TRUST, &world.trust().to_bytes()).replace('\n', "\r\n");
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn temporary_share_copies_are_destroyed_at_start() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name| folder.path().join(name);
         let config = Config { data: file("data"), share: file("share.toml"), ..config };
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn temporary_copies_of_a_damaged_share_are_kept() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let config: Config = toml::from_str("name = 'n1'\nlisten = '127.0.0.1:1'").unwrap();
         let file = |name| folder.path().join(name);
         let config = Config { data: file("data"), share: file("share.toml"), ..config };

@@ -174,11 +174,11 @@ mod tests {
     use futures::future::join_all;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn a_large_batch_is_combined_in_parallel() {
-        let world = World::new();
+        let world = TestSigners::new();
         let work = |number| {
             let message = Message::released(world.view.cluster(), ExchangeId::new([number; 32]));
             let shares =
@@ -196,7 +196,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_invalid_share_fails_only_its_own_token() {
-        let world = World::new();
+        let world = TestSigners::new();
         let view = Arc::new(world.view.clone());
         let (service, handle) = CombinerTask::new(OwnShares::new(Arc::clone(&view), 0));
         let message = |number, verdict| Message::Verdict {

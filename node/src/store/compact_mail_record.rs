@@ -220,7 +220,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::testing::{World, after};
+    use crate::testing::{TestSigners, after};
 
     fn round_trip(exchange: &DecidedMailRecord) -> DecidedMailRecord {
         let packed = pack(exchange);
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn packing_extracts_certificates_from_messages() {
-        let world = World::new();
+        let world = TestSigners::new();
         let command = world.command(1, Verdict::Released);
         let exchange = exchange(command.nro.clone(), command.evidence.clone());
         let packed = pack(&exchange);

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use crate::ledger::DecidedMailRecord;
     use crate::store::{Durability, WriteOps, compact_mail_record};
-    use crate::testing::{OpenLedger, World, after};
+    use crate::testing::{OpenLedger, TestSigners, after};
 
     fn id(number: usize) -> ExchangeId {
         let mut bytes = [0; 32];
@@ -115,7 +115,7 @@ mod tests {
 
     #[tokio::test]
     async fn lacking_ids_are_found_beyond_one_page() {
-        let (world, dir) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, dir) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let (ledger, leaf) = (world.ledger(dir.path()), world.leaf(1, Verdict::Expired, after(1)));
         let dropped = Some(after(2));
         let record =

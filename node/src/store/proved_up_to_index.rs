@@ -56,11 +56,11 @@ mod tests {
     use fairpost_proto::ids::Verdict;
 
     use super::*;
-    use crate::testing::{OpenLedger as _, World, after, decide};
+    use crate::testing::{OpenLedger as _, TestSigners, after, decide};
 
     #[tokio::test]
     async fn replacing_entries_resets_the_watermark() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let ledger = world.ledger(folder.path());
         for number in 1..=3 {
             decide(&ledger, &world, number, Verdict::Released, after(10)).await;

@@ -194,9 +194,9 @@ mod tests {
     use super::*;
     use crate::store::ledger::records;
     use crate::store::{DataDir, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, without_caching};
-    use crate::testing::{World, after, decide};
+    use crate::testing::{TestSigners, after, decide};
 
-    fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
+    fn open(world: &TestSigners, folder: &tempfile::TempDir) -> Ledger {
         let identity = MemberAndClusterId { node: "alpha".into(), cluster: world.view.cluster() };
         let folder = Arc::new(DataDir::open(folder.path(), &identity).unwrap());
         Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
@@ -209,7 +209,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_sweep_keeps_certificates_in_use() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let (ledger, retention) = (open(&world, &folder), Span::from_seconds(5));
         decide(&ledger, &world, 1, Verdict::Released, after(10)).await;
         decide(&ledger, &world, 2, Verdict::Withdrawn, after(20)).await;
@@ -231,7 +231,7 @@ mod tests {
     #[tokio::test]
     async fn bulk_reads_cache_the_shared_certificates() {
         let (world, folder, memory) =
-            (World::new(), tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
+            (TestSigners::new(), tempfile::tempdir().unwrap(), MemoryBudget::new(8 << 20));
         let ledger = open(&world, &folder);
         decide(&ledger, &world, 1, Verdict::Released, after(10)).await;
         let copy = folder.path().join("copy");
@@ -248,7 +248,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_commit_during_the_sweep_keeps_its_certificates() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let ledger = open(&world, &folder);
         decide(&ledger, &world, 1, Verdict::Released, after(10)).await;
         ledger.advance_retention_time(ledger.state().time);
@@ -265,7 +265,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_truncated_ledger_cancels_the_sweep() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let ledger = open(&world, &folder);
         decide(&ledger, &world, 1, Verdict::Released, after(10)).await;
         let edition = ledger.edition();

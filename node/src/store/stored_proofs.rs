@@ -215,12 +215,12 @@ mod tests {
     use super::*;
     use crate::store::stored_votes::ACKNOWLEDGEMENTS;
     use crate::store::{Durability, WriteBatchSink as _, WriteOps, torn_writes};
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn unreadable_databases_are_reported() {
         let (data, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::default());
-        let (trust, witness) = (World::new().trust_after_a_change(), data.path().join("witness"));
+        let (trust, witness) = (TestSigners::new().trust_after_a_change(), data.path().join("witness"));
         let errors = || {
             let mut errors = Vec::new();
             read_stored_proofs(data.path(), &trust, &mut |found| errors.push(found.unwrap_err().to_string()));

@@ -170,7 +170,7 @@ fn set_gauge(member: &str, alarm: &str, until_millis: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{World, after};
+    use crate::testing::{TestSigners, after};
 
     fn acknowledgement(alarm: &str, until: u64) -> Acknowledgement {
         let (member, by) = ("n4".into(), "07".repeat(32));
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn acknowledging_old_servers_reaches_their_alert() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
         let alarm = Acknowledgement { member: String::new(), ..acknowledgement("old-servers", 10) };
         metrics::with_local_recorder(&recorder, || {
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn an_acknowledgement_outlives_restarts_until_its_time() {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let open = || Acknowledgements::open(folder.path(), &world.view);
         let names = |all: Vec<v1::Acknowledgement>| all.into_iter().map(|one| one.alarm).collect::<Vec<_>>();
         let stored = open();

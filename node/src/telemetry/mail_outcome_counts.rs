@@ -174,12 +174,12 @@ fn before_last_hour(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Memory;
-    use crate::testing::{World, after};
+    use crate::testing::MemoryLedger;
+    use crate::testing::{TestSigners, after};
 
     /// The block of an entry with these verdicts, which can be moved to any minute.
     fn block(verdicts: &[Verdict]) -> impl Fn(u64) -> AppliedEntryRecord {
-        let (world, mut ledger) = (World::new(), Memory::new());
+        let (world, mut ledger) = (TestSigners::new(), MemoryLedger::new());
         ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
         let leaves = verdicts.iter().map(|verdict| world.leaf(1, *verdict, after(10))).collect();
         let block = AppliedEntryRecord { leaves, ..ledger.blocks.remove(0) };

@@ -87,11 +87,11 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[tokio::test]
     async fn many_viewers_share_one_polling_round() {
-        let (world, calls) = (World::new(), Cell::new(0));
+        let (world, calls) = (TestSigners::new(), Cell::new(0));
         let query = |_, _| {
             calls.set(calls.get() + 1);
             async { Err("not now".to_owned()) }
@@ -109,7 +109,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_silent_member_is_waited_for_once() {
-        let (world, calls) = (World::new(), Cell::new(0));
+        let (world, calls) = (TestSigners::new(), Cell::new(0));
         let barrier = Barrier::new(world.view.members().len());
         let query = |_: u16, query_timeout: Duration| {
             calls.set(calls.get() + 1);

@@ -177,14 +177,14 @@ impl SignedBallot {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_fixtures::vectors::world;
+    use fairpost_fixtures::vectors::vector_cluster;
     use fairpost_proto::ids::Verdict;
 
     use super::*;
 
     #[test]
     fn a_vote_of_another_epoch_hides_no_equivocation() {
-        let world = world();
+        let world = vector_cluster();
         let mut detector = ConflictingVoteDetector::new(&world.trust);
         detector.logs.insert("log".to_owned(), LogVotes::new());
         for (epoch, verdict, conflicts) in

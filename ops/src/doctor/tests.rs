@@ -1,6 +1,6 @@
 use fairpost_api::v1::NodeStatus;
 use fairpost_fixtures::cluster::trust;
-use fairpost_fixtures::mock_cluster::{Behaviour, World};
+use fairpost_fixtures::mock_cluster::{Behaviour, MockCluster};
 
 use super::*;
 use crate::operator::{self, OperatorCredentials};
@@ -102,7 +102,7 @@ fn a_half_upgraded_cluster_is_a_warning() {
 
 #[tokio::test]
 async fn only_a_conflicting_view_calls_for_the_current_trust_file() {
-    let first = World::new();
+    let first = MockCluster::new();
     let (world, other_branch) = (first.successor(), first.successor());
     let _nodes = world.serve([Behaviour::Honest; 4]);
     let key = world.folder.path().join("operator.key");
@@ -112,7 +112,7 @@ async fn only_a_conflicting_view_calls_for_the_current_trust_file() {
     let cluster = Cluster { trust: world.trust.clone(), operator: credentials, patience: timeout };
     let targets = CheckTargets { configs: Vec::new(), cluster: Some(cluster), patience: timeout };
     for (served, is_conflict) in [(&world, false), (&first, false), (&other_branch, true)] {
-        world.tell(&served.trust);
+        world.serve_trust(&served.trust);
         let text = render(&Box::pin(run(&targets, operator::now())).await, false);
         assert_eq!(text.contains("operators for the current trust file"), is_conflict, "{text}");
     }

@@ -1,6 +1,6 @@
 //! Tests that a quorum certificate verifies only if a quorum voted for its leaf.
 
-use fairpost_fixtures::vectors::{after, signing_key, world};
+use fairpost_fixtures::vectors::{after, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -11,12 +11,12 @@ use fairpost_proto::vote::{Error, QuorumCertificate, Vote};
 use crate::vectors::second_view;
 
 fn leaf() -> Leaf {
-    world().leaf(Verdict::Released)
+    vector_cluster().leaf(Verdict::Released)
 }
 
 /// Checks a certificate with valid votes by members 0 and 1, and member 2's vote with `change` applied.
 fn check_with_third_vote(change: impl FnOnce(&mut Vote)) -> Result<(), Error> {
-    let (world, leaf) = (world(), leaf());
+    let (world, leaf) = (vector_cluster(), leaf());
     let votes =
         vec![world.vote(0, &leaf, |_| {}), world.vote(1, &leaf, |_| {}), world.vote(2, &leaf, change)];
     QuorumCertificate::new(leaf, votes).check(&world.genesis)
@@ -24,7 +24,7 @@ fn check_with_third_vote(change: impl FnOnce(&mut Vote)) -> Result<(), Error> {
 
 #[test]
 fn a_certificate_verifies_with_any_quorum_and_no_fewer_votes() {
-    let world = world();
+    let world = vector_cluster();
     for members in [&[0, 1, 2][..], &[0, 1, 3], &[0, 2, 3], &[3, 2, 1], &[0, 1, 2, 3]] {
         assert!(world.certificate(leaf(), members).check(&world.genesis).is_ok(), "{members:?}");
     }
@@ -36,7 +36,7 @@ fn a_certificate_verifies_with_any_quorum_and_no_fewer_votes() {
 
 #[test]
 fn a_member_counts_once_however_often_it_votes() {
-    let (world, leaf) = (world(), leaf());
+    let (world, leaf) = (vector_cluster(), leaf());
     let twice = world.certificate(leaf, &[0, 1, 1]);
     assert!(
         matches!(twice.check(&world.genesis), Err(Error::Order { before, found, .. }) if before == found)
@@ -54,7 +54,7 @@ fn a_member_counts_once_however_often_it_votes() {
 
 #[test]
 fn a_non_members_vote_does_not_count() {
-    let (world, leaf) = (world(), leaf());
+    let (world, leaf) = (vector_cluster(), leaf());
     let stranger = signing_key(0x3f);
     let id = key_id(&stranger.verifying_key());
     let (vote, proof) = world.vote(2, &leaf, |_| {});
@@ -81,21 +81,21 @@ fn a_vote_counts_in_its_cluster_and_its_epoch_only() {
     let other = ClusterId::new([9; 32]);
     let error = check_with_third_vote(|vote| vote.cluster = other).unwrap_err();
     assert!(
-        matches!(error, Error::Cluster { expected, found, .. } if (expected, found) == (world().cluster(), other)),
+        matches!(error, Error::Cluster { expected, found, .. } if (expected, found) == (vector_cluster().cluster(), other)),
         "{error}"
     );
     let error = check_with_third_vote(|vote| vote.epoch = 1).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 0, found: 1, .. }), "{error}");
 
     // Votes of the first view do not count in the second, although the voters are still members.
-    let certificate = world().certificate(leaf(), &[1, 2, 3]);
+    let certificate = vector_cluster().certificate(leaf(), &[1, 2, 3]);
     let error = certificate.check(&second_view()).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 1, found: 0, .. }), "{error}");
 }
 
 #[test]
 fn a_member_that_left_does_not_count_in_the_next_view() {
-    let (world, leaf) = (world(), leaf());
+    let (world, leaf) = (vector_cluster(), leaf());
     let votes = (0..3).map(|member| world.vote(member, &leaf, |vote| vote.epoch = 1)).collect();
     let error = QuorumCertificate::new(leaf, votes).check(&second_view()).unwrap_err();
     let left = key_id(&world.members[0].verifying_key());
@@ -104,7 +104,7 @@ fn a_member_that_left_does_not_count_in_the_next_view() {
 
 #[test]
 fn a_ballot_without_the_leaf_is_no_vote_for_it() {
-    let (world, leaf) = (world(), leaf());
+    let (world, leaf) = (vector_cluster(), leaf());
     let error = check_with_third_vote(|vote| vote.ballot = Digest::of(b"another ballot")).unwrap_err();
     assert!(matches!(error, Error::Ballot { source: merkle::Error::Root { .. }, .. }), "{error}");
     for other in [
@@ -131,13 +131,13 @@ fn a_leaf_in_the_log_alone_is_an_abstention() {
     })
     .unwrap_err();
     assert!(matches!(error, Error::Ballot { .. }), "{error}");
-    let (vote, proof) = world().vote(2, &leaf, |vote| vote.log_root = vote.ballot);
+    let (vote, proof) = vector_cluster().vote(2, &leaf, |vote| vote.log_root = vote.ballot);
     assert!(proof.verify(&leaf.hash(), &vote.payload().log_root).is_ok(), "the leaf is in the log");
 }
 
 #[test]
 fn nothing_in_a_vote_can_be_changed_after_it_was_signed() {
-    let (world, leaf) = (world(), leaf());
+    let (world, leaf) = (vector_cluster(), leaf());
     for change in [
         |vote: &mut Vote| vote.sequence += 1,
         |vote: &mut Vote| vote.log_size += 1,

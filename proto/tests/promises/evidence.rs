@@ -3,7 +3,7 @@
 
 use fairpost_fixtures::people::Person;
 use fairpost_fixtures::vectors::{
-    CREATED, RECIPIENT, SENDER, after, expires, genesis_with_an_anchor_until, now, world,
+    CREATED, RECIPIENT, SENDER, after, expires, genesis_with_an_anchor_until, now, vector_cluster,
 };
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
@@ -16,11 +16,11 @@ use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Span, Timesta
 use rcgen::CustomExtension;
 
 fn check_receipt(nro: &Signed<Nro>, receipt: &Signed<Nrr>) -> Result<VerifiedEvidence, Error> {
-    check(&world().genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
+    check(&vector_cluster().genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
 }
 
 fn check_expiry(nro: &Signed<Nro>, at: Timestamp) -> Result<VerifiedEvidence, Error> {
-    check(&world().genesis, Verdict::Expired, nro.bytes(), None, at)
+    check(&vector_cluster().genesis, Verdict::Expired, nro.bytes(), None, at)
 }
 
 fn millis(millis: u64) -> Timestamp {
@@ -29,7 +29,7 @@ fn millis(millis: u64) -> Timestamp {
 
 #[test]
 fn each_verdict_rests_on_its_evidence() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     for verdict in Verdict::ALL {
         let evidence = world.answer(verdict, &nro);
@@ -43,7 +43,7 @@ fn each_verdict_rests_on_its_evidence() {
 
 #[test]
 fn evidence_counts_by_its_clusters_level() {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     let check_with = |level, recipient: &Person| {
         let receipt = recipient.sign(Nrr(MailReference::to(&nro)));
         check_at(level, &world.genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())
@@ -67,7 +67,7 @@ fn evidence_counts_by_its_clusters_level() {
 
 #[test]
 fn no_kind_passes_for_another() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let answers: Vec<_> =
         Verdict::ALL.iter().filter_map(|verdict| Some((verdict, world.answer(*verdict, &nro)?))).collect();
@@ -100,7 +100,7 @@ fn no_kind_passes_for_another() {
 
 #[test]
 fn a_forged_signature_is_found() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let answer = MailReference::to(&nro);
     // The recipient's certificate, but another key's signature.
@@ -120,7 +120,7 @@ fn a_forged_signature_is_found() {
 
 #[test]
 fn an_answer_to_another_exchange_or_nro_is_found() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let elsewhere = world.nro(|terms| terms.nonce = [8; 16]);
     let receipt = world.recipient.sign(Nrr(MailReference::to(&elsewhere)));
@@ -152,7 +152,7 @@ fn an_answer_to_another_exchange_or_nro_is_found() {
 
 #[test]
 fn only_the_key_in_the_terms_signs() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let answer = MailReference::to(&nro);
     let assert_key_error = |error: Error, kind, named, signer| {
@@ -184,7 +184,7 @@ fn only_the_key_in_the_terms_signs() {
 
 #[test]
 fn terms_for_another_cluster_are_refused() {
-    let world = world();
+    let world = vector_cluster();
     let other = ClusterId::new([9; 32]);
     let nro = world.nro(|terms| terms.cluster = other);
     let error = check_expiry(&nro, now()).unwrap_err();
@@ -196,7 +196,7 @@ fn terms_for_another_cluster_are_refused() {
 
 #[test]
 fn the_lifetime_lies_within_the_views_bounds() {
-    let world = world();
+    let world = vector_cluster();
     let check_lifetime =
         |seconds: u64| check_expiry(&world.nro(|terms| terms.expires = after(seconds)), now());
     let longest = 90 * 86_400;
@@ -215,7 +215,7 @@ fn the_lifetime_lies_within_the_views_bounds() {
 
 #[test]
 fn terms_of_the_future_are_refused_beyond_the_skew() {
-    let nro = world().nro(|_| {});
+    let nro = vector_cluster().nro(|_| {});
     let skew = 10_000;
     assert!(check_expiry(&nro, millis(CREATED * 1000 - skew)).is_ok());
     let at = millis(CREATED * 1000 - skew - 1);
@@ -228,7 +228,7 @@ fn terms_of_the_future_are_refused_beyond_the_skew() {
 
 #[test]
 fn the_senders_certificate_outlives_the_exchange() {
-    let world = world();
+    let world = vector_cluster();
     let payload = world.nro(|_| {}).payload().clone();
     let short = world.short.sign(payload);
     let error = check_expiry(&short, now()).unwrap_err();
@@ -244,7 +244,7 @@ fn the_senders_certificate_outlives_the_exchange() {
 
 #[test]
 fn a_nro_counts_for_an_expiry_years_later() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let at = after(40 * 365 * 86_400);
     assert!(at > world.sender.chain.not_after());
@@ -264,7 +264,7 @@ fn a_nro_counts_for_an_expiry_years_later() {
 
 #[test]
 fn certificates_must_be_valid_when_it_is_recorded_and_issued_by_an_anchor() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let receipt = Nrr(MailReference::to(&nro));
     let certificate_error = |error: Error| match error {
@@ -288,7 +288,7 @@ fn an_anchor_that_expires_before_the_deadline_is_refused() {
     // certificate stays valid for more than a year.
     for end_date in [(2026, 4, 1), (2026, 6, 5)] {
         let view = genesis_with_an_anchor_until(end_date);
-        let nro = world().nro(|terms| terms.cluster = view.cluster());
+        let nro = vector_cluster().nro(|terms| terms.cluster = view.cluster());
         let error = check(&view, Verdict::Expired, nro.bytes(), None, now()).unwrap_err();
         assert!(
             matches!(&error, Error::Certificate { what: EvidenceKind::Nro, source: cert_chain::Error::AnchorExpired { at, .. }, .. } if *at == expires()),
@@ -296,14 +296,14 @@ fn an_anchor_that_expires_before_the_deadline_is_refused() {
         );
     }
     let view = genesis_with_an_anchor_until((2026, 6, 9));
-    let nro = world().nro(|terms| terms.cluster = view.cluster());
+    let nro = vector_cluster().nro(|terms| terms.cluster = view.cluster());
     assert!(check(&view, Verdict::Expired, nro.bytes(), None, now()).is_ok());
 }
 
 #[test]
 fn the_senders_certificate_is_valid_when_it_is_recorded_and_at_the_deadline() {
     // This certificate is valid from 2026-06-04, so the NRO counts only if it is recorded from then on.
-    let world = world();
+    let world = vector_cluster();
     let late = world.late.sign(world.nro(|_| {}).payload().clone());
     let error = check_expiry(&late, now()).unwrap_err();
     assert!(
@@ -317,7 +317,7 @@ fn the_senders_certificate_is_valid_when_it_is_recorded_and_at_the_deadline() {
 
 #[test]
 fn the_certificate_is_for_the_address_in_the_terms() {
-    let world = world();
+    let world = vector_cluster();
     let address = Address::parse("other@example.org").unwrap();
     let nro = world.nro(|terms| terms.sender.address = address.clone());
     let error = check_expiry(&nro, now()).unwrap_err();
@@ -330,7 +330,7 @@ fn the_certificate_is_for_the_address_in_the_terms() {
 
 #[test]
 fn cmp1_without_a_key_id_takes_any_certificate_for_the_address_and_no_other() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|terms| (terms.protocol, terms.recipient.key) = (Protocol::Cmp1, None));
     let answer = MailReference::to(&nro);
     for person in [&world.recipient, &world.renewed] {
@@ -355,7 +355,7 @@ fn cmp1_without_a_key_id_takes_any_certificate_for_the_address_and_no_other() {
 
 #[test]
 fn any_change_of_the_terms_makes_another_exchange() {
-    let world = world();
+    let world = vector_cluster();
     let plain = world.nro(|_| {}).payload().terms.exchange();
     let mut seen: Vec<ExchangeId> = vec![plain];
     let mut assert_new_id = |change: &dyn Fn(&mut fairpost_proto::delivery_terms::UncheckedTerms)| {

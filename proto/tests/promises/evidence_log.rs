@@ -2,7 +2,7 @@
 
 use std::io::Cursor;
 
-use fairpost_fixtures::vectors::{after, now, signing_key, world};
+use fairpost_fixtures::vectors::{after, now, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{
@@ -89,7 +89,7 @@ fn a_partial_log_verifies_only_with_the_right_frontier() {
 
 #[test]
 fn statements_may_be_dropped_when_the_view_says_so_and_no_earlier() {
-    let retention = world().genesis.parameters().retention;
+    let retention = vector_cluster().genesis.parameters().retention;
     for (late, is_allowed) in
         [(Span::from_millis(0), true), (Span::from_seconds(9), true), (retention, false)]
     {
@@ -106,7 +106,7 @@ fn statements_may_be_dropped_when_the_view_says_so_and_no_earlier() {
 
 #[test]
 fn a_deletion_time_in_the_future_is_a_finding() {
-    let parameters = world().genesis.parameters();
+    let parameters = vector_cluster().genesis.parameters();
     let mut records = sample_log().records;
     let drop_time = entry(&mut records, 0).leaves[0].time.plus(parameters.retention);
     let first = evidence_record(&mut records, 0);
@@ -128,7 +128,8 @@ fn leaves_without_any_signature_are_counted_as_unproven() {
     // A leaf of the last entry is unproven, but an earlier one is covered by the later entries' votes.
     for (number, index, token, expected) in [(2, 4, false, 1), (2, 4, true, 1), (0, 0, false, 0)] {
         let mut records = sample_log().records;
-        let drop_time = entry(&mut records, number).time.plus(world().genesis.parameters().retention);
+        let drop_time =
+            entry(&mut records, number).time.plus(vector_cluster().genesis.parameters().retention);
         entry(&mut records, number).votes.clear();
         let record = evidence_record(&mut records, index);
         (record.nro, record.evidence, record.dropped) = (None, None, Some(drop_time));
@@ -154,7 +155,7 @@ fn a_member_with_another_log_is_noted() {
     let mut records = sample_log().records;
     let ballot = &mut entry(&mut records, 2).votes[0];
     let signer = *ballot.vote.signer();
-    let key = world().members.iter().find(|key| key_id(&key.verifying_key()) == signer).unwrap();
+    let key = vector_cluster().members.iter().find(|key| key_id(&key.verifying_key()) == signer).unwrap();
     let other = fairpost_proto::vote::Vote { log_root: Digest::of(b"fork"), ..*ballot.vote.payload() };
     ballot.vote = Signed::sign(other, signer, key);
     let verified = verify_log(&file(&records).unwrap()).unwrap();
@@ -263,7 +264,7 @@ fn each_check_reports_its_violation_with_the_position() {
             "token for another verdict",
             Box::new(|log| {
                 let exchange = entry(log, 0).leaves[0].exchange;
-                evidence_record(log, 0).token = Some(world().token(Verdict::Expired, exchange));
+                evidence_record(log, 0).token = Some(vector_cluster().token(Verdict::Expired, exchange));
             }),
             CheckKind::Token,
             "on the verdict Released does not verify",
@@ -340,7 +341,7 @@ fn violations_that_a_quorum_signed_are_found() {
 
     let mut forged = leaf_spec(1, Verdict::Released, now());
     forged.evidence = Some(
-        world()
+        vector_cluster()
             .impostor
             .sign(fairpost_proto::evidence::Nrr(fairpost_proto::evidence::MailReference::to(&nro(1))))
             .bytes()

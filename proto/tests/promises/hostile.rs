@@ -5,7 +5,7 @@ mod targets;
 
 use std::sync::LazyLock;
 
-use fairpost_fixtures::vectors::{Person, now, signing_key, world};
+use fairpost_fixtures::vectors::{Person, now, signing_key, vector_cluster};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed};
@@ -75,7 +75,7 @@ fn parse_all(bytes: &[u8]) -> usize {
         Leaf::parse(bytes).is_ok(),
         QuorumCertificate::parse(bytes).is_ok(),
         View::parse_genesis(bytes).is_ok(),
-        View::parse_view(bytes, world().cluster()).is_ok(),
+        View::parse_view(bytes, vector_cluster().cluster()).is_ok(),
         Trust::parse(bytes).is_ok(),
         ApprovedProposal::parse(bytes).is_ok(),
         ApprovedChange::parse(bytes).is_ok(),
@@ -87,7 +87,7 @@ fn parse_all(bytes: &[u8]) -> usize {
         Entry::parse(bytes).is_ok(),
         Command::parse(bytes).is_ok(),
         sealed_mail_header::parse_header(bytes).is_ok(),
-        public_key_file::check(bytes, world().genesis.anchors(), now()).is_ok(),
+        public_key_file::check(bytes, vector_cluster().genesis.anchors(), now()).is_ok(),
         Address::parse(&text).is_ok(),
         armor::decode(armor::TRUST, &text).is_ok(),
     ]
@@ -98,7 +98,7 @@ fn parse_all(bytes: &[u8]) -> usize {
 
 /// An entry with a command for each verdict, and one that opens a round if `opens_round` is set.
 fn sample_entry(opens_round: bool) -> Vec<u8> {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let command =
         |verdict| ClientCommand { verdict, nro: nro.bytes().to_vec(), evidence: world.answer(verdict, &nro) };
@@ -119,7 +119,7 @@ fn sample_entry(opens_round: bool) -> Vec<u8> {
 }
 
 fn sample_grant() -> Vec<u8> {
-    let (world, key) = (world(), &world().members[0]);
+    let (world, key) = (vector_cluster(), &vector_cluster().members[0]);
     let candidate = cert_chain::key_id(&world.members[1].verifying_key());
     let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate };
     signed_by(grant, key).bytes().to_vec()
@@ -136,21 +136,21 @@ fn sample_approved_proposal() -> Vec<u8> {
 }
 
 fn sample_transfer() -> Vec<u8> {
-    let (world, key) = (world(), &world().members[0]);
+    let (world, key) = (vector_cluster(), &vector_cluster().members[0]);
     let successor = cert_chain::key_id(&world.members[1].verifying_key());
     let transfer = Transfer { cluster: world.cluster(), epoch: 0, term: 7, successor };
     signed_by(transfer, key).bytes().to_vec()
 }
 
 fn sample_suspicion() -> Vec<u8> {
-    let (world, key) = (world(), &world().members[0]);
+    let (world, key) = (vector_cluster(), &vector_cluster().members[0]);
     let suspect = cert_chain::key_id(&world.members[1].verifying_key());
     let suspicion = Suspicion { cluster: world.cluster(), epoch: 0, term: 7, suspect };
     signed_by(suspicion, key).bytes().to_vec()
 }
 
 fn sample_trust_file() -> Vec<u8> {
-    let mut trust = world().trust.clone();
+    let mut trust = vector_cluster().trust.clone();
     let (view, token) = with_token(second_view());
     trust.extend(view, token).unwrap();
     trust.to_bytes()
@@ -163,7 +163,7 @@ fn samples() -> &'static [Vec<u8>] {
 }
 
 fn build_samples() -> Vec<Vec<u8>> {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
     vec![
@@ -219,7 +219,7 @@ fn each_object_is_accepted_by_exactly_one_parser() {
 
 #[test]
 fn evidence_with_a_flipped_bit_is_refused() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     // The view caches valid signatures, which must not hide a flipped bit.
     evidence::check_nro(&world.genesis, nro.bytes(), now()).unwrap();
@@ -240,7 +240,7 @@ fn evidence_with_a_flipped_bit_is_refused() {
 
 #[test]
 fn a_trust_file_with_a_flipped_bit_is_refused() {
-    let (world, trust) = (world(), sample_trust_file());
+    let (world, trust) = (vector_cluster(), sample_trust_file());
     for bit in bits(&trust, 11) {
         if let Ok(trust) = Trust::parse(&flipped(&trust, bit)) {
             panic!("bit {bit}: cluster {}, which was {}", trust.cluster(), world.cluster());
@@ -250,7 +250,7 @@ fn a_trust_file_with_a_flipped_bit_is_refused() {
 
 #[test]
 fn a_proof_with_a_flipped_bit_is_refused() {
-    let world = world();
+    let world = vector_cluster();
     for verdict in [Verdict::Released, Verdict::Expired] {
         let proof = Proof { disclosure: None, ..world.proof(&world.cmp2, verdict) }.to_bytes();
         for bit in bits(&proof, 43) {
@@ -264,7 +264,7 @@ fn a_proof_with_a_flipped_bit_is_refused() {
 #[test]
 fn no_honest_member_can_be_convicted() {
     // No flipped bit in a proof of misconduct changes the culprit or the offence.
-    let (world, proof) = (world(), two_votes(Verdict::Withdrawn));
+    let (world, proof) = (vector_cluster(), two_votes(Verdict::Withdrawn));
     let convicted = misconduct::verify(&Misconduct::parse(&proof).unwrap(), &world.trust).unwrap();
     for bit in bits(&proof, 37) {
         let outcome = Misconduct::parse(&flipped(&proof, bit));
@@ -276,7 +276,7 @@ fn no_honest_member_can_be_convicted() {
 
 #[test]
 fn an_entry_with_a_flipped_bit_is_refused() {
-    let (world, entry) = (world(), sample_entry(true));
+    let (world, entry) = (vector_cluster(), sample_entry(true));
     let leader = world.members[0].verifying_key();
     let is_accepted =
         |bytes: &[u8]| Entry::parse(bytes).is_ok_and(|entry| entry.head.verify(&leader).is_ok());
@@ -302,7 +302,7 @@ fn no_flipped_bit_makes_another_cluster() {
     for bit in bits(&approved, 3) {
         assert!(!agreed(&flipped(&approved, bit)), "bit {bit} of the approved proposal");
     }
-    let (trust, change) = (&world().trust, vectors::change());
+    let (trust, change) = (&vector_cluster().trust, vectors::change());
     let approved = vectors::approved_change(change.clone(), &[0x41, 0x42]).to_bytes();
     let agreed =
         |bytes: &[u8]| ApprovedChange::parse(bytes).is_ok_and(|approved| approved.agreed(trust).is_ok());
@@ -353,7 +353,7 @@ fn an_object_that_is_too_large_is_not_read() {
 
 #[test]
 fn nobody_signs_in_the_name_of_anothers_certificate() {
-    let world = world();
+    let world = vector_cluster();
     let payload = world.nro(|_| {}).payload().clone();
     let (Person { chain, .. }, key) = (&world.sender, &world.impostor.key);
     let error = Signed::sign_as(payload, chain.clone(), key).unwrap_err();
@@ -366,7 +366,7 @@ fn nobody_signs_in_the_name_of_anothers_certificate() {
 #[test]
 fn a_small_order_key_verifies_nothing() {
     // Under the identity as a key, R = B and s = 1 satisfy RFC 8032's equation for any message at all.
-    let world = world();
+    let world = vector_cluster();
     let mut identity = [0; 32];
     identity[0] = 1;
     let weak = ed25519_dalek::VerifyingKey::from_bytes(&identity).unwrap();

@@ -2,7 +2,7 @@
 
 use std::io::{self, Cursor};
 
-use fairpost_fixtures::vectors::{Exchange, MAIL, after, expires, now, token_of, world};
+use fairpost_fixtures::vectors::{Exchange, MAIL, after, expires, now, token_of, vector_cluster};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence::{self, MailReference, Nro, Nrr};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -22,12 +22,12 @@ use crate::vectors::{foreign_trust, second_view, two_votes, with_token};
 const RELEASED: Verdict = Verdict::Released;
 
 fn good() -> Proof {
-    world().proof(&world().cmp2, RELEASED)
+    vector_cluster().proof(&vector_cluster().cmp2, RELEASED)
 }
 
 fn verify_file(proof: &Proof) -> Result<Report, Error> {
     // A verifier reads a file, so encode and parse the proof first.
-    verify(&Proof::parse(&proof.to_bytes()).unwrap(), &world().trust)
+    verify(&Proof::parse(&proof.to_bytes()).unwrap(), &vector_cluster().trust)
 }
 
 fn verify_error(proof: &Proof) -> Error {
@@ -36,19 +36,20 @@ fn verify_error(proof: &Proof) -> Error {
 
 fn verify_mail(proof: &Proof, exchange: &Exchange) -> (Result<Report, Error>, Vec<u8>) {
     let mut mail = Vec::new();
-    let outcome = verify_with_mail(proof, &world().trust, Cursor::new(&exchange.container), &mut mail);
+    let outcome =
+        verify_with_mail(proof, &vector_cluster().trust, Cursor::new(&exchange.container), &mut mail);
     (outcome, mail)
 }
 
 fn fraud_proof(exchange: &Exchange) -> Proof {
-    Proof { claim: Claim::Fraud, ..world().proof(exchange, RELEASED) }
+    Proof { claim: Claim::Fraud, ..vector_cluster().proof(exchange, RELEASED) }
 }
 
 /// The valid proof with a changed leaf, for which a quorum has voted.
 fn with_leaf(change: impl FnOnce(&mut Leaf)) -> Proof {
     let mut leaf = *good().certificate.leaf();
     change(&mut leaf);
-    Proof { certificate: world().certificate(leaf, &[0, 1, 2]), ..good() }
+    Proof { certificate: vector_cluster().certificate(leaf, &[0, 1, 2]), ..good() }
 }
 
 #[test]
@@ -64,7 +65,7 @@ fn a_certificate_of_a_later_round_proves_as_well() {
 
 #[test]
 fn all_four_verdicts_are_proved() {
-    let world = world();
+    let world = vector_cluster();
     for exchange in [&world.cmp1, &world.cmp2] {
         for verdict in Verdict::ALL {
             let proof = world.proof(exchange, verdict);
@@ -83,7 +84,7 @@ fn all_four_verdicts_are_proved() {
 
 #[test]
 fn with_the_mail_its_content_is_shown() {
-    let world = world();
+    let world = vector_cluster();
     for exchange in [&world.cmp1, &world.cmp2] {
         let (report, mail) = verify_mail(&world.proof(exchange, RELEASED), exchange);
         assert_eq!(report.unwrap().opening, ContentCheck::Shown { bytes: MAIL.len() as u64 });
@@ -93,7 +94,7 @@ fn with_the_mail_its_content_is_shown() {
 
 #[test]
 fn step_1_the_cluster_is_the_trusted_one() {
-    let world = world();
+    let world = vector_cluster();
     let foreign = foreign_trust(world);
     let expected = (world.cluster(), foreign.cluster());
     let error = verify_error(&Proof { trust: foreign.clone(), ..good() });
@@ -115,7 +116,7 @@ fn step_1_the_cluster_is_the_trusted_one() {
 
 #[test]
 fn step_1_the_votes_are_of_a_view_in_the_proof() {
-    let (world, leaf) = (world(), *good().certificate.leaf());
+    let (world, leaf) = (vector_cluster(), *good().certificate.leaf());
     let epoch_1_certificate = |members: [usize; 3]| {
         QuorumCertificate::new(
             leaf,
@@ -149,7 +150,7 @@ fn step_1_the_votes_are_of_a_view_in_the_proof() {
 
 #[test]
 fn step_2_the_nro_must_be_valid() {
-    let world = world();
+    let world = vector_cluster();
     let payload = world.cmp2.nro.payload().clone();
     let nro = |signed: cose::Signed<Nro>| verify_error(&Proof { nro: signed.bytes().to_vec(), ..good() });
     let error = nro(cose::Signed::sign(payload.clone(), world.sender.chain.clone(), &world.impostor.key));
@@ -169,7 +170,7 @@ fn step_2_the_nro_must_be_valid() {
 
 #[test]
 fn step_3_the_evidence_must_be_valid() {
-    let world = world();
+    let world = vector_cluster();
     let answer = MailReference::to(&world.cmp2.nro);
     let evidence = |evidence: Option<&[u8]>| match verify_error(&Proof {
         evidence: evidence.map(<[u8]>::to_vec),
@@ -199,7 +200,7 @@ fn step_3_the_evidence_must_be_valid() {
 
 #[test]
 fn step_4_the_leaf_is_about_this_nro_and_this_evidence() {
-    let world = world();
+    let world = vector_cluster();
     let (ours, theirs) = (world.cmp2.id(), world.cmp1.id());
     let error = verify_error(&with_leaf(|leaf| leaf.exchange = theirs));
     assert!(
@@ -223,7 +224,7 @@ fn step_4_the_leaf_is_about_this_nro_and_this_evidence() {
 
 #[test]
 fn step_4_released_lies_before_the_deadline() {
-    let world = world();
+    let world = vector_cluster();
     let at = |millis: u64| {
         let time = Timestamp::from_millis(millis).unwrap();
         (time, with_leaf(|leaf| leaf.time = time))
@@ -248,7 +249,7 @@ fn step_4_released_lies_before_the_deadline() {
 
 #[test]
 fn step_4_expired_lies_at_or_after_deadline_and_grace() {
-    let world = world();
+    let world = vector_cluster();
     let due = expires().plus(world.genesis.parameters().grace);
     let at = |millis: u64| {
         let time = Timestamp::from_millis(millis).unwrap();
@@ -269,7 +270,7 @@ fn step_4_expired_lies_at_or_after_deadline_and_grace() {
 
 #[test]
 fn step_4_a_quorum_voted() {
-    let (world, leaf) = (world(), *good().certificate.leaf());
+    let (world, leaf) = (vector_cluster(), *good().certificate.leaf());
     let error = verify_error(&Proof { certificate: world.certificate(leaf, &[0, 3]), ..good() });
     assert!(matches!(error, Error::Certificate(vote::Error::TooFew { needed: 3, found: 2 })), "{error}");
     // The members voted for another leaf of this exchange.
@@ -281,7 +282,7 @@ fn step_4_a_quorum_voted() {
 
 #[test]
 fn step_5_votes_without_the_token_prove_nothing() {
-    let world = world();
+    let world = vector_cluster();
     let foreign = fairpost_fixtures::vectors::foreign_deal().1;
     let message = Message::released(world.cluster(), world.cmp2.id());
     let tokens = [
@@ -311,7 +312,7 @@ fn step_5_votes_without_the_token_prove_nothing() {
 
 #[test]
 fn step_6_only_the_very_mail_of_the_nro_is_opened() {
-    let world = world();
+    let world = vector_cluster();
     for (exchange, other) in [(&world.cmp1, &world.cmp2), (&world.cmp2, &world.cmp1)] {
         let (outcome, mail) = verify_mail(&world.proof(exchange, RELEASED), other);
         let expected = (exchange.nro.payload().sealed, other.nro.payload().sealed);
@@ -336,7 +337,7 @@ fn step_6_only_the_very_mail_of_the_nro_is_opened() {
 
 #[test]
 fn step_6_in_cmp2_the_proof_discloses_the_lock() {
-    let world = world();
+    let world = vector_cluster();
     let expected = world.cmp2.disclosure.as_ref().unwrap().digest();
     let other = world.garbage2.disclosure.clone();
     let found = other.as_ref().map(|lock| lock.digest());
@@ -359,7 +360,7 @@ fn step_6_in_cmp2_the_proof_discloses_the_lock() {
 
 #[test]
 fn step_6_an_unreleased_mail_is_not_opened() {
-    let world = world();
+    let world = vector_cluster();
     for verdict in [Verdict::Withdrawn, Verdict::Refused, Verdict::Expired] {
         let proof = world.proof(&world.cmp2, verdict);
         let (report, mail) = verify_mail(&proof, &world.cmp2);
@@ -374,7 +375,7 @@ fn step_6_an_unreleased_mail_is_not_opened() {
 
 #[test]
 fn garbage_under_a_valid_lock_is_no_delivery_and_proves_fraud() {
-    let world = world();
+    let world = vector_cluster();
     for exchange in [&world.garbage1, &world.garbage2] {
         let committed = exchange.nro.payload().terms.content;
         let is_wrong_content = |garbage: &MalformedContent| {
@@ -399,7 +400,7 @@ fn garbage_under_a_valid_lock_is_no_delivery_and_proves_fraud() {
 
 #[test]
 fn an_honest_sender_can_not_be_accused() {
-    let world = world();
+    let world = vector_cluster();
     for exchange in [&world.cmp1, &world.cmp2] {
         let error = verify_mail(&fraud_proof(exchange), exchange).0.unwrap_err();
         let content = exchange.nro.payload().terms.content;
@@ -421,13 +422,13 @@ fn an_honest_sender_can_not_be_accused() {
 
 #[test]
 fn a_claim_of_fraud_is_not_proved_without_the_mail() {
-    let report = verify_file(&fraud_proof(&world().garbage2)).unwrap();
+    let report = verify_file(&fraud_proof(&vector_cluster().garbage2)).unwrap();
     assert_eq!(report.opening, ContentCheck::NotShown);
 }
 
 #[test]
 fn a_judge_reads_no_views_of_another_cluster() {
-    let (world, foreign) = (world(), foreign_trust(world()));
+    let (world, foreign) = (vector_cluster(), foreign_trust(vector_cluster()));
     // The foreign trust file has a malformed view after its genesis.
     let trust = Item::decode(&foreign.to_bytes()).with(3, Item::Array(vec![Item::Null])).encode();
     let [proof, misconduct_file] = [good().to_bytes(), two_votes(Verdict::Withdrawn)]
@@ -444,7 +445,7 @@ fn a_judge_reads_no_views_of_another_cluster() {
 
 #[test]
 fn known_views_are_not_verified_again() {
-    let (known, file) = (&world().trust, good().to_bytes());
+    let (known, file) = (&vector_cluster().trust, good().to_bytes());
     let proof = Proof::parse_with(&file, known).unwrap();
     assert_eq!(proof.to_bytes(), file);
     assert!(

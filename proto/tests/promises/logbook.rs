@@ -2,7 +2,7 @@
 
 use std::io::Cursor;
 
-use fairpost_fixtures::vectors::{after, expires, now, world};
+use fairpost_fixtures::vectors::{after, expires, now, vector_cluster};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::{
@@ -30,13 +30,13 @@ pub(crate) struct LeafSpec {
 
 /// The NRO of exchange `number`.
 pub(crate) fn nro(number: u8) -> Signed<Nro> {
-    world().nro(|fields| fields.nonce = [number; 16])
+    vector_cluster().nro(|fields| fields.nonce = [number; 16])
 }
 
 /// Returns a leaf of exchange `number` for which all members vote.
 pub(crate) fn leaf_spec(number: u8, verdict: Verdict, time: Timestamp) -> LeafSpec {
     let nro = nro(number);
-    let evidence = world().answer(verdict, &nro);
+    let evidence = vector_cluster().answer(verdict, &nro);
     let leaf = Leaf {
         exchange: nro.payload().terms.exchange(),
         round: VotingRound::FIRST,
@@ -50,7 +50,7 @@ pub(crate) fn leaf_spec(number: u8, verdict: Verdict, time: Timestamp) -> LeafSp
 
 /// Returns the earliest time at which an exchange may expire: its deadline plus the grace period.
 pub(crate) fn earliest_expiry() -> Timestamp {
-    expires().plus(world().genesis.parameters().grace)
+    expires().plus(vector_cluster().genesis.parameters().grace)
 }
 
 /// A builder that produces an evidence log's records entry by entry.
@@ -63,7 +63,7 @@ pub(crate) struct LogBuilder {
 impl LogBuilder {
     /// Creates a log with a header and no entries.
     pub(crate) fn new() -> Self {
-        let genesis = &world().genesis;
+        let genesis = &vector_cluster().genesis;
         let header = Header {
             cluster: genesis.cluster(),
             epoch: 0,
@@ -79,7 +79,7 @@ impl LogBuilder {
 
     /// Adds an entry with these leaves.
     pub(crate) fn add_entry(&mut self, time: Timestamp, specs: Vec<LeafSpec>) {
-        let world = world();
+        let world = vector_cluster();
         self.sequence += 1;
         let hashes: Vec<Digest> = specs.iter().map(|spec| spec.leaf.hash()).collect();
         let first = self.log.size();
@@ -126,8 +126,8 @@ impl LogBuilder {
 
 pub(crate) fn acknowledge(member: usize, leaf: &Leaf) -> Signed<QuorumCertificateAck> {
     let Leaf { exchange, round, .. } = *leaf;
-    let (cluster, leaf) = (world().cluster(), leaf.hash());
-    let key = &world().members[member];
+    let (cluster, leaf) = (vector_cluster().cluster(), leaf.hash());
+    let key = &vector_cluster().members[member];
     let ack = QuorumCertificateAck { cluster, epoch: 0, exchange, round, leaf, number: 9 };
     signed_by(ack, key)
 }
@@ -172,12 +172,12 @@ pub(crate) fn file_with_trailer(records: &[Record], change: impl FnOnce(&mut Fil
 /// Verifies a file at a time when the retention period of all signed messages in [`sample_log`] has passed. Returns the
 /// reader's error if the file can't be read.
 pub(crate) fn verify_log(bytes: &[u8]) -> Result<VerificationResult, String> {
-    verify_log_at(bytes, earliest_expiry().plus(world().genesis.parameters().retention))
+    verify_log_at(bytes, earliest_expiry().plus(vector_cluster().genesis.parameters().retention))
 }
 
 /// Like [`verify_log`], at the time `now`.
 pub(crate) fn verify_log_at(bytes: &[u8], now: Timestamp) -> Result<VerificationResult, String> {
-    let trust = &world().trust;
+    let trust = &vector_cluster().trust;
     let mut reader = Reader::new(Cursor::new(bytes));
     let header = reader.header().map_err(|error| error.to_string())?;
     let mut verifier = Verifier::new(header, trust, 0)?;

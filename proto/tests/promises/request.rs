@@ -1,6 +1,6 @@
 //! Tests the authorization of signed requests: who may call which method, and when.
 
-use fairpost_fixtures::vectors::{Person, after, now, world};
+use fairpost_fixtures::vectors::{Person, after, now, vector_cluster};
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::Nro;
@@ -15,7 +15,7 @@ fn sign_request(
     change: impl FnOnce(&mut Request),
 ) -> Signed<Request> {
     let mut request = Request {
-        cluster: world().cluster(),
+        cluster: vector_cluster().cluster(),
         method,
         exchange: nro.payload().terms.exchange(),
         body: body_digest(nro.bytes(), None),
@@ -28,18 +28,18 @@ fn sign_request(
 
 fn authorize(method: Method, nro: &Signed<Nro>, signer: &Person, server: Timestamp) -> Result<(), Error> {
     let request = sign_request(method, nro, signer, |_| {});
-    check(&world().genesis, method, request.bytes(), nro, None, server).map(|_| ())
+    check(&vector_cluster().genesis, method, request.bytes(), nro, None, server).map(|_| ())
 }
 
 fn status_error(change: impl FnOnce(&mut Request)) -> Error {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     let request = sign_request(Method::Status, &nro, &world.sender, change);
     check(&world.genesis, Method::Status, request.bytes(), &nro, None, now()).unwrap_err()
 }
 
 #[test]
 fn each_method_is_for_its_party() {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     for method in Method::ALL {
         let (sender, recipient, party) = match method {
             Method::Redeem | Method::Refuse => (false, true, "recipient"),
@@ -70,10 +70,10 @@ fn a_request_is_for_one_cluster_one_exchange_and_one_body() {
     let other = ClusterId::new([9; 32]);
     let error = status_error(|request| request.cluster = other);
     assert!(
-        matches!(error, Error::Cluster { expected, found } if (expected, found) == (world().cluster(), other)),
+        matches!(error, Error::Cluster { expected, found } if (expected, found) == (vector_cluster().cluster(), other)),
         "{error}"
     );
-    let (nro, id) = (world().nro(|_| {}), world().cmp1.id());
+    let (nro, id) = (vector_cluster().nro(|_| {}), vector_cluster().cmp1.id());
     let error = status_error(|request| request.exchange = id);
     assert!(
         matches!(error, Error::Exchange { expected, found } if (expected, found) == (nro.payload().terms.exchange(), id)),
@@ -88,7 +88,7 @@ fn a_request_is_for_one_cluster_one_exchange_and_one_body() {
 
 #[test]
 fn a_request_counts_for_the_call_that_carries_it_only() {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     for signed in Method::ALL {
         for called in Method::ALL.into_iter().filter(|called| *called != signed) {
             let request = sign_request(signed, &nro, &world.recipient, |_| {});
@@ -103,7 +103,7 @@ fn a_request_counts_for_the_call_that_carries_it_only() {
 
 #[test]
 fn a_requests_evidence_cannot_be_changed_added_or_removed() {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
     let request = sign_request(Method::Redeem, &nro, &world.recipient, |request| {
         request.body = body_digest(nro.bytes(), Some(&receipt));
@@ -128,7 +128,7 @@ fn a_requests_evidence_cannot_be_changed_added_or_removed() {
 
 #[test]
 fn a_requests_time_may_be_off_by_at_most_five_minutes() {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     let server =
         |offset: i64| Timestamp::from_millis(now().millis().checked_add_signed(offset).unwrap()).unwrap();
     for offset in [-300_000, -1, 0, 1, 300_000] {
@@ -145,7 +145,7 @@ fn a_requests_time_may_be_off_by_at_most_five_minutes() {
 
 #[test]
 fn a_forged_request_is_found() {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     let good = sign_request(Method::Status, &nro, &world.sender, |_| {});
     let forged = Signed::sign(good.payload().clone(), world.sender.chain.clone(), &world.impostor.key);
     let error = check(&world.genesis, Method::Status, forged.bytes(), &nro, None, now()).unwrap_err();
@@ -159,7 +159,7 @@ fn a_forged_request_is_found() {
 
 #[test]
 fn the_key_in_the_terms_may_ask_whatever_became_of_its_certificate() {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     for person in [&world.expired, &world.early, &world.foreign] {
         assert_eq!(person.key_id(), world.recipient.key_id());
         for method in [Method::Redeem, Method::Refuse, Method::Status, Method::Proof] {
@@ -170,7 +170,7 @@ fn the_key_in_the_terms_may_ask_whatever_became_of_its_certificate() {
 
 #[test]
 fn a_key_that_only_the_sender_vouches_for_is_not_certified() {
-    let (world, nro) = (world(), world().nro(|_| {}));
+    let (world, nro) = (vector_cluster(), vector_cluster().nro(|_| {}));
     let certified = |person, server| {
         let request = sign_request(Method::Status, &nro, person, |_| {});
         is_certified(&world.genesis, &request, &nro, server)
@@ -185,7 +185,7 @@ fn a_key_that_only_the_sender_vouches_for_is_not_certified() {
 
 #[test]
 fn where_the_terms_name_no_key_a_valid_certificate_for_the_address_may_ask() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|terms| (terms.protocol, terms.recipient.key) = (Protocol::Cmp1, None));
     for method in [Method::Redeem, Method::Refuse, Method::Status, Method::Proof] {
         assert!(authorize(method, &nro, &world.recipient, now()).is_ok());

@@ -1,6 +1,6 @@
 //! Tests that a trust file is accepted only if its genesis and later views form a valid chain.
 
-use fairpost_fixtures::vectors::{foreign_deal, token_of, world};
+use fairpost_fixtures::vectors::{foreign_deal, token_of, vector_cluster};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, Span};
 use fairpost_proto::threshold_signing::{self, Message};
@@ -9,14 +9,14 @@ use fairpost_proto::trust::{Error, Trust};
 use crate::vectors::{foreign_trust, second_view, successor, trust_file, with_token};
 
 fn extend_genesis(view: View) -> Result<(), Error> {
-    let mut trust = world().trust.clone();
+    let mut trust = vector_cluster().trust.clone();
     let (view, token) = with_token(view);
     trust.extend(view, token)
 }
 
 #[test]
 fn views_follow_one_another() {
-    let (world, mut trust) = (world(), world().trust.clone());
+    let (world, mut trust) = (vector_cluster(), vector_cluster().trust.clone());
     let second = second_view();
     let third = successor(&second, |_| {});
     for view in [&second, &third] {
@@ -42,7 +42,7 @@ fn only_the_same_branch_continues_a_trust() {
         next.extend(view, token).unwrap();
         next
     };
-    let (genesis, foreign) = (&world().trust, &foreign_trust(world()));
+    let (genesis, foreign) = (&vector_cluster().trust, &foreign_trust(vector_cluster()));
     let (recovered, abandoned) = (&followed_by(genesis, 7), &followed_by(genesis, 8));
     let all =
         [genesis, recovered, &followed_by(recovered, 7), abandoned, &followed_by(abandoned, 8), foreign];
@@ -53,8 +53,8 @@ fn only_the_same_branch_continues_a_trust() {
 
 #[test]
 fn known_views_change_no_result() {
-    let (genesis, second) = (&world().trust, second_view());
-    let fork = successor(&world().genesis, |draft| draft.parameters.skew = Span::from_seconds(7));
+    let (genesis, second) = (&vector_cluster().trust, second_view());
+    let fork = successor(&vector_cluster().genesis, |draft| draft.parameters.skew = Span::from_seconds(7));
     let trust_of = |views: &[&View]| {
         let mut trust = genesis.clone();
         for (view, token) in views.iter().map(|view| with_token((*view).clone())) {
@@ -71,12 +71,12 @@ fn known_views_change_no_result() {
         bytes
     };
     let token = |view: &View| with_token(view.clone()).1.to_bytes();
-    let valid = [genesis, &longest, &forked, &foreign_trust(world())].map(Trust::to_bytes);
+    let valid = [genesis, &longest, &forked, &foreign_trust(vector_cluster())].map(Trust::to_bytes);
     let spliced =
         trust_file(&[&fork, &third].map(|view| (view.bytes().to_vec(), token(view).to_vec()))).encode();
     assert!(matches!(Trust::parse(&spliced), Err(Error::Predecessor { epoch: 2, .. })));
     let invalid = [
-        replaced(&token(&world().genesis), &token(&second)),
+        replaced(&token(&vector_cluster().genesis), &token(&second)),
         replaced(&token(&second), &token(&third)),
         replaced(&token(&third), &token(&second)),
         spliced,
@@ -85,7 +85,7 @@ fn known_views_change_no_result() {
     assert!(std::ptr::eq(reread.view().share_keys(), longest.view().share_keys()), "a known view is reused");
     let updated = Trust::parse_update(&longest.to_bytes(), &trust_of(&[&second])).unwrap();
     assert_eq!(updated.to_bytes(), longest.to_bytes());
-    let foreign = Trust::parse_update(&longest.to_bytes(), &foreign_trust(world())).unwrap();
+    let foreign = Trust::parse_update(&longest.to_bytes(), &foreign_trust(vector_cluster())).unwrap();
     assert_eq!(foreign.view().epoch(), 0, "the views of another cluster are not read");
     let flatten = |parsed: Result<Trust, Error>| parsed.map(|it| it.to_bytes()).map_err(|it| it.to_string());
     for known in [genesis, &trust_of(&[&second]), &longest, &forked] {
@@ -103,7 +103,7 @@ fn known_views_change_no_result() {
 
 #[test]
 fn a_token_verifies_for_its_own_view_only() {
-    let world = world();
+    let world = vector_cluster();
     let second = second_view();
     let assert_wrong_token = |error: Error, epoch| {
         assert!(
@@ -135,7 +135,7 @@ fn no_epoch_is_left_out_or_repeated() {
     let second = second_view();
     let error = extend_genesis(successor(&second, |_| {})).unwrap_err();
     assert!(matches!(error, Error::Epoch { expected: 1, found: 2 }), "{error}");
-    let mut trust = world().trust.clone();
+    let mut trust = vector_cluster().trust.clone();
     let (view, token) = with_token(second);
     trust.extend(view.clone(), token).unwrap();
     let error = trust.extend(view.clone(), token).unwrap_err();
@@ -150,8 +150,8 @@ fn no_epoch_is_left_out_or_repeated() {
 #[test]
 fn a_view_names_the_one_before_it() {
     let second = second_view();
-    let other = successor(&world().genesis, |body| body.auditors.clear());
-    let mut trust = world().trust.clone();
+    let other = successor(&vector_cluster().genesis, |body| body.auditors.clear());
+    let mut trust = vector_cluster().trust.clone();
     let (view, token) = with_token(second.clone());
     trust.extend(view, token).unwrap();
     let (view, token) = with_token(successor(&other, |_| {}));
@@ -164,7 +164,7 @@ fn a_view_names_the_one_before_it() {
 
 #[test]
 fn the_public_key_never_changes() {
-    let world = world();
+    let world = vector_cluster();
     let (commitment, shares) = foreign_deal();
     let rekeyed = successor(&world.genesis, |body| body.commitment = commitment.clone());
     let key = commitment.public_key();
@@ -180,7 +180,7 @@ fn the_public_key_never_changes() {
 #[test]
 fn a_view_of_another_cluster_does_not_follow() {
     // The same servers and the same key under another name: the token is bound to the cluster.
-    let world = world();
+    let world = vector_cluster();
     let elsewhere = View::genesis("elsewhere", world.constitution()).unwrap();
     let theirs = elsewhere.successor(world.constitution(), 9, Digest::of(b"log")).unwrap();
     let token = token_of(&world.shares, &theirs.message());

@@ -236,7 +236,7 @@ impl ClusterPool {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_fixtures::mock_cluster::{Behaviour, World};
+    use fairpost_fixtures::mock_cluster::{Behaviour, MockCluster};
 
     use super::*;
     use crate::testing::Provider;
@@ -271,9 +271,9 @@ mod tests {
 
     #[tokio::test]
     async fn an_abandoned_view_is_reported_not_adopted() {
-        let (first, data) = (World::new(), tempfile::tempdir().unwrap());
+        let (first, data) = (MockCluster::new(), tempfile::tempdir().unwrap());
         let (recovered, abandoned) = (first.successor(), first.successor().successor());
-        first.tell(&abandoned.trust);
+        first.serve_trust(&abandoned.trust);
         let _nodes = [first.serve([Behaviour::Honest; 4]), recovered.serve([Behaviour::Dead; 4])];
         let installed = data.path().join("installed");
         trust::save(&installed, &recovered.trust).unwrap();

@@ -51,7 +51,7 @@ async fn an_unwritable_output_fails_before_signing_and_allows_a_retry() {
     dir.seal("cmp2");
     dir.expect(1, &format!("open --output missing/mail.out {RECIPIENT}"));
     dir.expect(1, &format!("open --output missing/ {RECIPIENT}"));
-    assert_eq!(dir.world.asked(), []);
+    assert_eq!(dir.world.requests(), []);
     // This output opens, but every write to it fails.
     symlink("/dev/full", dir.folder.join("full")).unwrap();
     let expected = "your receipt is recorded, but the decrypted mail could not be written";
@@ -80,7 +80,7 @@ fn open_into_file_with_mode(mode: u32) -> (String, usize) {
     assert!(message.contains("mail.out: Permission denied"), "{message}");
     set_mode(0o600).unwrap();
     assert_eq!(dir.read("mail.out"), b"keep this");
-    (message, dir.world.asked().len())
+    (message, dir.world.requests().len())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,7 +114,7 @@ async fn a_file_that_is_a_mount_point_is_refused_before_anything_is_signed() {
     let message = String::from_utf8(opened.stderr).unwrap();
     assert_eq!(opened.status.code(), Some(1), "{message}");
     assert!(message.contains("mail.out is a mount point"), "{message}");
-    assert_eq!(dir.world.asked(), []);
+    assert_eq!(dir.world.requests(), []);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,7 +151,7 @@ async fn no_output_overwrites_its_input() {
         assert_eq!(command.status().unwrap().code(), Some(64), "{streams}");
         assert!(dir.read("sealed.eml") == before, "{streams}");
     }
-    assert_eq!(dir.world.asked(), [], "nothing was signed");
+    assert_eq!(dir.world.requests(), [], "nothing was signed");
 }
 
 #[tokio::test(flavor = "multi_thread")]

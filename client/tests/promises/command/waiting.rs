@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 
 use fairpost_fixtures::mock_cluster::Behaviour::{Behind, Dead, Honest, Unavailable};
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::MockCluster;
 use serde_json::Value;
 
 use super::{
@@ -149,7 +149,7 @@ async fn only_a_terminal_gets_a_wait_notice() {
 #[test]
 #[ignore = "needs user namespaces"]
 fn a_command_ends_while_a_name_is_still_looked_up() {
-    let dir = Workdir::for_cluster(World::at("node.example"));
+    let dir = Workdir::for_cluster(MockCluster::at("node.example"));
     dir.seal("cmp2");
     // The resolver reads /etc/hosts first, and blocks on this FIFO, which has no writer.
     assert!(Command::new("mkfifo").arg(dir.folder.join("hosts")).status().unwrap().success());

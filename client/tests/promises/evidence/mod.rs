@@ -22,7 +22,7 @@ use fairpost::delivery_certificate::Certificate;
 use fairpost::seal::{Addressee, seal_with_opening};
 use fairpost::{PostingProof, Proof, SealedMail, Verdict};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::MockCluster;
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
 use tokio::task::JoinSet;
@@ -38,7 +38,7 @@ const LETTER: &[u8] = b"From: sender@example.org\r\nMessage-ID: <notice-17@examp
 
 /// [`LETTER`], sealed and posted in a running cluster.
 struct PostedMail {
-    world: Arc<World>,
+    world: Arc<MockCluster>,
     folder: PathBuf,
     sealed: Vec<u8>,
     opening: Vec<u8>,
@@ -48,7 +48,7 @@ struct PostedMail {
 
 impl PostedMail {
     async fn new() -> Self {
-        let world = World::new();
+        let world = MockCluster::new();
         let nodes = Arc::new(world.serve([Honest; 4]));
         Self::post(world.write_files(), world, nodes).await
     }
@@ -58,7 +58,7 @@ impl PostedMail {
         Self::post(self.folder.clone(), Arc::clone(&self.world), Arc::clone(&self._nodes)).await
     }
 
-    async fn post(folder: PathBuf, world: Arc<World>, nodes: Arc<JoinSet<()>>) -> Self {
+    async fn post(folder: PathBuf, world: Arc<MockCluster>, nodes: Arc<JoinSet<()>>) -> Self {
         let (mut sealed, mut opening, card) = (Vec::new(), Vec::new(), world.card());
         let (to, mail) = (Addressee::Card(&card), Cursor::new(LETTER));
         seal_with_opening(

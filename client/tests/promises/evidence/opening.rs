@@ -142,7 +142,7 @@ async fn commands_prove_an_unanswered_mail() {
 
 #[test]
 fn terms_can_name_a_one_time_key() {
-    let world = fairpost_fixtures::mock_cluster::World::new();
+    let world = fairpost_fixtures::mock_cluster::MockCluster::new();
     let key = Identity::generate(world.recipient.address().clone());
     let options = seal::Options { protocol: Protocol::Cmp1, ..seal::Options::default() };
     let (to, sink) = (Addressee::Key(key.address(), key.key_id()), std::io::sink());

@@ -19,7 +19,7 @@ use fairpost::ca::{self, Ca, Role};
 use fairpost::identification::Parties;
 use fairpost::seal::{self, Addressee};
 use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Verdict, verify};
-use fairpost_fixtures::mock_cluster::{MAIL, World};
+use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal};
 use fairpost_proto::evidence_log_leaf::Leaf;
@@ -43,7 +43,7 @@ const BEN: Party = ("ben@example.net", PICKUP);
 const CONFIRMER: Party = ("postmaster@second.example", SECOND);
 
 struct MultiCaCluster {
-    world: Arc<World>,
+    world: Arc<MockCluster>,
     cas: TempDir,
 }
 
@@ -82,7 +82,7 @@ impl MultiCaCluster {
             write_ca(&cas.path().join(directory), &ca_parameters(name).signed_by(key, &issuer).unwrap(), key);
         }
         let anchor = |name| Ca { folder: &cas.path().join(name), hsm: None }.anchor().unwrap();
-        let world = World::trusting([FIRST, SECOND, EMPLOYER, PICKUP].map(anchor).into());
+        let world = MockCluster::trusting([FIRST, SECOND, EMPLOYER, PICKUP].map(anchor).into());
         world.write_files();
         Self { world, cas }
     }

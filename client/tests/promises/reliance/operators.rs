@@ -38,7 +38,7 @@ fn cluster_with_cas(all: &[CaSpec<'_>]) -> MultiCaCluster {
             anchors.push(Ca { folder: &folder, hsm: None }.anchor().unwrap());
         }
     }
-    MultiCaCluster { world: World::trusting(anchors), cas }
+    MultiCaCluster { world: MockCluster::trusting(anchors), cas }
 }
 
 /// Valid proofs, each with whether its confirmation counts.

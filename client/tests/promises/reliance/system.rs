@@ -43,7 +43,7 @@ fn certificate_names_anchors_in_every_language() {
 #[test]
 #[ignore = "needs Poppler"]
 fn only_the_senders_copy_identifies_the_letter() {
-    let world = World::new();
+    let world = MockCluster::new();
     let proof = world.proof(&world.sealed_mail(Protocol::Cmp2), Verdict::Expired, Claim::Verdict);
     let statements =
         [Statement::Reference("claim-1027".into()), Statement::Operators(Some("Four Notaries".into()))];
@@ -66,7 +66,7 @@ fn certificate_names_no_other_customer() {
     let (folder, domains) =
         (cas.path().join("ca"), ["clinic.example", "debts.example", "example.org"].map(String::from));
     ca::init_for_domains(&folder, FIRST, &domains, now).unwrap();
-    let world = World::trusting(vec![Ca { folder: &folder, hsm: None }.anchor().unwrap()]);
+    let world = MockCluster::trusting(vec![Ca { folder: &folder, hsm: None }.anchor().unwrap()]);
     let (sender, mut sealed) = (certified(&folder, "a@debts.example", 300, now), Vec::new());
     seal::seal(
         &sender,

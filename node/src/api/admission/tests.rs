@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use tonic::Code;
 
 use super::*;
-use crate::testing::{Person, World, until};
+use crate::testing::{Person, TestSigners, until};
 
 /// A client on a new connection from 192.0.2.`host`.
 fn client(host: u8) -> Client {
@@ -33,7 +33,7 @@ pub(super) fn penalize(admission: &Admission, source: ClientIpPrefix) {
     }
 }
 
-fn signed_request(world: &World, person: &Person) -> Vec<u8> {
+fn signed_request(world: &TestSigners, person: &Person) -> Vec<u8> {
     let request = request::Request {
         cluster: world.view.cluster(),
         method: Method::Status,
@@ -59,7 +59,7 @@ fn block_on(latch: &Latch) {
 
 #[tokio::test]
 async fn a_key_identifies_a_client_only_on_connections_where_it_was_verified() {
-    let (world, admission) = (World::new(), frozen_admission(&Limits::default()));
+    let (world, admission) = (TestSigners::new(), frozen_admission(&Limits::default()));
     let [own, foreign] = [&world.sender, &world.recipient].map(|person| signed_request(&world, person));
     let (verified, unverified) = (client(1), client(1));
     let anonymous_id = |client: &Client| ClientId::Connection(client.connection.as_ref().unwrap().number());

@@ -162,7 +162,7 @@ mod tests {
 
     use super::*;
     use crate::ledger::{AppliedEntry, LedgerState};
-    use crate::testing::{OpenLedger as _, World, after};
+    use crate::testing::{OpenLedger as _, TestSigners, after};
 
     #[test]
     fn a_cursor_round_trips_and_malformed_ones_are_rejected() {
@@ -183,7 +183,7 @@ mod tests {
     #[tokio::test]
     async fn entries_without_leaves_end_a_page_at_the_scan_limit() {
         let directory = tempfile::tempdir().unwrap();
-        let ledger = World::new().ledger(directory.path());
+        let ledger = TestSigners::new().ledger(directory.path());
         for sequence in 1..=4 {
             let mut state = LedgerState { sequence, time: after(sequence), ..ledger.state() };
             let block = state.close(sequence, vec![]);

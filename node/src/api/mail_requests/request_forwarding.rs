@@ -220,7 +220,7 @@ mod tests {
     use tonic::transport::Endpoint;
 
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     /// `None` if the member hangs.
     type MockResponse = Option<Result<State, Status>>;
@@ -228,7 +228,7 @@ mod tests {
     const UNDECIDED: MockResponse = Some(Ok(State::Undecided));
     const RELEASED: MockResponse = Some(Ok(State::Released));
 
-    fn peer(world: &World, member: usize) -> Peer {
+    fn peer(world: &TestSigners, member: usize) -> Peer {
         // The channel is never used.
         let channel = Endpoint::from_static("http://member.invalid").connect_lazy();
         let member = world.view.members()[member].clone();
@@ -241,7 +241,7 @@ mod tests {
 
     /// Forwards to these members of a cluster of four, in this order. Returns the answer and how many were asked.
     async fn forward(members: &[(usize, MockResponse)]) -> (Result<State, Code>, usize) {
-        let world = World::new();
+        let world = TestSigners::new();
         let forwarder = RequestForwarder {
             peers: members.iter().map(|(member, _)| peer(&world, *member)).collect(),
             from_epoch: 1,
@@ -312,7 +312,7 @@ mod tests {
 
     #[tokio::test]
     async fn invented_epochs_put_no_member_first() {
-        let world = World::new();
+        let world = TestSigners::new();
         let with_epochs = |member: usize, epochs: u32| {
             let holding =
                 |epoch| Holding { epoch, state: HoldingState::Archived.into(), ..Holding::default() };

@@ -19,7 +19,7 @@ use crate::key_ceremony::leader_liveness_probe::ProbeRequester;
 use crate::key_ceremony::service::{PeerTransport, RaftProposer};
 use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::testing;
-use crate::testing::{World, until};
+use crate::testing::{TestSigners, until};
 
 /// Connects the members' proposers.
 #[derive(Default)]
@@ -69,7 +69,7 @@ struct Node {
 }
 
 /// Starts four members with a key ceremony's Raft log.
-async fn start_members(world: &World, network: &Arc<CeremonyNetwork>) -> Vec<Node> {
+async fn start_members(world: &TestSigners, network: &Arc<CeremonyNetwork>) -> Vec<Node> {
     let proposal = Proposal::new("ours", world.view.constitution().draft()).unwrap();
     let (hub, mut nodes) = (Arc::new(Hub::new(4)), Vec::new());
     for id in 1..=4_u16 {
@@ -99,7 +99,7 @@ async fn start_members(world: &World, network: &Arc<CeremonyNetwork>) -> Vec<Nod
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_members_leader_probes_are_queued_and_bounded() {
-    let (world, network) = (World::new(), Arc::new(CeremonyNetwork::default()));
+    let (world, network) = (TestSigners::new(), Arc::new(CeremonyNetwork::default()));
     let nodes = start_members(&world, &network).await;
     let proposer = &nodes[0].proposer;
     let ((started_sender, started), (release, released)) = (oneshot::channel(), mpsc::channel::<()>());
@@ -128,7 +128,7 @@ async fn a_members_leader_probes_are_queued_and_bounded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_does_not_order_a_message_is_replaced() {
-    let (world, network) = (World::new(), Arc::new(CeremonyNetwork::default()));
+    let (world, network) = (TestSigners::new(), Arc::new(CeremonyNetwork::default()));
     let nodes = start_members(&world, &network).await;
     let leader_of = |node: &Node| node.proposer.consensus.leader().map(|leader| leader.id as u16);
     let mut state = testing::state(&world, "ours");

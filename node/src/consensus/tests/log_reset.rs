@@ -14,12 +14,12 @@ use crate::consensus::log_id_encoding::{era_start, first_vote, is_era_start};
 use crate::consensus::types::{Entry, LogId, Member};
 use crate::ledger::MailOutcomeLookup as _;
 use crate::recovery::{apply_log_reset, log_fork};
-use crate::testing::{World, after};
+use crate::testing::{TestSigners, after};
 
 const ENTRIES: u64 = 6;
 
 /// The signed announcement of era `number`, with the votes of three members whose ledgers have these landmarks.
-fn announcement(world: &World, number: u32, landmarks: &[LedgerEntryId]) -> Vec<u8> {
+fn announcement(world: &TestSigners, number: u32, landmarks: &[LedgerEntryId]) -> Vec<u8> {
     let era = EraId::new(&world.view, number);
     let vote = ResetVote { era, clock: after(0), landmarks: landmarks.to_vec() };
     let signed_vote =

@@ -17,7 +17,7 @@ use crate::members::PeerRpcClient;
 use crate::messages::ReceivedVote;
 use crate::state_machine::LedgerStateMachine;
 use crate::store::Ledger;
-use crate::testing::{LIFETIME, World, after};
+use crate::testing::{LIFETIME, TestSigners, after};
 
 const ENTRIES: u64 = 6;
 
@@ -26,7 +26,7 @@ struct ConfirmingPeers(Vec<Ledger>);
 
 impl PeerRpcClient for ConfirmingPeers {
     fn votes(&self, sequence: u64) -> BoxFuture<'static, Vec<ReceivedVote>> {
-        let world = World::new();
+        let world = TestSigners::new();
         let blocks = self.0.iter().filter_map(|ledger| ledger.block(sequence).unwrap());
         let votes = blocks.flat_map(|block| {
             [0, 1, 2].map(|member| {

@@ -34,10 +34,10 @@ use crate::signing::misbehavior;
 use crate::signing::store::{ReceiptArrivalRecord, Store as WitnessStore};
 use crate::state_machine::{LedgerStateMachine, SnapshotEndIndexPolicy};
 use crate::store::{self, DatabaseKind, Durability, Ledger, Writer};
-use crate::testing::{LIFETIME, LedgerMessages, OpenLedger, World, after};
+use crate::testing::{LIFETIME, LedgerMessages, OpenLedger, TestSigners, after};
 
 pub(super) struct Node {
-    pub(super) world: World,
+    pub(super) world: TestSigners,
     pub(super) log: LogStore,
     pub(super) ledger: Ledger,
     pub(super) witness: WitnessStore,
@@ -51,7 +51,7 @@ fn log_id(index: u64) -> LogId {
 
 impl Node {
     pub(super) async fn new() -> Self {
-        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let ledger = world.ledger(folder.path());
         let mut log = mocks::log(folder.path(), fixed_clock(7_000)).await;
         let witness = crate::testing::open(folder.path(), &world, 0).await.store;
@@ -673,7 +673,7 @@ async fn each_truncated_fork_keeps_its_own_evidence() {
 
 #[tokio::test]
 async fn the_witness_store_syncs_erasures_and_latest_signatures() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let db = open(&folder.path().join("witness"), WitnessStore::COLUMNS).await;
     let durabilities = Durabilities::default();
     let disk = Disk(db.clone(), record_durabilities(&durabilities));

@@ -11,12 +11,12 @@ use fairpost_witness::epoch::revocations::is_complete;
 use super::collector::{Collector, Listing, Source};
 use super::*;
 use crate::ledger::{DatedRevocation, RevocationList};
-use crate::testing::{World, after};
+use crate::testing::{TestSigners, after};
 
 /// Later than every epoch in which the test's revocation is authorized.
 const EPOCH_WITHOUT_SIGNERS: u32 = 2;
 
-fn signed_revocation(world: &World, approvals: usize) -> (Digest, Vec<u8>) {
+fn signed_revocation(world: &TestSigners, approvals: usize) -> (Digest, Vec<u8>) {
     let Command::Revoke(approved) = world.revocation(&world.sender, approvals) else {
         panic!("expected a revocation command")
     };
@@ -24,7 +24,7 @@ fn signed_revocation(world: &World, approvals: usize) -> (Digest, Vec<u8>) {
 }
 
 /// A collector that has verified one revocation, and the digest of the revoked certificate.
-async fn collector(world: &World) -> (Collector, Digest) {
+async fn collector(world: &TestSigners) -> (Collector, Digest) {
     let collector = Collector::new(Arc::new(world.trust_after_a_change()), None, &RevocationList::new());
     let (certificate, approved) = signed_revocation(world, 3);
     collector.verify(Source { epoch: 0, member: 0 }, vec![(certificate, approved)]).await.unwrap();
@@ -37,7 +37,7 @@ fn listing(dates: impl Into<Dates>) -> Listing {
 
 #[tokio::test]
 async fn one_member_revokes_nothing_without_authority() {
-    let world = World::new();
+    let world = TestSigners::new();
     let ((collector, certificate), source) = (collector(&world).await, Source { epoch: 0, member: 3 });
     for invalid in
         [signed_revocation(&world, 2), (Digest::of(b"another certificate"), signed_revocation(&world, 3).1)]
@@ -60,7 +60,8 @@ async fn one_member_revokes_nothing_without_authority() {
 #[tokio::test]
 async fn one_member_cannot_change_a_revocations_date() {
     for false_date in [after(1), after(9)] {
-        let ((collector, certificate), mut list) = (collector(&World::new()).await, RevocationList::new());
+        let ((collector, certificate), mut list) =
+            (collector(&TestSigners::new()).await, RevocationList::new());
         collector.put(Source { epoch: 0, member: 3 }, listing([(certificate, false_date)]));
         for member in 0..2 {
             collector.put(Source { epoch: 0, member }, listing([(certificate, after(5))]));
@@ -72,7 +73,7 @@ async fn one_member_cannot_change_a_revocations_date() {
 
 #[test]
 fn completeness_takes_a_quorum_or_agreeing_peers() {
-    let trust = World::new().trust_after_a_change();
+    let trust = TestSigners::new().trust_after_a_change();
     let is_complete_with = |epoch, others: usize, last_listing: Listing| {
         let listings = vec![listing([]); others].into_iter().chain([last_listing]);
         let listings = (0..).map(|member| Source { epoch, member }).zip(listings).collect();

@@ -3,7 +3,7 @@
 //! without message loss; the truncation of ledgers is modelled.
 
 use super::*;
-use crate::testing::{World, after};
+use crate::testing::{TestSigners, after};
 
 const BYZANTINE_INDEX: u16 = 3;
 const MAX_VOTING_ROUNDS: u32 = 60;
@@ -56,7 +56,7 @@ struct HonestMember {
 }
 
 struct Cluster<'w> {
-    world: &'w World,
+    world: &'w TestSigners,
     view: Arc<View>,
     members: Vec<HonestMember>,
     now: Instant,
@@ -164,7 +164,7 @@ impl Cluster<'_> {
 }
 
 /// Runs a log reset until an honest member starts an era, and checks which entries survive.
-fn check_reset(world: &World, view: &Arc<View>, mut logs: [&str; 3], attack: Attack) {
+fn check_reset(world: &TestSigners, view: &Arc<View>, mut logs: [&str; 3], attack: Attack) {
     let case = format!("{logs:?}, {attack:?}");
     // `PartialAnnouncement` needs the Byzantine member to be the next era's starter.
     let era = if attack == Attack::PartialAnnouncement { u32::from(BYZANTINE_INDEX) - 1 } else { 0 };
@@ -209,7 +209,7 @@ fn check_reset(world: &World, view: &Arc<View>, mut logs: [&str; 3], attack: Att
 }
 
 fn check_all_resets(attacks: &[Attack], logs: &[&str]) {
-    let world = World::new();
+    let world = TestSigners::new();
     let view = Arc::new(world.view.clone());
     for attack in attacks {
         for first in logs {

@@ -9,7 +9,7 @@ use super::*;
 use crate::ledger::LedgerState;
 use crate::signing::voting_round_validation;
 use crate::store::{Database, MemoryBudget};
-use crate::testing::{Files, LedgerMessages, Opened, World, after, open};
+use crate::testing::{Files, LedgerMessages, Opened, TestSigners, after, open};
 
 /// A member's witness store and misbehaviour recorder. Reopening it simulates a restart.
 struct Node {
@@ -20,7 +20,7 @@ struct Node {
 }
 
 impl Node {
-    async fn open(folder: &Path, world: &World) -> Self {
+    async fn open(folder: &Path, world: &TestSigners) -> Self {
         let Opened { store, files, .. } = open(folder, world, 0).await;
         let options = Options { trust: Arc::new(world.trust()), clock: || after(20) };
         let (service, blame) = MisbehaviorRecorder::open(options, store).unwrap();
@@ -44,7 +44,7 @@ fn kinds(blame: &MisbehaviorReporter) -> Vec<(KeyId, MisbehaviorKind, u64)> {
 
 #[tokio::test]
 async fn votes_that_contradict_each_other_convict_and_others_do_not() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::open(folder.path(), &world).await;
     let (blame, trust) = (&node.blame, world.trust());
     let other_root = |vote: &mut Vote| vote.log_root = Digest::of(b"another root");
@@ -115,7 +115,7 @@ async fn votes_that_contradict_each_other_convict_and_others_do_not() {
 
 #[tokio::test]
 async fn only_the_proposer_of_an_invalid_opening_is_blamed() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::open(folder.path(), &world).await;
     let statements = |round| [0, 1, 2].map(|member| world.statement(member, (1, round), after(40), |_| {}));
     let opening = |round| world.opening(1, &statements(round), &[]);
@@ -152,7 +152,7 @@ async fn only_the_proposer_of_an_invalid_opening_is_blamed() {
 
 #[tokio::test]
 async fn repeated_offences_leave_one_record_per_kind() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::open(folder.path(), &world).await;
     let flood = 3 * PLACES as u64;
     for number in 1..=flood {
@@ -189,7 +189,7 @@ async fn repeated_offences_leave_one_record_per_kind() {
 
 #[tokio::test]
 async fn blame_and_its_clearing_survive_a_restart() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     // An older version's store, without the column for blame.
     let columns: Vec<_> = Store::COLUMNS.iter().copied().filter(|column| column.name() != "blamed").collect();
     let database =

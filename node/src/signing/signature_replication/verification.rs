@@ -131,7 +131,7 @@ pub(super) fn verify_batch(own_shares: &OwnShares, batch: Vec<UnverifiedSignatur
 mod tests {
     use super::*;
     use crate::host::stages::PEAK_THREADS;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn slow_batches_are_spaced_further_apart() {
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn many_copies_are_verified_in_parallel() {
-        let (world, verdict) = (World::new(), Verdict::Released);
+        let (world, verdict) = (TestSigners::new(), Verdict::Released);
         let copy = |exchange| {
             (
                 1,

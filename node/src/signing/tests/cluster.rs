@@ -90,7 +90,7 @@ impl TestNetwork {
     /// Commits an entry with `command` on every member. They first see it `delay` after its timestamp.
     pub(super) async fn commit(
         &self,
-        world: &World,
+        world: &TestSigners,
         command: impl Clone + Into<Command>,
         delay: Span,
     ) -> CommandResult {
@@ -149,7 +149,7 @@ impl LocalRaftLog for TestRaftLog {
 
 struct TestPeerClient {
     net: Arc<TestNetwork>,
-    world: Arc<World>,
+    world: Arc<TestSigners>,
     own_index: u16,
 }
 
@@ -386,7 +386,7 @@ pub(super) struct Member {
 }
 
 pub(super) struct Cluster {
-    pub(super) world: Arc<World>,
+    pub(super) world: Arc<TestSigners>,
     pub(super) net: Arc<TestNetwork>,
     pub(super) members: Vec<Member>,
     pub(super) stop: watch::Sender<bool>,
@@ -404,11 +404,11 @@ impl Drop for Cluster {
 
 impl Cluster {
     pub(super) async fn start() -> Self {
-        Self::start_with(World::new(), |_| {}).await
+        Self::start_with(TestSigners::new(), |_| {}).await
     }
 
     /// Starts the members of `world`, with signing options modified by `configure`.
-    pub(super) async fn start_with(world: World, configure: impl Fn(&mut Options)) -> Self {
+    pub(super) async fn start_with(world: TestSigners, configure: impl Fn(&mut Options)) -> Self {
         let (world, net) = (Arc::new(world), Arc::new(TestNetwork::default()));
         let (stop, stopped) = watch::channel(false);
         let mut members = Vec::new();
@@ -522,7 +522,7 @@ impl Cluster {
 }
 
 async fn start_member(
-    world: &Arc<World>,
+    world: &Arc<TestSigners>,
     net: &Arc<TestNetwork>,
     index: usize,
     configure: impl Fn(&mut Options),

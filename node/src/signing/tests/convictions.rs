@@ -45,7 +45,7 @@ async fn two_votes_convict_their_author_and_a_forged_one_its_sender() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vote_with_a_conflicting_root_convicts_its_signer() {
-    let world = World::new();
+    let world = TestSigners::new();
     for has_other_leaves in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let (node, mut actor) = Node::idle(folder.path(), &world).await;

@@ -20,7 +20,7 @@ use crate::signing::log_checkpoint;
 use crate::signing::store::ForkedLogEntry;
 use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::state_machine::LedgerStateMachine;
-use crate::testing::Memory as LedgerMemory;
+use crate::testing::MemoryLedger;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn checkpoint_votes_survive_a_restart() {
@@ -44,7 +44,7 @@ async fn checkpoint_votes_survive_a_restart() {
 }
 
 /// The members that, by `votes`, have signed exactly the log that ends with `block`.
-fn signers(world: &World, block: &AppliedEntryRecord, votes: &[ReceivedVote]) -> BTreeSet<u16> {
+fn signers(world: &TestSigners, block: &AppliedEntryRecord, votes: &[ReceivedVote]) -> BTreeSet<u16> {
     log_checkpoint::signers(&world.view, &MerkleRootAtEntry::from(block), votes)
 }
 
@@ -98,7 +98,7 @@ impl PeerRpcClient for ConfirmingPeers {
 async fn a_snapshot_receiver_can_prove_its_checkpoint() {
     let (world, _folder, node, actor) = idle().await;
     // The entry's time is in the past on any clock, and its command decides nothing.
-    let (mut other, early) = (LedgerMemory::new(), Timestamp::from_seconds(1).unwrap());
+    let (mut other, early) = (MemoryLedger::new(), Timestamp::from_seconds(1).unwrap());
     let [invalid, ..] = sample_commands(&world);
     other.order(&world, early, &[invalid]);
     let block = &other.blocks[0];
@@ -142,14 +142,14 @@ async fn a_ledger_confirms_only_its_own_history_at_a_raft_index() {
 }
 
 /// One command that decides nothing, and two that decide something each.
-fn sample_commands(world: &World) -> [ClientCommand; 3] {
+fn sample_commands(world: &TestSigners) -> [ClientCommand; 3] {
     let (withdrawn, released) = (world.command(1, Verdict::Withdrawn), world.command(2, Verdict::Released));
     [ClientCommand { nro: b"no NRO".to_vec(), ..withdrawn.clone() }, withdrawn, released]
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn votes_on_a_replaced_entry_permit_no_share() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::start_signing(folder.path(), &world).await;
     let [invalid, withdrawn, released] = sample_commands(&world);
     for command in [withdrawn.clone(), released] {
@@ -178,7 +178,11 @@ async fn votes_on_a_replaced_entry_permit_no_share() {
 }
 
 /// Verifies and stages a snapshot of `other` in `ledger`.
-async fn stage(ledger: &Ledger, other: &LedgerMemory, world: &World) -> (store::StagedLedger, LedgerState) {
+async fn stage(
+    ledger: &Ledger,
+    other: &MemoryLedger,
+    world: &TestSigners,
+) -> (store::StagedLedger, LedgerState) {
     let retention = world.view.parameters().retention;
     let mut staging = ledger.stage().await.unwrap();
     let mut rebuild = LedgerRebuilder::toward(&other.state.to_bytes(), retention, after(20)).unwrap();
@@ -194,8 +198,8 @@ async fn stage(ledger: &Ledger, other: &LedgerMemory, world: &World) -> (store::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_that_contradicts_newly_applied_entries_is_not_installed() {
-    let world = World::new();
-    let mut other = LedgerMemory::new();
+    let world = TestSigners::new();
+    let mut other = MemoryLedger::new();
     for command in sample_commands(&world) {
         other.order(&world, after(10), &[command]);
     }
@@ -282,7 +286,7 @@ async fn a_snapshot_has_every_round_of_an_exchange() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reapplied_certified_entry_wakes_its_waiters() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let exchange = world.exchange(1);
     for first in [true, false] {
         // Its ledger starts anew each time.
@@ -303,7 +307,7 @@ async fn a_reapplied_certified_entry_wakes_its_waiters() {
 }
 
 /// Certifies an exchange, and then discards the ledger but not the witness store. Returns the exchange's block.
-async fn certify_and_lose(folder: &Path, world: &World) -> AppliedEntryRecord {
+async fn certify_and_lose(folder: &Path, world: &TestSigners) -> AppliedEntryRecord {
     let (node, mut actor) = Node::idle(folder, world).await;
     let block = node.commit_receipt(world, 1).await;
     let touched = actor.count_votes(quorum_votes(world, &block)).unwrap();
@@ -313,7 +317,7 @@ async fn certify_and_lose(folder: &Path, world: &World) -> AppliedEntryRecord {
 }
 
 /// The certified leaf that the node reports in its statement for round 2.
-async fn stated_leaf(node: &Node, world: &World, exchange: &ExchangeId) -> Leaf {
+async fn stated_leaf(node: &Node, world: &TestSigners, exchange: &ExchangeId) -> Leaf {
     node.pass_rollback_check().await;
     let statement = request_statement(&node.witness, exchange, 2).await.unwrap();
     let certificate = statement.payload().certificate.as_ref().expect("the certificate");
@@ -323,7 +327,7 @@ async fn stated_leaf(node: &Node, world: &World, exchange: &ExchangeId) -> Leaf 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_reports_a_certificate_of_a_lost_ledger() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let block = certify_and_lose(folder.path(), &world).await;
     // On a truncated branch, an entry without leaves had the same log root.
     let empty = AppliedEntryRecord { leaves: Vec::new(), ..block.clone() };
@@ -344,10 +348,10 @@ async fn a_statement_reports_a_certificate_of_a_lost_ledger() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_statement() {
-    let world = World::new();
+    let world = TestSigners::new();
     // The exchange was certified in another log: in its second entry, or at the same position as here.
     for skipped in [0, 1] {
-        let (folder, mut other) = (tempfile::tempdir().unwrap(), LedgerMemory::new());
+        let (folder, mut other) = (tempfile::tempdir().unwrap(), MemoryLedger::new());
         for (number, verdict) in [(2, Verdict::Refused), (1, Verdict::Withdrawn)].into_iter().skip(skipped) {
             other.order(&world, after(11), &[world.command(number, verdict)]);
         }
@@ -366,10 +370,10 @@ async fn a_certificate_that_the_ledger_does_not_have_is_not_passed_over_in_a_sta
 
 #[tokio::test(flavor = "multi_thread")]
 async fn votes_that_came_with_a_snapshot_are_not_taken_for_those_on_another_logs_entry() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let certified = certify_and_lose(folder.path(), &world).await;
     // The snapshot's last entry has the same sequence but two leaves, and the quorum has voted only for the second.
-    let mut other = LedgerMemory::new();
+    let mut other = MemoryLedger::new();
     other.order(&world, after(10), &[1, 2].map(|number| world.command(number, Verdict::Withdrawn)));
     let block = other.blocks[0].clone();
     assert_eq!((block.sequence, block.leaves.len()), (certified.sequence, 2));
@@ -389,7 +393,7 @@ async fn votes_that_came_with_a_snapshot_are_not_taken_for_those_on_another_logs
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promise_stores_the_previous_rounds_opening() {
-    let world = World::new();
+    let world = TestSigners::new();
     for has_checkpoint in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let node = Node::start_signing(folder.path(), &world).await;

@@ -30,10 +30,12 @@ use super::{Error, LocalRaftLog, LogDivergenceNotifier, SigningHandle, misbehavi
 use crate::keys::KeyShareFile;
 use crate::members::PeerRpcClient;
 use crate::store::{self, Database, Ledger, MemoryBudget};
-use crate::testing::{EVENT_TIMEOUT, Files, LedgerMessages, OpenLedger, Opened, World, after, open, until};
+use crate::testing::{
+    EVENT_TIMEOUT, Files, LedgerMessages, OpenLedger, Opened, TestSigners, after, open, until,
+};
 
 /// Opens member 0's store in `folder`, runs `action` on it, and closes it again.
-async fn with_store<T>(folder: &Path, world: &World, action: impl AsyncFnOnce(&Store) -> T) -> T {
+async fn with_store<T>(folder: &Path, world: &TestSigners, action: impl AsyncFnOnce(&Store) -> T) -> T {
     let Opened { store, files, .. } = open(folder, world, 0).await;
     let result = action(&store).await;
     drop(store);
@@ -43,7 +45,7 @@ async fn with_store<T>(folder: &Path, world: &World, action: impl AsyncFnOnce(&S
 
 /// Builds a member's signing task, its handle and its misbehaviour recorder, without running the tasks.
 fn build_witness(
-    world: &World,
+    world: &TestSigners,
     member: usize,
     (store, share, state): (Store, KeyShareFile, SigningState),
     ledger: &Ledger,

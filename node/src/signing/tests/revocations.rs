@@ -8,7 +8,7 @@ use crate::ledger::{DatedRevocation, RevocationList};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn inherited_revocations_get_no_vote() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::start_signing(folder.path(), &world).await;
     let tenure = node.ledger.tenure();
     tenure.begin(Timestamp::EPOCH, 3);

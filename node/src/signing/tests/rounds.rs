@@ -21,7 +21,8 @@ fn expiry_time() -> Timestamp {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receipt_whose_certificate_ended_before_any_saw_it_leaves_the_exchange_to_expire() {
     let cluster =
-        Cluster::start_with(World::with_recipient_until(15), |options| options.clock = expiry_time).await;
+        Cluster::start_with(TestSigners::with_recipient_until(15), |options| options.clock = expiry_time)
+            .await;
     cluster.enable_later_rounds();
     // Stamped at 10 seconds, and seen at 21.
     let exchange = cluster.commit_seen_late(1, Verdict::Released, Span::from_seconds(11)).await;
@@ -30,7 +31,7 @@ async fn a_receipt_whose_certificate_ended_before_any_saw_it_leaves_the_exchange
 
 #[tokio::test(flavor = "multi_thread")]
 async fn silent_members_are_not_awaited_if_no_quorum_is_possible() {
-    let cluster = Cluster::start_with(World::with_recipient_until(15), |_| {}).await;
+    let cluster = Cluster::start_with(TestSigners::with_recipient_until(15), |_| {}).await;
     cluster.enable_later_rounds();
     cluster.set_fault(Fault::NoStatement, &[3]);
     // No member has evidence that could decide the exchange.
@@ -46,7 +47,7 @@ async fn silent_members_are_not_awaited_if_no_quorum_is_possible() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_the_retention_period_a_mail_expires_despite_its_receipt() {
-    let cluster = Cluster::start_with(World::new(), |options| options.clock = expiry_time).await;
+    let cluster = Cluster::start_with(TestSigners::new(), |options| options.clock = expiry_time).await;
     let ClientCommand { nro, evidence, .. } = cluster.world.command(1, Verdict::Released);
     let (nrr, exchange) = (evidence.unwrap(), cluster.world.exchange(1));
     for member in &cluster.members {

@@ -191,7 +191,7 @@ async fn entries_that_decide_nothing_do_not_keep_the_log_for_ever() {
 #[tokio::test(flavor = "multi_thread")]
 async fn incomplete_tallies_are_evicted_and_completed_on_demand() {
     const INCOMPLETE: usize = 80;
-    let cluster = Cluster::start_with(World::new(), |options| options.incomplete = INCOMPLETE).await;
+    let cluster = Cluster::start_with(TestSigners::new(), |options| options.incomplete = INCOMPLETE).await;
     cluster.set_fault(Fault::Isolated, &[1, 2, 3]);
     let (oldest, old) =
         (cluster.commit(1, Verdict::Released).await, cluster.commit(2, Verdict::Refused).await);

@@ -76,21 +76,21 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) async fn start(folder: &Path, world: &World) -> Self {
+    pub(super) async fn start(folder: &Path, world: &TestSigners) -> Self {
         let (mut node, actor) = Self::idle(folder, world).await;
         node.run(actor);
         node
     }
 
     /// Starts a member that may sign: in its rollback check, the others report that they have none of its signatures.
-    pub(super) async fn start_signing(folder: &Path, world: &World) -> Self {
+    pub(super) async fn start_signing(folder: &Path, world: &TestSigners) -> Self {
         let node = Self::start(folder, world).await;
         node.pass_rollback_check().await;
         node
     }
 
     /// Creates a member without running its signing task, which is returned for the test to drive.
-    pub(super) async fn idle(folder: &Path, world: &World) -> (Self, SigningTask) {
+    pub(super) async fn idle(folder: &Path, world: &TestSigners) -> (Self, SigningTask) {
         let ledgers = tempfile::tempdir().unwrap();
         let ledger = world.ledger(ledgers.path());
         let (others, log) = (Arc::new(StubPeers::default()), Arc::new(StubRaftLog::default()));
@@ -126,14 +126,14 @@ impl Node {
     }
 
     /// Commits an entry with the receipt of exchange `number`.
-    pub(super) async fn commit_receipt(&self, world: &World, number: u8) -> AppliedEntryRecord {
+    pub(super) async fn commit_receipt(&self, world: &TestSigners, number: u8) -> AppliedEntryRecord {
         self.commit(world, world.command(number, Verdict::Released)).await
     }
 
     /// Commits an entry with `command`.
     pub(super) async fn commit(
         &self,
-        world: &World,
+        world: &TestSigners,
         command: impl Clone + Into<Command>,
     ) -> AppliedEntryRecord {
         let state = self.ledger.state();
@@ -177,20 +177,20 @@ impl Node {
 }
 
 /// Calls [`Node::idle`] with a new world and a new directory.
-pub(super) async fn idle() -> (World, TempDir, Node, SigningTask) {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+pub(super) async fn idle() -> (TestSigners, TempDir, Node, SigningTask) {
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let (node, actor) = Node::idle(folder.path(), &world).await;
     (world, folder, node, actor)
 }
 
 /// A message that member 0 has signed with this signature number.
-fn own_signature(world: &World, number: u64) -> Vec<u8> {
+fn own_signature(world: &TestSigners, number: u64) -> Vec<u8> {
     world.vote(0, 40, |vote| vote.number = number).bytes().to_vec()
 }
 
 /// Returns `member`'s vote for all leaves of an entry.
 pub(super) fn vote_for_all(
-    world: &World,
+    world: &TestSigners,
     block: &AppliedEntryRecord,
     member: usize,
     number: u64,
@@ -200,7 +200,7 @@ pub(super) fn vote_for_all(
 
 /// Like [`vote_for_all`], but only for the leaves at `indexes`.
 pub(super) fn vote_for_leaves(
-    world: &World,
+    world: &TestSigners,
     block: &AppliedEntryRecord,
     member: usize,
     number: u64,
@@ -210,13 +210,13 @@ pub(super) fn vote_for_leaves(
 }
 
 /// Returns the other three members' votes on an entry, each with its sender.
-pub(super) fn quorum_votes(world: &World, block: &AppliedEntryRecord) -> Vec<(u16, ReceivedVote)> {
+pub(super) fn quorum_votes(world: &TestSigners, block: &AppliedEntryRecord) -> Vec<(u16, ReceivedVote)> {
     [1, 2, 3].map(|member| (member, vote_for_all(world, block, member.into(), 1))).into()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lost_its_witness_database_abstains_from_elections() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::start(folder.path(), &world).await;
     assert!(!node.is_log_rolled_back());
     node.close().await;
@@ -232,7 +232,7 @@ async fn a_member_that_lost_its_witness_database_abstains_from_elections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_detects_its_rollback_stops_signing() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::start_signing(folder.path(), &world).await;
     node.commit_receipt(&world, 1).await;
     until("a vote", || node.voted_sequences() == [1]).await;
@@ -288,7 +288,7 @@ async fn a_member_that_detects_its_rollback_stops_signing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_its_own_signature_fences_a_member() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::start(folder.path(), &world).await;
     let theirs = world.vote(2, 40, |vote| vote.number = 90);
     let forged = Signed::sign(*theirs.payload(), world.key(0), &world.identities[1]);
@@ -307,7 +307,7 @@ async fn only_its_own_signature_fences_a_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_members_latest_signatures_survive_a_restart() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let node = Node::start(folder.path(), &world).await;
     assert_eq!((node.witness.newest(1), node.witness.newest(9)), (None, None));
     let (first, second) = (node.commit_receipt(&world, 1).await, node.commit_receipt(&world, 2).await);

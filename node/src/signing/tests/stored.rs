@@ -14,17 +14,17 @@ use crate::signing::safety_rules;
 use crate::signing::store::{PersistedVoteBatch, ReceiptArrivalRecord, StoredPaxosPromise, name};
 use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::store::ColumnFamilySpec;
-use crate::testing::Memory as LedgerMemory;
+use crate::testing::MemoryLedger;
 
 /// Opens a new store. Its directory is deleted when the returned guard is dropped.
-async fn new_store(world: &World) -> (Store, tempfile::TempDir) {
+async fn new_store(world: &TestSigners) -> (Store, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     (open(folder.path(), world, 0).await.store, folder)
 }
 
 /// The block of an entry that gives exchange 1 this verdict.
-fn block_with(world: &World, verdict: Verdict) -> AppliedEntryRecord {
-    let mut ledger = LedgerMemory::new();
+fn block_with(world: &TestSigners, verdict: Verdict) -> AppliedEntryRecord {
+    let mut ledger = MemoryLedger::new();
     ledger.order(world, after(10), &[world.command(1, verdict)]);
     ledger.blocks.remove(0)
 }
@@ -36,7 +36,7 @@ async fn certify(store: &Store, block: &AppliedEntryRecord) {
 
 #[tokio::test]
 async fn a_share_without_its_store_does_not_sign() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let state = async || {
         let Opened { store, state, files, .. } = open(folder.path(), &world, 0).await;
         drop(store);
@@ -56,7 +56,7 @@ async fn a_share_without_its_store_does_not_sign() {
 
 #[tokio::test]
 async fn a_share_from_a_backup_never_signs() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let path = folder.path().join("share.toml");
     KeyShareFile::create_to_deal(&path, &world.view, "n1", &world.shares[0]).unwrap();
     for _ in 0..2 {
@@ -70,7 +70,7 @@ async fn a_share_from_a_backup_never_signs() {
 
 #[tokio::test]
 async fn a_stored_ballot_applies_only_to_its_own_leaves() {
-    let world = World::new();
+    let world = TestSigners::new();
     let (store, _folder) = new_store(&world).await;
     let (chosen, other) = (block_with(&world, Verdict::Released), block_with(&world, Verdict::Withdrawn));
     let leaves = VoteBitmap::of(1, [0]);
@@ -86,7 +86,7 @@ async fn a_stored_ballot_applies_only_to_its_own_leaves() {
 
 #[tokio::test]
 async fn the_latest_ballot_never_goes_back() {
-    let world = World::new();
+    let world = TestSigners::new();
     let (store, _folder) = new_store(&world).await;
     for (time, leaves) in
         [(50, VoteBitmap::of(1, [0])), (20, VoteBitmap::of(1, [0])), (90, VoteBitmap::none(1))]
@@ -99,7 +99,7 @@ async fn the_latest_ballot_never_goes_back() {
 
 #[tokio::test]
 async fn a_receipts_first_arrival_time_is_kept() {
-    let (store, _folder) = new_store(&World::new()).await;
+    let (store, _folder) = new_store(&TestSigners::new()).await;
     let exchange = ExchangeId::new([9; 32]);
     assert_eq!(store.receipt(&exchange).unwrap(), None);
     let now = clock::now();
@@ -118,9 +118,9 @@ async fn a_receipts_first_arrival_time_is_kept() {
 
 #[tokio::test]
 async fn a_certificate_of_another_log_is_known() {
-    let world = World::new();
+    let world = TestSigners::new();
     let (store, _folder) = new_store(&world).await;
-    let mut ledger = LedgerMemory::new();
+    let mut ledger = MemoryLedger::new();
     ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
     let statements = [0, 1, 2].map(|member| world.statement(member, (1, 2), after(40), |_| {}));
     let opening = Command::Round(world.opening(1, &statements, &[Verdict::Withdrawn]));
@@ -137,9 +137,9 @@ async fn a_certificate_of_another_log_is_known() {
 
 #[tokio::test]
 async fn entries_with_the_same_log_root_do_not_share_votes() {
-    let world = World::new();
+    let world = TestSigners::new();
     let (store, _folder) = new_store(&world).await;
-    let mut ledger = LedgerMemory::new();
+    let mut ledger = MemoryLedger::new();
     ledger.order(&world, after(1), &[1, 2].map(|number| world.command(number, Verdict::Released)));
     // On another branch, the first of the two leaves was in the previous entry.
     let both_leaves = ledger.blocks[0].clone();
@@ -152,7 +152,7 @@ async fn entries_with_the_same_log_root_do_not_share_votes() {
 
 #[tokio::test]
 async fn votes_statements_and_acknowledgements_share_one_counter() {
-    let world = World::new();
+    let world = TestSigners::new();
     let (store, _folder) = new_store(&world).await;
     let block = block_with(&world, Verdict::Released);
     let (first, second) = (block.leaves[0], round(2));
@@ -180,7 +180,7 @@ async fn votes_statements_and_acknowledgements_share_one_counter() {
 
 #[tokio::test]
 async fn latest_signatures_are_stored_along_with_other_writes() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let Opened { store, files, .. } = open(folder.path(), &world, 0).await;
     let signed = [1, 2, 3].map(|member| world.vote(member, 3, |_| {}).bytes().to_vec());
     store.note(world.key(1), 3, &signed[0]);
@@ -197,7 +197,7 @@ async fn latest_signatures_are_stored_along_with_other_writes() {
 
 #[tokio::test]
 async fn a_store_of_an_earlier_version_opens() {
-    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, folder) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let old_columns = Store::COLUMNS.iter().copied().filter(|column| column.name() != "newest");
     let old_columns: Vec<ColumnFamilySpec> = old_columns.collect();
     drop(Database::open(&folder.path().join("witness"), &old_columns, &MemoryBudget::new(8 << 20)).unwrap());

@@ -5,12 +5,12 @@ use fairpost_proto::ids::{Span, Verdict};
 use super::*;
 use crate::store::damage;
 use crate::store::database::is_table;
-use crate::testing::{World, after};
+use crate::testing::{TestSigners, after};
 
 const OWN: AppendPolicy<'_> = AppendPolicy::From("n1");
 
 /// A log with an entry for each of these exchanges, and votes by `voters`.
-fn log(world: &World, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec<ArchivedLogEntry> {
+fn log(world: &TestSigners, numbers: &[u8], voters: &[usize], has_tokens: bool) -> Vec<ArchivedLogEntry> {
     let mut frontier = MerkleFrontier::new();
     let archived_entry = |(number, sequence): (&u8, u64)| {
         let (exchange, time) = (world.exchange(*number), after(sequence));
@@ -45,7 +45,7 @@ fn counts(history: &PastEpochStore) -> (u64, u64, u64) {
 
 #[test]
 fn merging_adds_tokens_and_votes() {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     let put = |entries| assert!(history.put_entries(&world.view, OWN, entries).unwrap());
     put(log(&world, &[1, 2], &[0, 1], false));
@@ -66,7 +66,7 @@ fn merging_adds_tokens_and_votes() {
 
 #[test]
 fn an_import_continues_after_a_restart() {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
     for entry in log(&world, &[1, 2, 3], &[0, 1, 2], true) {
         assert!(open(&directory).put_entries(&world.view, OWN, vec![entry]).unwrap());
     }
@@ -75,7 +75,7 @@ fn an_import_continues_after_a_restart() {
 
 #[test]
 fn a_diverging_log_loses_no_verdict() {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     let put = |numbers: &[u8]| {
         history.put_entries(&world.view, OWN, log(&world, numbers, &[0, 1, 2], true)).unwrap()
@@ -96,7 +96,7 @@ fn a_diverging_log_loses_no_verdict() {
 
 #[test]
 fn a_frontier_is_known_after_every_entry() {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let (history, entries) = (open(&directory), log(&world, &[1; 300], &[], false));
     for part in entries.chunks(70) {
         assert!(history.put_entries(&world.view, OWN, part.to_vec()).unwrap());
@@ -110,7 +110,7 @@ fn a_frontier_is_known_after_every_entry() {
 
 #[test]
 fn retention_removes_statements_from_the_files() {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     for numbers in [&[1, 2][..], &[1, 3]] {
         history.put_entries(&world.view, OWN, log(&world, numbers, &[0, 1, 2], true)).unwrap();
@@ -134,7 +134,7 @@ fn retention_removes_statements_from_the_files() {
 
 #[test]
 fn proofs_of_one_entry_share_a_cached_tree() {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     history.put_entries(&world.view, OWN, log(&world, &[1], &[0, 1, 2], true)).unwrap();
     for _ in 0..2 {
@@ -145,7 +145,7 @@ fn proofs_of_one_entry_share_a_cached_tree() {
 }
 
 /// The verdict of the first mail without a certificate, backdated and marked as erased.
-fn false_erasure(world: &World) -> VerdictRecord {
+fn false_erasure(world: &TestSigners) -> VerdictRecord {
     let ArchivedLogEntry { entry, mut kept } = log(world, &[1], &[], true).remove(0);
     let genuine = kept.remove(0).into_record(0, &entry, 0, &entry.certificates(3)).unwrap();
     let leaf = Leaf { time: Timestamp::EPOCH, ..genuine.leaf };
@@ -154,7 +154,7 @@ fn false_erasure(world: &World) -> VerdictRecord {
 
 #[test]
 fn an_uncertified_erasure_displaces_no_evidence() {
-    let world = World::new();
+    let world = TestSigners::new();
     let trust = world.trust_after_a_change();
     for (view, is_first) in
         [(&world.view, true), (&world.view, false), (trust.view(), true), (trust.view(), false)]
@@ -176,7 +176,7 @@ fn an_uncertified_erasure_displaces_no_evidence() {
 
 #[test]
 fn an_erasure_by_former_members_is_not_final() {
-    let world = World::new();
+    let world = TestSigners::new();
     let (exchange, mut forged) = (world.exchange(1), false_erasure(&world));
     forged.certificate = Some(world.certificate(forged.leaf, &[0, 1, 2]).to_bytes());
     let directory = tempfile::tempdir().unwrap();
@@ -191,7 +191,7 @@ fn an_erasure_by_former_members_is_not_final() {
 
 #[test]
 fn an_uncertified_token_completes_a_certified_leaf() {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);
     history.put_records(&world.view, vec![false_erasure(&world)]).unwrap();
     history.put_entries(&world.view, OWN, log(&world, &[1], &[0, 1, 2], false)).unwrap();
@@ -201,7 +201,7 @@ fn an_uncertified_token_completes_a_certified_leaf() {
 
 #[test]
 fn imports_strip_evidence_after_its_retention() {
-    let world = World::new();
+    let world = TestSigners::new();
     let retention = world.view.parameters().retention;
     for append in [OWN, AppendPolicy::No] {
         let directory = tempfile::tempdir().unwrap();
@@ -234,7 +234,7 @@ fn a_slow_lookup_blocks_no_other_task() {
 
 #[test]
 fn a_salvage_skips_only_the_records_of_a_corrupt_block() {
-    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
     let template = false_erasure(&world);
     let records = (0..1500_u32).map(|number| {
         let exchange = ExchangeId::new(*Digest::of(&number.to_be_bytes()).as_bytes());

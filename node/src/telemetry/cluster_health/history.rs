@@ -305,7 +305,7 @@ mod tests {
 
     use super::super::tests::{NOW, healthy_probes, response, take_down};
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
     use HoldingState::{Archived, Fetching, HandingOver, InLedger, Missing, Partial};
 
     /// The report in epoch 1, whose members hold epoch 0 in these states, after `change`.
@@ -318,7 +318,7 @@ mod tests {
             status.history = Some(Holdings { epochs: vec![holding], newest_epoch: 1, has_taken_over: true });
         }
         change(&mut probes);
-        let mut report = Report::of_cluster(&World::new().trust_after_a_change(), &probes, &[], NOW);
+        let mut report = Report::of_cluster(&TestSigners::new().trust_after_a_change(), &probes, &[], NOW);
         // Ignore the alarm about the fixture's CA.
         report.alarm_details.retain(|alarm| alarm.alarm.is_some_and(|kind| kind.starts_with("history")));
         report

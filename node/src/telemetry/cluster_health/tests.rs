@@ -6,7 +6,7 @@ use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::{ClusterConfig, View};
 
 use super::*;
-use crate::testing::{World, anchor};
+use crate::testing::{TestSigners, anchor};
 
 pub(super) fn view() -> View {
     view_with(vec![])
@@ -14,7 +14,7 @@ pub(super) fn view() -> View {
 
 /// Four members, of which one may be compromised, and these authorities.
 fn view_with(anchors: Vec<Anchor>) -> View {
-    let constitution = World::new().view.constitution().clone();
+    let constitution = TestSigners::new().view.constitution().clone();
     View::genesis("test", ClusterConfig { anchors, ..constitution }).unwrap()
 }
 

@@ -103,7 +103,7 @@ impl MailTimers {
 mod tests {
     use super::*;
     use crate::direct::rules::first_round;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     fn exchange(number: usize) -> ExchangeId {
         ExchangeId::new(*fairpost_proto::ids::Digest::of(&number.to_be_bytes()).as_bytes())
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn a_flood_displaces_no_opening_or_foreign_timer() {
         let (mut timers, start) = (Timers::default(), Instant::now());
-        let (opening, later) = (World::new().opening(1, &[], &[]), start + READY_DELAY);
+        let (opening, later) = (TestSigners::new().opening(1, &[], &[]), start + READY_DELAY);
         timers.record_call(0, exchange(0), start).unwrap();
         timers.record_call(3, exchange(0), start).unwrap().keep_opening(first_round(), &opening);
         for number in 1..2 * MAX_MAILS_PER_CALLER {

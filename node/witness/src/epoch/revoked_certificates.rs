@@ -137,14 +137,14 @@ mod tests {
 
     use super::*;
     use crate::epoch::revocations::{Listing, RevocationList, RevocationReports, Source};
-    use crate::testing::{World, after, signing_key};
+    use crate::testing::{TestSigners, after, signing_key};
 
-    /// The seeds of the keys that may revoke in a [`World`].
+    /// The seeds of the keys that may revoke in a [`TestSigners`].
     const OPERATORS: &[u8] = &[1, 2, 3];
     const CA: u8 = 90;
 
     fn revocation(der: &[u8], signers: &[u8]) -> ApprovedRevocation {
-        let mut approved = ApprovedRevocation::new(World::new().view.cluster(), der.to_vec()).unwrap();
+        let mut approved = ApprovedRevocation::new(TestSigners::new().view.cluster(), der.to_vec()).unwrap();
         signers.iter().for_each(|seed| approved.approve(&signing_key(*seed)));
         approved
     }
@@ -152,7 +152,7 @@ mod tests {
     fn revoked_after_entry_5(approved: &ApprovedRevocation) -> RevokedCertificates {
         let mut revoked = RevokedCertificates::default();
         revoked.add(approved.revocation().certificate, &approved.to_bytes(), 5);
-        RevokedCertificates { authorities: CaKeys::of(&World::new().trust()), ..revoked }
+        RevokedCertificates { authorities: CaKeys::of(&TestSigners::new().trust()), ..revoked }
     }
 
     fn other_ca_certificate(address: &str, key_seed: u8) -> Vec<u8> {
@@ -161,7 +161,8 @@ mod tests {
 
     #[test]
     fn operators_revoke_a_key_for_its_address() {
-        let mut revoked = revoked_after_entry_5(&revocation(World::new().sender.certificate(), OPERATORS));
+        let mut revoked =
+            revoked_after_entry_5(&revocation(TestSigners::new().sender.certificate(), OPERATORS));
         let others = [("Sender@example.org", 10), ("sender@example.org", 11), ("other@example.org", 10)];
         let others = others.map(|(address, key_seed)| other_ca_certificate(address, key_seed));
         assert_eq!(others.each_ref().map(|der| revoked.find(der, 6).is_some()), [true, false, false]);
@@ -182,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_ca_revokes_only_its_certificate() {
-        let certificate = World::new().sender.certificate().to_vec();
+        let certificate = TestSigners::new().sender.certificate().to_vec();
         let mut with_other_signature = certificate.clone();
         *with_other_signature.last_mut().unwrap() ^= 1;
         let renewed = other_ca_certificate("sender@example.org", 10);
@@ -201,7 +202,7 @@ mod tests {
 
     #[test]
     fn the_next_epoch_inherits_the_wider_revocation() {
-        let world = World::new();
+        let world = TestSigners::new();
         let certificate = Digest::of(world.sender.certificate());
         let [by_ca, by_operators] =
             [&[CA], OPERATORS].map(|signers| revocation(world.sender.certificate(), signers).to_bytes());

@@ -13,7 +13,7 @@ use super::CommandOutcome::{
 };
 use super::*;
 use crate::messages::signer::SignerError;
-use crate::testing::{LIFETIME, LedgerMessages, Memory, World, after};
+use crate::testing::{LIFETIME, LedgerMessages, MemoryLedger, TestSigners, after};
 
 fn verdict_of(outcome: &CommandOutcome) -> Option<Verdict> {
     match outcome {
@@ -24,9 +24,9 @@ fn verdict_of(outcome: &CommandOutcome) -> Option<Verdict> {
 
 #[test]
 fn each_command_records_its_verdict() {
-    let world = World::new();
+    let world = TestSigners::new();
     for (number, verdict) in (1..).zip(Verdict::ALL) {
-        let mut ledger = Memory::new();
+        let mut ledger = MemoryLedger::new();
         let time = after(if verdict == Verdict::Expired { LIFETIME + 30 } else { 10 });
         let outcomes = ledger.order(&world, time, &[world.command(number, verdict)]);
         assert_eq!(outcomes.iter().map(verdict_of).collect::<Vec<_>>(), [Some(verdict)]);
@@ -40,8 +40,8 @@ fn each_command_records_its_verdict() {
 
 #[test]
 fn the_first_verdict_stands_and_later_requests_learn_of_it() {
-    let world = World::new();
-    let mut ledger = Memory::new();
+    let world = TestSigners::new();
+    let mut ledger = MemoryLedger::new();
     let all =
         [Verdict::Refused, Verdict::Released, Verdict::Withdrawn].map(|verdict| world.command(1, verdict));
     let outcomes = ledger.order(&world, after(10), &all);
@@ -53,8 +53,9 @@ fn the_first_verdict_stands_and_later_requests_learn_of_it() {
 
 #[test]
 fn a_receipt_counts_before_the_deadline_and_an_expiry_after_the_grace() {
-    let world = World::new();
-    let outcome = |time, verdict| Memory::new().order(&world, time, &[world.command(1, verdict)]).remove(0);
+    let world = TestSigners::new();
+    let outcome =
+        |time, verdict| MemoryLedger::new().order(&world, time, &[world.command(1, verdict)]).remove(0);
     let millisecond_before = Timestamp::from_millis(after(LIFETIME).millis() - 1).unwrap();
     assert_eq!(verdict_of(&outcome(millisecond_before, Verdict::Released)), Some(Verdict::Released));
     assert!(matches!(outcome(after(LIFETIME), Verdict::Released), TooLate { .. }));
@@ -65,7 +66,7 @@ fn a_receipt_counts_before_the_deadline_and_an_expiry_after_the_grace() {
 
 #[test]
 fn forged_commands_change_nothing() {
-    let world = World::new();
+    let world = TestSigners::new();
     let good = world.command(1, Verdict::Released);
     let mut forged = good.clone();
     if let Some(last) = forged.evidence.as_mut().and_then(|evidence| evidence.last_mut()) {
@@ -80,7 +81,7 @@ fn forged_commands_change_nothing() {
         as_receipt(Verdict::Expired),
         swapped,
     ] {
-        let mut ledger = Memory::new();
+        let mut ledger = MemoryLedger::new();
         let root = ledger.state.log.root();
         let outcomes = ledger.order(&world, after(10), &[bad]);
         assert!(matches!(outcomes[..], [Invalid(_)]), "{outcomes:?}");
@@ -91,8 +92,8 @@ fn forged_commands_change_nothing() {
 #[test]
 fn an_upgrade_counts_from_the_next_entry_on() {
     // Level 1 requires a key usage in X.509 certificates.
-    let world = World::with_recipient(|params| params.key_usages.clear());
-    let mut ledger = Memory::new();
+    let world = TestSigners::with_recipient(|params| params.key_usages.clear());
+    let mut ledger = MemoryLedger::new();
     let receipt: Command = world.command(1, Verdict::Released).into();
     let outcomes = ledger.order(&world, after(10), &[world.upgrade(2, 2), receipt.clone()]);
     assert!(matches!(outcomes[..], [NotUpgraded(_), Invalid(_)]), "{outcomes:?}");
@@ -111,8 +112,8 @@ fn an_upgrade_counts_from_the_next_entry_on() {
 
 #[test]
 fn entries_must_follow_one_another() {
-    let world = World::new();
-    let mut ledger = Memory::new();
+    let world = TestSigners::new();
+    let mut ledger = MemoryLedger::new();
     ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
     let old_root = ledger.state.log.root();
     let command = [world.command(2, Verdict::Released)];
@@ -128,7 +129,7 @@ fn entries_must_follow_one_another() {
     assert!(matches!(ledger.apply(&world, &wrong_head), Err(InvalidEntry::Previous { .. })));
     let backdated = world.entry(0, &state, after(9), &command);
     assert!(matches!(ledger.apply(&world, &backdated), Err(InvalidEntry::Time { .. })));
-    let mut stranger = World::new();
+    let mut stranger = TestSigners::new();
     stranger.identities[0] = ed25519_dalek::SigningKey::from_bytes(&[77; 32]);
     let foreign = stranger.entry(0, &state, after(11), &command);
     assert!(matches!(ledger.apply(&world, &foreign), Err(InvalidEntry::Head(SignerError::NoMember(_)))));
@@ -139,8 +140,8 @@ fn entries_must_follow_one_another() {
 
 #[test]
 fn records_survive_an_encoding_round_trip() {
-    let world = World::new();
-    let mut ledger = Memory::new();
+    let world = TestSigners::new();
+    let mut ledger = MemoryLedger::new();
     ledger.order(
         &world,
         after(10),
@@ -166,7 +167,7 @@ struct Snapshot {
     blocks: Vec<(AppliedEntryRecord, Vec<DecidedMailRecord>)>,
 }
 
-impl Memory {
+impl MemoryLedger {
     fn snapshot(&self) -> Snapshot {
         let exchange = |leaf: &Leaf| self.exchanges[&leaf.exchange].clone();
         let blocks =
@@ -192,12 +193,12 @@ impl Snapshot {
         self.state = state;
     }
 
-    fn rebuild(&self, world: &World) -> Result<LedgerState, Error> {
+    fn rebuild(&self, world: &TestSigners) -> Result<LedgerState, Error> {
         self.rebuild_until(world, self.state.time)
     }
 
     /// Rebuilds the ledger from a sender whose newest entry may be as late as `latest`.
-    fn rebuild_until(&self, world: &World, latest: Timestamp) -> Result<LedgerState, Error> {
+    fn rebuild_until(&self, world: &TestSigners, latest: Timestamp) -> Result<LedgerState, Error> {
         let retention = world.view.parameters().retention;
         let mut rebuild = LedgerRebuilder::toward(&self.state.to_bytes(), retention, latest)?;
         for (block, exchanges) in &self.blocks {
@@ -210,8 +211,8 @@ impl Snapshot {
     }
 }
 
-fn ledger_with_three_mails(world: &World) -> Memory {
-    let mut ledger = Memory::new();
+fn ledger_with_three_mails(world: &TestSigners) -> MemoryLedger {
+    let mut ledger = MemoryLedger::new();
     ledger.order(
         world,
         after(10),
@@ -225,7 +226,7 @@ type Corruption<'a> = &'a dyn Fn(&mut Snapshot);
 
 #[test]
 fn a_snapshot_with_any_record_changed_is_refused() {
-    let world = World::new();
+    let world = TestSigners::new();
     let original = ledger_with_three_mails(&world).snapshot();
     assert_eq!(original.rebuild(&world).unwrap().log.root(), original.state.log.root());
     let corruptions: [(&str, Corruption<'_>); 19] = [
@@ -262,8 +263,8 @@ fn a_snapshot_with_any_record_changed_is_refused() {
 
 #[test]
 fn the_history_digest_binds_leaves_to_their_entries() {
-    let world = World::new();
-    let (mut ledger, command) = (Memory::new(), world.command(1, Verdict::Released));
+    let world = TestSigners::new();
+    let (mut ledger, command) = (MemoryLedger::new(), world.command(1, Verdict::Released));
     // The second entry repeats the command, so it has no leaf.
     for _ in 0..2 {
         ledger.order(&world, after(10), std::slice::from_ref(&command));
@@ -317,7 +318,7 @@ fn a_history_is_a_digest_that_others_can_compute() {
 
 #[test]
 fn surplus_snapshot_records_are_refused_at_once() {
-    let world = World::new();
+    let world = TestSigners::new();
     let (original, mut ledger) = (ledger_with_three_mails(&world), ledger_with_three_mails(&world));
     ledger.order(&world, after(11), &[world.command(1, Verdict::Refused)]);
     let snapshot = Snapshot { state: original.state, ..ledger.snapshot() };
@@ -330,7 +331,7 @@ fn surplus_snapshot_records_are_refused_at_once() {
 
 #[test]
 fn a_snapshot_may_lack_evidence_only_after_retention() {
-    let world = World::new();
+    let world = TestSigners::new();
     let mut ledger = ledger_with_three_mails(&world);
     let due = after(10).plus(world.view.parameters().retention);
     ledger.order(&world, due, &[world.command(1, Verdict::Refused)]);
@@ -362,8 +363,8 @@ proptest! {
         batches in prop::collection::vec(
             (prop::collection::vec((1_u8..4, 0_usize..4), 1..5), 0_u64..600), 1..6)
     ) {
-        let world = World::new();
-        let (mut one, mut other) = (Memory::new(), Memory::new());
+        let world = TestSigners::new();
+        let (mut one, mut other) = (MemoryLedger::new(), MemoryLedger::new());
         let mut time = 0;
         let mut first_verdicts: HashMap<ExchangeId, Verdict> = HashMap::new();
         for (commands, step) in batches {
@@ -386,8 +387,8 @@ proptest! {
 
 #[test]
 fn nothing_is_recorded_under_a_revoked_certificate() {
-    let world = World::new();
-    let mut ledger = Memory::new();
+    let world = TestSigners::new();
+    let mut ledger = MemoryLedger::new();
     let command = |number, verdict| Command::Party(world.command(number, verdict));
     let commands = [command(1, Verdict::Released), world.revocation(&world.recipient, 2)];
     let outcomes = ledger.order(&world, after(1), &commands);

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::CommandOutcome::{Decided, NotOpened};
 use super::voting_round::{Error, check, nro, open};
 use super::*;
-use crate::testing::{LIFETIME, Memory, World, after};
+use crate::testing::{LIFETIME, MemoryLedger, TestSigners, after};
 
 const GRACE: u64 = 30;
 
@@ -17,7 +17,7 @@ fn second_round() -> VotingRound {
     VotingRound::new(2).unwrap()
 }
 
-fn open_after(world: &World, last: u32, opening: &NewRoundJustification) -> Result<Leaf, Error> {
+fn open_after(world: &TestSigners, last: u32, opening: &NewRoundJustification) -> Result<Leaf, Error> {
     open(
         FeatureLevel::NEWEST,
         &world.view,
@@ -30,7 +30,7 @@ fn open_after(world: &World, last: u32, opening: &NewRoundJustification) -> Resu
 
 /// Opens round 2 of exchange 1. Each statement is a member's receipt time, if it has seen one, and its clock.
 fn open_second(
-    world: &World,
+    world: &TestSigners,
     statements: [(Option<u64>, u64); 3],
     verdicts: &[Verdict],
 ) -> Result<Leaf, Error> {
@@ -45,7 +45,7 @@ const PARTY_VERDICTS: [Verdict; 3] = [Verdict::Released, Verdict::Withdrawn, Ver
 
 #[test]
 fn receipts_in_time_come_first_then_withdrawal_refusal_and_expiry() {
-    let world = World::new();
+    let world = TestSigners::new();
     let decide = |statements, verdicts: &[Verdict]| {
         open_second(&world, statements, verdicts).map(|leaf| (leaf.round, leaf.verdict, leaf.time))
     };
@@ -65,7 +65,7 @@ fn receipts_in_time_come_first_then_withdrawal_refusal_and_expiry() {
 
 #[test]
 fn expiry_takes_deadline_and_grace_by_one_honest_clock_at_least() {
-    let world = World::new();
+    let world = TestSigners::new();
     let due = LIFETIME + GRACE;
     let expiry =
         |first, second, third| open_second(&world, [(None, first), (None, second), (None, third)], &[]);
@@ -79,7 +79,7 @@ fn expiry_takes_deadline_and_grace_by_one_honest_clock_at_least() {
 
 #[test]
 fn inconclusive_statements_expire_the_mail_by_the_entry_time() {
-    let (world, mut ledger) = (World::with_recipient_until(50), Memory::new());
+    let (world, mut ledger) = (TestSigners::with_recipient_until(50), MemoryLedger::new());
     ledger.order(&world, after(30), &[world.command(1, Verdict::Refused)]);
     // The refusal is valid only by the first clock, and the expiry is due only by the last. Either may be Byzantine.
     let due = LIFETIME + GRACE;
@@ -97,7 +97,7 @@ fn inconclusive_statements_expire_the_mail_by_the_entry_time() {
 
 #[test]
 fn the_highest_certificate_decides() {
-    let world = World::new();
+    let world = TestSigners::new();
     let certificate = |round, verdict| world.certificate(world.leaf(round, verdict, after(10)), &[0, 1, 3]);
     let statements = |certificates: [Option<(u32, Verdict)>; 3]| {
         let statements = (0..).zip(certificates).map(|(member, certified)| {
@@ -121,7 +121,7 @@ fn the_highest_certificate_decides() {
 
 #[test]
 fn an_opening_must_carry_the_evidence_of_its_leaf() {
-    let world = World::new();
+    let world = TestSigners::new();
     let certified_opening = |verdict, verdicts: &[Verdict]| {
         let certificate = world.certificate(world.leaf(1, verdict, after(10)), &[0, 1, 2]);
         let statement = |member| {
@@ -162,7 +162,7 @@ fn an_opening_must_carry_the_evidence_of_its_leaf() {
 
 #[test]
 fn a_certificate_in_a_statement_must_be_a_quorums() {
-    let world = World::new();
+    let world = TestSigners::new();
     let leaf = world.leaf(1, Verdict::Released, after(10));
     for members in [&[0, 1][..], &[2], &[0, 1, 1]] {
         let certificate = world.certificate(leaf, members);
@@ -182,7 +182,7 @@ type Corruption<'a> = &'a dyn Fn(&mut fairpost_proto::voting_round::RoundChangeS
 
 #[test]
 fn only_a_quorums_own_statements_for_this_round_open_it() {
-    let world = World::new();
+    let world = TestSigners::new();
     let statement = |member, change: Corruption<'_>| world.statement(member, (1, 2), after(50), change);
     let open_changed = |change: Corruption<'_>| {
         let statements = [statement(0, &|_| {}), statement(1, change), statement(2, &|_| {})];
@@ -219,7 +219,7 @@ fn only_a_quorums_own_statements_for_this_round_open_it() {
 
 #[test]
 fn statements_are_validated_without_the_ledger() {
-    let world = World::new();
+    let world = TestSigners::new();
     let valid = [0, 1, 2].map(|member| world.statement(member, (1, 5), after(40), |_| {}));
     let opening = world.opening(1, &valid, &[Verdict::Withdrawn]);
     check(&world.view, &opening).unwrap();
@@ -252,8 +252,8 @@ fn statements_are_validated_without_the_ledger() {
 
 #[test]
 fn rounds_follow_one_another() {
-    let world = World::new();
-    let mut ledger = Memory::new();
+    let world = TestSigners::new();
+    let mut ledger = MemoryLedger::new();
     let opening = |number, next| {
         let statement = |member| world.statement(member, (number, next), after(40), |_| {});
         Command::Round(world.opening(number, &[0, 1, 2].map(statement), &[Verdict::Refused]))
@@ -303,7 +303,7 @@ proptest! {
         byzantine in (prop::option::of(0_u64..1_000_000), 0_u64..1_000_000),
         verdicts in prop::sample::subsequence(PARTY_VERDICTS.to_vec(), 0..=3),
     ) {
-        let world = World::new();
+        let world = TestSigners::new();
         let Ok(leaf) = open_second(&world, [honest[0], honest[1], byzantine], &verdicts) else { return Ok(()) };
         let seconds = leaf.time.seconds() - after(0).seconds();
         match leaf.verdict {

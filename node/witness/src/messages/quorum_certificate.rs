@@ -135,11 +135,11 @@ mod tests {
     use fairpost_proto::ids::Verdict;
 
     use super::*;
-    use crate::testing::{World, after};
+    use crate::testing::{TestSigners, after};
 
     #[test]
     fn a_bundle_needs_a_quorum_and_matching_evidence() {
-        let world = World::new();
+        let world = TestSigners::new();
         let command = world.command(1, Verdict::Released);
         let (nro, evidence) = (command.nro, command.evidence.unwrap());
         let leaf = world.leaf(1, Verdict::Released, after(10));

@@ -62,11 +62,11 @@ pub fn signed_by<P: MessageWithClusterId>(view: &View, signed: &Signed<P>) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::World;
+    use crate::testing::TestSigners;
 
     #[test]
     fn only_a_members_own_signature_counts() {
-        let world = World::new();
+        let world = TestSigners::new();
         let signer_of = |vote: &Signed<Vote>| signed_by(&world.view, vote);
         let honest = world.vote(2, 7, |_| {});
         assert_eq!(signer_of(&honest).unwrap(), 2);

@@ -55,12 +55,12 @@ mod tests {
 
     use super::*;
     use crate::signing::vote_tally::{self, InvalidVoteReason};
-    use crate::testing::Memory;
-    use crate::testing::{World, after};
+    use crate::testing::MemoryLedger;
+    use crate::testing::{TestSigners, after};
 
     #[test]
     fn each_signer_of_exactly_this_log_counts_once() {
-        let world = World::new();
+        let world = TestSigners::new();
         let root = MerkleRootAtEntry { sequence: 7, size: 9, root: Digest::of(b"root") };
         let honest = *world.vote(0, 7, |vote| (vote.log_size, vote.log_root) = (9, root.root)).payload();
         let sign = |vote: &Vote, member: usize, key: usize| {
@@ -85,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_quorum_vouches_only_for_the_log_that_it_signed() {
-        let (world, mut ledger) = (World::new(), Memory::new());
+        let (world, mut ledger) = (TestSigners::new(), MemoryLedger::new());
         ledger.order(&world, after(11), &[world.command(1, Verdict::Released)]);
         let block = ledger.blocks.remove(0);
         let (all, none) = (VoteBitmap::of(1, [0]), VoteBitmap::none(1));

@@ -162,17 +162,17 @@ mod tests {
     use fairpost_proto::ids::Verdict;
 
     use super::*;
-    use crate::testing::{World, after};
+    use crate::testing::{TestSigners, after};
 
     /// A vote in the name of one member, signed with the key of another.
-    fn vote(world: &World, (name, signer): (usize, usize), epoch: u32) -> Signed<Vote> {
+    fn vote(world: &TestSigners, (name, signer): (usize, usize), epoch: u32) -> Signed<Vote> {
         let vote = *world.vote(name, 7, |vote| vote.epoch = epoch).payload();
         Signed::sign(vote, world.key(name), &world.identities[signer])
     }
 
     #[test]
     fn only_a_members_own_signature_proves_its_rollback() {
-        let world = World::new();
+        let world = TestSigners::new();
         let check =
             |bytes: &[u8]| SignedMessageWithCounter::parse(bytes).unwrap().check(&world.view, world.key(0));
         let leaf = world.leaf(2, Verdict::Released, after(4));

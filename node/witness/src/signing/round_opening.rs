@@ -189,12 +189,12 @@ mod tests {
 
     use super::*;
     use crate::signing::safety_rules::{PriorSignatures, ReasonsToRetryVoting, VotingRoundStatus, may_state};
-    use crate::testing::{LIFETIME, World, after};
+    use crate::testing::{LIFETIME, TestSigners, after};
 
     const DUE: u64 = LIFETIME + 30;
 
     fn collect(
-        world: &World,
+        world: &TestSigners,
         statements: Vec<Signed<RoundChangeStatement>>,
         verdicts: &[Verdict],
     ) -> CollectedPaxosPromises {
@@ -210,11 +210,15 @@ mod tests {
     }
 
     /// Assembles the leaf long after the expiry is due.
-    fn assemble_leaf(world: &World, collected: &CollectedPaxosPromises) -> Option<Leaf> {
+    fn assemble_leaf(world: &TestSigners, collected: &CollectedPaxosPromises) -> Option<Leaf> {
         assemble_leaf_at(world, collected, 3 * DUE)
     }
 
-    fn assemble_leaf_at(world: &World, collected: &CollectedPaxosPromises, seconds: u64) -> Option<Leaf> {
+    fn assemble_leaf_at(
+        world: &TestSigners,
+        collected: &CollectedPaxosPromises,
+        seconds: u64,
+    ) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
         let (opening, leaf) =
             assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now)?;
@@ -226,7 +230,11 @@ mod tests {
     }
 
     /// Collects statements with these receipt times and clocks, and with evidence for `verdict`.
-    fn promises(world: &World, verdict: Verdict, times: &[(Option<u64>, u64)]) -> CollectedPaxosPromises {
+    fn promises(
+        world: &TestSigners,
+        verdict: Verdict,
+        times: &[(Option<u64>, u64)],
+    ) -> CollectedPaxosPromises {
         let state = |(member, (receipt, clock)): (usize, &(Option<u64>, u64))| {
             world.statement(member, (1, 2), after(*clock), |statement| {
                 statement.receipt = receipt.map(after);
@@ -238,7 +246,7 @@ mod tests {
 
     #[test]
     fn an_opening_selects_the_certified_evidence() {
-        let world = World::new();
+        let world = TestSigners::new();
         let released = world.leaf(1, Verdict::Released, after(10));
         let certificate = world.certificate(released, &[0, 1, 2]);
         let statement = |member: usize| {
@@ -261,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_certificate_without_evidence_blocks_no_round() {
-        let world = World::new();
+        let world = TestSigners::new();
         let certificate = world.certificate(world.leaf(1, Verdict::Refused, after(5)), &[0, 1, 3]);
         // By its receipt and its clock, the Byzantine statement is among the first three in every order.
         let statements = [(0, 20), (1, 21), (2, 23), (3, 22)].map(|(member, clock)| {
@@ -276,7 +284,7 @@ mod tests {
 
     #[test]
     fn invalid_evidence_does_not_displace_valid_evidence() {
-        let world = World::new();
+        let world = TestSigners::new();
         let (exchange, round) = (world.exchange(1), VotingRound::new(2).unwrap());
         for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
             let real = world.command(1, verdict);
@@ -297,7 +305,7 @@ mod tests {
 
     #[test]
     fn a_statement_timed_at_a_certificate_expiry_blocks_no_round() {
-        let world = World::with_recipient_until(50);
+        let world = TestSigners::with_recipient_until(50);
         // The first statement is Byzantine. Its receipt time would date a release after the certificate has expired.
         let late = [(Some(60), DUE + 2), (Some(40), DUE + 1), (None, DUE), (None, DUE)];
         let leaf =
@@ -312,7 +320,7 @@ mod tests {
 
     #[test]
     fn where_a_certificate_ends_between_two_statements_the_exchange_expires() {
-        let world = World::with_recipient_until(50);
+        let world = TestSigners::with_recipient_until(50);
         // The first member stated while the refusal was valid, the second knew only a receipt, and the third waited for
         // the expiry. None can change its statement.
         let all = promises(&world, Verdict::Refused, &[(None, 45), (Some(40), 60), (None, DUE)]);
@@ -323,7 +331,7 @@ mod tests {
 
     #[test]
     fn a_postdated_receipt_dates_no_leaf() {
-        let world = World::new();
+        let world = TestSigners::new();
         let leaf = |lie| {
             let statements = [(Some(lie), 20), (Some(10), 20), (None, 20), (None, 20)];
             let mut collected = promises(&world, Verdict::Released, &statements);
@@ -336,7 +344,7 @@ mod tests {
 
     #[test]
     fn an_invalid_statement_is_rejected() {
-        let world = World::new();
+        let world = TestSigners::new();
         let exchange = world.exchange(1);
         let mut collected = CollectedPaxosPromises::default();
         let statement = world.statement(0, (1, 3), after(10), |_| {});
@@ -348,7 +356,7 @@ mod tests {
 
     #[test]
     fn evidence_from_one_member_is_capped() {
-        let world = World::new();
+        let world = TestSigners::new();
         let exchange = world.exchange(1);
         let mut collected = CollectedPaxosPromises::default();
         for member in 0..2_usize {
@@ -369,7 +377,7 @@ mod tests {
     /// Between the end of the recipient's certificate and the expiry.
     #[test]
     fn a_receipt_beside_a_lapsed_refusal_justifies_no_statement() {
-        let world = World::with_recipient_until(15);
+        let world = TestSigners::with_recipient_until(15);
         let refusal = [world.command(1, Verdict::Refused)];
         let reasons = |commands: &[ClientCommand], clock| {
             let (view, receipt) = (&world.view, Some(after(12)));
@@ -393,7 +401,7 @@ mod tests {
             certificate_end in 0_u64..1500,
         ) {
             // The recipient's receipt and refusal are invalid once its certificate has expired.
-            let world = World::with_recipient_until(certificate_end);
+            let world = TestSigners::with_recipient_until(certificate_end);
             let command = |verdict| world.command(1, verdict);
             let (receipt, refusal) = (command(Verdict::Released), command(Verdict::Refused));
             let is_valid_at = |seen: u64| {

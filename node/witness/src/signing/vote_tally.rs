@@ -511,12 +511,12 @@ mod tests {
     use fairpost_proto::ids::Verdict;
 
     use super::*;
-    use crate::testing::Memory;
-    use crate::testing::{World, after};
+    use crate::testing::MemoryLedger;
+    use crate::testing::{TestSigners, after};
 
     #[test]
     fn certificates_of_one_entry_share_a_cached_tree() {
-        let (world, mut ledger) = (World::new(), Memory::new());
+        let (world, mut ledger) = (TestSigners::new(), MemoryLedger::new());
         ledger.order(&world, after(11), &[1, 2].map(|mail| world.command(mail, Verdict::Released)));
         let mut tally = Tally::new(ledger.blocks.remove(0));
         let leaves = VoteBitmap::of(2, [0, 1]);

@@ -15,7 +15,7 @@ use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
 use crate::messages::ReceivedVote;
 use crate::records::is_erasable;
 use crate::signing::vote_tally::{self, VoteBitmap};
-use crate::testing::{LedgerMessages, Memory, World};
+use crate::testing::{LedgerMessages, MemoryLedger, TestSigners};
 
 /// How many entries of each branch the Byzantine member votes for at a time.
 const RECENT_ENTRIES: usize = 8;
@@ -28,12 +28,12 @@ pub(super) const BRANCHES: usize = 3;
 pub(super) struct ForkedLogs(Rc<RefCell<Inner>>);
 
 struct Inner {
-    world: Arc<World>,
+    world: Arc<TestSigners>,
     branches: [Branch; BRANCHES],
 }
 
 pub(super) struct Branch {
-    pub(super) ledger: Memory,
+    pub(super) ledger: MemoryLedger,
     pub(super) entries: Vec<Entry>,
     pub(super) revocations: Vec<(u64, Digest, DatedRevocation)>,
     /// Each exchange's record for each of its rounds.
@@ -41,9 +41,9 @@ pub(super) struct Branch {
 }
 
 impl ForkedLogs {
-    pub(super) fn new(world: Arc<World>) -> Self {
+    pub(super) fn new(world: Arc<TestSigners>) -> Self {
         let branch = || Branch {
-            ledger: Memory::new(),
+            ledger: MemoryLedger::new(),
             entries: Vec::new(),
             revocations: Vec::new(),
             rounds: HashMap::new(),

@@ -23,7 +23,7 @@ use crate::signing::engine::{
     SigningEngine, Storage as _,
 };
 use crate::signing::persistent_state::{ReceiptArrivalRecord, SigningState};
-use crate::testing::{World, after};
+use crate::testing::{TestSigners, after};
 
 pub(super) const MAX_INCOMPLETE_TALLIES: usize = 16;
 
@@ -166,7 +166,7 @@ impl Network {
 }
 
 pub(super) struct HonestMember {
-    world: Arc<World>,
+    world: Arc<TestSigners>,
     index: usize,
     pub(super) storage: MemberStorage,
     pub(super) rebuilder: SignedMessageRebuilder<MemberStorage>,
@@ -184,7 +184,7 @@ pub(super) struct HonestMember {
 
 impl HonestMember {
     pub(super) fn new(
-        world: &Arc<World>,
+        world: &Arc<TestSigners>,
         logs: &ForkedLogs,
         index: usize,
         branch: usize,

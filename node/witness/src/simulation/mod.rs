@@ -51,7 +51,7 @@ use crate::messages::NewVotingRoundReply;
 use crate::signing::engine::Storage as _;
 use crate::signing::round_opening::{self, CollectedPaxosPromises};
 use crate::signing::vote_tally::VoteBitmap;
-use crate::testing::{LIFETIME, LedgerMessages, World, after};
+use crate::testing::{LIFETIME, LedgerMessages, TestSigners, after};
 
 const MEMBERS: usize = 4;
 /// The Byzantine member, if the run has one. Among seven members, the next one is Byzantine too.
@@ -72,7 +72,7 @@ struct Faults {
 
 /// The keys and commands that runs share, because they are slow to make.
 struct RunInputs {
-    world: Arc<World>,
+    world: Arc<TestSigners>,
     mail_count: u8,
     /// By exchange and verdict.
     commands: BTreeMap<(u8, Verdict), ClientCommand>,
@@ -81,10 +81,10 @@ struct RunInputs {
 
 impl RunInputs {
     fn new(mail_count: u8) -> Self {
-        Self::with_world(World::new(), mail_count)
+        Self::with_world(TestSigners::new(), mail_count)
     }
 
-    fn with_world(world: World, mail_count: u8) -> Self {
+    fn with_world(world: TestSigners, mail_count: u8) -> Self {
         let world = Arc::new(world);
         let keys = (1..=mail_count).flat_map(|number| Verdict::ALL.map(|verdict| (number, verdict)));
         let commands = keys.map(|(number, verdict)| ((number, verdict), world.command(number, verdict)));

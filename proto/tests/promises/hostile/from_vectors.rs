@@ -1,6 +1,6 @@
 //! Fuzz targets whose seeds are the valid test vectors.
 
-use fairpost_fixtures::vectors::world;
+use fairpost_fixtures::vectors::vector_cluster;
 use fairpost_hostile::{Target, run};
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::epoch::read_starts;
@@ -24,7 +24,7 @@ fn seeded(target: Target, file: &str, field: &str) -> Target {
 #[test]
 fn postings_revocations_and_upgrades_survive_fuzzing() {
     let anchor = Anchor::parse(valid("crl", "authority").remove(0)).unwrap();
-    let (certificate, cluster) = (valid("crl", "certificate").remove(0), world().cluster());
+    let (certificate, cluster) = (valid("crl", "certificate").remove(0), vector_cluster().cluster());
     let posting = move |bytes: &[u8]| PostingProof::parse_for(bytes, cluster);
     run(vec![
         seeded(Target::new("posting-proof", posting), "posting", "posting_proof"),

@@ -1,7 +1,7 @@
 //! Fuzzes every decoder of the formats with [`fairpost_hostile`], which documents the properties that a target must
 //! satisfy.
 
-use fairpost_fixtures::vectors::{judge, now, signing_key, world};
+use fairpost_fixtures::vectors::{judge, now, signing_key, vector_cluster};
 use fairpost_hostile::{Target, run};
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::{Anchor, Chain};
@@ -183,13 +183,13 @@ fn cose_target<P: Payload + Clone + 'static>(name: &'static str, seed: &[u8]) ->
 }
 
 fn signed_by_member<P: Payload<Signer = KeyId>>(payload: P) -> Vec<u8> {
-    let key = &world().members[0];
+    let key = &vector_cluster().members[0];
     signed_by(payload, key).bytes().to_vec()
 }
 
 #[test]
 fn signed_objects_survive_fuzzing() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
     let answer = MailReference::to(&nro);
@@ -284,7 +284,7 @@ fn ceremony_messages_and_secrets_survive_fuzzing() {
     log[1..5].iter().for_each(|join| joined.apply(&Message::parse(join).unwrap()).unwrap());
     let mut rng = <rand_chacha::ChaCha20Rng as rand::SeedableRng>::seed_from_u64(1);
     let Some(Action::Keep(secrets)) =
-        begun.next(&world().members[0], None, &mut rng).unwrap().into_iter().next()
+        begun.next(&vector_cluster().members[0], None, &mut rng).unwrap().into_iter().next()
     else {
         panic!("expected secrets to store");
     };
@@ -325,7 +325,7 @@ fn ceremony_messages_and_secrets_survive_fuzzing() {
 
 #[test]
 fn resharing_inputs_and_results_survive_fuzzing() {
-    let (world, change) = (world(), vectors::change());
+    let (world, change) = (vector_cluster(), vectors::change());
     let approved = vectors::approved_change(vectors::change(), &[0x41, 0x42]).to_bytes();
     let (shares, transcript) = (vectors::new_shares().to_bytes(), vectors::resharing_transcript().to_bytes());
     let approval = signed_by_member(ChangeApproval { change: change.digest() });
@@ -415,7 +415,7 @@ fn ceremony_inputs_and_results_survive_fuzzing() {
 
 #[test]
 fn cluster_records_survive_fuzzing() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let evidence = world.answer(Verdict::Refused, &nro);
     let command =
@@ -447,7 +447,7 @@ fn cluster_records_survive_fuzzing() {
 
 #[test]
 fn trust_formats_survive_fuzzing() {
-    let world = world();
+    let world = vector_cluster();
     let cluster = world.cluster();
     // A commitment's points are larger in memory than on the wire.
     let configure = |target: Target| target.places(FILE_LOCATIONS).memory(24, 512 << 10);
@@ -517,7 +517,7 @@ fn evidence_logs_survive_fuzzing() {
 
 #[test]
 fn verifiers_survive_fuzzing() {
-    let world = world();
+    let world = vector_cluster();
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
     let card = PublicKeyCard {
@@ -571,7 +571,7 @@ fn verifiers_survive_fuzzing() {
 
 #[test]
 fn sealed_mails_survive_fuzzing() {
-    let world = world();
+    let world = vector_cluster();
     let body = |container: &[u8]| {
         let mut rest = container;
         mail_sealing::read_header(&mut rest).unwrap();
@@ -627,7 +627,7 @@ fn sealed_mails_survive_fuzzing() {
 
 #[test]
 fn points_keys_and_certificates_survive_fuzzing() {
-    let world = world();
+    let world = vector_cluster();
     let token = world.token(Verdict::Released, world.leaf(Verdict::Released).exchange);
     let message =
         threshold_signing::Message::released(world.cluster(), world.leaf(Verdict::Released).exchange);

@@ -1,7 +1,7 @@
 //! Test vectors for the key ceremony (DKG) that generates a proposed cluster's key.
 
 use ed25519_dalek::SigningKey;
-use fairpost_fixtures::vectors::{signing_key, world};
+use fairpost_fixtures::vectors::{signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
@@ -26,7 +26,7 @@ pub(super) fn sign<P: Payload<Signer = KeyId>>(payload: P, key: &SigningKey) -> 
 /// Returns the log of a complete ceremony, in which one dealer sends one member garbage and reveals the correct row
 /// when that member complains.
 pub(crate) fn ceremony() -> Vec<Vec<u8>> {
-    let members = &world().members;
+    let members = &vector_cluster().members;
     let mut state = Ceremony::new(proposal());
     let mut log = vec![sign(state.begin(vec![0, 1, 2, 3]), &signing_key(0x41))];
     state.apply(&Message::parse(&log[0]).unwrap()).unwrap();
@@ -76,7 +76,7 @@ fn first_of_kind(log: &[Vec<u8>], kind: Kind) -> (usize, &[u8]) {
 
 #[test]
 fn ceremonies_go_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let log = ceremony();
     let end = replay(&log);
     let outcome = end.outcome().unwrap();

@@ -1,6 +1,6 @@
 //! Test vectors for leaves and their quorum certificates.
 
-use fairpost_fixtures::vectors::{World, after, signing_key, world};
+use fairpost_fixtures::vectors::{VectorCluster, after, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -15,7 +15,7 @@ use crate::item::{Item, bytes, text};
 
 #[test]
 fn leaves_are_accepted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let mut valid = |name: &str, meaning: &str, leaf: &Leaf| {
         let fields = json!({ "leaf": hex::encode(leaf.to_bytes()), "hash": leaf.hash().to_string() });
         vectors.valid(name, meaning, fields);
@@ -76,7 +76,7 @@ fn leaves_are_accepted_as_in_the_vectors() {
 }
 
 /// The members' indices in the order of a certificate's votes: by key ID.
-fn by_key_id(world: &World) -> Vec<usize> {
+fn by_key_id(world: &VectorCluster) -> Vec<usize> {
     let mut members: Vec<usize> = (0..4).collect();
     members.sort_by_key(|member| key_id(&world.members[*member].verifying_key()));
     members
@@ -84,7 +84,7 @@ fn by_key_id(world: &World) -> Vec<usize> {
 
 #[test]
 fn certificates_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let leaf = world.leaf(Verdict::Released);
     let good = world.certificate(leaf, &[0, 1, 2]);
     let fields = |bytes: &[u8]| json!({ "view": "four", "certificate": hex::encode(bytes) });
@@ -107,7 +107,7 @@ fn certificates_verify_as_in_the_vectors() {
     });
 }
 
-fn leaf_swaps(world: &World, certificate: &Item) -> Vec<Fault> {
+fn leaf_swaps(world: &VectorCluster, certificate: &Item) -> Vec<Fault> {
     let leaf = world.leaf(Verdict::Released);
     let swap = |name, meaning, leaf: Leaf| {
         let changed = certificate.with(0, bytes(leaf.to_bytes()));
@@ -138,7 +138,7 @@ fn leaf_swaps(world: &World, certificate: &Item) -> Vec<Fault> {
     ]
 }
 
-fn changed_lists(world: &World, certificate: &Item) -> Vec<Fault> {
+fn changed_lists(world: &VectorCluster, certificate: &Item) -> Vec<Fault> {
     let list = |name: &str, meaning: &str, error: &str, change: &dyn Fn(&mut Vec<Item>)| {
         fault(name, meaning, error, certificate.changed(|to| change(to.at(1).items())).encode())
     };
@@ -159,7 +159,7 @@ fn changed_lists(world: &World, certificate: &Item) -> Vec<Fault> {
 }
 
 /// Certificates whose first vote is changed and signed again.
-fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
+fn changed_votes(world: &VectorCluster, certificate: &Item) -> Vec<Fault> {
     let leaf = world.leaf(Verdict::Released);
     let order: Vec<usize> = by_key_id(world).into_iter().filter(|member| *member < 3).collect();
     let with_changed_vote = |change: &dyn Fn(&mut Vote)| {

@@ -1,7 +1,7 @@
 //! Test vectors for reconfigurations and the operators' approvals of them.
 
 use ed25519_dalek::SigningKey;
-use fairpost_fixtures::vectors::{after, expires, signing_key, world};
+use fairpost_fixtures::vectors::{after, expires, signing_key, vector_cluster};
 use fairpost_proto::bootstrap_proposal::ProposedClusterConfig;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::{ApprovedChange, Change, ChangeApproval};
@@ -20,7 +20,7 @@ const OPERATORS: [u8; 2] = [0x41, 0x42];
 
 /// The test cluster's configuration with its last server replaced.
 fn next_config() -> ProposedClusterConfig {
-    let mut next_config = world().constitution().draft();
+    let mut next_config = vector_cluster().constitution().draft();
     let new = &mut next_config.members[3];
     new.name = "server-5".into();
     new.address = "server-5.example.net:7443".into();
@@ -30,19 +30,19 @@ fn next_config() -> ProposedClusterConfig {
 
 /// Returns a reconfiguration that replaces the last server of the four-node cluster.
 pub(crate) fn change() -> Change {
-    Change::new(&world().trust, next_config(), expires()).unwrap()
+    Change::new(&vector_cluster().trust, next_config(), expires()).unwrap()
 }
 
 /// Returns `change`, approved by the operators with these key seeds.
 pub(crate) fn approved_change(change: Change, operators: &[u8]) -> ApprovedChange {
     let mut approved = ApprovedChange::new(change);
-    operators.iter().for_each(|seed| approved.approve(&world().trust, &signing_key(*seed)).unwrap());
+    operators.iter().for_each(|seed| approved.approve(&vector_cluster().trust, &signing_key(*seed)).unwrap());
     approved
 }
 
 /// [`Change::frozen_until`] in milliseconds, or empty unless the change is a disaster recovery.
 fn frozen_until(change: &Change) -> String {
-    let frozen_until = change.frozen_until(&world().trust).unwrap();
+    let frozen_until = change.frozen_until(&vector_cluster().trust).unwrap();
     frozen_until.map(|frozen_until| frozen_until.millis().to_string()).unwrap_or_default()
 }
 
@@ -67,13 +67,14 @@ fn changes_are_approved_as_in_the_vectors() {
     };
     let valid = approved_change(change(), &OPERATORS);
     vectors.valid("replaced", "One of four servers is replaced.", valid_fields(&valid));
-    let same_members = Change::new(&world().trust, world().constitution().draft(), expires()).unwrap();
+    let same_members =
+        Change::new(&vector_cluster().trust, vector_cluster().constitution().draft(), expires()).unwrap();
     vectors.valid(
         "refreshed",
         "The members stay, and get new shares.",
         valid_fields(&approved_change(same_members, &OPERATORS)),
     );
-    let recovery = Change::after_loss(&world().trust, next_config(), expires(), after(60)).unwrap();
+    let recovery = Change::after_loss(&vector_cluster().trust, next_config(), expires(), after(60)).unwrap();
     vectors.valid("lost", "Too few servers are left.", valid_fields(&approved_change(recovery, &OPERATORS)));
     for (name, operators, found) in [("one-of-two", &OPERATORS[..1], 1), ("nobody", &[], 0)] {
         let error = format!("has only {found} approvals, but 2");
@@ -91,7 +92,7 @@ fn changes_are_approved_as_in_the_vectors() {
     let list = |approvals: &[Vec<u8>]| Item::Array(approvals.iter().map(bytes).collect());
     let with_approvals = |approvals: &[Vec<u8>]| item.with(2, list(approvals)).encode();
     assert_eq!(with_approvals(&[approval_by(first), approval_by(second)]), valid.to_bytes());
-    let member = &world().members[0];
+    let member = &vector_cluster().members[0];
     let mut three = [first, second, member].map(|key| (key_id(&key.verifying_key()), approval_by(key)));
     three.sort_by_key(|(id, _)| *id);
     let other = Digest::of(b"another");
@@ -226,7 +227,7 @@ fn changes_are_approved_as_in_the_vectors() {
     vectors.check("change.json", |vector| {
         let bytes = hex_field(vector, "change");
         let approved = ApprovedChange::parse(&bytes).map_err(error_text)?;
-        let change = approved.agreed(&world().trust).map_err(error_text)?;
+        let change = approved.agreed(&vector_cluster().trust).map_err(error_text)?;
         assert_eq!(approved.to_bytes(), bytes);
         check_field(vector, "digest", change.digest())?;
         check_field(vector, "epoch", change.epoch())?;
@@ -241,7 +242,7 @@ fn changes_are_reinstated_as_in_the_vectors() {
     let mut vectors = VectorFile::default();
     let digest = change().digest();
     let [first, second] = &OPERATORS.map(signing_key);
-    let member = &world().members[0];
+    let member = &vector_cluster().members[0];
     let sign = |change, signer: &SigningKey, key: &SigningKey| {
         Signed::sign(Reinstatement { change }, key_id(&signer.verifying_key()), key).bytes().to_vec()
     };
@@ -260,7 +261,7 @@ fn changes_are_reinstated_as_in_the_vectors() {
     vectors.faults("payload-", envelope.payload_faults(), fields);
     vectors.check("reinstatement.json", |vector| {
         let parse = |name: &str| Signed::<Reinstatement>::parse(&hex_field(vector, name)).map_err(error_text);
-        reinstatement::verify(&[parse("first")?, parse("second")?], &change(), &world().trust)
+        reinstatement::verify(&[parse("first")?, parse("second")?], &change(), &vector_cluster().trust)
             .map_err(error_text)
     });
 }

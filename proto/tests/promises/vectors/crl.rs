@@ -1,7 +1,7 @@
 //! Test vectors for certificate revocation lists (CRLs).
 
 use fairpost_fixtures::people::Authority;
-use fairpost_fixtures::vectors::world;
+use fairpost_fixtures::vectors::vector_cluster;
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::revocation::ApprovedRevocation;
@@ -45,7 +45,7 @@ fn authority(
 
 #[test]
 fn revocation_lists_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let (certificate, ca) = (world.recipient.certificate(), &world.ca);
     let uses = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let (der, parameters) = authority(&ca.parameters, &ca.key, uses.clone());

@@ -1,6 +1,6 @@
 //! Test vectors for log entries, election vote grants, leader suspicions and TLS key bindings, all signed by servers.
 
-use fairpost_fixtures::vectors::{World, after, now, signing_key, world};
+use fairpost_fixtures::vectors::{VectorCluster, after, now, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::{self, VoteGrant};
@@ -18,7 +18,7 @@ use super::{VectorFile, error_text, hex_field, round_justification, signed_by};
 use crate::item::{Item, bytes, text};
 
 /// The first member's signed entry header for `batch`.
-fn head(world: &World, batch: &[u8]) -> Signed<EntryHeader> {
+fn head(world: &VectorCluster, batch: &[u8]) -> Signed<EntryHeader> {
     let head = EntryHeader {
         cluster: world.cluster(),
         epoch: 0,
@@ -33,7 +33,7 @@ fn head(world: &World, batch: &[u8]) -> Signed<EntryHeader> {
 
 #[test]
 fn entries_are_accepted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let nro = world.nro(|_| {});
     let command = |verdict: Verdict| {
         let (nro, evidence) = (nro.bytes().to_vec(), world.answer(verdict, &nro));
@@ -172,7 +172,7 @@ fn without_offset(error: &str) -> String {
 
 #[test]
 fn grants_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let (voter, candidate) = (&world.members[0], key_id(&world.members[1].verifying_key()));
     let grant = VoteGrant { cluster: world.cluster(), epoch: 0, term: 7, candidate };
     let identity = hex::encode(voter.verifying_key().as_bytes());
@@ -206,7 +206,7 @@ fn grants_verify_as_in_the_vectors() {
 
 #[test]
 fn suspicions_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let (author, suspect) = (&world.members[0], key_id(&world.members[1].verifying_key()));
     let suspicion = Suspicion { cluster: world.cluster(), epoch: 0, term: 7, suspect };
     let members: Vec<_> = world.members.iter().map(|key| key.verifying_key()).collect();
@@ -260,7 +260,7 @@ fn suspicions_verify_as_in_the_vectors() {
 
 #[test]
 fn bindings_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let key = &world.members[0];
     let tls_key = KeyId::new([0x71; 32]);
     let identity = hex::encode(key.verifying_key().as_bytes());

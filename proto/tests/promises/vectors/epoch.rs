@@ -1,6 +1,6 @@
 //! Test vectors for the start of an epoch: the time at which the new members take over after a reconfiguration.
 
-use fairpost_fixtures::vectors::{after, signing_key, world};
+use fairpost_fixtures::vectors::{after, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::{self, EpochStart};
@@ -15,7 +15,7 @@ use crate::item::{Item, bytes};
 
 /// Returns `member`'s signed statement that the second epoch begins at `from`.
 pub(crate) fn epoch_start(member: usize, from: Timestamp) -> Signed<EpochStart> {
-    let key = &world().members[member];
+    let key = &vector_cluster().members[member];
     signed_by(EpochStart::new(&second_view(), from), key)
 }
 
@@ -25,13 +25,13 @@ fn starts(members: &[usize]) -> Vec<u8> {
 
 fn members_by_key_id() -> Vec<usize> {
     let mut members = vec![0, 1, 2, 3];
-    members.sort_by_key(|member| key_id(&world().members[*member].verifying_key()));
+    members.sort_by_key(|member| key_id(&vector_cluster().members[*member].verifying_key()));
     members
 }
 
 #[test]
 fn epochs_begin_as_in_the_vectors() {
-    let (world, mut vectors, view) = (world(), VectorFile::default(), second_view());
+    let (world, mut vectors, view) = (vector_cluster(), VectorFile::default(), second_view());
     let fields = |bytes: &[u8]| json!({ "starts": hex::encode(bytes), "view": hex::encode(view.bytes()), "from": after(60).millis().to_string() });
     vectors.valid("quorum", "Three members say when the second epoch begins.", fields(&starts(&[0, 1, 2])));
     vectors.valid("all", "All four say so.", fields(&starts(&[0, 1, 2, 3])));

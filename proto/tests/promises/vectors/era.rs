@@ -1,6 +1,6 @@
 //! Test vectors for the messages with which members reset their Raft log and start a new era.
 
-use fairpost_fixtures::vectors::{after, world};
+use fairpost_fixtures::vectors::{after, vector_cluster};
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::quorum::Quorum;
@@ -16,7 +16,7 @@ const CHECKPOINTS: [u64; 4] = [7, 9, 9, 8];
 
 /// Returns `member`'s vote to reset the log and start era `number`.
 pub(crate) fn reset_vote(number: u32, member: usize) -> Signed<ResetVote> {
-    let (world, last) = (world(), CHECKPOINTS[member]);
+    let (world, last) = (vector_cluster(), CHECKPOINTS[member]);
     let landmarks = [last, last - 1, last - 3]
         .map(|sequence| LedgerEntryId { sequence, history: Digest::of(&sequence.to_be_bytes()) });
     let era = EraId::new(&world.genesis, number);
@@ -34,14 +34,14 @@ pub(crate) fn reset_announcement(number: u32, members: &[usize]) -> Signed<LogRe
 }
 
 fn sign_announcement(number: u32, chosen: u64, calls: Vec<Vec<u8>>) -> Signed<LogResetAnnouncement> {
-    let (world, starter) = (world(), number as usize % 4);
+    let (world, starter) = (vector_cluster(), number as usize % 4);
     let start = LogResetAnnouncement { era: EraId::new(&world.genesis, number), chosen, calls };
     signed_by(start, &world.members[starter])
 }
 
 #[test]
 fn eras_begin_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let fields = |bytes: &[u8]| json!({ "start": hex::encode(bytes), "era": "1", "sequence": "9" });
     let valid = reset_announcement(1, &[0, 1, 2]);
     vectors.valid("start", "Three members begin at entry 9.", fields(valid.bytes()));
@@ -102,7 +102,7 @@ fn eras_begin_as_in_the_vectors() {
 
 #[test]
 fn the_largest_clusters_announcement_fits_the_size_limit() {
-    let world = world();
+    let world = vector_cluster();
     let era = EraId { cluster: world.cluster(), epoch: u32::MAX, number: raft_log_reset::LAST };
     let landmarks = (0..raft_log_reset::LANDMARKS as u64)
         .map(|distance| LedgerEntryId { sequence: u64::MAX - distance, history: Digest::of(b"history") })

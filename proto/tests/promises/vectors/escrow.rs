@@ -1,6 +1,6 @@
 //! Test vectors for the escrow of a member's secret, which the operators decrypt together.
 
-use fairpost_fixtures::vectors::{signing_key, world};
+use fairpost_fixtures::vectors::{signing_key, vector_cluster};
 use fairpost_proto::key_share_escrow::{Escrow, OperatorKeyShare};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
@@ -12,7 +12,7 @@ const SECRET: &[u8] = b"what a member keeps elsewhere";
 
 /// Returns an escrow of the second member's secret, and both operators' parts of its key.
 pub(crate) fn escrow(seed: u64) -> (Vec<u8>, [Vec<u8>; 2]) {
-    let view = &world().genesis;
+    let view = &vector_cluster().genesis;
     let escrow = Escrow::seal(view, 1, SECRET, &mut ChaCha20Rng::seed_from_u64(seed)).unwrap();
     let part = |seed| escrow.part(view, &signing_key(seed)).unwrap().to_bytes().to_vec();
     (escrow.to_bytes(), [0x41, 0x42].map(part))
@@ -57,14 +57,15 @@ fn escrows_open_as_in_the_vectors() {
         let parts = vector["parts"].as_array().unwrap().iter();
         let parts =
             parts.map(|part| OperatorKeyShare::parse(&hex::decode(part.as_str().unwrap()).unwrap()).unwrap());
-        let secret = escrow.open(&world().genesis, &parts.collect::<Vec<_>>()).map_err(error_text)?;
+        let secret =
+            escrow.open(&vector_cluster().genesis, &parts.collect::<Vec<_>>()).map_err(error_text)?;
         check_field(vector, "secret", hex::encode(&*secret))
     });
 }
 
 #[test]
 fn only_operators_get_a_key_part() {
-    let (world, (mut bytes, _)) = (world(), escrow(1));
+    let (world, (mut bytes, _)) = (vector_cluster(), escrow(1));
     let part_error = |bytes: &[u8], key| {
         Escrow::parse(bytes).unwrap().part(&world.genesis, key).err().unwrap().to_string()
     };

@@ -1,6 +1,8 @@
 //! Test vectors for the parties' signed messages: NRO, NRR, withdrawal and refusal.
 
-use fairpost_fixtures::vectors::{CREATED, SENDER, World, after, genesis_with_an_anchor_until, now, world};
+use fairpost_fixtures::vectors::{
+    CREATED, SENDER, VectorCluster, after, genesis_with_an_anchor_until, now, vector_cluster,
+};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, MailReference, Nro, Nrr, Refusal, Withdrawal};
@@ -15,7 +17,7 @@ use crate::item::{Item, bytes, text};
 /// The genesis with this name in `genesis.json`.
 fn view(name: &str) -> View {
     match name {
-        "four" => world().genesis.clone(),
+        "four" => vector_cluster().genesis.clone(),
         "brief-anchor" => genesis_with_an_anchor_until((2026, 6, 5)),
         other => panic!("no view {other}"),
     }
@@ -45,7 +47,7 @@ fn verify_vector(vector: &Value) -> Result<(), String> {
 
 #[test]
 fn evidence_is_accepted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     add_valid(world, &mut vectors);
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
@@ -103,7 +105,7 @@ fn evidence_is_accepted_as_in_the_vectors() {
     vectors.check("evidence.json", verify_vector);
 }
 
-fn add_valid(world: &World, vectors: &mut VectorFile) {
+fn add_valid(world: &VectorCluster, vectors: &mut VectorFile) {
     let nro = world.nro(|_| {});
     for (verdict, name, meaning) in [
         (Verdict::Released, "receipt", "The recipient's receipt, NRR."),
@@ -138,7 +140,7 @@ fn add_valid(world: &World, vectors: &mut VectorFile) {
 }
 
 /// Adds vectors in which one kind of message is passed off as another.
-fn add_wrong_kinds(world: &World, vectors: &mut VectorFile, nro: &Signed<Nro>) {
+fn add_wrong_kinds(world: &VectorCluster, vectors: &mut VectorFile, nro: &Signed<Nro>) {
     let answer = MailReference::to(nro);
     let receipt = world.recipient.sign(Nrr(answer));
     let refusal = world.recipient.sign(Refusal(answer));
@@ -209,7 +211,7 @@ fn add_wrong_kinds(world: &World, vectors: &mut VectorFile, nro: &Signed<Nro>) {
 }
 
 /// Adds well-formed, validly signed messages that break a rule.
-fn add_rule_violations(world: &World, vectors: &mut VectorFile, nro: &Signed<Nro>) {
+fn add_rule_violations(world: &VectorCluster, vectors: &mut VectorFile, nro: &Signed<Nro>) {
     let mut reject_nro = |name: &str, meaning: &str, nro: &[u8], at: Timestamp, error: &str| {
         vectors.invalid(name, meaning, error, command(Verdict::Expired, nro, None, at));
     };

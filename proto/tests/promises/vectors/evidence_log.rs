@@ -75,7 +75,8 @@ fn evidence_logs_verify_as_in_the_vectors() {
                 && let Record::Kept(evidence) = &mut rest[0]
             {
                 let exchange = entry.leaves[0].exchange;
-                evidence.token = Some(fairpost_fixtures::vectors::world().token(Verdict::Expired, exchange));
+                evidence.token =
+                    Some(fairpost_fixtures::vectors::vector_cluster().token(Verdict::Expired, exchange));
             }
         },
     );

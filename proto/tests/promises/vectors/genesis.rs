@@ -1,6 +1,6 @@
 //! Test vectors for the genesis, a cluster's first view.
 
-use fairpost_fixtures::vectors::{genesis_with_an_anchor_until, world};
+use fairpost_fixtures::vectors::{genesis_with_an_anchor_until, vector_cluster};
 use fairpost_proto::cluster_config::{ClusterConfig, Parameters, View};
 use serde_json::json;
 
@@ -208,7 +208,7 @@ pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
         "A person's certificate for an anchor.",
         "trust anchor 0: certificate 0 is not a CA certificate",
         &|view| {
-            view.at(7).items()[0] = bytes(world().sender.certificate());
+            view.at(7).items()[0] = bytes(vector_cluster().sender.certificate());
         },
     );
     change(
@@ -263,7 +263,7 @@ fn second_encoding() -> [u8; 32] {
 
 #[test]
 fn geneses_are_accepted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let mut valid = |name: &str, meaning: &str, genesis: &View| {
         let fields = json!({
             "genesis": hex::encode(genesis.bytes()),

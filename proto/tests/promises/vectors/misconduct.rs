@@ -1,6 +1,6 @@
 //! Test vectors for proofs of misconduct: those that prove that a server equivocated, and those that prove nothing.
 
-use fairpost_fixtures::vectors::{World, after, constitution, now, signing_key, world};
+use fairpost_fixtures::vectors::{VectorCluster, after, constitution, now, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
@@ -23,16 +23,21 @@ use super::{
 use super::{direct_round, faults};
 use crate::item::{Item, bytes};
 
-fn verdict_vote(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> VerdictVote {
+fn verdict_vote(
+    world: &VectorCluster,
+    member: usize,
+    leaf: Leaf,
+    change: impl FnOnce(&mut Vote),
+) -> VerdictVote {
     let (vote, proof) = world.vote(member, &leaf, change);
     VerdictVote { leaf, vote, proof }
 }
 
-fn log_vote(world: &World, member: usize, change: impl FnOnce(&mut Vote)) -> Signed<Vote> {
+fn log_vote(world: &VectorCluster, member: usize, change: impl FnOnce(&mut Vote)) -> Signed<Vote> {
     world.vote(member, &world.leaf(Verdict::Released), change).0
 }
 
-fn head(world: &World, member: usize, change: impl FnOnce(&mut EntryHeader)) -> Signed<EntryHeader> {
+fn head(world: &VectorCluster, member: usize, change: impl FnOnce(&mut EntryHeader)) -> Signed<EntryHeader> {
     let (cluster, previous) = (world.cluster(), Digest::of(b"the head before"));
     let mut head = EntryHeader {
         cluster,
@@ -48,7 +53,7 @@ fn head(world: &World, member: usize, change: impl FnOnce(&mut EntryHeader)) -> 
     signed_by(head, key)
 }
 
-fn token_for(world: &World, verdict: Verdict) -> VerdictSignature {
+fn token_for(world: &VectorCluster, verdict: Verdict) -> VerdictSignature {
     let exchange = world.cmp2.id();
     VerdictSignature { exchange, verdict, token: world.token(verdict, exchange) }
 }
@@ -71,21 +76,21 @@ fn entries(first: Signed<EntryHeader>, second: Signed<EntryHeader>) -> Equivocat
 
 /// Returns a misconduct file with two votes by one member, for Released and for `verdict`.
 pub(crate) fn two_votes(verdict: Verdict) -> Vec<u8> {
-    let world = world();
+    let world = vector_cluster();
     let by_1 = |verdict| verdict_vote(world, 1, world.leaf(verdict), |_| {});
     Misconduct::new(world.trust.clone(), leaves(by_1(Verdict::Released), by_1(verdict))).to_bytes()
 }
 
 /// Returns a misconduct file with two conflicting tokens for one exchange.
 pub(crate) fn two_tokens() -> Vec<u8> {
-    let world = world();
+    let world = vector_cluster();
     let pair = tokens(token_for(world, Verdict::Released), token_for(world, Verdict::Expired));
     Misconduct::new(world.trust.clone(), pair).to_bytes()
 }
 
 #[test]
 fn servers_are_convicted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let misconduct = |pair: Equivocation| Misconduct::new(world.trust.clone(), pair).to_bytes();
     let fields = |bytes: &[u8]| json!({ "misconduct": hex::encode(bytes) });
     let (released, withdrawn) = (world.leaf(Verdict::Released), world.leaf(Verdict::Withdrawn));
@@ -322,7 +327,7 @@ fn servers_are_convicted_as_in_the_vectors() {
 }
 
 /// A member may vote for another verdict in each round, and its direct votes contradict no log that it has signed.
-fn direct_votes(world: &World, vectors: &mut VectorFile) {
+fn direct_votes(world: &VectorCluster, vectors: &mut VectorFile) {
     let fields =
         |pair| json!({ "misconduct": hex::encode(Misconduct::new(world.trust.clone(), pair).to_bytes()) });
     let direct = |verdict, skipped_rounds, number| {
@@ -378,7 +383,7 @@ fn direct_votes(world: &World, vectors: &mut VectorFile) {
 
 #[test]
 fn votes_conflict_only_within_an_epoch() {
-    let world = world();
+    let world = vector_cluster();
     let (view, token) = with_token(second_view());
     let trust = trust_file(&[(view.bytes().to_vec(), token.to_bytes().to_vec())]);
     let trust = Trust::parse(&trust.encode()).unwrap();
@@ -403,7 +408,7 @@ fn votes_conflict_only_within_an_epoch() {
 #[test]
 fn two_tokens_convict_as_many_as_two_quorums_share() {
     // Of five members four make a quorum, and two quorums share three.
-    let world = world();
+    let world = vector_cluster();
     let (commitment, shares) = deal(4, 5, &mut ChaCha20Rng::seed_from_u64(5)).unwrap();
     let members: Vec<_> = (0x51..0x56).map(signing_key).collect();
     let genesis = View::genesis("five", constitution(&members, &commitment, &world.ca)).unwrap();

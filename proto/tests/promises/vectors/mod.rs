@@ -39,7 +39,7 @@ use ed25519_dalek::SigningKey;
 pub(crate) use epoch::epoch_start;
 pub(crate) use era::{reset_announcement, reset_vote};
 pub(crate) use escrow::escrow;
-use fairpost_fixtures::vectors::{updating, vector_file, world};
+use fairpost_fixtures::vectors::{updating, vector_cluster, vector_file};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::{KeyId, Timestamp, Verdict};
@@ -98,7 +98,7 @@ impl VectorFile {
 
     /// Adds an invalid vector with a member's vote in place of another signed object.
     fn misplaced_vote(&mut self, name: &str, meaning: &str, fields: impl Fn(&[u8]) -> Value) {
-        let vote = world().vote(0, &world().leaf(Verdict::Released), |_| {}).0;
+        let vote = vector_cluster().vote(0, &vector_cluster().leaf(Verdict::Released), |_| {}).0;
         let error = "the signed object is of type \"application/vnd.fairpost.vote+cose\"";
         self.invalid(name, meaning, error, fields(vote.bytes()));
     }

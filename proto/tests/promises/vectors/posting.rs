@@ -1,6 +1,6 @@
 //! Test vectors for proofs of posting.
 
-use fairpost_fixtures::vectors::{World, after, world};
+use fairpost_fixtures::vectors::{VectorCluster, after, vector_cluster};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::proof_of_posting::{self, Error, PostingConfirmation, PostingProof};
@@ -13,7 +13,7 @@ use crate::item::{Item, bytes};
 
 /// `member`'s confirmation, dated `seconds` after the mail's creation, with `change` applied.
 fn posting(
-    world: &World,
+    world: &VectorCluster,
     member: usize,
     seconds: u64,
     change: impl FnOnce(&mut PostingConfirmation),
@@ -27,7 +27,7 @@ fn posting(
 
 #[test]
 fn postings_are_proved_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let nro = world.nro(|_| {});
     let proof = |postings: Vec<Signed<PostingConfirmation>>| {
         PostingProof::new(world.trust.clone(), nro.bytes().to_vec(), postings).to_bytes()
@@ -125,7 +125,7 @@ fn postings_are_proved_as_in_the_vectors() {
 
 #[test]
 fn a_cached_posting_vouches_for_nothing_else() {
-    let world = world();
+    let world = vector_cluster();
     let check = |nro, posting| proof_of_posting::check(world.trust.view(), nro, posting);
     let genuine = posting(world, 0, 5, |_| {});
     let forged = Signed::sign(*genuine.payload(), *genuine.signer(), &world.members[1]);
@@ -140,7 +140,7 @@ fn a_cached_posting_vouches_for_nothing_else() {
 
 #[test]
 fn a_constructed_proof_of_posting_needs_distinct_signers() {
-    let world = world();
+    let world = vector_cluster();
     let verify = |members: [usize; 3]| {
         let postings = members.map(|member| posting(world, member, 5, |_| {})).to_vec();
         PostingProof::new(world.trust.clone(), world.nro(|_| {}).bytes().to_vec(), postings)

@@ -1,7 +1,8 @@
 //! Test vectors for proof files and the verifier's results, with and without the sealed mail.
 
 use fairpost_fixtures::vectors::{
-    Exchange, MAIL, World, after, expires, genesis_with_an_anchor_until, judge, now, token_of, world,
+    Exchange, MAIL, VectorCluster, after, expires, genesis_with_an_anchor_until, judge, now, token_of,
+    vector_cluster,
 };
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Verdict};
@@ -33,13 +34,13 @@ fn describe(opening: &ContentCheck) -> String {
 }
 
 /// A proof of delivery whose claim is fraud.
-fn fraud(world: &World, exchange: &Exchange) -> Vec<u8> {
+fn fraud(world: &VectorCluster, exchange: &Exchange) -> Vec<u8> {
     Proof { claim: Claim::Fraud, ..world.proof(exchange, Verdict::Released) }.to_bytes()
 }
 
 #[test]
 fn the_vectors_contain_the_sealed_mails() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     for (name, meaning, exchange) in [
         ("cmp1", "A mail in CMP1.", &world.cmp1),
         ("cmp2", "A mail in CMP2.", &world.cmp2),
@@ -74,7 +75,7 @@ fn the_vectors_contain_the_sealed_mails() {
 
 #[test]
 fn proofs_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     add_valid(world, &mut vectors);
     add_malformed(world, &mut vectors);
     add_failing_steps(world, &mut vectors);
@@ -95,7 +96,7 @@ fn proofs_verify_as_in_the_vectors() {
     });
 }
 
-fn add_valid(world: &World, vectors: &mut VectorFile) {
+fn add_valid(world: &VectorCluster, vectors: &mut VectorFile) {
     let mut valid =
         |name: &str, meaning: &str, proof: &[u8], mail: Option<&Exchange>, expected: (Verdict, &str)| {
             let mut fields = fields(proof, mail.map(|exchange| &exchange.container[..]));
@@ -166,7 +167,7 @@ fn last_moment() -> fairpost_proto::ids::Timestamp {
     fairpost_proto::ids::Timestamp::from_millis(expires().millis() - 1).unwrap()
 }
 
-fn add_malformed(world: &World, vectors: &mut VectorFile) {
+fn add_malformed(world: &VectorCluster, vectors: &mut VectorFile) {
     let fields = |bytes: &[u8]| fields(bytes, None);
     let good = Item::decode(&world.proof(&world.cmp2, Verdict::Released).to_bytes());
     vectors.faults("", faults::encoding(&good), fields);
@@ -243,7 +244,7 @@ fn add_malformed(world: &World, vectors: &mut VectorFile) {
 }
 
 /// Adds proofs that each fail one of the verifier's steps 1 to 5.
-fn add_failing_steps(world: &World, vectors: &mut VectorFile) {
+fn add_failing_steps(world: &VectorCluster, vectors: &mut VectorFile) {
     let mut reject = |name: &str, meaning: &str, error: &str, proof: &Proof| {
         vectors.invalid(name, meaning, error, fields(&proof.to_bytes(), None));
     };
@@ -378,7 +379,7 @@ fn before_creation() -> fairpost_proto::ids::Timestamp {
 }
 
 /// Returns the trust file of a cluster with the same servers but a different key.
-pub(crate) fn foreign_trust(world: &World) -> Trust {
+pub(crate) fn foreign_trust(world: &VectorCluster) -> Trust {
     let (commitment, shares) = fairpost_fixtures::vectors::foreign_deal();
     let body = fairpost_fixtures::vectors::constitution(&world.members, &commitment, &world.ca);
     let genesis = fairpost_proto::cluster_config::View::genesis("vectors", body).unwrap();
@@ -387,7 +388,7 @@ pub(crate) fn foreign_trust(world: &World) -> Trust {
 }
 
 /// A valid proof from a cluster with the same servers and key, but another genesis.
-fn proof_with_other_genesis(world: &World) -> Proof {
+fn proof_with_other_genesis(world: &VectorCluster) -> Proof {
     let genesis = genesis_with_an_anchor_until((2026, 6, 9));
     let cluster = genesis.cluster();
     let nro = world.nro(|terms| terms.cluster = cluster);
@@ -416,7 +417,7 @@ fn proof_with_other_genesis(world: &World) -> Proof {
 }
 
 /// Adds proofs that fail step 6, the check of the mail's content.
-fn add_failing_content_checks(world: &World, vectors: &mut VectorFile) {
+fn add_failing_content_checks(world: &VectorCluster, vectors: &mut VectorFile) {
     let (cmp1, cmp2) = (&world.cmp1, &world.cmp2);
     let mut reject = |name: &str, meaning: &str, error: &str, proof: &[u8], mail: &[u8]| {
         vectors.invalid(name, meaning, error, fields(proof, Some(mail)));

@@ -1,7 +1,7 @@
 //! Test vectors for the inputs of a key ceremony: node cards, proposals and the operators' approvals.
 
 use ed25519_dalek::SigningKey;
-use fairpost_fixtures::vectors::{signing_key, world};
+use fairpost_fixtures::vectors::{signing_key, vector_cluster};
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::Member;
@@ -18,7 +18,7 @@ use crate::item::{Item, bytes, raw, text};
 
 /// Returns the proposal of the four-node cluster.
 pub(crate) fn proposal() -> Proposal {
-    Proposal::new("vectors", world().constitution().draft()).unwrap()
+    Proposal::new("vectors", vector_cluster().constitution().draft()).unwrap()
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn proposals_are_read_as_in_the_vectors() {
     let fields = |bytes: &[u8]| json!({ "proposal": hex::encode(bytes) });
     let with_digest = |proposal: &Proposal| json!({ "proposal": hex::encode(proposal.bytes()), "digest": proposal.digest().to_string() });
     vectors.valid("four", "Four members, of whom one may be compromised.", with_digest(&four));
-    let mut draft = world().constitution().draft();
+    let mut draft = vector_cluster().constitution().draft();
     draft.members.truncate(1);
     (draft.faults, draft.operators, draft.agreeing) = (0, vec![], 0);
     vectors.valid("one", "One member and no operators.", with_digest(&Proposal::new("one", draft).unwrap()));
@@ -76,7 +76,7 @@ fn proposals_are_read_as_in_the_vectors() {
         "genesis-as-proposal",
         "A genesis is no proposal.",
         "this is \"fairpost/genesis/v1\", expected",
-        fields(world().genesis.bytes()),
+        fields(vector_cluster().genesis.bytes()),
     );
     vectors.check("proposal.json", |vector| {
         let bytes = hex_field(vector, "proposal");
@@ -88,7 +88,7 @@ fn proposals_are_read_as_in_the_vectors() {
 
 /// The test cluster's proposal, with the operators that have these key seeds.
 fn with_operators(operators: &[u8], agreeing: u64) -> Proposal {
-    let mut draft = world().constitution().draft();
+    let mut draft = vector_cluster().constitution().draft();
     draft.operators = operators.iter().map(|seed| signing_key(*seed).verifying_key()).collect();
     draft.agreeing = agreeing;
     Proposal::new("vectors", draft).unwrap()
@@ -165,8 +165,8 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
     let list = |approvals: &[Vec<u8>]| Item::Array(approvals.iter().map(bytes).collect());
     let with_approvals = |approvals: &[Vec<u8>]| item.with(2, list(approvals)).encode();
     assert_eq!(with_approvals(&[approval_by(first), approval_by(second)]), four.to_bytes());
-    let [auditor, member] = [signing_key(0x43), world().members[0].clone()];
-    let other = Proposal::new("other", world().constitution().draft()).unwrap();
+    let [auditor, member] = [signing_key(0x43), vector_cluster().members[0].clone()];
+    let other = Proposal::new("other", vector_cluster().constitution().draft()).unwrap();
     let error = format!("the approval is for another proposed cluster configuration: {}", other.digest());
     let order_error = format!("but key {}", key_id(&first.verifying_key()));
     let not_operator_error = |key: &SigningKey| {
@@ -308,7 +308,7 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
 /// Returns the first member's node card.
 pub(crate) fn sample_node_card() -> Vec<u8> {
     let member = proposal().members()[0].clone();
-    node_card_by(member, &world().members[0])
+    node_card_by(member, &vector_cluster().members[0])
 }
 
 /// A node card for `member`, signed with `key`.
@@ -318,7 +318,7 @@ fn node_card_by(member: Member, key: &SigningKey) -> Vec<u8> {
 
 #[test]
 fn node_cards_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let key = &world.members[0];
     let member = proposal().members()[0].clone();
     let fields = |bytes: &[u8]| json!({ "card": hex::encode(bytes) });

@@ -1,6 +1,6 @@
 //! Test vectors for requests and cards, both signed by people.
 
-use fairpost_fixtures::vectors::{World, after, now, world};
+use fairpost_fixtures::vectors::{VectorCluster, after, now, vector_cluster};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Timestamp, Verdict};
@@ -13,7 +13,7 @@ use super::{VectorFile, bytes_or_null, error_text, hex_field, hex_or_null, time}
 use crate::item::{Item, bytes, text};
 
 /// Returns the recipient's `Redeem` request for `nro`.
-pub(crate) fn request(world: &World, nro: &Signed<Nro>, evidence: Option<&[u8]>) -> Request {
+pub(crate) fn request(world: &VectorCluster, nro: &Signed<Nro>, evidence: Option<&[u8]>) -> Request {
     Request {
         cluster: world.cluster(),
         method: Method::Redeem,
@@ -26,7 +26,7 @@ pub(crate) fn request(world: &World, nro: &Signed<Nro>, evidence: Option<&[u8]>)
 
 #[test]
 fn requests_are_accepted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let nro = world.nro(|_| {});
     let receipt = world.answer(Verdict::Released, &nro).unwrap();
     let call_fields = |method: Method, request: &[u8], evidence: Option<&[u8]>, server: Timestamp| {
@@ -170,7 +170,7 @@ fn requests_are_accepted_as_in_the_vectors() {
 
 #[test]
 fn cards_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let card = PublicKeyCard {
         address: world.recipient.address.clone(),
         sealing_key: world.recipient.sealing.public(),

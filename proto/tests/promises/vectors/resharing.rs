@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use ed25519_dalek::SigningKey;
-use fairpost_fixtures::vectors::{signing_key, world};
+use fairpost_fixtures::vectors::{signing_key, vector_cluster};
 use fairpost_proto::key_ceremony::{
     Action, KeyShareDealing, KeyShareProof, Kind, MemberSecrets, Message, NewShares, Resharing,
     ResharingTranscript,
@@ -20,11 +20,11 @@ use crate::item::{Item, bytes};
 
 /// The members after the change, by index: three old ones and a new one.
 fn members() -> Vec<SigningKey> {
-    world().members[..3].iter().cloned().chain([signing_key(0x36)]).collect()
+    vector_cluster().members[..3].iter().cloned().chain([signing_key(0x36)]).collect()
 }
 
 fn start() -> Resharing {
-    Resharing::new(&change(), &world().trust).unwrap()
+    Resharing::new(&change(), &vector_cluster().trust).unwrap()
 }
 
 fn parse(message: &[u8]) -> Message {
@@ -50,7 +50,7 @@ fn run() -> (Vec<Vec<u8>>, MemberSecrets) {
     for _ in 0..8 {
         for (index, key) in members().iter().enumerate() {
             let mut rng = ChaCha20Rng::seed_from_u64(index as u64);
-            let share = world().shares.get(index).filter(|_| index < 3);
+            let share = vector_cluster().shares.get(index).filter(|_| index < 3);
             for action in state.next(key, share, secrets[index].as_ref(), &mut rng).unwrap() {
                 match action {
                     Action::Keep(new) => secrets[index] = Some(new),
@@ -116,7 +116,7 @@ fn resharings_go_as_in_the_vectors() {
         "A member deals another secret than its share, and is convicted.",
         misdeed_fields(index, &random_secret, "server-1", "dealt something else than its share of the key"),
     );
-    let other_share = dealing_of(&Polynomial::of_share(&world().shares[1], 3, &mut rng).unwrap());
+    let other_share = dealing_of(&Polynomial::of_share(&vector_cluster().shares[1], 3, &mut rng).unwrap());
     vectors.valid(
         "dealing-anothers",
         "A member deals the share of another.",
@@ -138,7 +138,7 @@ fn resharings_go_as_in_the_vectors() {
         "server-5 cannot contribute to the key resharing: it is a new member",
         fields_at(index, &by_new),
     );
-    let old = &world().members[3];
+    let old = &vector_cluster().members[3];
     let Message::Join(join) = first(Kind::Join).1 else { panic!("no join") };
     vectors.invalid(
         "join-replaced",
@@ -173,7 +173,7 @@ fn resharings_go_as_in_the_vectors() {
         fields_at(log.len(), &second_begin),
     );
     let by_old_share = {
-        let share = world().shares[0].sign(&ready_message());
+        let share = vector_cluster().shares[0].sign(&ready_message());
         sign(KeyShareProof { share, ..proof.payload().clone() }, &members[0])
     };
     vectors.valid(
@@ -208,7 +208,7 @@ fn resharings_go_as_in_the_vectors() {
 /// The message that the new shares sign as their proof.
 fn ready_message() -> fairpost_proto::threshold_signing::Message {
     fairpost_proto::threshold_signing::Message::Ready {
-        cluster: world().cluster(),
+        cluster: vector_cluster().cluster(),
         change: change().digest(),
         commitment: fairpost_proto::ids::Digest::of(&new_shares().commitment().to_bytes()),
     }
@@ -233,8 +233,8 @@ fn new_shares_are_accepted_as_in_the_vectors() {
         let share = proof.clone().items()[1].clone();
         Item::Array(vec![Item::Uint(member), share])
     };
-    let by_old_share = bytes(world().shares[0].sign(&ready_message()).to_bytes());
-    let old = world().commitment.to_bytes();
+    let by_old_share = bytes(vector_cluster().shares[0].sign(&ready_message()).to_bytes());
+    let old = vector_cluster().commitment.to_bytes();
     let old = Item::Array(old.chunks(48).map(bytes).collect());
     let foreign = fairpost_fixtures::vectors::foreign_deal().0.to_bytes();
     let foreign = Item::Array(foreign.chunks(48).map(bytes).collect());
@@ -316,7 +316,7 @@ fn new_shares_are_accepted_as_in_the_vectors() {
         let bytes = hex_field(vector, "new_shares");
         let shares = NewShares::parse(&bytes).map_err(error_text)?;
         assert_eq!(shares.to_bytes(), bytes);
-        shares.check(&change(), &world().trust).map_err(error_text)
+        shares.check(&change(), &vector_cluster().trust).map_err(error_text)
     });
 }
 
@@ -325,7 +325,7 @@ fn resharing_transcripts_verify_as_in_the_vectors() {
     let mut vectors = VectorFile::default();
     let fields = |bytes: &[u8]| json!({ "transcript": hex::encode(bytes) });
     let valid = resharing_transcript().to_bytes();
-    let (_, shares) = resharing_transcript().check(&world().trust).unwrap();
+    let (_, shares) = resharing_transcript().check(&vector_cluster().trust).unwrap();
     vectors.valid(
         "replaced",
         "The resharing in `resharing.json`.",
@@ -352,7 +352,7 @@ fn resharing_transcripts_verify_as_in_the_vectors() {
         let bytes = hex_field(vector, "transcript");
         let transcript = ResharingTranscript::parse(&bytes).map_err(error_text)?;
         assert_eq!(transcript.to_bytes(), bytes);
-        let (_, shares) = transcript.check(&world().trust).map_err(error_text)?;
+        let (_, shares) = transcript.check(&vector_cluster().trust).map_err(error_text)?;
         check_field(vector, "new_shares", hex::encode(shares.to_bytes()))
     });
 }

@@ -1,7 +1,7 @@
 //! Test vectors for the revocation of a person's certificate.
 
 use ed25519_dalek::SigningKey;
-use fairpost_fixtures::vectors::{World, signing_key, world};
+use fairpost_fixtures::vectors::{VectorCluster, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
@@ -17,7 +17,7 @@ use crate::item::{Item, bytes};
 const OPERATORS: [u8; 2] = [0x41, 0x42];
 
 /// Returns a revocation of the recipient's certificate, approved with `keys`.
-pub(crate) fn revocation(world: &World, keys: &[SigningKey]) -> ApprovedRevocation {
+pub(crate) fn revocation(world: &VectorCluster, keys: &[SigningKey]) -> ApprovedRevocation {
     let certificate = world.recipient.chain.certificates()[0].clone();
     let mut revocation = ApprovedRevocation::new(world.cluster(), certificate).unwrap();
     keys.iter().for_each(|key| revocation.approve(key));
@@ -26,7 +26,7 @@ pub(crate) fn revocation(world: &World, keys: &[SigningKey]) -> ApprovedRevocati
 
 #[test]
 fn revocations_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let operators = OPERATORS.map(signing_key);
     let valid = revocation(world, &operators);
     let digest = valid.revocation().certificate;

@@ -1,6 +1,6 @@
 //! Test vectors for the statements and acknowledgements that servers sign in rounds after the first.
 
-use fairpost_fixtures::vectors::{World, after, now, world};
+use fairpost_fixtures::vectors::{VectorCluster, after, now, vector_cluster};
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -20,7 +20,7 @@ fn round_2() -> VotingRound {
 /// Returns `member`'s statement for the second round, which reports a quorum certificate of the first round and a
 /// receipt.
 pub(crate) fn statement(
-    world: &World,
+    world: &VectorCluster,
     member: usize,
     change: impl FnOnce(&mut RoundChangeStatement),
 ) -> Signed<RoundChangeStatement> {
@@ -40,7 +40,7 @@ pub(crate) fn statement(
 }
 
 /// A member's acknowledgement in the second round.
-pub(crate) fn acknowledgement(world: &World, member: usize) -> Signed<QuorumCertificateAck> {
+pub(crate) fn acknowledgement(world: &VectorCluster, member: usize) -> Signed<QuorumCertificateAck> {
     let leaf = Leaf { round: round_2(), ..world.leaf(Verdict::Released) };
     let (cluster, exchange, round) = (world.cluster(), leaf.exchange, leaf.round);
     let ack = QuorumCertificateAck { cluster, epoch: 0, exchange, round, leaf: leaf.hash(), number: 9 };
@@ -49,7 +49,7 @@ pub(crate) fn acknowledgement(world: &World, member: usize) -> Signed<QuorumCert
 
 /// Returns the justification of a second round for `nro`, with a receipt and a withdrawal. Its statements are about
 /// another exchange.
-pub(crate) fn round_justification(world: &World, nro: &Signed<Nro>) -> NewRoundJustification {
+pub(crate) fn round_justification(world: &VectorCluster, nro: &Signed<Nro>) -> NewRoundJustification {
     let bare = |member| statement(world, member, |statement| statement.certificate = None).bytes().to_vec();
     NewRoundJustification {
         nro: nro.bytes().to_vec(),
@@ -69,7 +69,7 @@ fn verify_vector<P: Payload<Signer = KeyId> + Clone>(vector: &Value, name: &str)
 
 #[test]
 fn statements_are_accepted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let key = &world.members[0];
     let identity = hex::encode(key.verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "member": identity, "statement": hex::encode(bytes) });
@@ -150,7 +150,7 @@ fn statements_are_accepted_as_in_the_vectors() {
 
 #[test]
 fn acknowledgements_are_accepted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let key = &world.members[0];
     let identity = hex::encode(key.verifying_key().as_bytes());
     let fields = |bytes: &[u8]| json!({ "member": identity, "acknowledgement": hex::encode(bytes) });

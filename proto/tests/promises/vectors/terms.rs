@@ -1,6 +1,6 @@
 //! Test vectors for terms and for the header of a sealed mail.
 
-use fairpost_fixtures::vectors::{CREATED, world};
+use fairpost_fixtures::vectors::{CREATED, vector_cluster};
 use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
 use fairpost_proto::sealed_mail_header;
@@ -11,7 +11,7 @@ use super::{VectorFile, check_field, error_text, hex_field};
 use crate::item::{Item, bytes, raw, text};
 
 fn terms_of(change: impl FnOnce(&mut UncheckedTerms)) -> DeliveryTerms {
-    let mut fields = world().fields();
+    let mut fields = vector_cluster().fields();
     change(&mut fields);
     DeliveryTerms::new(fields).unwrap()
 }
@@ -149,7 +149,7 @@ fn terms_are_accepted_as_in_the_vectors() {
 
 #[test]
 fn headers_of_sealed_mails_are_accepted_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let nro = world.nro(|_| {});
     let header = sealed_mail_header::write_header(&nro);
     let fields = |bytes: &[u8]| json!({ "header": hex::encode(bytes) });

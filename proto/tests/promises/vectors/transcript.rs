@@ -1,7 +1,7 @@
 //! Test vectors for the transcripts of completed key ceremonies.
 
 use ed25519_dalek::SigningKey;
-use fairpost_fixtures::vectors::{signing_key, world};
+use fairpost_fixtures::vectors::{signing_key, vector_cluster};
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::key_ceremony::{Action, Ceremony, Kind, MemberSecrets, Message, Transcript};
@@ -19,7 +19,7 @@ const OPERATORS: [u8; 2] = [0x41, 0x42];
 
 /// The proposal of a one-server cluster, whose transcripts are short.
 fn single_server() -> Proposal {
-    let mut draft = world().constitution().draft();
+    let mut draft = vector_cluster().constitution().draft();
     draft.members.truncate(1);
     draft.faults = 0;
     Proposal::new("alone", draft).unwrap()
@@ -27,7 +27,7 @@ fn single_server() -> Proposal {
 
 /// The one member of [`single_server`].
 fn member() -> SigningKey {
-    world().members[0].clone()
+    vector_cluster().members[0].clone()
 }
 
 /// The ceremony's log for [`single_server`]. The first attempt is abandoned after the join.
@@ -128,7 +128,8 @@ fn transcripts_verify_as_in_the_vectors() {
         let Message::Begin(begin) = Message::parse(begin).unwrap() else { panic!("no begin") };
         sign(begin.payload().clone(), &member())
     };
-    let vote = world().vote(0, &world().leaf(fairpost_proto::ids::Verdict::Released), |_| {}).0;
+    let vote =
+        vector_cluster().vote(0, &vector_cluster().leaf(fairpost_proto::ids::Verdict::Released), |_| {}).0;
     let last = good.len() - 1;
     vectors.faults(
         "",

@@ -1,6 +1,6 @@
 //! Test vectors for leadership transfer, in which a leader names its successor.
 
-use fairpost_fixtures::vectors::world;
+use fairpost_fixtures::vectors::vector_cluster;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::VoteGrant;
@@ -14,7 +14,7 @@ use crate::item::{Item, bytes};
 
 #[test]
 fn transfers_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let (leader, successor) = (&world.members[0], key_id(&world.members[1].verifying_key()));
     let transfer = Transfer { cluster: world.cluster(), epoch: 0, term: 7, successor };
     let identity = hex::encode(leader.verifying_key().as_bytes());

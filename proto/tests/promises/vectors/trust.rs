@@ -1,6 +1,6 @@
 //! Test vectors for views and trust files.
 
-use fairpost_fixtures::vectors::{foreign_deal, signing_key, token_of, world};
+use fairpost_fixtures::vectors::{foreign_deal, signing_key, token_of, vector_cluster};
 use fairpost_proto::cluster_config::{ClusterConfig, View};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::threshold_signing::{Message, Token};
@@ -14,20 +14,20 @@ use crate::item::{Item, bytes};
 
 /// Returns the view that follows `view`, with `change` applied to the configuration.
 pub(crate) fn successor(view: &View, change: impl FnOnce(&mut ClusterConfig)) -> View {
-    let mut constitution = world().constitution();
+    let mut constitution = vector_cluster().constitution();
     change(&mut constitution);
     view.successor(constitution, 9, Digest::of(b"log")).unwrap()
 }
 
 /// Returns `view` with the test cluster's token for it.
 pub(crate) fn with_token(view: View) -> (View, Token) {
-    let token = token_of(&world().shares, &view.message());
+    let token = token_of(&vector_cluster().shares, &view.message());
     (view, token)
 }
 
 /// Assembles a trust file with `views` after the genesis, without validating it.
 pub(crate) fn file(views: &[(Vec<u8>, Vec<u8>)]) -> Item {
-    let trust = Item::decode(&world().trust.to_bytes());
+    let trust = Item::decode(&vector_cluster().trust.to_bytes());
     let pair = |(view, token): &(Vec<u8>, Vec<u8>)| Item::Array(vec![bytes(view), bytes(token)]);
     trust.with(3, Item::Array(views.iter().map(pair).collect()))
 }
@@ -38,12 +38,12 @@ fn pair((view, token): (View, Token)) -> (Vec<u8>, Vec<u8>) {
 
 /// Returns the test cluster's second view, in which one member has a different key.
 pub(crate) fn second_view() -> View {
-    successor(&world().genesis, |body| body.members[0].identity = signing_key(0x35).verifying_key())
+    successor(&vector_cluster().genesis, |body| body.members[0].identity = signing_key(0x35).verifying_key())
 }
 
 #[test]
 fn trust_files_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let second = second_view();
     let third = successor(&second, |_| {});
     let fields = |bytes: &[u8]| json!({ "trust": hex::encode(bytes) });
@@ -186,7 +186,7 @@ fn trust_files_verify_as_in_the_vectors() {
 
 /// A few faults of the genesis, inside a trust file.
 fn genesis_faults(trust: &Item) -> Vec<Fault> {
-    let genesis = Item::decode(world().genesis.bytes());
+    let genesis = Item::decode(vector_cluster().genesis.bytes());
     let mut faults = constitution_faults(&genesis);
     faults.retain(|fault| fault.name == "members-unsorted" || fault.name == "commitment-identity-0");
     for fault in &mut faults {

@@ -1,6 +1,6 @@
 //! Test vectors for upgrades, which raise a cluster's feature level.
 
-use fairpost_fixtures::vectors::{World, signing_key, world};
+use fairpost_fixtures::vectors::{VectorCluster, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::feature_level::FeatureLevel;
@@ -16,7 +16,7 @@ use crate::item::{Item, bytes};
 const OPERATORS: [u8; 2] = [0x41, 0x42];
 
 /// Returns the test cluster's upgrade to level 2, approved by its operators.
-pub(super) fn upgrade(world: &World) -> ApprovedUpgrade {
+pub(super) fn upgrade(world: &VectorCluster) -> ApprovedUpgrade {
     approved(Upgrade::new(&world.genesis, FeatureLevel::SECOND))
 }
 
@@ -31,7 +31,7 @@ fn approved(upgrade: Upgrade) -> ApprovedUpgrade {
 
 #[test]
 fn upgrades_verify_as_in_the_vectors() {
-    let (world, mut vectors) = (world(), VectorFile::default());
+    let (world, mut vectors) = (vector_cluster(), VectorFile::default());
     let valid = upgrade(world);
     let fields = |bytes: &[u8]| json!({ "upgrade": hex::encode(bytes), "level": "2" });
     vectors.valid("approved", "The operators have the cluster go to level 2.", fields(&valid.to_bytes()));

@@ -1,6 +1,6 @@
 //! Test vectors for verdict records, and for the file that stores them in a backup.
 
-use fairpost_fixtures::vectors::{now, world};
+use fairpost_fixtures::vectors::{now, vector_cluster};
 use fairpost_proto::cbor::Writer;
 use fairpost_proto::evidence_log::{Record, VerdictRecord, frame};
 use fairpost_proto::ids::{Digest, Verdict};
@@ -26,7 +26,7 @@ fn record(number: u8, verdict: Verdict) -> VerdictRecord {
 
 #[test]
 fn verdict_records_verify_as_in_the_vectors() {
-    let (mut vectors, view) = (VectorFile::default(), &world().genesis);
+    let (mut vectors, view) = (VectorFile::default(), &vector_cluster().genesis);
     let (valid, other) = (record(1, Verdict::Released), record(2, Verdict::Refused));
     let retention_end = earliest_expiry().plus(view.parameters().retention);
     let fields = |record: &VerdictRecord| json!({ "record": hex::encode(record.to_bytes()), "now": retention_end.millis() });
@@ -78,7 +78,12 @@ fn verdict_records_verify_as_in_the_vectors() {
 fn verdict_files_are_read_as_in_the_vectors() {
     let file = |flag: u64, records: &[VerdictRecord], count: u64| {
         let mut header = Writer::new();
-        header.map(4).uint(0).text("fairpost/verdict-file/v1").uint(1).bytes(world().cluster().as_bytes());
+        header
+            .map(4)
+            .uint(0)
+            .text("fairpost/verdict-file/v1")
+            .uint(1)
+            .bytes(vector_cluster().cluster().as_bytes());
         let mut bytes = frame(&header.uint(2).uint(0).uint(3).uint(flag).finish());
         bytes.extend(records.iter().flat_map(|record| frame(&record.to_bytes())));
         let end = Writer::new().array(2).uint(count).bytes(Digest::of(&bytes).as_bytes()).finish();

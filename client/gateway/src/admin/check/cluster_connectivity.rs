@@ -122,14 +122,14 @@ fn check_ca_trust(
 
 #[cfg(test)]
 mod tests {
-    use fairpost_fixtures::mock_cluster::{Behaviour, World};
+    use fairpost_fixtures::mock_cluster::{Behaviour, MockCluster};
 
     use super::*;
     use crate::testing::Provider;
 
     #[tokio::test]
     async fn only_a_conflicting_view_calls_for_the_current_trust_file() {
-        let first = World::new();
+        let first = MockCluster::new();
         let (world, other_branch) = (first.successor(), first.successor());
         let _nodes = [first.serve([Behaviour::Dead; 4]), world.serve([Behaviour::Honest; 4])];
         let provider = Provider::new();
@@ -137,7 +137,7 @@ mod tests {
         config.clusters[0].trust = provider.folder.path().join("mock.trust");
         trust::save(&config.clusters[0].trust, &world.trust).unwrap();
         for (served, is_conflict) in [(&world, false), (&first, false), (&other_branch, true)] {
-            world.tell(&served.trust);
+            world.serve_trust(&served.trust);
             let findings = Box::pin(check_clusters(&config, Duration::from_secs(60))).await;
             let has_advice =
                 findings.iter().any(|finding| finding.found.contains("operators for the current trust file"));

@@ -23,7 +23,7 @@ use super::in_flight_limiter::{
 use super::*;
 use crate::api::auth::Authenticator;
 use crate::config::Limits;
-use crate::testing::{Endless, World, until};
+use crate::testing::{Endless, TestSigners, until};
 
 type PendingResponse = BoxFuture<'static, http::Response<Body>>;
 
@@ -43,7 +43,7 @@ struct MockServer {
 
 impl MockServer {
     fn new(responds: bool, limits: &Limits) -> Self {
-        let authenticator = Authenticator::new(&World::new().view);
+        let authenticator = Authenticator::new(&TestSigners::new().view);
         let limiter = InFlightRequestLimiter::new(frozen_admission(limits), authenticator, limits);
         let (path, received) = ("/fairpost.v1.Exchange/Redeem", Arc::default());
         Self { limiter, peer: None, responds, path, body: Body::empty, watch: None, received }
@@ -85,7 +85,8 @@ impl MockServer {
 }
 
 fn member_cert() -> Option<Arc<PeerCertificate>> {
-    let credentials = Credentials::generate(&World::new().identities[0], &[], crate::host::clock::now());
+    let credentials =
+        Credentials::generate(&TestSigners::new().identities[0], &[], crate::host::clock::now());
     Some(Arc::new(credentials.unwrap().certificate().clone()))
 }
 

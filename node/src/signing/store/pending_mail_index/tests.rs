@@ -9,10 +9,10 @@ use crate::ledger::{self, AppliedEntryRecord};
 use crate::messages::QuorumCertificateBundle;
 use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::signing::vote_tally::{Tally, VoteBitmap};
-use crate::testing::{LedgerMessages, OpenLedger, World, after, open};
+use crate::testing::{LedgerMessages, OpenLedger, TestSigners, after, open};
 
 struct Server {
-    world: World,
+    world: TestSigners,
     store: Store,
     ledger: Ledger,
     _directory: tempfile::TempDir,
@@ -20,7 +20,7 @@ struct Server {
 
 impl Server {
     async fn at_level(level: u16) -> Self {
-        let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let ledger = world.ledger(&directory.path().join("data"));
         let store = open(directory.path(), &world, 0).await.store;
         let server = Self { world, store, ledger, _directory: directory };

@@ -128,7 +128,7 @@ async fn three_members_decide_a_mail_without_a_log() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn below_level_5_a_member_takes_no_step() {
-    let (cluster, receipt) = (Cluster::start().await, World::new().command(1, Verdict::Released));
+    let (cluster, receipt) = (Cluster::start().await, TestSigners::new().command(1, Verdict::Released));
     let progress = MailProgress { evidence: vec![receipt], ..MailProgress::default() };
     let reply = cluster.members[0].advance(cluster.world.exchange(1), progress).await;
     assert!(matches!(reply, Err(CallError::Disabled)));
@@ -155,7 +155,8 @@ async fn only_the_members_make_a_disputed_receipt_late() {
     assert!(matches!(end, RequestEnd::Settled(..)), "all members have the receipt in time");
 
     let late_cluster =
-        Cluster::start_with(World::new(), |options| options.clock = || after(crate::testing::LIFETIME)).await;
+        Cluster::start_with(TestSigners::new(), |options| options.clock = || after(crate::testing::LIFETIME))
+            .await;
     late_cluster.members.iter().for_each(|member| member.ledger.record_level(FeatureLevel::FIFTH).unwrap());
     let end = late_cluster.drive(late_cluster.request(1, Verdict::Released, disputed())).await;
     assert!(matches!(end, RequestEnd::TooLate));

@@ -12,7 +12,7 @@ use crate::store::{
     AppendPolicy, ColumnFamilySpec, DamagedHistory, Database, Durability, EpochImportStatus, IdPage, Salvage,
     SalvageExtent, WriteBatchSink as _,
 };
-use crate::testing::{OpenLedger, World, after};
+use crate::testing::{OpenLedger, TestSigners, after};
 
 const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
 const RECEIPT: &[u8] = b"q7zk2vxw9jh4";
@@ -20,7 +20,7 @@ const OWN: AppendPolicy<'_> = AppendPolicy::From("n1");
 
 /// The databases of an epoch, and its log as another member would send it.
 struct Epoch {
-    world: World,
+    world: TestSigners,
     directory: tempfile::TempDir,
     ledger: Ledger,
     witness: Database,
@@ -29,7 +29,7 @@ struct Epoch {
 
 impl Epoch {
     fn new() -> Self {
-        let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+        let (world, directory) = (TestSigners::new(), tempfile::tempdir().unwrap());
         let (ledger, columns) = (world.ledger(directory.path()), [CERTIFICATES, ACKNOWLEDGEMENTS, RECEIPTS]);
         let witness =
             Database::open(&directory.path().join("witness"), &columns, &MemoryBudget::default()).unwrap();
@@ -373,7 +373,7 @@ async fn a_truncated_ledger_is_summarized_again() {
     assert_eq!((history.state(0).proofs, history.state(0).proved_until), (3, 2));
 }
 
-fn salvage(copy: &DamagedHistory, history: &PastEpochStore, world: &World) {
+fn salvage(copy: &DamagedHistory, history: &PastEpochStore, world: &TestSigners) {
     let mut salvage =
         Salvage::begin(copy, history.clone(), world.view.clone(), SalvageExtent::Everything).unwrap();
     while salvage.step().unwrap() {}

@@ -17,7 +17,7 @@ use crate::signing::persistent_state::SigningState;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::scenarios::exact_clock_run;
 use crate::simulation::{BYZANTINE, FEW_EXCHANGES, Run, RunInputs};
-use crate::testing::{LIFETIME, World};
+use crate::testing::{LIFETIME, TestSigners};
 
 impl Run<'_> {
     /// A request about the first mail, with its evidence for `verdict`.
@@ -211,7 +211,7 @@ fn a_hasty_expiry_would_lose_a_receipt() {
 
 /// One member's ledger has a refusal whose X.509 certificate has expired since.
 fn submit_a_receipt_after_a_lapsed_refusal(disabled_rule: Option<DisabledSafetyRule>) {
-    let inputs = RunInputs::with_world(World::with_recipient_until(50), 1);
+    let inputs = RunInputs::with_world(TestSigners::with_recipient_until(50), 1);
     let (mut run, first) = (exact_clock_run(&inputs, disabled_rule), inputs.exchanges[0]);
     let receipt = &inputs.commands[&(1, Verdict::Released)];
     run.append_command(1, Verdict::Refused);

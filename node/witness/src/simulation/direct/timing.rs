@@ -21,7 +21,7 @@ use crate::signing::engine::Storage as _;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::logs::BRANCHES;
 use crate::simulation::{Faults, Run, RunInputs, catch_failure, first_seed, seeds};
-use crate::testing::{LIFETIME, World, signing_key};
+use crate::testing::{LIFETIME, TestSigners, signing_key};
 
 /// The time from a request's admission until all honest members of four have its proof.
 pub(in crate::simulation) const BOUND_MILLIS: u64 = 90_000;
@@ -227,7 +227,7 @@ impl Run<'_> {
 
 /// Has enough mails that each member is likely to coordinate the first round of one.
 fn inputs_for(member_count: u8) -> RunInputs {
-    let (world, faults) = (World::new(), usize::from(member_count - 1) / 3);
+    let (world, faults) = (TestSigners::new(), usize::from(member_count - 1) / 3);
     let (commitment, shares) =
         deal(2 * faults + 1, member_count.into(), &mut ChaCha8Rng::seed_from_u64(1)).unwrap();
     let identities: Vec<_> = (1..=member_count).map(signing_key).collect();
@@ -239,7 +239,7 @@ fn inputs_for(member_count: u8) -> RunInputs {
     let config =
         ClusterConfig { members: members.collect(), faults, commitment, ..world.view.constitution().clone() };
     let view = View::genesis("world", config).unwrap();
-    RunInputs::with_world(World { view, identities, shares, ..world }, 16)
+    RunInputs::with_world(TestSigners { view, identities, shares, ..world }, 16)
 }
 
 fn play(inputs: &RunInputs, disabled_rule: Option<DisabledSafetyRule>, seed: u64) -> Result<Report, String> {

@@ -30,7 +30,7 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use crate::epoch::next_view::ProposedView;
 use crate::records::TokenVerifier;
 use crate::simulation::{BYZANTINE, MEMBERS, RunInputs};
-use crate::testing::{LIFETIME, Person, World, after, authority, person, signing_key};
+use crate::testing::{LIFETIME, Person, TestSigners, after, authority, person, signing_key};
 
 pub(super) const RETENTION: Span = Span::from_seconds(10_000);
 /// When a run's two periods begin, in seconds. The first one's evidence is erased during the second.
@@ -82,7 +82,7 @@ pub(super) struct PlannedEpoch {
 }
 
 pub(super) struct Fixture {
-    world: World,
+    world: TestSigners,
     pub(super) mails: Vec<Mail>,
     /// Expiries of other mails, which make a log longer.
     pub(super) fillers: Vec<ClientCommand>,
@@ -90,8 +90,8 @@ pub(super) struct Fixture {
     pub(super) verifier: TokenVerifier,
 }
 
-fn genesis() -> World {
-    let world = World::new();
+fn genesis() -> TestSigners {
+    let world = TestSigners::new();
     let mut config = world.view.constitution().clone();
     (config.operators, config.agreeing) = (vec![signing_key(OPERATOR).verifying_key()], 1);
     config.parameters = Parameters {
@@ -100,7 +100,7 @@ fn genesis() -> World {
         retention: RETENTION,
         ..config.parameters
     };
-    World { view: View::genesis("world", config).unwrap(), ..world }
+    TestSigners { view: View::genesis("world", config).unwrap(), ..world }
 }
 
 /// An intermediate CA that signs the same content differently each time. No ID depends on its random key.
@@ -192,7 +192,7 @@ impl Fixture {
         })
     }
 
-    fn epoch(&self, world: World, trust: Trust, proposals: Vec<ProposedView>) -> PlannedEpoch {
+    fn epoch(&self, world: TestSigners, trust: Trust, proposals: Vec<ProposedView>) -> PlannedEpoch {
         let (mail_count, exchanges) =
             (self.mails.len() as u8, self.mails.iter().map(|mail| mail.id).collect());
         let inputs = RunInputs { world: Arc::new(world), mail_count, commands: BTreeMap::new(), exchanges };
@@ -229,11 +229,11 @@ impl Fixture {
             change.change().view(&trust, new_shares.commitment().clone(), logs[0].0, logs[0].1).unwrap();
         trust.extend(view.clone(), token_of(&old.shares, &view.message())).unwrap();
         let proposals = logs.map(|log| ProposedView::new(change.clone(), new_shares.clone(), log));
-        self.epoch(World { view, identities, shares, ..World::new() }, trust, proposals.into())
+        self.epoch(TestSigners { view, identities, shares, ..TestSigners::new() }, trust, proposals.into())
     }
 }
 
-fn reshare(old: &World, change: &Change, random: &mut ChaCha8Rng) -> (Vec<KeyShare>, NewShares) {
+fn reshare(old: &TestSigners, change: &Change, random: &mut ChaCha8Rng) -> (Vec<KeyShare>, NewShares) {
     let polynomials = [0, 1, 2].map(|dealer| Polynomial::of_share(&old.shares[dealer], 3, random).unwrap());
     let commitments = polynomials.each_ref().map(|it| it.commitment().unwrap());
     let dealings: Vec<_> = (0..).zip(&commitments).collect();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use fairpost::spool::Spool;
 use fairpost::{Span, seal};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
-use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World};
+use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, MockCluster};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -25,7 +25,7 @@ pub(super) struct RelayedMail {
 
 /// A gateway whose tasks the test runs itself, with an in-process cluster, a relay, and one pending mail.
 pub(super) struct QueueGateway {
-    pub(super) cluster: Arc<World>,
+    pub(super) cluster: Arc<MockCluster>,
     pub(super) gateway: Arc<Gateway>,
     /// The end of its `gateway.toml`, whose last table is `[relay]`.
     pub(super) settings: String,
@@ -42,11 +42,11 @@ impl QueueGateway {
 
     /// `lifetime` is the pending mail's, in seconds. `max_bytes` is the relay's size limit.
     pub(super) async fn with_limits(behaviours: [Behaviour; 4], lifetime: u64, max_bytes: usize) -> Self {
-        Box::pin(Self::with_cluster(World::new(), behaviours, lifetime, max_bytes)).await
+        Box::pin(Self::with_cluster(MockCluster::new(), behaviours, lifetime, max_bytes)).await
     }
 
     pub(super) async fn with_cluster(
-        cluster: Arc<World>,
+        cluster: Arc<MockCluster>,
         behaviours: [Behaviour; 4],
         lifetime: u64,
         max_bytes: usize,
@@ -85,7 +85,7 @@ impl QueueGateway {
     }
 }
 
-pub(super) async fn open_gateway(cluster: &World, settings: &str) -> Arc<Gateway> {
+pub(super) async fn open_gateway(cluster: &MockCluster, settings: &str) -> Arc<Gateway> {
     GatewayBuilder::new(cluster.folder.path()).customers(&["example.org"]).open(settings).await
 }
 

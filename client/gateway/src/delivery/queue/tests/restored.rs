@@ -32,7 +32,7 @@ impl QueueGateway {
     }
 
     fn has_called(&self, wanted: Method) -> bool {
-        self.cluster.asked().iter().any(|(_, method)| *method == wanted)
+        self.cluster.requests().iter().any(|(_, method)| *method == wanted)
     }
 }
 

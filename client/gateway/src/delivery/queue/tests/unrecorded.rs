@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fairpost::{SealedMail, ca};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
-use fairpost_fixtures::mock_cluster::{World, certified};
+use fairpost_fixtures::mock_cluster::{MockCluster, certified};
 
 use super::answers::PICKUP;
 use super::fixture::QueueGateway;
@@ -121,7 +121,8 @@ async fn former_cas_are_distinguished_from_other_providers() {
     for (operator, is_own) in [("post.example", true), ("other.example", false)] {
         let answering_ca = directory.path().join(operator);
         create(&answering_ca, operator);
-        let cluster = World::trusting(vec![ca::Ca { folder: &answering_ca, hsm: None }.anchor().unwrap()]);
+        let cluster =
+            MockCluster::trusting(vec![ca::Ca { folder: &answering_ca, hsm: None }.anchor().unwrap()]);
         let mut queue = QueueGateway::with_cluster(cluster, [Honest; 4], 86_400, usize::MAX).await;
         create(&queue.gateway.config.authority.with_file_name("pickup-ca"), "post.example");
         let mail = queue.submit(&PICKUP.replace("'ca'", "'pickup-ca'"), "").await;

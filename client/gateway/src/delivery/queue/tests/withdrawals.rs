@@ -20,7 +20,7 @@ async fn with_unsent_mail(behaviour: Behaviour) -> (QueueGateway, Mail) {
 }
 
 fn has_receipt(queue: &QueueGateway) -> bool {
-    queue.cluster.asked().iter().any(|(_, method)| *method == Method::Redeem)
+    queue.cluster.requests().iter().any(|(_, method)| *method == Method::Redeem)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request};
-use fairpost_fixtures::mock_cluster::{Behaviour, World};
+use fairpost_fixtures::mock_cluster::{Behaviour, MockCluster};
 use mail_parser::{Message, MessageParser};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -41,7 +41,7 @@ pub(super) struct PortalGateway {
     pub(super) directory: PathBuf,
     pub(super) api: String,
     servers: JoinSet<()>,
-    pub(super) cluster: Arc<World>,
+    pub(super) cluster: Arc<MockCluster>,
 }
 
 impl PortalGateway {
@@ -62,7 +62,7 @@ impl PortalGateway {
 
     /// `settings` are top-level or dotted keys of `gateway.toml`.
     pub(super) async fn open(settings: &str) -> Self {
-        let cluster = World::new();
+        let cluster = MockCluster::new();
         let (mut servers, directory) = (cluster.serve([Behaviour::Honest; 4]), cluster.write_files());
         let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
         let listeners = [listen().await, listen().await, listen().await];
