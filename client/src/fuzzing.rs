@@ -1,4 +1,4 @@
-//! Fuzzes the readers of drafts and of files as people save them. `tests/promises/hostile.rs` has the other targets.
+//! Fuzzes the readers of drafts and of files as people save them. `tests/promises/fuzzing.rs` has the other targets.
 
 use std::io::{self, Cursor};
 

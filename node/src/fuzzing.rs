@@ -1,6 +1,6 @@
 //! Fuzzing of everything that a server parses: requests, stored data and configuration.
 //!
-//! Raft's fuzz targets are in `consensus/tests/hostile.rs`.
+//! Raft's fuzz targets are in `consensus/tests/fuzzing.rs`.
 
 use std::fmt::Display;
 use std::fs;
@@ -158,7 +158,7 @@ fn stored_value_target<E: Display>(
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci, long: slow"]
 fn values_in_the_ledgers_database() {
     let memory = sample_ledger();
     let world = TestSigners::new();
@@ -209,7 +209,7 @@ fn read_witness(store: &WitnessStore, block: &AppliedEntryRecord, leaf: &Leaf) -
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci, long: slow"]
 fn values_in_the_witnesss_database() {
     let (world, memory) = (TestSigners::new(), sample_ledger());
     let block = memory.blocks[0].clone();

@@ -1,43 +1,45 @@
-"""The rules in tests/tiers.txt, which say in which tiers a test runs."""
+"""The tiers in which a test runs: those of its #[ignore], else those of its program or script in tests/tiers.txt."""
 
 from fnmatch import fnmatchcase
 
-MARKS = ("system", "slow", "long", "random", "ci")
+IGNORED_TIERS = (["system"], ["system", "ci"], ["system", "long"], ["system", "ci", "long"], ["long"])
+DEFAULT_TIERS = (["default"], ["default", "long"])
+# `make test-long` repeats the tests in modules with these names, for longer and with a new seed.
+REPEATED_MODULES = {"fuzzing", "also_long"}
+
+
+def parse(text: str) -> list[str]:
+    return [tier.strip() for tier in text.split(",")]
 
 
 class Tiers:
     def __init__(self, text: str) -> None:
-        self.rules = [tuple(words) for line in text.splitlines() if (words := line.partition("#")[0].split())]
-        for rule in self.rules:
-            if len(rule) != 3 or rule[0] not in MARKS:
-                raise ValueError(f"expected one of {', '.join(MARKS)}, a program and a test: {' '.join(rule)}")
+        self.rules: dict[str, list[str]] = {}
+        for words in filter(None, (line.partition("#")[0].split() for line in text.splitlines())):
+            if len(words) != 2 or parse(words[0]) not in IGNORED_TIERS + DEFAULT_TIERS:
+                raise ValueError(f"tests/tiers.txt: expected tiers and a program or script: {' '.join(words)}")
+            self.rules[words[1]] = parse(words[0])
         self.unused = set(self.rules)
 
-    def of(self, program: str, test: str, is_ignored: bool = False) -> list[str]:
-        """The test's own tier, followed by the others that run it too."""
-        matching = {rule for rule in self.rules if fnmatchcase(program, rule[1]) and fnmatchcase(test, rule[2])}
-        self.unused -= matching
-        marks = {rule[0] for rule in matching} | ({"system"} & set(test.split("::")[:-1]))
-        if is_ignored:
-            marks.add("system")
-        if "slow" in marks:
-            marks |= {"system", "ci"}
-        if "long" in marks:
-            return ["long"]
-        tiers = ["system" if "system" in marks else "default"]
-        if {"system", "ci"} <= marks:
-            tiers.append("ci")
-        if "random" in marks:
-            tiers.append("long")
-        return tiers
+    def of_program(self, name: str) -> list[str]:
+        """The tiers of a script, or of a program's tests that name none."""
+        pattern = next((pattern for pattern in self.rules if fnmatchcase(name, pattern)), None)
+        if pattern is None:
+            return ["default"]
+        self.unused.discard(pattern)
+        return self.rules[pattern]
 
-    def excludes(self, tier: str, program: str) -> bool:
-        """Whether the rules alone show that the program has no test in this tier."""
-        marks = {rule[0] for rule in self.rules if fnmatchcase(program, rule[1]) and rule[2] == "*"}
-        if tier == "default":
-            return bool(marks & {"system", "slow", "long"})
-        return tier in ("system", "ci") and "long" in marks
+    def of_test(self, program: str, test: str, ignore_reason: str | None = None) -> list[str]:
+        """The test's own tier, followed by the others that run it too."""
+        program_tiers = self.of_program(program)
+        if ignore_reason is None:
+            is_repeated = "long" not in program_tiers and REPEATED_MODULES & set(test.split("::")[:-1])
+            return [*program_tiers, "long"] if is_repeated else program_tiers
+        if (tiers := parse(ignore_reason.partition(":")[0])) not in IGNORED_TIERS:
+            choices = " or ".join(f'"{", ".join(tiers)}"' for tiers in IGNORED_TIERS)
+            raise ValueError(f'{program} {test}: write #[ignore = "TIERS: REASON"], where TIERS is {choices}')
+        return tiers
 
     def check_all_used(self) -> None:
         if self.unused:
-            raise ValueError(f"no test matches: {'; '.join(sorted(' '.join(rule) for rule in self.unused))}")
+            raise ValueError(f"tests/tiers.txt: no such program or script: {', '.join(sorted(self.unused))}")

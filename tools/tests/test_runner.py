@@ -3,6 +3,7 @@
 import contextlib
 import io
 import os
+import re
 import runpy
 import select
 import subprocess
@@ -30,26 +31,34 @@ PARTS = {
 
 
 class TierRules(unittest.TestCase):
-    def test_marks_combine(self):
-        tiers = Tiers("system p b*\nci p [ab]\nrandom p [ar]\nlong p bl")
-        self.assertEqual(tiers.of("p", "a"), ["default", "long"])
-        self.assertEqual(tiers.of("p", "b"), ["system", "ci"])
-        self.assertEqual(tiers.of("p", "bl"), ["long"])
-        self.assertEqual(tiers.of("q", "c::system::d"), ["system"])
-        self.assertEqual(tiers.of("q", "b"), ["default"])
+    def test_a_test_has_its_programs_tiers(self):
+        tiers = Tiers("system p\ndefault,long q*")
+        self.assertEqual(tiers.of_test("p", "a"), ["system"])
+        self.assertEqual(tiers.of_test("q1", "fuzzing::a"), ["default", "long"])
+        self.assertEqual(tiers.of_test("r", "a"), ["default"])
         tiers.check_all_used()
 
-    def test_ci_runs_slow_tests(self) -> None:
-        self.assertEqual(Tiers("slow p a").of("p", "a"), ["system", "ci"])
+    def test_only_a_modules_name_repeats_a_test(self):
+        tests = ["fuzzing::a", "a::also_long::b", "a::fuzzing"]
+        self.assertEqual([Tiers("").of_test("p", test)[1:] for test in tests], [["long"], ["long"], []])
 
-    def test_an_ignored_test_always_has_a_tier(self):
-        tiers = Tiers("ci p a\nlong p b")
-        found = [tiers.of("p", name, is_ignored=True) for name in "abc"]
-        self.assertEqual(found, [["system", "ci"], ["long"], ["system"]])
+    def test_an_ignored_test_has_the_tiers_that_it_names(self):
+        reasons = ["system, ci: needs a, b: c", "long"]
+        found = [Tiers("default,long p").of_test("p", "a", reason) for reason in reasons]
+        self.assertEqual(found, [["system", "ci"], ["long"]])
+
+    def test_an_ignored_test_without_a_tier_is_an_error(self):
+        for reason in ["", "needs Postfix", "ci: slow", "default"]:
+            with self.assertRaisesRegex(ValueError, 'p a: write .* "system, ci" or'):
+                Tiers("").of_test("p", "a", reason)
+
+    def test_a_rule_cannot_select_single_tests(self):
+        with self.assertRaisesRegex(ValueError, "expected tiers and a program"):
+            Tiers("system p a*")
 
     def test_a_rule_without_tests_is_an_error(self):
-        with self.assertRaisesRegex(ValueError, "no test matches: system p renamed"):
-            Tiers("system p renamed").check_all_used()
+        with self.assertRaisesRegex(ValueError, "no such program or script: renamed"):
+            Tiers("system renamed").check_all_used()
 
     def test_make_test_shows_each_part(self) -> None:
         tiers = Tiers((ROOT / "tests/tiers.txt").read_text())
@@ -57,12 +66,14 @@ class TierRules(unittest.TestCase):
         for part, title in PARTS.items():
             suite, test = title.split()
             self.assertTrue(suites[suite].may_have(test), part)
-            self.assertIn("default", tiers.of(suites[suite].name, test), part)
+            self.assertIn("default", tiers.of_program(suites[suite].name), part)
+            attributes = re.search(rf"((?:#\[.*\n *)+)(?:async )?fn {test.split('::')[-1]}\(", suites[suite].source)
+            self.assertNotIn("ignore", attributes[1], part)
 
     def test_ci_checks_every_release(self):
         tiers = Tiers((ROOT / "tests/tiers.txt").read_text())
         for script in ["public-api", *(f"released-{commit}" for commit in RELEASES)]:
-            self.assertIn("ci", tiers.of("script", script), script)
+            self.assertIn("ci", tiers.of_program(f"script:{script}"), script)
 
     def test_the_table_of_versions_lists_every_release(self) -> None:
         table = (ROOT / "tests/released/README.md").read_text()
@@ -97,7 +108,7 @@ class Selection(unittest.TestCase):
 
     def test_make_test_compiles_only_its_suites(self) -> None:
         plan = runpy.run_path(str(ROOT / "tools/test"))["plan"]
-        _, (tests, commands) = plan("default", [], Tiers("system *:faults *\nslow *:abuse *\nslow *:e2e a*"), [])
+        _, (tests, commands) = plan("default", [], Tiers("system *:faults\nsystem,ci *:abuse"), [])
         self.assertIn("--test=e2e", tests)
         self.assertFalse({"--test=faults", "--test=abuse", "--benches", "--package=fairpost-python"} & set(tests))
         self.assertEqual(commands, ["build", "--workspace", "--bins"])

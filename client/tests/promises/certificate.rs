@@ -101,7 +101,7 @@ fn printed_to_file(pdf: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 fn the_page_says_what_was_proved() {
     let headings = [
         (Verdict::Released, ["Delivered", "Zugestellt", "Consegnata"]),
@@ -140,7 +140,7 @@ fn the_page_says_what_was_proved() {
 }
 
 #[test]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 fn any_subject_fits_on_the_page() {
     let mail = DecidedMail::new(Verdict::Expired);
     let all: Vec<char> = (0..=0xFFFF).filter_map(char::from_u32).collect();
@@ -178,7 +178,7 @@ fn invalid_proofs_get_no_certificate() {
 }
 
 #[test]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 fn pdfdetach_takes_the_files_out() {
     let mail = DecidedMail::new(Verdict::Released);
     let folder = mail.write_files(&mail.pdf());
@@ -388,7 +388,7 @@ fn a_decompression_bomb_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn proof_makes_a_certificate() {
     let mail = DecidedMail::new(Verdict::Released);
     let _nodes = mail.world.serve([Honest; 4]);

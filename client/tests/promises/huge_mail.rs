@@ -73,7 +73,7 @@ impl Write for ComparingSink {
 }
 
 #[test]
-#[ignore = "needs 4 GiB in TMPDIR"]
+#[ignore = "system: needs 4 GiB in TMPDIR"]
 fn a_gibibyte_is_sealed_mailed_read_and_opened_in_64_mib() {
     in_own_process(|| {
         let world = MockCluster::new();

@@ -57,7 +57,7 @@ impl Write for ComparingSink {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn a_long_mail_is_never_held_in_memory() {
     in_own_process(|| {
         let size = MAIL_BYTES / 78 * 57;

@@ -17,11 +17,11 @@ mod evidence;
 #[cfg(test)]
 mod fake_clock;
 #[cfg(test)]
+mod fuzzing;
+#[cfg(test)]
 mod guide;
 #[cfg(test)]
 mod header;
-#[cfg(test)]
-mod hostile;
 #[cfg(test)]
 mod huge_mail;
 #[cfg(test)]

@@ -16,7 +16,7 @@
 //! # Guarantees
 //!
 //! - Arbitrary input causes neither a panic nor an allocation out of proportion to its size ([`Reader`]; tests in
-//!   `tests/hostile.rs`).
+//!   `tests/fuzzing.rs`).
 //! - The encoding is canonical: a decoded value encodes to the same bytes (same tests). Trailing bytes are an error
 //!   ([`Reader::expect_end`]).
 

@@ -281,7 +281,7 @@ fn before_the_key_ceremony_every_command_says_that_it_is_next() {
 }
 
 #[test]
-#[ignore = "needs user namespaces"]
+#[ignore = "system, ci: needs user namespaces"]
 fn a_command_ends_while_a_name_is_still_looked_up() {
     // A name lookup reads /etc/hosts first, and blocks here because that is a FIFO without a writer.
     const SCRIPT: &str = r#"
@@ -424,7 +424,7 @@ fn read_proposal(folder: &Path) -> Proposal {
 }
 
 #[test]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 fn an_authority_is_bound_to_named_domains() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display().to_string();

@@ -1,7 +1,7 @@
 //! Integration tests of `fairpostctl` and its library.
 
 #[cfg(test)]
-mod hostile;
+mod fuzzing;
 #[cfg(test)]
 mod init;
 #[cfg(test)]

@@ -11,7 +11,7 @@
 //! # Guarantees
 //!
 //! - Nothing passes with the cache that would not pass without it: the key covers every byte that was checked,
-//!   including the signature (`evidence_with_a_flipped_bit_is_refused` in `tests/promises/hostile.rs`, whose view has
+//!   including the signature (`evidence_with_a_flipped_bit_is_refused` in `tests/promises/fuzzing.rs`, whose view has
 //!   the original cached).
 //! - Its memory is bounded, whatever the input ([`LruCache`]).
 

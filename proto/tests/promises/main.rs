@@ -11,7 +11,7 @@ mod evidence;
 #[cfg(test)]
 mod evidence_log;
 #[cfg(test)]
-mod hostile;
+mod fuzzing;
 #[cfg(test)]
 mod item;
 #[cfg(test)]

@@ -33,7 +33,7 @@
 //! | `FAIRPOST_CORPUS=write` | save the seed inputs in the corpus, as `valid-0` and so on |
 //! | `FAIRPOST_FUZZ_ONLY` | run only the targets whose names contain this string |
 //!
-//! To fuzz the protocol's decoders, set these for `cargo test -p fairpost-proto --test promises hostile::targets`.
+//! To fuzz the protocol's decoders, set these for `cargo test -p fairpost-proto --test promises fuzzing::targets`.
 //!
 //! # Relies on
 //!

@@ -102,7 +102,7 @@ fn spawn_sandbox_and_wait(test: &str, limit: Duration) -> anyhow::Result<()> {
         .args(["--pdeathsig", "KILL", "unshare"])
         .args(unshare)
         .arg(std::env::current_exe()?)
-        .args(["--exact", test, "--nocapture", "--test-threads=1"])
+        .args(["--exact", test, "--include-ignored", "--nocapture", "--test-threads=1"])
         .env(SANDBOX_VARIABLE, "1")
         .env("RUST_BACKTRACE", "0")
         .env("TMPDIR", SCRATCH_DIRECTORY)

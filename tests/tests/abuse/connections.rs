@@ -47,6 +47,7 @@ async fn start_cluster() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn idle_slow_and_excess_connections_are_closed_and_block_nobody() {
     tokio::time::timeout(TEST_TIMEOUT, Box::pin(run_scenarios()))
         .await

@@ -213,6 +213,7 @@ async fn redeem_honest_mails(cluster: &Cluster, parties: &Parties, channel: &Cha
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_flooder_is_refused_and_others_are_served() {
     let cluster = wire::start(|config| {
         config.limits.requests_per_source = REQUESTS_PER_SOURCE;

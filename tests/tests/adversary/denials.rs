@@ -196,6 +196,7 @@ async fn lie_to(setup: &mut RogueCluster, ally: Ally, lies: &[Lie]) -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, long: slow"]
 async fn a_lying_contact_cannot_withhold_a_verdict_or_proof() {
     run_cells("denials", Role::Contact, &[Ally::Nobody, Ally::Recipient], async |setup, ally, random| {
         let mut lies = LIES;

@@ -69,6 +69,7 @@ fn assert_output(output: anyhow::Result<CommandOutput>, code: i32, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn false_erasures_cost_no_proof() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
@@ -122,6 +123,7 @@ async fn false_erasures_cost_no_proof() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, long: slow"]
 async fn closings_and_forwarded_answers_erase_nothing() {
     let mut old = Cluster::start(Settings { skew_millis: 5000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&old).unwrap();

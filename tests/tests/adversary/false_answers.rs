@@ -42,6 +42,7 @@ async fn answer_falsely(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_leader_that_reports_false_results_is_replaced() {
     // The rogue is the sender's ally, so it lies about the recipient's receipt.
     run_cells("false answers", Role::Leader, &[Ally::Sender], async |setup, _, random| {

@@ -25,6 +25,7 @@ use crate::cell::{Ally, call_until_answered, party_request, suspicion_count};
 const MAX_PROBES: usize = 4;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn probes_for_undecidable_commands_depose_nobody() {
     // The next epoch begins three skews after the change.
     let mut cluster =
@@ -113,6 +114,7 @@ async fn assert_not_suspected(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, long: slow"]
 async fn a_leader_with_a_backlog_is_not_suspected() {
     /// At one a second, the last command waits for longer than a request and a progress timeout together.
     const BACKLOG_COMMANDS: usize = 22;
@@ -134,6 +136,7 @@ async fn a_leader_with_a_backlog_is_not_suspected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_probe_waits_in_a_long_queue() {
     Box::pin(assert_not_suspected(1, async |mut leader, batches| {
         // Simulate a queue in which every command with a deadline expires.

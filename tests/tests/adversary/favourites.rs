@@ -21,6 +21,7 @@ fn give_share_only_to(setup: &RogueCluster, favourite: Option<usize>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_quorum_certificate_at_one_node_opens_no_mail_without_a_proof() {
     run_cells("favourites", Role::Leader, &[Ally::Nobody, Ally::Recipient], async |setup, ally, _| {
         let mut sealed = setup.seal()?;
@@ -46,6 +47,7 @@ async fn a_quorum_certificate_at_one_node_opens_no_mail_without_a_proof() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_share_given_to_one_side_opens_no_mail_without_a_proof() {
     run_cells("favourites", Role::Follower, &[Ally::Recipient], async |setup, _, _| {
         give_share_only_to(setup, None);

@@ -175,6 +175,7 @@ async fn forged_vote_count(setup: &RogueCluster, node: usize) -> Option<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, long: slow"]
 async fn a_flooding_member_blocks_no_exchange() {
     run_cells("flood", Role::Follower, &[Ally::Nobody], async |setup, _, random| {
         let sequence = setup.cluster.status(setup.honest[0]).await?.sequence;

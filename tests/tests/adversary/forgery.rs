@@ -106,6 +106,7 @@ async fn ensure_undecided(setup: &RogueCluster, sealed: &SealedMail) -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_leader_gets_no_verdict_with_forged_evidence() {
     run_cells("forgery", Role::Leader, &[Ally::Nobody], async |setup, _, random| {
         let sealed = setup.seal()?;

@@ -77,6 +77,7 @@ async fn withhold_proof(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_leader_that_ignores_rounds_is_replaced() {
     run_cells_with(
         Settings::log_only(),
@@ -89,6 +90,7 @@ async fn a_leader_that_ignores_rounds_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, long: slow"]
 async fn hiding_a_round_from_one_member_fails() {
     run_cells_with(
         Settings::log_only(),
@@ -101,6 +103,7 @@ async fn hiding_a_round_from_one_member_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_leader_that_ignores_revocations_is_replaced() {
     run_cells_with(
         Settings::log_only(),
@@ -177,6 +180,7 @@ async fn answer_promptly(setup: &RogueCluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, long: slow"]
 async fn hiding_the_first_round_fails() {
     Box::pin(assert_proved_despite("hidden first round", async |mut censor, _, receipt| {
         censor.commit_entry(&[receipt]).await?;
@@ -187,6 +191,7 @@ async fn hiding_the_first_round_fails() {
 
 /// Two members get each round, and promise the next before the third gets it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, long: slow"]
 async fn aborting_each_round_with_the_next_fails() {
     Box::pin(assert_proved_despite("aborted rounds", async |mut censor, exchange, mut command| {
         let (setup, mut round) = (censor.setup, VotingRound::FIRST);

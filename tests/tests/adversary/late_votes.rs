@@ -9,6 +9,7 @@ use fairpost_tests::{eventually, open, prove, test_mail};
 use crate::cell::{Ally, Role, Trace, run_cells};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_followers_late_vote_cannot_reverse_a_release() {
     run_cells("late votes", Role::Follower, &[Ally::Nobody, Ally::Sender], async |setup, ally, _| {
         let (mut trace, rogue) = (Trace::default(), &setup.rogue);

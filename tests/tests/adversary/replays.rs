@@ -69,6 +69,7 @@ async fn a_request_replayed_by_a_contact_has_no_further_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn votes_and_shares_count_only_once_when_replayed() {
     run_cells("replays", Role::Follower, &[Ally::Recipient], async |setup, _, _| {
         let (rogue, cluster) = (&setup.rogue, &setup.cluster);
@@ -121,6 +122,7 @@ async fn votes_and_shares_count_only_once_when_replayed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn grants_and_entries_replayed_by_a_deposed_leader_win_no_follower() {
     run_cells("replays", Role::Leader, &[Ally::Nobody], async |setup, _, _| {
         let sealed = setup.seal()?;

@@ -56,6 +56,7 @@ async fn a_follower_that_signs_conflicting_roots_is_convicted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_leader_that_signs_conflicting_roots_is_convicted_and_gets_one_token() {
     run_cells("roots", Role::Leader, &[Ally::Recipient], async |setup, _, _| {
         let sealed = setup.seal()?;

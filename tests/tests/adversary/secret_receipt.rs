@@ -45,6 +45,7 @@ async fn a_receipt_that_a_contact_withholds_opens_no_mail() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_receipt_that_a_leader_sends_to_one_node_opens_no_mail_until_replicated() {
     run_cells("secret receipt", Role::Leader, &[Ally::Recipient], async |setup, _, random| {
         use rand::Rng as _;

@@ -60,6 +60,7 @@ async fn forward_both(setup: &RogueCluster, ally: Ally, random: &mut Random) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn conflicting_requests_at_two_nodes_get_one_verdict() {
     run_cells("two sides", Role::Contact, &[Ally::Sender, Ally::Recipient], async |setup, ally, random| {
         let key_share = setup.rogue.key_share().clone();
@@ -131,6 +132,7 @@ async fn lead(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn conflicting_requests_that_a_leader_both_orders_get_one_verdict() {
     run_cells("two sides", Role::Leader, &[Ally::Sender, Ally::Recipient], async |setup, ally, random| {
         let batches = setup.rogue.accept_forwarded_batches().await;
@@ -168,6 +170,7 @@ async fn conflicting_requests_that_a_leader_both_orders_get_one_verdict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_late_vote_for_a_withdrawal_reverses_no_release() {
     run_cells("two sides", Role::Follower, &[Ally::Sender], async |setup, _, random| {
         let (mut trace, key_share) = (Trace::default(), setup.rogue.key_share().clone());

@@ -101,6 +101,7 @@ async fn a_leader_that_orders_a_release_without_a_receipt_gets_no_vote_for_it() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_contact_cannot_submit_a_release_without_a_receipt() {
     run_cells("unreceipted", Role::Contact, &[Ally::Nobody, Ally::Recipient], async |setup, ally, _| {
         let sealed = setup.seal()?;
@@ -138,6 +139,7 @@ async fn a_contact_cannot_submit_a_release_without_a_receipt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long: slow"]
 async fn a_follower_gets_no_quorum_for_a_release_without_a_receipt() {
     run_cells("unreceipted", Role::Follower, &[Ally::Recipient], async |setup, _, _| {
         let (sealed, mut other) = (setup.seal()?, setup.seal()?);

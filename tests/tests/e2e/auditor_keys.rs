@@ -49,6 +49,7 @@ async fn permitted_methods(cluster: &Cluster, channel: &Channel) -> BTreeSet<Str
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn an_auditor_key_only_reads() {
     let key = SigningKey::from_bytes(&[9; 32]);
     let reader = key_id(&key.verifying_key()).to_string();

@@ -71,6 +71,7 @@ fn is_close(a: f64, b: f64) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn the_bench_counts_what_the_cluster_has_decided_and_refuses_half_a_cluster() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let started_at = Instant::now();
@@ -196,6 +197,7 @@ async fn bad_runs_are_refused(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn an_open_loop_offers_the_given_rate() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let started_at = Instant::now();
@@ -207,6 +209,7 @@ async fn an_open_loop_offers_the_given_rate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn copies_of_tokens_are_verified_during_the_load() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let report = report(&cluster, "--clients 16 --seconds 20 --until-flat --no-proof -o json").await;
@@ -224,6 +227,7 @@ async fn copies_of_tokens_are_verified_during_the_load() {
 
 /// Verification blocks the benchmark's runtime. If it takes long, the connections miss their keepalive pings.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn connections_lost_during_verification_spoil_no_run() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let (trust, key) = (cluster.path().join("cluster.trust"), cluster.path().join("operator/operator.key"));

@@ -34,6 +34,7 @@ fn blame_of_rogue(node: &str, kind: &str) -> [String; 3] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_lying_member_is_blamed_and_asked_last_until_operators_clear_it() {
     let steps = Box::pin(async {
         let (mut cluster, rogue) = Box::pin(start_with_rogue()).await;

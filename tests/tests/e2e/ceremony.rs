@@ -97,6 +97,7 @@ async fn assert_key_works(cluster: &mut Cluster, shareholders: &[usize]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn every_node_is_killed_at_every_step_and_the_ceremony_completes() {
     for victim in 0..4 {
         let mut killed = BTreeSet::new();
@@ -170,6 +171,7 @@ async fn the_ceremony_waits_for_an_absent_member_and_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn another_proposal_replaces_a_waiting_ceremony() {
     let mut cluster = start_without_key(Settings::default(), &[0, 1, 2]);
     // The nodes store a later attempt of the old proposal than the attempt in which the new one gets its key.
@@ -195,6 +197,7 @@ async fn another_proposal_replaces_a_waiting_ceremony() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn where_a_member_is_excluded_it_serves_without_a_share() {
     // q + f = 5 of 6.
     let mut cluster = start_without_key(Settings { nodes: 6, ..Settings::default() }, &[0, 1, 2, 3, 4]);
@@ -244,6 +247,7 @@ async fn where_a_member_is_excluded_it_serves_without_a_share() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_node_that_missed_the_end_fetches_the_result_from_a_peer() {
     let mut cluster = start_without_key(Settings::default(), &[0, 1, 2, 3]);
     let output = ceremony(&cluster, &[]).await;

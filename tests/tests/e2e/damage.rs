@@ -124,6 +124,7 @@ impl DamageCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn one_intact_copy_repairs_the_history() {
     let mut fixture = DamageCluster::new().await;
     fixture.stop(0..4).await;
@@ -164,6 +165,7 @@ async fn one_intact_copy_repairs_the_history() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_backup_repairs_the_last_copies() {
     let mut fixture = DamageCluster::new().await;
     let backup = fixture.cluster.path().join("backup").display().to_string();
@@ -193,6 +195,7 @@ async fn a_backup_repairs_the_last_copies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn ledgers_are_rebuilt_and_witness_databases_never() {
     let mut fixture = DamageCluster::new().await;
     fixture.open_mails().await;

@@ -114,6 +114,7 @@ async fn each_member_proves(cluster: &mut Cluster, people: &Parties, mails: &mut
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: slow"]
 async fn a_lazy_operator_loses_no_mail() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Arc::new(Parties::new(&cluster).unwrap());

@@ -137,6 +137,7 @@ fn closing_the_terminal_stops_the_servers() {
 }
 
 #[test]
+#[ignore = "system, ci: slow"]
 fn under_nohup_the_demo_survives_a_closed_terminal() {
     let folder = tempfile::tempdir().unwrap();
     let (demo, mut lines) = start_demo(folder.path(), "--ignore-signal=HUP", &[]);
@@ -164,6 +165,7 @@ fn processes_in(folder: &Path) -> usize {
 }
 
 #[test]
+#[ignore = "system, ci: slow"]
 fn a_dev_cluster_resumes_and_leaves_nothing() {
     let parent = tempfile::tempdir().unwrap();
     let folder = parent.path().join("Anna's cluster");

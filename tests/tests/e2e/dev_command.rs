@@ -105,6 +105,7 @@ async fn the_command_decides_what_a_signal_means() {
 }
 
 #[tokio::test]
+#[ignore = "system, ci: slow"]
 async fn ignored_signals_stay_ignored_and_sigkill_leaves_nothing() {
     let temporary = tempfile::tempdir().unwrap();
     let mut dev = DevProcess::start(temporary.path(), "--ignore-signal=HUP,INT", &[]);

@@ -76,6 +76,7 @@ async fn complete_next_epoch(cluster: &Cluster, names: &[&str], dead: &[&str]) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn members_change_repeatedly_and_mails_still_open() {
     let mut first = Cluster::start(Settings { skew_millis: 5000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&first).unwrap();
@@ -144,6 +145,7 @@ async fn a_change_requires_the_operators_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn operators_refresh_shares_and_replace_a_dead_member() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
@@ -177,6 +179,7 @@ async fn operators_refresh_shares_and_replace_a_dead_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_cancelled_change_is_never_applied() {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
@@ -268,6 +271,7 @@ fn revocation_list(authority: &Path, certificate: &Path) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs the openssl command"]
 async fn a_revoked_certificate_opens_no_further_mail() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
@@ -324,6 +328,7 @@ async fn a_revoked_certificate_opens_no_further_mail() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_change_ends_without_its_operator() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
@@ -365,6 +370,7 @@ async fn a_change_ends_without_its_operator() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_silent_newcomer_is_named_and_replaced() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
@@ -454,6 +460,7 @@ async fn approved_refresh(cluster: &Cluster) -> ApprovedChange {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_change_survives_kills_at_any_step() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();

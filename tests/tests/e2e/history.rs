@@ -69,6 +69,7 @@ async fn assert_proves_alone(cluster: &mut Cluster, node: usize, people: &Partie
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn lost_history_is_reported_and_restored() {
     let (mut cluster, people, mut sealed) = start_with_past_epoch().await;
     let dir = cluster.path().display().to_string();
@@ -120,6 +121,7 @@ async fn lost_history_is_reported_and_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_damaged_old_epoch_stops_nothing() {
     let (mut cluster, people, mut sealed) = start_with_mail().await;
     cluster.reconfigure(&["key", "refresh"]).await.unwrap();
@@ -141,6 +143,7 @@ async fn a_damaged_old_epoch_stops_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_reconfiguration_copies_no_stored_mail() {
     const EXCHANGES: usize = 3000;
     let mut cluster =
@@ -277,6 +280,7 @@ impl History for ByzantineSource {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_byzantine_source_cannot_spoil_history() {
     let (mut cluster, people, mut sealed) = start_with_past_epoch().await;
     let source_task = ByzantineSource::serve(&mut cluster, Fault::Forges).await;
@@ -295,6 +299,7 @@ async fn a_byzantine_source_cannot_spoil_history() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_catch_up_resumes_after_a_crash() {
     const EXCHANGES: usize = 2000;
     const EXCHANGES_PER_ENTRY: usize = 16;
@@ -334,6 +339,7 @@ async fn a_catch_up_resumes_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn an_endless_source_blocks_no_catch_up() {
     let (mut cluster, people, mut sealed) = start_with_past_epoch().await;
     let proof =

@@ -15,6 +15,7 @@ use fairpost_proto::verify::{self, ContentCheck};
 use fairpost_tests::{Cluster, Parties, Settings, test_mail};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn invalid_requests_are_rejected_with_a_reason_and_decide_nothing() {
     let mut cluster = Cluster::start(Settings { slow_elections: true, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();

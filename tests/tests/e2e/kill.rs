@@ -14,6 +14,7 @@ const ROUNDS: usize = 40;
 const HOUR: Span = Span::from_seconds(3600);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_node_killed_at_any_moment_loses_no_exchange() {
     let seed = std::env::var(SEED_VARIABLE)
         .ok()
@@ -93,6 +94,7 @@ async fn killing_all_nodes_at_once_loses_no_verdict() {
 const MAX_LINES_PER_TERM: usize = 25;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_leader_names_an_unreachable_member_only_once() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let leader = cluster.leader().await.unwrap();

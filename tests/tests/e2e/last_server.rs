@@ -21,6 +21,7 @@ async fn assert_all_proved(cluster: &Cluster, people: &Parties, mails: &mut [Sea
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn any_single_surviving_server_serves_every_proof() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();

@@ -122,6 +122,7 @@ fn strange_mails() -> Vec<(&'static str, Vec<u8>)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn strange_large_and_malformed_mails_are_handled_by_the_commands() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let files = UserFiles { folder: tempfile::tempdir().unwrap(), cluster: cluster.path() };

@@ -247,6 +247,7 @@ async fn one_operators_key_takes_all_servers_out_of_service(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_share_can_be_locked_and_unlocked_and_stays_encrypted() {
     tokio::time::timeout(Duration::from_secs(900), lock_and_unlock_share())
         .await

@@ -74,11 +74,13 @@ async fn assert_no_recovery_or_blame(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn an_outage_under_load_sheds_and_recovers() {
     survive_outage_under_load(None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn an_outage_at_level_4_shrinks_the_window() {
     survive_outage_under_load(Some(4)).await;
 }
@@ -134,6 +136,7 @@ async fn survive_outage_under_load(level: Option<u16>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_flood_is_shed_before_admission() {
     // At level 5 the flood would skip the window after 15 s, which a slow machine may need.
     let mut cluster = Cluster::create(Settings { level: Some(4), ..Settings::default() }).unwrap();
@@ -173,6 +176,7 @@ async fn a_flood_is_shed_before_admission() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn frozen_servers_back_off_and_decide() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());

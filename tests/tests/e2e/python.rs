@@ -31,6 +31,7 @@ fn party_args(name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs pip"]
 async fn the_python_example_agrees_with_the_test_vectors() {
     let python = Python::ready().await;
     let folder = runner::root().join("proto/vectors");
@@ -49,6 +50,7 @@ async fn the_python_example_agrees_with_the_test_vectors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs pip"]
 async fn the_cddl_describes_the_valid_vectors() {
     let python = Python::ready().await;
     let folder = runner::root().join("proto/vectors");
@@ -61,6 +63,7 @@ async fn the_cddl_describes_the_valid_vectors() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs pip"]
 async fn the_python_example_redeems_opens_and_verifies_on_a_real_cluster() {
     let python = Python::ready().await;
     let cluster = Cluster::start(Settings::default()).await.unwrap();

@@ -36,6 +36,7 @@ async fn try_deliver(cluster: &Cluster, people: &Parties, node: usize) -> Option
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn no_file_has_an_address_after_the_retention() {
     let mut cluster = Cluster::start(SHORT_RETENTION).await.unwrap();
     let person = |name| {
@@ -82,6 +83,7 @@ async fn no_file_has_an_address_after_the_retention() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn ended_epochs_drop_addresses_as_well() {
     // The retention is long enough for the epoch to end first.
     let mut cluster =

@@ -53,6 +53,7 @@ async fn open_and_identity_check_name_the_revocation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn only_operators_revoke_a_renewed_key() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let mut people = Parties::new(&cluster).unwrap();
@@ -105,6 +106,7 @@ async fn only_operators_revoke_a_renewed_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn removing_a_ca_warns_of_open_mails() {
     let cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
     let folder = tempfile::tempdir().unwrap();

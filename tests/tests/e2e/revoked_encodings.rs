@@ -25,6 +25,7 @@ fn certify_twice(person: &Identity) -> (String, [String; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_revocation_outlasts_signatures_and_ledgers() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (mut people, dir) = (Parties::new(&cluster).unwrap(), cluster.path().display().to_string());

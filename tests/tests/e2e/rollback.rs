@@ -146,6 +146,7 @@ async fn the_newest_data_lifts_the_fence(cluster: &mut Cluster, people: &Parties
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_node_that_has_lost_its_log_or_all_its_data_elects_nobody() {
     let scenario = tokio::time::timeout(Duration::from_secs(900), lose_log_and_data());
     scenario.await.expect("the steps with a lost log and lost data end within the timeout");

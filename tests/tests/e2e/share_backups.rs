@@ -21,6 +21,7 @@ async fn wait_for_metric_line(cluster: &Cluster, node: usize, line: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn stale_share_backups_are_shown_or_renewed() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let dir = cluster.path().display().to_string();

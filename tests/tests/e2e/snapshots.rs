@@ -159,6 +159,7 @@ async fn nodes_behind_a_purged_log_catch_up_by_verified_snapshots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_node_that_has_lost_its_ledger_denies_no_verdict() {
     let (mut cluster, people) = start_with_eager_purge(Settings::default()).await;
     let sealed = seal_and_open(&cluster, &people, 0).await;
@@ -208,6 +209,7 @@ async fn assert_no_denial(cluster: &Cluster, people: &Parties, sealed: &SealedMa
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_node_killed_while_installing_a_snapshot_has_the_old_or_the_new_ledger() {
     let (mut cluster, people) = start_with_eager_purge(Settings::default()).await;
     let mut mails = Vec::new();

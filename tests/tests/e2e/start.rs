@@ -75,6 +75,7 @@ fn read_tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_node_that_must_not_start_says_why_and_nothing_is_lost() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
@@ -190,6 +191,7 @@ async fn check_wrong_files(variants: &ConfigVariants, other: &Config, foreign: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: needs user namespaces"]
 async fn a_node_ends_while_a_name_is_still_looked_up() {
     let mut cluster = Cluster::prepare(Settings::default(), &[]).unwrap();
     let folder = cluster.path();

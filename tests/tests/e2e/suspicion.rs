@@ -69,6 +69,7 @@ fn counter_value(metrics: &str, name: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_leader_that_does_nothing_is_replaced() {
     let scenario = async {
         let mut cluster = Cluster::create(Settings { slow_elections: true, ..Settings::log_only() }).unwrap();

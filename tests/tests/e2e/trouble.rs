@@ -40,6 +40,7 @@ async fn bad_arguments_are_reported_without_a_running_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn trouble_is_reported_with_a_clear_message_and_exit_code() {
     let steps = Box::pin(async {
         let mut cluster = Cluster::start(Settings::default()).await.unwrap();

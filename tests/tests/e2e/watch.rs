@@ -73,6 +73,7 @@ async fn time_until_verdict(cluster: &Cluster, people: &Parties) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: compares times"]
 async fn a_verdict_does_not_wait_for_a_keepalive() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
@@ -125,6 +126,7 @@ async fn a_watch_outlives_the_node_that_is_watched() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_watch_gives_keepalives_until_the_mail_expires() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
@@ -190,6 +192,7 @@ async fn start_with_watch_limit(watchers_per_party: usize) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn invented_recipients_do_not_raise_a_senders_watch_limit() {
     let cluster = start_with_watch_limit(1).await;
     let people = Parties::new(&cluster).unwrap();
@@ -205,6 +208,7 @@ async fn invented_recipients_do_not_raise_a_senders_watch_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn one_uncertified_recipient_cannot_take_all_watch_slots() {
     let cluster = start_with_watch_limit(64).await;
     let people = Parties::new(&cluster).unwrap();

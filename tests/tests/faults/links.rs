@@ -46,35 +46,39 @@ scenario!(a_broken_link_is_shown_and_survived, async {
     Ok(())
 });
 
-scenario!(drain_relies_on_no_stuck_follower, async {
-    let settings = Settings { skew_millis: 10_000, slow_elections: true, ..Settings::default() };
-    let testbed = FaultCluster::start("stuck-follower", settings, 9).await?;
-    let leader = testbed.wait_for_leader().await?;
-    let [stuck, other] = [1, 2].map(|step| (leader + step) % 4 + 1);
-    testbed.network.set_node(stuck - 1, Link::WRONG_MTU);
-    exchange(&testbed, &testbed.cluster.client(leader)?).await?;
+scenario!(
+    #[ignore = "system, ci"]
+    drain_relies_on_no_stuck_follower,
+    async {
+        let settings = Settings { skew_millis: 10_000, slow_elections: true, ..Settings::default() };
+        let testbed = FaultCluster::start("stuck-follower", settings, 9).await?;
+        let leader = testbed.wait_for_leader().await?;
+        let [stuck, other] = [1, 2].map(|step| (leader + step) % 4 + 1);
+        testbed.network.set_node(stuck - 1, Link::WRONG_MTU);
+        exchange(&testbed, &testbed.cluster.client(leader)?).await?;
 
-    // The refusal does not wait for the alarm.
-    let output = testbed.cluster.ctl(&format!("member drain n{other}")).await?;
-    ensure!(
-        output.code == Some(2) && output.err.contains(&format!("behind with the log: n{stuck}")),
-        "{output:?}"
-    );
-    wait_for_status(&testbed, 2, " behind").await?;
-    wait_for_status(&testbed, 2, "no more may fail").await?;
-    let run_successfully = async |command: String| {
-        let output = testbed.cluster.ctl(&command).await?;
-        ensure!(output.code == Some(0), "{command}: {output:?}");
+        // The refusal does not wait for the alarm.
+        let output = testbed.cluster.ctl(&format!("member drain n{other}")).await?;
+        ensure!(
+            output.code == Some(2) && output.err.contains(&format!("behind with the log: n{stuck}")),
+            "{output:?}"
+        );
+        wait_for_status(&testbed, 2, " behind").await?;
+        wait_for_status(&testbed, 2, "no more may fail").await?;
+        let run_successfully = async |command: String| {
+            let output = testbed.cluster.ctl(&command).await?;
+            ensure!(output.code == Some(0), "{command}: {output:?}");
+            Ok(())
+        };
+        for (member, flag) in [(other, " --force"), (other, " --undo"), (stuck, ""), (stuck, " --undo")] {
+            run_successfully(format!("member drain n{member}{flag}")).await?;
+        }
+        run_successfully("member step-down".into()).await?;
+
+        testbed.network.set_all(Link::CLEAR);
+        testbed.cluster.wait_healthy().await?;
+        run_successfully(format!("member drain n{other}")).await?;
+        testbed.mark_passed();
         Ok(())
-    };
-    for (member, flag) in [(other, " --force"), (other, " --undo"), (stuck, ""), (stuck, " --undo")] {
-        run_successfully(format!("member drain n{member}{flag}")).await?;
     }
-    run_successfully("member step-down".into()).await?;
-
-    testbed.network.set_all(Link::CLEAR);
-    testbed.cluster.wait_healthy().await?;
-    run_successfully(format!("member drain n{other}")).await?;
-    testbed.mark_passed();
-    Ok(())
-});
+);

@@ -27,11 +27,12 @@ const LIMIT: std::time::Duration = std::time::Duration::from_secs(600);
 
 /// Defines a test that runs in a sandbox, with an optional time limit.
 macro_rules! scenario {
-    ($name:ident, $body:expr) => {
-        crate::scenario!($name, crate::LIMIT, $body);
+    ($(#[$tier:meta])? $name:ident, $body:expr) => {
+        crate::scenario!($(#[$tier])? $name, crate::LIMIT, $body);
     };
-    ($name:ident, $limit:expr, $body:expr) => {
+    ($(#[$tier:meta])? $name:ident, $limit:expr, $body:expr) => {
         #[test]
+        $(#[$tier])?
         fn $name() {
             let name = fairpost_tests::fault_injection::full_name(module_path!(), stringify!($name));
             fairpost_tests::fault_injection::sandboxed(&name, $limit, $body);

@@ -97,48 +97,56 @@ async fn open_via(
     Ok(sealed)
 }
 
-scenario!(mixed_faults_cost_no_proof, async {
-    let seed =
-        std::env::var("FAIRPOST_SEED").map_or_else(|_| Ok(rand::random::<u64>()), |seed| seed.parse())?;
-    println!("to repeat this run: FAIRPOST_SEED={seed}");
-    let mut random = ChaCha8Rng::seed_from_u64(seed);
-    // The history is fetched only with 512 MiB free.
-    let settings = Settings { skew_millis: 4000, ..Settings::default() };
-    let mut testbed = FaultCluster::start_with_disk_size("mixed", settings, seed, 2048).await?;
-    let (mut mails, mut victims) = (Vec::new(), [0, 1, 2, 3]);
-    victims.shuffle(&mut random);
-    for (faults, victim) in FAULTS_BY_EPOCH.into_iter().zip(victims) {
-        let (mut faults, pending) = (faults.to_vec(), seal(&testbed)?);
-        faults.shuffle(&mut random);
-        for contact in (0..4).cycle().take(12) {
-            mails.push(open_via(&testbed, seal(&testbed)?, contact).await?);
+scenario!(
+    #[ignore = "system, long"]
+    mixed_faults_cost_no_proof,
+    async {
+        let seed =
+            std::env::var("FAIRPOST_SEED").map_or_else(|_| Ok(rand::random::<u64>()), |seed| seed.parse())?;
+        println!("to repeat this run: FAIRPOST_SEED={seed}");
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        // The history is fetched only with 512 MiB free.
+        let settings = Settings { skew_millis: 4000, ..Settings::default() };
+        let mut testbed = FaultCluster::start_with_disk_size("mixed", settings, seed, 2048).await?;
+        let (mut mails, mut victims) = (Vec::new(), [0, 1, 2, 3]);
+        victims.shuffle(&mut random);
+        for (faults, victim) in FAULTS_BY_EPOCH.into_iter().zip(victims) {
+            let (mut faults, pending) = (faults.to_vec(), seal(&testbed)?);
+            faults.shuffle(&mut random);
+            for contact in (0..4).cycle().take(12) {
+                mails.push(open_via(&testbed, seal(&testbed)?, contact).await?);
+            }
+            for fault in faults {
+                println!("{fault:?}, n{}", victim + 1);
+                inject(&mut testbed, fault, victim, &mut random).await?;
+                mails.push(open_via(&testbed, seal(&testbed)?, random.gen_range(0..4)).await?);
+            }
+            wait_for_epoch_start(&testbed.cluster.reconfigure(&["key", "refresh"]).await?).await;
+            mails.push(open_via(&testbed, pending, random.gen_range(0..4)).await?);
+            testbed.network.set_all(Link::CLEAR);
+            testbed.cluster.wait_healthy().await?;
+            for node in 0..4 {
+                testbed.cluster.wait_for_retirement(node).await?;
+            }
         }
-        for fault in faults {
-            println!("{fault:?}, n{}", victim + 1);
-            inject(&mut testbed, fault, victim, &mut random).await?;
-            mails.push(open_via(&testbed, seal(&testbed)?, random.gen_range(0..4)).await?);
-        }
-        wait_for_epoch_start(&testbed.cluster.reconfigure(&["key", "refresh"]).await?).await;
-        mails.push(open_via(&testbed, pending, random.gen_range(0..4)).await?);
-        testbed.network.set_all(Link::CLEAR);
-        testbed.cluster.wait_healthy().await?;
+        wait_for_repair(&testbed).await?;
+        testbed.cluster.wait_for_history().await?;
         for node in 0..4 {
-            testbed.cluster.wait_for_retirement(node).await?;
+            let channel = testbed.cluster.channel(node)?;
+            for sealed in &mails {
+                let proof = get_proof(
+                    &channel,
+                    testbed.cluster.trust.cluster(),
+                    &testbed.people.sender,
+                    sealed.nro(),
+                )
+                .await;
+                proof.with_context(|| format!("a proof from n{}", node + 1))?;
+            }
         }
+        let audit = testbed.cluster.ctl("audit").await?;
+        ensure!(audit.code == Some(0), "{audit:?}");
+        testbed.mark_passed();
+        Ok(())
     }
-    wait_for_repair(&testbed).await?;
-    testbed.cluster.wait_for_history().await?;
-    for node in 0..4 {
-        let channel = testbed.cluster.channel(node)?;
-        for sealed in &mails {
-            let proof =
-                get_proof(&channel, testbed.cluster.trust.cluster(), &testbed.people.sender, sealed.nro())
-                    .await;
-            proof.with_context(|| format!("a proof from n{}", node + 1))?;
-        }
-    }
-    let audit = testbed.cluster.ctl("audit").await?;
-    ensure!(audit.code == Some(0), "{audit:?}");
-    testbed.mark_passed();
-    Ok(())
-});
+);

@@ -48,26 +48,31 @@ fn length() -> anyhow::Result<Duration> {
     Ok(Duration::from_secs(env_number(SECONDS_VAR)?.unwrap_or(120)))
 }
 
-scenario!(whatever_fails_the_client_history_stays_consistent, length().unwrap() + MORE + AROUND, async {
-    let seed = env_number(SEED_VAR)?.unwrap_or_else(rand::random);
-    let length = length()?;
-    println!("{SEED_VAR}={seed} {SECONDS_VAR}={}", length.as_secs());
-    let progress = Progress::begin();
-    let running = tokio::time::timeout(length + MORE, Box::pin(run(seed, length, &progress)));
-    let result = tokio::select! {
-        result = running => result,
-        () = progress.report_periodically() => return Ok(()),
-    };
-    let result =
-        result.with_context(|| format!("still running {MORE:?} after the faults: {progress}")).flatten();
-    result.with_context(|| {
-        format!(
-            "replay with {SEED_VAR}={seed} {SECONDS_VAR}={}; logs, schedule and history are in {}",
-            length.as_secs(),
-            failure_log_directory().join("nemesis").display()
-        )
-    })
-});
+scenario!(
+    #[ignore = "system, ci, long"]
+    whatever_fails_the_client_history_stays_consistent,
+    length().unwrap() + MORE + AROUND,
+    async {
+        let seed = env_number(SEED_VAR)?.unwrap_or_else(rand::random);
+        let length = length()?;
+        println!("{SEED_VAR}={seed} {SECONDS_VAR}={}", length.as_secs());
+        let progress = Progress::begin();
+        let running = tokio::time::timeout(length + MORE, Box::pin(run(seed, length, &progress)));
+        let result = tokio::select! {
+            result = running => result,
+            () = progress.report_periodically() => return Ok(()),
+        };
+        let result =
+            result.with_context(|| format!("still running {MORE:?} after the faults: {progress}")).flatten();
+        result.with_context(|| {
+            format!(
+                "replay with {SEED_VAR}={seed} {SECONDS_VAR}={}; logs, schedule and history are in {}",
+                length.as_secs(),
+                failure_log_directory().join("nemesis").display()
+            )
+        })
+    }
+);
 
 async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::Result<()> {
     let settings = Settings { skew_millis: SKEW_MILLIS, ..Settings::default() };

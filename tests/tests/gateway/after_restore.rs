@@ -3,6 +3,7 @@
 use crate::site::TestProvider;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn no_restore_is_recorded_beside_a_running_gateway() {
     let provider = TestProvider::start().await;
     provider.gateway.wait_ready().await;

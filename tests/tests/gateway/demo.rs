@@ -75,6 +75,7 @@ fn run_demo(parent: &Path, mode: u32, webhook_status: &str) -> String {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn only_a_failing_webhook_causes_warnings() {
     let parent = tempfile::tempdir().unwrap();
     let errors = run_demo(parent.path(), 0o711, "200");

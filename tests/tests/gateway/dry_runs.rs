@@ -16,6 +16,7 @@ const DRY_RUNS: [&str; 5] = [
 ];
 
 #[tokio::test]
+#[ignore = "system, ci"]
 async fn dry_runs_neither_migrate_nor_write() {
     let directory = tempfile::tempdir().unwrap();
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("released/61fdaeb/data.tar.xz");

@@ -36,6 +36,7 @@ fn add_gateway_to_filter(server: &MailServer, port: u16) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn filter_action_cannot_bypass_the_gateway() {
     let shipped_rule = "-o smtpd_sender_restrictions=reject_sender_login_mismatch";
     let filter_rule = "-o { smtpd_sender_restrictions = check_sender_access static:{FILTER discard:} }";
@@ -63,6 +64,7 @@ async fn filter_warnings(provider: &TestProvider) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn incoming_mail_passes_the_providers_filter() {
     let (base, _reserved) = reserve_ports(1).unwrap();
     let postfix =

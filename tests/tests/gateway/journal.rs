@@ -98,6 +98,7 @@ fn subcommands(path: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn every_subcommand_is_classified() {
     let recorded = RECORDED_COMMANDS.iter().map(|(name, ..)| *name).chain(RECORDED_IF_POSSIBLE);
     let classified: BTreeSet<_> =
@@ -106,6 +107,7 @@ fn every_subcommand_is_classified() {
 }
 
 #[tokio::test]
+#[ignore = "system, ci"]
 async fn commands_act_only_after_their_journal_entry() {
     let data = ReleasedData::unpack();
     data.gateway.succeed("migrate").await;
@@ -153,6 +155,7 @@ async fn commands_act_only_after_their_journal_entry() {
 }
 
 #[tokio::test]
+#[ignore = "system, ci"]
 async fn backup_and_restore_need_no_entry() {
     let data = ReleasedData::unpack();
     let succeed = async |line: &str, is_recorded: bool| {
@@ -211,6 +214,7 @@ print(log.recv(9999).decode().split("]: ", 1)[1])
 "#;
 
 #[tokio::test]
+#[ignore = "system, ci"]
 async fn entries_reach_syslog_and_a_containers_log() {
     let data = ReleasedData::unpack();
     command("cp", ["-a", &data.path("gateway"), &data.path("copy")]).unwrap();
@@ -223,6 +227,7 @@ async fn entries_reach_syslog_and_a_containers_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn a_gateway_logs_the_support_desks_requests() {
     let (provider, token) = (TestProvider::start().await, tempfile::NamedTempFile::new().unwrap());
     let secret = "s".repeat(32);

@@ -33,6 +33,7 @@ const MAILS_PER_KILL: usize = 4;
 const MAX_PAUSE_MILLIS: u64 = 800;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, long"]
 async fn each_mail_has_one_outcome_despite_random_kills() {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let seed = number(SEED_VARIABLE).unwrap_or_else(rand::random);

@@ -17,6 +17,7 @@ async fn send(provider: &TestProvider, to: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn an_account_can_be_closed_retroactively() {
     let provider = TestProvider::start().await;
     let new_key = async |name| provider.command(&["api-key", "new", "--name", name, "example.org"]).await;

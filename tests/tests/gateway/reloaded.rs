@@ -17,6 +17,7 @@ async fn run_expecting(provider: &TestProvider, code: i32, arguments: &[&str]) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn a_removed_customers_mail_still_ends() {
     let (directory, cluster) =
         (tempfile::tempdir().unwrap(), Cluster::start(Settings::default()).await.unwrap());
@@ -88,6 +89,7 @@ async fn a_removed_customers_mail_still_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn erasing_a_closed_account_spares_its_successor() {
     let provider = TestProvider::start().await;
     let directory = tempfile::tempdir().unwrap();
@@ -131,6 +133,7 @@ async fn erasing_a_closed_account_spares_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn removing_a_key_names_the_remaining_webhooks() {
     let provider = TestProvider::start().await;
     provider.gateway.wait_ready().await;

@@ -39,6 +39,7 @@ fn settings_from_manual(database: &str, endpoint: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn two_gateways_lose_and_double_nothing() {
     let database = postgres::Server::start();
     let s3_server = seaweed::Server::start("certified", "key", "secret");

@@ -23,6 +23,7 @@ fn overlong_lines(text: &str) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn only_prose_needs_wrapping() {
     let long = "word ".repeat(25);
     let text =
@@ -31,6 +32,7 @@ fn only_prose_needs_wrapping() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn prose_is_wrapped_at_120_columns() {
     let lines =
         |page: String| overlong_lines(&read(&page)).into_iter().map(move |line| format!("{page}:{line}"));
@@ -39,6 +41,7 @@ fn prose_is_wrapped_at_120_columns() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn developers_pages_begin_with_a_quick_start() {
     for page in manual().iter().filter(|page| page.starts_with("docs/developing/")) {
         let text = read(page);
@@ -50,6 +53,7 @@ fn developers_pages_begin_with_a_quick_start() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn the_contents_list_every_page() {
     let contents = read("docs/README.md");
     for page in manual() {
@@ -59,6 +63,7 @@ fn the_contents_list_every_page() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn each_page_of_the_guide_leads_to_the_next() {
     let guide = section(&read("docs/README.md"), "the-guide").unwrap();
     let pages: Vec<&str> = guide.split("](").skip(1).filter_map(|rest| rest.split(')').next()).collect();

@@ -53,10 +53,11 @@ fn add_steps(name: &str, wanted: Option<&str>, all_steps: &mut Vec<(String, Step
 
 /// A test for each list of pages, and the list of all pages. The pages of one test share a host and its cluster.
 macro_rules! pages {
-    ($($test:ident: [$($page:literal),+ $(,)?],)*) => {
+    ($($(#[$tier:meta])? $test:ident: [$($page:literal),+ $(,)?],)*) => {
         const TESTED_PAGES: &[&str] = &[$($($page),+),*];
         $(
             #[tokio::test]
+            $(#[$tier])?
             async fn $test() {
                 if let Err(problem) = host::run(&steps(&[$($page),+])).await {
                     panic!("{problem}");
@@ -117,8 +118,10 @@ pages! {
     // A developer runs an example again in the same directory.
     guide: ["docs/developing/rust.md", "test: stop_development_servers", "docs/developing/rust.md"],
     grpc_guide: ["docs/developing/grpc.md", "test: stop_development_servers", "docs/developing/grpc.md"],
+    #[ignore = "system, ci"]
     http_guide: ["docs/developing/http-api.md", "test: stop_development_servers", "docs/developing/http-api.md"],
     evidence: ["docs/evidence/certificates.md"],
+    #[ignore = "system, ci"]
     archive: ["docs/evidence/archive.md"],
     gateway: [
         "docs/gateway/setup.md",
@@ -160,6 +163,7 @@ pub(crate) fn manual() -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn every_page_with_commands_is_run() {
     let mut skipped_blocks = 0;
     for name in &manual() {
@@ -172,6 +176,7 @@ fn every_page_with_commands_is_run() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn every_link_between_pages_leads_somewhere() {
     let mut pages = manual();
     for directory in ["ops/examples", "proto/vectors", "client/python"] {

@@ -34,6 +34,7 @@ const ALERTS: &str = "\
 ";
 
 #[test]
+#[ignore = "system, ci"]
 fn released_anchors_lead_to_runbooks() {
     let index = read("docs/incidents.md");
     for wanted in ANCHORS.split_whitespace() {
@@ -48,6 +49,7 @@ fn released_anchors_lead_to_runbooks() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn released_page_names_still_resolve() {
     let directory = packaged_manual();
     let alerts = ALERTS.split_whitespace().map(|alert| format!("runbooks/Fairpost{alert}"));
@@ -58,6 +60,7 @@ fn released_page_names_still_resolve() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn released_anchors_lead_to_the_vulnerabilities() {
     let section = section(&read("SECURITY.md"), "known-vulnerabilities").unwrap();
     for name in ["operators-mistakes-and-wrong-clocks", "two-verdicts-after-a-reconfiguration"] {
@@ -66,6 +69,7 @@ fn released_anchors_lead_to_the_vulnerabilities() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn released_messages_find_their_sections_in_the_guide() {
     for (page, wanted) in [
         ("operating/backup", "back-up-the-key-shares"),
@@ -81,6 +85,7 @@ fn released_messages_find_their_sections_in_the_guide() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn released_commands_find_their_files() {
     assert_eq!(read("tools/bench"), read("tests/bench/run"));
     assert_eq!(read("tools/image"), read("ops/packaging/image"));

@@ -16,6 +16,7 @@ const PRESS_TAB: &str = r#"
 "#;
 
 #[test]
+#[ignore = "system, ci"]
 fn bash_completes_each_programs_options() {
     for (line, expected) in [
         ("fairpost seal --prot", "--protocol"),
@@ -48,6 +49,7 @@ fn help_pages(words: &[&str], columns: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn examples_can_be_pasted_from_a_narrow_terminal() {
     for program in ["fairpost", "fairpostd", "fairpostctl", "fairpost-gateway"] {
         let examples = |columns| -> Vec<String> {
@@ -62,6 +64,7 @@ fn examples_can_be_pasted_from_a_narrow_terminal() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn man_creates_its_directory_or_says_why() {
     for program in ["fairpost", "fairpostd", "fairpostctl", "fairpost-gateway"] {
         let directory = tempfile::tempdir().unwrap();

@@ -47,6 +47,7 @@ pub(super) fn cluster_selector() -> String {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn the_dashboards_match_their_generator() {
     let mut script = Command::new("python3");
     let output = script.args(["ops/grafana/generate", "--check"]).current_dir(root()).output().unwrap();
@@ -58,6 +59,7 @@ fn the_dashboards_match_their_generator() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn each_dashboard_works_with_any_data_source_and_shows_one_cluster() {
     let mut uids = BTreeSet::new();
     for name in DASHBOARDS {
@@ -98,6 +100,7 @@ fn each_dashboard_works_with_any_data_source_and_shows_one_cluster() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn each_panel_has_a_description_and_a_unit() {
     for name in DASHBOARDS {
         let dashboard = dashboard(name);
@@ -134,6 +137,7 @@ fn each_panel_has_a_description_and_a_unit() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn each_expression_selects_by_job_and_instance_and_leaves_the_interval_to_grafana() {
     let documented_metrics = documented();
     for (location, expression) in expressions_of(DASHBOARDS) {
@@ -173,6 +177,7 @@ fn each_expression_selects_by_job_and_instance_and_leaves_the_interval_to_grafan
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn only_panels_with_thresholds_have_colours() {
     for dashboard in DASHBOARDS.map(dashboard) {
         for panel in dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat") {
@@ -200,6 +205,7 @@ fn assert_panel_shows(location: &str, input: &[(&str, &str)], expected: &[(&str,
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn a_dead_member_shows_as_off() {
     for (location, metric) in [
         ("cluster: Ready, by member", "fairpost_ready"),
@@ -219,6 +225,7 @@ fn a_dead_member_shows_as_off() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn legends_have_no_idle_or_nameless_series() {
     let input = [
         ("fairpost_grpc_requests_total{job='f',instance='n1',service='S',method='Busy',code='ok'}", "0+60x5"),
@@ -237,6 +244,7 @@ fn legends_have_no_idle_or_nameless_series() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn percentiles_are_called_p50_p90_and_p99() {
     for dashboard in DASHBOARDS.map(dashboard) {
         for panel in dashboard["panels"].as_array().unwrap() {
@@ -252,6 +260,7 @@ fn percentiles_are_called_p50_p90_and_p99() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn links_pass_variables_only_among_like_dashboards() {
     for (from, to) in DASHBOARDS.into_iter().flat_map(|from| DASHBOARDS.map(|to| (from, to))) {
         let (links, tags) = (dashboard(from)["links"].take(), dashboard(to)["tags"].take());

@@ -59,6 +59,7 @@ impl DashboardView {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn each_outage_turns_the_first_row_red() {
     const ALERTS: &str = "Firing alerts";
     const SERVICES: &str = "Relay and clusters up";

@@ -86,6 +86,7 @@ fn collect_rejection_reasons(directory: &Path, reasons: &mut BTreeSet<String>) {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn every_reason_for_a_rejection_is_listed_and_counted_from_the_start() {
     let mut in_sources = BTreeSet::new();
     for sources in ["api", "coordinator", "reconfiguration", "members"] {

@@ -26,6 +26,7 @@ fn values_of(key: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn promtool_accepts_rules_and_configuration() {
     let output = promtool(&["check", "rules", RULES[0], RULES[1], RULES[2]], "");
     assert!(output.status.success(), "{output:?}");
@@ -39,6 +40,7 @@ fn promtool_accepts_rules_and_configuration() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn each_alert_fires_when_it_should_and_is_silent_when_it_should() {
     let directory = root().join("ops/alerts/tests");
     let (mut firing, mut silent) = (BTreeSet::new(), BTreeSet::new());
@@ -73,6 +75,7 @@ fn linked_section(entry: &str) -> String {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn each_alert_leads_to_its_section() {
     let alerts = values_of("alert:");
     let severities = values_of("severity:");
@@ -98,6 +101,7 @@ fn each_alert_leads_to_its_section() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn each_command_on_a_page_exists() {
     let mut commands = BTreeSet::new();
     let docs = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
@@ -135,6 +139,7 @@ fn each_command_on_a_page_exists() {
 }
 
 #[test]
+#[ignore = "system, ci"]
 fn the_list_of_metrics_names_the_alert_that_uses_each() {
     for rule in rules_text().split("- alert: Fairpost").skip(1) {
         let (alert, rest) = rule.split_once('\n').unwrap();

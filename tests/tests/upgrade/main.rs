@@ -25,6 +25,7 @@ use fairpost_tests::release::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci"]
 async fn servers_change_their_version_under_load() {
     Box::pin(scenarios::versions_change_under_load(Release::from_commit(LATEST).unwrap(), async |_| {}))
         .await;

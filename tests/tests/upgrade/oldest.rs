@@ -44,6 +44,7 @@ impl UpgradeCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: slow"]
 async fn servers_change_their_version_under_load() {
     let old = Release::from_commit(OLDEST).unwrap();
     let mut upgrade =
@@ -52,6 +53,7 @@ async fn servers_change_their_version_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: slow"]
 async fn released_clients_outlive_their_servers() {
     Box::pin(scenarios::clients_outlive_their_servers(Release::from_commit(OLDEST).unwrap(), async |_| {}))
         .await;

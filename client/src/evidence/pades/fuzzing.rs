@@ -108,7 +108,7 @@ fn pdf() {
 
 /// Only what follows the seal is mutated.
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci, long: slow"]
 fn later_revisions() {
     const FILE: &[u8] = include_bytes!("../../../verify-page/test/inputs/seals/ltv.pdf");
     pdf_loader::LOAD_ON_THIS_THREAD.set(true);

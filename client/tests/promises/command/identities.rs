@@ -79,7 +79,7 @@ fn a_killed_command_leaves_no_partial_secret_file() {
 }
 
 #[test]
-#[ignore = "needs user namespaces"]
+#[ignore = "system: needs user namespaces"]
 fn a_file_is_written_also_without_proc() {
     let dir = Workdir::new();
     let status = Command::new("unshare")

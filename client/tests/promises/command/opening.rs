@@ -84,14 +84,14 @@ fn open_into_file_with_mode(mode: u32) -> (String, usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs user namespaces"]
+#[ignore = "system: needs user namespaces"]
 async fn a_write_protected_file_is_refused_before_signing() {
     let (message, requests) = open_into_file_with_mode(0o444);
     assert!(requests == 0 && message.contains("the right to write"), "{requests} requests: {message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs user namespaces"]
+#[ignore = "system: needs user namespaces"]
 async fn an_unreadable_output_is_refused_with_the_reason() {
     for (message, _) in [0o200, 0o000].map(open_into_file_with_mode) {
         assert!(message.contains("read before it is overwritten"), "{message}");
@@ -99,7 +99,7 @@ async fn an_unreadable_output_is_refused_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs user namespaces"]
+#[ignore = "system: needs user namespaces"]
 async fn a_file_that_is_a_mount_point_is_refused_before_anything_is_signed() {
     let (dir, _nodes) = start_cluster([Honest; 4]);
     dir.seal("cmp2");

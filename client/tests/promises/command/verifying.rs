@@ -139,7 +139,7 @@ fn a_proof_without_content_exits_with_5_even_with_the_mail() {
 }
 
 #[test]
-#[ignore = "needs script(1)"]
+#[ignore = "system: needs script(1)"]
 fn output_to_a_named_terminal_has_no_control_characters() {
     let dir = Workdir::new();
     dir.write("mail.eml", b"Subject: x\r\n\r\n\x1b[2Jforged\r\n");

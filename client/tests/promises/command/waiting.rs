@@ -102,7 +102,7 @@ async fn commands_exit_with_75_if_unreachable_and_3_without_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs script(1)"]
+#[ignore = "system, ci: needs script(1)"]
 async fn only_a_terminal_gets_a_wait_notice() {
     const WAIT_NOTICE: &str = "Still waiting for the cluster";
     let dir = Workdir::new();
@@ -147,7 +147,7 @@ async fn only_a_terminal_gets_a_wait_notice() {
 }
 
 #[test]
-#[ignore = "needs user namespaces"]
+#[ignore = "system, ci: needs user namespaces"]
 fn a_command_ends_while_a_name_is_still_looked_up() {
     let dir = Workdir::for_cluster(MockCluster::at("node.example"));
     dir.seal("cmp2");

@@ -39,7 +39,7 @@ async fn check_fails(signer: &PdfSigner, is_temporary: bool, cause: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn listed_algorithms_reach_the_long_term_level() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
@@ -71,7 +71,7 @@ async fn listed_algorithms_reach_the_long_term_level() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn unverifiable_certificates_are_refused() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
@@ -88,7 +88,7 @@ async fn unverifiable_certificates_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn replies_of_real_services_are_understood() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
@@ -110,7 +110,7 @@ async fn replies_of_real_services_are_understood() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn incomplete_seals_are_completed_or_reported() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
@@ -161,7 +161,7 @@ async fn incomplete_seals_are_completed_or_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn failing_revocation_services_cost_no_time_stamps() {
     let folder = tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;
@@ -197,7 +197,7 @@ async fn failing_revocation_services_cost_no_time_stamps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn keys_are_read_as_cas_deliver_them() {
     let posted = PostedMail::new().await;
     let pki = Pki::start(&posted.folder).await;

@@ -91,7 +91,7 @@ async fn wrong_openings_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn commands_prove_an_unanswered_mail() {
     let posted = PostedMail::new().await;
     posted.write("letter.eml", LETTER);

@@ -32,7 +32,7 @@ fn copy_sample_pdfs() -> TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs pyHanko"]
+#[ignore = "system, ci: needs pyHanko"]
 async fn sealed_revisions_are_judged_as_by_pyhanko() {
     let folder = copy_sample_pdfs();
     let verify = |line: String| run(folder.path(), env!("CARGO_BIN_EXE_fairpost"), &format!("verify {line}"));
@@ -73,7 +73,7 @@ async fn sealed_revisions_are_judged_as_by_pyhanko() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs pyHanko"]
+#[ignore = "system, ci: needs pyHanko"]
 async fn only_archival_additions_are_accepted() {
     let (folder, tsa) = (copy_sample_pdfs(), TimestampServer::start().await);
     fs::write(folder.path().join("stamp.py"), include_str!("stamp.py")).unwrap();

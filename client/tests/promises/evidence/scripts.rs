@@ -10,7 +10,7 @@ const DEJAVU: &str = "/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf";
 const CODE_POINT_NOTE: &str = "printed as their Unicode code points";
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler and the DejaVu fonts"]
+#[ignore = "system, ci: needs Poppler and the DejaVu fonts"]
 async fn no_character_is_lost() {
     let posted = PostedMail::new().await;
     posted.write("mail.eml", include_str!("inputs/other-scripts.eml").replace("anna@", "sender@"));

@@ -73,7 +73,7 @@ fn create_hsm_token(posted: &PostedMail, keys: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs SoftHSM"]
+#[ignore = "system, ci: needs SoftHSM"]
 async fn validators_accept_a_seal_from_an_hsm() {
     let posted = PostedMail::new().await;
     let pki = Pki::start(&posted.folder).await;
@@ -110,7 +110,7 @@ async fn validators_accept_a_seal_from_an_hsm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs SoftHSM"]
+#[ignore = "system, ci: needs SoftHSM"]
 async fn tokens_with_restrictions_seal() {
     let posted = PostedMail::new().await;
     let pki = Pki::start(&posted.folder).await;
@@ -163,7 +163,7 @@ async fn tokens_with_restrictions_seal() {
 
 /// SoftHSM2 reads its configuration from the environment, so the test reruns itself in a child process that has it.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs SoftHSM"]
+#[ignore = "system, ci: needs SoftHSM"]
 async fn sealer_survives_an_hsm_outage() {
     let Some(configuration) = std::env::var_os("SOFTHSM2_CONF").filter(|_| Path::new("away").exists()) else {
         let (posted, seal_keys) = (PostedMail::new().await, pades::generate("Example Post").unwrap());
@@ -193,7 +193,7 @@ async fn sealer_survives_an_hsm_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn one_changed_letter_is_noticed() {
     let posted = PostedMail::new().await;
     let pki = Pki::start(&posted.folder).await;
@@ -224,7 +224,7 @@ async fn one_changed_letter_is_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs pyHanko"]
+#[ignore = "system, ci: needs pyHanko"]
 async fn verify_reports_the_seal_separately() {
     let posted = PostedMail::new().await;
     let (seal_keys, other, tsa) = (
@@ -272,7 +272,7 @@ async fn verify_reports_the_seal_separately() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn outages_differ_from_misconfiguration() {
     let posted = PostedMail::new().await;
     let (pki, pdf, tsa) =
@@ -319,7 +319,7 @@ async fn outages_differ_from_misconfiguration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs pyHanko"]
+#[ignore = "system, ci: needs pyHanko"]
 async fn seals_made_by_pyhanko_are_judged() {
     let posted = PostedMail::new().await;
     let (pki, tsa) = (Pki::start(&posted.folder).await, TimestampServer::start().await);
@@ -349,7 +349,7 @@ async fn seals_made_by_pyhanko_are_judged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the openssl command"]
+#[ignore = "system, ci: needs the openssl command"]
 async fn key_files_are_read_as_saved() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;

@@ -45,7 +45,7 @@ pub(super) fn branded_pdf(certificate: Certificate<'_>, sealed: &[u8]) -> Vec<u8
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn certificate_shows_the_mails_history_and_content() {
     let posted = PostedMail::new().await;
     for verdict in VERDICTS {
@@ -119,7 +119,7 @@ async fn certificate_shows_the_mails_history_and_content() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn page_one_keeps_obstacles_in_a_flood() {
     let (posted, now) = (PostedMail::new().await, fairpost::now());
     let at = |minutes: u64| now.plus(Span::from_seconds(60 * minutes));
@@ -164,7 +164,7 @@ async fn page_one_keeps_obstacles_in_a_flood() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn page_one_is_plain_and_can_be_cited() {
     let posted = PostedMail::new().await;
     let exchange = posted.mail().terms().exchange().to_string();
@@ -194,7 +194,7 @@ async fn page_one_is_plain_and_can_be_cited() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler and ZBar"]
+#[ignore = "system, ci: needs Poppler and ZBar"]
 async fn qr_code_leads_to_the_verification_page() {
     let posted = PostedMail::new().await;
     let proof = posted.proof(Verdict::Expired);
@@ -207,7 +207,7 @@ async fn qr_code_leads_to_the_verification_page() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn recipient_copy_hides_unreleased_content() {
     let posted = PostedMail::new().await;
     let proofs = VERDICTS.map(|verdict| posted.proof(verdict));
@@ -228,7 +228,7 @@ async fn recipient_copy_hides_unreleased_content() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn posting_of_another_mail_is_rejected() {
     let posted = PostedMail::new().await;
     let (other, proof) = (posted.another().await, posted.proof(Verdict::Expired));
@@ -248,7 +248,7 @@ async fn posting_of_another_mail_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn authentication_is_read_from_the_receipt() {
     let posted = PostedMail::new().await;
     let (now, mail) = (fairpost::now(), posted.mail());
@@ -281,7 +281,7 @@ async fn authentication_is_read_from_the_receipt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn long_content_is_truncated_visibly() {
     let posted = PostedMail::new().await;
     let name = "x".repeat(500);

@@ -144,26 +144,31 @@ fn two_cas_cannot_play_all_roles() {
     }
 }
 
-#[test]
-fn hostile_confirmations_and_bundles_are_survived() {
-    let cluster = MultiCaCluster::new();
-    let proof = confirmed_proof(&cluster, ANNA, BEN, CONFIRMER);
-    let (nro, ca) = (Signed::parse(&proof.nro).unwrap(), cluster.parties(&proof).recipient.unwrap().ca);
-    let (seed, first) = (sign(&cluster.identity(CONFIRMER, Role::Confirmer), &nro, |_| ()), proof.to_bytes());
-    let verify = move |bytes: &[u8]| {
-        confirmation::verify(bytes, &nro, &ca, cluster.world.trust.view().anchors(), fairpost::now())
-    };
-    let add = move |bytes: &[u8]| {
-        let mut bundle = EvidenceBundle::default();
-        bundle.add(first.as_slice()).and_then(|_| bundle.add(bytes))
-    };
-    run(vec![
-        Target::new("confirmation", verify).seed(seed).places(&["confirm"]).memory(24, 512 << 10),
-        Target::new("evidence-bundle", add)
-            .seed(proof.to_bytes())
-            .places(&["file", "mail", "PDF"])
-            .memory(24, 2 << 20),
-    ]);
+mod also_long {
+    use super::*;
+
+    #[test]
+    fn hostile_confirmations_and_bundles_are_survived() {
+        let cluster = MultiCaCluster::new();
+        let proof = confirmed_proof(&cluster, ANNA, BEN, CONFIRMER);
+        let (nro, ca) = (Signed::parse(&proof.nro).unwrap(), cluster.parties(&proof).recipient.unwrap().ca);
+        let (seed, first) =
+            (sign(&cluster.identity(CONFIRMER, Role::Confirmer), &nro, |_| ()), proof.to_bytes());
+        let verify = move |bytes: &[u8]| {
+            confirmation::verify(bytes, &nro, &ca, cluster.world.trust.view().anchors(), fairpost::now())
+        };
+        let add = move |bytes: &[u8]| {
+            let mut bundle = EvidenceBundle::default();
+            bundle.add(first.as_slice()).and_then(|_| bundle.add(bytes))
+        };
+        run(vec![
+            Target::new("confirmation", verify).seed(seed).places(&["confirm"]).memory(24, 512 << 10),
+            Target::new("evidence-bundle", add)
+                .seed(proof.to_bytes())
+                .places(&["file", "mail", "PDF"])
+                .memory(24, 2 << 20),
+        ]);
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn pdf_text(certificate: Certificate<'_>) -> String {
 }
 
 #[test]
-#[ignore = "needs Poppler"]
+#[ignore = "system: needs Poppler"]
 fn certificate_names_anchors_in_every_language() {
     let cluster = MultiCaCluster::new();
     let proof = confirmation::confirmed_proof(&cluster, ANNA, (BEN.0, IMPOSTOR), CONFIRMER);
@@ -41,7 +41,7 @@ fn certificate_names_anchors_in_every_language() {
 }
 
 #[test]
-#[ignore = "needs Poppler"]
+#[ignore = "system: needs Poppler"]
 fn only_the_senders_copy_identifies_the_letter() {
     let world = MockCluster::new();
     let proof = world.proof(&world.sealed_mail(Protocol::Cmp2), Verdict::Expired, Claim::Verdict);
@@ -60,7 +60,7 @@ fn only_the_senders_copy_identifies_the_letter() {
 }
 
 #[test]
-#[ignore = "needs Poppler"]
+#[ignore = "system: needs Poppler"]
 fn certificate_names_no_other_customer() {
     let (cas, now) = (tempfile::tempdir().unwrap(), fairpost::now());
     let (folder, domains) =

@@ -6,7 +6,7 @@ mod cluster;
 mod elections;
 mod faults;
 mod forged_responses;
-mod hostile;
+mod fuzzing;
 mod kill;
 mod log;
 mod log_reset;

@@ -604,7 +604,7 @@ fn simulate(faults: Faults) {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci, long: slow"]
 fn with_one_log_every_decided_exchange_gets_its_one_token() {
     simulate(Faults { byzantine: false, fork: false, disabled_rule: None });
 }
@@ -616,12 +616,16 @@ fn a_vote_signed_again_after_a_rollback_counts() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci, long: slow"]
 fn with_a_liar_and_late_entries_every_exchange_is_decided() {
     simulate(Faults { byzantine: true, fork: false, disabled_rule: None });
 }
 
-#[test]
-fn with_two_logs_and_a_liar_there_are_never_two_tokens() {
-    simulate(Faults { byzantine: true, fork: true, disabled_rule: None });
+mod also_long {
+    use super::*;
+
+    #[test]
+    fn with_two_logs_and_a_liar_there_are_never_two_tokens() {
+        simulate(Faults { byzantine: true, fork: true, disabled_rule: None });
+    }
 }

@@ -53,13 +53,13 @@ fn signing_after_a_rollback_is_found() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn tallies_of_another_ledger_are_found() {
     assert_detected(DisabledSafetyRule::Edition, true, true, "stated an invalid certificate");
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn votes_against_a_receipt_are_found() {
     assert_detected(DisabledSafetyRule::Receipts, false, false, "a vote against a receipt in hand");
 }

@@ -140,31 +140,35 @@ fn certificate(subject: &[u8], other: &[u8]) -> Vec<u8> {
     der(0x30, &[signed, algorithm, der(0x03, &[0; 65])].concat())
 }
 
-#[test]
-fn attributes_in_reverse_are_read_as_fast_as_in_order() {
-    let attribute = |[high, low]: [u8; 2]| der(0x30, &[0x06, 3, 0x2a, 3, 4, 0x0c, 2, high, low]);
-    let mut attributes: Vec<_> = (0..300_u16).map(|number| attribute(number.to_be_bytes())).collect();
-    let name = |attributes: &[Vec<u8>]| der(0x30, &der(0x31, &attributes.concat()));
-    let (empty_name, in_order) = (der(0x30, &[]), name(&attributes));
-    attributes.reverse();
-    let in_reverse = name(&attributes);
-    let parse = |subject: &[u8], other: &[u8]| {
-        let certificate = certificate(subject, other);
-        move || feature_level_1_rules::parse(std::slice::from_ref(&certificate)).map(drop).unwrap()
-    };
-    assert_within(4, parse(&in_reverse, &empty_name), parse(&in_order, &empty_name));
-    assert_within(4, parse(&empty_name, &in_reverse), parse(&empty_name, &in_order));
-}
+mod also_long {
+    use super::*;
 
-#[test]
-fn an_anchors_namesakes_cost_little() {
-    let vector = vector("forged-with-namesakes");
-    let (certificates, anchors) = (byte_strings(vector, "chain"), anchors(vector));
-    let verify = |count: usize| {
-        let (chain, anchors) = (Chain::parse(certificates[..count].to_vec()).unwrap(), &anchors);
-        move || drop(chain.verify(anchors, ALICE, time(vector, "at")).unwrap_err())
-    };
-    assert_within(3, verify(4), verify(1));
+    #[test]
+    fn attributes_in_reverse_are_read_as_fast_as_in_order() {
+        let attribute = |[high, low]: [u8; 2]| der(0x30, &[0x06, 3, 0x2a, 3, 4, 0x0c, 2, high, low]);
+        let mut attributes: Vec<_> = (0..300_u16).map(|number| attribute(number.to_be_bytes())).collect();
+        let name = |attributes: &[Vec<u8>]| der(0x30, &der(0x31, &attributes.concat()));
+        let (empty_name, in_order) = (der(0x30, &[]), name(&attributes));
+        attributes.reverse();
+        let in_reverse = name(&attributes);
+        let parse = |subject: &[u8], other: &[u8]| {
+            let certificate = certificate(subject, other);
+            move || feature_level_1_rules::parse(std::slice::from_ref(&certificate)).map(drop).unwrap()
+        };
+        assert_within(4, parse(&in_reverse, &empty_name), parse(&in_order, &empty_name));
+        assert_within(4, parse(&empty_name, &in_reverse), parse(&empty_name, &in_order));
+    }
+
+    #[test]
+    fn an_anchors_namesakes_cost_little() {
+        let vector = vector("forged-with-namesakes");
+        let (certificates, anchors) = (byte_strings(vector, "chain"), anchors(vector));
+        let verify = |count: usize| {
+            let (chain, anchors) = (Chain::parse(certificates[..count].to_vec()).unwrap(), &anchors);
+            move || drop(chain.verify(anchors, ALICE, time(vector, "at")).unwrap_err())
+        };
+        assert_within(3, verify(4), verify(1));
+    }
 }
 
 #[derive(Clone, Debug)]

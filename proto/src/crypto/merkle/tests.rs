@@ -127,7 +127,7 @@ fn all_builders_agree() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn builders_agree_on_200_leaves() {
     compare_builders(200);
 }

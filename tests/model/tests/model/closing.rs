@@ -474,7 +474,7 @@ fn closings_give_each_exchange_one_verdict() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn each_rule_of_closings_is_needed() {
     for (without, property) in [
         (Without::Freezing, ONE_TOKEN),

@@ -69,7 +69,7 @@ fn assert_has_counterexample(name: &str) {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn two_rounds_hold_whatever_the_order() {
     let states = check_all_states(Machine::new(2, 2, &[]));
     assert_eq!(states, 2_337_831, "the state count has changed: does the model still have all its steps?");
@@ -88,7 +88,7 @@ fn logs_that_are_cut_back_do_no_harm_in_two_rounds() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn three_rounds_of_the_reduced_machine_never_give_two_tokens() {
     let mut machine = Machine::new(3, 2, &[]).with_properties(&[Rule::OneToken, Rule::Proof]);
     machine.reduced = true;
@@ -112,7 +112,7 @@ fn the_reduced_machine_finds_what_the_full_one_finds() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn four_rounds_of_the_merged_machine_never_give_two_tokens() {
     let states = check_all_states(Machine::merged(4, &[]));
     assert_eq!(states, 445_731, "the state count has changed: does the model still have all its steps?");
@@ -121,7 +121,7 @@ fn four_rounds_of_the_merged_machine_never_give_two_tokens() {
 /// Merging neither removes nor adds behaviour: each reachable state has the same successors as its merged form, up to
 /// merging, and the same result for the property.
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn merged_states_have_the_same_ends() {
     for changes in [&[][..], &[Change::PromisesSuffice]] {
         let merged = Machine::merged(3, changes);
@@ -167,7 +167,7 @@ fn merged_states_have_the_same_ends() {
 
 /// Each violation appears at the expected number of rounds, and not with fewer.
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn the_merged_machine_finds_what_the_others_find() {
     for (change, rounds) in [
         (Change::NoPromises, 2),
@@ -191,19 +191,19 @@ fn shares_without_certificates_open_without_proof() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn shares_without_certificates_make_two_tokens() {
     assert_has_counterexample("no-certificates");
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn promises_that_bind_nobody_make_two_tokens() {
     assert_has_counterexample("no-promises");
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn statements_without_certificates_make_two_tokens() {
     assert_has_counterexample("no-highest");
 }

@@ -80,6 +80,7 @@ async fn restore(shell: &OperatorShell, code: i32, arguments: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_save_refills_any_lost_file() {
     let (mut cluster, _, shell, _) = start_with_three_backups().await;
     fs::write(shell.path("whole").join(format!("._{SECOND_PART}")), "a resource fork").unwrap();
@@ -142,6 +143,7 @@ async fn a_save_refills_any_lost_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn only_a_save_trusts_an_earlier_check() {
     let (_cluster, _, shell, _) = start_with_three_backups().await;
     // Forge a part whose digest is right, but in which both mails have the first one's token.
@@ -265,6 +267,7 @@ async fn verify_warns_of_last_copies(shell: &OperatorShell) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_damaged_file_costs_only_its_proofs() {
     let (mut old_cluster, people, mut shell, mut mails) = start_with_three_backups().await;
     let pending = people.seal(&old_cluster, Protocol::Cmp2, HOUR).unwrap();

@@ -65,6 +65,7 @@ fn file_names(directory: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_new_backup_has_all_epochs() {
     let (mut cluster, people, shell, exchange) = start_refreshed_cluster().await;
     decide(&cluster, &people, 1).await;
@@ -96,6 +97,7 @@ async fn a_new_backup_has_all_epochs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn waiting_for_health_follows_a_change() {
     let mut cluster =
         Cluster::start(Settings { nodes: 1, skew_millis: 2000, ..Settings::default() }).await.unwrap();
@@ -193,6 +195,7 @@ async fn audit_covers_all_epochs(shell: &OperatorShell) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn lost_epochs_are_named() {
     let (mut cluster, people, shell, exchange) = start_refreshed_cluster().await;
     decide(&cluster, &people, 1).await;

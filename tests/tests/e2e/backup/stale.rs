@@ -11,6 +11,7 @@ use super::damage::{SAVE, VERIFY, assert_contains};
 use crate::helpers::{OperatorShell, copy, path_string, seal_and_open};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn stale_share_copies_lose_no_epoch_silently() {
     let mut old_cluster =
         Cluster::start(Settings { nodes: 1, skew_millis: 2000, ..Settings::default() }).await.unwrap();

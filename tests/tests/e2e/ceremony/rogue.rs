@@ -210,6 +210,7 @@ fn are_complaints_answered(state: &Ceremony) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_dealing_with_a_complaint_counts_only_once_the_row_is_published() {
     // The rogue publishes the disputed row, like an honest dealer whose encryption has failed, so the ceremony
     // succeeds.
@@ -252,6 +253,7 @@ async fn a_dealer_that_publishes_a_wrong_row_is_convicted_and_excluded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_member_that_goes_silent_half_way_is_awaited_and_another_attempt_can_begin() {
     let silent = |_: &Ceremony, message: Message, _: &SigningKey| match message.kind() {
         Kind::Join | Kind::Dealing => vec![message.bytes().to_vec()],
@@ -336,6 +338,7 @@ async fn serve(cluster: &Cluster, finisher: FalseFinisher) -> JoinHandle<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_key_that_one_member_reports_counts_only_once_the_others_have_it() {
     let withhold_proof = |_: &Ceremony, message: Message, _: &SigningKey| match message.kind() {
         Kind::Proof => vec![],
@@ -377,6 +380,7 @@ async fn a_key_that_one_member_reports_counts_only_once_the_others_have_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_member_cannot_stop_the_ceremony_with_false_complaints() {
     // The rogue complains about every dealing, including its own.
     let complain_about_all = |_: &Ceremony, message: Message, key: &SigningKey| match &message {
@@ -433,6 +437,7 @@ async fn flood(cluster: &Cluster, node: usize, large: &[u8], small: &[u8]) -> In
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_member_cannot_stop_the_ceremony_with_endless_dealings() {
     let mut cluster = start_without_key(Settings::default(), &[0, 1, 2]);
     wait_for_ceremony_error(&cluster, &["--timeout", "1"], "waiting for 1 of n4 (join)").await;

@@ -53,6 +53,7 @@ async fn assert_proved_everywhere(cluster: &Cluster, people: &Parties, sealed: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_direct_verdict_survives_restarts_and_a_refresh() {
     let (mut cluster, people) = start_without_leader(Settings::default()).await;
     cluster.kill(3).unwrap();
@@ -83,6 +84,7 @@ async fn a_direct_verdict_survives_restarts_and_a_refresh() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn mails_are_decided_until_the_next_epoch_starts() {
     // The next epoch starts two skews after its view is signed, which is long after this test's deadline.
     let settings = Settings { skew_millis: 300_000, ..Settings::default() };
@@ -94,6 +96,7 @@ async fn mails_are_decided_until_the_next_epoch_starts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_direct_verdict_is_audited_and_recovered() {
     let (mut cluster, people) = start_without_leader(Settings::default()).await;
     let (mut sealed, shell) = (seal_and_open(&cluster, &people, 0).await, OperatorShell::new(&cluster));
@@ -120,6 +123,7 @@ async fn a_direct_verdict_is_audited_and_recovered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn mails_and_revocations_return_to_the_log() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
     let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());
@@ -157,6 +161,7 @@ async fn mails_and_revocations_return_to_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_burst_is_decided_without_the_log() {
     let (cluster, people) = start_without_leader(Settings::default()).await;
     let client = cluster.client(0).unwrap();
@@ -169,6 +174,7 @@ async fn a_burst_is_decided_without_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_timely_receipt_outlasts_its_deadline() {
     let (cluster, people) = start_without_leader(Settings { skew_millis: 2000, ..Settings::default() }).await;
     for node in 0..4 {
@@ -181,6 +187,7 @@ async fn a_timely_receipt_outlasts_its_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_direct_verdict_is_erased_from_all_files() {
     let settings = Settings { longest_lifetime_seconds: 40, retention_seconds: 41, ..Settings::default() };
     let cluster = Cluster::start(settings).await.unwrap();
@@ -215,6 +222,7 @@ async fn a_direct_verdict_is_erased_from_all_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_minute_without_quorum_causes_no_direct_verdict() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let (all_parties, leader) = (create_parties(&cluster, 4), cluster.leader().await.unwrap());
@@ -240,6 +248,7 @@ async fn a_minute_without_quorum_causes_no_direct_verdict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_refresh_under_load_causes_no_direct_verdict() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let (all_parties, client, trust) =

@@ -9,6 +9,7 @@ use super::{HOUR, approved_change, reshare};
 use crate::helpers::path_string;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_late_member_needs_no_old_quorum() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let [people, revoked] = [(); 2].map(|()| Parties::new(&cluster).unwrap());

@@ -170,11 +170,13 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_withheld_closing_loses_no_verdict() {
     run_scenario(async || Box::pin(byzantine_leader_hands_over(None)).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_false_closing_changes_no_verdict() {
     let closing = GetClosingResponse {
         record: b"no record".to_vec(),
@@ -189,6 +191,7 @@ async fn a_false_closing_changes_no_verdict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_deadline_during_a_partition_is_kept() {
     run_scenario(async || Box::pin(partition_outlasts_a_deadline()).await).await;
 }
@@ -229,6 +232,7 @@ async fn partition_outlasts_a_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn an_abandoned_epoch_is_never_decided_again() {
     let mut old = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&old).unwrap();
@@ -257,6 +261,7 @@ async fn an_abandoned_epoch_is_never_decided_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_hand_over_survives_kills_at_each_step() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let (people, client) = (Parties::new(&cluster).unwrap(), client(&cluster, 0));
@@ -288,6 +293,7 @@ async fn a_hand_over_survives_kills_at_each_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_lone_signature_hangs_no_change() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (people, client) = (Parties::new(&cluster).unwrap(), client(&cluster, 1));
@@ -315,6 +321,7 @@ async fn a_lone_signature_hangs_no_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn members_alone_choose_no_next_view() {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let approved = approved_refresh(&cluster).await;
@@ -331,6 +338,7 @@ async fn members_alone_choose_no_next_view() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn closings_keep_the_verdicts_of_a_level_3_hand_over() {
     let settings = Settings { skew_millis: 1000, level: Some(3), ..Settings::default() };
     let mut cluster = Cluster::start(settings).await.unwrap();

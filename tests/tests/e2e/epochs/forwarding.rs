@@ -25,6 +25,7 @@ async fn forwarded_status(cluster: &Cluster, people: &Parties, sealed: &SealedMa
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn lagging_members_deny_nothing_to_legacy_forwarders() {
     // The next epoch begins long after the test, so the old servers keep their mails.
     let mut old = Cluster::start(Settings { skew_millis: 300_000, ..Settings::default() }).await.unwrap();

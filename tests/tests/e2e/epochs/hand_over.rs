@@ -109,11 +109,13 @@ pub(super) async fn assert_no_second_verdict(new: &Cluster, released: &SealedMai
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn no_mail_is_decided_on_both_sides() {
     Box::pin(race_at_the_boundary(None)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_level_3_hand_over_decides_no_mail_on_both_sides() {
     Box::pin(race_at_the_boundary(Some(3))).await;
 }

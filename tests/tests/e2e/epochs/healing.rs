@@ -67,6 +67,7 @@ async fn wait_for_abstention(cluster: &Cluster, node: usize, people: &Parties, s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_refresh_heals_lost_and_locked_shares() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
@@ -121,6 +122,7 @@ async fn a_refresh_heals_lost_and_locked_shares() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_refresh_heals_an_old_disk_image() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let (people, image) = (Parties::new(&cluster).unwrap(), tempfile::tempdir().unwrap());
@@ -165,6 +167,7 @@ async fn a_refresh_heals_an_old_disk_image() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_locked_member_can_be_replaced() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let (config, passphrase) =
@@ -178,6 +181,7 @@ async fn a_locked_member_can_be_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_replaced_member_reports_its_replacement() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     cluster.kill(3).unwrap();

@@ -22,6 +22,7 @@ async fn wait_for_output_with(cluster: &Cluster, command: &str, code: i32, expec
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn unreadable_epochs_are_logged_and_searched_again() {
     let mut cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
     cluster.stop(0).await.unwrap();
@@ -35,6 +36,7 @@ async fn unreadable_epochs_are_logged_and_searched_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_half_signed_change_is_no_quorum() {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let change = approved_refresh(&cluster).await;
@@ -61,6 +63,7 @@ async fn a_half_signed_change_is_no_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_returning_old_server_raises_an_alarm() {
     let mut old = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     seal_and_open(&old, &Parties::new(&old).unwrap(), 0).await;
@@ -106,6 +109,7 @@ mod system {
     const DAY: u64 = 86_400;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn wrong_clocks_erase_nothing_and_are_named() {
         let settings = Settings { skew_millis: 2000, retention_seconds: 100 * DAY, ..Settings::default() };
         let mut cluster = Cluster::create(settings).unwrap();

@@ -34,6 +34,7 @@ fn resharing_files(cluster: &Cluster) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn only_one_of_two_concurrent_changes_takes_effect() {
     let folder = tempfile::tempdir().unwrap();
     fairpost::ca::init(folder.path(), "Next CA", fairpost::now()).unwrap();
@@ -56,6 +57,7 @@ async fn only_one_of_two_concurrent_changes_takes_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_late_newcomer_joins_by_a_later_change() {
     let mut cluster = start_cluster().await;
     let card = cluster.start_new_server("n5").await.unwrap().display().to_string();
@@ -77,6 +79,7 @@ async fn a_late_newcomer_joins_by_a_later_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn no_new_share_is_stored_unencrypted() {
     let mut cluster = start_cluster().await;
     let (config, passphrase) = (cluster.nodes[0].config.clone(), cluster.path().join("passphrase"));

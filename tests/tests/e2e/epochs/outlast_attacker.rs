@@ -172,6 +172,7 @@ async fn decide_under_attack(attack: LogAttack) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: compares times"]
 async fn every_attack_delays_mails_by_under_90_seconds() {
     for attack in LogAttack::ALL {
         let wait = Box::pin(decide_under_attack(attack)).await;
@@ -183,36 +184,43 @@ mod system {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn mails_outlast_three_ledgers() {
         decide_under_attack(LogAttack::ThreeLedgers).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn mails_outlast_an_invented_checkpoint() {
         decide_under_attack(LogAttack::InventedCheckpoint).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn mails_outlast_a_log_that_nobody_resets() {
         decide_under_attack(LogAttack::StaleResetVote).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn mails_outlast_a_long_branch() {
         decide_under_attack(LogAttack::LongBranch).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn mails_outlast_a_leader_that_orders_only_probes() {
         decide_under_attack(LogAttack::ProbesOnly).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn mails_outlast_empty_ballots() {
         decide_under_attack(LogAttack::EmptyBallots).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn mails_outlast_a_term_gap() {
         decide_under_attack(LogAttack::TermGap).await;
     }

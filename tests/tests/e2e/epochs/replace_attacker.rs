@@ -159,6 +159,7 @@ async fn follow_runbook(attack: LogAttack, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn an_invented_checkpoint_costs_no_proof() {
     follow_runbook(LogAttack::InventedCheckpoint, 2).await;
 }
@@ -167,37 +168,44 @@ mod system {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn replacement_ends_conflicts_in_every_era() {
         follow_runbook(LogAttack::ConflictingTerms, 3).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn replacement_ends_a_long_branch() {
         follow_runbook(LogAttack::LongBranch, 1).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn replacement_ends_a_leader_that_orders_only_probes() {
         follow_runbook(LogAttack::ProbesOnly, 1).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn replacement_ends_empty_ballots() {
         follow_runbook(LogAttack::EmptyBallots, 1).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn replacement_ends_a_term_gap() {
         follow_runbook(LogAttack::TermGap, 1).await;
     }
 
     /// Each unsuccessful reset doubles the wait for the next, so the third attack outlasts the operators' commands.
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn replacement_works_from_three_ledgers() {
         follow_runbook(LogAttack::ThreeLedgers, 3).await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn a_stale_vote_blocks_no_reset() {
         run_scenario(async || {
             let (cluster, work, attacker) =
@@ -215,6 +223,7 @@ mod system {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn replacement_works_during_the_attack() {
         run_scenario(async || {
             let attack = LogAttack::EmptyBallots;
@@ -233,6 +242,7 @@ mod system {
 
     /// The steps of "The cluster stalls, and nobody is blamed".
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "system: slow"]
     async fn only_leaving_out_the_attacker_ends_the_stall() {
         run_scenario(async || {
             let attack = LogAttack::ConflictingTerms;

@@ -51,6 +51,7 @@ async fn refresh(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn one_process_and_port_serve_every_epoch() {
     // Level 3 is the first with one process for all epochs, and the last that hands over by claims.
     let mut cluster =
@@ -127,6 +128,7 @@ async fn one_process_and_port_serve_every_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_removed_operator_loses_access_to_every_epoch() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let path = |name: &str| path_string(&cluster.path().join(name));

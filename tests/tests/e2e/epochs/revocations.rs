@@ -73,6 +73,7 @@ async fn list_revocations(cluster: &Cluster) -> Vec<[serde_json::Value; 3]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn revocations_outlive_their_epoch_and_their_signers() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let [early, late, honest] = [(); 3].map(|()| Parties::new(&cluster).unwrap());
@@ -125,6 +126,7 @@ async fn revocations_outlive_their_epoch_and_their_signers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_recovery_keeps_the_revocations() {
     let mut old = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&old).unwrap();

@@ -147,6 +147,7 @@ impl Epochs for Rogue {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn lying_dealers_and_newcomers_are_named() {
     let cases: [(&[&str], bool, &str); 2] = [
         (&["n1", "n2", "n3", "n4"], true, "n4 dealt something else than its share of the key"),

@@ -48,6 +48,7 @@ async fn signer_count(cluster: &Cluster) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_reinstatement_completes_a_half_cancelled_change() {
     let mut cluster = start_cluster().await;
     let dir = path_string(&cluster.path());
@@ -96,6 +97,7 @@ async fn a_reinstatement_completes_a_half_cancelled_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_rerun_asks_for_the_stored_view() {
     let mut cluster = start_cluster().await;
     let refresh = approved_refresh(&cluster).await;
@@ -125,6 +127,7 @@ async fn a_rerun_asks_for_the_stored_view() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn one_cancellation_blocks_no_change() {
     let cluster = start_cluster().await;
     let refresh = approved_refresh(&cluster).await;
@@ -139,6 +142,7 @@ async fn one_cancellation_blocks_no_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_recovery_refuses_beside_a_running_quorum() {
     let mut old = start_cluster().await;
     let mut new = old.prepare_recovery_from_disks(&["n1", "n2", "n3", "n4"]).await.unwrap();

@@ -148,6 +148,7 @@ async fn recover_too_early(old: &mut Cluster, people: &Parties) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn an_early_epoch_start_causes_no_second_verdict() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());

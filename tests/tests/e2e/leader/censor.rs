@@ -110,11 +110,13 @@ async fn censored_until_replaced(busy_pairs: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_leader_that_censors_one_exchange_is_replaced() {
     run_scenario(async || Box::pin(censored_until_replaced(0)).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_censoring_leader_is_replaced_under_overload() {
     run_scenario(async || Box::pin(censored_until_replaced(150)).await).await;
 }

@@ -119,6 +119,7 @@ async fn a_leader_without_a_majority_of_grants_is_not_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn no_term_claimed_by_a_rogue_blocks_elections() {
     run_scenario(async || {
         let mut setup = RogueSetup::with_rogue_follower(Settings::default()).await;

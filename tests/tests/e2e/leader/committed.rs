@@ -11,6 +11,7 @@ use super::claims::assert_refused;
 use super::{RogueSetup, run_scenario};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_conflicting_entry_in_a_later_term_yields_no_second_token() {
     run_scenario(async || {
         let setup = RogueSetup::with_rogue_leader(Settings::default()).await;
@@ -54,6 +55,7 @@ async fn a_conflicting_entry_in_a_later_term_yields_no_second_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn an_entry_replaced_before_its_commit_decides_nothing() {
     run_scenario(async || {
         let setup = RogueSetup::with_rogue_leader(Settings::default()).await;
@@ -89,6 +91,7 @@ async fn an_entry_replaced_before_its_commit_decides_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn an_entry_declared_committed_at_one_node_is_decided_by_all() {
     run_scenario(async || {
         let setup = RogueSetup::with_rogue_leader(Settings::default()).await;

@@ -227,6 +227,7 @@ async fn a_leaders_invalid_entries_are_not_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_backdated_entry_gets_no_vote_and_its_exchange_is_still_decided() {
     run_scenario(async || {
         let setup =

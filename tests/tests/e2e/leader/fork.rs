@@ -123,6 +123,7 @@ async fn a_forked_follower_truncates_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_forked_follower_with_the_longest_log_truncates_it() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
@@ -143,6 +144,7 @@ async fn a_forked_follower_with_the_longest_log_truncates_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn receipts_on_a_discarded_branch_delay_a_nodes_votes_until_they_expire() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
@@ -160,6 +162,7 @@ async fn receipts_on_a_discarded_branch_delay_a_nodes_votes_until_they_expire() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn three_forked_followers_converge() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Withdrawn, Verdict::Refused];
@@ -175,6 +178,7 @@ async fn three_forked_followers_converge() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn an_opened_mail_is_proved_after_the_fork_heals() {
     run_scenario(async || {
         let verdicts = [Verdict::Released, Verdict::Released, Verdict::Withdrawn];
@@ -199,6 +203,7 @@ async fn an_opened_mail_is_proved_after_the_fork_heals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn an_opened_mail_is_proved_although_one_log_can_never_hold_it() {
     run_scenario(async || {
         let setup = RogueSetup::with_rogue_leader(Settings::default()).await;

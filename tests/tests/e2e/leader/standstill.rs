@@ -43,6 +43,7 @@ impl RogueSetup {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn entries_of_two_terms_at_one_index_are_reconciled() {
     run_scenario(async || {
         let setup = RogueSetup::with_rogue_leader(Settings::log_only()).await;
@@ -70,6 +71,7 @@ async fn entries_of_two_terms_at_one_index_are_reconciled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn entries_with_the_same_leaves_are_reconciled() {
     run_scenario(async || {
         let setup = RogueSetup::with_rogue_leader(Settings::log_only()).await;
@@ -95,6 +97,7 @@ async fn entries_with_the_same_leaves_are_reconciled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn two_logs_that_quorums_signed_are_reconciled() {
     run_scenario(async || {
         let mut setup = RogueSetup::with_rogue_leader(Settings::log_only()).await;

@@ -4,6 +4,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_loss_that_operators_acknowledge_raises_no_alarm() {
     tokio::time::timeout(Duration::from_secs(900), acknowledge_lost_server())
         .await

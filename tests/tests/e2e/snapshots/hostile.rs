@@ -186,6 +186,7 @@ async fn end_log_with_a_leaf(cluster: &Cluster, people: &Parties) {
 type Forgery<'a> = &'a dyn Fn(&mut Snapshot);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn a_node_rejects_an_invalid_snapshot_and_keeps_running() {
     let (mut cluster, people) = start_with_eager_purge(Settings::default()).await;
     for node in [0, 1, 2, 3] {
@@ -320,6 +321,7 @@ async fn elect_beyond_term(cluster: &mut Cluster, term: u64) {
 type Rearrangement<'a> = &'a dyn Fn(&mut [BlockWithExchanges]);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
 async fn snapshots_with_moved_exchanges_or_a_wrong_head_are_rejected_even_without_a_ledger() {
     let (mut cluster, people) = start_with_eager_purge(Settings::default()).await;
     let early = seal_and_open(&cluster, &people, 0).await;

@@ -61,6 +61,7 @@ async fn assert_verdict_without_evidence(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn signed_bytes_are_dropped_in_time_and_the_verdict_stays() {
     let (mut cluster, people) = start_with_eager_purge(SHORT_RETENTION).await;
     let mut old = deliver_and_prove(&cluster, &people, 0).await;

@@ -42,20 +42,27 @@ fn length() -> anyhow::Result<Duration> {
     Ok(Duration::from_secs(env_number(SECONDS_VAR)?.unwrap_or_default()))
 }
 
-scenario!(no_accident_loses_a_proof, length().unwrap() + LIMIT + super::AROUND, async {
-    Box::pin(run_seeds(default_seed(), async |seed| {
-        let plan = Plan::draw(seed);
-        eprintln!("{SEED_VAR}={seed}: {plan:?}");
-        let mut run = Box::pin(AccidentRun::start(plan, seed)).await?;
-        let outcome =
-            tokio::time::timeout(LIMIT, Box::pin(run.execute())).await.context("the run timed out").flatten();
-        if !outcome.as_ref().is_ok_and(|outcome| outcome == "fine") {
-            run.save_logs(&format!("accidents-{seed}"))?;
-        }
-        outcome
-    }))
-    .await
-});
+scenario!(
+    #[ignore = "system, ci, long"]
+    no_accident_loses_a_proof,
+    length().unwrap() + LIMIT + super::AROUND,
+    async {
+        Box::pin(run_seeds(default_seed(), async |seed| {
+            let plan = Plan::draw(seed);
+            eprintln!("{SEED_VAR}={seed}: {plan:?}");
+            let mut run = Box::pin(AccidentRun::start(plan, seed)).await?;
+            let outcome = tokio::time::timeout(LIMIT, Box::pin(run.execute()))
+                .await
+                .context("the run timed out")
+                .flatten();
+            if !outcome.as_ref().is_ok_and(|outcome| outcome == "fine") {
+                run.save_logs(&format!("accidents-{seed}"))?;
+            }
+            outcome
+        }))
+        .await
+    }
+);
 
 /// Runs the seeds that the environment asks for, or else `default_seed`. `run` returns its cluster's final state.
 async fn run_seeds(

@@ -42,6 +42,7 @@ enum Round {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long"]
 async fn failures_are_charged_to_neither_party() {
     for seed in seeds() {
         let mut run = Box::pin(FairnessRun::start(seed, false)).await;

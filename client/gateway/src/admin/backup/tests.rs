@@ -3,7 +3,7 @@ use crate::delivery::gateway::Gateway;
 use crate::testing::{Provider, files_containing, postgres, released_gateway, stored_file};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_backup_under_load_is_consistent() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let postgresql = async |name| format!("database = '{}'", server.database(name).await);

@@ -31,7 +31,7 @@ mod tests {
     use crate::testing::Provider;
 
     #[tokio::test]
-    #[ignore = "needs ClamAV"]
+    #[ignore = "system, ci: needs ClamAV"]
     async fn a_scanner_that_detects_nothing_or_does_not_answer_fails() {
         let (provider, timeout) = (Provider::new(), Duration::from_secs(600));
         assert!(check_scanner(&provider.config(""), timeout).await.is_none());

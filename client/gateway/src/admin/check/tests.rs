@@ -50,7 +50,7 @@ async fn postfix_findings(config: &Config, changes: &[(&str, &str)]) -> Vec<Find
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn nothing_is_wrong_with_postfix_as_shipped() {
     let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
     assert_eq!(postfix_findings(&config, &[]).await, []);
@@ -68,7 +68,7 @@ async fn assert_found(subject: &str, faults: &[(&str, &str, Severity, &str)]) {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn aliases_expanded_twice_or_never_are_found() {
     let option = "\n  -o receive_override_options=no_address_mappings";
     let faults = [
@@ -80,7 +80,7 @@ async fn aliases_expanded_twice_or_never_are_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn backscatter_and_refused_return_paths_are_found() {
     let (maps, domains) = ("\nrelay_recipient_maps = ", "\nrelay_domains = ");
     let faults = [
@@ -95,7 +95,7 @@ async fn backscatter_and_refused_return_paths_are_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn role_addresses_without_a_reader_are_found() {
     let faults = [
         ("\nvirtual_alias_maps = ", "\n#", Severity::Warning, "postmaster@"),
@@ -106,7 +106,7 @@ async fn role_addresses_without_a_reader_are_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn rules_that_miss_certified_mail_are_found() {
     for (parameter, table, words) in [
         ("sender_bcc_maps", "inline:{ @example.org=archive@example.com }", "copies no"),
@@ -121,7 +121,7 @@ async fn rules_that_miss_certified_mail_are_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn unsigned_mail_fails_unless_signed_later() {
     let (postfix, _directory) = shipped_postfix(&[("inet:127.0.0.1:8891", "")]).await;
     for (setting, expected) in [("", Severity::Failure), ("relay.signs_later = true", Severity::Note)] {
@@ -133,7 +133,7 @@ async fn unsigned_mail_fails_unless_signed_later() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn a_low_limit_for_incoming_mail_is_found() {
     let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
     assert!(shipped_postfix(&[]).await.0.check_inbound_size_limit(&config).is_some());
@@ -142,7 +142,7 @@ async fn a_low_limit_for_incoming_mail_is_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn tables_are_searched_for_the_domain() {
     let literal = "relay_domains = certified.example.org";
     let faults = [
@@ -155,7 +155,7 @@ async fn tables_are_searched_for_the_domain() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn milter_that_fails_open_is_found() {
     let config = Provider::new().config(SUBMISSION);
     let action = async |changes: &[(&str, &str)]| {
@@ -173,7 +173,7 @@ async fn milter_that_fails_open_is_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn second_gateway_needs_mynetworks_and_internal_hosts() {
     let config = Provider::new().config(SUBMISSION);
     let directory = tempfile::tempdir().unwrap();
@@ -225,7 +225,7 @@ async fn relay_that_refuses_this_machine_is_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn each_fault_of_postfix_is_found() {
     let filter = "content_filter=fairpost:[127.0.0.1]:10025";
     let faults = [
@@ -270,7 +270,7 @@ async fn each_fault_of_postfix_is_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn silent_and_misplaced_milters_are_found() {
     let signer = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("inet:{}", signer.local_addr().unwrap());

@@ -183,7 +183,7 @@ mod system {
     use super::Postfix;
 
     #[tokio::test]
-    #[ignore = "needs Postfix"]
+    #[ignore = "system, ci: needs Postfix"]
     async fn no_smtpd_outlives_the_demo() {
         let (directory, mailboxes) = (tempfile::tempdir().unwrap(), bind_free_port().await.unwrap());
         let ports = free_ports(mailboxes.local_addr().unwrap()).await.unwrap().postfix;

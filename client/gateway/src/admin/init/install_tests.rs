@@ -32,7 +32,7 @@ mod system {
     }
 
     #[test]
-    #[ignore = "needs Postfix and OpenDKIM"]
+    #[ignore = "system, ci: needs Postfix and OpenDKIM"]
     fn limits_and_relay_domains_stay() {
         let root = install("relay_domains = backup.example\nmessage_size_limit = 52428800", "");
         assert_eq!(shell(&root, "postconf -h message_size_limit enable_long_queue_ids 2>&1"), "52428800\nno");
@@ -59,7 +59,7 @@ mod system {
     }
 
     #[test]
-    #[ignore = "needs Postfix and OpenDKIM"]
+    #[ignore = "system, ci: needs Postfix and OpenDKIM"]
     fn an_existing_signer_and_route_stay() {
         let main = "smtpd_milters = unix:a, unix:b\ndefault_transport = smtp:[smart.example]:587\n";
         let root = install(main, "KeyFile /keys/own");

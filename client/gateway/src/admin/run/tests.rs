@@ -58,7 +58,7 @@ async fn health_and_metrics_are_served_until_the_end() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_gateway_waits_for_postgresql() {
     let (provider, server) = (Provider::new(), crate::testing::postgres::Server::start());
     let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();

@@ -85,7 +85,7 @@ async fn relay_and_cluster_fail_without_harming_health() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_postgresql_standby_is_unhealthy() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let address = server.database("standby").await;

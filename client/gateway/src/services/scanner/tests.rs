@@ -37,7 +37,7 @@ async fn mail_count(gateway: &Gateway) -> usize {
 }
 
 #[tokio::test]
-#[ignore = "needs ClamAV"]
+#[ignore = "system, ci: needs ClamAV"]
 async fn nothing_beyond_a_limit_counts_as_clean() {
     for alerts in ["AlertExceedsMax yes", "AlertExceedsMax no"] {
         let (provider, clamd) = (Provider::new(), Clamd::start(&format!("{LIMITS}{alerts}")));
@@ -63,7 +63,7 @@ async fn nothing_beyond_a_limit_counts_as_clean() {
 }
 
 #[tokio::test]
-#[ignore = "needs ClamAV"]
+#[ignore = "system, ci: needs ClamAV"]
 async fn a_failing_scanner_defers_only_new_mails() {
     let (provider, mut clamd) = (Provider::new(), Clamd::start(""));
     let gateway = Gateway::open(config(&provider, &clamd, "timeout_seconds = 3600")).await.unwrap();
@@ -145,7 +145,7 @@ const WRAPPERS: [fn(&str) -> String; 4] = [
 ];
 
 #[tokio::test]
-#[ignore = "needs ClamAV"]
+#[ignore = "system, ci: needs ClamAV"]
 async fn files_are_found_however_they_are_wrapped() {
     let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
     let _recording = ::metrics::set_default_local_recorder(&recorder);
@@ -180,7 +180,7 @@ async fn files_are_found_however_they_are_wrapped() {
 }
 
 #[tokio::test]
-#[ignore = "needs ClamAV"]
+#[ignore = "system, ci: needs ClamAV"]
 async fn the_raw_scan_covers_the_rest() {
     let (provider, clamd) = (Provider::new(), Clamd::start(&manual_settings()));
     let gateway = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
@@ -193,7 +193,7 @@ async fn the_raw_scan_covers_the_rest() {
 }
 
 #[tokio::test]
-#[ignore = "needs ClamAV"]
+#[ignore = "system, ci: needs ClamAV"]
 async fn an_exceeded_limit_hides_no_other_file() {
     let (provider, clamd) = (Provider::new(), Clamd::start(&format!("{LIMITS}AlertExceedsMax yes")));
     let strict = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
@@ -211,7 +211,7 @@ async fn an_exceeded_limit_hides_no_other_file() {
 }
 
 #[tokio::test]
-#[ignore = "needs ClamAV"]
+#[ignore = "system, ci: needs ClamAV"]
 async fn the_manuals_settings_pass_a_redirected_link() {
     let provider = Provider::new();
     let letter = part("text/html", "<a href=\"https://clicks.example.org/7\">www.example.com</a>\r\n");
@@ -228,7 +228,7 @@ async fn the_manuals_settings_pass_a_redirected_link() {
 }
 
 #[tokio::test]
-#[ignore = "needs ClamAV"]
+#[ignore = "system, ci: needs ClamAV"]
 async fn a_running_gateway_logs_a_faulty_setup() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG);

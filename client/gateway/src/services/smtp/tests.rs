@@ -399,7 +399,7 @@ async fn a_restarted_milter_costs_no_attempt() {
 }
 
 #[tokio::test]
-#[ignore = "needs root and IPv6"]
+#[ignore = "system, ci: needs root and IPv6"]
 async fn a_silent_address_hides_no_working_one() {
     const HAS_OWN_HOSTS: &str = "FAIRPOST_TEST_HAS_OWN_HOSTS";
     if std::env::var_os(HAS_OWN_HOSTS).is_none() {

@@ -89,7 +89,7 @@ async fn a_direct_verdict_is_erased_by_its_own_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a minute"]
+#[ignore = "system: slow"]
 async fn a_leaf_on_a_branch_is_repaired_directly() {
     let cluster = Cluster::at_level_5().await;
     cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released)), (&[3], (1, Verdict::Withdrawn))]).await;

@@ -272,18 +272,22 @@ fn play_seeds(member_count: u8, min_seeds: u64) -> Report {
     report
 }
 
-#[test]
-fn with_a_hostile_log_every_mail_ends_in_time() {
-    play_seeds(4, 20);
+mod also_long {
+    use super::*;
+
+    #[test]
+    fn with_a_hostile_log_every_mail_ends_in_time() {
+        play_seeds(4, 20);
+    }
+
+    #[test]
+    fn with_two_liars_of_seven_every_mail_ends() {
+        play_seeds(7, 3);
+    }
 }
 
 #[test]
-fn with_two_liars_of_seven_every_mail_ends() {
-    play_seeds(7, 3);
-}
-
-#[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn every_attack_on_direct_rounds_takes_effect() {
     let Report { effects, verdicts, .. } = play_seeds(4, 120);
     assert_eq!((effects.len(), verdicts.len()), (Effect::LogTruncated as usize + 1, Verdict::ALL.len()));

@@ -100,13 +100,13 @@ impl Cluster<'_> {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci, long: slow"]
 fn with_accidents_fairness_holds() {
     play_accident_seeds(20);
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn fairness_holds_for_100_seeds() {
     play_accident_seeds(100);
 }
@@ -122,7 +122,7 @@ fn play_accident_seeds(min_seeds: u64) {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn trust_in_a_corrected_clock_is_found() {
     let fixture = Fixture::new(0);
     let failure = |rule, seed| play_script(&fixture, rule, seed, Cluster::play_accidents).err();

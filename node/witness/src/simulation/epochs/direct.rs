@@ -187,13 +187,17 @@ fn play_seeds(min_seeds: u64) {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-#[test]
-fn with_direct_rounds_fairness_holds() {
-    play_seeds(4);
+mod also_long {
+    use super::*;
+
+    #[test]
+    fn with_direct_rounds_fairness_holds() {
+        play_seeds(4);
+    }
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn direct_rounds_are_fair_for_30_seeds() {
     play_seeds(30);
 }

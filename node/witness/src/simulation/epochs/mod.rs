@@ -234,13 +234,17 @@ fn play_script<'f>(
     Ok(cluster)
 }
 
-#[test]
-fn with_reconfigurations_fairness_holds() {
-    play_seeds(20);
+mod also_long {
+    use super::*;
+
+    #[test]
+    fn with_reconfigurations_fairness_holds() {
+        play_seeds(20);
+    }
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn fairness_holds_for_200_seeds() {
     play_seeds(200);
 }

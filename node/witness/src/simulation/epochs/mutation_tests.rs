@@ -82,7 +82,7 @@ fn certificates_of_former_members_are_found() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn another_encoding_is_found() {
     assert_detected(DisabledSafetyRule::Encodings, "a revoked key has decided");
 }

@@ -223,13 +223,13 @@ fn a_member_that_lost_its_share_gets_a_new_one() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn a_resharing_with_rogues_yields_working_shares_or_none() {
     reshare_with_every_rogue(0..1);
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn larger_resharings_withstand_every_rogue() {
     reshare_with_every_rogue(1..3);
 }

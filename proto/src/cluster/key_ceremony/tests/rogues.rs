@@ -264,7 +264,7 @@ fn a_ceremony_with_rogues_yields_a_key_or_reports_why_not() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn larger_ceremonies_withstand_every_rogue() {
     try_every_rogue(&SIZES[1..]);
 }

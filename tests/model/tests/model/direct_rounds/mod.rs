@@ -248,7 +248,7 @@ fn direct_rounds_never_give_two_tokens() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn three_direct_rounds_never_give_two_tokens() {
     let states = crate::check_all_states(Machine(Rules::new(&[1, 2, DIRECT, DIRECT + 1, DIRECT + 7], None)));
     assert_eq!(states, 450_862, "the state count has changed: does the model still have all its steps?");

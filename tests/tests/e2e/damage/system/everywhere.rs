@@ -117,6 +117,7 @@ impl DamageCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn deleted_write_ahead_logs_cost_no_verdict() {
     let mut fixture = DamageCluster::with_one_mail().await;
     // The logs are deleted while the servers run, and then after a clean stop.
@@ -153,6 +154,7 @@ async fn deleted_write_ahead_logs_cost_no_verdict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_returned_file_lets_all_sign_again() {
     let mut fixture = DamageCluster::with_one_mail().await;
     for (victims, restarts) in [(4, false), (2, true), (4, true)] {
@@ -184,6 +186,7 @@ async fn a_returned_file_lets_all_sign_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_damaged_single_server_stops_and_recovers() {
     let mut fixture = DamageCluster::with_settings(Settings { nodes: 1, ..Settings::default() }).await;
     let backup = fixture.file("backup");
@@ -207,6 +210,7 @@ async fn a_damaged_single_server_stops_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_backup_asks_every_member() {
     let mut fixture = DamageCluster::with_one_mail().await;
     let backup = fixture.file("backup");
@@ -235,6 +239,7 @@ async fn a_backup_asks_every_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn a_backup_notices_the_rollback_of_all() {
     let mut fixture = DamageCluster::with_one_mail().await;
     // A backup may itself be called `diverged`, like the subdirectory for a rollback.
@@ -286,6 +291,7 @@ async fn a_backup_notices_the_rollback_of_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn verdicts_without_proofs_are_never_fine() {
     let mut fixture = DamageCluster::with_one_mail().await;
     let (backup, fresh, data) = (fixture.file("backup"), fixture.file("fresh"), fixture.file("n1/data"));

@@ -52,24 +52,29 @@ fn draw(seed: u64) -> (Vec<Disaster>, ChaCha8Rng) {
     (disasters.collect(), random)
 }
 
-scenario!(lost_backup_files_cost_only_their_proofs, length().unwrap() + LIMIT + AROUND, async {
-    let renewed = Disaster { is_renewed: true, ..Disaster::default() };
-    let default_seed = (0..u64::MAX).find(|seed| draw(*seed).0 == [renewed]).unwrap();
-    Box::pin(run_seeds(default_seed, async |seed| {
-        eprintln!("{SEED_VAR}={seed}: {:?}", draw(seed).0);
-        let plan = Plan { accident: Accident::Nothing, ..Plan::draw(seed) };
-        let mut run = Box::pin(AccidentRun::start(plan, seed)).await?;
-        let outcome = tokio::time::timeout(LIMIT, Box::pin(run.lose_backup_files(seed)))
-            .await
-            .context("the run timed out")
-            .flatten();
-        if outcome.is_err() {
-            run.save_logs(&format!("backup-files-{seed}"))?;
-        }
-        outcome
-    }))
-    .await
-});
+scenario!(
+    #[ignore = "system, long"]
+    lost_backup_files_cost_only_their_proofs,
+    length().unwrap() + LIMIT + AROUND,
+    async {
+        let renewed = Disaster { is_renewed: true, ..Disaster::default() };
+        let default_seed = (0..u64::MAX).find(|seed| draw(*seed).0 == [renewed]).unwrap();
+        Box::pin(run_seeds(default_seed, async |seed| {
+            eprintln!("{SEED_VAR}={seed}: {:?}", draw(seed).0);
+            let plan = Plan { accident: Accident::Nothing, ..Plan::draw(seed) };
+            let mut run = Box::pin(AccidentRun::start(plan, seed)).await?;
+            let outcome = tokio::time::timeout(LIMIT, Box::pin(run.lose_backup_files(seed)))
+                .await
+                .context("the run timed out")
+                .flatten();
+            if outcome.is_err() {
+                run.save_logs(&format!("backup-files-{seed}"))?;
+            }
+            outcome
+        }))
+        .await
+    }
+);
 
 fn has_records(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "evidence" || extension == "verdicts")

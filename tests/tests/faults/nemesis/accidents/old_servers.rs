@@ -70,21 +70,26 @@ fn default_seed() -> u64 {
     (0..u64::MAX).find(|seed| fits(StaleRecovery::draw(*seed))).unwrap()
 }
 
-scenario!(no_old_server_costs_the_key, length().unwrap() + LIMIT + AROUND, async {
-    Box::pin(run_seeds(default_seed(), async |seed| {
-        let recovery = StaleRecovery::draw(seed);
-        eprintln!("{SEED_VAR}={seed}: {recovery:?}");
-        let plan = Plan { accident: Accident::Nothing, ..Plan::draw(seed) };
-        let mut run = Box::pin(AccidentRun::start(plan, seed)).await?;
-        let steps = Box::pin(run.outlive_old_servers(&recovery));
-        let outcome = tokio::time::timeout(LIMIT, steps).await.context("the run timed out").flatten();
-        if outcome.is_err() {
-            run.save_logs(&format!("old-servers-{seed}"))?;
-        }
-        outcome.map(|()| "the key is intact".to_owned())
-    }))
-    .await
-});
+scenario!(
+    #[ignore = "system, ci, long"]
+    no_old_server_costs_the_key,
+    length().unwrap() + LIMIT + AROUND,
+    async {
+        Box::pin(run_seeds(default_seed(), async |seed| {
+            let recovery = StaleRecovery::draw(seed);
+            eprintln!("{SEED_VAR}={seed}: {recovery:?}");
+            let plan = Plan { accident: Accident::Nothing, ..Plan::draw(seed) };
+            let mut run = Box::pin(AccidentRun::start(plan, seed)).await?;
+            let steps = Box::pin(run.outlive_old_servers(&recovery));
+            let outcome = tokio::time::timeout(LIMIT, steps).await.context("the run timed out").flatten();
+            if outcome.is_err() {
+                run.save_logs(&format!("old-servers-{seed}"))?;
+            }
+            outcome.map(|()| "the key is intact".to_owned())
+        }))
+        .await
+    }
+);
 
 impl AccidentRun {
     async fn outlive_old_servers(&mut self, recovery: &StaleRecovery) -> anyhow::Result<()> {

@@ -25,15 +25,20 @@ use steps::{ALL, Step};
 /// What runs if neither a seed nor a duration is given: two members cancel a change that a third has signed.
 const DEFAULT_SEED: u64 = 11;
 
-scenario!(no_slip_stops_the_cluster, length().unwrap() + LIMIT + AROUND, async {
-    machines::enable_firewall()?;
-    Box::pin(run_seeds(DEFAULT_SEED, async |seed| {
-        let steps = steps::draw(seed);
-        eprintln!("{SEED_VAR}={seed}: {steps:?}");
-        Box::pin(play(&seed.to_string(), &steps)).await
-    }))
-    .await
-});
+scenario!(
+    #[ignore = "system, ci, long"]
+    no_slip_stops_the_cluster,
+    length().unwrap() + LIMIT + AROUND,
+    async {
+        machines::enable_firewall()?;
+        Box::pin(run_seeds(DEFAULT_SEED, async |seed| {
+            let steps = steps::draw(seed);
+            eprintln!("{SEED_VAR}={seed}: {steps:?}");
+            Box::pin(play(&seed.to_string(), &steps)).await
+        }))
+        .await
+    }
+);
 
 /// Runs these steps on a new cluster, and then repairs and checks it. Returns the advice that was followed.
 async fn play(name: &str, steps: &[Step]) -> anyhow::Result<String> {

@@ -98,6 +98,7 @@ const QUICK_ACTIONS: &[Action] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci, long"]
 async fn statements_agree_with_what_happened() {
     for seed in seeds() {
         let actions = choose_actions(seed);

@@ -158,7 +158,7 @@ mod system {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "needs the DejaVu fonts"]
+    #[ignore = "system, ci: needs the DejaVu fonts"]
     async fn certificates_use_the_fallback_fonts() {
         let mut queue = QueueGateway::new().await;
         let fonts = "[evidence]\nfonts = ['/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf']";

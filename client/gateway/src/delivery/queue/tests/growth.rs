@@ -53,7 +53,7 @@ impl QueueGateway {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn periodic_work_on_postgresql_ignores_the_archive() {
     let server = postgres::Server::start();
     let (queue, mail) = QueueGateway::on_postgresql(&server).await;
@@ -96,7 +96,7 @@ async fn periodic_work_on_postgresql_ignores_the_archive() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn polls_on_postgresql_share_their_statements() {
     let server = postgres::Server::start();
     let (queue, _) = QueueGateway::on_postgresql(&server).await;

@@ -9,7 +9,7 @@ use crate::model::Task;
 use crate::testing::stored_file;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 async fn later_settings_delete_no_only_copy() {
     let (silent, keep) = ("Fairpost-Notify: no\r\n", "[domains.'example.org']\nkeep_content = true");
     for (tables, fields, later_days, day, is_kept) in [

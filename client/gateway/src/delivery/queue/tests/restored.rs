@@ -79,7 +79,7 @@ async fn a_restored_mail_is_invited_unless_decided() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 async fn an_act_after_a_lost_verdict_is_not_stated() {
     for verdict in [None, Some(Stage::Withdrawn), Some(Stage::Accepted)] {
         let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
@@ -201,7 +201,7 @@ async fn an_opening_survives_a_lost_bounce() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_restore_by_another_tool_makes_invitations_uncertain() {
     let server = postgres::Server::start();
     let (mut queue, mail) = QueueGateway::on_postgresql(&server).await;

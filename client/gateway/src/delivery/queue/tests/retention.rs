@@ -62,7 +62,7 @@ async fn only_a_week_of_warnings_shortens_retention() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn retention_is_remembered_alike_in_postgresql() {
     let server = postgres::Server::start();
     check_periods(&format!("database = '{}'", server.address("postgres"))).await;
@@ -120,7 +120,7 @@ async fn a_prolonged_opening_outlasts_its_setting() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_clock_ahead_of_postgresql_destroys_nothing() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let settings =

@@ -144,7 +144,7 @@ async fn former_cas_are_distinguished_from_other_providers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn certificates_state_only_what_is_recorded() {
     for is_lost in [false, true] {
         let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;

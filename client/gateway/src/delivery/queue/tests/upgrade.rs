@@ -57,7 +57,7 @@ impl RunningGateway {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn gateways_on_postgresql_upgrade_in_turn() {
     let server = postgres::Server::start();
     let (mut queue, first) = QueueGateway::on_postgresql(&server).await;

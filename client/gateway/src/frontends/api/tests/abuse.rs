@@ -38,7 +38,7 @@ async fn daily_limits_refuse_only_the_excess() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn daily_limits_hold_on_postgresql() {
     let server = Server::start();
     Box::pin(check_limits(&format!("database = '{}'", server.address("postgres")))).await;

@@ -71,7 +71,7 @@ async fn run_script(
 }
 
 #[tokio::test]
-#[ignore = "needs curl and jq"]
+#[ignore = "system, ci: needs curl and jq"]
 async fn the_manuals_examples_work() {
     let receiver = Receiver::new().await;
     let api = ApiGateway::open(&format!("internal_webhooks = ['{}']", receiver.url)).await;

@@ -118,7 +118,7 @@ async fn quota_limits_stored_mails() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn quota_limits_stored_mails_on_postgresql() {
     let server = crate::testing::postgres::Server::start();
     Box::pin(check_quota(&format!("database = '{}'", server.database("quota").await))).await;

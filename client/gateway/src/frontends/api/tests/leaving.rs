@@ -94,7 +94,7 @@ async fn a_domains_owners_share_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_domains_owners_share_nothing_on_postgresql() {
     let server = Server::start();
     Box::pin(check_new_owner(&format!("database = '{}'", server.address("postgres")))).await;

@@ -53,7 +53,7 @@ async fn a_stopped_batch_sends_only_the_rest() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_stopped_batch_continues_on_postgresql() {
     let server = Server::start();
     let trigger = "CREATE FUNCTION others() RETURNS trigger LANGUAGE plpgsql \

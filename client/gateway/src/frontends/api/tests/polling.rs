@@ -65,7 +65,7 @@ async fn two_gateways_show_each_event_once() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn postgresql_shows_an_event_that_commits_late() {
     let server = Server::start();
     let api =

@@ -13,7 +13,7 @@ use crate::model::TaskOutcome;
 use crate::testing::postgres::Server;
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn postgresql_serves_as_sqlite_does() {
     let (server, receiver) = (Server::start(), Receiver::new().await);
     let database = format!("database = '{}'", server.database("api").await);

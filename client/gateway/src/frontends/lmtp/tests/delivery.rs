@@ -258,7 +258,7 @@ async fn a_lost_notification_costs_no_evidence() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn reports_and_openings_work_on_postgresql() {
     let server = crate::testing::postgres::Server::start();
     lose_notification(&format!("database = '{}'", server.database("reports").await)).await;

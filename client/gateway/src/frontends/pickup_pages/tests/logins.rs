@@ -243,7 +243,7 @@ mod system {
     }
 
     #[tokio::test]
-    #[ignore = "needs Node.js and curl"]
+    #[ignore = "system, ci: needs Node.js and curl"]
     async fn a_real_provider_must_authenticate_anew() {
         let client = json!({
             "client_id": "gateway", "client_secret": "s3cret", "userinfo_signed_response_alg": "RS256",

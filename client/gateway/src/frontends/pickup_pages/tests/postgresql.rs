@@ -7,7 +7,7 @@ use super::{MAIL, PickupGateway};
 use crate::testing::postgres::Server;
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn gateways_on_postgresql_share_codes_and_sessions() {
     let server = Server::start();
     let database = server.database("pickup").await;

@@ -243,7 +243,7 @@ fn random_tables_give_each_row_its_file() {
 }
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 fn fuzzing_tables() {
     let read = |bytes: &[u8]| {
         let text = super::table_file::decode(bytes)

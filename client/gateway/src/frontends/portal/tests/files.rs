@@ -114,7 +114,7 @@ async fn drafts_are_encrypted_saved_erased_and_expired() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn drafts_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
     let portal = PortalGateway::on_postgresql(&server, "portal").await;

@@ -80,7 +80,7 @@ async fn references_outlast_the_content_only_on_request() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn references_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
     let portal =
@@ -131,7 +131,7 @@ fn pdf_text(pdf: &[u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Poppler"]
+#[ignore = "system, ci: needs Poppler"]
 async fn the_reference_reaches_the_sender_alone() {
     let mut portal = PortalGateway::open(KEEP_EVIDENCE).await;
     portal.start_queue();

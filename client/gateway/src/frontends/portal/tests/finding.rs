@@ -119,7 +119,7 @@ async fn names_are_kept_and_found_like_references() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn mails_are_found_alike_in_postgresql() {
     let server = postgres::Server::start();
     let portal =

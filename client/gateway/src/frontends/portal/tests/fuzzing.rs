@@ -3,7 +3,7 @@ use fairpost_hostile::{Target, run};
 use crate::model::{address_list, read_address_list};
 
 #[test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci, long: slow"]
 fn address_lists() {
     let target = Target::new("address-lists", |text| {
         let text = String::from_utf8_lossy(text);

@@ -174,7 +174,7 @@ async fn a_bucket_that_cannot_be_used_is_named() {
 }
 
 #[tokio::test]
-#[ignore = "needs SeaweedFS"]
+#[ignore = "system, ci: needs SeaweedFS"]
 async fn a_real_s3_server_keeps_files() {
     let server = seaweed::Server::start("mails", "key", "secret");
     let location = |bucket: &str| format!("s3://{bucket}?endpoint={}", server.endpoint);

@@ -5,7 +5,7 @@ use fairpost::Span;
 use crate::testing::{Provider, postgres};
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn first_confirmation_stays_on_sqlite_and_postgresql() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("confirmations").await)] {

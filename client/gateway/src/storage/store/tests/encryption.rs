@@ -55,7 +55,7 @@ async fn released_sqlite_data_is_migrated_whole() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn released_postgresql_data_is_migrated_whole() {
     let ((_directory, config), server) = (released_gateway(), postgres::Server::start());
     let address = server.database("released").await;

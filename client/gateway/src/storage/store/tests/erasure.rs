@@ -28,7 +28,7 @@ async fn no_file_names_an_erased_customer() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn other_customers_keep_their_evidence() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("erasure").await)] {

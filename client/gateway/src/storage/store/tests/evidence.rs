@@ -7,7 +7,7 @@ use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{Provider, postgres, submit};
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn evidence_is_kept_alike_in_both_databases() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("evidence").await)] {

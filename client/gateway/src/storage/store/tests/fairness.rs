@@ -87,7 +87,7 @@ async fn a_letter_overtakes_another_customers_mailing() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn customers_take_turns_on_postgresql() {
     let server = postgres::Server::start();
     check_turns(&format!("database = '{}'", server.address("postgres")), [5000, 50_000]).await;

@@ -22,7 +22,7 @@ async fn entries_outlast_an_erasure_and_the_evidence() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn entries_move_to_postgresql_as_text() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let (gateway, directory) = (provider.gateway().await, provider.folder.path().join("backup"));

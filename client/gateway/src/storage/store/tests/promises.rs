@@ -317,7 +317,7 @@ macro_rules! promises {
         }
 
         #[tokio::test(flavor = "multi_thread")]
-        #[ignore = "needs PostgreSQL"]
+        #[ignore = "system, ci: needs PostgreSQL"]
         async fn postgresql_keeps_the_same_promises() {
             let server = postgres::Server::start();
             let directory = tempfile::tempdir().unwrap();

@@ -34,7 +34,7 @@ async fn schema_sql_matches_a_migrated_database() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_newer_schema_is_refused_by_name() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for address in [provider.config("").database(), server.database("newer").await] {
@@ -48,7 +48,7 @@ async fn a_newer_schema_is_refused_by_name() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn inspecting_creates_nothing() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let config = provider.config("");
@@ -61,7 +61,7 @@ async fn inspecting_creates_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_current_schema_waits_for_no_vacuum() {
     let server = postgres::Server::start();
     let address = server.database("locked").await;
@@ -74,7 +74,7 @@ async fn a_current_schema_waits_for_no_vacuum() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn silent_connections_are_replaced() {
     let server = postgres::Server::start();
     let address = server.database("silent").await;
@@ -95,7 +95,7 @@ async fn silent_connections_are_replaced() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn connections_to_a_standby_are_replaced() {
     let server = postgres::Server::start();
     let database = Database::open(&server.database("standby").await).await.unwrap();

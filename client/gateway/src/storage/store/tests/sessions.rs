@@ -9,7 +9,7 @@ use crate::storage::store::{Database, read_count};
 use crate::testing::postgres;
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn postgresql_frees_a_lost_gateways_locks() {
     let server = postgres::Server::start();
     let other = Database::open(&server.address("postgres")).await.unwrap();
@@ -26,7 +26,7 @@ async fn postgresql_frees_a_lost_gateways_locks() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_missing_replica_multiplies_no_postgresql_sessions() {
     let server = postgres::Server::start();
     let admin = Database::open(&server.address("postgres")).await.unwrap();
@@ -59,7 +59,7 @@ async fn a_missing_replica_multiplies_no_postgresql_sessions() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn sessions_choose_their_isolation_level() {
     let server = postgres::Server::start();
     let admin = Database::open(&server.address("postgres")).await.unwrap();
@@ -71,7 +71,7 @@ async fn sessions_choose_their_isolation_level() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_transaction_completes_after_its_caller_is_dropped() {
     let server = postgres::Server::start();
     let database = Database::open(&server.address("postgres")).await.unwrap();

@@ -10,7 +10,7 @@ use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::store::{Database, Store, schema};
 
 #[tokio::test]
-#[ignore = "needs xz"]
+#[ignore = "system, ci: needs xz"]
 async fn openings_of_earlier_versions_stay() {
     for version in [6, 10] {
         let directory = tempfile::tempdir().unwrap();

@@ -102,6 +102,7 @@ impl DamageCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "system: slow"]
 async fn proofs_outside_all_logs_survive_a_recovery() {
     let mut fixture = DamageCluster::with_one_mail().await;
     let [backup, halves, tokens, votes, saved, unsaved] =

@@ -36,7 +36,7 @@ async fn problems(main: &str, master: &str, script: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn a_content_filter_is_preserved_or_its_loss_reported() {
     let postscreen = "smtp inet n - n - 1 postscreen\nsmtpd pass - - n - - smtpd";
     let unmapped = format!("{FILTER}\nreceive_override_options = no_address_mappings");
@@ -58,7 +58,7 @@ async fn a_content_filter_is_preserved_or_its_loss_reported() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn customers_checks_are_preserved_or_their_loss_reported() {
     let main = "smtpd_milters = inet:localhost:8891, unix:clamav\nheader_checks = regexp:{ {/exe$$/ REJECT} }\n\
                 smtpd_sender_restrictions = check_sender_access inline:{ a@example.org=REJECT }\n\
@@ -86,7 +86,7 @@ async fn customers_checks_are_preserved_or_their_loss_reported() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn the_submission_ports_own_checks_are_preserved() {
     for (own, lost) in [("body_checks", "body_checks"), ("header_checks", "mime_header_checks")] {
         let master = format!(
@@ -101,7 +101,7 @@ async fn the_submission_ports_own_checks_are_preserved() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn filters_that_bypass_the_gateway_are_found() {
     let unguarded = "add submission; add connector; postconf -P 10587/inet/smtpd_end_of_data_restrictions= \
                      10588/inet/smtpd_end_of_data_restrictions= 2> /dev/null";
@@ -132,7 +132,7 @@ async fn filters_that_bypass_the_gateway_are_found() {
 }
 
 #[tokio::test]
-#[ignore = "needs Postfix"]
+#[ignore = "system, ci: needs Postfix"]
 async fn an_unused_login_map_is_reported() {
     let map = "smtpd_sender_login_maps=hash:/etc/postfix/logins";
     let submission = format!("submission inet n - n - - smtpd -o {map}");

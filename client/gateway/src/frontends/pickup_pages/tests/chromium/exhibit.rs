@@ -53,7 +53,7 @@ async fn printed_text(page: &str) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs Chromium"]
+#[ignore = "system, ci: needs Chromium"]
 async fn recipient_and_court_read_the_same_letter() {
     let seed: u64 = std::env::var("FAIRPOST_TEST_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("FAIRPOST_TEST_SEED={seed}");

@@ -121,7 +121,7 @@ async fn run_chromium(arguments: &[&str]) -> String {
 }
 
 #[tokio::test]
-#[ignore = "needs Chromium"]
+#[ignore = "system, ci: needs Chromium"]
 async fn the_recipient_sees_what_the_sender_saw() {
     let (pickup, mut frames) = (PickupGateway::new().await, Frames::default());
     let samples = ["font-many", "outlook-table", "rtl-html", "cid-link"].map(|name| {

@@ -65,7 +65,7 @@ async fn a_stop_keeps_back_every_waiting_letter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_stop_works_alike_on_postgresql() {
     let server = postgres::Server::start();
     Box::pin(check_stop(PortalGateway::on_postgresql(&server, "stop").await)).await;

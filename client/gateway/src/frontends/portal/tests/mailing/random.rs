@@ -81,7 +81,7 @@ async fn each_row_is_sent_exactly_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn each_row_is_sent_once_on_postgresql() {
     let server = postgres::Server::start();
     Box::pin(check_exactly_once(PortalGateway::on_postgresql(&server, "rows").await)).await;

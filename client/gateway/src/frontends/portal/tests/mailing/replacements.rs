@@ -68,7 +68,7 @@ async fn a_replaced_letter_names_its_copies() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn a_letter_is_replaced_on_postgresql() {
     let server = postgres::Server::start();
     Box::pin(check_replacement(PortalGateway::on_postgresql(&server, "copies").await)).await;

@@ -80,7 +80,7 @@ async fn files_without_a_column_are_reported() {
 }
 
 #[tokio::test]
-#[ignore = "needs much CPU time"]
+#[ignore = "system, ci: slow"]
 async fn limits_apply_to_the_whole_mailing() {
     let portal = PortalGateway::open("provider.quota_bytes = 3_000_000").await;
     let anna = portal.log_in(ANNA).await;

@@ -57,7 +57,7 @@ async fn retention_and_erasure_leave_nothing() {
 }
 
 #[tokio::test]
-#[ignore = "needs PostgreSQL"]
+#[ignore = "system, ci: needs PostgreSQL"]
 async fn mailings_are_deleted_alike_on_postgresql() {
     let server = postgres::Server::start();
     Box::pin(check_deletion(PortalGateway::on_postgresql(&server, "gone").await)).await;
