@@ -53,7 +53,7 @@ def crate_of(path: Path, root: Path) -> str | None:
 def by_crate(lcov: str, root: Path) -> dict[str, Crate]:
     crates: dict[str, Crate] = defaultdict(Crate)
     for name, record in re.findall(r"^SF:([^\n]*)\n(.*?)^end_of_record", lcov, re.MULTILINE | re.DOTALL):
-        if not (directory := crate_of(path := Path(name), root)):
+        if not (directory := crate_of(path := Path(name).resolve(), root)):
             continue
         crate, source = crates[directory], path.read_text().splitlines()
         test_lines = {index + 1 for item in test_items(source) for index in item}

@@ -54,7 +54,7 @@ class Report(unittest.TestCase):
         self.assertRegex(coverage.table(crates), r"node/witness +1 of 2, +50.0 % +1 of 3, +33.3 %")
 
     def test_only_product_code_counts(self):
-        tests = ["ops/src/fixtures.rs", "ops/src/a/fixtures/b.rs", "ops/tests/a.rs", "tests/src/lib.rs"]
+        tests = ["ops/src/fixtures.rs", "ops/src/a/fixtures/b.rs", "ops/tests/a.rs", "ops/../tests/src/lib.rs"]
         crates = self.report("ops/src/lib.rs", "ops/src/a.rs", *tests)
         files = {function.partition(":")[0] for crate in crates.values() for function in crate.functions}
         self.assertEqual(files, {"ops/src/lib.rs", "ops/src/a.rs"})
