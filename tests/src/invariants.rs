@@ -390,15 +390,15 @@ impl ExchangeObservations {
         for node in &setup.honest {
             let channel = setup.cluster.channel(*node)?;
             let mut last_error = String::new();
-            let proved_verdict = eventually(&format!("node {node}'s parts of a proof"), async || {
-                match get_proof(&channel, id, party, sealed.nro()).await {
+            let awaited = format!("node {node}'s parts of a proof");
+            let proved_verdict =
+                eventually(&awaited, async || match get_proof(&channel, id, party, sealed.nro()).await {
                     Ok(parts) => verdict(parts.state()),
                     Err(error) => {
                         last_error = format!("{error:#}");
                         None
                     }
-                }
-            });
+                });
             self.node_proofs
                 .insert(*node, proved_verdict.await.map_err(|error| format!("{error:#}: {last_error}")));
         }

@@ -166,7 +166,8 @@ impl RogueCluster {
     /// Waits until these nodes have applied the entry at `sequence`.
     pub async fn wait_applied(&self, nodes: &[usize], sequence: u64) -> anyhow::Result<()> {
         for node in nodes {
-            let applied = eventually(&format!("node {node} to apply entry {sequence}"), async || {
+            let awaited = format!("node {node} to apply entry {sequence}");
+            let applied = eventually(&awaited, async || {
                 (self.cluster.status(*node).await.ok()?.sequence >= sequence).then_some(())
             });
             applied.await.with_context(|| self.cluster.log(*node))?;

@@ -96,7 +96,7 @@ fn contains(bytes: &[u8], needle: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mail;
+    use crate::test_mail;
 
     #[test]
     fn a_secret_in_the_middle_of_a_message_is_found_in_either_order() {

@@ -8,7 +8,6 @@ use proptest::prelude::*;
 
 use super::CommandOutcome::{Decided, NotOpened};
 use super::voting_round::{Error, check, nro, open};
-use super::*;
 use crate::testing::{LIFETIME, MemoryLedger, TestSigners, after};
 
 const GRACE: u64 = 30;

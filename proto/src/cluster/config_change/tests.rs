@@ -237,7 +237,7 @@ fn mails_from_before_a_disaster_stay_undecided() {
     let mut trust = cluster.trust.clone();
     trust.extend(view.clone(), sign(&cluster.shares, &view)).unwrap();
     let start_time = |change: &Change, operators: &[u8]| {
-        epoch::start_time(&trust, &approved(&cluster, change, operators).to_bytes())
+        epoch::begins(&trust, &approved(&cluster, change, operators).to_bytes())
     };
     assert_eq!(start_time(&change, &[41, 42]).unwrap(), frozen);
     assert!(matches!(start_time(&change, &[41]), Err(epoch::Error::Change(_))));
