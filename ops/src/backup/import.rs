@@ -254,4 +254,16 @@ mod tests {
         }
         assert_eq!((history.state(0).log_size, history.state(0).records), (6, 0));
     }
+
+    #[test]
+    fn a_truncated_segment_is_named_in_the_error() {
+        let ((logs, trust), folder) = (vectors("evidence_log.json"), tempfile::tempdir().unwrap());
+        let (log, path) = (bytes(&logs[0]["log"]), folder.path().join("part"));
+        let history = PastEpochStore::open(folder.path(), &MemoryBudget::default()).unwrap();
+        std::fs::write(&path, &log[..log.len() - 1]).unwrap();
+        let error = Import::new(&history, &trust, &|_| ())
+            .import_segment(trust.view(), &LogSegment::read(&path).unwrap())
+            .unwrap_err();
+        assert!(matches!(&error, Error::Part { path: found, .. } if *found == path), "{error}");
+    }
 }

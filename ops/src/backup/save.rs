@@ -555,3 +555,18 @@ fn into_skip_reason(error: Error) -> Result<String, Error> {
         other => Err(other),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_member_is_skipped_but_a_rollback_is_not() {
+        let unreached = evidence::Error::Unreached { node: "n2".into(), reason: "it is down".into() };
+        assert!(into_skip_reason(unreached.into()).unwrap().contains("it is down"));
+        let other_log = Error::OtherLog { node: "n2".into(), path: "backup".into() };
+        assert!(into_skip_reason(other_log).unwrap().contains("the log of n2"));
+        let rollback = Error::RolledBack { path: "backup".into(), finding: String::new() };
+        assert!(matches!(into_skip_reason(rollback), Err(Error::RolledBack { .. })));
+    }
+}

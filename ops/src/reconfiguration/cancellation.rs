@@ -141,3 +141,25 @@ pub async fn reinstate(
         });
     Ok(join_all(calls).await)
 }
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::ids::Digest;
+
+    use super::*;
+
+    #[test]
+    fn only_a_file_of_reinstatements_is_parsed() {
+        let statements = [1, 2].map(|seed| {
+            let key = SigningKey::from_bytes(&[seed; 32]);
+            let payload = Reinstatement { change: Digest::of(b"change") };
+            Signed::sign(payload, key_id(&key.verifying_key()), &key).bytes().to_vec()
+        });
+        let encode = |label: &str| -> String {
+            statements.iter().map(|statement| armor::encode(label, statement)).collect()
+        };
+        let parsed = parse(encode(armor::REINSTATEMENT).as_bytes()).unwrap();
+        assert_eq!(Vec::from_iter(parsed.iter().map(|statement| statement.bytes().to_vec())), statements);
+        assert!(parse(encode(armor::CARD).as_bytes()).is_err());
+    }
+}

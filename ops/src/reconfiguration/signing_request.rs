@@ -182,6 +182,12 @@ pub fn end_request(
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+    use std::time::Duration;
+
+    use fairpost_fixtures::cluster::dealt;
+    use fairpost_proto::config_change::Change;
+
     use super::*;
 
     #[test]
@@ -196,5 +202,24 @@ mod tests {
             [named_size(&[7, 9], 0), named_size(&[9], 1), named_size(&[], 1)],
             [Some(9), Some(9), None]
         );
+    }
+
+    #[test]
+    fn a_request_without_a_log_root_gets_no_fresh_start() {
+        let key = SigningKey::from_bytes(&[101; 32]);
+        let (trust, _) =
+            dealt("demo", |config| (config.operators, config.agreeing) = (vec![key.verifying_key()], 1));
+        let expires_at = Timestamp::from_seconds(2_000_000_000).unwrap();
+        let change = Change::new(&trust, trust.view().constitution().draft(), expires_at).unwrap();
+        let options = ApplyOptions {
+            trust: &trust,
+            change: &ApprovedChange::new(change),
+            log: Path::new("unused"),
+            timeout: Duration::ZERO,
+            force: false,
+            ignores_old_servers: false,
+        };
+        let error = with_fresh_start(&options, &EndEpochRequest::default(), &key).unwrap_err();
+        assert!(matches!(&error, Error::Waiting(reason) if reason.contains("root hash")), "{error}");
     }
 }

@@ -110,3 +110,15 @@ async fn missing_files_are_reported_and_overwrites_refused() {
     fs::remove_file(backup.join(DATABASE_FILE)).unwrap();
     assert!(error(Box::pin(restore(&config, &backup)).await).contains("interrupted"));
 }
+
+#[tokio::test]
+async fn a_restore_by_another_tool_needs_a_database_and_loses_a_period() {
+    let (directory, config) = released_gateway();
+    let empty = Config { data: directory.path().join("empty"), ..config.clone() };
+    let error = Box::pin(after_restore(&empty, None)).await.unwrap_err();
+    assert!(error.to_string().contains("restore it first"), "{error:#}");
+    let error = Box::pin(after_restore(&config, Some(fairpost::Timestamp::MAX))).await.unwrap_err();
+    assert!(error.to_string().contains("is in the future"), "{error:#}");
+    let lost_period = Box::pin(after_restore(&config, None)).await.unwrap().unwrap();
+    assert!(lost_period.began < lost_period.ended, "{lost_period:?}");
+}
