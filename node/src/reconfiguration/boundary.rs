@@ -157,3 +157,23 @@ impl Boundary {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestSigners, after};
+
+    #[test]
+    fn only_a_certified_nro_proves_a_start_out_of_order() {
+        let world = TestSigners::new();
+        let (nro, created_at) = (world.nro(1), after(world.created));
+        let cover = |nro: Option<&[u8]>, is_certified| {
+            let mut boundary = Boundary { time: Timestamp::EPOCH, is_out_of_order: false };
+            boundary.cover_mail(nro, after(50), Span::from_seconds(5), is_certified);
+            (boundary.time, boundary.is_out_of_order)
+        };
+        assert_eq!(cover(Some(nro.bytes()), true), (created_at, true));
+        assert_eq!(cover(Some(nro.bytes()), false), (created_at, false));
+        assert_eq!(cover(None, true), (after(55), false));
+    }
+}

@@ -200,4 +200,13 @@ mod tests {
         prune(root.path(), 2).unwrap();
         assert_eq!((epochs(), first.exists()), (vec![3], false));
     }
+
+    #[test]
+    fn former_ports_accumulate() {
+        let data = tempfile::tempdir().unwrap();
+        for port in [7421, 7411, 7421] {
+            add_former_port(data.path(), port).unwrap();
+        }
+        assert_eq!(former_ports(data.path()), BTreeSet::from([7411, 7421]));
+    }
 }

@@ -470,4 +470,37 @@ mod tests {
             assert_eq!(read_pair(&files.own_config).unwrap(), Some((b"trust".to_vec(), b"change".to_vec())));
         }
     }
+
+    #[test]
+    fn a_decision_on_a_change_applies_only_to_that_change() {
+        let data = tempfile::tempdir().unwrap();
+        let files = EpochFilePaths::new(data.path());
+        let changes = [1, 2, 3].map(|byte| Digest::new([byte; 32]));
+        files.cancel(changes[0]).unwrap();
+        files.cancel(changes[1]).unwrap();
+        files.reinstate(changes[1]).unwrap();
+        files.put_old_share_forgone(changes[2]).unwrap();
+        assert_eq!(changes.map(|change| files.is_cancelled(change).unwrap()), [true, true, false]);
+        assert_eq!(changes.map(|change| files.is_reinstated(change).unwrap()), [false, true, false]);
+        assert_eq!(changes.map(|change| files.is_old_share_forgone(change)), [false, false, true]);
+    }
+
+    #[test]
+    fn retiring_the_previous_epoch_does_not_retire_this_one() {
+        let data = tempfile::tempdir().unwrap();
+        let files = EpochFilePaths::new(data.path());
+        assert!(!files.is_before_retired());
+        files.put_before_retired().unwrap();
+        assert!(files.is_before_retired() && !files.is_retired());
+    }
+
+    #[test]
+    fn an_archive_that_has_grown_does_not_count_as_imported() {
+        let data = tempfile::tempdir().unwrap();
+        let files = EpochFilePaths::new(data.path());
+        assert!(!files.has_imported(&[(0, 5)]));
+        files.put_imported(&[(0, 5)]).unwrap();
+        assert!(files.has_imported(&[(0, 5)]));
+        assert!(!files.has_imported(&[(0, 6)]) && !files.has_imported(&[(0, 5), (1, 2)]));
+    }
 }

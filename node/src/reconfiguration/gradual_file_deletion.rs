@@ -136,4 +136,19 @@ mod tests {
         delete_paced(trash.clone(), |_| std::future::ready(())).await;
         assert_eq!((trash.exists(), fs::metadata(linked).unwrap().len()), (false, 3 * STEP_BYTES));
     }
+
+    #[tokio::test]
+    async fn a_discarded_database_leaves_its_large_files_in_the_trash() {
+        let root = tempfile::tempdir().unwrap();
+        let database = root.path().join("ledger");
+        fs::create_dir(&database).unwrap();
+        for (name, bytes) in [("1.sst", 2 * STEP_BYTES), ("2.sst", 9)] {
+            fs::File::create(database.join(name)).unwrap().set_len(bytes).unwrap();
+        }
+        discard(database.clone(), root.path().to_owned()).await.unwrap();
+        // This runtime has one thread, so the task that empties the trash has not run yet.
+        let sizes: Vec<u64> =
+            files(&root.path().join(TRASH_DIRECTORY)).iter().map(|(_, bytes)| *bytes).collect();
+        assert_eq!((database.exists(), sizes), (false, vec![2 * STEP_BYTES]));
+    }
 }

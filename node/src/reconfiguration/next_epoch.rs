@@ -323,9 +323,11 @@ fn is_prepared_for(directory: &Path, change: Digest) -> Result<bool, Error> {
 #[cfg(test)]
 mod tests {
     use fairpost_proto::config_change::Change;
+    use fairpost_proto::epoch::{EpochStart, write_starts};
     use fairpost_proto::ids::Timestamp;
 
     use super::*;
+    use crate::reconfiguration::epoch_files::ClusterSignedConfig;
     use crate::testing::TestSigners;
 
     fn new_preparer(world: &TestSigners, config: Config) -> NextEpochPreparer {
@@ -405,5 +407,66 @@ mod tests {
         draft.members[1].address = "127.0.0.1:9".into();
         let rival_change = approve(ApprovedChange::new(Change::new(&trust, draft, valid_until).unwrap()));
         assert!(matches!(preparer.prepare(&rival_change, level), Err(Error::Begun { epoch: 1 })));
+    }
+
+    /// Prepares epoch 1 at level 3 for a change that keeps all members, and returns the change's digest.
+    fn prepare_refresh(world: &TestSigners, preparer: &NextEpochPreparer) -> Digest {
+        let (trust, valid_until) = (world.trust(), Timestamp::from_seconds(4_000_000_000).unwrap());
+        let change = Change::new(&trust, trust.view().constitution().draft(), valid_until).unwrap();
+        let mut approved = ApprovedChange::new(change);
+        world.identities.iter().for_each(|key| approved.approve(&trust, key).unwrap());
+        assert!(preparer.prepare(&approved, FeatureLevel::THIRD).unwrap());
+        approved.change().digest()
+    }
+
+    #[test]
+    fn a_cancellation_deactivates_only_its_own_epoch_before_it_begins() {
+        let (world, root) = (TestSigners::new(), tempfile::tempdir().unwrap());
+        let (preparer, level) = (new_preparer(&world, config(root.path())), FeatureLevel::THIRD);
+        let (change, directory) = (prepare_refresh(&world, &preparer), preparer.directory(level));
+        let is_active_after_cancelling = |change| {
+            preparer.cancel(change, level).unwrap();
+            directory.join(CONFIG).exists()
+        };
+        assert!(is_active_after_cancelling(Digest::of(b"another change")));
+        assert!(!is_active_after_cancelling(change));
+        assert!(preparer.last_prepared(level).unwrap().is_some(), "the others may still complete the change");
+
+        prepare_refresh(&world, &preparer);
+        fs::write(directory.join(TRUST_FILE), "").unwrap();
+        assert!(is_active_after_cancelling(change));
+    }
+
+    #[test]
+    fn a_rejoining_member_abandons_its_resharing_and_is_marked() {
+        let (world, root) = (TestSigners::new(), tempfile::tempdir().unwrap());
+        let preparer = new_preparer(&world, config(root.path()));
+        let (member_state, directory) = (&preparer.succession, preparer.directory(FeatureLevel::THIRD));
+        prepare_refresh(&world, &preparer);
+        let secrets = directory.join("data/resharing-00");
+        fs::create_dir_all(directory.join("data")).unwrap();
+        fs::write(&secrets, "secrets").unwrap();
+        member_state.abandon_prepared(0).unwrap();
+        assert!(secrets.exists(), "a later epoch stays prepared");
+        member_state.abandon_prepared(1).unwrap();
+        assert!(!secrets.exists() && !directory.join(CONFIG).exists());
+
+        let trust = world.trust_after_a_change();
+        let starts =
+            [0, 1, 2].map(|member| world.sign(member, EpochStart::new(trust.view(), Timestamp::EPOCH)));
+        member_state.rejoin(&ClusterSignedConfig::new(trust, write_starts(&starts)).unwrap()).unwrap();
+        let files = EpochFilePaths::new(&directory.join("data"));
+        assert!(files.is_rejoined() && files.awaits_revocations());
+        assert_eq!(files.own_epoch().unwrap(), 1);
+        member_state.abandon_prepared(1).unwrap();
+        assert!(member_state.has_begun(1), "an epoch that has begun is not abandoned");
+    }
+
+    #[test]
+    fn a_damaged_card_is_reported_with_its_path() {
+        let directory = tempfile::tempdir().unwrap();
+        let card_path = directory.path().join(CARD_FILE);
+        fs::write(&card_path, "damaged").unwrap();
+        assert!(matches!(read_card(directory.path()), Err(Error::Damaged { path, .. }) if path == card_path));
     }
 }

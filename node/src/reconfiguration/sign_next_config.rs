@@ -195,3 +195,14 @@ impl NextConfigSigner {
         Ok(false)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_error_keeps_its_cause() {
+        let cause = epoch_files::Error::Damaged { path: "epoch-ends".into(), problem: "too short".into() };
+        assert!(matches!(Error::from(cause), Error::Files(epoch_files::Error::Damaged { .. })));
+    }
+}

@@ -180,3 +180,28 @@ fn last_common_sequence(ledger: &Ledger, starting_point: &ResetStartingPoint) ->
 pub(super) fn history_digest(ledger: &Ledger, sequence: u64) -> Result<Option<Digest>, Error> {
     Ok(ledger.block(sequence)?.map(|block| block.history))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestSigners;
+
+    #[test]
+    fn a_malformed_announcement_is_an_invalid_start() {
+        let result = verify_announcement(&TestSigners::new().view, b"malformed");
+        assert!(matches!(result, Err(Error::Start(raft_log_reset::Error::Cose(_)))), "{result:?}");
+    }
+
+    #[test]
+    fn a_storage_error_keeps_its_message() {
+        fn assert_keeps_message(cause: impl Into<Error> + ToString) {
+            let message = cause.to_string();
+            let error: Error = cause.into();
+            assert!(matches!(error, Error::Back(_)), "{error:?}");
+            assert_eq!(error.to_string(), message);
+        }
+        assert_keeps_message(crate::consensus::LogError::Hole { expected: 1, found: 2 });
+        assert_keeps_message(crate::store::Error::InUse { path: "data".into() });
+        assert_keeps_message(crate::signing::store::Error::Damaged("too short".into()));
+    }
+}

@@ -298,3 +298,13 @@ impl Handover for ReconfigurationService {
         .await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_import_is_a_failed_precondition() {
+        assert_eq!(not_imported_error().code(), tonic::Code::FailedPrecondition);
+    }
+}

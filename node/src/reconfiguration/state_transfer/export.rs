@@ -287,6 +287,7 @@ fn not_ready_error() -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::reconfiguration::state_transfer::import::is_transient;
 
     #[test]
     fn cursors_count_only_for_their_own_list() {
@@ -299,5 +300,11 @@ mod tests {
             assert_eq!([1, 2].map(|list_id| Cursor::parse(&bytes, list_id)), [Some(cursor), None]);
             assert_eq!(Cursor::parse(&bytes[..bytes.len() - 1], 1), None);
         }
+    }
+
+    #[test]
+    fn an_importer_waits_for_an_unready_member_but_not_for_a_dead_one() {
+        assert!(is_transient(&not_ready_error()));
+        assert!(!is_transient(&Status::unavailable("connection refused")));
     }
 }
