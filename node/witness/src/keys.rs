@@ -142,3 +142,30 @@ impl GuardedShare {
         self.0.sign(&permit.0)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::cluster_config::ClusterConfig;
+
+    use super::*;
+    use crate::testing::{TestSigners, signing_key};
+
+    #[test]
+    fn only_a_member_escrows_its_keys_for_the_operators() {
+        let (mut world, operator) = (TestSigners::new(), signing_key(41));
+        let config = ClusterConfig {
+            operators: vec![operator.verifying_key()],
+            agreeing: 1,
+            ..world.view.constitution().clone()
+        };
+        let view = View::genesis("world", config).unwrap();
+        let expected = backup_content(&world.identities[1], &world.shares[1]);
+        let share = GuardedShare::from(world.shares.remove(1));
+
+        let escrow = IdentityKey::from(world.identities.remove(1)).escrow(&view, &share).unwrap().unwrap();
+        assert_eq!(escrow.member(), 1);
+        let part = escrow.part(&view, &operator).unwrap();
+        assert_eq!(*escrow.open(&view, &[part]).unwrap(), *expected);
+        assert!(IdentityKey::from(operator).escrow(&view, &share).is_none());
+    }
+}

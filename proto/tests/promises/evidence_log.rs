@@ -511,3 +511,17 @@ fn an_oversized_record_is_refused_before_it_is_read() {
     });
     assert!(peak < 64 * 1024, "{peak} bytes were allocated for a missing record");
 }
+
+#[test]
+fn a_misplaced_record_is_refused_with_the_expected_kind() {
+    let records = sample_log().records;
+    let header_twice = [&records[..1], &records[..1]].concat();
+    for (records, expected) in [
+        (&records[1..], "found an entry where the header was expected"),
+        (&header_twice[..], "found a header where an entry or the end was expected"),
+        (&records[..2], "found the end where a mail's evidence record was expected"),
+    ] {
+        let error = file(records).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -405,3 +405,17 @@ impl RevocationReports {
         (has_enough_reports || is_complete((previous_view, view), &member_reports, &list)).then_some(list)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revocations_in_force_look_up_certificates_but_no_outcomes() {
+        let (revocations, certificate) = (RevocationsInForce::default(), Digest::of(b"revoked"));
+        revocations.record(certificate, &[], 0);
+        assert_eq!(revocations.is_revoked(&certificate), Ok(true));
+        assert_eq!(revocations.is_revoked(&Digest::of(b"other")), Ok(false));
+        assert_eq!(revocations.standing(&ExchangeId::new([1; 32])), Ok(None));
+    }
+}

@@ -416,3 +416,19 @@ fn nothing_is_recorded_under_a_revoked_certificate() {
     let outcomes = ledger.order(&world, after(LIFETIME + 3600), &[command(2, Verdict::Expired)]);
     assert!(matches!(outcomes[..], [Decided { .. }]), "{outcomes:?}");
 }
+
+#[test]
+fn a_lookup_has_no_revocations_by_default() {
+    struct OutcomesOnly;
+
+    impl MailOutcomeLookup for OutcomesOnly {
+        type Error = ();
+
+        fn standing(&self, _: &ExchangeId) -> Result<Option<RecordedMailOutcome>, ()> {
+            Ok(None)
+        }
+    }
+
+    assert!(!OutcomesOnly.has_revocations());
+    assert_eq!(OutcomesOnly.is_revoked(&Digest::of(b"certificate")), Ok(false));
+}

@@ -380,3 +380,61 @@ fn later_rounds_are_ever_harder_to_abort() {
     });
     assert_eq!(seconds, [1, 1, 1, 2, 4, 8, 16, 16].map(Some));
 }
+
+#[test]
+fn released_names_run_the_rollback_check() {
+    let inputs = RunInputs::new(1);
+    let run = exact_clock_run(&inputs, None);
+    let (rebuilder, now) = (run.members[0].rebuilder.clone(), run.members[0].now(run.clock));
+    let mut engine = SigningEngine::new(rebuilder, SigningState::Open, MAX_INCOMPLETE_TALLIES, now);
+    assert!(engine.check_open().is_err());
+    assert_eq!([1, 2].map(|member| engine.hear(member, None).unwrap()), [false, true]);
+    assert_eq!(engine.check_open(), Ok(()));
+}
+
+#[test]
+fn released_names_show_the_votes_and_no_fork() {
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, None);
+    run.withdraw_first_mail(&[]);
+    let HonestMember { engine, storage, .. } = &mut run.members[0];
+    let tally = engine.held_tally(&storage.block(1).unwrap().unwrap()).unwrap();
+    assert_eq!(tally.shown().count(), 3);
+    let plan = engine.look_for_branch().unwrap();
+    assert_eq!((plan.last, plan.ask.len(), plan.back), (1, 0, None));
+}
+
+#[test]
+fn confirm_returns_the_acknowledgements_that_complete_a_quorum() {
+    let inputs = RunInputs::new(1);
+    let mut run = exact_clock_run(&inputs, None);
+    run.withdraw_first_mail(&[]);
+    run.clock += 10_000;
+    run.try_open_round(1, 0, &[0, 1, 2], 0.0);
+    run.apply_and_vote(0);
+    let HonestMember { engine, storage, .. } = &mut run.members[0];
+    let leaf = storage.rounds(&inputs.exchanges[0]).unwrap()[1].leaf;
+    let quorum_sizes = [1_u16, 2, 3].map(|member| {
+        let acknowledgement = inputs.world.acknowledgement(member.into(), &leaf, |ack| ack.number = 9);
+        let quorum = engine.confirm(member, acknowledgement).unwrap().unwrap();
+        quorum.map(|(_, acknowledgements)| acknowledgements.len())
+    });
+    assert_eq!(quorum_sizes, [None, None, Some(3)]);
+}
+
+#[test]
+fn forget_evicts_the_oldest_tally_beyond_the_limit() {
+    let mail_count = MAX_INCOMPLETE_TALLIES as u8 + 1;
+    let inputs = RunInputs::new(mail_count);
+    let mut run = exact_clock_run(&inputs, None);
+    (1..=mail_count).for_each(|number| run.append_command(number, Verdict::Released));
+    let now = run.time();
+    let HonestMember { engine, storage, .. } = &mut run.members[0];
+    storage.apply(usize::MAX, now);
+    for sequence in 1..=u64::from(mail_count) {
+        engine.load(storage.edition(), storage.block(sequence).unwrap().unwrap()).unwrap();
+    }
+    assert!(engine.is_held(1));
+    engine.forget();
+    assert!(!engine.is_held(1) && engine.is_held(2));
+}

@@ -355,4 +355,12 @@ mod tests {
             assert!(PeerCertificate::from_der(&certificate(vec![extension(content)])).is_err());
         }
     }
+
+    #[test]
+    fn credentials_debug_without_their_private_key() {
+        let credentials = generate(1);
+        let text = format!("{credentials:?}");
+        assert_eq!(text, format!("Credentials {{ certificate: {:?}, .. }}", credentials.certificate()));
+        assert!(!text.contains(&format!("{:?}", credentials.key.as_slice())), "{text}");
+    }
 }

@@ -548,3 +548,20 @@ impl AsyncWrite for TlsStream {
         self.stream.is_write_vectored()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::is_connection_error;
+
+    #[test]
+    fn exhausted_resources_are_no_connection_error() {
+        for errno in [Errno::CONNABORTED, Errno::CONNRESET, Errno::INTR, Errno::TIMEDOUT] {
+            assert!(is_connection_error(&errno.into()), "{errno}");
+        }
+        for errno in [Errno::MFILE, Errno::NOBUFS] {
+            assert!(!is_connection_error(&errno.into()), "{errno}");
+        }
+    }
+}

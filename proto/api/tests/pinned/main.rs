@@ -484,3 +484,38 @@ async fn former_addresses_ignore_client_certificates() {
         assert_eq!((caller.connection.is_at_former_address(), caller.peer.is_none()), (is_former, is_former));
     }
 }
+
+#[tokio::test]
+async fn only_the_pinned_servers_certificate_is_returned() {
+    let own = credentials(MEMBER);
+    let server = Server::start(server_config(&own).unwrap(), IncomingOptions::default()).await;
+    let fetch =
+        |seed| tls::server_certificate(&server.target, client_config(pin(seed), None).unwrap(), HANG_TIMEOUT);
+    assert_eq!(fetch(MEMBER).await.unwrap(), own.certificate_der());
+    let error = fetch(OTHER).await.unwrap_err();
+    assert!(matches!(error, ConnectError::Refused { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_plain_write_to_an_accepted_stream_reaches_the_client() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let config = Arc::new(ArcSwap::new(server_config(&credentials(MEMBER)).unwrap()));
+    let options = IncomingOptions {
+        handshake_timeout: HANG_TIMEOUT,
+        first_request: HANG_TIMEOUT,
+        ..IncomingOptions::default()
+    };
+    let mut incoming = Box::pin(Incoming::new(listener, config, options));
+    let connector = TlsConnector::from(client_config(pin(MEMBER), None).unwrap());
+    let (client, server) = tokio::join!(
+        connector.connect(ServerName::try_from("node-1").unwrap(), socket),
+        futures::StreamExt::next(&mut incoming),
+    );
+    let (mut client, mut server) = (client.unwrap(), server.unwrap().unwrap());
+    server.write_all(b"hello").await.unwrap();
+    server.flush().await.unwrap();
+    let mut greeting = [0; 5];
+    client.read_exact(&mut greeting).await.unwrap();
+    assert_eq!(&greeting, b"hello");
+}

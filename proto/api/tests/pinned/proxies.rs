@@ -177,3 +177,11 @@ async fn an_unlisted_address_cannot_name_a_client() {
     call_with_header(proxy_v2_header(1), server.silent_connection().await).await.unwrap_err();
     call_with_header(Vec::new(), server.silent_connection().await).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_proxy_without_an_http_url_opens_no_tunnel() {
+    let (_closed, target) = closed_port();
+    let proxy = select_proxy(&target, &[("ALL_PROXY", &format!("socks5://{target}"))]).unwrap();
+    let error = proxy.tunnel(&target).await.unwrap_err().to_string();
+    assert!(error.starts_with("expected a URL such as http://"), "{error}");
+}

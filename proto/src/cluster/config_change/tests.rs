@@ -254,3 +254,16 @@ fn mails_from_before_a_disaster_stay_undecided() {
     abandoned.extend(refresh.clone(), sign(&cluster.shares, &refresh)).unwrap();
     assert!(ordinary.leads_to(&abandoned) && !change.leads_to(&abandoned));
 }
+
+#[test]
+fn a_change_parses_from_its_bytes() {
+    let change = Cluster::four().change(draft(&[1, 2, 3, 5], 1)).unwrap();
+    assert_eq!(Change::parse(change.bytes()).unwrap().digest(), change.digest());
+}
+
+#[test]
+fn members_and_strangers_are_no_operators() {
+    let cluster = Cluster::four();
+    let key_ids = [41, 43, 1, 44].map(|seed| crate::crypto::cert_chain::key_id(&key(seed).verifying_key()));
+    assert_eq!(key_ids.map(|key_id| cluster.trust.view().is_operator(key_id)), [true, true, false, false]);
+}

@@ -259,3 +259,20 @@ impl RngCore for SeededRng {
 }
 
 impl CryptoRng for SeededRng {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_method_of_a_seeded_rng_draws_from_one_stream() {
+        let new_rng = || SeededRng::new(&[7; 32], &[b"label".as_slice()]);
+        let mut expected = [0_u8; 40];
+        new_rng().fill_bytes(&mut expected);
+
+        let (mut rng, mut rest) = (new_rng(), [0_u8; 36]);
+        assert_eq!(rng.next_u32().to_be_bytes(), expected[..4]);
+        rng.try_fill_bytes(&mut rest).unwrap();
+        assert_eq!(rest, expected[4..]);
+    }
+}

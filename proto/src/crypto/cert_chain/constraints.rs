@@ -214,4 +214,10 @@ mod tests {
         assert!(!is_address_within(b"alice", b"alice", ConstraintEffect::Permits));
         assert!(is_address_within(b"alice", b"example.org", ConstraintEffect::Excludes));
     }
+
+    #[test]
+    fn a_truncated_directory_name_is_an_error() {
+        let name = Value { tag: DIRECTORY_NAME, content: &[SEQUENCE, 5], encoded: &[] };
+        assert!(matches!(is_within(name, name, ConstraintEffect::Excludes), Err(Error::BadDer)));
+    }
 }

@@ -256,3 +256,25 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn chains_and_anchors_debug_as_their_key_and_subject() {
+    let vector = vector("one-between");
+    let chain = Chain::parse(byte_strings(vector, "chain")).unwrap();
+    let key = hex::encode(chain.leaf_key().as_dalek().as_bytes());
+    assert_eq!(format!("{chain:?}"), format!("Chain {{ key: Key({key}), certificates: 2, .. }}"));
+    let anchor = anchors(vector).remove(0);
+    assert_eq!(format!("{anchor:?}"), format!("Anchor {{ subject: {:?}, .. }}", anchor.subject()));
+}
+
+#[test]
+fn level_1_names_both_cas_of_a_misordered_chain() {
+    let vector = vector("one-between");
+    let intermediate = Anchor::parse(byte_strings(vector, "chain").remove(1)).unwrap();
+    let certificates = [intermediate.der().to_vec(), intermediate.der().to_vec()];
+    let Err(Error::Order { place: 1, expected, found }) = feature_level_1_rules::parse(&certificates) else {
+        panic!("the second certificate is refused as out of order");
+    };
+    assert_eq!(expected, anchors(vector)[0].subject());
+    assert_eq!(found, intermediate.subject());
+}

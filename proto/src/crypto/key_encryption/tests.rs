@@ -109,3 +109,10 @@ fn two_locks_of_one_key_differ() {
         lock(&key, &message, &[3; KEY_BYTES], &mut rng)
     );
 }
+
+#[test]
+fn an_encrypted_file_key_debugs_as_its_ciphertext() {
+    let vector = test_vectors::load("lock/lock.json").into_iter().find(|vector| vector.valid()).unwrap();
+    let encrypted_key = EncryptedFileKey::parse(&vector.bytes("locked")).unwrap();
+    assert_eq!(format!("{encrypted_key:?}"), format!("Locked({})", vector.text("locked")));
+}

@@ -1,4 +1,5 @@
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
 
 use proptest::prelude::*;
 use rand::SeedableRng;
@@ -299,4 +300,20 @@ proptest! {
         let _ = (PolynomialCommitment::parse(&bytes, q), PublicKey::parse(&bytes), Token::parse(&bytes));
         let _ = SignatureShare::parse(&bytes);
     }
+}
+
+#[test]
+fn a_point_hashes_by_its_value() {
+    let (commitment, shares) = deal(2, 2, &mut rng()).unwrap();
+    let hasher = RandomState::new();
+    let hash = hasher.hash_one(commitment.share_key(0));
+    assert_eq!(hash, hasher.hash_one(shares[0].public_share()));
+    assert_ne!(hash, hasher.hash_one(shares[1].public_share()));
+}
+
+#[test]
+fn a_signature_share_debugs_as_its_encoding() {
+    let (_, shares) = deal(1, 1, &mut rng()).unwrap();
+    let share = shares[0].sign(&message());
+    assert_eq!(format!("{share:?}"), format!("SignatureShare({})", hex::encode(share.to_bytes())));
 }

@@ -101,3 +101,28 @@ impl PendingSignatures {
         self.find_invalid(right, offset.saturating_add(left.len()), rng, invalid_indices);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use rand::SeedableRng as _;
+    use rand_chacha::ChaCha20Rng;
+
+    use super::*;
+    use crate::crypto::threshold_signing::{combine, deal};
+
+    #[test]
+    fn only_distinct_tokens_fill_a_batch() {
+        let (commitment, shares) = deal(1, 1, &mut ChaCha20Rng::seed_from_u64(7)).unwrap();
+        let cluster = ClusterId::new([1; 32]);
+        let share = shares[0].sign(&Message::released(cluster, ExchangeId::new([0; 32])));
+        let token = combine(1, &[(0, share)]).unwrap();
+        let mut batch = PendingSignatures::new(cluster, commitment.public_key());
+        for index in 0..BATCH_SIZE as u8 {
+            assert!(!batch.is_due(), "{index} tokens leave room");
+            for log in 0..2 {
+                batch.add(log, index.into(), ExchangeId::new([index; 32]), Verdict::Released, token);
+            }
+        }
+        assert!(batch.is_due());
+    }
+}

@@ -4,8 +4,8 @@ use ed25519_dalek::SigningKey;
 use fairpost_fixtures::vectors::{VectorCluster, signing_key, vector_cluster};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
-use fairpost_proto::ids::Digest;
-use fairpost_proto::revocation::{ApprovedRevocation, Revocation};
+use fairpost_proto::ids::{ClusterId, Digest};
+use fairpost_proto::revocation::{ApprovedRevocation, Error, Revocation};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -94,4 +94,21 @@ fn revocations_verify_as_in_the_vectors() {
         assert_eq!(revocation.revocation().certificate, Digest::of(revocation.certificate()));
         check_field(vector, "certificate", revocation.agreed(&world.genesis).map_err(error_text)?.certificate)
     });
+}
+
+#[test]
+fn only_approvals_of_the_same_revocation_merge() {
+    let (world, operators) = (vector_cluster(), OPERATORS.map(signing_key));
+    let mut merged = revocation(world, &operators[..1]);
+    merged.merge(revocation(world, &operators[1..])).unwrap();
+    assert_eq!(merged.to_bytes(), revocation(world, &operators).to_bytes());
+    let other = ApprovedRevocation::new(ClusterId::new([9; 32]), merged.certificate().to_vec()).unwrap();
+    assert!(matches!(merged.merge(other), Err(Error::Other { .. })));
+}
+
+#[test]
+fn a_revocation_has_a_crl_only_if_it_was_given_one() {
+    let approved = revocation(vector_cluster(), &OPERATORS.map(signing_key));
+    assert!(!approved.has_crl());
+    assert!(approved.with_crl(b"a CRL".to_vec()).has_crl());
 }

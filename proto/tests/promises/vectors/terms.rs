@@ -184,3 +184,10 @@ fn headers_of_sealed_mails_are_accepted_as_in_the_vectors() {
         check_field(vector, "nro", nro.digest())
     });
 }
+
+#[test]
+fn terms_debug_as_their_fields() {
+    let terms = terms_of(|_| {});
+    let fields: &UncheckedTerms = &terms;
+    assert_eq!(format!("{terms:?}"), format!("{fields:?}"));
+}

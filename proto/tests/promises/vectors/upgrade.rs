@@ -87,3 +87,10 @@ fn upgrades_verify_as_in_the_vectors() {
         check_field(vector, "level", upgrade.agreed(&world.genesis).map_err(error_text)?)
     });
 }
+
+#[test]
+fn an_upgrade_lists_its_approvers() {
+    let mut expected = OPERATORS.map(|seed| key_id(&signing_key(seed).verifying_key()));
+    expected.sort_unstable();
+    assert_eq!(upgrade(vector_cluster()).approvers().collect::<Vec<_>>(), expected);
+}

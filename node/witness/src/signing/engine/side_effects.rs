@@ -131,3 +131,14 @@ impl PendingWrite {
         &self.0
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::SigningRequestKind::{self, Acknowledgement, Share, Statement, Vote};
+
+    #[test]
+    fn signing_requests_keep_their_names_in_the_api() {
+        let names = [Vote, Statement, Acknowledgement, Share].map(SigningRequestKind::word);
+        assert_eq!(names, ["vote", "statement", "acknowledgement", "share"]);
+    }
+}

@@ -530,3 +530,37 @@ fn digests_of_lists_are_bound_to_their_meaning_and_order() {
     assert_ne!(digest_of_dealings(&[a, b]), digest_of_set(&[a, b]));
     assert_ne!(digest_of_set(&[a, b]), digest_of_set(&[b, a]));
 }
+
+#[test]
+fn a_proposal_debugs_as_its_name_and_digest() {
+    let proposal = proposal(4, 1);
+    let expected = format!("Proposal {{ name: \"test\", digest: {} }}", proposal.digest());
+    assert_eq!(format!("{proposal:?}"), expected);
+}
+
+#[test]
+fn a_failed_attempt_states_its_cause() {
+    for (failure, expected) in [
+        (
+            AttemptFailure::Dealings { needed: 2, left: 1 },
+            "only 1 key generation contributions (dealings) can still qualify, and 2 are required",
+        ),
+        (
+            AttemptFailure::Members { kind: Kind::Join, needed: 4, left: 3 },
+            "at most 3 members can send their key generation message (join), and 4 are required",
+        ),
+        (
+            AttemptFailure::Key("it is zero".into()),
+            "the key generation contributions (dealings) do not yield a key: it is zero",
+        ),
+    ] {
+        assert_eq!(failure.to_string(), expected);
+    }
+}
+
+#[test]
+fn an_arithmetic_error_keeps_its_message() {
+    let cause = crate::crypto::threshold_signing::Error::Identity { what: "share" };
+    let expected = cause.to_string();
+    assert!(matches!(MemberError::from(cause), MemberError::Arithmetic(found) if found == expected));
+}

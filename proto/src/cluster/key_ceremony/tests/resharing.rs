@@ -462,3 +462,10 @@ fn a_resharings_transcript_gives_a_late_member_its_share() {
     );
     assert_eq!(replay_after(&complete, &complete, &cut), None, "known messages are not applied again");
 }
+
+#[test]
+fn a_resharing_has_participants_once_it_has_begun() {
+    assert!(OldKey::new((1, 0), (3, 0), 1).start().participants().is_empty());
+    let harness = reshare((1, 0), (3, 0), 1, 0, NO_FAULTS);
+    assert_eq!(Resharing(harness.ceremony.clone()).participants(), [0, 1, 2]);
+}

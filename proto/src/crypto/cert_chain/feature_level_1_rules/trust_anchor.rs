@@ -119,3 +119,15 @@ fn split_certificate(der: &[u8]) -> x509_cert::der::Result<(&[u8], &[u8], &[u8])
 fn malformed(problem: x509_cert::der::Error) -> Error {
     Error::Der { place: 0, problem: problem.to_string() }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_anchors_der_error_has_index_0_and_the_cause() {
+        let cause = Header::from_der(&[]).unwrap_err();
+        let expected = cause.to_string();
+        assert!(matches!(malformed(cause), Error::Der { place: 0, problem } if problem == expected));
+    }
+}

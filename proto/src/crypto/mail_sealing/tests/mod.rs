@@ -221,3 +221,9 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_public_sealing_key_debugs_as_its_text() {
+    let key = recipient().public();
+    assert_eq!(format!("{key:?}"), format!("SealingPublicKey({key})"));
+}
