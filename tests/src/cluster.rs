@@ -36,8 +36,8 @@ pub use epoch_change::{parse_epoch_start, wait_for_epoch_start};
 /// The timeout for any single step of a test. It is generous because machines are shared and slow: it only catches
 /// hangs.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(180);
-/// The deadline of a client that is expected to succeed. It is shorter than `STEP_TIMEOUT`, so that the client reports its
-/// own error first.
+/// The deadline of a client that is expected to succeed. It is shorter than `STEP_TIMEOUT`, so that the client reports
+/// its own error first.
 pub const DEADLINE: Duration = Duration::from_secs(150);
 /// How long a killed process may take to exit.
 const KILL_TIMEOUT: Duration = Duration::from_secs(20);

@@ -15,8 +15,6 @@ mod departed;
 #[cfg(test)]
 mod evidence;
 #[cfg(test)]
-mod fake_clock;
-#[cfg(test)]
 mod fuzzing;
 #[cfg(test)]
 mod guide;
@@ -26,6 +24,8 @@ mod header;
 mod huge_mail;
 #[cfg(test)]
 mod identity;
+#[cfg(test)]
+mod inherited_environment;
 #[cfg(test)]
 mod long_draft;
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub(crate) fn fairpost_command(folder: &Path, line: &str) -> Command {
         .args(line.split_whitespace())
         .current_dir(folder)
         .env_clear()
-        .envs(crate::fake_clock::variables());
+        .envs(crate::inherited_environment::variables());
     command
 }
 

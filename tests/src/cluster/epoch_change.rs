@@ -204,8 +204,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the previous epoch has handed over its pending mails, and all its members except the `absent_members` have
-    /// erased their key shares.
+    /// Waits until the previous epoch has handed over its pending mails, and all its members except the
+    /// `absent_members` have erased their key shares.
     pub async fn wait_for_hand_over(&self, absent_members: &[&str]) -> anyhow::Result<()> {
         let is_handed_over = async || {
             let status = self.status_report().await?;

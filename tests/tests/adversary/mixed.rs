@@ -25,13 +25,13 @@ fn run_mix(test: &str, level: Option<u16>) {
 }
 
 #[test]
-#[ignore = "system, long: slow"]
+#[ignore = "system, long: needs root"]
 fn invariants_hold_under_random_attacks_crashes_and_partitions() {
     run_mix("invariants_hold_under_random_attacks_crashes_and_partitions", None);
 }
 
 #[test]
-#[ignore = "system, long: slow"]
+#[ignore = "system, long: needs root"]
 fn invariants_hold_without_direct_rounds() {
     run_mix("invariants_hold_without_direct_rounds", Settings::log_only().level);
 }

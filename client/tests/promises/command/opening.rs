@@ -147,7 +147,7 @@ async fn no_output_overwrites_its_input() {
             .args(["-c", &line, env!("CARGO_BIN_EXE_fairpost")])
             .current_dir(&dir.folder)
             .env_clear()
-            .envs(crate::fake_clock::variables());
+            .envs(crate::inherited_environment::variables());
         assert_eq!(command.status().unwrap().code(), Some(64), "{streams}");
         assert!(dir.read("sealed.eml") == before, "{streams}");
     }
@@ -158,27 +158,27 @@ async fn no_output_overwrites_its_input() {
 async fn a_full_disk_after_the_receipt_is_no_fault_of_the_mail() {
     let dir = Workdir::new();
     dir.seal("cmp2");
-    let mut command = Command::new("/bin/sh")
+    let mut child = Command::new("/bin/sh")
         .args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_fairpost"), "open"])
         .args("--identity recipient.id --cluster cluster.trust sealed.eml".split_whitespace())
         .current_dir(&dir.folder)
         .env_clear()
-        .envs(crate::fake_clock::variables())
+        .envs(crate::inherited_environment::variables())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let _watchdog = watchdog(&command);
-    let mut stderr_pipe = BufReader::new(command.stderr.take().unwrap());
+    let _watchdog = watchdog(&child);
+    let mut stderr_pipe = BufReader::new(child.stderr.take().unwrap());
     let mut stderr = String::new();
     stderr_pipe.read_line(&mut stderr).unwrap();
     assert!(stderr.starts_with("Accepting the mail"), "{stderr}");
     // The command has read the sealed mail, and waits for the cluster. From now on its writes to files fail.
-    let id = command.id().to_string();
+    let id = child.id().to_string();
     assert!(Command::new("prlimit").args(["--fsize=0", "--pid", &id]).status().unwrap().success());
     let _nodes = dir.world.serve([Honest; 4]);
     stderr_pipe.read_to_string(&mut stderr).unwrap();
-    let opened = command.wait_with_output().unwrap();
+    let opened = child.wait_with_output().unwrap();
     assert_eq!((opened.status.code(), opened.stdout.as_slice()), (Some(1), &b""[..]), "{stderr}");
     assert!(stderr.contains("the receipt is recorded") && stderr.contains("open it again"), "{stderr}");
     assert_eq!(dir.expect(0, &format!("open {RECIPIENT}")), MAIL);

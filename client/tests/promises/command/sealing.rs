@@ -116,7 +116,7 @@ fn output_to_dev_stdout_keeps_its_order_with_other_writers() {
         .args(["--output", "/dev/stdout", "mail.eml"])
         .current_dir(&dir.folder)
         .env_clear()
-        .envs(crate::fake_clock::variables())
+        .envs(crate::inherited_environment::variables())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();

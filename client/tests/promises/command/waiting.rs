@@ -153,13 +153,13 @@ fn a_command_ends_while_a_name_is_still_looked_up() {
     dir.seal("cmp2");
     // The resolver reads /etc/hosts first, and blocks on this FIFO, which has no writer.
     assert!(Command::new("mkfifo").arg(dir.folder.join("hosts")).status().unwrap().success());
-    let mut command = Command::new("unshare")
+    let mut child = Command::new("unshare")
         .args(["--map-root-user", "--mount", "/bin/sh", "-c"])
         .args(["mount --bind hosts /etc/hosts && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_fairpost")])
         .args(format!("status {SHORT_TIMEOUT} {SENDER}").split_whitespace())
         .current_dir(&dir.folder)
         .spawn()
         .unwrap();
-    let _watchdog = watchdog(&command);
-    assert_eq!(command.wait().unwrap().code(), Some(75));
+    let _watchdog = watchdog(&child);
+    assert_eq!(child.wait().unwrap().code(), Some(75));
 }

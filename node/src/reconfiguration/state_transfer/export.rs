@@ -238,8 +238,8 @@ impl StateExporter {
                 (ids, request.with_earlier_epochs.then_some(Cursor::History { from: IdPage::FIRST }))
             }
             Cursor::History { from } => {
-                let read_page = self.history.store().map(|store| store.exchange_ids(&from)).transpose()?;
-                let IdPage { ids, next } = read_page.unwrap_or_default();
+                let page = self.history.store().map(|store| store.exchange_ids(&from)).transpose()?;
+                let IdPage { ids, next } = page.unwrap_or_default();
                 (
                     ids,
                     Some(
@@ -255,8 +255,8 @@ impl StateExporter {
         })
     }
 
-    /// The sequence of the last entry that the caller's log shares with this ledger, or 0. `prefixes` are prefixes of
-    /// the caller's log, longest first.
+    /// The last sequence of the longest of `prefixes` that this ledger has too, or 0. They are prefixes of the caller's
+    /// log, longest first.
     fn common_prefix_end(&self, prefixes: &[LogPrefix]) -> Result<u64, Error> {
         for LogPrefix { sequence, log_root } in prefixes.iter().take(MAX_PREFIXES) {
             if self
@@ -271,8 +271,8 @@ impl StateExporter {
     }
 }
 
-/// The epoch's start, if this member can no longer learn what earlier epochs have decided on the mails created until
-/// then: the previous epoch is gone, or the history was lost after a complete import. Otherwise `None`.
+/// The fallback for a mail on which the import has no answer. Returns the epoch's start if this member can no longer
+/// learn about the mails until then: the previous epoch is gone, or the import is complete and no repair is under way.
 fn unknown_past_until(importer: &StateImporter, is_previous_epoch_gone: bool) -> Option<Timestamp> {
     let is_under_repair = importer.history.verdicts_before(importer.epoch()).is_none();
     (is_previous_epoch_gone || importer.are_complete() && !is_under_repair).then_some(importer.epoch_start)

@@ -220,7 +220,7 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
             }
         };
         // One change can result in several views, and members that sign different ones never make a quorum. So a
-        // member's request must carry an operator's signature on this view.
+        // member's request must carry an operator's signature on this view: see `is_requested`.
         if let Requester::Member { operator_start } = requester
             && !self.is_requested(view, start, operator_start)
         {
@@ -304,7 +304,7 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
     }
 
     /// Whether `signed_request` proves that an operator has requested this view. Below level 4, where the start cannot
-    /// be moved afterwards, it must also name this start, unless the cluster has no operators.
+    /// be moved afterwards, it must also name this start; but there, a cluster without operators needs no signature.
     fn is_requested(&self, view: &View, start: Timestamp, signed_request: &[u8]) -> bool {
         let operators = &self.trust.view().constitution().operators;
         let can_move_start = view.level() >= FeatureLevel::FOURTH;

@@ -210,7 +210,7 @@ pub fn authorized_in(trust: &Trust, certificate: &Digest, approved: &[u8]) -> Op
 
 /// Whether `list`, into which these listings were merged, has every acknowledged revocation of earlier epochs. That
 /// takes complete listings from a quorum of old members that know that their epoch has ended, or from more than `f`
-/// current members.
+/// current members whose listed revocations are all in `list`.
 pub fn is_complete(
     (previous_view, current_view): (&View, &View),
     listings: &BTreeMap<Source, Listing>,

@@ -290,9 +290,9 @@ fn messages_that_resemble_each_other_are_prefix_free() {
 proptest! {
     #[test]
     fn distinct_messages_have_prefix_free_bytes(a in messages(), b in messages()) {
-        let (left, valid_share) = (a.to_bytes(), b.to_bytes());
-        prop_assert_eq!(a == b, left == valid_share);
-        prop_assert!(a == b || !(left.starts_with(&valid_share) || valid_share.starts_with(&left)));
+        let (left, right) = (a.to_bytes(), b.to_bytes());
+        prop_assert_eq!(a == b, left == right);
+        prop_assert!(a == b || !(left.starts_with(&right) || right.starts_with(&left)));
     }
 
     #[test]

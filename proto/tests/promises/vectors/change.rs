@@ -42,8 +42,8 @@ pub(crate) fn approved_change(change: Change, operators: &[u8]) -> ApprovedChang
 
 /// [`Change::frozen_until`] in milliseconds, or empty unless the change is a disaster recovery.
 fn frozen_until(change: &Change) -> String {
-    let frozen_until = change.frozen_until(&vector_cluster().trust).unwrap();
-    frozen_until.map(|frozen_until| frozen_until.millis().to_string()).unwrap_or_default()
+    let until = change.frozen_until(&vector_cluster().trust).unwrap();
+    until.map(|time| time.millis().to_string()).unwrap_or_default()
 }
 
 /// An approval of `change` in the name of `signer`, signed with `key`.

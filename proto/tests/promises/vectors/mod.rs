@@ -165,7 +165,7 @@ fn hex_or_null(bytes: Option<&[u8]>) -> Value {
     bytes.map_or(Value::Null, |bytes| hex::encode(bytes).into())
 }
 
-/// Checks that `found` equals the vector's `hex_field`, which only an invalid vector may omit.
+/// Checks that `found` equals the vector's `field`, which only an invalid vector may omit.
 fn check_field(vector: &Value, field: &str, found: impl core::fmt::Display) -> Result<(), String> {
     match vector.get(field) {
         Some(expected) if *expected == json!(found.to_string()) => Ok(()),

@@ -9,7 +9,7 @@ use fairpost_proto::revocation::{ApprovedRevocation, Error, Revocation};
 use serde_json::json;
 
 use super::envelope::Envelope;
-use super::faults::{self, fault};
+use super::faults::fault;
 use super::{VectorFile, check_field, error_text, hex_field};
 use crate::item::{Item, bytes};
 

@@ -34,7 +34,7 @@ impl DamageCluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "system: slow"]
+#[ignore = "system: needs strace"]
 async fn errors_at_the_start_delete_nothing() {
     type Injection = (&'static str, &'static str, &'static [&'static str]);
     const FAULTS: [(&str, Injection); 3] = [

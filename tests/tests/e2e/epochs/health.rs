@@ -109,7 +109,7 @@ mod system {
     const DAY: u64 = 86_400;
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "system: slow"]
+    #[ignore = "system: needs libfaketime"]
     async fn wrong_clocks_erase_nothing_and_are_named() {
         let settings = Settings { skew_millis: 2000, retention_seconds: 100 * DAY, ..Settings::default() };
         let mut cluster = Cluster::create(settings).unwrap();

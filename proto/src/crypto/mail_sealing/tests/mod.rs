@@ -80,13 +80,13 @@ fn header_of(body: &[u8]) -> (Header, Vec<u8>) {
     (Header::parse(&bytes).unwrap(), bytes)
 }
 
-/// Returns `seal_body` with its header replaced by `text`.
+/// Returns `body` with its header replaced by `text`.
 fn with_header(body: &[u8], text: &[u8]) -> Vec<u8> {
     let (_, old) = header_of(body);
     [text, &body[old.len()..]].concat()
 }
 
-/// Returns `seal_body` with `change` applied to its stanza, and the header's MAC recomputed.
+/// Returns `body` with `change` applied to its stanza, and the header's MAC recomputed.
 fn with_stanza(body: &[u8], protocol: Protocol, change: impl FnOnce(&mut Header)) -> Vec<u8> {
     let lock = inspect(body, protocol, EXCHANGE).unwrap().lock_for(&recipient()).unwrap();
     let key = *lock.unlock(&token()).unwrap();
