@@ -174,7 +174,7 @@ async fn answer_promptly(setup: &RogueCluster) -> anyhow::Result<()> {
     let mut batches = setup.rogue.accept_forwarded_batches().await;
     while let Some(batch) = batches.recv().await {
         let early = CommandResult { kind: Kind::TooEarly.into(), ..CommandResult::default() };
-        let _ = batch.answer.send(vec![early; batch.commands.len()]);
+        let _ = batch.responder.send(vec![early; batch.commands.len()]);
     }
     Ok(())
 }

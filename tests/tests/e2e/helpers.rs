@@ -54,7 +54,11 @@ impl OperatorShell {
 
     /// An argument `@file` is a path in the working directory, and `%file` a path in the cluster's directory.
     pub(crate) fn ctl(&self, line: &str) -> Ctl {
-        ctl(split_arguments(self.work_dir.path(), &self.cluster_dir, line))
+        ctl(self.split_arguments(line))
+    }
+
+    pub(crate) fn split_arguments(&self, line: &str) -> Vec<OsString> {
+        split_arguments(self.work_dir.path(), &self.cluster_dir, line)
     }
 
     /// Runs [`Self::ctl`]. Commands that contact members get a longer timeout than the default, because on a busy

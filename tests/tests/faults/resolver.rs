@@ -56,9 +56,13 @@ scenario!(commands_outlast_a_slow_lookup, async {
     // `doctor` checks a server's own address only on that server's machine.
     testbed.resolvers.silence(0, 1);
     let config = testbed.cluster.nodes[0].config.display().to_string();
-    let mut doctor =
+    let doctor =
         ctl(["doctor", "--config", &config]).wrapped_command("nsenter", &["--net=/run/netns/n1", "--"]);
-    let output = with_timeout("the report of `doctor`", doctor.kill_on_drop(true).output()).await??;
+    let output = with_timeout(
+        "the report of `doctor`",
+        tokio::process::Command::from(doctor).kill_on_drop(true).output(),
+    )
+    .await??;
     ensure!(String::from_utf8_lossy(&output.stdout).contains("the name lookup of n1.test"), "{output:?}");
 
     testbed.resolvers.silence(testbed.network.client_host(), 2);

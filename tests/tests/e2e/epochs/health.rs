@@ -11,7 +11,8 @@ use crate::helpers::{path_string, seal_and_open};
 /// Waits until `command` exits with `code` and prints `expected`.
 async fn wait_for_output_with(cluster: &Cluster, command: &str, code: i32, expected: &str) {
     let mut stdout = String::new();
-    let result = eventually(&format!("`{command}` to print {expected:?}"), async || {
+    let awaited = format!("`{command}` to print {expected:?}");
+    let result = eventually(&awaited, async || {
         let output = cluster.ctl(command).await.ok()?;
         stdout = String::from_utf8(output.out).unwrap();
         (output.code == Some(code) && stdout.contains(expected)).then_some(())

@@ -65,7 +65,7 @@ pub(super) async fn read_final_history(
     let quorum = testbed.cluster.trust.view().quorum();
     Ok(History {
         events: recorder.events(),
-        finals: final_states.into_iter().collect::<anyhow::Result<_>>()?,
+        final_states: final_states.into_iter().collect::<anyhow::Result<_>>()?,
         logs: statuses
             .iter()
             .enumerate()

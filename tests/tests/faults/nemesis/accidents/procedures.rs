@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use fairpost_tests::fault_injection::Clock;
 use fairpost_tests::{ctl, with_timeout};
+use tokio::process::Command;
 
 use super::AccidentRun;
 use super::plan::{Accident, Lasts, Procedure};
@@ -14,7 +15,7 @@ use super::plan::{Accident, Lasts, Procedure};
 impl AccidentRun {
     /// Runs `fairpostctl`, with the operator's accident if the plan has one.
     pub(super) async fn run_ctl(&mut self, line: &str) -> anyhow::Result<Output> {
-        let mut command = ctl(line.split(' ')).command();
+        let mut command = Command::from(ctl(line.split(' ')).command());
         command.stdin(Stdio::null()).kill_on_drop(true);
         match self.plan.accident {
             Accident::OperatorsClock { ahead_seconds } => {
