@@ -98,7 +98,7 @@ impl SlipRun {
                 self.repair().await?;
                 self.deliver().await.context("health is fine")?;
             }
-            Step::AwaitAlarm => self.await_alarm().await?,
+            Step::AwaitAlarm(words) => self.await_alarm(words).await?,
             Step::ExpectAlarm(words) => self.expect_alarm(words).await?,
             Step::ExpectAdvice(advice) => {
                 ensure!(self.followed.iter().eq(advice), "the advice was {:?}", self.followed);

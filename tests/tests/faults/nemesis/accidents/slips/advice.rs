@@ -106,12 +106,12 @@ impl SlipRun {
         bail!("`change apply` names no way out: {text}")
     }
 
-    pub(super) async fn await_alarm(&mut self) -> anyhow::Result<()> {
+    pub(super) async fn await_alarm(&mut self, words: &str) -> anyhow::Result<()> {
         let has_alarm = async || match self.machines.run("fairpostctl health --timeout 20").await {
-            Ok(health) if health.is_ok() => None,
+            Ok(health) if health.is_ok() || !health.text.contains(words) => None,
             result => Some(result.map(drop)),
         };
-        eventually("a failure of `health`", has_alarm).await?
+        eventually(&format!("the alarm {words:?}"), has_alarm).await?
     }
 
     pub(super) async fn expect_alarm(&mut self, words: &str) -> anyhow::Result<()> {

@@ -65,8 +65,9 @@ pub(super) enum Step {
     Repair,
     /// `health`, `status` and `doctor` fail with these words.
     ExpectAlarm(&'static str),
-    /// `health` begins to fail. A running server checks its clock against its log only once a second.
-    AwaitAlarm,
+    /// `health` begins to fail with these words. A running server checks its clock against its log only once a second,
+    /// and another alarm may come and go before that.
+    AwaitAlarm(&'static str),
     /// The operator has followed exactly this advice so far, in alphabetical order.
     ExpectAdvice(&'static [&'static str]),
     /// The cluster serves its oldest proof, and a new backup has every proof that a stopped server has.
