@@ -1,10 +1,10 @@
 //! Tests that an ending epoch transfers its pending mails to the next one and erases its key shares.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::Duration;
 
-use fairpost::client::{Client, Event};
+use fairpost::client::{Client, Event, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::peer_client::PeerClient;
@@ -13,7 +13,10 @@ use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::rogue_cluster::{client_options, party_command};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, member_channel, open, prove, run, test_mail};
+use fairpost_tests::{
+    Cluster, Parties, Settings, ctl, eventually, member_channel, open, prove, test_mail, with_timeout,
+};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tonic::Code;
 
 use super::{HOUR, start_next_epoch};
@@ -102,7 +105,7 @@ pub(super) async fn assert_no_second_verdict(new: &Cluster, released: &SealedMai
         let mut leader = PeerClient::new(member_channel(new, &byzantine_key, new.leader().await.ok()?).ok()?);
         leader.forward(ForwardRequest { commands: commands.clone() }).await.ok()?;
         let args = ["refusals", "-o", "json", "--dir", &dir, "--operator", &key];
-        let stdout = String::from_utf8(run("fairpostctl", args, b"").await.ok()?.out).ok()?;
+        let stdout = String::from_utf8(ctl(args).output().await.ok()?.out).ok()?;
         (stdout.matches(&exchange).count() >= 3 && stdout.contains("other_epoch")).then_some(())
     };
     eventually("three members to refuse their vote for the expiry", have_refused).await.unwrap();
@@ -135,6 +138,12 @@ async fn race_at_the_boundary(level: Option<u16>) {
     client(&old, 0).withdraw(&people.sender, &early).await.unwrap();
     let (new, from) = start_next_epoch(&old, &["n1", "n2", "n3", "n4"]).await;
     let clients = [client(&old, 0), client(&new, 1)];
+    // The races overload a busy host, whose servers then serve them in turn. A deadline for each call would limit the
+    // time for the hand-over and all races together, so the test awaits one verdict after the other instead.
+    let racing_clients = [(&old, 0), (&new, 1)].map(|(cluster, first)| {
+        Client::new(cluster.trust.clone(), Options { deadline: Duration::MAX, ..client_options(first) })
+            .unwrap()
+    });
 
     // The parties race throughout the hand-over, and an old server crashes in the middle of it.
     let sleep_until_offset = |millis: u64| {
@@ -143,18 +152,27 @@ async fn race_at_the_boundary(level: Option<u16>) {
         ))
     };
     let races = open.iter().zip(0..).map(|(sealed, index)| {
-        let (people, clients) = (&people, &clients);
+        let (people, clients) = (&people, &racing_clients);
         Box::pin(async move {
             sleep_until_offset(25 * index).await;
-            race(people, clients, sealed).await
+            (index, race(people, clients, sealed).await)
         })
     });
+    let verdicts = async {
+        let (mut races, mut verdicts) = (races.collect::<FuturesUnordered<_>>(), BTreeMap::new());
+        while let Some((index, verdict)) =
+            with_timeout("the next race's verdict", races.next()).await.unwrap()
+        {
+            verdicts.insert(index, verdict);
+        }
+        verdicts.into_values()
+    };
     let crash = async {
         sleep_until_offset(1530).await;
         old.kill(2).unwrap();
         old.launch(2).unwrap();
     };
-    let (verdicts, ()) = tokio::join!(futures::future::join_all(races), crash);
+    let (verdicts, ()) = tokio::join!(verdicts, crash);
     new.wait_for_hand_over(&[]).await.unwrap();
     let last = race(&people, &clients, &late).await;
     let mut epochs = BTreeSet::new();
