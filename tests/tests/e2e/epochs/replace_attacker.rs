@@ -8,7 +8,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_tests::rogue::{LogAttack, restart_scenario};
 use fairpost_tests::{
-    Cluster, Parties, eventually, open, prove, test_mail, wait_for_epoch_start, with_timeout,
+    Cluster, CommandOutput, Parties, eventually, open, prove, test_mail, wait_for_epoch_start, with_timeout,
 };
 use serde_json::Value;
 
@@ -45,15 +45,29 @@ pub(super) async fn ledger_roots(cluster: &Cluster) -> BTreeSet<Vec<u8>> {
     roots
 }
 
+/// Returns the output of a run during which no honest member has restarted. The attack's damage can lead to a reset or
+/// a truncation at any time, and each closes the members' ports for a moment.
+async fn between_restarts(cluster: &Cluster, command: impl AsyncFn() -> CommandOutput) -> CommandOutput {
+    let restart_counts = async || {
+        ledger_roots(cluster).await;
+        HONEST.map(|node| cluster.log(node).matches("supervisor: stopped").count())
+    };
+    let undisturbed_output = async || {
+        let (counts_before, output) = (restart_counts().await, command().await);
+        (restart_counts().await == counts_before).then_some(output)
+    };
+    eventually("a command that coincides with no restart", undisturbed_output).await.unwrap()
+}
+
 /// Saves a backup and audits the cluster, as the runbook does before the replacement. Returns the audit's report.
 pub(super) async fn save_and_audit(cluster: &Cluster, shell: &OperatorShell, work: &EarlierWork) -> Value {
     let json = async |command: &str| {
-        let output = shell.run(&format!("{command} --dir % -o json")).await;
+        let output =
+            between_restarts(cluster, async || shell.run(&format!("{command} --dir % -o json")).await).await;
         serde_json::from_slice::<Value>(&output.out).unwrap_or_else(|_| panic!("{command}: {output:?}"))
     };
-    // The members answer again after each reset or truncation.
-    ledger_roots(cluster).await;
-    shell.expect(0, "backup save --dir % @backup").await;
+    let save = between_restarts(cluster, async || shell.run("backup save --dir % @backup").await).await;
+    assert_eq!(save.code, Some(0), "{save:?}");
     let audit = json("audit").await;
     let logs = audit["logs"].as_array().unwrap();
     assert!(logs.len() >= 2 && logs.iter().all(|log| log["verification"]["valid"] == true), "{audit:#}");
@@ -74,11 +88,15 @@ pub(super) async fn save_and_audit(cluster: &Cluster, shell: &OperatorShell, wor
 }
 
 /// Asserts that the audit and an export mention the proofs that no log has.
-async fn assert_unlogged_proofs_are_reported(shell: &OperatorShell, audit: &Value) {
+async fn assert_unlogged_proofs_are_reported(cluster: &Cluster, shell: &OperatorShell, audit: &Value) {
     let record_files = audit["records"].as_array().unwrap();
     let is_valid = |file: &Value| file["records"].as_u64() > Some(0) && file["problem"].is_null();
     assert!(record_files.len() >= 2 && record_files.iter().all(is_valid), "{audit:#}");
-    let export = shell.run("evidence export --dir % --out @export.evidence").await;
+    let export = async || {
+        let _ = std::fs::remove_file(shell.path("export.evidence"));
+        shell.run("evidence export --dir % --out @export.evidence").await
+    };
+    let export = between_restarts(cluster, export).await;
     assert!(export.err.contains("that are not in its log, nor in this export: "), "{export:?}");
 }
 
@@ -147,7 +165,7 @@ async fn follow_runbook(attack: LogAttack, count: usize) {
         }
         let audit = save_and_audit(&cluster, &shell, &work).await;
         if attack == LogAttack::InventedCheckpoint {
-            assert_unlogged_proofs_are_reported(&shell, &audit).await;
+            assert_unlogged_proofs_are_reported(&cluster, &shell, &audit).await;
         }
         if attack == LogAttack::ThreeLedgers && ledger_roots(&cluster).await.len() < 3 {
             restart_scenario("the members have reset their logs before the replacement").await;
