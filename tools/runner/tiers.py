@@ -32,10 +32,12 @@ class Tiers:
     def of_test(self, program: str, test: str, ignore_reason: str | None = None) -> list[str]:
         """The test's own tier, followed by the others that run it too."""
         program_tiers = self.of_program(program)
-        if ignore_reason is None:
-            is_repeated = "long" not in program_tiers and REPEATED_MODULES & set(test.split("::")[:-1])
+        modules = set(test.split("::")[:-1])
+        # A module named `system` only groups tests, so each must still name its tier.
+        if ignore_reason is None and "system" not in modules:
+            is_repeated = "long" not in program_tiers and REPEATED_MODULES & modules
             return [*program_tiers, "long"] if is_repeated else program_tiers
-        if (tiers := parse(ignore_reason.partition(":")[0])) not in IGNORED_TIERS:
+        if (tiers := parse((ignore_reason or "").partition(":")[0])) not in IGNORED_TIERS:
             choices = " or ".join(f'"{", ".join(tiers)}"' for tiers in IGNORED_TIERS)
             raise ValueError(f'{program} {test}: write #[ignore = "TIERS: REASON"], where TIERS is {choices}')
         return tiers

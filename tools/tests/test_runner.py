@@ -52,6 +52,11 @@ class TierRules(unittest.TestCase):
             with self.assertRaisesRegex(ValueError, 'p a: write .* "system, ci" or'):
                 Tiers("").of_test("p", "a", reason)
 
+    def test_a_module_named_system_sets_no_tier(self):
+        with self.assertRaisesRegex(ValueError, "p system::a: write "):
+            Tiers("").of_test("p", "system::a")
+        self.assertEqual(Tiers("").of_test("p", "system::a", "system"), ["system"])
+
     def test_a_rule_cannot_select_single_tests(self):
         with self.assertRaisesRegex(ValueError, "expected tiers and a program"):
             Tiers("system p a*")

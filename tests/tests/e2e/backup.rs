@@ -72,7 +72,6 @@ async fn a_repeated_backup_adds_only_new_records() {
     let report = verify(&cluster, &folder, true).await;
     assert_eq!((&report["epochs"][0]["epoch"], &report["epochs"][0]["size"]), (&0.into(), &5.into()));
     assert!(ctl(["backup", "inspect", &path_string(&folder)]).expect(0).await.contains(".evidence"));
-    Box::pin(library::saves_verifies_and_restores(&cluster)).await;
 
     // Another server continues the backup. It has no new log records, at most some late tokens.
     cluster.kill(0).unwrap();

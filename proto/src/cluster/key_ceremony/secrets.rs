@@ -270,9 +270,10 @@ mod tests {
         let mut expected = [0_u8; 40];
         new_rng().fill_bytes(&mut expected);
 
-        let (mut rng, mut rest) = (new_rng(), [0_u8; 36]);
+        let (mut rng, mut rest) = (new_rng(), [0_u8; 28]);
         assert_eq!(rng.next_u32().to_be_bytes(), expected[..4]);
+        assert_eq!(rng.next_u64().to_be_bytes(), expected[4..12]);
         rng.try_fill_bytes(&mut rest).unwrap();
-        assert_eq!(rest, expected[4..]);
+        assert_eq!(rest, expected[12..]);
     }
 }

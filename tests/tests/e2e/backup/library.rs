@@ -5,14 +5,20 @@ use std::time::Duration;
 
 use fairpost_ops::backup::{self, BackupWriter, Error, Tolerance};
 use fairpost_ops::cluster::Cluster as OperatorCluster;
-use fairpost_tests::{Cluster, wait_for_proofs};
+use fairpost_tests::{Cluster, Parties, Settings, wait_for_proofs};
 
-use crate::helpers::OperatorShell;
+use crate::helpers::{OperatorShell, seal_and_open};
 
 fn ignore_progress(_: &str, _: u64, _: u64) {}
 
-/// Saves, verifies and restores a cluster that has decided five mails.
-pub(super) async fn saves_verifies_and_restores(cluster: &Cluster) {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: slow"]
+async fn the_library_saves_verifies_and_restores() {
+    let cluster = &Cluster::start(Settings::default()).await.unwrap();
+    let people = Parties::new(cluster).unwrap();
+    for _ in 0..5 {
+        seal_and_open(cluster, &people, 0).await;
+    }
     for node in 0..4 {
         wait_for_proofs(cluster, node, 5).await.unwrap();
     }
@@ -23,7 +29,10 @@ pub(super) async fn saves_verifies_and_restores(cluster: &Cluster) {
     let writer = Box::pin(BackupWriter::open(&operator, &folder, Some("n2"))).await.unwrap();
     assert!(writer.is_new());
     let saved = Box::pin(writer.save(0, &ignore_progress)).await.unwrap();
-    assert!(saved.size == 5 && saved.new.iter().all(|file| file.node == "n2"), "{saved:?}");
+    assert!(
+        saved.size == 5 && !saved.new.is_empty() && saved.new.iter().all(|file| file.node == "n2"),
+        "{saved:?}"
+    );
     Box::pin(writer.finish()).await.unwrap();
     Box::pin(backup::save_revocations(&operator, &folder)).await.unwrap();
     let report = backup::verify(&folder, &cluster.trust, &ignore_progress).unwrap();

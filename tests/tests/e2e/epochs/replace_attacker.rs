@@ -48,13 +48,14 @@ pub(super) async fn ledger_roots(cluster: &Cluster) -> BTreeSet<Vec<u8>> {
 /// Returns the output of a run during which no honest member has restarted. The attack's damage can lead to a reset or
 /// a truncation at any time, and each closes the members' ports for a moment.
 async fn between_restarts(cluster: &Cluster, command: impl AsyncFn() -> CommandOutput) -> CommandOutput {
-    let restart_counts = async || {
-        ledger_roots(cluster).await;
-        HONEST.map(|node| cluster.log(node).matches("supervisor: stopped").count())
-    };
+    let restart_counts = || HONEST.map(|node| cluster.log(node).matches("supervisor: stopped").count());
     let undisturbed_output = async || {
-        let (counts_before, output) = (restart_counts().await, command().await);
-        (restart_counts().await == counts_before).then_some(output)
+        let counts_before = restart_counts();
+        // A member that answers has completed its restart, and logged it.
+        ledger_roots(cluster).await;
+        let output = command().await;
+        ledger_roots(cluster).await;
+        (restart_counts() == counts_before).then_some(output)
     };
     eventually("a command that coincides with no restart", undisturbed_output).await.unwrap()
 }

@@ -119,6 +119,8 @@ async fn a_restore_by_another_tool_needs_a_database_and_loses_a_period() {
     assert!(error.to_string().contains("restore it first"), "{error:#}");
     let error = Box::pin(after_restore(&config, Some(fairpost::Timestamp::MAX))).await.unwrap_err();
     assert!(error.to_string().contains("is in the future"), "{error:#}");
+    let restored_at = fairpost::now();
     let lost_period = Box::pin(after_restore(&config, None)).await.unwrap().unwrap();
-    assert!(lost_period.began < lost_period.ended, "{lost_period:?}");
+    // The database's clock may have only whole seconds.
+    assert!(lost_period.ended.plus(fairpost::Span::from_millis(1000)) > restored_at, "{lost_period:?}");
 }

@@ -53,7 +53,9 @@ impl ScriptedResolver {
                 Ok((first, (first != address(UNPINNED_HOST)).then_some(first)))
             })
         };
-        timeout(HANG_TIMEOUT, self.resolver.connect(&self.target, attempt)).await.unwrap()
+        timeout(HANG_TIMEOUT, self.resolver.connect(&self.target, attempt))
+            .await
+            .expect("the connection attempt ends")
     }
 
     fn answer(&self, host: Option<u8>) -> &Self {

@@ -61,7 +61,7 @@ struct MemberNumbers {
 }
 
 impl MemberNumbers {
-    fn of(&mut self, index: usize) -> usize {
+    fn assign(&mut self, index: usize) -> usize {
         if self.by_index[index] == usize::MAX {
             self.by_index[index] = self.assigned_count;
             self.assigned_count += 1;
@@ -69,8 +69,8 @@ impl MemberNumbers {
         self.by_index[index]
     }
 
-    fn of_all(&mut self, places: impl IntoIterator<Item = usize>) -> Vec<usize> {
-        places.into_iter().map(|index| if index == HONEST { HONEST } else { self.of(index) }).collect()
+    fn assign_all(&mut self, indexes: impl IntoIterator<Item = usize>) -> Vec<usize> {
+        indexes.into_iter().map(|index| if index == HONEST { HONEST } else { self.assign(index) }).collect()
     }
 }
 
@@ -109,7 +109,7 @@ fn describe_step(
     index: usize,
     step: Step,
 ) -> StepDescription {
-    let actor = numbers.of(index);
+    let actor = numbers.assign(index);
     let quorum = machine.rules.quorum();
     let (verdict, action, byzantine_action): (Verdict, String, Option<String>) = match step {
         Step::Vote(1, verdict) => (
@@ -135,7 +135,7 @@ fn describe_step(
             let source = match authors.as_slice() {
                 [] => "the oaths".into(),
                 authors => {
-                    format!("statements of {}", list_members(&numbers.of_all(authors.iter().copied())))
+                    format!("statements of {}", list_members(&numbers.assign_all(authors.iter().copied())))
                 }
             };
             let byzantine_action = format!(
@@ -218,7 +218,7 @@ fn describe_violation(machine: &Machine, rule: Rule, state: &State, numbers: &mu
     let mut describe_shares = |verdict: Verdict| {
         let mut sharers = indexes(state, &|member| member.shared.has(verdict));
         sharers.truncate(machine.rules.quorum() - BYZANTINE);
-        let sharers = numbers.of_all(sharers.into_iter().chain([HONEST]));
+        let sharers = numbers.assign_all(sharers.into_iter().chain([HONEST]));
         format!("{} for {}", list_members(&sharers), verdict_name(verdict))
     };
     match rule {
@@ -229,7 +229,7 @@ fn describe_violation(machine: &Machine, rule: Rule, state: &State, numbers: &mu
         Rule::Proof => {
             let verdict = tokens[0];
             let sharers = describe_shares(verdict);
-            let holders = numbers.of_all(indexes(state, &|member| member.proves(verdict)));
+            let holders = numbers.assign_all(indexes(state, &|member| member.proves(verdict)));
             format!(
                 "An opening without proof: there are shares of {sharers}, and {} the certificate.",
                 match holders.as_slice() {
@@ -271,7 +271,7 @@ fn describe_stall(machine: &Machine, stall: &Stall, numbers: &mut MemberNumbers)
         if witness.stated(*round).is_present() {
             continue;
         }
-        let name = member(numbers.of(index));
+        let name = member(numbers.assign(index));
         reasons.push(if witness.promised() > *round {
             format!("{name} states nothing for round {round}, having promised round {}", witness.promised())
         } else if *token != 0 {
