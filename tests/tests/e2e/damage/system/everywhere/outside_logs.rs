@@ -15,7 +15,7 @@ use fairpost_node::store::{
 };
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_tests::ctl;
+use fairpost_tests::{Settings, ctl};
 
 use super::{ALL_NAMES, DamageCluster};
 use crate::helpers::copy;
@@ -104,7 +104,9 @@ impl DamageCluster {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system: slow"]
 async fn proofs_outside_all_logs_survive_a_recovery() {
-    let mut fixture = DamageCluster::with_one_mail().await;
+    // From level 5 on, members fetch such proofs from each other, so none would stay on one disk alone.
+    let settings = Settings { level: Some(4), ..Settings::default() };
+    let mut fixture = Box::pin(DamageCluster::with_settings(settings)).await;
     let [backup, halves, tokens, votes, saved, unsaved] =
         ["backup", "halves", "halves/tokens", "halves/votes", "n2/data", "n3/data"]
             .map(|name| fixture.file(name));
