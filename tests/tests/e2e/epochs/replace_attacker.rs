@@ -88,17 +88,27 @@ pub(super) async fn save_and_audit(cluster: &Cluster, shell: &OperatorShell, wor
     audit
 }
 
-/// Asserts that the audit and an export mention the proofs that no log has.
-async fn assert_unlogged_proofs_are_reported(cluster: &Cluster, shell: &OperatorShell, audit: &Value) {
-    let record_files = audit["records"].as_array().unwrap();
-    let is_valid = |file: &Value| file["records"].as_u64() > Some(0) && file["problem"].is_null();
-    assert!(record_files.len() >= 2 && record_files.iter().all(is_valid), "{audit:#}");
+/// Asserts that the audit and an export mention the proofs that no log has since the attack in `era`.
+async fn assert_unlogged_proofs_are_reported(
+    cluster: &Cluster,
+    shell: &OperatorShell,
+    audit: &Value,
+    era: u32,
+) {
     let export = async || {
         let _ = std::fs::remove_file(shell.path("export.evidence"));
         shell.run("evidence export --dir % --out @export.evidence").await
     };
     let export = between_restarts(cluster, export).await;
-    assert!(export.err.contains("that are not in its log, nor in this export: "), "{export:?}");
+    let has_unlogged_proofs = export.err.contains("that are not in its log, nor in this export: ");
+    let status = eventually("n1's status", async || cluster.status(0).await.ok()).await.unwrap();
+    if !has_unlogged_proofs && status.era > era {
+        restart_scenario("a further reset has returned the verdicts to the log").await;
+    }
+    assert!(has_unlogged_proofs, "{export:?}");
+    let record_files = audit["records"].as_array().unwrap();
+    let is_valid = |file: &Value| file["records"].as_u64() > Some(0) && file["problem"].is_null();
+    assert!(record_files.len() >= 2 && record_files.iter().all(is_valid), "{audit:#}");
 }
 
 /// Replaces the attacker by a new server, and checks that nothing was lost.
@@ -166,7 +176,7 @@ async fn follow_runbook(attack: LogAttack, count: usize) {
         }
         let audit = save_and_audit(&cluster, &shell, &work).await;
         if attack == LogAttack::InventedCheckpoint {
-            assert_unlogged_proofs_are_reported(&cluster, &shell, &audit).await;
+            assert_unlogged_proofs_are_reported(&cluster, &shell, &audit, era).await;
         }
         if attack == LogAttack::ThreeLedgers && ledger_roots(&cluster).await.len() < 3 {
             restart_scenario("the members have reset their logs before the replacement").await;
