@@ -4,12 +4,16 @@
 //!
 //! A level may be raised once every server supports it. A server that does not would decide differently from the
 //! others, and stop. A permanently lost server is excluded by name.
+//!
+//! A level counts as active once `f + 1` members report it. Otherwise a Byzantine member could make the operators rely
+//! on a level's protections without having them.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{GetNodeStatusRequest, RaiseLevelRequest};
-use fairpost_proto::cluster_config::View;
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::upgrade::{self, ApprovedUpgrade, Upgrade};
 use serde::Serialize;
@@ -59,8 +63,10 @@ pub enum Error {
          with --approval"
     )]
     Approvals(upgrade::Error),
-    /// No member accepted the upgrade.
-    #[error("no server accepted the upgrade: {0}")]
+    /// Fewer than `f + 1` members confirmed the upgrade.
+    #[error(
+        "too few servers confirmed the upgrade: {0}. Once `fairpostctl status` shows a leader, try again"
+    )]
     Refused(String),
     /// The cluster does not know the operator's key.
     #[error(transparent)]
@@ -74,7 +80,8 @@ pub struct Report {
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// The cluster's active feature level; null if no server answered.
+    /// The cluster's active feature level: the highest that `f + 1` members report, or the lowest if fewer answered.
+    /// Null if none did.
     pub level: Option<u16>,
     /// The highest level that all responding servers support.
     pub known: Option<u16>,
@@ -130,7 +137,9 @@ impl Report {
             Err(error) => MemberVersion { name, version: None, known: None, level: None, error: Some(error) },
         });
         let members: Vec<MemberVersion> = members.collect();
-        let level = members.iter().filter_map(|member| member.level).max();
+        let mut levels: Vec<u16> = members.iter().filter_map(|member| member.level).collect();
+        levels.sort_unstable_by_key(|level| Reverse(*level));
+        let level = levels.get(view.quorum().f()).or(levels.last()).copied();
         let max_supported = members.iter().filter_map(|member| member.known).min();
         Self { version: VERSION, cluster: view.cluster().to_string(), level, known: max_supported, members }
     }
@@ -194,7 +203,7 @@ pub fn approve(view: &View, level: FeatureLevel, key: &SigningKey) -> ApprovedUp
 ///
 /// # Errors
 ///
-/// If there are too few approvals, or no member accepts the upgrade.
+/// If there are too few approvals, or too few members confirm the upgrade.
 pub async fn finish(
     cluster: &Cluster,
     level: FeatureLevel,
@@ -207,17 +216,34 @@ pub async fn finish(
         other.map_err(|source| Error::File { file, source })?;
     }
     approved.agreed(cluster.view()).map_err(Error::Approvals)?;
+    submit_until_confirmed(cluster.view(), level, async |member| {
+        let request = RaiseLevelRequest { upgrade: approved.to_bytes() };
+        let response = cluster.admin_with_timeout(member, COMMIT_TIMEOUT)?.raise_level(request).await;
+        Ok(reported_level(response.map_err(|status| crate::status::explain(&status))?.into_inner().level))
+    })
+    .await
+}
+
+/// Submits the upgrade to one member after another, until `f + 1` have answered with at least `level`. Returns the
+/// lowest of those answers.
+async fn submit_until_confirmed(
+    view: &View,
+    level: FeatureLevel,
+    submit: impl AsyncFn(&Member) -> Result<u16, String>,
+) -> Result<u16, Error> {
+    let (mut confirmations, mut lowest) = (0, u16::MAX);
     let mut problem = "no server answered".to_owned();
-    for member in cluster.view().members() {
-        let call = async {
-            let request = RaiseLevelRequest { upgrade: approved.to_bytes() };
-            let mut client = cluster.admin_with_timeout(member, COMMIT_TIMEOUT)?;
-            let response = client.raise_level(request).await;
-            response.map_err(|status| crate::status::explain(&status))
-        };
-        match call.await {
-            Ok(response) => return Ok(u16::try_from(response.into_inner().level).unwrap_or_default()),
+    for member in view.members() {
+        match submit(member).await {
+            Ok(active) if active >= level.get() => {
+                confirmations += 1;
+                lowest = lowest.min(active);
+            }
+            Ok(active) => problem = format!("{} is still at feature level {active}", member.name),
             Err(error) => problem = format!("{}: {error}", member.name),
+        }
+        if confirmations > view.quorum().f() {
+            return Ok(lowest);
         }
     }
     Err(Error::Refused(problem))
@@ -255,5 +281,34 @@ mod tests {
         assert!(matches!(one_down.next(&["n9".into()]), Err(Error::NoMember { .. })));
         // A newer program may know levels that this one does not.
         assert_eq!(report([Some((7, 1)); 4]).next(&[]).unwrap(), FeatureLevel::NEWEST);
+    }
+
+    #[test]
+    fn one_member_cannot_fake_the_active_level() {
+        let (pending, raised) = (Some((5, 4)), Some((5, 5)));
+        let inflated = report([raised, pending, pending, pending]);
+        assert_eq!(inflated.level, Some(4));
+        assert_eq!(inflated.next(&[]).unwrap(), FeatureLevel::NEWEST);
+        assert_eq!(report([pending, raised, raised, None]).level, Some(5));
+        assert_eq!(report([None, None, pending, None]).level, Some(4));
+        assert_eq!(report([None; 4]).level, None);
+    }
+
+    /// Each member answers the upgrade to level 5 with its active level. `None` stands for a timeout.
+    async fn finish_with(answers: [Option<u16>; 4]) -> Result<u16, Error> {
+        let trust = trust("demo");
+        submit_until_confirmed(trust.view(), FeatureLevel::NEWEST, async |member| {
+            let index = trust.view().members().iter().position(|other| other.name == member.name).unwrap();
+            answers[index].ok_or_else(|| "timed out".to_owned())
+        })
+        .await
+    }
+
+    #[tokio::test]
+    async fn one_member_cannot_fake_a_finished_upgrade() {
+        assert!(matches!(finish_with([Some(5), None, None, None]).await, Err(Error::Refused(_))));
+        assert!(matches!(finish_with([Some(4), Some(5), None, None]).await, Err(Error::Refused(_))));
+        assert_eq!(finish_with([Some(9), None, Some(5), None]).await.unwrap(), 5);
+        assert_eq!(finish_with([Some(4), Some(5), Some(5), Some(5)]).await.unwrap(), 5);
     }
 }
