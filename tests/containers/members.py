@@ -66,7 +66,8 @@ def stop(name):
 
 
 def start(name):
-    PAGE.run("maintenance=false\nfairpostctl health", as_member(name))
+    PAGE.run("fairpost-member --set maintenance=false", as_member(name))
+    healthy()
 
 
 def check_escrow_file():
