@@ -181,6 +181,14 @@ impl Report {
                 "All servers support feature level {next}: activate it with `fairpostctl upgrade finish`. This can't \
                  be undone.\n"
             ),
+            Err(Error::Nothing { level }) if level < FeatureLevel::NEWEST.get() => {
+                let outdated = self.members.iter().filter(|member| member.known <= Some(level));
+                let outdated: Vec<&str> = outdated.map(|member| member.name.as_str()).collect();
+                format!(
+                    "The cluster is at feature level {level}. To raise it, first upgrade and restart {}.\n",
+                    outdated.join(", ")
+                )
+            }
             Err(Error::Nothing { level }) => {
                 format!(
                     "The cluster is at feature level {level}: there is nothing to finish, because no upgrade is \
@@ -281,6 +289,14 @@ mod tests {
         assert!(matches!(one_down.next(&["n9".into()]), Err(Error::NoMember { .. })));
         // A newer program may know levels that this one does not.
         assert_eq!(report([Some((7, 1)); 4]).next(&[]).unwrap(), FeatureLevel::NEWEST);
+    }
+
+    #[test]
+    fn an_unfinished_rolling_upgrade_names_the_outdated_servers() {
+        let (old, new) = (Some((4, 4)), Some((5, 4)));
+        let halfway = report([new, old, new, old]).table();
+        assert!(halfway.ends_with("first upgrade and restart n2, n4.\n"), "{halfway}");
+        assert!(report([Some((5, 5)); 4]).table().contains("no upgrade is pending"));
     }
 
     #[test]
