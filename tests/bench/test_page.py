@@ -48,16 +48,17 @@ class Figures(unittest.TestCase):
         row = read(page.gateway(report | {"version": "3", "large_peak_bytes": 1}, 10), "Mail gateway")[-1]
         self.assertEqual((row["a minute"], row["of Postfix alone"]), ("200", "0.10"))
 
-    def test_readme_quotes_one_recipient_and_the_worst_failover(self) -> None:
+    def test_readme_quotes_the_waits_of_recipients(self) -> None:
         sections = {
             "Pickup page": page.pickup([0.9, 0.04, 0.05]),
             "Failover": page.failover({"healthy": [0.1] * 3, "restarted": [0.2, 0.3, 0.1], "killed": [1, 2, 1.5]}),
+            "Without the log": page.dead_log({"first": 9, "recipients": 5, "opened": 5, "median": 3, "worst": 7}),
         }
         text = PAGE
         for heading, rendered in sections.items():
             text = text.replace(section(text, heading), section(rendered + "\n", heading))
         rows = read(f"# Headline\n\n{summaries.headline(text)}", "Headline")
-        self.assertEqual([row["Result"] for row in rows[-3:]], ["50.0", "0.30", "2.00"])
+        self.assertEqual([row["Result"] for row in rows[-5:]], ["50.0", "0.30", "2.00", "3.00", "7.00"])
 
     def test_builds_and_machines_are_never_mixed(self) -> None:
         saved, setup = results.load(None), {"build": "one", "machine": "one"}

@@ -66,7 +66,7 @@ def stop(name):
 
 
 def start(name):
-    PAGE.run("fairpost-member --set maintenance=false", as_member(name))
+    PAGE.run("maintenance=false\nkubectl rollout status statefulset/fairpost-n1", as_member(name))
     healthy()
 
 
