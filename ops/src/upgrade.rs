@@ -81,7 +81,7 @@ pub struct Report {
     /// The cluster's id.
     pub cluster: String,
     /// The cluster's active feature level: the highest that `f + 1` members report, or the lowest if fewer answered.
-    /// Null if none did.
+    /// It is never below the view's, and null if no member answered.
     pub level: Option<u16>,
     /// The highest level that all responding servers support.
     pub known: Option<u16>,
@@ -139,7 +139,8 @@ impl Report {
         let members: Vec<MemberVersion> = members.collect();
         let mut levels: Vec<u16> = members.iter().filter_map(|member| member.level).collect();
         levels.sort_unstable_by_key(|level| Reverse(*level));
-        let level = levels.get(view.quorum().f()).or(levels.last()).copied();
+        let level = levels.get(view.quorum().f()).or(levels.last());
+        let level = level.map(|level| view.parameters().feature_level.max(*level));
         let max_supported = members.iter().filter_map(|member| member.known).min();
         Self { version: VERSION, cluster: view.cluster().to_string(), level, known: max_supported, members }
     }
@@ -259,7 +260,7 @@ async fn submit_until_confirmed(
 
 #[cfg(test)]
 mod tests {
-    use fairpost_fixtures::cluster::trust;
+    use fairpost_fixtures::cluster::{dealt, trust};
 
     use super::*;
 
@@ -308,6 +309,13 @@ mod tests {
         assert_eq!(report([pending, raised, raised, None]).level, Some(5));
         assert_eq!(report([None, None, pending, None]).level, Some(4));
         assert_eq!(report([None; 4]).level, None);
+    }
+
+    #[test]
+    fn the_level_is_never_below_the_signed_view() {
+        let (trust, _) = dealt("demo", |config| config.parameters.feature_level = 5);
+        let lone_answer = ("n1".to_owned(), Ok(("0.8.0".to_owned(), 5, 1)));
+        assert_eq!(Report::new(trust.view(), vec![lone_answer]).level, Some(5));
     }
 
     /// Each member answers the upgrade to level 5 with its active level. `None` stands for a timeout.

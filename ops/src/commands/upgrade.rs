@@ -41,7 +41,7 @@ pub(crate) enum Upgrade {
     /// to a version without that level.
     #[command(after_help = "Examples:\n  fairpostctl upgrade finish --dir demo\n  \
         fairpostctl upgrade finish --cluster cluster.trust --operator ada.key --approval ben.upgrade\n\n\
-        Exit codes: 0 done, 1 error, 2 not yet possible, 64 wrong usage, 75 no server answered.")]
+        Exit codes: 0 done, 1 error, 2 not yet possible, 64 wrong usage, 75 too few servers answered.")]
     Finish {
         #[command(flatten)]
         cluster: ClusterArgs,
