@@ -65,7 +65,8 @@ pub enum Error {
     Approvals(upgrade::Error),
     /// Fewer than `f + 1` members confirmed the upgrade.
     #[error(
-        "too few servers confirmed the upgrade: {0}. Once `fairpostctl status` shows a leader, try again"
+        "too few servers confirmed the upgrade: {0}. It may have taken effect: check `fairpostctl upgrade status`, and \
+         try again if it has not"
     )]
     Refused(String),
     /// The cluster does not know the operator's key.
