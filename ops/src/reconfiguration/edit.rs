@@ -1,7 +1,7 @@
 //! Builds a change from edits to the current configuration.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ed25519_dalek::VerifyingKey;
 use fairpost_api::tls::ChannelOptions;
@@ -16,9 +16,10 @@ use fairpost_proto::quorum::Quorum;
 use fairpost_proto::server_identity_file;
 use fairpost_proto::trust::Trust;
 use futures::future::join_all;
-use tonic::Request;
+use tonic::{Code, Request, Status};
 
 use super::Error;
+use super::server_connections::RETRY_INTERVAL;
 use crate::bootstrap_proposal::{self, read_anchors, read_key_id, read_public_key};
 use crate::node::read_card;
 use crate::operator::OperatorCredentials;
@@ -154,9 +155,13 @@ async fn next_card(operator: &OperatorCredentials, member: &Member) -> Result<Me
     let card_error = |problem: String| Error::NoCard { name: member.name.clone(), problem };
     let options = ChannelOptions { connect_timeout: CARD_REQUEST_TIMEOUT, ..ChannelOptions::default() };
     let channel = operator.channel(member, options).map_err(|error| card_error(error.to_string()))?;
-    let mut request = Request::new(GetNextCardRequest {});
-    request.set_timeout(CARD_REQUEST_TIMEOUT);
-    let card = EpochsClient::new(channel).get_next_card(request).await;
+    let card = retry_while_unavailable(CARD_REQUEST_TIMEOUT, || {
+        let (mut client, mut request) =
+            (EpochsClient::new(channel.clone()), Request::new(GetNextCardRequest {}));
+        request.set_timeout(CARD_REQUEST_TIMEOUT);
+        async move { client.get_next_card(request).await }
+    })
+    .await;
     let card = card.map_err(|status| card_error(explain(&status)))?.into_inner().card;
     let next = server_identity_file::check(&card).map_err(|error| card_error(error.to_string()))?;
     // A member may only supply a card for its own identity key.
@@ -164,5 +169,43 @@ async fn next_card(operator: &OperatorCredentials, member: &Member) -> Result<Me
         Ok(next)
     } else {
         Err(card_error("the server returned the public key and address of a different server".into()))
+    }
+}
+
+/// Repeats a call for up to `limit`. A compromised member can make the others restart to truncate or reset their logs,
+/// and their closed ports must not prevent its replacement.
+async fn retry_while_unavailable<T, F: Future<Output = Result<T, Status>>>(
+    limit: Duration,
+    mut call: impl FnMut() -> F,
+) -> Result<T, Status> {
+    let deadline = Instant::now() + limit;
+    loop {
+        match call().await {
+            Err(status) if status.code() == Code::Unavailable && Instant::now() < deadline => {}
+            result => return result,
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::ready;
+
+    use super::*;
+
+    /// The result of a call that fails once with `code`, and then succeeds.
+    async fn after_one_failure(code: Code, limit: Duration) -> Result<(), Code> {
+        let mut failure = Some(Status::new(code, ""));
+        let result = retry_while_unavailable(limit, || ready(failure.take().map_or(Ok(()), Err))).await;
+        result.map_err(|status| status.code())
+    }
+
+    #[tokio::test]
+    async fn only_an_unavailable_member_is_asked_again_and_only_within_the_limit() {
+        let hour = Duration::from_secs(3600);
+        assert_eq!(after_one_failure(Code::Unavailable, hour).await, Ok(()));
+        assert_eq!(after_one_failure(Code::Unavailable, Duration::ZERO).await, Err(Code::Unavailable));
+        assert_eq!(after_one_failure(Code::PermissionDenied, hour).await, Err(Code::PermissionDenied));
     }
 }
