@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_unavailable_member_is_asked_again_and_only_within_the_limit() {
+    async fn only_unavailable_is_retried_within_the_limit() {
         let hour = Duration::from_secs(3600);
         assert_eq!(after_one_failure(Code::Unavailable, hour).await, Ok(()));
         assert_eq!(after_one_failure(Code::Unavailable, Duration::ZERO).await, Err(Code::Unavailable));
