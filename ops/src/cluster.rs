@@ -236,9 +236,13 @@ pub async fn level(view: &View, timeout: Duration) -> u16 {
                 .ok()?;
         u16::try_from(node.into_inner().level).ok()
     });
-    let mut levels: Vec<u16> = join_all(calls).await.into_iter().flatten().collect();
-    levels.sort_unstable_by(|one, other| other.cmp(one));
-    levels.get(view.quorum().f()).copied().unwrap_or_default().max(view.parameters().feature_level)
+    confirmed_level(view, join_all(calls).await.into_iter().flatten().collect())
+}
+
+/// The highest level that `f + 1` members have reached, and at least that of the view.
+pub(crate) fn confirmed_level(view: &View, mut reported_levels: Vec<u16>) -> u16 {
+    reported_levels.sort_unstable_by(|one, other| other.cmp(one));
+    reported_levels.get(view.quorum().f()).copied().unwrap_or_default().max(view.parameters().feature_level)
 }
 
 /// A client for a member's public service, which needs no key.

@@ -8,7 +8,6 @@
 //! A level counts as active once `f + 1` members report it. Otherwise a Byzantine member could make the operators rely
 //! on a level's protections without having them.
 
-use std::cmp::Reverse;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
@@ -18,7 +17,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::upgrade::{self, ApprovedUpgrade, Upgrade};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected};
+use crate::cluster::{Cluster, MemberResponse, OperatorKeyRejected, confirmed_level};
 use crate::table;
 
 /// Version of the JSON schema.
@@ -81,8 +80,8 @@ pub struct Report {
     pub version: u32,
     /// The cluster's id.
     pub cluster: String,
-    /// The cluster's active feature level: the highest that `f + 1` members report, or the lowest if fewer answered.
-    /// It is never below the view's, and null if no member answered.
+    /// The cluster's active feature level: the highest that `f + 1` members report, and at least the view's. Null if
+    /// no member answered.
     pub level: Option<u16>,
     /// The highest level that all responding servers support.
     pub known: Option<u16>,
@@ -138,10 +137,8 @@ impl Report {
             Err(error) => MemberVersion { name, version: None, known: None, level: None, error: Some(error) },
         });
         let members: Vec<MemberVersion> = members.collect();
-        let mut levels: Vec<u16> = members.iter().filter_map(|member| member.level).collect();
-        levels.sort_unstable_by_key(|level| Reverse(*level));
-        let level = levels.get(view.quorum().f()).or(levels.last());
-        let level = level.map(|level| view.parameters().feature_level.max(*level));
+        let levels: Vec<u16> = members.iter().filter_map(|member| member.level).collect();
+        let level = (!levels.is_empty()).then(|| confirmed_level(view, levels));
         let max_supported = members.iter().filter_map(|member| member.known).min();
         Self { version: VERSION, cluster: view.cluster().to_string(), level, known: max_supported, members }
     }
@@ -308,7 +305,8 @@ mod tests {
         assert_eq!(inflated.level, Some(4));
         assert_eq!(inflated.next(&[]).unwrap(), FeatureLevel::NEWEST);
         assert_eq!(report([pending, raised, raised, None]).level, Some(5));
-        assert_eq!(report([None, None, pending, None]).level, Some(4));
+        let level_of_view = trust("demo").view().parameters().feature_level;
+        assert_eq!(report([None, None, raised, None]).level, Some(level_of_view));
         assert_eq!(report([None; 4]).level, None);
     }
 
