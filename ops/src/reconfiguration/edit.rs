@@ -1,5 +1,6 @@
 //! Builds a change from edits to the current configuration.
 
+use std::error::Error as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -76,8 +77,6 @@ pub async fn edit(
     expires_at: Timestamp,
 ) -> Result<ApprovedChange, Error> {
     let mut draft = trust.view().constitution().draft();
-    // No change may lower the level, which can have been raised since the view was signed.
-    draft.parameters.feature_level = crate::cluster::level(trust.view(), Duration::from_secs(3)).await;
     for edit in edits {
         edit.apply(&mut draft)?;
     }
@@ -86,6 +85,9 @@ pub async fn edit(
         if old_members.contains(&member) { next_card(operator, &member).await } else { Ok(member) }
     });
     draft.members = join_all(next_members).await.into_iter().collect::<Result<_, _>>()?;
+    // No change may lower the level, which can have been raised since the view was signed. Asking after the
+    // cards includes the members that were restarting.
+    draft.parameters.feature_level = crate::cluster::level(trust.view(), Duration::from_secs(3)).await;
     if draft.members.len() != old_members.len() {
         draft.faults = Quorum::most_faults(draft.members.len());
     }
@@ -156,8 +158,8 @@ async fn next_card(operator: &OperatorCredentials, member: &Member) -> Result<Me
     let options = ChannelOptions { connect_timeout: CARD_REQUEST_TIMEOUT, ..ChannelOptions::default() };
     let channel = operator.channel(member, options).map_err(|error| card_error(error.to_string()))?;
     let card = retry_while_unavailable(CARD_REQUEST_TIMEOUT, || {
-        let (mut client, mut request) =
-            (EpochsClient::new(channel.clone()), Request::new(GetNextCardRequest {}));
+        let mut client = EpochsClient::new(channel.clone());
+        let mut request = Request::new(GetNextCardRequest {});
         request.set_timeout(CARD_REQUEST_TIMEOUT);
         async move { client.get_next_card(request).await }
     })
@@ -172,16 +174,18 @@ async fn next_card(operator: &OperatorCredentials, member: &Member) -> Result<Me
     }
 }
 
-/// Repeats a call for up to `limit`. A compromised member can make the others restart to truncate or reset their logs,
-/// and their closed ports must not prevent its replacement.
+/// Retries a call until `timeout` has passed. A compromised member can make the others restart to truncate or reset
+/// their logs, and that must not prevent its replacement.
 async fn retry_while_unavailable<T, F: Future<Output = Result<T, Status>>>(
-    limit: Duration,
+    timeout: Duration,
     mut call: impl FnMut() -> F,
 ) -> Result<T, Status> {
-    let deadline = Instant::now() + limit;
+    let deadline = Instant::now() + timeout;
+    // A connection that breaks during the call has one of several codes. Only such a local failure has a source.
+    let is_unavailable = |status: &Status| status.code() == Code::Unavailable || status.source().is_some();
     loop {
         match call().await {
-            Err(status) if status.code() == Code::Unavailable && Instant::now() < deadline => {}
+            Err(status) if is_unavailable(&status) && Instant::now() < deadline => {}
             result => return result,
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -191,21 +195,33 @@ async fn retry_while_unavailable<T, F: Future<Output = Result<T, Status>>>(
 #[cfg(test)]
 mod tests {
     use std::future::ready;
+    use std::io;
 
     use super::*;
 
-    /// The result of a call that fails once with `code`, and then succeeds.
-    async fn after_one_failure(code: Code, limit: Duration) -> Result<(), Code> {
-        let mut failure = Some(Status::new(code, ""));
-        let result = retry_while_unavailable(limit, || ready(failure.take().map_or(Ok(()), Err))).await;
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// The result of a call that fails once, and then succeeds.
+    async fn after_one_failure(failure: Status, timeout: Duration) -> Result<(), Code> {
+        let mut failure = Some(failure);
+        let result = retry_while_unavailable(timeout, || ready(failure.take().map_or(Ok(()), Err))).await;
         result.map_err(|status| status.code())
     }
 
     #[tokio::test]
-    async fn only_unavailable_is_retried_within_the_limit() {
-        let hour = Duration::from_secs(3600);
-        assert_eq!(after_one_failure(Code::Unavailable, hour).await, Ok(()));
-        assert_eq!(after_one_failure(Code::Unavailable, Duration::ZERO).await, Err(Code::Unavailable));
-        assert_eq!(after_one_failure(Code::PermissionDenied, hour).await, Err(Code::PermissionDenied));
+    async fn an_unavailable_server_is_retried_until_the_timeout() {
+        assert_eq!(after_one_failure(Status::unavailable(""), HOUR).await, Ok(()));
+        assert_eq!(after_one_failure(Status::unavailable(""), Duration::ZERO).await, Err(Code::Unavailable));
+    }
+
+    #[tokio::test]
+    async fn a_broken_connection_is_retried() {
+        let reset = Status::from_error(io::Error::from(io::ErrorKind::ConnectionReset).into());
+        assert_eq!(after_one_failure(reset, HOUR).await, Ok(()));
+    }
+
+    #[tokio::test]
+    async fn a_refusal_is_not_retried() {
+        assert_eq!(after_one_failure(Status::permission_denied(""), HOUR).await, Err(Code::PermissionDenied));
     }
 }
