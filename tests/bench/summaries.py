@@ -16,6 +16,7 @@ def headline(page: str) -> str:
     cluster, gateway = read(page, "Exchanges"), read(page, "Mail gateway")[-1]
     failover = {row["leader"]: row["worst run (s)"] for row in read(page, "Failover")}
     (dead_log,) = read(page, "Without the log")
+    longest_wait = max(dead_log["first mail (s)"], dead_log["worst wait (s)"], key=number)
     ((version, cores),) = re.findall(r"version (\S+) on one machine with (\d+) cores", " ".join(page.split()))
     figures = {
         "Mails that the cluster delivers a second, sustained": cluster[-1]["exchanges/s"],
@@ -24,8 +25,8 @@ def headline(page: str) -> str:
         "One recipient's median wait on the pickup page, ms": read(page, "Pickup page")[0]["p50 (ms)"],
         "Longest wait when the leader is restarted, s": failover["restarted"],
         "Longest wait when the leader is killed, s": failover["killed"],
-        "Median wait for a verdict when the Raft log is dead, s": dead_log["median wait (s)"],
-        "Longest wait for a verdict when the Raft log is dead, s": dead_log["worst wait (s)"],
+        "Median wait for a verdict when the Raft log has stopped, s": dead_log["median wait (s)"],
+        "Longest wait for a verdict when the Raft log has stopped, s": longest_wait,
     }
     return wrapped(f"""Version {version} was [measured]({PAGE}) with all four servers, the gateway, Postfix and the
 clients on one machine with {cores} cores.

@@ -58,7 +58,7 @@ class Figures(unittest.TestCase):
         for heading, rendered in sections.items():
             text = text.replace(section(text, heading), section(rendered + "\n", heading))
         rows = read(f"# Headline\n\n{summaries.headline(text)}", "Headline")
-        self.assertEqual([row["Result"] for row in rows[-5:]], ["50.0", "0.30", "2.00", "3.00", "7.00"])
+        self.assertEqual([row["Result"] for row in rows[-5:]], ["50.0", "0.30", "2.00", "3.00", "9.00"])
 
     def test_builds_and_machines_are_never_mixed(self) -> None:
         saved, setup = results.load(None), {"build": "one", "machine": "one"}
