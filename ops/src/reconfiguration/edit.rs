@@ -20,7 +20,7 @@ use futures::future::join_all;
 use tonic::{Code, Request, Status};
 
 use super::Error;
-use super::server_connections::RETRY_INTERVAL;
+use super::server_connections::{CONNECT_TIMEOUT, RETRY_INTERVAL};
 use crate::bootstrap_proposal::{self, read_anchors, read_key_id, read_public_key};
 use crate::node::read_card;
 use crate::operator::OperatorCredentials;
@@ -87,7 +87,7 @@ pub async fn edit(
     draft.members = join_all(next_members).await.into_iter().collect::<Result<_, _>>()?;
     // No change may lower the level, which can have been raised since the view was signed. Asking after the
     // cards includes the members that were restarting.
-    draft.parameters.feature_level = crate::cluster::level(trust.view(), Duration::from_secs(3)).await;
+    draft.parameters.feature_level = crate::cluster::level(trust.view(), CONNECT_TIMEOUT).await;
     if draft.members.len() != old_members.len() {
         draft.faults = Quorum::most_faults(draft.members.len());
     }
@@ -181,7 +181,7 @@ async fn retry_while_unavailable<T, F: Future<Output = Result<T, Status>>>(
     mut call: impl FnMut() -> F,
 ) -> Result<T, Status> {
     let deadline = Instant::now() + timeout;
-    // A connection that breaks during the call has one of several codes. Only such a local failure has a source.
+    // A broken connection has one of several codes. A status with a source comes from the transport, not the server.
     let is_unavailable = |status: &Status| status.code() == Code::Unavailable || status.source().is_some();
     loop {
         match call().await {
