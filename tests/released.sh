@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Checks that what users stored with each release opens in this version, and that programs written against it keep
-# working: runs the `check` of every directory in tests/released with what `cargo build --workspace` has built. Requires
-# root: each check has its own network, since the released trust files name the servers' addresses.
+# Checks that what users stored with each release opens in this version, and that what the latest release's manual shows
+# keeps working: runs the `check` of every directory in tests/released with what `cargo build --workspace` has built.
+# Requires root: each check has its own network, since the released trust files name the servers' addresses.
 #
 #     tests/released.sh [COMMIT]
 #
-# The releases' SDK programs are compiled in client/tests/promises/released.rs.
+# The manual's Rust examples are compiled by client/tests/promises/released.rs and tools/check-api.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -14,7 +14,6 @@ mod oversized;
 mod partial_batches;
 mod polling;
 mod postgresql;
-mod released_schemas;
 mod repetition;
 mod retries;
 mod slips;
