@@ -22,8 +22,10 @@ pub const BEFORE_REINSTATEMENTS: &str = "822a0e8";
 pub const BEFORE_JOURNAL: &str = "61fdaeb";
 /// The commit of version 0.6.0, whose servers report no overdue log position.
 pub const BEFORE_OVERDUE_POSITIONS: &str = "6b4504e";
+/// The commit of version 0.7.0, which knows no feature level 5 and no direct rounds.
+pub const BEFORE_DIRECT_ROUNDS: &str = "a4cced0";
 /// The commit of the latest release.
-pub const LATEST: &str = "a4cced0";
+pub const LATEST: &str = "2d6803a";
 
 /// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]

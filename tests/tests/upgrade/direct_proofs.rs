@@ -1,14 +1,15 @@
-//! Tests that the latest release's verifier judges the test vectors of direct rounds as this version does.
+//! Tests that the verifier of 0.7.0, which predates direct rounds, judges their test vectors as this version does.
 
 use std::fs;
 
 use fairpost::armor;
 use fairpost_fixtures::vectors::{bytes, vectors};
-use fairpost_tests::release::{LATEST, Release};
+use fairpost_tests::release::{BEFORE_DIRECT_ROUNDS, Release};
 
 #[tokio::test]
-async fn the_released_verifier_understands_direct_votes() {
-    let (release, directory) = (Release::from_commit(LATEST).unwrap(), tempfile::tempdir().unwrap());
+async fn the_verifier_of_0_7_understands_direct_votes() {
+    let (release, directory) =
+        (Release::from_commit(BEFORE_DIRECT_ROUNDS).unwrap(), tempfile::tempdir().unwrap());
     let [trust_path, proof_path, mail_path] =
         ["cluster.trust", "proof", "mail"].map(|name| directory.path().join(name));
     let mut count = 0;

@@ -20,8 +20,8 @@ mod site;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_tests::Cluster;
 use fairpost_tests::release::{
-    BEFORE_CONFIRMATIONS, BEFORE_JOURNAL, BEFORE_OPERATOR_IDS, BEFORE_OVERDUE_POSITIONS,
-    BEFORE_REINSTATEMENTS, LATEST, Release,
+    BEFORE_CONFIRMATIONS, BEFORE_DIRECT_ROUNDS, BEFORE_JOURNAL, BEFORE_OPERATOR_IDS,
+    BEFORE_OVERDUE_POSITIONS, BEFORE_REINSTATEMENTS, LATEST, Release,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -32,8 +32,14 @@ async fn servers_change_their_version_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_cluster_reaches_level_5_under_load() {
-    Box::pin(scenarios::level_rises_under_load(Release::from_commit(LATEST).unwrap())).await;
+async fn a_cluster_of_0_7_reaches_level_5_under_load() {
+    Box::pin(scenarios::level_rises_under_load(Release::from_commit(BEFORE_DIRECT_ROUNDS).unwrap())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_of_0_7_upgrade_under_load() {
+    let old = Release::from_commit(BEFORE_DIRECT_ROUNDS).unwrap();
+    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,6 +75,11 @@ async fn servers_of_0_2_upgrade_under_load() {
 #[tokio::test(flavor = "multi_thread")]
 async fn released_clients_outlive_their_servers() {
     Box::pin(clients_outlive_their_servers(LATEST)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_0_7_outlive_their_servers() {
+    Box::pin(clients_outlive_their_servers(BEFORE_DIRECT_ROUNDS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
