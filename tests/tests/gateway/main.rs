@@ -15,6 +15,7 @@ mod browser;
 mod checked;
 mod confirmed;
 mod customers;
+mod deferred;
 mod demo;
 mod dry_runs;
 mod evidence;

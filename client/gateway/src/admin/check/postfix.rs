@@ -6,7 +6,7 @@
 //! | `aliases` | aliases are expanded exactly once around each content filter |
 //! | `connector` | the connector port requires TLS, and no mail brings its own DKIM results |
 //! | `filters` | the provider's own filters still see the mail |
-//! | `outgoing` | Postfix reports the next server's reply; rules that depend on the envelope sender |
+//! | `outgoing` | Postfix reports delays and the next server's reply; rules that depend on the envelope sender |
 //! | `domain` | which addresses of the gateway's domain are accepted, and where they go |
 //! | `clients` | gateways on other machines may relay, and their mail is signed |
 //! | `envelope` | the running Postfix accepts a recipient from this machine |

@@ -122,6 +122,25 @@ async fn rules_that_miss_certified_mail_are_found() {
 
 #[tokio::test]
 #[ignore = "system, ci: needs Postfix"]
+async fn a_missing_or_late_delay_warning_is_found() {
+    let shipped = "  -o delay_warning_time=1h\n";
+    let faults = [
+        (shipped, "", Severity::Warning, "0h for fairpost-cleanup/unix"),
+        ("delay_warning_time=1h", "delay_warning_time=1d", Severity::Warning, "it is 1d"),
+        ("delay_warning_time=1h", "delay_warning_time=24", Severity::Warning, "it is 24"),
+    ];
+    assert_found("delay_warning_time", &faults).await;
+    let config = Provider::new().config(SUBMISSION);
+    for time in ["4h", "4", "90m"] {
+        let in_main_cf = format!("\ndelay_warning_time = {time}\nrelay_domains =");
+        assert_eq!(postfix_findings(&config, &[(shipped, ""), ("\nrelay_domains =", &in_main_cf)]).await, []);
+    }
+    let advice = postfix_findings(&config, &[(shipped, "")]).await.remove(0).advice;
+    assert!(advice.contains("`postconf -P fairpost-cleanup/unix/delay_warning_time=1h &&"), "{advice}");
+}
+
+#[tokio::test]
+#[ignore = "system, ci: needs Postfix"]
 async fn unsigned_mail_fails_unless_signed_later() {
     let (postfix, _directory) = shipped_postfix(&[("inet:127.0.0.1:8891", "")]).await;
     for (setting, expected) in [("", Severity::Failure), ("relay.signs_later = true", Severity::Note)] {

@@ -1,5 +1,5 @@
-//! Whether Postfix reports the next server's reply, and rules that miss certified mail because its envelope sender is
-//! the gateway's.
+//! Whether Postfix reports delays and the next server's reply, and rules that miss certified mail because its envelope
+//! sender is the gateway's.
 
 use std::time::Duration;
 
@@ -8,6 +8,8 @@ use crate::admin::check::{Check, Finding, Severity};
 use crate::config::Config;
 
 const SENDER_TRANSPORT_MAPS: &str = "sender_dependent_default_transport_maps";
+/// A later warning leaves a sender too little of the shortest deadline, one day, to reach the recipient otherwise.
+const MAX_DELAY_WARNING_HOURS: u64 = 6;
 
 pub(super) async fn check_outgoing_mail(
     postfix: &Postfix,
@@ -34,7 +36,7 @@ pub(super) async fn check_outgoing_mail(
             .iter()
             .any(|keyword| keyword.eq_ignore_ascii_case("dsn"))
     };
-    let mut findings = Vec::new();
+    let mut findings = vec![check_delay_warning(postfix, reinjection)];
 
     let transport =
         look_up_sender(SENDER_TRANSPORT_MAPS, &config.domain).await.filter(|transport| transport != "DUNNO");
@@ -85,4 +87,30 @@ pub(super) async fn check_outgoing_mail(
         }
     }
     findings
+}
+
+/// Checks that Postfix warns of an invitation that is stuck in its queue. The cleanup service sets the time for that.
+fn check_delay_warning(postfix: &Postfix, reinjection: &str) -> Finding {
+    let check = Check { name: "Postfix", subject: "delay_warning_time" };
+    let cleanup = postfix.cleanup_service(reinjection);
+    let time = postfix.value(&cleanup, "delay_warning_time");
+    if parse_seconds(time).is_some_and(|seconds| (1..=MAX_DELAY_WARNING_HOURS * 3600).contains(&seconds)) {
+        return check.ok(format!("{cleanup} warns of a stuck invitation after {time}"));
+    }
+    check.finding(
+        Severity::Warning,
+        format!(
+            "it is {time} for {cleanup}, so senders do not learn within {MAX_DELAY_WARNING_HOURS} hours that an \
+             invitation is stuck in the queue"
+        ),
+        &format!("run `postconf -P {cleanup}/delay_warning_time=1h && postfix reload`"),
+    )
+}
+
+/// Parses a Postfix time whose default unit is the hour.
+fn parse_seconds(time: &str) -> Option<u64> {
+    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400), ('w', 604_800)];
+    let with_unit = units.into_iter().find_map(|(unit, seconds)| Some((time.strip_suffix(unit)?, seconds)));
+    let (number, unit_seconds) = with_unit.unwrap_or((time, 3600));
+    number.parse::<u64>().ok()?.checked_mul(unit_seconds)
 }
