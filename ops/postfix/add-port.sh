@@ -100,8 +100,6 @@ case ${1:-} in
                 ;;
         esac
         postconf -P "$port/content_filter=fairpost:[127.0.0.1]:10027"
-        [ -z "$filter" ] || echo "$filter now runs after the gateway, and sees 127.0.0.1 as every mail's client." \
-            'If it trusts local mail, see "Your own filters" in docs/gateway/setup.md before you reload Postfix.'
         ;;
     connector)
         append master-connector.cf fairpost-connector-cleanup/unix

@@ -40,5 +40,6 @@ mod services;
 mod signed;
 mod site;
 mod stolen;
+mod strangers;
 mod two_servers;
 mod undecidable;

@@ -20,7 +20,7 @@ async fn wait_for_mail(server: &MailServer, address: &str, text: &str) -> String
 }
 
 /// Starts a DNS server, for which example.net's MX is mx.example.net, and the domains under .org have DKIM keys.
-async fn start_resolver() -> SocketAddr {
+pub(crate) async fn start_resolver() -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let (address, mut query) = (socket.local_addr().unwrap(), [0; 512]);
     tokio::spawn(async move {

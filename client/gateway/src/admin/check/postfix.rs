@@ -6,6 +6,7 @@
 //! | `aliases` | aliases are expanded exactly once around each content filter |
 //! | `connector` | the connector port requires TLS, and no mail brings its own DKIM results |
 //! | `filters` | the provider's own filters still see the mail |
+//! | `inbound` | incoming mail does not look local after the gateway |
 //! | `outgoing` | Postfix reports delays and the next server's reply; rules that depend on the envelope sender |
 //! | `domain` | which addresses of the gateway's domain are accepted, and where they go |
 //! | `clients` | gateways on other machines may relay, and their mail is signed |
@@ -16,6 +17,7 @@ mod connector;
 mod domain;
 pub(super) mod envelope;
 mod filters;
+mod inbound;
 pub(super) mod mynetworks;
 mod networks;
 mod outgoing;
@@ -79,6 +81,7 @@ impl Postfix {
         findings.extend(connector::check_connector(self, config, time_limit).await);
         findings.extend(aliases::check_aliases(self, config));
         findings.extend(filters::check_filters(self, config));
+        findings.extend(inbound::check_original_client(self, config));
         findings.extend(domain::check_domain(self, &config.domain, gateway, time_limit).await);
         findings
     }
@@ -93,6 +96,11 @@ impl Postfix {
     /// The service that queues this port's mail.
     fn cleanup_service(&self, port: &str) -> String {
         format!("{}/unix", self.value(port, "cleanup_service_name"))
+    }
+
+    /// The service that hands this port's mail to its content filter.
+    fn filter_transport(&self, port: &str) -> String {
+        format!("{}/unix", self.value(port, "content_filter").split(':').next().unwrap_or_default())
     }
 
     /// The value of `key` in the first of these tables that has it and can be read.

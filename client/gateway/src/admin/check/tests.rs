@@ -81,6 +81,18 @@ async fn aliases_expanded_twice_or_never_are_found() {
 
 #[tokio::test]
 #[ignore = "system, ci: needs Postfix"]
+async fn incoming_mail_that_would_look_local_is_found() {
+    let faults = [
+        "  -o local_header_rewrite_clients=\n",
+        "  -o smtpd_authorized_xforward_hosts=$mynetworks\n",
+        "  -o lmtp_send_xforward_command=yes\n",
+    ];
+    assert_found("XFORWARD", &faults.map(|option| (option, "", Severity::Failure, "take it for local")))
+        .await;
+}
+
+#[tokio::test]
+#[ignore = "system, ci: needs Postfix"]
 async fn backscatter_and_refused_return_paths_are_found() {
     let (maps, domains) = ("\nrelay_recipient_maps = ", "\nrelay_domains = ");
     let faults = [

@@ -387,6 +387,7 @@ async fn submit(
         from: ReturnPath::Invitation(return_path_id.clone()).address(&gateway.config),
         to: mail.recipient.to_string(),
         original_paths: None,
+        original_client: None,
         customer_domain: Some(domain(&mail.sender).to_owned()),
         is_utf8: false,
         envelope_id: Some(envelope_id).filter(|_| purpose != Purpose::Reminder),

@@ -5,7 +5,7 @@
 //!
 //! - The reply to a mail is Postfix's reply to its re-injection: it is in one queue or the other at any time.
 //! - What is not a sealed mail for its recipient, of a cluster that is known here, is forwarded unchanged.
-//! - The envelope's addresses go back to Postfix byte for byte.
+//! - The envelope's addresses go back to Postfix byte for byte, and so do the client's name and address.
 
 use std::io::Seek as _;
 
@@ -46,6 +46,7 @@ pub(super) async fn handle_mail(
         from: envelope.sender().into_owned(),
         to,
         original_paths: Some([envelope.from.clone(), raw_to.to_vec()]),
+        original_client: Some(envelope.client.clone()),
         customer_domain: None,
         envelope_id: None,
         is_utf8: envelope.is_utf8,

@@ -25,6 +25,7 @@ use super::{Settings, bounce, connector, inbound, submission};
 use crate::common::metrics;
 use crate::delivery::certify_mail::SubmissionRejection;
 use crate::delivery::gateway::Gateway;
+use crate::services::smtp::OriginalClient;
 use crate::storage::files::SpooledBuffer;
 
 /// The longest command, in bytes: all extensions together allow about 2000.
@@ -54,6 +55,8 @@ pub(super) struct Envelope {
     pub(super) to: Vec<Vec<u8>>,
     /// Whether its addresses or header contain non-ASCII characters (RFC 6531).
     pub(super) is_utf8: bool,
+    /// From whom Postfix has received the mail.
+    pub(super) client: OriginalClient,
 }
 
 impl Envelope {
@@ -86,8 +89,8 @@ pub(super) struct Session<S> {
     /// Replies not sent yet: those to pipelined commands are sent together.
     output: Vec<u8>,
     envelope: Option<Envelope>,
-    /// Postfix's queue ID of the current mail.
-    queue_id: String,
+    /// What XFORWARD has said about the next mail.
+    next_client: OriginalClient,
     invalid_commands: u32,
 }
 
@@ -108,7 +111,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             input: Vec::new(),
             output: Vec::new(),
             envelope: None,
-            queue_id: String::new(),
+            next_client: OriginalClient::default(),
             invalid_commands: 0,
         }
     }
@@ -195,7 +198,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     async fn handle_command(&mut self, request: Request<Cow<'_, str>>) -> Result<(), CloseReason> {
         match request {
             Request::Lhlo { .. } => {
-                self.envelope = None;
+                self.reset_transaction();
                 let utf8 = if self.listener_kind == ListenerKind::Inbound { "250-SMTPUTF8\r\n" } else { "" };
                 let features = format!(
                     "250-{}\r\n250-PIPELINING\r\n250-8BITMIME\r\n250-ENHANCEDSTATUSCODES\r\n250-SIZE\r\n{utf8}\
@@ -215,7 +218,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             }
             Request::Rcpt { to } => self.handle_recipient(to.address.as_bytes()).await,
             Request::Rset => {
-                self.envelope = None;
+                self.reset_transaction();
                 self.queue_reply(&Reply::new(250, "2.0.0", "ok"));
             }
             Request::Noop { .. } => self.queue_reply(&Reply::new(250, "2.0.0", "ok")),
@@ -229,17 +232,21 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         Ok(())
     }
 
+    fn reset_transaction(&mut self) {
+        (self.envelope, self.next_client) = Default::default();
+    }
+
     fn begin_transaction(&mut self, from: &[u8], size: u64, is_utf8: bool) -> Reply {
         if self.envelope.is_some() {
             return Reply::new(503, "5.5.1", "nested MAIL command");
         }
-        let limit = self.max_mail_bytes(from);
+        let (client, limit) = (mem::take(&mut self.next_client), self.max_mail_bytes(from));
         if size > limit {
             let reply = too_large(size, limit);
             metrics::submission_answered(reply.code);
             return reply;
         }
-        self.envelope = Some(Envelope { from: from.to_vec(), to: Vec::new(), is_utf8 });
+        self.envelope = Some(Envelope { from: from.to_vec(), to: Vec::new(), is_utf8, client });
         Reply::new(250, "2.1.0", "ok")
     }
 
@@ -304,7 +311,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 Err(error) => insufficient_storage(&error),
             };
             tracing::info!(
-                queue = self.queue_id,
+                queue = envelope.client.queue_id(),
                 code = reply.code,
                 status = reply.status,
                 answer = reply.text,
@@ -414,13 +421,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         }
     }
 
-    /// Stores Postfix's queue ID for the log. Postfix sends XFORWARD before each mail with a new ID.
     fn handle_xforward(&mut self, line: &[u8]) {
-        let line = String::from_utf8_lossy(line);
-        let queue_id = line.split_ascii_whitespace().find_map(|word| word.strip_prefix("IDENT="));
-        if let Some(queue_id) = queue_id {
-            self.queue_id = queue_id.chars().take(64).collect();
-        }
+        self.next_client.read_command(&String::from_utf8_lossy(line));
         self.queue_reply(&Reply::new(250, "2.0.0", "ok"));
     }
 }

@@ -1,4 +1,5 @@
-//! One connection to the relay: SMTP (RFC 5321), with pipelining, SIZE, 8BITMIME, SMTPUTF8, DSN, STARTTLS and AUTH.
+//! One connection to the relay: SMTP (RFC 5321), with pipelining, SIZE, 8BITMIME, SMTPUTF8, DSN, STARTTLS, AUTH and
+//! Postfix's XFORWARD.
 //!
 //! The gateway drives the dialogue itself, with a library only for parsing replies, because it must know which command
 //! was refused, and whether a connection broke before or after the mail's end was sent ([`SmtpFailure`]).
@@ -20,6 +21,7 @@ use tokio::time::timeout;
 
 use super::refusal::{RelayFailure, Reply, SmtpStep};
 use super::server::Stream;
+use super::xforward::OriginalClient;
 use crate::storage::files::SpooledBuffer;
 
 /// How many bytes of a mail are sent at a time.
@@ -39,6 +41,8 @@ pub(crate) struct OutgoingMail {
     pub(crate) to: String,
     /// What Postfix has written between the angle brackets of MAIL and RCPT. It is sent in place of `from` and `to`.
     pub(crate) original_paths: Option<[Vec<u8>; 2]>,
+    /// The client whose mail this is, if it is not the gateway's own.
+    pub(crate) original_client: Option<OriginalClient>,
     /// The domain whose mails slow down if the relay throttles this one.
     pub(crate) customer_domain: Option<String>,
     /// Whether the addresses or the header contain non-ASCII characters (RFC 6531).
@@ -65,6 +69,7 @@ pub(super) enum SmtpFailure {
 pub(super) struct Connection<S = Box<dyn Stream>> {
     stream: BufReader<S>,
     extensions: EhloResponse<String>,
+    offers_xforward: bool,
     time_limit: Duration,
     /// How many pipelined commands still lack their replies.
     pending_replies: usize,
@@ -79,6 +84,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Self {
             stream: BufReader::new(stream),
             extensions: EhloResponse::default(),
+            offers_xforward: false,
             time_limit,
             pending_replies: 0,
             refused_commands: 0,
@@ -100,6 +106,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
         self.extensions =
             EhloResponse::parse(&mut reply.iter()).map_err(|error| io::Error::other(error.to_string()))?;
+        self.offers_xforward = String::from_utf8_lossy(&reply).lines().any(is_xforward_offer);
         Ok(self)
     }
 
@@ -173,6 +180,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Submits a mail. After an error the connection must be [reset](Self::reset) or dropped.
     pub(super) async fn send(&mut self, outgoing: &mut OutgoingMail) -> Result<(), SmtpFailure> {
         let commands = self.envelope_commands(outgoing).map_err(SmtpFailure::BeforeEndOfData)?;
+        if let Some(client) = outgoing.original_client.as_ref().filter(|_| self.offers_xforward) {
+            self.send_xforward(client).await?;
+        }
         // Don't pipeline after a refusal: each command behind a refused one would count towards the relay's error
         // limit.
         if self.extensions.has_capability(EXT_PIPELINING) && self.refused_commands == 0 {
@@ -204,6 +214,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 Err(SmtpFailure::AfterEndOfData(error))
             }
         }
+    }
+
+    async fn send_xforward(&mut self, client: &OriginalClient) -> Result<(), SmtpFailure> {
+        let [address_command, greeting_command] = client.commands();
+        if let Some(command) = address_command {
+            self.write(command.as_bytes()).await.map_err(SmtpFailure::BeforeEndOfData)?;
+            self.expect_reply_class(SmtpStep::Handshake, 2).await?;
+        }
+        // The client chose its HELO name, so a refusal of that must not hold up its mail.
+        if let Some(command) = greeting_command {
+            self.write(command.as_bytes()).await.map_err(SmtpFailure::BeforeEndOfData)?;
+            self.read_reply().await.map_err(SmtpFailure::BeforeEndOfData)?;
+        }
+        Ok(())
     }
 
     fn envelope_commands(&self, outgoing: &mut OutgoingMail) -> io::Result<[Vec<u8>; 3]> {
@@ -298,6 +322,11 @@ impl SmtpFailure {
             }
         }
     }
+}
+
+/// Whether this line of the reply to EHLO offers XFORWARD, which the library does not know.
+pub(crate) fn is_xforward_offer(line: &str) -> bool {
+    line.get(4..13).is_some_and(|keyword| keyword.eq_ignore_ascii_case("XFORWARD "))
 }
 
 fn parse_reply(reply: &[u8]) -> io::Result<Response<String>> {

@@ -16,6 +16,7 @@ async fn send(replies: &[u8]) -> Result<(), Error> {
         from,
         to,
         original_paths: None,
+        original_client: None,
         customer_domain: None,
         envelope_id: None,
         is_utf8: true,

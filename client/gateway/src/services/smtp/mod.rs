@@ -8,6 +8,7 @@
 //!   or in place of one that was closed.
 //! - A connection's state is not taken for the server's (`pool`).
 //! - No address or text can inject an SMTP command or a line (`connection`).
+//! - No mail that leaves through the relay for incoming mail passes for the gateway's own (`xforward`).
 
 mod connection;
 pub(crate) mod dns;
@@ -19,6 +20,7 @@ mod probe;
 mod refusal;
 mod return_path;
 mod server;
+mod xforward;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,13 +35,14 @@ use crate::common::metrics;
 use crate::config::{Config, Relay as Settings};
 use crate::model::{Mail, domain};
 use crate::storage::files::SpooledBuffer;
-pub(crate) use connection::OutgoingMail;
 use connection::{Connection, SmtpFailure};
+pub(crate) use connection::{OutgoingMail, is_xforward_offer};
 use pace::RelayRateLimiter;
 use pool::Pool;
 pub(crate) use refusal::RelayFailure;
 pub use return_path::ReturnPath;
 use server::Server;
+pub(crate) use xforward::OriginalClient;
 
 /// The header field, with the gateway's domain, that marks a mail as sealed, so that it is not sealed again.
 pub(crate) const SEALED_MARKER_FIELD: &str = "Fairpost-Gateway";
@@ -226,6 +229,10 @@ impl Relay {
     }
 
     async fn try_send(&self, outgoing: &mut OutgoingMail) -> Result<(), RelayFailure> {
+        // Outsiders also wrote the bounces and the accepted mails that the gateway itself sends through this relay.
+        if self.is_inbound {
+            outgoing.original_client.get_or_insert_default();
+        }
         // The relay may have closed an idle connection. Retrying on a new one is safe as long as the final dot was not
         // sent.
         if let Some(mut connection) = self.pool.take().await {
@@ -277,6 +284,7 @@ fn outgoing_mail(from: Option<&str>, to: &Address, mail: SpooledBuffer) -> Outgo
         from,
         to: to.to_string(),
         original_paths: None,
+        original_client: None,
         customer_domain: None,
         envelope_id: None,
         is_utf8: false,

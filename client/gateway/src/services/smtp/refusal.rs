@@ -21,7 +21,7 @@ const MAX_QUOTED_CHARS: usize = 900;
 /// What a reply answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum SmtpStep {
-    /// The connection, EHLO, STARTTLS or AUTH.
+    /// The connection, EHLO, STARTTLS, AUTH or XFORWARD.
     Handshake,
     MailFrom,
     RcptTo,

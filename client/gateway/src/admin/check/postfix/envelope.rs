@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use crate::admin::check::{Check, Finding, Severity};
 use crate::config::Config;
+use crate::services::smtp::is_xforward_offer;
 
 /// The limit for all replies of a session together.
 const MAX_REPLY_BYTES: u64 = 16 * 1024;
@@ -24,14 +25,20 @@ pub(in crate::admin::check) async fn check_envelope(config: &Config, time_limit:
     for (subject, relay) in outbound.into_iter().chain(inbound) {
         let check = Check { name: "Postfix", subject };
         findings.push(match timeout(time_limit, try_envelope(relay, &config.domain)).await {
-            Ok(Ok((client, None))) => {
+            Ok(Ok(Trial { client, refusal: None, offers_xforward: false })) if Some((subject, relay)) == inbound => {
+                check.failure(
+                    format!("{relay} offers {client} no XFORWARD, so incoming mail seems to come from the gateway"),
+                    "give this port `-o smtpd_authorized_xforward_hosts=$mynetworks` in master.cf, and reload Postfix",
+                )
+            }
+            Ok(Ok(Trial { client, refusal: None, .. })) => {
                 check.ok(format!("{relay} accepts MAIL FROM and RCPT TO from {client}"))
             }
-            Ok(Ok((_, Some(reply)))) if reply.starts_with('4') => {
+            Ok(Ok(Trial { refusal: Some(reply), .. })) if reply.starts_with('4') => {
                 let advice = "see Postfix's log; usually a milter such as OpenDKIM is down";
                 check.finding(Severity::Warning, format!("{relay} defers mail: {reply}"), advice)
             }
-            Ok(Ok((client, Some(reply)))) => {
+            Ok(Ok(Trial { client, refusal: Some(reply), .. })) => {
                 let advice = format!("add {client} to `-o mynetworks=` of this port in master.cf");
                 check.failure(format!("{relay} refuses mail from {client}: {reply}"), &advice)
             }
@@ -44,8 +51,16 @@ pub(in crate::admin::check) async fn check_envelope(config: &Config, time_limit:
     findings
 }
 
-/// Runs an SMTP session up to RCPT. Returns this machine's address and the first negative reply, if any.
-async fn try_envelope(relay: SocketAddr, domain: &str) -> io::Result<(IpAddr, Option<String>)> {
+/// The result of an SMTP session up to RCPT.
+struct Trial {
+    /// This machine's address.
+    client: IpAddr,
+    /// The first negative reply.
+    refusal: Option<String>,
+    offers_xforward: bool,
+}
+
+async fn try_envelope(relay: SocketAddr, domain: &str) -> io::Result<Trial> {
     let mut stream = TcpStream::connect(relay).await?;
     let client = stream.local_addr()?.ip();
     let (reader, mut writer) = stream.split();
@@ -57,11 +72,12 @@ async fn try_envelope(relay: SocketAddr, domain: &str) -> io::Result<(IpAddr, Op
         format!("MAIL FROM:<bounce@{domain}>\r\n"),
         format!("RCPT TO:<bounce@{domain}>\r\n"),
     ];
-    let mut refusal = None;
+    let (mut refusal, mut offers_xforward) = (None, false);
     for command in commands {
         writer.write_all(command.as_bytes()).await?;
         let reply = loop {
             let line = lines.next_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            offers_xforward |= is_xforward_offer(&line);
             if line.as_bytes().get(3) != Some(&b'-') {
                 break line;
             }
@@ -77,5 +93,5 @@ async fn try_envelope(relay: SocketAddr, domain: &str) -> io::Result<(IpAddr, Op
     }
     // The server may have closed the connection after a refusal.
     let _ = writer.write_all(b"QUIT\r\n").await;
-    Ok((client, refusal))
+    Ok(Trial { client, refusal, offers_xforward })
 }

@@ -478,3 +478,55 @@ async fn incoming_envelopes_go_back_as_they_came() {
     }
     assert!(postfix.command("MAIL FROM:<a> AUTH=<> SIZE=100000001\r\n").await.starts_with("552 "));
 }
+
+#[tokio::test]
+async fn no_mail_is_reinjected_as_the_gateways_own() {
+    let provider = Provider::new();
+    let (address, mut events) = serve_relay(|command| match command {
+        command if command.starts_with("EHLO") => {
+            Some("250-mx\r\n250 XFORWARD NAME ADDR PROTO HELO SOURCE\r\n")
+        }
+        command if command.contains("HELO=") => Some("501 5.5.4 Bad HELO syntax\r\n"),
+        command if command.contains("ADDR=bad") => Some("501 5.5.4 Bad ADDR syntax\r\n"),
+        other => accept_all(other),
+    })
+    .await;
+    let gateway = gateway_with_relay(&provider, address, "").await;
+    let mut postfix = LmtpClient::connect(&gateway, ListenerKind::Inbound).await;
+    let mut xforward_commands = || {
+        let commands = std::iter::from_fn(|| events.try_recv().ok()).filter_map(|event| match event {
+            SmtpEvent::Command(line) if line.starts_with("XFORWARD") => Some(line),
+            _ => None,
+        });
+        commands.collect::<Vec<_>>()
+    };
+    let stranger = "XFORWARD NAME=mx.example.net ADDR=IPv6:2001:db8::9 PORT=4711 SOURCE=REMOTE";
+    let (greeting, unknown) =
+        ("XFORWARD PROTO=ESMTP HELO=a+20b IDENT=4abc", "XFORWARD ADDR=192.0.0.8 SOURCE=REMOTE");
+    let long_greeting = format!("XFORWARD HELO={}", "a".repeat(256));
+    let cases: [(&[&str], &[&str]); 4] = [
+        (&[stranger, greeting], &[stranger, greeting]),
+        // Neither the previous mail's client counts, nor that of an aborted one.
+        (&[], &[unknown]),
+        (&["XFORWARD ADDR=127.0.0.1 SOURCE=LOCAL", "RSET"], &[unknown]),
+        (&[stranger, &long_greeting], &[stranger]),
+    ];
+    for (commands, expected) in cases {
+        for command in commands {
+            assert_eq!(postfix.command(&format!("{command}\r\n")).await, "250 2.0.0 ok");
+        }
+        assert_eq!(
+            postfix.send("eve@example.net", &["bea@example.com"], MAIL).await,
+            ["250 2.0.0 forwarded"]
+        );
+        assert_eq!(xforward_commands(), expected);
+    }
+
+    // Forwarded bounces and other providers' accepted mails take this way.
+    gateway.inbound_relay.send(None, &Address::parse(ANNA).unwrap(), MAIL.as_bytes().to_vec()).await.unwrap();
+    assert_eq!(xforward_commands(), [unknown]);
+
+    postfix.command("XFORWARD ADDR=bad\r\n").await;
+    let replies = postfix.send("eve@example.net", &["bea@example.com"], MAIL).await;
+    assert!(replies[0].starts_with("451 "), "{replies:?}");
+}
