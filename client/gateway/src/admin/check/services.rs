@@ -87,16 +87,18 @@ fn check_translations(config: &Config) -> Vec<Finding> {
             ];
         }
     };
-    let finding = |texts: &crate::common::i18n::LocalizedTexts| {
-        let (missing, check) = (texts.missing(), Check { name: "texts", subject: texts.code() });
-        let message = format!(
-            "{} translations are missing and shown in English, such as {}",
-            missing.len(),
-            missing.first()?
-        );
-        Some(check.finding(Severity::Warning, message, "`fairpost-gateway texts` prints all texts"))
+    let findings = |texts: &crate::common::i18n::LocalizedTexts| {
+        let problems = [
+            (texts.missing(), "translations are missing and shown in English"),
+            (texts.unknown(), "translations have an unknown message ID and are never shown"),
+        ];
+        problems.map(|(ids, problem)| {
+            let message = format!("{} {problem}, such as {}", ids.len(), ids.first()?);
+            let check = Check { name: "texts", subject: texts.code() };
+            Some(check.finding(Severity::Warning, message, "`fairpost-gateway texts` prints all texts"))
+        })
     };
-    catalog.iter().filter_map(finding).collect()
+    catalog.iter().flat_map(findings).flatten().collect()
 }
 
 async fn check_seal(config: &Config, settings: &PdfSigningConfig, time_limit: Duration) -> Vec<Finding> {

@@ -67,6 +67,8 @@ struct Language {
     certificate_texts: delivery_certificate::Texts,
     /// The ids that fall back to English.
     missing_ids: Vec<String>,
+    /// The provider's ids that are misspelled, or of texts that this version no longer has.
+    unknown_ids: Vec<String>,
 }
 
 impl Catalog {
@@ -75,7 +77,7 @@ impl Catalog {
     ///
     /// # Errors
     ///
-    /// Names the file, and its syntax error, unknown id or unknown variable.
+    /// Names the file, and its syntax error or unknown variable.
     pub fn open(directory: Option<&Path>, default: &str) -> anyhow::Result<Self> {
         let mut provider_files = directory.map(read_directory).transpose()?.unwrap_or_default();
         let built_in = BUILT_IN_TEXTS
@@ -153,6 +155,11 @@ impl LocalizedTexts {
         &self.language.missing_ids
     }
 
+    /// The ids in the provider's file that are never shown.
+    pub(crate) fn unknown(&self) -> &[String] {
+        &self.language.unknown_ids
+    }
+
     pub(crate) fn certificate_texts(&self) -> &delivery_certificate::Texts {
         &self.language.certificate_texts
     }
@@ -199,9 +206,8 @@ impl LocalizedTexts {
 impl Language {
     fn new(code: &str, built_in: &str, provider_source: &str) -> anyhow::Result<Self> {
         let bundle = build_bundle(code, &[ENGLISH, built_in, provider_source])?;
-        if !provider_source.is_empty() {
-            check_texts(&bundle, provider_source)?;
-        }
+        let unknown_ids =
+            if provider_source.is_empty() { Vec::new() } else { check_texts(&bundle, provider_source)? };
         let translated_ids: BTreeSet<&str> =
             message_ids(built_in).chain(message_ids(provider_source)).collect();
         // For a regional variant such as de-AT, the delivery certificate's texts fall back to the built-in language,
@@ -220,6 +226,7 @@ impl Language {
             bundle,
             certificate_texts: delivery_certificate::Texts::new(code, provider_source)?,
             missing_ids: missing,
+            unknown_ids,
         })
     }
 }
@@ -252,14 +259,12 @@ fn message_ids(source: &str) -> impl Iterator<Item = &str> {
     lines.filter_map(|line| Some(line.split_once('=')?.0.trim_end()))
 }
 
-/// Refuses a provider's message with an unknown ID, which would never be shown, or with an unknown variable.
-fn check_texts(provider_bundle: &Bundle, source: &str) -> anyhow::Result<()> {
+/// Refuses a provider's message with an unknown variable. Returns the unknown ids, which must not stop an upgrade.
+fn check_texts(provider_bundle: &Bundle, source: &str) -> anyhow::Result<Vec<String>> {
     let english = build_bundle("en", &[ENGLISH])?;
-    for id in message_ids(source).filter(|id| !id.starts_with(CERTIFICATE_PREFIX)) {
-        ensure!(
-            english.has_message(id),
-            "the translation has an unknown message ID, {id:?}: `fairpost-gateway texts` lists the valid ones"
-        );
+    let ids = message_ids(source).filter(|id| !id.starts_with(CERTIFICATE_PREFIX));
+    let (known_ids, unknown_ids): (Vec<_>, Vec<_>) = ids.partition(|id| english.has_message(id));
+    for id in known_ids {
         let valid_variables = variables(&english, id)?;
         if let Some(unknown) = variables(provider_bundle, id)?.difference(&valid_variables).next() {
             let valid_variables = valid_variables.iter().map(|name| format!("${name}")).collect::<Vec<_>>();
@@ -269,7 +274,7 @@ fn check_texts(provider_bundle: &Bundle, source: &str) -> anyhow::Result<()> {
             );
         }
     }
-    Ok(())
+    Ok(unknown_ids.into_iter().map(str::to_owned).collect())
 }
 
 /// The variables that a message uses. Formatting it without arguments reports each as an error.

@@ -90,10 +90,16 @@ fn missing_texts_include_the_certificates() {
 }
 
 #[test]
+fn a_deleted_text_in_a_provider_file_is_only_reported() {
+    let catalog = open(&[("de.ftl", b"portal-opening-unmailed = a\nlook-title = b")]).unwrap();
+    assert_eq!(catalog.get("de").unknown(), ["portal-opening-unmailed"]);
+    assert!(catalog.get("de").get("look-title") == "b" && catalog.get("en").unknown().is_empty());
+}
+
+#[test]
 fn mistakes_in_provider_files_are_named() {
     for (name, text, expected) in [
         ("de.ftl", &b"look-title = a\nlook-late = { $"[..], "de.ftl: line 2"),
-        ("de.ftl", b"look-titel = a", "unknown message ID, \"look-titel\""),
         ("de.ftl", b"invitation-subject = { $from }", "$from; its variables are: $sender"),
         ("de.ftl", b"look-title = f\xfcr", "not UTF-8"),
         ("my texts.ftl", b"look-title = a", "not a language code"),
