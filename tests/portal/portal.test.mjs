@@ -60,12 +60,12 @@ await test("a provider speaks only for its own users", async () => {
   await shows(page, "No certified mail yet");
 });
 
-await test("doubts and an unmailed proof are announced", async () => {
+await test("doubts are announced", async () => {
   await compose(dora, { to: "carl@example.net", subject: "Plans", text: "https://firm.sharepoint.com/:w:/plans" });
   await press(dora, "Review and send");
   await inspect(dora, "preview-warning", "Only the link is certified");
   await press(dora, "Send certified mail");
-  await inspect(dora, "mail-unmailed", "has not been delivered by e-mail");
+  await inspect(dora, "mail-silent", "Content kept until");
 });
 
 await test("an old tab or Back overwrites nothing", async () => {

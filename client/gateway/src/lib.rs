@@ -17,8 +17,7 @@
 //! - A mail that got a 250 reply is stored, synced, and reaches a final stage: a mail's stage and its next tasks change
 //!   in one transaction ([`store::Store::complete`]).
 //! - A mail's subject, content and evidence are stored encrypted for the gateway's keys; its addresses, times,
-//!   Message-ID and delivery events are not. Its original is kept for `evidence.opening_days` after the outcome,
-//!   unless the sender's domain has opted for longer or a notification has bounced.
+//!   Message-ID and delivery events are not. By default, no evidence is deleted before the content.
 
 mod admin;
 mod common;

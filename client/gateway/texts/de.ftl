@@ -393,6 +393,9 @@ notify-certificate-expired =
     Der Anhang certificate.pdf beweist, dass keine Annahme verzeichnet wurde. Er beweist weder den Grund noch Versand
     oder Zugang.
 notify-certificate = Der Anhang certificate.pdf ist Ihr Nachweis.
+notify-certificate-discloses =
+    Die Datei enthält Ihr Schreiben und beweist daher auch dessen Inhalt. Bitte bewahren Sie sie sicher auf: Wer sie
+    hat, kann das Schreiben lesen, auch der Empfänger.
 notify-certificate-without-mail =
     Der Anhang certificate.pdf ist Ihr Nachweis. Ihre E-Mail ist wegen ihrer Größe nicht enthalten. Den vollständigen
     Nachweis erhalten Sie von { $domain } unter Angabe des Vorgangs { $exchange }.
@@ -489,8 +492,6 @@ notify-advice-full =
 notify-advice-provider =
     Die Ursache liegt bei unserem Dienst, nicht bei der Adresse. Bitte wenden Sie sich an uns, bevor Sie die Nachricht
     erneut senden.
-notify-opening-kept-outcome =
-    Wir bewahren eine Kopie für Sie auf, solange das Einschreiben offen ist, und für begrenzte Zeit danach.
 notify-opening-kept = Wir bewahren bis { $date } eine Kopie für Sie auf.
 notify-letter-kept =
     Bis { $date } können Sie das Schreiben im Portal lesen, erneut senden und den Inhaltsnachweis herunterladen.
@@ -563,8 +564,6 @@ report-undecidable =
 report-undecidable-save =
     Bitte sichern Sie Ihre Nachricht und deren Anhänge. Nach dem { $date } bewahren wir keinen Inhalt dieses
     Einschreibens mehr auf, und ein später ausgestellter Nachweis enthält ihn nicht.
-report-undecidable-opening =
-    Unsere Kopie der Datei message.opening, die den Inhalt Ihrer Nachricht nachweist, wird am { $date } gelöscht.
 report-was-undecidable = Aus technischen Gründen hatten wir keine Antwort auf dieses Einschreiben mehr entgegengenommen.
 report-link-disabled =
     Wir haben den Link gesperrt, mit dem { $recipient } auf Ihr Einschreiben antwortet. Es kann auf unseren Seiten daher

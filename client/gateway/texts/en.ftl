@@ -365,6 +365,9 @@ notify-certificate-expired =
     The attached certificate.pdf proves that no acceptance was recorded. It does not prove why, or that the mail was
     sent or arrived.
 notify-certificate = The attached certificate.pdf is your evidence of this.
+notify-certificate-discloses =
+    It contains your letter, so it also proves what you wrote. Please keep it safe: anyone with the file can read the
+    letter, including the recipient.
 notify-certificate-without-mail =
     The attached certificate.pdf is your evidence of this. It does not contain your mail, which is too large to attach.
     You can obtain the complete evidence from { $domain }, quoting exchange { $exchange }.
@@ -447,7 +450,6 @@ notify-advice-filter =
 notify-advice-full = The recipient's mailbox is full. Please contact the recipient, or send the mail again later.
 notify-advice-provider =
     The cause lies with our service, not with the address. Please contact us before you send the mail again.
-notify-opening-kept-outcome = We keep a copy for you while the mail is open, and for a limited time afterwards.
 notify-opening-kept = We keep a copy for you until { $date }.
 notify-letter-kept =
     Until { $date }, you can read the letter in the portal, send it again, and download the proof of its content.
@@ -514,8 +516,6 @@ report-undecidable =
 report-undecidable-save =
     Please save your message and its attachments. We keep no content of this mail after { $date }, and a certificate
     that we issue later will not contain it.
-report-undecidable-opening =
-    Our copy of the file message.opening, which proves what you wrote, will be deleted on { $date }.
 report-was-undecidable = For technical reasons, we had stopped taking an answer to this mail.
 report-link-disabled =
     We have disabled the link with which { $recipient } answers your certified mail, so it can no longer be accepted on

@@ -361,6 +361,9 @@ notify-certificate-expired =
     El adjunto certificate.pdf prueba que no se registró ninguna aceptación. No prueba el motivo, ni el envío o la
     llegada.
 notify-certificate = El adjunto certificate.pdf lo acredita.
+notify-certificate-discloses =
+    El archivo contiene su carta, por lo que también prueba su contenido. Guárdelo bien: quien lo tenga puede leer la
+    carta, también el destinatario.
 notify-certificate-without-mail =
     El adjunto certificate.pdf lo acredita. No contiene su correo, porque el archivo sería demasiado
     grande. Puede obtener el certificado completo de { $domain }: pida el del intercambio { $exchange }.
@@ -446,7 +449,6 @@ notify-advice-full = El buzón del destinatario está lleno. Póngase en contact
 notify-advice-provider =
     El problema está en nuestro servicio, no en la dirección. Póngase en contacto con nosotros antes de repetir el
     envío.
-notify-opening-kept-outcome = Conservamos una copia mientras el correo esté pendiente y, después, por tiempo limitado.
 notify-opening-kept = Conservamos una copia para usted hasta el { $date }.
 notify-letter-kept =
     Hasta el { $date } puede leer la carta en el portal, enviarla de nuevo y descargar la prueba del contenido.
@@ -517,8 +519,6 @@ report-undecidable =
 report-undecidable-save =
     Guarde su mensaje y sus adjuntos. No conservamos ningún contenido de este correo después del { $date }, y un
     certificado emitido más tarde no lo incluirá.
-report-undecidable-opening =
-    Nuestra copia del archivo message.opening, que acredita el contenido del mensaje, se eliminará el { $date }.
 report-was-undecidable = Por motivos técnicos, habíamos dejado de admitir una respuesta a este correo.
 report-link-disabled =
     Hemos desactivado el enlace con el que { $recipient } responde a su correo certificado, por lo que ya no puede

@@ -375,6 +375,9 @@ notify-certificate-expired =
     La pièce jointe certificate.pdf prouve qu'aucune acceptation n'a été enregistrée. Elle ne prouve ni le motif, ni
     l'envoi, ni l'arrivée.
 notify-certificate = La pièce jointe certificate.pdf l'atteste.
+notify-certificate-discloses =
+    Le fichier contient votre courrier, et en prouve donc aussi le contenu. Conservez-le en lieu sûr : quiconque le
+    détient peut lire le courrier, y compris le destinataire.
 notify-certificate-without-mail =
     La pièce jointe certificate.pdf l'atteste. Elle ne contient pas votre courrier, car le fichier serait
     trop volumineux. Vous obtenez l'attestation complète auprès de { $domain } : demandez celle de l'échange
@@ -467,8 +470,6 @@ notify-advice-filter =
 notify-advice-full = La boîte du destinataire est pleine. Veuillez le contacter, ou renvoyer le courrier plus tard.
 notify-advice-provider =
     Le problème vient de notre service, et non de l’adresse. Veuillez nous contacter avant de renvoyer le courrier.
-notify-opening-kept-outcome =
-    Nous en conservons une copie tant que le courrier est en attente, puis pour une durée limitée.
 notify-opening-kept = Nous en conservons une copie pour vous jusqu’au { $date }.
 notify-letter-kept =
     Jusqu'au { $date }, vous pouvez lire le courrier sur le portail, le renvoyer et télécharger la preuve du contenu.
@@ -540,8 +541,6 @@ report-undecidable =
 report-undecidable-save =
     Veuillez enregistrer votre message et ses pièces jointes. Nous ne conservons aucun contenu de ce courrier après le
     { $date }, et un certificat établi plus tard ne le contiendra pas.
-report-undecidable-opening =
-    Notre copie du fichier message.opening, qui prouve le contenu de votre courrier, sera supprimée le { $date }.
 report-was-undecidable = Pour des raisons techniques, nous ne recevions plus de réponse à ce courrier.
 report-link-disabled =
     Nous avons désactivé le lien avec lequel { $recipient } répond à votre recommandé, qui ne peut donc plus être

@@ -370,6 +370,9 @@ notify-certificate-expired =
     L'allegato certificate.pdf prova che non è stata registrata alcuna accettazione. Non prova il motivo, né la
     spedizione o l'arrivo.
 notify-certificate = L'allegato certificate.pdf lo documenta.
+notify-certificate-discloses =
+    Il file contiene la Sua lettera e ne prova quindi anche il contenuto. Lo conservi al sicuro: chi lo ha può leggere
+    la lettera, anche il destinatario.
 notify-certificate-without-mail =
     L'allegato certificate.pdf lo documenta. Non contiene la Sua e-mail, perché il file sarebbe troppo grande
     per una e-mail. Il certificato completo si riceve da { $domain }: chieda quello dello scambio { $exchange }.
@@ -451,7 +454,6 @@ notify-advice-filter =
 notify-advice-full = La casella del destinatario è piena. Contatti il destinatario o ripeta l’invio più tardi.
 notify-advice-provider =
     Il problema riguarda il nostro servizio, non l’indirizzo. Ci contatti prima di ripetere l’invio.
-notify-opening-kept-outcome = Ne conserviamo una copia finché il messaggio è in attesa, e poi per un periodo limitato.
 notify-opening-kept = Ne conserviamo una copia per lei fino al { $date }.
 notify-letter-kept =
     Fino al { $date } può leggere la lettera nel portale, inviarla di nuovo e scaricare la prova del contenuto.
@@ -523,8 +525,6 @@ report-undecidable =
 report-undecidable-save =
     Salvi il Suo messaggio e gli allegati. Dopo il { $date } non ne conserviamo alcun contenuto, e un certificato emesso
     in seguito non lo includerà.
-report-undecidable-opening =
-    La nostra copia del file message.opening, che prova il contenuto del messaggio, sarà eliminata il { $date }.
 report-was-undecidable = Per motivi tecnici non accoglievamo più una risposta a questo messaggio.
 report-link-disabled =
     Abbiamo disattivato il link con cui { $recipient } risponde alla Sua raccomandata, che quindi non può più essere

@@ -21,6 +21,7 @@ use crate::storage::store::millis;
 use crate::storage::store::paginated_queries::MailFilter;
 
 const PAGE_SIZE: u32 = 100;
+const DISCLOSING_FILE: &str = "discloses-letter_certificate.pdf";
 const POSTING_FILE: &str = "posting.cbor";
 const PROOF_FILE: &str = "proof.cbor";
 const COLUMNS: [&str; 13] = [
@@ -154,9 +155,15 @@ async fn evidence_files(
             .map_err(Into::into),
     )];
     if mail.stage.is_end() {
-        let certificate = match includes_content {
-            true => evidence::certificate(gateway, mail).await,
-            false => evidence::certificate_without_content(gateway, mail).await,
+        // `certificate.pdf` never discloses an unaccepted letter, and the one that does stands beside it.
+        let full = if includes_content { evidence::certificate(gateway, mail).await } else { Ok(None) };
+        let certificate = match full {
+            Ok(Some(full)) if full.discloses_letter => {
+                files.push((DISCLOSING_FILE, Ok(Some(full.pdf))));
+                evidence::certificate_without_content(gateway, mail).await
+            }
+            Ok(None) => evidence::certificate_without_content(gateway, mail).await,
+            full => full.map(|full| Some(full?.pdf)),
         };
         files.push(("certificate.pdf", require_file(certificate)));
         files.push((PROOF_FILE, require_file(evidence::proof(gateway, mail).await)));

@@ -41,7 +41,8 @@ pub struct BrandingAndMailDefaults {
     pub mails_per_day: Option<u32>,
     /// The same for mails whose second factor is a code by SMS.
     pub sms_mails_per_day: Option<u32>,
-    /// Whether a mail's opening is kept beyond `evidence.opening_days`. For a customer domain only.
+    /// Obsolete. It still exempts from `evidence.opening_days`, so that an upgrade deletes no letter sooner.
+    #[serde(skip_serializing)]
     pub keep_content: bool,
     /// For how many days after their deadline mails keep their content. For a customer domain only.
     pub keep_days: Option<u32>,

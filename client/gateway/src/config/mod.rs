@@ -266,11 +266,6 @@ impl Config {
         self.domains.get(domain(sender)).and_then(&get).or_else(|| get(&self.provider))
     }
 
-    /// Whether this sender's domain has opted in to keeping openings.
-    pub fn keeps_content(&self, sender: &fairpost::Address) -> bool {
-        self.setting(sender, |profile| profile.keep_content.then_some(())).is_some()
-    }
-
     /// The provider's and all domains' settings, each with the name of its table.
     pub fn profiles(&self) -> impl Iterator<Item = (String, &BrandingAndMailDefaults)> {
         let domains = self.domains.iter().map(|(name, profile)| (format!("domains.{name:?}"), profile));
@@ -390,13 +385,6 @@ impl Config {
         if self.connector.is_some() && self.submission.is_none() {
             return Some("[connector] needs the table [submission], whose limits it shares".to_owned());
         }
-        if self.provider.keep_content {
-            return Some(
-                "keep_content is each customer's choice, and can't be set in [provider]: set it in \
-                [domains.\"DOMAIN\"]"
-                    .to_owned(),
-            );
-        }
         if self.evidence.keep_days.is_some_and(|days| days < self.keep_days) {
             return Some(format!("evidence.keep_days is less than keep_days ({})", self.keep_days));
         }
@@ -494,7 +482,6 @@ mod tests {
             ("[pickup]\nlisten = '127.0.0.1:1'", "url"),
             ("[api]\nlisten = 'here'", "api"),
             ("[domains.'example.net']\ndays = 7", "not in `customers`"),
-            ("[provider]\nkeep_content = true", "each customer's choice"),
             ("[provider]\nreminders = ['soon']", "not a duration such as 3d"),
             ("[domains.'example.org']\nfactor = 'sms'", "needs the table [sms]"),
             ("[provider]\nfactor = 'password'", "must be passphrase"),

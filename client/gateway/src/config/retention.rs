@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use fairpost::Timestamp;
+use fairpost::{Address, Timestamp};
 
 use super::{Config, default_keep_days};
 use crate::model::retention::{Configured, NOTICE_PERIOD, Record, Setting, UNKNOWN_DAYS, days};
-use crate::model::{Mail, MailForPickup};
+use crate::model::{Mail, MailForPickup, MailOptions};
+
+const DEFAULT_EVIDENCE_DAYS: u32 = 3653;
 
 /// The values that were last read from the database. Clones share them, so they outlast a reload.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +25,9 @@ impl Config {
     pub(crate) fn configured_retention(&self, setting: Setting) -> Configured {
         let (value, default) = match setting {
             Setting::ContentDays => (self.keep_days, default_keep_days()),
-            Setting::EvidenceDays => (self.evidence.keep_days.unwrap_or(0), 0),
+            Setting::EvidenceDays => {
+                (self.evidence.keep_days.unwrap_or(DEFAULT_EVIDENCE_DAYS), DEFAULT_EVIDENCE_DAYS)
+            }
             Setting::KeepReferences => (self.evidence.keep_references.into(), 0),
         };
         Configured {
@@ -82,31 +86,29 @@ impl Config {
         mail.map_or(default_end, |mail| self.content_kept_until(mail))
     }
 
-    /// Whether the domain's `keep_content` applies to this mail. A new owner's setting does not cover the mails of a
-    /// closed account.
-    pub(crate) fn keeps_content_of(&self, mail: &Mail) -> bool {
-        mail.customer().is_some_and(|sender| self.keeps_content(sender))
+    /// The period for a new mail's opening; `None` for as long as its other content. A mailing is exempt, because its
+    /// summaries bring the sender no evidence.
+    pub(crate) fn opening_days_for(&self, sender: &Address, options: &MailOptions) -> Option<u32> {
+        let is_exempt = options.is_summarized()
+            || self.setting(sender, |profile| profile.keep_content.then_some(())).is_some();
+        self.evidence.opening_days.filter(|_| !is_exempt)
     }
 
-    /// Until when this mail's opening is kept at least; `None` if as long as the mail, or until after an outcome that
-    /// it does not have yet. `Store::remove_old_openings` applies the same rule.
-    pub fn opening_kept_until(&self, mail: &Mail) -> Option<Timestamp> {
-        let opening = mail.options.opening;
+    /// The longer of the period that a mail's opening got at submission and the configured one.
+    pub(crate) fn opening_days_of(&self, mail: &Mail) -> Option<u32> {
+        Some(mail.options.opening_days?.max(self.evidence.opening_days?))
+    }
+
+    /// Until when a mail's opening is kept at least. An open mail is assumed to end at its deadline.
+    /// `Store::mails_with_old_openings` applies the same rule.
+    pub(crate) fn opening_kept_until(&self, mail: &Mail) -> Timestamp {
         let content_end = self.content_kept_until(mail);
-        if mail.undecidable_since().is_some() && opening.days.is_none() {
-            return Some(content_end);
-        }
-        let configured_days = self.evidence.opening_days;
-        let period_days = opening.days.filter(|_| !self.keeps_content_of(mail))?.max(configured_days);
-        // `is_unmailed` means that the sender has got no copy of the opening by mail.
-        let until = match opening.is_unmailed {
-            true if period_days > 0 => mail.decided?.plus(days(period_days)),
-            false if configured_days > 0 && opening.counts_from_outcome => {
-                mail.decided?.plus(days(period_days))
+        match self.opening_days_of(mail) {
+            Some(0) => mail.created,
+            Some(count) if mail.undecidable_since().is_none() => {
+                mail.decided.unwrap_or(mail.expires).plus(days(count)).min(content_end)
             }
-            false if configured_days > 0 => mail.created.plus(days(period_days)),
-            _ => mail.created,
-        };
-        Some(until.min(content_end))
+            _ => content_end,
+        }
     }
 }

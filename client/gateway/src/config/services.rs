@@ -10,19 +10,19 @@ use serde::{Deserialize, Serialize};
 pub struct DeliveryEvidenceConfig {
     /// Whether each mail gets a proof of posting. Servers of version 0.1.0 can't issue one.
     pub posting: bool,
-    /// How many days after a mail's deadline its evidence is kept without the content; by default as long as the mail.
+    /// How many days after a mail's deadline its evidence is kept without the content; by default ten years.
     pub keep_days: Option<u32>,
     /// Whether a mail's reference is kept as long as its evidence, and names the files in its notifications.
     pub keep_references: bool,
     /// Fonts for the characters that the certificates' own font lacks.
     pub fonts: Vec<PathBuf>,
-    /// How many days a mail's opening is kept after the outcome.
-    pub opening_days: u32,
+    /// How many days a mail's opening is kept after the outcome; by default as long as its other content.
+    pub opening_days: Option<u32>,
 }
 
 impl Default for DeliveryEvidenceConfig {
     fn default() -> Self {
-        Self { posting: true, keep_days: None, keep_references: false, fonts: Vec::new(), opening_days: 7 }
+        Self { posting: true, keep_days: None, keep_references: false, fonts: Vec::new(), opening_days: None }
     }
 }
 

@@ -52,9 +52,10 @@ pub struct MailOptions {
     pub is_check_waived: bool,
     /// Whether the sender gets no notifications by mail.
     pub is_silent: bool,
-    /// How long the mail's opening is kept. It is stored in columns of its own, which the cleanup searches.
+    /// For how many days after the outcome the opening is kept; `None` for as long as the other content. It is stored in
+    /// a column of its own, which the cleanup searches.
     #[serde(skip)]
-    pub opening: OpeningRetention,
+    pub opening_days: Option<u32>,
     /// Whether the account that sent it has been closed. The mail is then silent and has no copies, since those
     /// mailboxes may have a new owner.
     #[serde(skip)]
@@ -78,8 +79,11 @@ pub struct MailOptions {
     pub keep_days: Option<u32>,
     /// The sender's own keys and values.
     pub metadata: BTreeMap<String, String>,
-    /// The attachments, for certificates that do not contain the mail.
+    /// The attachments, for certificates that do not contain the mail. An archived mail keeps them without their names.
     pub attachments: FileList,
+    /// The letter's SHA-256, for the same certificates; `None` for a mail from before 0.9.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub letter_sha256: Option<[u8; 32]>,
     /// What the sender asked for, without defaults; `None` for a mail from before 0.5.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requested: Option<OptionDigests>,
@@ -127,17 +131,6 @@ impl MailOptions {
     pub(crate) const fn needs_one_time_key(&self) -> bool {
         self.factor.is_some() || self.confirmer.is_some()
     }
-}
-
-/// What decides how long a mail's opening is kept.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OpeningRetention {
-    /// The period that was promised at submission; `None` for as long as the mail's content.
-    pub days: Option<u32>,
-    /// Whether the sender has got no copy by mail. Then the period begins with the outcome.
-    pub is_unmailed: bool,
-    /// Whether the period of a mailed opening begins with the outcome too, and not with the submission as before 0.5.0.
-    pub counts_from_outcome: bool,
 }
 
 /// Which protection to give up, since a recipient's own key and a second factor exclude each other.

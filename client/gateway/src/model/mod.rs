@@ -32,8 +32,8 @@ pub(crate) use mail::proof_file;
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
 pub use mail_options::{
-    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OpeningRetention, OptionDigests,
-    SecondFactor, WaivedAuthFactor,
+    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OptionDigests, SecondFactor,
+    WaivedAuthFactor,
 };
 pub(crate) use mail_options::{Repetition, is_same_passphrase};
 pub use mailing::MailingPlace;

@@ -17,7 +17,6 @@ pub(crate) const fn days(count: u32) -> Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Setting {
     ContentDays,
-    /// 0 without an archive.
     EvidenceDays,
     /// 0 or 1.
     KeepReferences,

@@ -211,7 +211,6 @@ portal-zip-content-missing = Einlieferungsbeleg oder Inhaltsnachweis fehlt
 portal-zip-content-gone =
     Mit unseren Dateien lässt sich der Inhalt nicht mehr belegen. Verwenden Sie die früher gespeicherten oder per E-Mail
     erhaltenen.
-portal-zip-content-inside = Auch der Nachweis kann das Schreiben offenlegen
 portal-zip-no-posting = Für dieses Einschreiben gibt es keinen Einlieferungsbeleg
 portal-zip-incomplete =
     Fehlende Nachweise: { $count }. Sie sind in index.csv vermerkt. Versuchen Sie es später erneut, oder wenden Sie sich
@@ -284,6 +283,11 @@ portal-archived = Der Inhalt dieses Einschreibens wurde gelöscht. Nur die Nachw
 portal-archived-title = Archiviertes Einschreiben
 portal-evidence-certificate = Zustellnachweis (PDF)
 portal-evidence-certificate-hint = Belegt das Ergebnis und seinen Zeitpunkt. Nehmen Sie ihn zu Ihren Akten.
+portal-evidence-letter-hint =
+    Belegt das Ergebnis und den Inhalt. Nehmen Sie ihn zu Ihren Akten. Wer diese Datei hat, kann das Schreiben lesen.
+portal-evidence-certificate-without-content = Nachweis ohne das Schreiben (PDF)
+portal-evidence-certificate-without-content-hint =
+    Belegt nur das Ergebnis und seinen Zeitpunkt. Zur Weitergabe geeignet.
 portal-evidence-posting-certificate = Einlieferungsbeleg (PDF)
 portal-evidence-posting-certificate-hint = Belegt, wann Ihr signiertes Einschreiben spätestens vorlag.
 portal-evidence-translated = Auf { $language } herunterladen
@@ -291,18 +295,12 @@ portal-evidence-untranslatable =
     Wir können diesen Nachweis nicht mehr in einer anderen Sprache ausstellen. Bitte laden Sie das Original auf der
     Seite des Schreibens herunter.
 portal-evidence-opening = Inhaltsnachweis
-portal-evidence-opening-hint = Belegt zusammen mit einem Nachweis, was Sie geschrieben haben, auch ohne Annahme.
-portal-kept-until = Verfügbar bis { $time }.
 portal-kept-unanswered = { $time } (das Datum ändert sich bei einem Ergebnis vor Fristende)
 portal-content-until = Inhalt aufbewahrt bis
 portal-evidence-until = Nachweise aufbewahrt bis
-portal-opening-unmailed =
-    Der Inhaltsnachweis wurde nicht per E-Mail zugestellt. Laden Sie ihn herunter: Ohne Annahme belegt nur er, was Sie
-    geschrieben haben.
 portal-opening-deleted =
-    Unsere Kopie wurde gelöscht. Den Inhalt belegen Sie mit den Dateien, die Sie gespeichert oder per E-Mail erhalten
-    haben.
-portal-opening-needless = Unsere Kopie wurde gelöscht. Der Zustellnachweis belegt den Inhalt dieses Einschreibens.
+    Unsere Kopie des Schreibens ist gelöscht. Beweisen Sie den Inhalt mit den Dateien, die Sie gespeichert oder per
+    E-Mail erhalten haben.
 portal-technical = Technische Dateien
 portal-evidence-sealed = Verschlüsseltes Einschreiben
 portal-keep-sealed =

@@ -186,7 +186,6 @@ portal-zip-content = Proof of content: { $name }
 portal-zip-content-missing = Proof of posting or of content missing
 portal-zip-content-gone =
     The content can no longer be proved with our files. Use those that you saved or received by e-mail.
-portal-zip-content-inside = The certificate may also disclose the letter
 portal-zip-no-posting = This mail has no proof of posting
 portal-zip-incomplete =
     Missing documents: { $count }. They are marked in index.csv. Please try again later, or contact our support.
@@ -251,23 +250,22 @@ portal-archived = The content of this mail has been deleted. Only its evidence i
 portal-archived-title = Archived mail
 portal-evidence-certificate = Delivery certificate (PDF)
 portal-evidence-certificate-hint = Proves the outcome and its time. Keep it with your records.
+portal-evidence-letter-hint =
+    Proves the outcome and what you wrote. Keep it with your records. Anyone with this file can read the letter.
+portal-evidence-certificate-without-content = Certificate without the letter (PDF)
+portal-evidence-certificate-without-content-hint = Proves only the outcome and its time. Use it for passing on.
 portal-evidence-posting-certificate = Proof of posting (PDF)
 portal-evidence-posting-certificate-hint = Proves by when your signed mail existed.
 portal-evidence-translated = Download in { $language }
 portal-evidence-untranslatable =
     We can no longer issue this certificate in another language. Please download the original from the mail's page.
 portal-evidence-opening = Proof of content
-portal-evidence-opening-hint = Together with a certificate, proves what you wrote, even if the mail is not accepted.
-portal-kept-until = Available until { $time }.
 portal-kept-unanswered = { $time } (this date changes if the mail ends before its deadline)
 portal-content-until = Content kept until
 portal-evidence-until = Evidence kept until
-portal-opening-unmailed =
-    The proof of content has not been delivered by e-mail. Download it: unless the mail is accepted, nothing else proves
-    what you wrote.
 portal-opening-deleted =
-    Our copy has been deleted. To prove what you wrote, use the files that you saved or received by e-mail.
-portal-opening-needless = Our copy has been deleted. The delivery certificate proves the content of this mail.
+    Our copy of the letter has been deleted. To prove what you wrote, use the files that you saved or received by
+    e-mail.
 portal-technical = Technical files
 portal-evidence-sealed = Encrypted mail
 portal-keep-sealed =

@@ -193,7 +193,6 @@ portal-zip-content = Prueba del contenido: { $name }
 portal-zip-content-missing = Falta la prueba de envío o del contenido
 portal-zip-content-gone =
     Nuestros archivos ya no acreditan el contenido. Utilice los que guardó o recibió por correo electrónico.
-portal-zip-content-inside = El certificado también puede revelar la carta
 portal-zip-no-posting = Este correo no tiene prueba de envío
 portal-zip-incomplete =
     Documentos que faltan: { $count }. Se indican en index.csv. Inténtelo más tarde o contacte con nuestro soporte.
@@ -260,23 +259,23 @@ portal-archived = El contenido de este correo se ha eliminado. Solo se conservan
 portal-archived-title = Correo archivado
 portal-evidence-certificate = Certificado de entrega (PDF)
 portal-evidence-certificate-hint = Acredita el resultado y su fecha. Consérvelo en su archivo.
+portal-evidence-letter-hint =
+    Acredita el resultado y el contenido. Consérvelo en su archivo. Quien tenga este archivo puede leer la carta.
+portal-evidence-certificate-without-content = Certificado sin la carta (PDF)
+portal-evidence-certificate-without-content-hint =
+    Solo acredita el resultado y su fecha. Úselo para entregarlo a terceros.
 portal-evidence-posting-certificate = Prueba de envío (PDF)
 portal-evidence-posting-certificate-hint = Acredita en qué momento existía ya su correo firmado.
 portal-evidence-translated = Descargar en su idioma ({ $language })
 portal-evidence-untranslatable =
     Ya no podemos emitir este certificado en otro idioma. Descargue el original desde la página del correo.
 portal-evidence-opening = Prueba del contenido
-portal-evidence-opening-hint = Junto con un certificado, acredita lo que escribió, aunque no se acepte el correo.
-portal-kept-until = Disponible hasta el { $time }.
 portal-kept-unanswered = { $time } (la fecha cambia si hay un resultado antes del plazo)
 portal-content-until = Contenido conservado hasta el
 portal-evidence-until = Pruebas conservadas hasta el
-portal-opening-unmailed =
-    La prueba del contenido no se ha entregado por correo. Descárguela: sin aceptación, solo ella acredita lo que
-    escribió.
 portal-opening-deleted =
-    Nuestra copia se ha eliminado. Para acreditar el contenido, use los archivos que guardó o recibió por correo.
-portal-opening-needless = Nuestra copia se ha eliminado. El certificado de entrega acredita el contenido de este correo.
+    Nuestra copia de la carta se ha eliminado. Para probar el contenido, use los archivos que guardó o recibió por
+    correo.
 portal-technical = Archivos técnicos
 portal-evidence-sealed = Correo cifrado
 portal-keep-sealed =

@@ -205,7 +205,6 @@ portal-zip-content = Preuve du contenu : { $name }
 portal-zip-content-missing = Preuve de dépôt ou du contenu manquante
 portal-zip-content-gone =
     Nos fichiers ne prouvent plus le contenu. Utilisez ceux que vous avez enregistrés ou reçus par e-mail.
-portal-zip-content-inside = L'attestation peut aussi révéler le courrier
 portal-zip-no-posting = Ce courrier n'a pas de preuve de dépôt
 portal-zip-incomplete =
     Pièces manquantes : { $count }. Elles sont signalées dans index.csv. Réessayez plus tard ou contactez notre
@@ -275,6 +274,10 @@ portal-archived = Le contenu de ce courrier a été supprimé. Seules les preuve
 portal-archived-title = Courrier archivé
 portal-evidence-certificate = Attestation de distribution (PDF)
 portal-evidence-certificate-hint = Prouve l'issue et sa date. Conservez-la dans vos dossiers.
+portal-evidence-letter-hint =
+    Prouve l'issue et le contenu. Conservez-la dans vos dossiers. Quiconque détient ce fichier peut lire le courrier.
+portal-evidence-certificate-without-content = Attestation sans le courrier (PDF)
+portal-evidence-certificate-without-content-hint = Ne prouve que l'issue et sa date. À utiliser pour la transmettre.
 portal-evidence-posting-certificate = Preuve de dépôt (PDF)
 portal-evidence-posting-certificate-hint = Prouve à quelle date votre courrier signé existait déjà.
 portal-evidence-translated = Télécharger dans votre langue ({ $language })
@@ -282,18 +285,12 @@ portal-evidence-untranslatable =
     Nous ne pouvons plus établir cette attestation dans une autre langue. Veuillez télécharger l'original sur la page du
     courrier.
 portal-evidence-opening = Preuve du contenu
-portal-evidence-opening-hint = Avec une attestation, prouve ce que vous avez écrit, même sans acceptation.
-portal-kept-until = Disponible jusqu'au { $time }.
 portal-kept-unanswered = { $time } (cette date change en cas de résultat avant l'échéance)
 portal-content-until = Contenu conservé jusqu'au
 portal-evidence-until = Preuves conservées jusqu'au
-portal-opening-unmailed =
-    La preuve du contenu n'a pas été remise par e-mail. Téléchargez-la : sans acceptation, elle seule prouve ce que vous
-    avez écrit.
 portal-opening-deleted =
-    Notre copie a été supprimée. Pour prouver le contenu, utilisez les fichiers que vous avez enregistrés ou reçus par
+    Notre copie du courrier a été supprimée. Pour en prouver le contenu, utilisez les fichiers enregistrés ou reçus par
     e-mail.
-portal-opening-needless = Notre copie a été supprimée. L'attestation de distribution prouve le contenu de ce courrier.
 portal-technical = Fichiers techniques
 portal-evidence-sealed = Courrier chiffré
 portal-keep-sealed =

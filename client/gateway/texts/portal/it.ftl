@@ -193,7 +193,6 @@ portal-zip-folder = riservato-contenuto-delle-lettere
 portal-zip-content = Prova del contenuto: { $name }
 portal-zip-content-missing = Manca la prova di invio o del contenuto
 portal-zip-content-gone = I nostri file non provano più il contenuto. Usi quelli che ha salvato o ricevuto per e-mail.
-portal-zip-content-inside = Anche il certificato può rivelare la lettera
 portal-zip-no-posting = Questa raccomandata non ha una prova di invio
 portal-zip-incomplete =
     Documenti mancanti: { $count }. Sono indicati in index.csv. Riprovi più tardi o contatti la nostra assistenza.
@@ -261,24 +260,22 @@ portal-archived = Il contenuto di questa raccomandata è stato eliminato. Si con
 portal-archived-title = Raccomandata archiviata
 portal-evidence-certificate = Certificato di consegna (PDF)
 portal-evidence-certificate-hint = Prova l'esito e la sua data. Lo conservi nel suo archivio.
+portal-evidence-letter-hint =
+    Prova l'esito e il contenuto. Lo conservi nel suo archivio. Chi ha questo file può leggere la lettera.
+portal-evidence-certificate-without-content = Certificato senza la lettera (PDF)
+portal-evidence-certificate-without-content-hint = Prova solo l'esito e la sua data. Lo usi per inoltrarlo.
 portal-evidence-posting-certificate = Prova di invio (PDF)
 portal-evidence-posting-certificate-hint = Prova entro quando esisteva la sua raccomandata firmata.
 portal-evidence-translated = Scarica nella sua lingua ({ $language })
 portal-evidence-untranslatable =
     Non possiamo più emettere questo certificato in un'altra lingua. Scarichi l'originale dalla pagina della lettera.
 portal-evidence-opening = Prova del contenuto
-portal-evidence-opening-hint = Insieme a un certificato prova ciò che ha scritto, anche senza accettazione.
-portal-kept-until = Disponibile fino al { $time }.
 portal-kept-unanswered = { $time } (la data cambia in caso di esito prima della scadenza)
 portal-content-until = Contenuto conservato fino al
 portal-evidence-until = Prove conservate fino al
-portal-opening-unmailed =
-    La prova del contenuto non è stata recapitata per e-mail. La scarichi: senza accettazione è l'unica prova di ciò che
-    ha scritto.
 portal-opening-deleted =
-    La nostra copia è stata eliminata. Per provare il contenuto usi i file che ha salvato o ricevuto per e-mail.
-portal-opening-needless =
-    La nostra copia è stata eliminata. Il certificato di consegna prova il contenuto di questa raccomandata.
+    La nostra copia della lettera è stata eliminata. Per provarne il contenuto, usi i file salvati o ricevuti per
+    e-mail.
 portal-technical = File tecnici
 portal-evidence-sealed = Raccomandata cifrata
 portal-keep-sealed =

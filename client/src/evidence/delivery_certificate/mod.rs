@@ -22,6 +22,7 @@
 //!   `the_page_says_what_was_proved`).
 //! - Page 1 has the parties, the letter, the times and every kind of obstacle, and no hash (test
 //!   `page_one_keeps_obstacles_in_a_flood`).
+//! - Page 1 says so if the file discloses a letter that was not accepted (test `page_one_announces_a_disclosed_letter`).
 //! - A recipient's copy has nothing of a mail that was not released (test `recipient_copy_hides_unreleased_content`).
 //! - Only the embedded evidence is trusted when a certificate is read ([`read()`] returns nothing else).
 //! - No text breaks the page or its PDF/A conformance, whatever its length and characters (test

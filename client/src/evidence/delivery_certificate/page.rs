@@ -79,6 +79,12 @@ impl PageContentBuilder<'_> {
         ]);
         blocks.extend(self.obstacles());
         blocks.push(self.relied_on_ca_note());
+        if facts.embedded_mail_kind == EmbeddedMailKind::Opening && self.outcome_text_id() != "released" {
+            blocks.extend([
+                LayoutBlock::Heading(texts.get("discloses-heading")),
+                LayoutBlock::Text(texts.get("discloses")),
+            ]);
+        }
         blocks.extend([
             LayoutBlock::Heading(texts.get("proved")),
             LayoutBlock::Rows(self.proved_rows()),
@@ -121,7 +127,7 @@ impl PageContentBuilder<'_> {
         }
         blocks.push(self.relied_on_cas_section());
         let technical_statements =
-            self.provider_statements().filter(|statement| !matches!(statement, Statement::Reference(_)));
+            self.provider_statements().filter(|statement| !statement.is_on_first_page());
         let rows: Vec<_> = technical_statements.flat_map(|statement| statement.rows(texts)).collect();
         let mut statement_blocks = vec![LayoutBlock::Heading(texts.get("stated"))];
         statement_blocks.extend((!rows.is_empty()).then_some(LayoutBlock::Rows(rows)));
@@ -290,7 +296,7 @@ impl PageContentBuilder<'_> {
         let (mut names, mut unlisted_count) = (Vec::new(), 0);
         for statement in self.provider_statements() {
             match statement {
-                Statement::Reference(_) => rows.extend(statement.rows(texts)),
+                _ if statement.is_on_first_page() => rows.extend(statement.rows(texts)),
                 Statement::Attachment { name, .. } => names.push(name.as_deref()),
                 Statement::MoreAttachments(count) => unlisted_count = *count,
                 _ => {}
@@ -356,9 +362,6 @@ impl PageContentBuilder<'_> {
             EmbeddedMailKind::Locked => "mail-locked",
             EmbeddedMailKind::Decryptable | EmbeddedMailKind::Opening => "mail-readable",
         }));
-        if facts.embedded_mail_kind == EmbeddedMailKind::Opening && facts.verdict.is_none() {
-            sentences.push(texts.get("mail-pending"));
-        }
         if matches!(facts.embedded_mail_kind, EmbeddedMailKind::Decryptable | EmbeddedMailKind::Opening) {
             sentences.push(texts.get("mail-shown"));
         }

@@ -13,8 +13,12 @@ pub enum Statement {
     MessageId(String),
     /// The sender's own reference.
     Reference(String),
-    /// The content is proved by the opening, which the sender got with `posting.pdf`.
-    ContentInPosting,
+    /// The letter is not in the certificate: its opening proves it, or another certificate that embeds it.
+    ContentInOpening,
+    /// The accepted letter is too large for the certificate: the sealed mail proves it.
+    ContentInSealedMail,
+    /// The SHA-256 of a letter that is not in the certificate, as `fairpost verify --output` writes it.
+    LetterDigest(Digest),
     /// The provider held the key that signed for the sender.
     HeldSenderKey,
     /// The provider held the key that signed for the recipient.
@@ -43,19 +47,25 @@ pub enum Statement {
 impl Statement {
     /// Whether this statement of the provider is left out of the recipient's copy of the certificate.
     pub(super) const fn is_sender_only(&self, is_released: bool) -> bool {
-        matches!(self, Self::MessageId(_) | Self::Reference(_) | Self::ContentInPosting)
-            || !is_released && matches!(self, Self::Attachment { .. } | Self::MoreAttachments(_))
+        matches!(self, Self::MessageId(_) | Self::Reference(_) | Self::ContentInOpening)
+            || !is_released
+                && matches!(self, Self::LetterDigest(_) | Self::Attachment { .. } | Self::MoreAttachments(_))
     }
 
-    /// The rows for this statement of the provider. `HeldSenderKey` and `HeldRecipientKey` say that it held a party's
-    /// signing key, and `ContentInPosting` that the opening came with the certificate of posting.
+    /// Whether its row is on page 1, and not among the details.
+    pub(super) const fn is_on_first_page(&self) -> bool {
+        matches!(self, Self::Reference(_) | Self::ContentInOpening | Self::ContentInSealedMail)
+    }
+
     pub(super) fn rows(&self, texts: &Texts) -> Vec<Row> {
         let (text_id, value) = match self {
             // These have no row: they change the text below the verdict.
             Self::AnswerNotOnRecord | Self::ReadingMayBeLost => return Vec::new(),
             Self::MessageId(id) => ("message-id", id.clone()),
             Self::Reference(reference) => ("reference", reference.clone()),
-            Self::ContentInPosting => ("content-proof", texts.get("content-in-posting")),
+            Self::ContentInOpening => ("content-proof", texts.get("content-in-opening")),
+            Self::ContentInSealedMail => ("content-proof", texts.get("content-in-sealed-mail")),
+            Self::LetterDigest(sha256) => ("letter-digest", sha256.to_string()),
             Self::HeldSenderKey => ("sender-key", texts.get("key-held")),
             Self::HeldRecipientKey => ("recipient-key", texts.get("key-held")),
             Self::Operators(names) => {

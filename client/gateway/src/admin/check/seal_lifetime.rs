@@ -37,11 +37,10 @@ mod tests {
         let (provider, now) = (Provider::new(), fairpost::now());
         let until = now.plus(days(2000));
         for (settings, level) in [
-            ("", Severity::Ok),
+            ("", Severity::Note),
             ("[evidence]\nkeep_days = 2000", Severity::Ok),
             ("[evidence]\nkeep_days = 2001", Severity::Note),
-            ("keep_days = 2001", Severity::Note),
-            ("[domains.'example.org']\nkeep_days = 2001", Severity::Note),
+            ("evidence.keep_days = 90\n[domains.'example.org']\nkeep_days = 2001", Severity::Note),
         ] {
             let finding = check_seal_lifetime(&provider.config(settings), until, now);
             assert!(finding.level == level && finding.found.contains(&until.to_string()), "{finding:?}");

@@ -41,6 +41,7 @@ use fairpost::spool::Spool;
 use fairpost::{Address, Card, Identity, Protocol, Trust};
 use fairpost_mime::mime::FileList;
 use fairpost_proto::ids::KeyId;
+use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
 use crate::delivery::gateway::Gateway;
@@ -364,14 +365,16 @@ async fn seal(
     let (mut sealed_part, mut opening) = (HeaderTap::new(files.writer(size)?), files.writer(size)?);
     let sealing = spawn_blocking(move || {
         let sealed = inputs.seal(&mut draft, &mut sealed_part, &mut opening)?;
-        anyhow::Ok((sealed, FileList::read(&mut draft)?, sealed_part.finish()?, opening))
+        let (attachments, mut letter_hash) = (FileList::read(&mut draft)?, Sha256::new());
+        std::io::copy(&mut draft, &mut letter_hash)?;
+        anyhow::Ok((sealed, attachments, letter_hash.finalize().into(), sealed_part.finish()?, opening))
     });
-    let (sealed, attachments, (sealed_part, header), opening) =
+    let (sealed, attachments, letter_sha256, (sealed_part, header), opening) =
         sealing.await.context("sealing")?.context("sealing")?;
 
     let exchange = sealed.exchange.to_string();
-    let keeps_opening = gateway.config.keeps_content(&sender) || plan.options.is_summarized();
-    let needs_opening = gateway.config.evidence.opening_days > 0 || !plan.options.is_silent || keeps_opening;
+    let opening_days = gateway.config.opening_days_for(&sender, &plan.options);
+    let needs_opening = opening_days != Some(0) || !plan.options.is_silent;
     let (sealed_name, opening_name) = (sealed_file(&exchange), opening_file(&exchange));
     let store_opening =
         async { if needs_opening { files.finish_and_put(&opening_name, opening).await } else { Ok(()) } };
@@ -385,8 +388,6 @@ async fn seal(
         gateway.store.discard_submission(&exchange).await?;
         return Err(rejection);
     }
-    let days = (!keeps_opening).then_some(gateway.config.evidence.opening_days);
-    let opening = crate::model::OpeningRetention { days, is_unmailed: true, counts_from_outcome: true };
     let mail = Mail {
         id: random_id(),
         fingerprint,
@@ -408,7 +409,12 @@ async fn seal(
         is_archived: false,
         undecidable: None,
         is_link_disabled: false,
-        options: MailOptions { attachments, opening, ..plan.options },
+        options: MailOptions {
+            attachments,
+            letter_sha256: Some(letter_sha256),
+            opening_days,
+            ..plan.options
+        },
     };
     Ok((mail, header, recipient_identity))
 }

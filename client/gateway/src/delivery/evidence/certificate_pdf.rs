@@ -1,6 +1,6 @@
 //! Writes and seals one delivery certificate, within a memory budget.
 
-use std::io::Read as _;
+use std::io::{Read as _, Seek as _};
 use std::num::NonZero;
 use std::sync::LazyLock;
 use std::thread::available_parallelism;
@@ -196,6 +196,19 @@ pub(super) async fn write(
         (Ok(pdf), None) => Ok(Some(pdf)),
         (Err(error), _) => give_up(&error),
     }
+}
+
+/// Returns a stored certificate, and whether the mail's opening is inside.
+pub(super) async fn embeds_opening(mut pdf: SpooledBuffer) -> anyhow::Result<(SpooledBuffer, bool)> {
+    let memory_permit = reserve_memory(3 * pdf.size()?).await?;
+    let read = move || {
+        let _memory_permit = memory_permit;
+        let has_opening =
+            matches!(delivery_certificate::read(&mut pdf), Ok(Some(files)) if files.opening.is_some());
+        pdf.rewind()?;
+        Ok((pdf, has_opening))
+    };
+    spawn_blocking(read).await?
 }
 
 /// The authentication method for a second factor's name; an empty name stands for the code by mail alone.

@@ -3,18 +3,21 @@
 //! | certificate | contains | retention |
 //! |---|---|---|
 //! | of posting | the proof of posting, and for the sender's first notification the opening | not stored |
-//! | full | both proofs, the timeline, and the mail if it was accepted or its opening is kept | `keep_days` |
+//! | full | both proofs, the timeline, and the letter: the sealed mail if accepted, else the opening | `keep_days` |
+//! | of an archived mail | both proofs, the timeline, and the hashes of the letter and its attachments | not stored |
 //! | without content | both proofs and the timeline | `evidence.keep_days` |
 //!
 //! # Guarantees
 //!
 //! - If a seal is configured, no certificate is stored or sent without it. One that can't be sealed now is generated
 //!   again when it is next needed.
-//! - A recipient gets the full certificate only if the verdict is *Released*.
+//! - A recipient gets the full certificate only if the verdict is *Released*, and otherwise the one without content.
+//! - A sender's certificate proves the letter, or names the second file that does (`portal::tests::every_outcome`).
 
 mod answer_record;
 mod certificate_pdf;
 mod cluster_query;
+mod old_openings;
 mod origin;
 mod statements;
 mod timeline;
@@ -23,12 +26,12 @@ use std::io::Read as _;
 
 use anyhow::Context as _;
 use fairpost::client;
+use fairpost::delivery_certificate::Statement;
 use fairpost::spool::Spool;
 use fairpost::{Identity, PostingProof, Proof, SealedMail};
 use fairpost_mime::mime::FileList;
 
 use crate::delivery::gateway::Gateway;
-use crate::model::retention::Setting;
 use crate::model::{Mail, MailForPickup, Stage};
 use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
@@ -36,10 +39,29 @@ pub(crate) use answer_record::is_answer_unrecorded;
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 pub(crate) use certificate_pdf::{SealUnavailable, authentication_method, with_seal_timeout};
 pub(crate) use cluster_query::{MailOutcomeQuery, parsed_proof, proof};
+pub(crate) use old_openings::remove_old_openings;
 pub(crate) use origin::ProofOrigin;
 
-/// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
-const MAX_EMBEDDED_OPENING: u64 = 4 << 20;
+/// A larger opening is not put into a certificate of posting, which is made again for each request.
+const MAX_OPENING_IN_POSTING: u64 = 4 << 20;
+
+/// A delivery certificate for the sender.
+pub(crate) struct SenderCertificate {
+    pub(crate) pdf: SpooledBuffer,
+    /// Whether it embeds a letter that was not accepted.
+    pub(crate) discloses_letter: bool,
+}
+
+impl SenderCertificate {
+    /// `name`, after a warning if the file discloses the letter. As a prefix, that leaves `*certificate.pdf` matching.
+    pub(crate) fn file_name(&self, name: &str) -> String {
+        if self.discloses_letter { format!("discloses-letter_{name}") } else { name.to_owned() }
+    }
+
+    const fn undisclosed(pdf: SpooledBuffer) -> Self {
+        Self { pdf, discloses_letter: false }
+    }
+}
 
 /// Gets a mail's proof of posting from the cluster, and stores it.
 pub(crate) async fn fetch_posting_proof(
@@ -75,7 +97,9 @@ pub(crate) async fn posting_certificate(
 ) -> anyhow::Result<Option<ProofOfPostingPdf>> {
     let details = CertifiedMailDetails::of_mail(mail);
     let Some(posting) = load_posting_proof(gateway, &details).await? else { return Ok(None) };
-    let opening = if with_opening { embeddable_opening(gateway, mail).await? } else { None };
+    let opening =
+        if with_opening { gateway.store.files().read_intact(&mail.opening_file()).await? } else { None };
+    let opening = opening.filter(|file| file.size().is_ok_and(|size| size <= MAX_OPENING_IN_POSTING));
     let has_opening = opening.is_some();
     let mut inputs =
         DeliveryCertificateInputs { posting: Some(posting), opening, ..DeliveryCertificateInputs::default() };
@@ -83,89 +107,119 @@ pub(crate) async fn posting_certificate(
         statements::describe_mail(mail, &mut inputs);
     }
     // No recipient gets this certificate.
-    inputs
-        .provider_statements
-        .extend(mail.options.reference.clone().map(fairpost::delivery_certificate::Statement::Reference));
+    inputs.provider_statements.extend(mail.options.reference.clone().map(Statement::Reference));
     let pdf = certificate_pdf::write(gateway, &details, inputs).await?;
     Ok(pdf.map(|pdf| ProofOfPostingPdf { pdf, has_opening }))
 }
 
-/// A mail's full delivery certificate, or the one without content if the mail is archived. It is generated if it is
-/// missing. `None` if the mail has no verdict.
-pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
+/// A mail's full delivery certificate, which is generated if it is missing. `None` if the mail has no verdict.
+pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SenderCertificate>> {
     if mail.is_archived {
-        return certificate_without_content(gateway, mail).await;
+        // Without the proof's own file, the stored certificate is the last copy of the evidence.
+        let pdf = match certificate_without_mail(gateway, mail).await? {
+            Some(pdf) => Some(pdf),
+            None => certificate_without_content(gateway, mail).await?,
+        };
+        return Ok(pdf.map(SenderCertificate::undisclosed));
     }
-    let (files, name) = (gateway.store.files(), mail.certificate_file());
-    if let Some(stored) = files.read_intact(&name).await? {
-        return Ok(Some(stored));
+    let Some(stored) = gateway.store.files().read_intact(&mail.certificate_file()).await? else {
+        return write_full_certificate(gateway, mail).await;
+    };
+    if mail.stage == Stage::Accepted {
+        return Ok(Some(SenderCertificate::undisclosed(stored)));
     }
-    write_full_certificate(gateway, mail).await
+    let (pdf, discloses_letter) = certificate_pdf::embeds_opening(stored).await?;
+    // An earlier release has stored it, or the opening has been restored since.
+    if !discloses_letter
+        && gateway.store.files().read_usable(&mail.opening_file()).await?.as_ref().is_some_and(can_embed)
+        && let Some(replacement) = write_full_certificate(gateway, mail).await?
+    {
+        return Ok(Some(replacement));
+    }
+    Ok(Some(SenderCertificate { pdf, discloses_letter }))
 }
 
-/// Like `certificate`, but generated anew and not stored, so that the caller can change `mail.language`.
-pub(crate) async fn unstored_certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Vec<u8>>> {
+/// Like `certificate`, but generated again and not stored, so that the caller can change `mail.language`.
+pub(crate) async fn unstored_certificate(
+    gateway: &Gateway,
+    mail: &Mail,
+) -> anyhow::Result<Option<SenderCertificate>> {
+    if mail.is_archived {
+        return Ok(certificate_without_mail(gateway, mail).await?.map(SenderCertificate::undisclosed));
+    }
     let Some(mut inputs) = load_proofs(gateway, mail).await? else { return Ok(None) };
-    if !mail.is_archived {
-        add_content(gateway, mail, &mut inputs).await?;
-    }
-    certificate_pdf::write(gateway, &CertifiedMailDetails::of_mail(mail), inputs).await
+    add_content(gateway, mail, &mut inputs).await?;
+    let discloses_letter = inputs.opening.is_some();
+    let pdf = certificate_pdf::write(gateway, &CertifiedMailDetails::of_mail(mail), inputs).await?;
+    Ok(pdf.map(|pdf| SenderCertificate { pdf: pdf.into(), discloses_letter }))
 }
 
-async fn write_full_certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
+async fn write_full_certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SenderCertificate>> {
     let Some(mut inputs) = load_proofs(gateway, mail).await? else { return Ok(None) };
     let details = CertifiedMailDetails::of_mail(mail);
-    if add_content(gateway, mail, &mut inputs).await? {
-        return write_and_store(gateway, &details, inputs, &mail.certificate_file()).await;
-    }
-    // This certificate is not stored, since the missing sealed mail may still be restored.
-    Ok(certificate_pdf::write(gateway, &details, inputs).await?.map(Into::into))
+    let is_complete = add_content(gateway, mail, &mut inputs).await?;
+    let discloses_letter = inputs.opening.is_some();
+    let pdf = if is_complete {
+        write_and_store(gateway, &details, inputs, &mail.certificate_file()).await?
+    } else {
+        // This certificate is not stored, since the missing sealed mail may still be restored.
+        certificate_pdf::write(gateway, &details, inputs).await?.map(Into::into)
+    };
+    Ok(pdf.map(|pdf| SenderCertificate { pdf, discloses_letter }))
 }
 
-/// Adds the mail's content to a full certificate's inputs. Returns `false` if the sealed mail is missing.
+/// Adds the letter to a full certificate's inputs. Returns `false` if an accepted mail's sealed part is missing.
 async fn add_content(
     gateway: &Gateway,
     mail: &Mail,
     inputs: &mut DeliveryCertificateInputs,
 ) -> anyhow::Result<bool> {
-    let (files, name) = (gateway.store.files(), mail.certificate_file());
-    if mail.stage != Stage::Accepted && gateway.config.keeps_content_of(mail) {
-        inputs.opening = embeddable_opening(gateway, mail).await?;
-    }
-    let mut sealed_mail = files.read_intact(&mail.sealed_file()).await?;
-    let mut is_complete = sealed_mail.is_some();
-    // The stored certificate may have the last copy of the sealed mail or of the opening.
-    if let Some(stored_certificate) = files.read_intact(&name).await?
+    let (files, is_accepted) = (gateway.store.files(), mail.stage == Stage::Accepted);
+    let name = if is_accepted { mail.sealed_file() } else { mail.opening_file() };
+    let mut letter = files.read_intact(&name).await?;
+    // The stored certificate may have the last copy of the letter.
+    if letter.is_none()
+        && let Some(stored) = files.read_intact(&mail.certificate_file()).await?
         && let Ok(Some(embedded)) =
-            tokio::task::spawn_blocking(|| fairpost::delivery_certificate::read(stored_certificate)).await?
+            tokio::task::spawn_blocking(|| fairpost::delivery_certificate::read(stored)).await?
     {
-        is_complete = true;
-        sealed_mail = sealed_mail.or(embedded.sealed.map(Into::into));
-        inputs.opening = inputs.opening.take().or(embedded.opening.map(Into::into));
+        letter = if is_accepted { embedded.sealed } else { embedded.opening }.map(Into::into);
     }
-    inputs.sealed_mail = sealed_mail.filter(can_embed);
+    let is_complete = letter.is_some() || !is_accepted;
+    let is_too_large = letter.as_ref().is_some_and(|letter| !can_embed(letter));
+    *if is_accepted { &mut inputs.sealed_mail } else { &mut inputs.opening } = letter.filter(can_embed);
     statements::describe_mail(mail, inputs);
+    if inputs.sealed_mail.is_none() && inputs.opening.is_none() {
+        let second_file = if is_accepted && is_too_large {
+            Statement::ContentInSealedMail
+        } else {
+            Statement::ContentInOpening
+        };
+        inputs.provider_statements.push(second_file);
+    }
     Ok(is_complete)
 }
 
-/// Whether a sealed mail is small enough to be put into a certificate.
-pub(crate) fn can_embed(sealed: &SpooledBuffer) -> bool {
-    sealed.size().is_ok_and(|size| size <= fairpost::delivery_certificate::MAX_SEALED as u64)
+/// Whether a sealed mail or an opening is small enough to be put into a certificate.
+pub(crate) fn can_embed(letter: &SpooledBuffer) -> bool {
+    letter.size().is_ok_and(|size| size <= fairpost::delivery_certificate::MAX_SEALED as u64)
 }
 
-/// The sender's certificate in a size that can be mailed: it names the mail and its files, but does not embed them.
+/// The sender's certificate in a size that can be mailed: it has the hashes of the letter and its attachments, but
+/// does not embed them.
 pub(crate) async fn certificate_without_mail(
     gateway: &Gateway,
     mail: &Mail,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
     let Some(mut inputs) = load_proofs(gateway, mail).await? else { return Ok(None) };
     statements::describe_mail(mail, &mut inputs);
+    inputs.provider_statements.push(Statement::ContentInOpening);
     Ok(certificate_pdf::write(gateway, &CertifiedMailDetails::of_mail(mail), inputs)
         .await?
         .map(SpooledBuffer::from))
 }
 
-/// Like `certificate`, but without subject, attachments, sealed mail and opening.
+/// The certificate that anybody may get: it has no letter, subject, reference or hash.
 pub(crate) async fn certificate_without_content(
     gateway: &Gateway,
     mail: &Mail,
@@ -180,12 +234,11 @@ pub(crate) async fn certificate_without_content(
 
 /// Generates and stores the delivery certificates of a mail at a final stage, unless they exist.
 pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
-    certificate(gateway, mail).await?;
-    // Generate it now, not when the mail is archived, so that its time stamp is close to the verdict.
-    if gateway.config.retention_in_force(Setting::EvidenceDays) > 0 {
-        certificate_without_content(gateway, mail).await?;
+    if !mail.is_archived {
+        certificate(gateway, mail).await?;
     }
-    Ok(())
+    // Generate it now, not when the mail is archived, so that its time stamp is close to the verdict.
+    certificate_without_content(gateway, mail).await.map(drop)
 }
 
 /// Replaces a mail's stored certificates by ones with its current timeline. If that fails, the old ones stay.
@@ -206,7 +259,9 @@ pub(crate) async fn recipient_certificate(
 ) -> anyhow::Result<Option<SpooledBuffer>> {
     match mail.stage {
         Stage::Sealed | Stage::Sent => Ok(None),
-        Stage::Accepted => certificate(gateway, mail).await,
+        Stage::Accepted if !mail.is_archived => {
+            Ok(certificate(gateway, mail).await?.map(|certificate| certificate.pdf))
+        }
         _ => certificate_without_content(gateway, mail).await,
     }
 }
@@ -229,6 +284,7 @@ pub(crate) async fn inbound_certificate(
             anyhow::Ok((Some(fairpost_mime::mime::subject(&header)), statements::attachments(&files)))
         };
         (inputs.subject, inputs.provider_statements) = tokio::task::spawn_blocking(describe).await??;
+        inputs.provider_statements.push(Statement::ContentInSealedMail);
     }
     write_and_store(
         gateway,
@@ -274,9 +330,4 @@ async fn load_posting_proof(
     let Some(bytes) = gateway.store.posting_proof(details.exchange).await? else { return Ok(None) };
     let trust = ProofOrigin::of(&bytes, details.exchange)?.trust(&gateway.clusters)?;
     Ok(Some(PostingProof::parse_with(&bytes, &trust)?))
-}
-
-async fn embeddable_opening(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
-    let opening = gateway.store.files().read_intact(&mail.opening_file()).await?;
-    Ok(opening.filter(|opening| opening.size().is_ok_and(|size| size <= MAX_EMBEDDED_OPENING)))
 }

@@ -9,21 +9,24 @@ use super::certificate_pdf::DeliveryCertificateInputs;
 use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, Stage};
 
-/// Adds the mail's subject, Message-ID and list of attachments to a certificate, unless that shows them from the
-/// embedded mail.
+/// Adds the mail's subject, Message-ID and hashes to a certificate, unless that shows them from the embedded letter.
 pub(super) fn describe_mail(mail: &Mail, inputs: &mut DeliveryCertificateInputs) {
-    let is_accepted = inputs.proof.is_some() && mail.stage == Stage::Accepted;
-    let is_embedded = inputs.opening.is_some() || is_accepted && inputs.sealed_mail.is_some();
     let non_empty = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    if !is_embedded {
+    let statements = &mut inputs.provider_statements;
+    if inputs.opening.is_none() && inputs.sealed_mail.is_none() {
         inputs.subject = non_empty(&mail.subject);
-        inputs.provider_statements.extend(non_empty(&mail.message_id).map(Statement::MessageId));
-        inputs.provider_statements.extend(attachments(&mail.options.attachments));
+        statements.extend(non_empty(&mail.message_id).map(Statement::MessageId));
+        statements.extend(mail.options.letter_sha256.map(Digest::new).map(Statement::LetterDigest));
+        let mut list = mail.options.attachments.clone();
+        if mail.is_archived {
+            // The names have been erased with the content.
+            (1..).zip(&mut list.files).for_each(|(number, file)| file.name = Some(format!("#{number}")));
+        }
+        statements.extend(attachments(&list));
     }
-    // The recipient of an accepted mail gets this certificate too, and must not see the sender's reference.
-    if inputs.proof.is_some() && !is_accepted {
-        inputs.provider_statements.extend(mail.options.reference.clone().map(Statement::Reference));
-        inputs.provider_statements.extend((!is_embedded).then_some(Statement::ContentInPosting));
+    // Until it is archived, the recipient of an accepted mail gets this certificate too, and must not see the reference.
+    if inputs.proof.is_some() && (mail.stage != Stage::Accepted || mail.is_archived) {
+        statements.extend(mail.options.reference.clone().map(Statement::Reference));
     }
 }
 

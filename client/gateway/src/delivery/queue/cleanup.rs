@@ -114,20 +114,7 @@ async fn remove_files(steps: &mut CleanupSteps<'_>, now: Timestamp) {
         Timestamp::from_millis(now.millis().saturating_sub(span.millis())).unwrap_or(Timestamp::EPOCH)
     };
     let content_cutoff = days_ago(config.retention_in_force(Setting::ContentDays));
-    let opening_days = config.evidence.opening_days;
-    let domains_keeping_content: Vec<&str> = config
-        .domains
-        .iter()
-        .filter(|(_, profile)| profile.keep_content)
-        .map(|(name, _)| name.as_str())
-        .collect();
-    if steps
-        .run("prolonging openings", store.prolong_openings(opening_days, &domains_keeping_content))
-        .await
-        .is_some()
-    {
-        steps.run("removing openings", store.remove_old_openings(now, opening_days)).await;
-    }
+    steps.run("removing openings", evidence::remove_old_openings(steps.gateway, now)).await;
     let evidence_cutoff = config.evidence_days().map_or(Timestamp::EPOCH, days_ago);
     let removed =
         steps.run("removing evidence", store.remove_old_at(evidence_cutoff, now)).await.unwrap_or(0);

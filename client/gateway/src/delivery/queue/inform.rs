@@ -35,7 +35,7 @@ pub(super) async fn send_outcome_copy(
     if mail.stage == Stage::Accepted {
         // Base64 adds 37 %.
         let max_pdf_bytes = gateway.config.receipts.max_bytes as u64 / 10 * 7;
-        let full_certificate = evidence::certificate(gateway, &mail).await?;
+        let full_certificate = evidence::recipient_certificate(gateway, &mail).await?;
         let full_certificate =
             full_certificate.filter(|pdf| pdf.size().is_ok_and(|size| size <= max_pdf_bytes));
         if full_certificate.is_some()

@@ -18,8 +18,10 @@ const CBOR: &str = "application/cbor";
 
 /// Fetch the delivery certificate
 ///
-/// A PDF (PDF/A-3) that says what was proved, with the proofs and the sealed mail embedded. For an archived mail it has
-/// no content. `fairpost verify` verifies it offline.
+/// A PDF (PDF/A-3) that proves the outcome and the letter, which is embedded. Anybody who has it can read the letter,
+/// even one that was not accepted: its file name then begins with `discloses-letter`. Above 64 MiB, it names the second
+/// file that you need. For an archived mail it has the hashes of the letter and its attachments. `fairpost verify`
+/// verifies it offline.
 #[utoipa::path(get, path = "/v1/mails/{id}/certificate", operation_id = "get_certificate", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The certificate.", content_type = "application/pdf")))]
@@ -30,8 +32,30 @@ pub(super) async fn certificate(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
-    let pdf = evidence::certificate(&api.gateway, &mail).await.map_err(certificate_delayed)?;
-    download(&headers, &mail, pdf.ok_or_else(|| not_ready(&mail))?, PDF, "pdf").await
+    let certificate = evidence::certificate(&api.gateway, &mail).await.map_err(certificate_delayed)?;
+    let certificate = certificate.ok_or_else(|| not_ready(&mail))?;
+    let headers = if mail.is_archived { without_unversioned_range(headers) } else { headers };
+    let name = certificate.file_name(&format!("{}.pdf", mail.id));
+    http_transfer::download(&headers, &name, PDF, certificate.pdf).await.map_err(Problem::internal)
+}
+
+/// Fetch the certificate without content
+///
+/// The delivery certificate for passing on. It proves the outcome, and has no letter, subject, reference or hash.
+#[utoipa::path(get, path = "/v1/mails/{id}/certificate-without-content",
+    operation_id = "get_certificate_without_content", tag = "Evidence",
+    params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
+    responses((status = 200, description = "The certificate.", content_type = "application/pdf")))]
+pub(super) async fn certificate_without_content(
+    State(api): State<SharedApi>,
+    Extension(key): Extension<ApiKey>,
+    Path(id): Path<String>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let mail = find_owned_mail(&api, &key, &id).await?;
+    let pdf =
+        evidence::certificate_without_content(&api.gateway, &mail).await.map_err(certificate_delayed)?;
+    download(&headers, &mail, pdf.ok_or_else(|| not_ready(&mail))?, PDF, "without-content.pdf").await
 }
 
 /// Fetch the proof
@@ -114,8 +138,7 @@ pub(super) async fn posting_certificate(
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
     proof_of_posting(&api, &mail).await?;
-    // The PDF is sealed anew for each request, so a range is safe only if the client names the version that it has.
-    let headers = if headers.contains_key(header::IF_RANGE) { headers } else { HeaderMap::new() };
+    let headers = without_unversioned_range(headers);
     let certificate =
         evidence::posting_certificate(&api.gateway, &mail, true).await.map_err(certificate_delayed)?;
     download(&headers, &mail, certificate.ok_or_else(|| not_ready(&mail))?.pdf.into(), PDF, "posting.pdf")
@@ -125,7 +148,7 @@ pub(super) async fn posting_certificate(
 /// Fetch the opening
 ///
 /// The mail with the salt of its commitment. With any proof of this mail it shows what was written. By default it is
-/// kept until seven days after the outcome, and for a letter of a mailing until 90 days after the deadline.
+/// kept for 90 days after the deadline.
 #[utoipa::path(get, path = "/v1/mails/{id}/opening", operation_id = "get_opening", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The opening.", content_type = "application/octet-stream")))]
@@ -136,12 +159,17 @@ pub(super) async fn opening(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = find_owned_mail(&api, &key, &id).await?;
-    let detail = "The opening (the plaintext with its salt) is no longer stored. Your provider can retain \
-                  openings for longer.";
+    let detail = "The opening (the plaintext with its salt) is no longer stored. Use the certificate that you \
+                  have saved.";
     let opening = read_stored_file(&api, &mail.opening_file())
         .await?
         .ok_or_else(|| Problem::new(Code::NotFound, detail))?;
     download(&headers, &mail, opening, "application/octet-stream", "opening").await
+}
+
+/// For a PDF that is sealed again for each request: a range is safe only if the client names the version that it has.
+fn without_unversioned_range(headers: HeaderMap) -> HeaderMap {
+    if headers.contains_key(header::IF_RANGE) { headers } else { HeaderMap::new() }
 }
 
 /// The stored proof of posting. `Task::Post` is the task that fetches it from the cluster.

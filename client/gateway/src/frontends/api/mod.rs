@@ -227,6 +227,12 @@ fn routes() -> Vec<Route> {
             &[NotFound, AlreadyDecided, InvalidField],
         ),
         Route::new(Method::GET, "/v1/mails/{id}/certificate", get(evidence::certificate), FILE_PROBLEMS),
+        Route::new(
+            Method::GET,
+            "/v1/mails/{id}/certificate-without-content",
+            get(evidence::certificate_without_content),
+            FILE_PROBLEMS,
+        ),
         Route::new(Method::GET, "/v1/mails/{id}/proof", get(evidence::proof), FILE_PROBLEMS),
         Route::new(Method::GET, "/v1/mails/{id}/sealed", get(evidence::sealed), FILE_PROBLEMS),
         Route::new(Method::GET, "/v1/mails/{id}/posting", get(evidence::posting), FILE_PROBLEMS),

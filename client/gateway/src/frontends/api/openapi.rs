@@ -34,6 +34,7 @@ use crate::model::{Event, Stage};
         batch::send,
         usage::show,
         evidence::certificate,
+        evidence::certificate_without_content,
         evidence::proof,
         evidence::sealed,
         evidence::posting,

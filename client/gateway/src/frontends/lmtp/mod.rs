@@ -33,7 +33,7 @@ mod inbound;
 mod session;
 mod submission;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -74,7 +74,8 @@ impl<'a> Archive<'a> {
         let user = self.user;
         let replacements = Replacements::read(user, mails).await?;
         for mail in mails {
-            let mut mail_files = MailFiles { user, mail, files: Vec::new(), remarks: Vec::new() };
+            let mut mail_files =
+                MailFiles { user, mail, files: Vec::new(), remarks: Vec::new(), has_letter: false };
             let certificate = Box::pin(mail_files.add_certificate()).await;
             let name = self.write(&mut mail_files, certificate, "portal-zip-missing").await?;
             let content = Box::pin(mail_files.add_content()).await;
@@ -130,6 +131,8 @@ struct MailFiles<'r> {
     mail: &'r Mail,
     files: Vec<(String, ZipEntry)>,
     remarks: Vec<String>,
+    /// Whether a certificate with the unaccepted letter has been added.
+    has_letter: bool,
 }
 
 impl MailFiles<'_> {
@@ -144,7 +147,14 @@ impl MailFiles<'_> {
             self.add_remark("portal-zip-open");
             return Ok(String::new());
         }
-        let pdf = Box::pin(evidence::certificate(user.gateway(), mail)).await?;
+        let pdf = match Box::pin(evidence::certificate(user.gateway(), mail)).await? {
+            Some(certificate) if certificate.discloses_letter => {
+                self.add_confidential(&certificate.file_name("certificate"), "pdf", certificate.pdf).await?;
+                self.has_letter = true;
+                Box::pin(evidence::certificate_without_content(user.gateway(), mail)).await?
+            }
+            certificate => certificate.map(|certificate| certificate.pdf),
+        };
         let name = documents::file_name(user, mail, "certificate", "pdf");
         self.files
             .push((name.clone(), ZipEntry::read(pdf.context("its proof is missing or damaged")?).await?));
@@ -153,6 +163,9 @@ impl MailFiles<'_> {
 
     /// Adds what proves the content besides the delivery certificate.
     async fn add_content(&mut self) -> anyhow::Result<()> {
+        if self.has_letter {
+            return Ok(());
+        }
         if !self.mail.is_archived {
             let is_accepted = self.mail.stage == Stage::Accepted;
             if is_accepted && Box::pin(self.add_sealed_mail()).await? || Box::pin(self.add_opening()).await? {
@@ -190,13 +203,10 @@ impl MailFiles<'_> {
         if !files.exists(&mail.opening_file()).await? {
             return Ok(false);
         }
-        if mail.stage.is_end() && user.gateway().config.keeps_content_of(mail) {
-            self.add_remark("portal-zip-content-inside");
-        }
         // Check the task before the proof: the task ends after it has stored the proof.
         let is_pending = documents::is_posting_pending(user, mail).await?;
         let posting = Box::pin(evidence::posting_certificate(user.gateway(), mail, true)).await;
-        // Add the opening even if sealing the PDF has failed: it may be deleted before the next download.
+        // Add the opening even if sealing the PDF has failed: it proves the letter with any certificate.
         if !matches!(&posting, Ok(Some(posting)) if posting.has_opening) {
             let opening = files.read_intact(&mail.opening_file()).await?.context("its opening is damaged")?;
             self.add_confidential("opening", "opening", opening).await?;

@@ -8,10 +8,10 @@ use maud::{Markup, html};
 
 use super::visit::{Failure, PageResult, User};
 use super::{layout, search};
-use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
 use crate::delivery::evidence;
 use crate::frontends::http_transfer;
-use crate::model::{Mail, Stage, Task, TimelineEntry, TimelineEventKind, reference};
+use crate::model::{Mail, Stage, Task, reference};
+use crate::storage::files::SpooledBuffer;
 
 const PDF: &str = "application/pdf";
 const BINARY: &str = "application/octet-stream";
@@ -20,15 +20,13 @@ const BINARY: &str = "application/octet-stream";
 pub(super) struct Documents {
     has_proof_of_posting: bool,
     has_opening: bool,
-    /// Whether no notification brings the sender her opening.
-    is_opening_only_in_portal: bool,
-    /// Whether the accepted mail is too large for its certificate.
-    is_sealed_mail_separate: bool,
+    /// The kind of file that has the letter, if that is too large for the certificate.
+    separate_letter: Option<&'static str>,
     pub(super) has_readable_content: bool,
 }
 
 impl Documents {
-    pub(super) async fn of(user: &User, mail: &Mail, timeline: &[TimelineEntry]) -> Result<Self, Failure> {
+    pub(super) async fn of(user: &User, mail: &Mail) -> Result<Self, Failure> {
         let store = user.store();
         // Check the task before the proof: the task ends after it has stored the proof.
         let has_proof_of_posting =
@@ -40,115 +38,73 @@ impl Documents {
         // A file that can't be read now has not been deleted.
         let opening = store.files().read(&mail.opening_file()).await;
         let has_opening = !mail.is_archived && !matches!(opening, Ok(None));
-        let max_mailed_bytes =
-            user.gateway().config.max_smtp_bytes().saturating_add(MAX_ATTACHED_BYTES - MAX_BYTES);
-        // Before the first notification, and for mails of earlier versions, only the options and the size show that the
-        // sender gets no opening by mail.
-        let is_opening_only_in_portal = was_opening_left_out(user, mail).await?
-            || mail.options.is_silent
-            || opening
-                .unwrap_or_default()
-                .is_some_and(|file| file.size().is_ok_and(|size| size > max_mailed_bytes))
-            || timeline.iter().any(|entry| entry.step == TimelineEventKind::NotificationBounced);
+        let is_too_large = |file: Option<&SpooledBuffer>| file.is_some_and(|file| !evidence::can_embed(file));
+        let separate_letter = match mail.stage {
+            Stage::Accepted => is_too_large(sealed.as_ref()).then_some("sealed"),
+            _ => is_too_large(opening.unwrap_or_default().as_ref()).then_some("opening"),
+        };
         Ok(Self {
             has_proof_of_posting,
             has_opening,
-            is_opening_only_in_portal,
+            separate_letter,
             has_readable_content: has_opening || sealed.is_some(),
-            is_sealed_mail_separate: sealed.is_some_and(|sealed| !evidence::can_embed(&sealed)),
         })
     }
 
-    /// Asks for the downloads without which the sender can't prove the content.
-    pub(super) fn download_prompts(&self, user: &User, mail: &Mail) -> Markup {
-        // A mailing's page and its last summary ask for all its evidence at once.
-        let needs_prompt = self.is_opening_only_in_portal && !mail.options.is_summarized();
+    /// Asks for the second file, without which a certificate does not prove the content.
+    pub(super) fn download_prompt(&self, user: &User, mail: &Mail) -> Markup {
         html! {
-            @if self.has_opening && needs_prompt && mail.stage != Stage::Accepted {
-                p.warning {
-                    span { (user.translate("portal-opening-unmailed")) " " (self.opening_kept_until(user, mail)) }
-                    (link(user, mail, "opening"))
-                }
-            }
-            @if self.is_sealed_mail_separate {
-                p.note { (user.translate("portal-keep-sealed")) " " (link(user, mail, "sealed")) }
+            @if let Some(kind) = self.separate_letter.filter(|_| mail.stage.is_end()) {
+                p.note { (user.translate("portal-keep-sealed")) " " (link(user, mail, kind)) }
             }
         }
     }
 
     pub(super) fn list(&self, user: &User, mail: &Mail) -> Markup {
         let (config, has_ended) = (&user.gateway().config, mail.stage.is_end());
-        let existing_kinds = |kinds: [(&'static str, bool); 3]| {
-            kinds.into_iter().filter_map(|(kind, exists)| exists.then_some(kind))
+        let has_letter_inside = self.has_readable_content && self.separate_letter.is_none();
+        let certificate_hint = if has_letter_inside {
+            "portal-evidence-letter-hint"
+        } else {
+            "portal-evidence-certificate-hint"
         };
-        let documents = existing_kinds([
-            ("certificate", has_ended),
-            ("posting-certificate", self.has_proof_of_posting),
-            ("opening", self.has_opening),
-        ]);
-        let technical_files = existing_kinds([
+        let documents = [
+            ("certificate", certificate_hint, has_ended),
+            ("certificate-without-content", "portal-evidence-certificate-without-content-hint", has_ended),
+            ("posting-certificate", "portal-evidence-posting-certificate-hint", self.has_proof_of_posting),
+        ];
+        let technical_files = [
             ("proof", has_ended),
             ("posting", self.has_proof_of_posting),
+            ("opening", self.has_opening),
             ("sealed", !mail.is_archived),
-        ]);
-        let is_in_certificate =
-            mail.stage == Stage::Accepted && !mail.is_archived && !self.is_sealed_mail_separate;
-        let no_opening_text_id =
-            if is_in_certificate { "portal-opening-needless" } else { "portal-opening-deleted" };
+        ];
         html! {
             @if mail.is_open() { p.soft { (user.translate("portal-evidence-later")) } }
-            @if mail.is_archived { p.soft { (user.translate("portal-archived")) } }
+            @if mail.is_archived {
+                p.soft { (user.translate("portal-archived")) }
+            } @else if !self.has_readable_content {
+                p.soft { (user.translate("portal-opening-deleted")) }
+            }
             ul.rows {
-                @for kind in documents {
-                    li { div {
-                        b { (link(user, mail, kind)) }
-                        p.hint {
-                            (user.translate(&format!("portal-evidence-{kind}-hint")))
-                            @if kind == "opening" { " " (self.opening_kept_until(user, mail)) }
-                        }
-                        @if kind != "opening" { (translation_link(user, mail, kind)) }
-                    } }
-                }
-                @if !self.has_opening {
-                    li {
-                        div {
-                            b { (user.translate("portal-evidence-opening")) }
-                            p.hint { (user.translate(no_opening_text_id)) }
-                        }
+                @for (kind, hint, exists) in documents {
+                    @if exists {
+                        li { div {
+                            b { (link(user, mail, kind)) }
+                            p.hint { (user.translate(hint)) }
+                            @if kind != "certificate-without-content" { (translation_link(user, mail, kind)) }
+                        } }
                     }
                 }
                 li { p.hint {
                     (user.translate("portal-technical"))
-                    @for kind in technical_files { " · " (link(user, mail, kind)) }
+                    @for (kind, exists) in technical_files { @if exists { " · " (link(user, mail, kind)) } }
                 } }
             }
             @if let Some(url) = config.verification_page() {
                 a.button.second href=(url) { (user.translate("notify-verify-button")) }
             }
         }
-    }
-
-    /// Until when the opening is kept. For an open mail, that assumes that nobody answers.
-    fn opening_expiry(&self, user: &User, mail: &Mail) -> Option<String> {
-        let config = &user.gateway().config;
-        let mut mail = mail.clone();
-        mail.options.opening.is_unmailed &= self.is_opening_only_in_portal;
-        let decided = mail.decided;
-        let [if_decided_now, if_unanswered] = [user.now, mail.expires.max(user.now)].map(|decided_at| {
-            mail.decided = decided.or(mail.is_open().then_some(decided_at));
-            config.opening_kept_until(&mail).unwrap_or_else(|| config.content_kept_until(&mail))
-        });
-        let date = future_date(user, if_unanswered)?;
-        Some(if if_decided_now < if_unanswered {
-            user.translate_with("portal-kept-unanswered", "time", date)
-        } else {
-            date
-        })
-    }
-
-    fn opening_kept_until(&self, user: &User, mail: &Mail) -> String {
-        let date = self.opening_expiry(user, mail);
-        date.map(|date| user.translate_with("portal-kept-until", "time", date)).unwrap_or_default()
     }
 
     /// Until when the letter can be read, and until when the evidence is kept.
@@ -160,7 +116,7 @@ impl Documents {
         let letter_until = if mail.stage == Stage::Accepted {
             future_date(user, content_until)
         } else {
-            self.opening_expiry(user, mail)
+            opening_expiry(user, mail)
         };
         [
             ("portal-content-until", letter_until.filter(|_| self.has_readable_content).unwrap_or_default()),
@@ -172,18 +128,12 @@ impl Documents {
     }
 }
 
-/// Whether the notification that should have had the opening has left without it.
-async fn was_opening_left_out(user: &User, mail: &Mail) -> Result<bool, Failure> {
-    if !mail.options.opening.is_unmailed || mail.stage == Stage::Sealed {
-        return Ok(false);
-    }
-    for stage in [Stage::Sent, mail.stage] {
-        if user.store().has_task(&Task::Notify { mail: mail.id.clone(), stage }).await? {
-            return Ok(false);
-        }
-    }
-    // Reload the mail: the notification task may have marked the opening as mailed meanwhile.
-    Ok(user.store().mail(&mail.id).await?.is_some_and(|mail| mail.options.opening.is_unmailed))
+/// Until when the opening is kept.
+fn opening_expiry(user: &User, mail: &Mail) -> Option<String> {
+    let config = &user.gateway().config;
+    let date = future_date(user, config.opening_kept_until(mail))?;
+    let depends_on_outcome = mail.is_open() && config.opening_days_of(mail).is_some();
+    Some(if depends_on_outcome { user.translate_with("portal-kept-unanswered", "time", date) } else { date })
 }
 
 fn link(user: &User, mail: &Mail, kind: &str) -> Markup {
@@ -232,21 +182,31 @@ pub(super) async fn download(
         tracing::warn!("cannot create a delivery certificate now: {error:#}");
         Failure::NotReady
     };
+    let mut label = language.as_ref().map_or_else(|| kind.clone(), |code| format!("{kind}-{code}"));
     let (content, media_type, extension) = match kind.as_str() {
         "posting" | "posting-certificate" if is_posting_pending(&user, &mail).await? => {
             return Err(Failure::NotReady);
         }
-        "certificate" if language.is_some() && mail.stage.is_end() => {
-            let Some(pdf) =
-                Box::pin(evidence::unstored_certificate(gateway, &mail)).await.map_err(not_ready)?
-            else {
+        "certificate" => {
+            let is_translated = language.is_some() && mail.stage.is_end();
+            let certificate = if is_translated {
+                Box::pin(evidence::unstored_certificate(gateway, &mail)).await
+            } else {
+                Box::pin(evidence::certificate(gateway, &mail)).await
+            };
+            let certificate = certificate.map_err(not_ready)?;
+            if is_translated && certificate.is_none() {
                 let text = "portal-evidence-untranslatable";
                 return Ok(layout::notice(&user, StatusCode::NOT_FOUND, "portal-error-title", text));
-            };
-            (Some(pdf.into()), PDF, "pdf")
+            }
+            if let Some(certificate) = &certificate {
+                label = certificate.file_name(&label);
+            }
+            (certificate.map(|certificate| certificate.pdf), PDF, "pdf")
         }
-        "certificate" => {
-            (Box::pin(evidence::certificate(gateway, &mail)).await.map_err(not_ready)?, PDF, "pdf")
+        "certificate-without-content" if language.is_none() => {
+            let pdf = Box::pin(evidence::certificate_without_content(gateway, &mail)).await;
+            (pdf.map_err(not_ready)?, PDF, "pdf")
         }
         "posting-certificate" => {
             let certificate =
@@ -259,7 +219,6 @@ pub(super) async fn download(
         "sealed" => (files.read(&mail.sealed_file()).await?, BINARY, "fairpost"),
         _ => return Err(Failure::NotFound),
     };
-    let kind = language.map_or_else(|| kind.clone(), |code| format!("{kind}-{code}"));
-    let name = file_name(&user, &mail, &kind, extension);
+    let name = file_name(&user, &mail, &label, extension);
     Ok(http_transfer::download(&user.headers, &name, media_type, content.ok_or(Failure::NotFound)?).await?)
 }

@@ -32,7 +32,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let is_open = mail.is_open();
     let is_withdrawing = is_open && store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await?;
     let (entries, title) = (store.timeline(&mail.exchange).await?, layout::title(&user, &mail));
-    let documents = Box::pin(Documents::of(&user, &mail, &entries)).await?;
+    let documents = Box::pin(Documents::of(&user, &mail)).await?;
     let timeline = timeline::render(&user, &mail, &entries, &store.staff_actions(&mail).await?);
     let replacements = Replacements::read(&user, std::slice::from_ref(&mail)).await?.of(&mail);
     let advice = attention_advice(&user, &mail, !replacements.is_empty());
@@ -93,7 +93,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
                 (user.translate_with("notify-passphrase", "recipient", &mail.recipient)) " " code { (passphrase) }
             }
         }
-        (documents.download_prompts(&user, &mail))
+        (documents.download_prompt(&user, &mail))
         .columns {
             section.card { h2 { (user.translate("portal-timeline")) } (timeline) }
             section.card { h2 { (user.translate("portal-evidence")) } (documents.list(&user, &mail)) }

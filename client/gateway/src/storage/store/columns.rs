@@ -16,7 +16,7 @@ macro_rules! columns {
     (mails) => {
         "mails.id, fingerprint, mails.sender, recipient, plain_subject, encrypted_subject, message_id, language, \
          cluster, exchange, protocol, mails.created, expires, stage, decided, detail, posted, archived, options, \
-         opening_days, opening_unmailed, opening_from_outcome, undecidable, link_disabled, \
+         opening_days, undecidable, link_disabled, \
          (SELECT COUNT(*) FROM closed_accounts WHERE closed_domain = mails.domain AND closed >= mails.created) \
          AS closings"
     };

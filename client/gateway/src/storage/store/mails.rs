@@ -51,7 +51,7 @@ impl Store {
         let subject = self.encrypt(mail.subject.as_bytes())?;
         let options = serde_json::to_vec(&mail.options).map_err(|error| sqlx::Error::Encode(error.into()))?;
         let options = (mail.options
-            != MailOptions { opening: mail.options.opening, ..MailOptions::default() })
+            != MailOptions { opening_days: mail.options.opening_days, ..MailOptions::default() })
         .then(|| self.encrypt(&options))
         .transpose()?;
         let change = self.database.transact(|connection| {
@@ -165,10 +165,9 @@ impl Store {
         let rows = self.database.fetch_all(query).await?;
         rows.iter()
             .map(|row| {
-                let mut options = MailOptions {
-                    opening: super::retention::read_opening_retention(row)?,
-                    ..self.read_options(row)?
-                };
+                let opening_days = row.try_get::<Option<i64>, _>("opening_days")?;
+                let opening_days = opening_days.and_then(|days| days.try_into().ok());
+                let mut options = MailOptions { opening_days, ..self.read_options(row)? };
                 // `closings` counts how often the sender's domain has had its account closed since the mail was
                 // created.
                 if row.try_get::<i64, _>("closings")? > 0 {
@@ -219,8 +218,8 @@ async fn insert(
         "INSERT INTO mails (id, fingerprint, sender, recipient, encrypted_subject, message_id, language, cluster, \
          exchange, protocol, created, expires, stage, detail, domain, plain_subject, options, reference_hash, \
          opening_days, opening_expires, opening_unmailed, opening_from_outcome, held_until) \
-         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17, $18, $19, $20, \
-         $21, $22) ON CONFLICT DO NOTHING",
+         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17, $18, $19, 1, \
+         1, $20) ON CONFLICT DO NOTHING",
     )
     .bind(&mail.id)
     .bind(&mail.fingerprint)
@@ -245,10 +244,8 @@ async fn insert(
             .map(reference_hash)
             .or_else(|| super::references::placeholder_hash(&mail.options)),
     )
-    .bind(mail.options.opening.days.map(i64::from))
-    .bind(i64::from(mail.options.opening.days.is_some()))
-    .bind(i64::from(mail.options.opening.is_unmailed))
-    .bind(i64::from(mail.options.opening.counts_from_outcome))
+    .bind(mail.options.opening_days.map(i64::from))
+    .bind(i64::from(mail.options.opening_days.is_some()))
     .bind(mail.options.keep_days.map_or(0, |days| millis(mail.expires) + i64::from(days) * 86_400_000));
     Ok(query.execute(connection).await?.rows_affected() > 0)
 }

@@ -176,10 +176,15 @@ impl Store {
         change.await
     }
 
-    /// Erases what a mail's row says about its content. `keeps_reference` preserves the fields by which it is searched.
+    /// Erases what a mail's row says about its content, except for the hashes that tie the sender's files to it.
+    /// `keeps_reference` preserves the fields by which it is searched.
     pub(super) async fn mark_archived(&self, mail: &Mail, keeps_reference: bool) -> Result<()> {
         let is_undecidable = mail.undecidable_since().is_some();
+        let mut attachments = mail.options.attachments.clone();
+        attachments.files.iter_mut().for_each(|file| file.name = None);
         let retained_options = MailOptions {
+            attachments,
+            letter_sha256: mail.options.letter_sha256,
             reference: mail.options.reference.clone().filter(|_| keeps_reference),
             sent_by: reference::sent_by(mail).filter(|_| keeps_reference).map(str::to_owned),
             recipient_name: if keeps_reference { mail.options.recipient_name.clone() } else { String::new() },
@@ -196,7 +201,7 @@ impl Store {
             .then(|| self.encrypt_json(&retained_options))
             .transpose()?;
         let delete = hash.is_none().then(|| sqlx::query(DELETE_TERMS_SQL).bind(mail.id.clone()));
-        // The fingerprint is an unsalted hash of the content.
+        // The fingerprint is a hash of the content that is not encrypted.
         let update = "UPDATE mails SET archived = 1, fingerprint = id, plain_subject = '', encrypted_subject = $2, \
                       message_id = '', options = $3, reference_hash = $4 WHERE id = $1";
         let update =

@@ -9,14 +9,11 @@ use super::heartbeats::{Service, start_outage_timer, stop_outage_timer};
 use super::task_order::CLEAR_QUEUE_POSITION_SQL;
 use super::{Database, Result, mailings, millis, outages, time};
 use crate::model::mail_state::LACKS_VERDICT;
-use crate::model::retention::days;
 use crate::model::task::family::{DELIVER, FOLLOW, REINVITE, RESEND, RETRY, UNFINISHED};
 use crate::model::{Attempt, MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord};
 
 /// Administrators enter times in whole seconds.
 const INPUT_PRECISION: Span = Span::from_seconds(1);
-/// Mail servers bounce a mail within this time.
-const BOUNCE_PERIOD: Span = days(7);
 
 impl Database {
     /// Prepares a restored database, and returns the period whose records are lost. `failed_at` is when the service
@@ -70,7 +67,7 @@ impl Database {
         if let Some(gap) = &gap {
             let record = OutageRecord { kind: OutageKind::RecordsLost, ..OutageRecord::new(gap.clone()) };
             outages::record_outage(&mut transaction, &record).await?;
-            mark_pending_work_uncertain(&mut transaction, gap.began).await?;
+            mark_pending_work_uncertain(&mut transaction).await?;
         }
         transaction.commit().await?;
         Ok(gap)
@@ -105,9 +102,8 @@ fn lost_period(
 }
 
 /// Marks the backup's pending invitations as possibly sent, and has all open mails polled.
-async fn mark_pending_work_uncertain(connection: &mut AnyConnection, gap_start: Timestamp) -> Result<()> {
+async fn mark_pending_work_uncertain(connection: &mut AnyConnection) -> Result<()> {
     let (now, first_attempt) = (millis(fairpost::now()), Attempt::default());
-    let bounce_cutoff = millis(gap_start) - millis(Timestamp::EPOCH.plus(BOUNCE_PERIOD));
     let [is_first_delivery, is_retry, is_unfinished] =
         [DELIVER, RETRY, UNFINISHED].map(|task_family| task_family.contains_sql());
     let statements = [
@@ -129,11 +125,6 @@ async fn mark_pending_work_uncertain(connection: &mut AnyConnection, gap_start: 
             "INSERT INTO tasks (name, due, tries) SELECT {}, {now}, 0 FROM mails \
              WHERE {LACKS_VERDICT} ON CONFLICT (name) DO UPDATE SET due = excluded.due, {CLEAR_QUEUE_POSITION_SQL}",
             FOLLOW.name_sql(&["id"])
-        ),
-        // If the notification with an opening has bounced meanwhile, this is the last copy.
-        format!(
-            "UPDATE mails SET opening_expires = 0, opening_days = NULL WHERE opening_expires = 1 AND archived = 0 \
-             AND opening_unmailed = 0 AND opening_days > 0 AND created > {bounce_cutoff}"
         ),
     ];
     for statement in statements {

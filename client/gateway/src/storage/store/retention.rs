@@ -2,14 +2,13 @@
 //! kept regardless of its age, but an undecidable one is not.
 
 use fairpost::{Span, Timestamp};
-use sqlx::Row as _;
 
 use super::columns::MAIL_COLUMNS;
 use super::{Store, millis};
 use crate::model::mail_state::HAS_VERDICT;
 use crate::model::retention::NOTICE_PERIOD;
 use crate::model::task::family::{CERTIFICATE, NOTIFY, REPORT};
-use crate::model::{EventTopic, Mail, MailForPickup, OpeningRetention, Stage, TimelineEventKind};
+use crate::model::{EventTopic, Mail, MailForPickup, Stage, TimelineEventKind};
 
 /// How many mails are removed per batch, so that others can write in between.
 pub(super) const BATCH_SIZE: i64 = 100;
@@ -79,70 +78,45 @@ impl Store {
         Ok(removed)
     }
 
-    pub(crate) async fn mark_opening_mailed(&self, id: &str) -> sqlx::Result<()> {
-        let update = sqlx::query("UPDATE mails SET opening_unmailed = 0 WHERE id = $1").bind(id.to_owned());
-        self.database.commit_statement(update).await
-    }
-
-    /// Keeps a mail's opening for as long as its content.
-    pub(crate) async fn keep_opening(&self, id: &str) -> sqlx::Result<()> {
-        let update = sqlx::query("UPDATE mails SET opening_expires = 0, opening_days = NULL WHERE id = $1");
-        self.database.execute(update.bind(id)).await.map(drop)
-    }
-
-    /// Extends the retention of existing openings to `days`, and in `domains` to that of the mail's content. This is
-    /// stored with each mail, so that a gateway without these settings deletes none of them.
-    pub(crate) async fn prolong_openings(&self, days: u32, domains: &[&str]) -> sqlx::Result<()> {
-        let update = |assignments: &str, condition: &str| {
-            format!(
-                "UPDATE mails SET {assignments} WHERE id IN (SELECT id FROM mails \
-                 WHERE opening_expires = 1 AND archived = 0 AND {condition} LIMIT 10000)"
-            )
-        };
-        let extend_period = update("opening_days = $1", "opening_days < $1");
-        while self.database.execute(sqlx::query(&extend_period).bind(i64::from(days))).await? > 0 {}
-        let disable_expiry = update(
-            "opening_expires = 0, opening_days = NULL",
-            "domain = $1 AND created > (SELECT COALESCE(MAX(closed), 0) FROM closed_accounts WHERE closed_domain = $1)",
-        );
-        for domain in domains {
-            while self.database.execute(sqlx::query(&disable_expiry).bind(*domain)).await? > 0 {}
-        }
+    /// Extends the period of existing openings to `days`, or without one to that of the other content. This is stored
+    /// with each mail, so that a gateway with a shorter period deletes none of them.
+    pub(crate) async fn prolong_openings(&self, days: Option<u32>) -> sqlx::Result<()> {
+        let update = "UPDATE mails SET opening_days = $1, opening_expires = $2 WHERE id IN (SELECT id FROM mails \
+                      WHERE opening_expires = 1 AND archived = 0 AND opening_days < $3 LIMIT 10000)";
+        let days = days.map(i64::from);
+        let query =
+            || sqlx::query(update).bind(days).bind(i64::from(days.is_some())).bind(days.unwrap_or(i64::MAX));
+        while self.database.execute(query()).await? > 0 {}
         Ok(())
     }
 
-    /// Deletes the openings that have been kept both for their own period and for `days`. If `days` is 0, it deletes
-    /// all that were mailed to their senders. An opening stays while a notification is pending, or if one bounced.
-    pub(crate) async fn remove_old_openings(&self, now: Timestamp, days: u32) -> anyhow::Result<()> {
+    /// One batch of the mails whose opening's period, which is at least `days`, has ended. A period of 0 days ends with
+    /// the first notification, and none ends while a notification that may need the opening is pending.
+    pub(crate) async fn mails_with_old_openings(&self, now: Timestamp, days: u32) -> sqlx::Result<Vec<Mail>> {
         // No period begins before this indexed time, so openings that can't be due are not read.
-        let period_start = "CASE WHEN opening_from_outcome = 1 THEN decided ELSE created END";
-        let bound = if days == 0 { "created" } else { period_start };
-        let query = &format!(
-            "SELECT {MAIL_COLUMNS} FROM mails WHERE opening_expires = 1 AND archived = 0 AND {bound} < $1 - $3 * \
-             86400000 AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) OR CASE WHEN opening_unmailed = 1 OR \
-             opening_from_outcome = 1 THEN decided ELSE created END + CASE WHEN opening_days > $3 THEN opening_days \
-             ELSE $3 END * 86400000 < $1) AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN ({}, \
-             {})) ORDER BY {period_start} LIMIT $2",
-            NOTIFY.name_sql(&["mails.id", "'sent'"]),
-            NOTIFY.name_sql(&["mails.id", "mails.stage"])
+        let indexed_time = "CASE WHEN opening_from_outcome = 1 THEN decided ELSE created END";
+        let bound = if days == 0 { "created" } else { indexed_time };
+        // An earlier release has promised to keep an opening whose mailed copy has bounced.
+        let has_bounced = format!(
+            "opening_unmailed = 0 AND EXISTS (SELECT 1 FROM timeline WHERE timeline.exchange = mails.exchange \
+             AND step = '{}')",
+            TimelineEventKind::NotificationBounced.name()
         );
-        loop {
-            let mails = self
-                .fetch_mails(sqlx::query(query).bind(millis(now)).bind(BATCH_SIZE).bind(i64::from(days)))
-                .await?;
-            if mails.is_empty() {
-                return Ok(());
-            }
-            for mail in &mails {
-                let timeline = self.timeline(&mail.exchange).await?;
-                if timeline.iter().all(|entry| entry.step != TimelineEventKind::NotificationBounced) {
-                    self.files.remove(&mail.opening_file()).await?;
-                }
-            }
-            let mark_processed = "UPDATE mails SET opening_expires = 0 WHERE id = $1";
-            self.execute_in_transaction(mails.into_iter().map(|mail| (mark_processed, mail.id)).collect())
-                .await?;
-        }
+        let query = format!(
+            "SELECT {MAIL_COLUMNS} FROM mails WHERE opening_expires = 1 AND archived = 0 \
+             AND {bound} < $1 - $3 * 86400000 AND (opening_days = 0 OR decided + opening_days * 86400000 < $1) \
+             AND stage <> 'sealed' AND NOT ({has_bounced}) \
+             AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN ({}, {}, {})) ORDER BY {indexed_time} LIMIT $2",
+            NOTIFY.name_sql(&["mails.id", "'sent'"]),
+            NOTIFY.name_sql(&["mails.id", "mails.stage"]),
+            NOTIFY.name_sql(&["mails.id", &format!("'{CERTIFICATE}'")])
+        );
+        self.fetch_mails(sqlx::query(&query).bind(millis(now)).bind(BATCH_SIZE).bind(i64::from(days))).await
+    }
+
+    pub(crate) async fn mark_openings_removed(&self, mails: Vec<Mail>) -> anyhow::Result<()> {
+        let update = "UPDATE mails SET opening_expires = 0 WHERE id = $1";
+        self.execute_in_transaction(mails.into_iter().map(|mail| (update, mail.id)).collect()).await
     }
 
     /// One batch of the mails with a deadline before this time that still have their content, after `skip` of them.
@@ -172,8 +146,8 @@ impl Store {
         self.fetch_mails(query.bind(millis(now) - millis(Timestamp::EPOCH.plus(NOTICE_PERIOD)))).await
     }
 
-    /// Removes everything of a mail except its evidence: addresses, times, proofs, timeline, and the delivery
-    /// certificate without content.
+    /// Removes everything of a mail except its evidence: addresses, times, proofs, timeline, hashes, and the
+    /// delivery certificate without content.
     pub(crate) async fn archive(&self, mail: &Mail, keeps_reference: bool) -> anyhow::Result<()> {
         for file in mail.content_files() {
             self.files.remove(&file).await?;
@@ -232,15 +206,6 @@ impl Store {
         });
         Ok(change.await?)
     }
-}
-
-pub(super) fn read_opening_retention(row: &sqlx::any::AnyRow) -> sqlx::Result<OpeningRetention> {
-    let days = row.try_get::<Option<i64>, _>("opening_days")?.and_then(|days| days.try_into().ok());
-    Ok(OpeningRetention {
-        days,
-        is_unmailed: row.try_get::<i64, _>("opening_unmailed")? == 1,
-        counts_from_outcome: row.try_get::<i64, _>("opening_from_outcome")? == 1,
-    })
 }
 
 const DELETE_HEADER: &str = "DELETE FROM sealed_headers WHERE exchange = $1";

@@ -32,12 +32,12 @@ CREATE TABLE mails (
     attention BIGINT NOT NULL DEFAULT 0, -- 1 from a failure or a report until a user dismisses it.
     opening_expires BIGINT NOT NULL DEFAULT 1, -- 1 while the cleanup has yet to decide whether to delete the opening.
     opening_days BIGINT, -- How long the opening is kept; NULL for as long as the content.
-    opening_unmailed BIGINT NOT NULL DEFAULT 0, -- 1 while the sender has got no copy of the opening by mail.
+    opening_unmailed BIGINT NOT NULL DEFAULT 0, -- 0 if a gateway before 0.9.0 has mailed the opening.
     held_until BIGINT NOT NULL DEFAULT 0, -- The end of the domain's own retention period; 0 if none is running.
     has_terms BIGINT NOT NULL DEFAULT 0, -- 1 once it has its rows in reference_terms.
     undecidable BIGINT, -- When the cluster said that it can no longer decide the mail.
     opening_erased BIGINT NOT NULL DEFAULT 0, -- Unused.
-    opening_from_outcome BIGINT NOT NULL DEFAULT 0, -- 1 if a mailed opening's days count from `decided`, not `created`.
+    opening_from_outcome BIGINT NOT NULL DEFAULT 0, -- 0 for a mail from before 0.5.0.
     restored BIGINT NOT NULL DEFAULT 0, -- 1 if a restore leaves it unknown whether the invitation was sent.
     link_disabled BIGINT NOT NULL DEFAULT 0, -- 1 once the provider has disabled the link of the open mail.
     delay BIGINT NOT NULL DEFAULT 0 -- `Delay` in delays.rs: whether the sender knows that the invitation is late.

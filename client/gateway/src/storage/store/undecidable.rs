@@ -21,12 +21,8 @@ impl Store {
     /// Marks the mail, and reports it to its sender once. The next poll completes a call that was interrupted.
     pub(crate) async fn mark_undecidable(&self, exchange: &str) -> Result<()> {
         self.complete(&Task::NotifyUnfinished { exchange: exchange.to_owned() }, &TaskOutcome::Done).await?;
-        // The sender needs the opening to send the mail again.
-        let mark = format!(
-            "UPDATE mails SET undecidable = $2, opening_days = CASE WHEN opening_days = 0 THEN 0 END, \
-             opening_expires = CASE WHEN opening_days = 0 THEN opening_expires ELSE 0 END WHERE exchange = $1 AND {}",
-            Mail::is_open_sql()
-        );
+        let mark =
+            format!("UPDATE mails SET undecidable = $2 WHERE exchange = $1 AND {}", Mail::is_open_sql());
         self.database.execute(sqlx::query(&mark).bind(exchange).bind(millis(fairpost::now()))).await?;
         let report = NewReport::new(UNDECIDABLE_REPORT, &[]);
         if let Some(mail) = self.mail_by_exchange(exchange).await?

@@ -44,6 +44,8 @@ certificate-lead-sender =
 certificate-lead-relies =
     Das beruht auf der Identifizierung des Empfängers durch „{ $authority }“. Kein zweiter Anbieter hat es bestätigt.
 certificate-lead-confirmed = Bestätigt von „{ $authority }“ als zweitem Anbieter.
+certificate-discloses-heading = Diese Datei legt das Schreiben offen
+certificate-discloses = Wer sie erhält, auch der Empfänger, kann das Schreiben lesen, ohne es anzunehmen.
 
 ## What the cluster proves
 
@@ -152,6 +154,15 @@ certificate-obstacle-provider-withdrew = Laut Anbieter hat er die Rücknahme sel
 certificate-obstacle-late =
     Laut Anbieter wurde die Einladung verspätet versandt, sodass weniger Zeit für die Antwort blieb.
 certificate-obstacle-unsent = Laut Anbieter konnte die Einladung nicht vor Ablauf der Frist versandt werden.
+certificate-obstacle-delayed =
+    Laut Anbieter war die Einladung verzögert, und eine rechtzeitige Zustellung wurde nicht gemeldet. Der Empfänger
+    wusste möglicherweise nichts von dieser E-Mail.
+certificate-obstacle-bounced =
+    Laut Anbieter kam die Einladung als unzustellbar zurück. Der Empfänger wusste möglicherweise nichts von dieser
+    E-Mail.
+certificate-obstacle-blocked =
+    Laut Anbieter hat ein Mailserver die Einladung abgewiesen oder zurückgehalten. Der Empfänger wusste möglicherweise
+    nichts von dieser E-Mail.
 certificate-obstacle-mail =
     Laut Anbieter fehlte seine Kopie der E-Mail oder war beschädigt, was eine Antwort verhindert haben kann.
 certificate-obstacle-accept =
@@ -180,8 +191,12 @@ certificate-method-openid-connect = Zugang zum Postfach und eine Anmeldung mit O
 certificate-verified-name = Geprüfter Name
 certificate-reference = Zeichen des Absenders
 certificate-content-proof = Beweis des Inhalts
-certificate-content-in-posting =
-    Prüfen Sie diese Datei zusammen mit posting.pdf des Absenders (bei einer großen E-Mail: message.opening).
+certificate-content-in-opening =
+    Nicht in dieser Datei. Zusätzlich nötig: die .opening-Datei des Absenders oder ein Nachweis, der das Schreiben
+    enthält.
+certificate-content-in-sealed-mail =
+    Zu groß für diese Datei. Zusätzlich nötig: die verschlüsselte E-Mail (die .fairpost-Datei).
+certificate-letter-digest = SHA-256 des Schreibens
 certificate-sender-key = Schlüssel des Absenders
 certificate-recipient-key = Schlüssel des Empfängers
 certificate-key-held = vom Anbieter verwahrt
@@ -219,7 +234,6 @@ certificate-mail-absent = Die E-Mail ist nicht enthalten.
 certificate-mail-readable = Wer diese Datei hat, kann die E-Mail lesen.
 certificate-mail-shown = Die Prüfseite zeigt und druckt den Text der E-Mail.
 certificate-mail-locked = Diese Datei öffnet die E-Mail nicht.
-certificate-mail-pending = Geben Sie sie nicht dem Empfänger: Er könnte die E-Mail sonst lesen, ohne sie anzunehmen.
 
 ## Verification
 

@@ -42,6 +42,8 @@ certificate-lead-sender =
 certificate-lead-relies =
     This relies on “{ $authority }”, which identified the recipient. No second provider has confirmed it.
 certificate-lead-confirmed = Confirmed by “{ $authority }”, as second provider.
+certificate-discloses-heading = This file discloses the letter
+certificate-discloses = Anybody who gets it, including the recipient, can read the letter without accepting it.
 
 ## What the cluster proves
 
@@ -145,6 +147,14 @@ certificate-obstacle-link-disabled =
 certificate-obstacle-provider-withdrew = The provider states that it requested the withdrawal itself.
 certificate-obstacle-late = The provider states that it sent the invitation late, which shortened the time to answer.
 certificate-obstacle-unsent = The provider states that it could not send the invitation before the deadline.
+certificate-obstacle-delayed =
+    The provider states that the invitation was delayed, and that no delivery was reported in time. The recipient may
+    not have known of this mail.
+certificate-obstacle-bounced =
+    The provider states that the invitation came back as undeliverable. The recipient may not have known of this mail.
+certificate-obstacle-blocked =
+    The provider states that a mail server refused or held back the invitation. The recipient may not have known of this
+    mail.
 certificate-obstacle-mail =
     The provider states that its copy of the mail was missing or damaged, which may have prevented an answer.
 certificate-obstacle-accept =
@@ -173,8 +183,10 @@ certificate-method-openid-connect = access to the mailbox, and a login with Open
 certificate-verified-name = Verified name
 certificate-reference = Sender's reference
 certificate-content-proof = Proof of the content
-certificate-content-in-posting =
-    Verify this file together with the sender's posting.pdf (for a large mail, message.opening).
+certificate-content-in-opening =
+    Not in this file. Also needed: the sender's .opening file, or a certificate that contains the letter.
+certificate-content-in-sealed-mail = Too large for this file. Also needed: the encrypted mail (the .fairpost file).
+certificate-letter-digest = SHA-256 of the letter
 certificate-sender-key = Sender's key
 certificate-recipient-key = Recipient's key
 certificate-key-held = held by the provider
@@ -210,7 +222,6 @@ certificate-mail-absent = The mail is not inside.
 certificate-mail-readable = Whoever has this file can read the mail.
 certificate-mail-shown = The verification page shows and prints the mail's text.
 certificate-mail-locked = This file does not open the mail.
-certificate-mail-pending = Do not give it to the recipient, who could then read the mail without accepting it.
 
 ## Verification
 

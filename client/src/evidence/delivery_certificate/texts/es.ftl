@@ -42,6 +42,8 @@ certificate-lead-sender =
 certificate-lead-relies =
     Esto se basa en «{ $authority }», que identificó al destinatario. Ningún segundo proveedor lo ha confirmado.
 certificate-lead-confirmed = Confirmado por «{ $authority }», como segundo proveedor.
+certificate-discloses-heading = Este archivo revela la carta
+certificate-discloses = Quien lo reciba, también el destinatario, puede leer la carta sin aceptarla.
 
 ## What the cluster proves
 
@@ -151,6 +153,15 @@ certificate-obstacle-link-disabled =
 certificate-obstacle-provider-withdrew = Según el proveedor, él mismo solicitó la retirada.
 certificate-obstacle-late = Según el proveedor, la invitación se envió con retraso, lo que redujo el plazo de respuesta.
 certificate-obstacle-unsent = Según el proveedor, la invitación no pudo enviarse dentro del plazo.
+certificate-obstacle-delayed =
+    Según el proveedor, la invitación se retrasó y no se notificó su entrega a tiempo. Es posible que el destinatario no
+    supiera de este correo.
+certificate-obstacle-bounced =
+    Según el proveedor, la invitación fue devuelta por no poder entregarse. Es posible que el destinatario no supiera de
+    este correo.
+certificate-obstacle-blocked =
+    Según el proveedor, un servidor de correo rechazó o retuvo la invitación. Es posible que el destinatario no supiera
+    de este correo.
 certificate-obstacle-mail =
     Según el proveedor, su copia del correo faltaba o estaba dañada, lo que pudo impedir una respuesta.
 certificate-obstacle-accept = Según el proveedor, el destinatario eligió aceptar, pero esa respuesta no se completó.
@@ -177,8 +188,12 @@ certificate-method-openid-connect = el acceso al buzón y un inicio de sesión c
 certificate-verified-name = Nombre verificado
 certificate-reference = Referencia del remitente
 certificate-content-proof = Prueba del contenido
-certificate-content-in-posting =
-    Verifique este archivo junto con posting.pdf del remitente (para un correo grande, message.opening).
+certificate-content-in-opening =
+    No está en este archivo. Se necesita además el archivo .opening del remitente o un certificado que contenga la
+    carta.
+certificate-content-in-sealed-mail =
+    Demasiado grande para este archivo. Se necesita además el correo cifrado (el archivo .fairpost).
+certificate-letter-digest = SHA-256 de la carta
 certificate-sender-key = Clave del remitente
 certificate-recipient-key = Clave del destinatario
 certificate-key-held = custodiada por el proveedor
@@ -213,7 +228,6 @@ certificate-mail-absent = El correo no está incluido.
 certificate-mail-readable = Quien tenga este archivo puede leer el correo.
 certificate-mail-shown = La página de verificación muestra e imprime el texto del correo.
 certificate-mail-locked = Este archivo no abre el correo.
-certificate-mail-pending = No se lo dé al destinatario, que podría leer el correo sin aceptarlo.
 
 ## Verification
 

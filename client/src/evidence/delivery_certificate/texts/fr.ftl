@@ -43,6 +43,8 @@ certificate-lead-sender =
 certificate-lead-relies =
     Cela repose sur « { $authority } », qui a identifié le destinataire. Aucun second prestataire ne l'a confirmé.
 certificate-lead-confirmed = Confirmé par « { $authority } », en tant que second prestataire.
+certificate-discloses-heading = Ce fichier révèle le courrier
+certificate-discloses = Quiconque le reçoit, y compris le destinataire, peut lire le courrier sans l'accepter.
 
 ## What the cluster proves
 
@@ -150,6 +152,15 @@ certificate-obstacle-provider-withdrew = Selon le prestataire, il a lui-même de
 certificate-obstacle-late =
     Selon le prestataire, l'invitation a été envoyée en retard, ce qui a réduit le délai de réponse.
 certificate-obstacle-unsent = Selon le prestataire, l'invitation n'a pas pu être envoyée avant la fin du délai.
+certificate-obstacle-delayed =
+    Selon le prestataire, l'invitation a été retardée, et aucune remise n'a été signalée à temps. Le destinataire n'a
+    peut-être pas eu connaissance de cet e-mail.
+certificate-obstacle-bounced =
+    Selon le prestataire, l'invitation est revenue comme non distribuable. Le destinataire n'a peut-être pas eu
+    connaissance de cet e-mail.
+certificate-obstacle-blocked =
+    Selon le prestataire, un serveur de messagerie a refusé ou retenu l'invitation. Le destinataire n'a peut-être pas eu
+    connaissance de cet e-mail.
 certificate-obstacle-mail =
     Selon le prestataire, sa copie du courrier était absente ou endommagée, ce qui a pu empêcher une réponse.
 certificate-obstacle-accept =
@@ -178,8 +189,12 @@ certificate-method-openid-connect = l'accès à la boîte et une connexion OpenI
 certificate-verified-name = Nom vérifié
 certificate-reference = Référence de l'expéditeur
 certificate-content-proof = Preuve du contenu
-certificate-content-in-posting =
-    Vérifiez ce fichier avec le fichier posting.pdf de l'expéditeur (pour un e-mail volumineux, message.opening).
+certificate-content-in-opening =
+    Absente de ce fichier. Il faut aussi le fichier .opening de l'expéditeur, ou une attestation qui contient le
+    courrier.
+certificate-content-in-sealed-mail =
+    Trop volumineuse pour ce fichier. Il faut aussi l'e-mail chiffré (le fichier .fairpost).
+certificate-letter-digest = SHA-256 du courrier
 certificate-sender-key = Clé de l'expéditeur
 certificate-recipient-key = Clé du destinataire
 certificate-key-held = détenue par le prestataire
@@ -215,7 +230,6 @@ certificate-mail-absent = L'e-mail n'y figure pas.
 certificate-mail-readable = Quiconque détient ce fichier peut lire l'e-mail.
 certificate-mail-shown = La page de vérification affiche et imprime le texte de l'e-mail.
 certificate-mail-locked = Ce fichier n'ouvre pas l'e-mail.
-certificate-mail-pending = Ne le remettez pas au destinataire, qui pourrait lire l'e-mail sans l'accepter.
 
 ## Verification
 

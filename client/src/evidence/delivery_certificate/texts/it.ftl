@@ -43,6 +43,8 @@ certificate-lead-sender =
 certificate-lead-relies =
     Ciò si basa su «{ $authority }», che ha identificato il destinatario. Nessun secondo fornitore lo ha confermato.
 certificate-lead-confirmed = Confermato da «{ $authority }», come secondo fornitore.
+certificate-discloses-heading = Questo file rivela la lettera
+certificate-discloses = Chi lo riceve, anche il destinatario, può leggere la lettera senza accettarla.
 
 ## What the cluster proves
 
@@ -151,6 +153,15 @@ certificate-obstacle-provider-withdrew = Secondo il fornitore, ha richiesto esso
 certificate-obstacle-late =
     Secondo il fornitore, l'invito è stato spedito in ritardo, riducendo il tempo per rispondere.
 certificate-obstacle-unsent = Secondo il fornitore, non è stato possibile spedire l'invito entro la scadenza.
+certificate-obstacle-delayed =
+    Secondo il fornitore, l'invito è rimasto in attesa e non ne è stata segnalata la consegna in tempo. Il destinatario
+    potrebbe non aver saputo di questa e-mail.
+certificate-obstacle-bounced =
+    Secondo il fornitore, l'invito è tornato indietro come non recapitabile. Il destinatario potrebbe non aver saputo di
+    questa e-mail.
+certificate-obstacle-blocked =
+    Secondo il fornitore, un server di posta ha rifiutato o trattenuto l'invito. Il destinatario potrebbe non aver
+    saputo di questa e-mail.
 certificate-obstacle-mail =
     Secondo il fornitore, la sua copia del messaggio era assente o danneggiata, il che può aver impedito una risposta.
 certificate-obstacle-accept =
@@ -179,8 +190,10 @@ certificate-method-openid-connect = l'accesso alla casella e un login con OpenID
 certificate-verified-name = Nome verificato
 certificate-reference = Riferimento del mittente
 certificate-content-proof = Prova del contenuto
-certificate-content-in-posting =
-    Verifichi questo file insieme a posting.pdf del mittente (per un'e-mail grande, message.opening).
+certificate-content-in-opening =
+    Non è in questo file. Serve anche il file .opening del mittente, o un certificato che contenga la lettera.
+certificate-content-in-sealed-mail = Troppo grande per questo file. Serve anche l'e-mail cifrata (il file .fairpost).
+certificate-letter-digest = SHA-256 della lettera
 certificate-sender-key = Chiave del mittente
 certificate-recipient-key = Chiave del destinatario
 certificate-key-held = custodita dal fornitore
@@ -215,7 +228,6 @@ certificate-mail-absent = L'e-mail non è inclusa.
 certificate-mail-readable = Chi ha questo file può leggere l'e-mail.
 certificate-mail-shown = La pagina di verifica mostra e stampa il testo dell'e-mail.
 certificate-mail-locked = Il file non apre l'e-mail.
-certificate-mail-pending = Non va dato al destinatario, che potrebbe leggere l'e-mail senza accettarla.
 
 ## Verification
 

@@ -6,25 +6,23 @@
 //! - An outcome is not held back by a seal that fails or hangs: the certificate then follows.
 //! - It is marked as automatic, so that no machine answers it. A retry has the same Message-ID.
 //! - One with evidence has a return path of its own. Its bounce is reported by one without, so there is no loop.
-//! - The opening goes with the first one if it fits, and otherwise the last one asks for its download.
+//! - The first and the last one each prove the letter if it fits. Otherwise the last one names the file to download.
 //! - An outsider's mail is forwarded only as an attachment, and through Postfix's non-signing port if there is one.
 
+mod attachments;
 mod notification;
 mod reports;
 
-use fairpost::{Span, content_proof};
+use fairpost::Span;
 
-use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{evidence, mailing};
-use crate::model::{Mail, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{Mail, Stage, Task, TaskOutcome};
 use crate::services::smtp;
-use crate::storage::files::SpooledBuffer;
+use attachments::{attach_certificate, attach_opening};
 use notification::Notification;
 pub(super) use reports::{reissue, send_report};
 
-/// The bytes reserved for a notification's text, HTML and logo.
-const TEXT_RESERVE_BYTES: u64 = 160_000;
 /// How often a delayed certificate of posting looks for its proof. The proof's arrival starts it at once.
 const POSTING_POLL_INTERVAL: Span = Span::from_seconds(600);
 
@@ -34,8 +32,6 @@ pub(super) async fn send_stage(gateway: &Gateway, mail: Mail, stage: Stage) -> a
         return send(gateway, &mail, |omit_content| first_notification(gateway, &mail, omit_content)).await;
     }
     let timeline = gateway.store.timeline_without_outages(&mail.exchange).await?;
-    // If no invitation was ever sent, the sender has had no notification before this one.
-    let is_first_notification = timeline.iter().all(|entry| entry.step != TimelineEventKind::Invited);
     if reports::is_withdrawn_by_provider(&mail, &timeline) {
         mailing::defer_obstacle(gateway, &mail).await?;
     }
@@ -44,7 +40,7 @@ pub(super) async fn send_stage(gateway: &Gateway, mail: Mail, stage: Stage) -> a
         try_or_defer_certificate(gateway, &mail, update_certificates(gateway, &mail)).await?;
     reports::report_outages(gateway, &mail, true).await?;
     send(gateway, &mail, |omit_content| {
-        final_notification(gateway, &mail, stage, is_certificate_ready, is_first_notification, omit_content)
+        final_notification(gateway, &mail, stage, is_certificate_ready, omit_content)
     })
     .await
 }
@@ -56,7 +52,7 @@ pub(super) async fn send_late_certificate(gateway: &Gateway, mail: Mail) -> anyh
     let compose = |omit_content| async move {
         let mut notification = Notification::new(gateway, mail, "certificate", "outcome-certificate");
         notification.add_outcome(final_text_ids(mail.stage).1).await?;
-        attach_certificate(gateway, mail, &mut notification, false, omit_content).await?;
+        attach_certificate(gateway, mail, &mut notification, None, omit_content).await?;
         Ok(notification)
     };
     send(gateway, mail, compose).await
@@ -106,8 +102,7 @@ async fn try_or_defer_certificate(
     }
 }
 
-/// Sends `compose(false)`. If Postfix rejects that permanently, and the mail's content may be the cause, sends
-/// `compose(true)`, which omits it.
+/// Like `send_via` with the usual relay, unless the sender wants no notifications.
 async fn send<'n, F: Future<Output = anyhow::Result<Notification<'n>>>>(
     gateway: &Gateway,
     mail: &Mail,
@@ -116,12 +111,21 @@ async fn send<'n, F: Future<Output = anyhow::Result<Notification<'n>>>>(
     if mail.options.is_silent {
         return Ok(TaskOutcome::Done);
     }
+    send_via(&gateway.relay, compose).await
+}
+
+/// Sends `compose(false)`. If Postfix rejects that permanently, and the mail's content may be the cause, sends
+/// `compose(true)`, which omits it.
+async fn send_via<'n, F: Future<Output = anyhow::Result<Notification<'n>>>>(
+    relay: &smtp::Relay,
+    compose: impl Fn(bool) -> F,
+) -> anyhow::Result<TaskOutcome> {
     let notification = compose(false).await?;
     let has_content = notification.has_content;
-    match notification.send(&gateway.relay).await? {
+    match notification.send(relay).await? {
         // Postfix's size limit may be lower than the configured one.
         Err(smtp::Error::Permanent(reason)) if has_content && is_about_content(&reason) => {
-            compose(true).await?.send(&gateway.relay).await??
+            compose(true).await?.send(relay).await??
         }
         result => result?,
     }
@@ -178,10 +182,18 @@ async fn first_notification<'n>(
     }
     if has_opening {
         notification.add_paragraph("notify-opening-inside");
-        (notification.has_content, notification.has_opening) = (true, true);
-        notification.add_retention_notice();
+        notification.has_content = true;
     } else {
         attach_opening(gateway, mail, &mut notification, omit_content).await?;
+    }
+    if gateway.config.opening_days_of(mail) == Some(0) {
+        // The opening is deleted after this notification, so that waits for an unmounted file store.
+        store.expect_own_files().await?;
+        notification.add_paragraph(if notification.has_content {
+            "notify-opening-only-copy"
+        } else {
+            "notify-opening-refused"
+        });
     }
     Ok(notification)
 }
@@ -213,7 +225,6 @@ async fn final_notification<'n>(
     mail: &'n Mail,
     stage: Stage,
     is_certificate_ready: bool,
-    is_first_notification: bool,
     omit_content: bool,
 ) -> anyhow::Result<Notification<'n>> {
     let (subject_id, body_id, _) = final_text_ids(stage);
@@ -230,141 +241,13 @@ async fn final_notification<'n>(
         || !try_or_defer_certificate(
             gateway,
             mail,
-            attach_certificate(gateway, mail, &mut notification, is_first_notification, omit_content),
+            attach_certificate(gateway, mail, &mut notification, None, omit_content),
         )
         .await?
     {
         notification.add_paragraph("notify-certificate-later");
     }
-    if mail.is_archived {
-        // The proof of an undecidable mail has come after its opening was deleted.
-        return Ok(notification);
-    }
-    if is_first_notification {
-        attach_opening(gateway, mail, &mut notification, omit_content).await?;
-    } else if stage != Stage::Accepted {
-        point_to_opening(gateway, mail, &mut notification).await?;
-    }
     Ok(notification)
-}
-
-/// Says where the proof of an unaccepted mail's content is.
-async fn point_to_opening(
-    gateway: &Gateway,
-    mail: &Mail,
-    notification: &mut Notification<'_>,
-) -> anyhow::Result<()> {
-    let store = &gateway.store;
-    // Check the task before the flag: it is removed only after it has marked the opening as mailed.
-    let is_opening_unmailed =
-        !store.has_task(&Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await?
-            && store.mail(&mail.id).await?.is_some_and(|mail| mail.options.opening.is_unmailed);
-    match store.files().read_usable(&mail.opening_file()).await? {
-        Some(file) if is_opening_unmailed || file.size()? > max_mailed_opening(gateway) => {
-            notification.add_paragraph("notify-opening-fetch");
-            notification.add_retention_notice();
-        }
-        // The file should exist, so its volume may only be unmounted.
-        None if is_opening_unmailed && is_opening_kept(gateway, mail) => {
-            notification.add_paragraph("notify-opening-fetch");
-            notification.add_retention_notice();
-        }
-        None if is_opening_unmailed => {}
-        file => {
-            notification.add_paragraph("notify-content-in-posting");
-            if file.is_some() || !is_opening_kept(gateway, mail) {
-                notification.add_retention_notice();
-            }
-        }
-    }
-    Ok(())
-}
-
-fn is_opening_kept(gateway: &Gateway, mail: &Mail) -> bool {
-    gateway.config.opening_kept_until(mail).is_none_or(|until| fairpost::now() < until)
-}
-
-/// The size limit for an attached opening. It covers any mail sent by SMTP, whose sender may have no other access.
-fn max_mailed_opening(gateway: &Gateway) -> u64 {
-    gateway.config.max_smtp_bytes().saturating_add(MAX_ATTACHED_BYTES - MAX_BYTES)
-}
-
-async fn attach_certificate(
-    gateway: &Gateway,
-    mail: &Mail,
-    notification: &mut Notification<'_>,
-    is_first_notification: bool,
-    omit_content: bool,
-) -> anyhow::Result<()> {
-    // Base64 turns 57 bytes into a line of 78. A first notification also carries the opening, which must fit too.
-    let max_bytes = gateway.config.receipts.max_bytes as u64;
-    let opening_size = match gateway.store.files().read_usable(&mail.opening_file()).await? {
-        Some(opening) if is_first_notification => opening.size()?,
-        _ => 0,
-    };
-    let fits = |pdf: &SpooledBuffer| {
-        pdf.size().is_ok_and(|size| (size + opening_size) / 57 * 78 + TEXT_RESERVE_BYTES <= max_bytes)
-    };
-    let sealed = gateway.store.files().read_usable(&mail.sealed_file()).await?;
-    let is_too_large_to_embed =
-        mail.stage == Stage::Accepted && sealed.as_ref().is_some_and(|sealed| !evidence::can_embed(sealed));
-    let (full_text_id, reduced_text_id) = match is_too_large_to_embed {
-        true => ("notify-certificate-large", "notify-certificate-large"),
-        false if mail.stage == Stage::Accepted && sealed.is_none() => {
-            ("notify-certificate", "notify-certificate")
-        }
-        false => (final_text_ids(mail.stage).2, "notify-certificate-without-mail"),
-    };
-    if let Some(full_pdf) =
-        evidence::certificate(gateway, mail).await?.filter(|pdf| !omit_content && fits(pdf))
-    {
-        notification.attach_certificate(full_text_id, "certificate.pdf", full_pdf);
-        notification.has_content = true;
-    } else if let Some(reduced_pdf) = evidence::certificate_without_mail(gateway, mail).await? {
-        notification.attach_certificate(reduced_text_id, "certificate.pdf", reduced_pdf);
-    }
-    if is_too_large_to_embed {
-        notification.add_paragraph_with(
-            "notify-sealed-kept",
-            "days",
-            &gateway.config.content_days(mail).to_string(),
-        );
-    }
-    Ok(())
-}
-
-/// Attaches the mail's opening, or says how to get it. `receipts.max_bytes` does not apply: the opening is no larger
-/// than the invitation was.
-async fn attach_opening(
-    gateway: &Gateway,
-    mail: &Mail,
-    notification: &mut Notification<'_>,
-    omit_content: bool,
-) -> anyhow::Result<()> {
-    match gateway.store.files().read_intact(&mail.opening_file()).await? {
-        Some(file) if omit_content || file.size()? > max_mailed_opening(gateway) => {
-            let is_kept = is_opening_kept(gateway, mail);
-            notification.add_paragraph(if is_kept {
-                "notify-opening-fetch"
-            } else {
-                "notify-opening-refused"
-            });
-            notification.add_retention_notice();
-        }
-        Some(file) => {
-            notification.add_paragraph("notify-opening-file");
-            notification.attach(content_proof::FILE_NAME, content_proof::MEDIA_TYPE, file);
-            (notification.has_content, notification.has_opening) = (true, true);
-            notification.add_retention_notice();
-        }
-        // The missing file may be restored, and is then the only copy, so extend its retention.
-        None if mail.options.opening.is_unmailed => {
-            gateway.store.keep_opening(&mail.id).await?;
-            notification.add_paragraph("notify-opening-fetch");
-        }
-        None => {}
-    }
-    Ok(())
 }
 
 /// The ids of a final stage's texts: in the subject, in the body, and about the certificate.

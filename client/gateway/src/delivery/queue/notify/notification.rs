@@ -10,7 +10,7 @@ use crate::delivery::brand::Brand;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
-use crate::model::{Mail, Purpose, SecondFactor, Stage, random_id, reference, sanitized_line};
+use crate::model::{Mail, Purpose, SecondFactor, random_id, reference, sanitized_line};
 use crate::services::smtp::{self, Relay, ReturnPath};
 use crate::storage::files::SpooledBuffer;
 
@@ -24,8 +24,6 @@ pub(super) struct Notification<'n> {
     texts: LocalizedTexts,
     message: Message,
     has_certificate: bool,
-    /// Whether the opening is attached, alone or in a certificate.
-    pub(super) has_opening: bool,
     /// Whether its bounce is reported. That of a report is not, so that there is no loop.
     pub(super) reports_bounce: bool,
     /// Whether the mail's content is attached, so that there is a smaller form to fall back on.
@@ -64,7 +62,6 @@ impl<'n> Notification<'n> {
             texts,
             message,
             has_certificate: false,
-            has_opening: false,
             has_content: false,
             reports_bounce: true,
         }
@@ -112,45 +109,22 @@ impl<'n> Notification<'n> {
         }
     }
 
-    /// Says how long the gateway keeps the opening.
+    /// Says how long the gateway keeps the letter of a mail that was not accepted.
     pub(super) fn add_retention_notice(&mut self) {
-        let mut mail = self.mail.clone();
-        mail.options.opening.is_unmailed &= !self.has_opening;
         let config = &self.gateway.config;
-        let has_ended_unaccepted = mail.stage.is_end() && mail.stage != Stage::Accepted;
-        let has_portal = config.portal_url_for(&mail.sender).is_some();
-        match config
-            .opening_kept_until(&mail)
-            .or_else(|| has_ended_unaccepted.then(|| config.content_kept_until(&mail)))
-        {
-            Some(until) if until <= self.message.date => self.add_paragraph("notify-opening-only-copy"),
-            Some(until) => {
-                let text_id = if has_ended_unaccepted && has_portal {
-                    "notify-letter-kept"
-                } else {
-                    "notify-opening-kept"
-                };
-                self.add_paragraph_with(
-                    text_id,
-                    "date",
-                    &self.texts.last_whole_day(self.message.date, until),
-                );
-            }
-            None if !mail.stage.is_end() => self.add_paragraph("notify-opening-kept-outcome"),
-            None => {}
-        }
+        let has_portal = config.portal_url_for(&self.mail.sender).is_some();
+        let date = self.texts.last_whole_day(self.message.date, config.opening_kept_until(self.mail));
+        self.add_paragraph_with(
+            if has_portal { "notify-letter-kept" } else { "notify-opening-kept" },
+            "date",
+            &date,
+        );
     }
 
     /// Says when an undecidable mail loses its content.
-    pub(super) fn add_deletion_warning(&mut self, has_opening: bool) {
-        let config = &self.gateway.config;
-        let content_kept_until = config.content_kept_until(self.mail).max(self.message.date);
+    pub(super) fn add_deletion_warning(&mut self) {
+        let content_kept_until = self.gateway.config.content_kept_until(self.mail).max(self.message.date);
         self.add_paragraph_with("report-undecidable-save", "date", &self.texts.date(content_kept_until));
-        if let Some(until) =
-            config.opening_kept_until(self.mail).filter(|until| has_opening && self.message.date < *until)
-        {
-            self.add_paragraph_with("report-undecidable-opening", "date", &self.texts.date(until));
-        }
     }
 
     pub(super) fn add_outage(&mut self, text_id: &str, outage: &crate::model::Outage) {
@@ -165,7 +139,7 @@ impl<'n> Notification<'n> {
         }
     }
 
-    pub(super) fn attach(&mut self, name: &'static str, media_type: &'static str, content: SpooledBuffer) {
+    pub(super) fn attach(&mut self, name: &str, media_type: &'static str, content: SpooledBuffer) {
         // Without `keep_references` the names stay fixed, since programs may select attachments by them.
         let name = match self.gateway.config.evidence.keep_references {
             true => reference::file_name(self.mail, name),
@@ -174,12 +148,7 @@ impl<'n> Notification<'n> {
         self.message.attachments.push(Attachment::File { name, media_type, content });
     }
 
-    pub(super) fn attach_certificate(
-        &mut self,
-        explanation_id: &str,
-        name: &'static str,
-        pdf: SpooledBuffer,
-    ) {
+    pub(super) fn attach_certificate(&mut self, explanation_id: &str, name: &str, pdf: SpooledBuffer) {
         self.add_paragraph(explanation_id);
         self.attach(name, "application/pdf", pdf);
         self.has_certificate = true;
@@ -191,17 +160,7 @@ impl<'n> Notification<'n> {
 
     /// Adds the links and the footer, and submits the notification. The inner result is Postfix's response.
     pub(super) async fn send(self, relay: &Relay) -> anyhow::Result<Result<(), smtp::Error>> {
-        let Self {
-            gateway,
-            mail,
-            brand,
-            texts,
-            mut message,
-            has_certificate,
-            has_opening,
-            reports_bounce,
-            ..
-        } = self;
+        let Self { gateway, mail, brand, texts, mut message, has_certificate, reports_bounce, .. } = self;
         if let Some(reference) = &mail.options.reference {
             message.blocks.push(TextBlock::Facts(vec![(texts.get("portal-reference"), reference.clone())]));
         }
@@ -228,11 +187,7 @@ impl<'n> Notification<'n> {
         };
         message.blocks.push(TextBlock::Note(texts.get("notify-footer")));
         let rendered = spawn_blocking(move || message.write(&brand, &texts)).await??;
-        let response = relay.send_for_customer(&mail.sender, from.as_deref(), &mail.sender, rendered).await;
-        if response.is_ok() && has_opening {
-            gateway.store.mark_opening_mailed(&mail.id).await?;
-        }
-        Ok(response)
+        Ok(relay.send_for_customer(&mail.sender, from.as_deref(), &mail.sender, rendered).await)
     }
 
     fn format_text(&self, text_id: &str, extra_variable: Option<(&str, &str)>) -> String {

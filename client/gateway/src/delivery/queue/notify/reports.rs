@@ -112,29 +112,40 @@ pub(in crate::delivery::queue) async fn send_report(
         _ if is_undecidable => "outcome-undecidable",
         _ => "outcome-problem",
     };
-    let mut notification = Notification::new(gateway, &mail, id, subject_id);
-    notification.reports_bounce = is_reissued;
-    describe(&mut notification, &report);
-    if is_lost_notification {
-        let text_id = if mail.stage.is_end() { super::final_text_ids(mail.stage).1 } else { "notify-sent" };
-        notification.add_outcome(text_id).await?;
-        notification.show_passphrase_and_warnings();
-    }
-    if is_undecidable {
-        notification.add_deletion_warning(gateway.store.files().exists(&mail.opening_file()).await?);
-    }
-    if mail.awaits_recipient() && report != DeliveryReport::CertificateRejected {
-        notification.add_paragraph("report-still-open");
-    }
-    if is_reissued && let Some(pdf) = evidence::certificate_without_mail(gateway, &mail).await? {
-        notification.attach_certificate("report-new-certificate", "certificate.pdf", pdf);
-    }
+    let (mail, report, original_message) = (&mail, &report, &original_message);
+    let compose = |omit_content| async move {
+        let mut notification = Notification::new(gateway, mail, id, subject_id);
+        notification.reports_bounce = is_reissued;
+        describe(&mut notification, report);
+        if is_lost_notification {
+            let text_id =
+                if mail.stage.is_end() { super::final_text_ids(mail.stage).1 } else { "notify-sent" };
+            notification.add_outcome(text_id).await?;
+            notification.show_passphrase_and_warnings();
+        }
+        if is_undecidable {
+            notification.add_deletion_warning();
+        }
+        if mail.awaits_recipient() && *report != DeliveryReport::CertificateRejected {
+            notification.add_paragraph("report-still-open");
+        }
+        if is_reissued {
+            let explanation_id = Some("report-new-certificate");
+            Box::pin(super::attach_certificate(
+                gateway,
+                mail,
+                &mut notification,
+                explanation_id,
+                omit_content,
+            ))
+            .await?;
+        }
+        original_message.iter().for_each(|original| notification.attach_mail(original.clone()));
+        Ok(notification)
+    };
     let needs_non_signing_relay = original_message.is_some() && gateway.config.has_unsigned_relay();
-    original_message.into_iter().for_each(|original| notification.attach_mail(original));
-    notification
-        .send(if needs_non_signing_relay { &gateway.inbound_relay } else { &gateway.relay })
-        .await??;
-    Ok(TaskOutcome::Done)
+    super::send_via(if needs_non_signing_relay { &gateway.inbound_relay } else { &gateway.relay }, compose)
+        .await
 }
 
 /// Adds a report's text to the notification. `BranchFailed` is a bounce from one of the addresses behind an alias or a

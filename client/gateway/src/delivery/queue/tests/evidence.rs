@@ -94,35 +94,37 @@ pub(super) fn days_later(days: u64) -> Timestamp {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn first_notification_proves_posting_and_content() {
-    for keeps_content in [false, true] {
-        let mut queue = QueueGateway::new().await;
-        let mail =
-            queue.submit(&format!("[domains.'example.org']\nkeep_content = {keeps_content}"), "").await;
-        queue.run_due().await;
-        let [first] = &queue.mails_for("anna@")[..] else { panic!("one notification") };
-        assert_eq!(
-            (first.subject.as_str(), first.files[0].0.as_str()),
-            ("Sent: =1+1;@SUM(A1)", "posting.pdf")
-        );
-        let embedded = contents(&first.files[0].1);
-        assert_eq!(queue.proven_content(&embedded.proof, &embedded.opening.unwrap()), MAIL);
-        assert!(first.text.contains("We keep a copy for you while the mail is open"));
+async fn first_and_last_notification_prove_the_letter() {
+    let mut queue = QueueGateway::new().await;
+    let mail = queue.submit("", "").await;
+    queue.run_due().await;
+    let [first] = &queue.mails_for("anna@")[..] else { panic!("one notification") };
+    assert_eq!((first.subject.as_str(), first.files[0].0.as_str()), ("Sent: =1+1;@SUM(A1)", "posting.pdf"));
+    let embedded = contents(&first.files[0].1);
+    assert_eq!(queue.proven_content(&embedded.proof, &embedded.opening.unwrap()), MAIL);
 
-        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
-        let last = contents(&queue.mails_for("anna@")[0].files[0].1);
-        assert!(last.posting.is_some() && last.opening.is_some() == keeps_content);
-        let mut copy = Vec::new();
-        let decided_mail = queue.reload(&mail).await;
-        evidence::recipient_certificate(&queue.gateway, &decided_mail)
-            .await
-            .unwrap()
-            .unwrap()
-            .read_to_end(&mut copy)
-            .unwrap();
-        let copy = contents(&copy);
-        assert!(copy.posting.is_some() && copy.opening.is_none() && copy.sealed.is_none());
-    }
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    let [(name, pdf)] = &queue.mails_for("anna@").remove(0).files[..] else { panic!("one file") };
+    let embedded = contents(pdf);
+    assert_eq!(name, "discloses-letter_certificate.pdf");
+    assert_eq!(queue.proven_content(&embedded.posting.unwrap(), &embedded.opening.unwrap()), MAIL);
+    let (decided_mail, mut copy) = (queue.reload(&mail).await, Vec::new());
+    let recipients_pdf = evidence::recipient_certificate(&queue.gateway, &decided_mail).await;
+    recipients_pdf.unwrap().unwrap().read_to_end(&mut copy).unwrap();
+    let copy = contents(&copy);
+    assert!(copy.posting.is_some() && copy.opening.is_none() && copy.sealed.is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_that_cannot_be_mailed_comes_with_its_opening() {
+    let mut queue = QueueGateway::new().await;
+    let mail = queue.submit("[receipts]\nmax_bytes = 1000", "").await;
+    queue.run_due().await;
+    queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
+    let last = queue.mails_for("anna@").pop().unwrap();
+    let [(pdf_name, pdf), (_, opening)] = &last.files[..] else { panic!("two files") };
+    assert!(pdf_name == "certificate.pdf" && contents(pdf).opening.is_none());
+    assert_eq!(queue.proven_content(&contents(pdf).posting.unwrap(), opening), MAIL);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -262,8 +264,7 @@ async fn silent_mails_get_certificates_but_no_notifications() {
 #[tokio::test(flavor = "multi_thread")]
 async fn evidence_outlasts_content_and_is_exported() {
     let mut queue = QueueGateway::new().await;
-    let mail =
-        queue.submit("[evidence]\nkeep_days = 3653\n[domains.'example.org']\nkeep_content = true", "").await;
+    let mail = queue.submit("", "").await;
     queue.run_due().await;
     queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
     let (gateway, out) = (&queue.gateway, tempfile::tempdir().unwrap());
@@ -284,10 +285,14 @@ async fn evidence_outlasts_content_and_is_exported() {
             contents(&std::fs::read(directory.join(&row[11]).join("certificate.pdf")).unwrap()),
         )
     };
-    let (subject, files, _) = export(gateway, "fresh").await;
+    let (subject, files, embedded) = export(gateway, "fresh").await;
+    assert!(embedded.opening.is_none(), "only the file that is named so discloses the letter");
     assert_eq!(
         (subject.as_str(), files.as_str()),
-        ("'=1+1;'@SUM(A1)", "posting.cbor certificate.pdf proof.cbor message.opening")
+        (
+            "'=1+1;'@SUM(A1)",
+            "posting.cbor discloses-letter_certificate.pdf certificate.pdf proof.cbor message.opening"
+        )
     );
 
     assert_eq!(cleanup::remove_old(gateway, days_later(100)).await.unwrap(), 1);
@@ -338,7 +343,6 @@ async fn evidence_outlives_its_cluster() {
         let (mail, old, new) = (queue.reload(&mail).await, &queue.cluster.trust, Provider::new());
         let mut config = queue.gateway.config.as_ref().clone();
         (config.clusters[0].name, config.clusters[0].trust) = (name.to_owned(), new.trust_file());
-        config.evidence.keep_days = Some(3653);
         let gateway = Gateway::open(config.clone()).await.unwrap();
 
         assert!(evidence::posting_certificate(&gateway, &mail, false).await.unwrap().is_some());
@@ -372,7 +376,10 @@ async fn a_misplaced_proof_costs_no_certificate() {
         queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
     }
     let mut config = queue.gateway.config.as_ref().clone();
-    config.evidence.keep_days = Some(3653);
+    // As if they had ended with a release that stored these only on demand.
+    for mail in [&damaged, &intact] {
+        queue.gateway.store.files().remove(&mail.evidence_file()).await.unwrap();
+    }
     // Otherwise the proof would be fetched again.
     config.clusters[0].name = "renamed".to_owned();
     let gateway = Gateway::open(config).await.unwrap();

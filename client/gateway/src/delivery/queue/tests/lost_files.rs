@@ -92,7 +92,7 @@ async fn files_without_rows_are_kept_and_attributed() {
     assert_eq!(store.orphans().await.unwrap()[0].to_string(), "anna@example.org -> ben@example.net");
     assert!(store.orphaned_files_of(&mail.recipient, |_| true).await.unwrap().is_empty());
     // Each kind of file is enough to identify the sender.
-    for remaining in (1..=4).rev() {
+    for remaining in (1..=5).rev() {
         let files = store.orphaned_files_of(&mail.sender, |_| true).await.unwrap();
         assert_eq!(files.len(), remaining);
         store.files().remove(&files[remaining - 1]).await.unwrap();
@@ -129,15 +129,17 @@ async fn a_reissue_waits_for_an_unmounted_file_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_opening_that_missed_its_notification_stays() {
+async fn a_notification_waits_for_the_only_copy_of_its_opening() {
     let (mut queue, _) = QueueGateway::with_sent_mail("[evidence]\nopening_days = 0", "").await;
     let mail = queue.gateway.send_to_ben("Two").await;
     let sent = crate::model::TaskOutcome::Reached { stage: Stage::Sent, at: None };
     queue.gateway.store.complete(&Task::Deliver { mail: mail.id.clone() }, &sent).await.unwrap();
     run_without_files(&queue).await;
-    assert!(queue.mails_for("anna@").iter().any(|notice| notice.text.contains("Please download it")));
+    assert!(queue.mails_for("anna@").iter().all(|notice| notice.subject != "Sent: Two"));
     cleanup::remove_old(&queue.gateway, days_later(1)).await.unwrap();
-    assert!(stored_file(&queue.gateway, &mail.opening_file()).await.is_some());
+    queue.advance_minutes(10).await;
+    let first = queue.mails_for("anna@").into_iter().find(|notice| notice.subject == "Sent: Two").unwrap();
+    assert!(contents(&first.files[0].1).opening.is_some() && first.text.contains("We keep no copy"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

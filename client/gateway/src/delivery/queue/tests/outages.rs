@@ -80,9 +80,8 @@ async fn a_declared_outage_reissues_certificates() {
         let notices = queue.mails_for("");
         assert_eq!(notices.len(), usize::from(!is_accepted));
         assert!(
-            notices
-                .iter()
-                .all(|notice| notice.text.contains("DNS") && notice.files[0].0 == "certificate.pdf")
+            notices.iter().all(|notice| notice.text.contains("DNS")
+                && notice.files[0].0 == "discloses-letter_certificate.pdf")
         );
     }
 }

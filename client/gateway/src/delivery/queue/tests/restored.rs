@@ -7,12 +7,11 @@ use fairpost_mime::dsn::Cause;
 use fairpost_proto::request::Method;
 
 use super::answers::PICKUP;
-use super::evidence::days_later;
 use super::fixture::QueueGateway;
 use crate::admin::backup;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::queue::{cleanup, deliver, perform, requests};
+use crate::delivery::queue::{deliver, perform, requests};
 use crate::delivery::support;
 use crate::model::{Attempt, DeliveryReport, Mail, Obstacle, Stage, Task, TimelineEventKind};
 use crate::testing::smtp::{accept_all, serve as serve_relay};
@@ -184,19 +183,6 @@ async fn only_a_submission_without_response_is_uncertain() {
         assert_eq!(gateway.store.timeline_names(&mail.exchange).await, [expected]);
         let is_withdrawn = gateway.store.is_queued(&Task::Withdraw { mail: mail.id }).await;
         assert_eq!(is_withdrawn, expected == "bounced");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_opening_survives_a_lost_bounce() {
-    for is_restored in [false, true] {
-        let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
-        if is_restored {
-            queue.restore_after(async |_| {}).await;
-        }
-        queue.run_now(Task::Withdraw { mail: mail.id.clone() }).await;
-        Box::pin(cleanup::remove_old(&queue.gateway, days_later(8))).await.unwrap();
-        assert_eq!(queue.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_restored);
     }
 }
 

@@ -9,7 +9,7 @@ use crate::delivery::retention::difference;
 use crate::model::retention::Setting;
 use crate::testing::{Provider, postgres};
 
-const LONG: &str = "keep_days = 200\nevidence = { keep_days = 3653, keep_references = true }";
+const LONG: &str = "keep_days = 200\nevidence = { keep_days = 4000, keep_references = true }";
 const SHORT: &str = "evidence.keep_days = 365";
 
 /// Starts a gateway so many days from now, and runs its cleanup.
@@ -36,12 +36,12 @@ async fn check_periods(database: &str) {
     let provider = Provider::new();
     let id = add_archived_mail(&*start_on_day(&provider, &format!("{database}\n{LONG}"), 0).await).await;
     for (settings, day, in_force, words) in [
-        ("", 0, 3653, "stays at 3653"),
-        ("", 8, 3653, "stays at 3653"),
-        (SHORT, 10, 3653, "evidence of 1 mails"),
-        (LONG, 11, 3653, ""),
-        (SHORT, 18, 3653, "evidence of 1 mails"),
-        (SHORT, 24, 3653, "evidence of 1 mails"),
+        ("", 0, 4000, "stays at 4000"),
+        ("", 8, 4000, "stays at 4000"),
+        (SHORT, 10, 4000, "evidence of 1 mails"),
+        (LONG, 11, 4000, ""),
+        (SHORT, 18, 4000, "evidence of 1 mails"),
+        (SHORT, 24, 4000, "evidence of 1 mails"),
         (SHORT, 25, 365, ""),
     ] {
         let gateway = start_on_day(&provider, &format!("{database}\n{settings}"), day).await;
@@ -50,7 +50,7 @@ async fn check_periods(database: &str) {
             [200, in_force, 1],
             "{day}"
         );
-        assert_eq!(gateway.store.mail(&id).await.unwrap().is_some(), in_force == 3653, "{day}");
+        assert_eq!(gateway.store.mail(&id).await.unwrap().is_some(), in_force == 4000, "{day}");
         let message = warning(&gateway, day).await;
         assert!(message.contains(words) && message.is_empty() == words.is_empty(), "{day}: {message}");
     }
@@ -66,6 +66,13 @@ async fn only_a_week_of_warnings_shortens_retention() {
 async fn retention_is_remembered_alike_in_postgresql() {
     let server = postgres::Server::start();
     check_periods(&format!("database = '{}'", server.address("postgres"))).await;
+}
+
+#[tokio::test]
+async fn evidence_is_kept_for_ten_years_unless_the_provider_asks_for_less() {
+    for (settings, days) in [("", 3653), ("keep_days = 30", 3653), ("keep_days = 5000", 5000), (SHORT, 365)] {
+        assert_eq!(start_on_day(&Provider::new(), settings, 0).await.config.evidence_days(), Some(days));
+    }
 }
 
 #[tokio::test]
@@ -91,7 +98,7 @@ async fn a_released_archive_waits_for_its_period() {
     let migration = include_str!("../../../storage/store/migrations/13_retention.sql");
     let statement = &format!("DROP TABLE retention; {}", migration.split_once("\n\n").unwrap().0);
     old.store.execute_sql(statement).await;
-    for (settings, days, words) in [("", None, "no period"), (SHORT, None, "1 mails"), (LONG, Some(3653), "")]
+    for (settings, days, words) in [("", None, "no period"), (SHORT, None, "1 mails"), (LONG, Some(4000), "")]
     {
         let gateway = start_on_day(&provider, settings, 0).await;
         assert!(
@@ -103,18 +110,15 @@ async fn a_released_archive_waits_for_its_period() {
 
 #[tokio::test]
 async fn a_prolonged_opening_outlasts_its_setting() {
-    for (settings, is_kept) in [
-        ("", false),
-        ("evidence.opening_days = 30", true),
-        ("domains.'example.org'.keep_content = true", true),
-    ] {
+    let week = "evidence.opening_days = 7";
+    for (settings, is_kept) in [(week, false), ("evidence.opening_days = 30", true), ("", true)] {
         let provider = Provider::new();
-        let first = provider.gateway().await;
+        let first = provider.gateway_with(week).await;
         let mail = first.send_to_ben("Lease").await;
-        let statement = "UPDATE mails SET stage = 'withdrawn', decided = created, opening_unmailed = 0";
+        let statement = "UPDATE mails SET stage = 'withdrawn', decided = created";
         first.store.execute_sql(statement).await;
         start_on_day(&provider, settings, 0).await;
-        start_on_day(&provider, "", 20).await;
+        start_on_day(&provider, week, 20).await;
         assert_eq!(first.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept, "{settings}");
     }
 }
@@ -154,20 +158,4 @@ async fn an_announced_period_shortens_new_promises() {
     let until = start_on_day(&provider, "keep_days = 1", 0).await.config.content_kept_until(&mail);
     assert!((days_later(6)..=days_later(7)).contains(&until), "nothing is erased during the week of notice");
     assert_eq!(days(start_on_day(&provider, "keep_days = 90", 0).await), 90);
-}
-
-#[tokio::test]
-async fn a_new_owner_prolongs_no_former_opening() {
-    let (provider, gateway) = Provider::with_gateway().await;
-    let former = gateway.send_to_ben("Lease").await;
-    gateway.store.close_account("example.org").await.unwrap();
-    let own = gateway.send_to_ben("Rent").await;
-    let gateway = start_on_day(&provider, "domains.'example.org'.keep_content = true", 0).await;
-    for (mail, is_kept) in [(former, false), (own, true)] {
-        let mail = gateway.store.expect_mail(&mail.id).await;
-        assert_eq!(
-            [mail.options.opening.days.is_none(), gateway.config.keeps_content_of(&mail)],
-            [is_kept; 2]
-        );
-    }
 }

@@ -24,7 +24,7 @@ async fn each_sender_of_an_undecidable_mail_is_notified_once() {
         notices.len() == 2 && notices.iter().all(|notice| notice.subject.starts_with("Must be sent again"))
     );
     let date = queue.gateway.texts.get("en").date(queue.gateway.config.content_kept_until(&mail));
-    assert!(notices.iter().any(|notice| notice.text.contains(&format!("deleted on {date}"))));
+    assert!(notices.iter().any(|notice| notice.text.contains(&format!("of this mail after {date}"))));
     assert!(
         notices
             .iter()
@@ -74,7 +74,7 @@ async fn a_late_proof_outlasts_the_content() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn erasure_waits_for_mark_notice_and_week() {
-    let (queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    let (queue, mail) = QueueGateway::with_sent_mail("[evidence]\nkeep_days = 90", "").await;
     let store = &queue.gateway.store;
     let is_kept_on = async |day| {
         cleanup::remove_old(&queue.gateway, days_later(day)).await.unwrap();

@@ -33,7 +33,7 @@ impl QueueGateway {
         Some(bytes)
     }
 
-    /// The verdict that a certificate proves, and whether it has the mail inside.
+    /// The verdict that a certificate proves, and whether it has the sealed mail inside.
     fn verify_certificate(&self, pdf: &[u8]) -> (Verdict, bool) {
         let contents = delivery_certificate::read(pdf).unwrap().unwrap();
         let proof = Proof::parse(&contents.proof).unwrap();
@@ -97,7 +97,7 @@ async fn each_verdict_is_proved_and_reported_to_the_sender() {
         assert!(queue.mail.decided.is_some());
 
         let certificate = queue.file(&queue.mail.certificate_file()).await.unwrap();
-        assert_eq!(queue.verify_certificate(&certificate), (verdict, true));
+        assert_eq!(queue.verify_certificate(&certificate), (verdict, verdict == Verdict::Released));
         assert!(queue.file(&queue.mail.proof_file()).await.is_some());
         assert!(queue.notify_sender(stage).await.unwrap() == certificate);
         // The PDF's title is in its metadata, which is not compressed.
@@ -126,7 +126,7 @@ async fn a_mail_expires_when_its_time_is_over() {
     assert_eq!(queue.complete(last_outcome).await, Stage::Expired);
     assert!(polls <= 3, "{polls}");
     let certificate = queue.notify_sender(Stage::Expired).await.unwrap();
-    assert_eq!(queue.verify_certificate(&certificate), (Verdict::Expired, true));
+    assert_eq!(queue.verify_certificate(&certificate), (Verdict::Expired, false));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,10 +134,6 @@ async fn a_large_certificate_comes_without_the_mail() {
     let mut queue = QueueGateway::new().await;
     let outcome = withdraw(&queue.gateway, queue.mail.clone()).await.unwrap();
     queue.complete(outcome).await;
-    let with_mail = queue.notify_sender(Stage::Withdrawn).await.unwrap();
-    assert_eq!(queue.verify_certificate(&with_mail), (Verdict::Withdrawn, true));
-
-    // Only a certificate above the limit is sent without the sealed mail.
     let long = oversized_pdf(&queue, 3 << 20);
     let files = queue.gateway.store.files();
     files.put(&queue.mail.certificate_file(), Spool::of(long.as_slice()).unwrap()).await.unwrap();

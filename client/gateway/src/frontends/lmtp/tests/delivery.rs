@@ -132,10 +132,11 @@ async fn large_files_are_never_attached() {
     let (mail, _) = stack.invite(json!({})).await;
     let (store, notify) =
         (stack.gateway.store.clone(), Task::Notify { mail: mail.id.clone(), stage: Stage::Sent });
+    stack.await_mail("message.opening").await;
     stack.await_task(notify.clone()).await;
     let invite = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number: 1, is_link_only: false } };
     for (file, task, words) in
-        [(mail.sealed_file(), invite, "/m/"), (mail.opening_file(), notify, "could not be attached")]
+        [(mail.sealed_file(), invite, "/m/"), (mail.opening_file(), notify, "on its way")]
     {
         store.files().put(&file, vec![0; 18_200_000]).await.unwrap();
         store.hurry(&task).await.unwrap();
@@ -241,15 +242,11 @@ impl GatewayStack {
 }
 
 #[tokio::test]
-async fn openings_are_kept_encrypted_for_seven_days() {
-    for (notify, keeps_content) in [(true, false), (false, false), (false, true)] {
-        let mut stack =
-            GatewayStack::new(&format!("[domains.'example.org']\nkeep_content = {keeps_content}")).await;
-        let (mail, _) = stack.invite(json!({"notify": notify})).await;
-        assert!(stack.has_opening_after(&mail, 6).await);
-        assert!(files_containing(stack.provider.folder.path(), "The lease ends.").is_empty());
-        assert_eq!(stack.has_opening_after(&mail, 8).await, keeps_content);
-    }
+async fn openings_are_kept_encrypted() {
+    let mut stack = GatewayStack::new("").await;
+    let (mail, _) = stack.invite(json!({"notify": false})).await;
+    assert!(stack.has_opening_after(&mail, 80).await);
+    assert!(files_containing(stack.provider.folder.path(), "The lease ends.").is_empty());
 }
 
 #[tokio::test]
@@ -267,7 +264,7 @@ async fn reports_and_openings_work_on_postgresql() {
 async fn lose_notification(database: &str) {
     let mut stack = GatewayStack::new(&format!("{database}\n[provider]\nfactor = 'passphrase'")).await;
     let (mail, _) = stack.invite(json!({})).await;
-    let first = stack.await_mail("We keep a copy for you while").await;
+    let first = stack.await_mail("message.opening").await;
     assert!(
         stack
             .send_report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA))

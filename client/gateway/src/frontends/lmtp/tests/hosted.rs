@@ -171,7 +171,7 @@ async fn senders_are_warned_of_content_elsewhere() {
             "Only the encrypted",
         ),
         (outlook.to_owned(), json!(["linked_file"]), "Only the link"),
-        (outlook.replace("point.com", "holder.example"), json!([]), "We keep a copy"),
+        (outlook.replace("point.com", "holder.example"), json!([]), "on its way"),
         (
             outlook.replace("text/html", "application/pdf; name=a.pdf"),
             json!(["invalid_pdf"]),

@@ -94,6 +94,11 @@ impl LmtpClient {
     }
 }
 
+/// Submits a mail from Anna as Postfix does, and returns it as it is stored.
+pub(in crate::frontends) async fn submit_by_lmtp(gateway: &Arc<Gateway>, to: &str, mail: &str) -> Mail {
+    LmtpClient::connect(gateway, ListenerKind::Submission).await.certify(gateway, to, mail).await
+}
+
 /// A gateway that relays nothing.
 async fn gateway_without_relay(provider: &Provider) -> Arc<Gateway> {
     // Nothing listens there.

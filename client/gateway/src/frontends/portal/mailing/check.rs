@@ -97,7 +97,7 @@ impl DraftMailing {
         let metadata = About {
             subject,
             language: user.texts.code().to_owned(),
-            is_summarized: user.gateway().config.evidence.opening_days > 0,
+            is_summarized: user.gateway().config.evidence.opening_days != Some(0),
             has_passphrases: fields.get("factor") == "passphrase",
             withdrawal: None,
         };

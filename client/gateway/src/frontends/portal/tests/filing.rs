@@ -122,7 +122,7 @@ async fn no_later_configuration_shortens_a_domains_period() {
     }
 }
 
-fn pdf_text(pdf: &[u8]) -> String {
+pub(super) fn pdf_text(pdf: &[u8]) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, pdf).unwrap();
     let output = std::process::Command::new("pdftotext").arg(file.path()).arg("-").output().unwrap();
@@ -184,7 +184,10 @@ async fn the_zip_file_accounts_for_every_mail() {
     let page = manager.post(&format!("{path}/withdraw"), &[]).await;
     page.expect(200, &format!("Withdrawal requested by {MANAGER}"));
     let notification = portal.await_mail(ANNA, "Withdrawn:").await;
-    assert_eq!(notification.attachment(0).unwrap().attachment_name(), Some("A-B-7_certificate.pdf"));
+    assert_eq!(
+        notification.attachment(0).unwrap().attachment_name(),
+        Some("A-B-7_discloses-letter_certificate.pdf")
+    );
     let mut mail = clean_up_after(&portal.gateway, &portal.mails_of(ANNA).await[0], 500).await.unwrap();
     let (anna, manager) = (portal.log_in(ANNA).await, portal.log_in(MANAGER).await);
     let open = anna.send(&fields, &[]).await.mail_path();

@@ -1,7 +1,7 @@
 //! Reading one's own letter, and sending it again.
 
 use super::fixture::{ANNA, BEN, CLERK, MAX_BYTES, PortalGateway};
-use crate::model::{Outage, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{Outage, TimelineEventKind};
 use crate::storage::files::SpooledBuffer;
 use crate::testing::submit;
 
@@ -35,8 +35,8 @@ async fn a_letter_is_sent_again_with_everything() {
     let second = portal.gateway.store.mail_by_exchange(&again["/mails/".len()..]).await.unwrap().unwrap();
     assert!(second.expires > first.expires);
     let [first, second] = [first, second].map(|mut mail| {
-        // These digests cover the deadline, which is new.
-        mail.options.requested = None;
+        // These digests cover the deadline and the Message-ID, which are new.
+        (mail.options.requested, mail.options.letter_sha256) = (None, None);
         (mail.recipient, mail.subject, mail.language, mail.options)
     });
     assert_eq!(first, second);
@@ -55,7 +55,7 @@ async fn an_accepted_letter_outlasts_its_opening() {
             assert_eq!(anna.get(&format!("{path}/letter.eml")).await.bytes, received.raw_message());
             portal.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
         }
-        anna.get(&path).await.expect_all(200, &["Read the letter", "certificate proves the content"]);
+        anna.get(&path).await.expect_all(200, &["Read the letter", "Proves the outcome and what you wrote"]);
     }
 }
 
@@ -95,28 +95,18 @@ async fn a_copy_says_what_it_lacks() {
 }
 
 #[tokio::test]
-async fn an_unmailed_or_deleted_opening_is_announced() {
-    let (portal, anna) = PortalGateway::with_anna().await;
-    let request = "has not been delivered by e-mail. Download it";
-    assert!(!anna.send(&[], &[]).await.expect(200, "Content kept until").text.contains(request));
-    let (store, mail) = (&portal.gateway.store, portal.mails_of(ANNA).await.remove(0));
-    let path = format!("/mails/{}", mail.exchange);
-    portal.set_stage(&mail, Stage::Sent).await;
-    assert!(!anna.get(&path).await.text.contains(request));
-    // As when the relay takes only a notification without the opening.
-    let notify = Task::Notify { mail: mail.id.clone(), stage: Stage::Sent };
-    store.complete(&notify, &TaskOutcome::Done).await.unwrap();
-    anna.get(&path).await.expect_all(200, &[request, "Available until"]);
-    store.mark_opening_mailed(&mail.id).await.unwrap();
-    assert!(!anna.get(&path).await.text.contains(request));
-
-    let silent = portal.open_second(|config| config.provider.notify = Some(false)).await;
-    let path = anna.via(&silent).send(&[], &[]).await.expect(200, request).mail_path();
+async fn a_short_period_and_a_deleted_letter_are_announced() {
+    let portal = PortalGateway::open("evidence.opening_days = 7").await;
+    let anna = portal.log_in(ANNA).await;
+    let path = anna.send(&[], &[]).await.expect(200, "(this date changes").mail_path();
     portal.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
-    let page = anna.get(&path).await;
     assert!(
-        !page.expect(200, "Our copy has been deleted").text.contains("/letter")
-            && !page.text.contains(request)
+        !anna
+            .get(&path)
+            .await
+            .expect(200, "Our copy of the letter has been deleted")
+            .text
+            .contains("/letter")
     );
     assert_eq!(anna.post(&format!("{path}/again"), &[]).await.status, 404);
 }
@@ -176,7 +166,8 @@ async fn a_certificate_comes_in_the_portals_language() {
     download("certificate?language=fr", "fr").await;
     assert!(download("certificate", "en").await == stored);
     let archived = crate::model::Mail { is_archived: true, ..mail };
-    let pdf =
-        crate::delivery::evidence::unstored_certificate(&portal.gateway, &archived).await.unwrap().unwrap();
+    let (certificate, mut pdf) =
+        (crate::delivery::evidence::unstored_certificate(&portal.gateway, &archived), Vec::new());
+    std::io::Read::read_to_end(&mut certificate.await.unwrap().unwrap().pdf, &mut pdf).unwrap();
     assert!(contents(&stored).sealed.is_some() && contents(&pdf).sealed.is_none());
 }

@@ -3,6 +3,7 @@
 mod access;
 mod copies;
 mod doubts;
+mod every_outcome;
 mod files;
 mod filing;
 mod finding;

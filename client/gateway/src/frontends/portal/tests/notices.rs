@@ -58,15 +58,14 @@ async fn the_portal_reminds_and_withdraws_with_a_notice() {
     let own = portal.await_mail(ANNA, "Withdrawn:").await;
     assert_eq!(
         own.attachment(0).unwrap().attachment_name(),
-        Some("certificate.pdf"),
+        Some("discloses-letter_certificate.pdf"),
         "without keep_references"
     );
     for mail in [&notice, &copy] {
         assert!(!format!("{:?} {:?}", mail.subject(), mail.body_text(0)).contains("Termination"));
     }
-    assert!(
-        delivery_certificate::read(copy.attachment(0).unwrap().contents()).unwrap().unwrap().sealed.is_none()
-    );
+    let embedded = delivery_certificate::read(copy.attachment(0).unwrap().contents()).unwrap().unwrap();
+    assert!(embedded.sealed.is_none() && embedded.opening.is_none());
     anna.post(&format!("{path}/remind"), &[]).await.expect_all(200, &["no longer possible", "Withdrawn"]);
 }
 

@@ -25,9 +25,8 @@ async fn a_letter_outlasts_a_long_deadline() {
     let page = portal.log_in(ANNA).await.send(&[], &[("a.pdf", "Lease")]).await;
     let path = page.expect(200, "Can be accepted until").mail_path();
     let mail = portal.mails_of(ANNA).await.remove(0);
-    let until = portal.gateway.texts.get("en").date(mail.expires.plus(days(7)));
-    page.expect(200, &format!("Content kept until</dt><dd>{until} (this date changes"));
-    store.mark_opening_mailed(&mail.id).await.unwrap();
+    let until = portal.gateway.texts.get("en").date(mail.expires.plus(days(90)));
+    page.expect(200, &format!("Content kept until</dt><dd>{until}</dd>"));
     let expired = TaskOutcome::Reached { stage: Stage::Expired, at: Some(mail.expires) };
     store.complete(&Task::Follow { mail: mail.id.clone() }, &expired).await.unwrap();
     store
@@ -37,7 +36,7 @@ async fn a_letter_outlasts_a_long_deadline() {
     let page = portal.log_in(ANNA).await.get(&path).await;
     page.expect_all(200, &["<dt>Deadline", &format!("{until}</dd>")]);
 
-    for (day, status) in [(1, 200), (7, 200), (8, 404)] {
+    for (day, status) in [(8, 200), (90, 200), (91, 404)] {
         clean_up_after(&portal.gateway, &mail, day).await;
         let manager = portal.log_in(MANAGER).await;
         for task in ["letter", "letter.eml", "letter/0", "evidence/opening"] {
@@ -83,7 +82,8 @@ async fn the_zip_file_alone_proves_each_letter() {
             files.iter().find(|(name, _)| name.starts_with(FOLDER) && name.ends_with(&end)).unwrap().1.clone()
         };
         let inside = delivery_certificate::read(&file("pdf")[..]).unwrap().unwrap();
-        let posted = PostingProof::parse_for(&inside.proof, trust.cluster()).unwrap().verify(trust).unwrap();
+        let posting = inside.posting.unwrap_or(inside.proof);
+        let posted = PostingProof::parse_for(&posting, trust.cluster()).unwrap().verify(trust).unwrap();
         let mut proved = Vec::new();
         content_proof::check(
             &posted.terms,
@@ -95,7 +95,8 @@ async fn the_zip_file_alone_proves_each_letter() {
         portal.gateway.store.files().remove(&mail.opening_file()).await.unwrap();
     }
     let (index, files) = download(&portal).await;
-    assert_eq!([index.matches("can no longer be proved").count(), files.len()], [3, 2], "{index}");
+    // The stored certificate of the bounced mail has its own copy of the letter.
+    assert_eq!([index.matches("can no longer be proved").count(), files.len()], [2, 3], "{index}");
 }
 
 #[tokio::test]

@@ -26,7 +26,8 @@ async fn openings_of_earlier_versions_stay() {
         let vault = StorageCipher::open(&config.keys, &[]).unwrap();
         let store = Store::open(&config.database(), &config.files(), vault).await.unwrap();
         let newest = store.database().newest_mails(None, 1).await.unwrap()[0].created;
-        store.remove_old_openings(newest.plus(Span::from_seconds(30 * 86_400)), 7).await.unwrap();
+        let month_later = newest.plus(Span::from_seconds(30 * 86_400));
+        assert_eq!(store.mails_with_old_openings(month_later, 7).await.unwrap(), []);
         assert_eq!(store.files().list("openings").await.unwrap().len(), 5);
         store.probe().await.unwrap();
     }

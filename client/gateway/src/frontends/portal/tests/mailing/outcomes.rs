@@ -91,7 +91,7 @@ async fn without_kept_openings_each_mail_notifies() {
     let mut portal = PortalGateway::open("evidence.opening_days = 0").await;
     let path = start(&portal.log_in(ANNA).await, &[BEN], &[]).await;
     let mail = send(&portal.gateway, &path, [1]).await.remove(0);
-    assert_eq!(mail.options.opening.days, Some(0));
+    assert_eq!(mail.options.opening_days, Some(0));
     portal.set_stage(&mail, Stage::Sent).await;
     assert_eq!(run_watcher(&portal, &path, ANNA, 0).await, "");
     portal.start_queue();
@@ -109,7 +109,7 @@ async fn only_failed_letters_are_printed() {
     }
     anna.get(&path).await.expect_all(200, &["Sent: 6 of 8", "Update the list"]);
     let letter = anna.get(&format!("/mails/{}", mails[1].exchange)).await;
-    assert!(!letter.expect(200, "Available until").text.contains("class=\"warning\""));
+    assert!(!letter.expect(200, "Content kept until").text.contains("class=\"warning\""));
     anna.post(&format!("{path}/stop"), &[])
         .await
         .expect_all(200, &["<b>2</b> Not sent", "<b>1</b> Declined"]);
