@@ -105,6 +105,16 @@ async fn wait_for_notification(provider: &TestProvider, to: &str, outcome: &str)
     mail.replace("=\n", "").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+/// What the certificate of a mail, as the HTTP API describes it, says above its proved facts.
+fn text_beside_verdict(provider: &TestProvider, api_key: &str, mail: &Value) -> String {
+    let (id, pdf) =
+        (mail["id"].as_str().unwrap(), provider.postfix.path("certificate.pdf").display().to_string());
+    let url = format!("http://{}/v1/mails/{id}/certificate", provider.postfix.ports.spare[3]);
+    command("curl", ["-sSf", &url, "-H", &format!("Authorization: Bearer {api_key}"), "-o", &pdf]).unwrap();
+    let text = command("pdftotext", ["-raw", &pdf, "-"]).unwrap();
+    text.split_once("Proved by").unwrap().0.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system, ci"]
 async fn a_stuck_invitation_is_reported_within_hours() {
@@ -142,6 +152,9 @@ async fn a_stuck_invitation_is_reported_within_hours() {
     for (to, reply) in replies {
         let notification = wait_for_notification(&provider, to, "Not accepted in time").await;
         assert!(notification.contains(reply), "{notification}");
+        let expiry = wait_for_event(&provider, api_key, to, "mail.expired").await;
+        let verdict = text_beside_verdict(&provider, api_key, &expiry["data"]);
+        assert!(verdict.contains("may not have known of this mail"), "{verdict}");
     }
 
     // An invitation that arrives now must not look as if it had arrived in time.

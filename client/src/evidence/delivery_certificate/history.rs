@@ -36,6 +36,7 @@ impl PageContentBuilder<'_> {
                         })
                     },
                 ));
+                sentences.extend(self.undelivered_text_id().map(|id| texts.get(id)));
                 sentences.extend(self.longest_outage());
                 let mut text_ids: Vec<_> =
                     events.iter().filter_map(|event| event.kind.obstacle_text_id()).collect();
@@ -54,6 +55,39 @@ impl PageContentBuilder<'_> {
         }
         (!sentences.is_empty())
             .then(|| LayoutBlock::Tinted(sentences.into_iter().map(LayoutBlock::Text).collect()))
+    }
+
+    /// The sentence for an invitation that may never have arrived, so that its recipient does not seem to have ignored it.
+    fn undelivered_text_id(&self) -> Option<&'static str> {
+        use EventKind as Kind;
+        let events = self.options.events;
+        // An invitation that arrives after the mail's end gives its recipient no chance to answer.
+        let end = self.facts.verdict?.1.min(self.facts.expires_at);
+        let is_in_time = |event: &Event, kinds: &[Kind]| event.time <= end && kinds.contains(&event.kind);
+        let has_in_time = |kinds: &[Kind]| events.iter().any(|event| is_in_time(event, kinds));
+        let link_uses = [
+            Kind::CodeSent,
+            Kind::SmsCodeSent,
+            Kind::Authenticated,
+            Kind::ChoseToAccept,
+            Kind::ChoseToDecline,
+        ];
+        if self.outcome_text_id() == "undeliverable" || has_in_time(&link_uses) {
+            return None;
+        }
+        let was_accepted = has_in_time(&[Kind::ServerAccepted]);
+        let reports = events.iter().filter_map(|event| {
+            let text_id = match event.kind {
+                Kind::InvitationBounced => Some("obstacle-bounced"),
+                Kind::InvitationDelayed if !was_accepted => Some("obstacle-delayed"),
+                Kind::ProviderRefused | Kind::InvitationFiltered if !was_accepted => Some("obstacle-blocked"),
+                Kind::InvitationHeld | Kind::ForwardingFailed => Some("obstacle-blocked"),
+                _ if is_in_time(event, &[Kind::ServerAccepted, Kind::InvitationRelayed]) => None,
+                _ => return None,
+            };
+            Some((event.time, text_id))
+        });
+        reports.max()?.1
     }
 
     fn longest_outage(&self) -> Option<String> {

@@ -165,6 +165,57 @@ async fn page_one_keeps_obstacles_in_a_flood() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "system, ci: needs Poppler"]
+async fn page_one_announces_a_disclosed_letter() {
+    let posted = PostedMail::new().await;
+    let announces = |certificate: Certificate<'_>| {
+        let text = posted.pdf_text(&certificate.write().unwrap());
+        text.split_once("Page 1 of").unwrap().0.contains("This file discloses the letter")
+    };
+    assert!(announces(posted.posting_certificate()));
+    for verdict in VERDICTS {
+        let proof = posted.proof(verdict);
+        assert_eq!(announces(posted.certificate(&proof)), verdict != Verdict::Released, "{verdict}");
+        assert!(!announces(posted.certificate(&proof).for_recipient()), "{verdict}");
+        assert!(!announces(Certificate::new(&proof, &posted.world.trust)), "{verdict}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: needs Poppler"]
+async fn an_unreached_recipient_is_not_shown_as_silent() {
+    use EventKind::*;
+    let posted = PostedMail::new().await;
+    let (proof, terms) = (posted.proof(Verdict::Expired), posted.mail().terms().clone());
+    let (delayed, bounced, blocked) = ("was delayed", "came back as undeliverable", "refused or held back");
+    let cases: [(&[EventKind], &[EventKind], Option<&str>); 12] = [
+        (&[], &[], None),
+        (&[ServerAccepted], &[], None),
+        (&[InvitationDelayed], &[], Some(delayed)),
+        (&[InvitationDelayed, ServerAccepted], &[], None),
+        (&[ServerAccepted, InvitationDelayed], &[], None),
+        (&[InvitationDelayed, InvitationRelayed], &[], None),
+        (&[InvitationRelayed, InvitationDelayed], &[], Some(delayed)),
+        (&[InvitationDelayed, CodeSent], &[], None),
+        (&[InvitationDelayed], &[ServerAccepted], Some(delayed)),
+        (&[InvitationDelayed], &[InvitationBounced], Some(bounced)),
+        (&[ProviderRefused], &[], Some(blocked)),
+        (&[ServerAccepted, InvitationHeld], &[], Some(blocked)),
+    ];
+    for (in_time, late, expected) in cases {
+        let mut events = Vec::new();
+        for (start, kinds) in [(terms.created, in_time), (terms.expires, late)] {
+            let times = (1..).map(|seconds| start.plus(Span::from_seconds(seconds)));
+            events.extend(times.zip(kinds).map(|(time, kind)| Event::new(time, *kind)));
+        }
+        let text = posted.pdf_text(&posted.certificate(&proof).events(&events).write().unwrap());
+        let (top, _) = text.split_once("Proved by the certifying servers").unwrap();
+        let found = [delayed, bounced, blocked].into_iter().find(|words| top.contains(words));
+        assert_eq!(found, expected, "{in_time:?}, then {late:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "system, ci: needs Poppler"]
 async fn page_one_is_plain_and_can_be_cited() {
     let posted = PostedMail::new().await;
     let exchange = posted.mail().terms().exchange().to_string();
