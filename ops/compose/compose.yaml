@@ -91,10 +91,19 @@ services:
     command: [fairpostctl, key, ceremony, --dir, /var/lib/fairpost]
     depends_on: [n1, n2, n3, n4]
 
+  # Once the key exists, this does nothing, so that a lost database is not replaced by an empty one.
   gateway-key:
     <<: *fairpost
-    command: [fairpost-gateway, key, new, --if-missing, --out, /var/lib/fairpost-gateway/gateway.key]
-    volumes: ["gateway:/var/lib/fairpost-gateway"]
+    command:
+      - sh
+      - -ec
+      - |
+        test ! -e /var/lib/fairpost-gateway/gateway.key || exit 0
+        fairpost-gateway migrate
+        fairpost-gateway key new --out /var/lib/fairpost-gateway/gateway.key
+    volumes:
+      - gateway:/var/lib/fairpost-gateway
+      - ./gateway.toml:/etc/fairpost-gateway/gateway.toml:ro
     depends_on:
       init: {condition: service_completed_successfully}
 

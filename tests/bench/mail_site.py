@@ -90,6 +90,7 @@ class Site:
                 own = text.replace(f'listen = "{HOSTS[0]}', f'listen = "{host}')
                 config = self.directory / f"gateway/gateway-{host}.toml"
                 config.write_text(f'data = "{data / host}"\n{shared}{own}')
+                output([self.binaries / "fairpost-gateway", "migrate", "--config", config])
                 command = [self.binaries / "fairpost-gateway", "run", "--config", config]
                 self.programs["gateway"].append(stack.enter_context(running(command, config.with_suffix(".log"))))
                 self.monitors.append(tomllib.loads(own)["metrics_listen"])

@@ -156,6 +156,7 @@ def check():
     assert admitted(rendered["gateway"]) == lmtp | web | {"metrics": PEERS["prometheus"]}
     check_text_stays_text()
     check_maintenance()
+    check_setup_job()
     check_probe_targets()
     for chart, values, word in REFUSED:
         refused = helm("template", CHARTS / f"fairpost-{chart}", values=merge(MINIMAL[chart], values), codes=[1])
@@ -216,6 +217,19 @@ def check_maintenance():
         pod = objects["StatefulSet"]["spec"]["template"]["spec"]
         assert not [key for key in pod["containers"][0] if key == "ports" or key.endswith("Probe")]
         assert "runAsUser" not in pod["securityContext"]
+
+
+def check_setup_job():
+    """Only an installation creates the database, and never the gateway's own pod."""
+    values = MINIMAL["gateway"] | {"requireData": True}
+    objects = render("gateway", values)
+    job, gateway = (objects[kind]["spec"]["template"]["spec"] for kind in ["Job", "StatefulSet"])
+    assert job["containers"][0]["command"] == ["fairpost-gateway", "migrate"]
+    claim = f"data-{objects['StatefulSet']['metadata']['name']}-0"
+    assert {"name": "data", "persistentVolumeClaim": {"claimName": claim}} in job["volumes"]
+    assert gateway["containers"][0]["command"] == ["fairpost-gateway", "run"] and "initContainers" not in gateway
+    assert "Job" not in render("gateway", values, "--is-upgrade")
+    assert "Job" not in render("gateway", values | {"maintenance": True})
 
 
 def check_probe_targets():

@@ -43,7 +43,7 @@ def prepare():
 def install():
     [recovery] = re.findall(r"age1\w+", Path("gw/gateway.toml").read_text())
     Path("gateway.yaml").write_text(PAGE.block("pickupSecretName", ("age1…", recovery)))
-    PAGE.run("requireData=true", with_values("gateway", VALUES))
+    PAGE.run("helm install fairpost-gateway", with_values("gateway", VALUES))
     assert execute(POD, "cat /proc/1/cmdline") == "fairpost-gateway\0run\0"
     eventually("the Service", lambda: request(f"{url(10082)}/v1/openapi.json").status == 200)
     assert request(f"{url(10081)}/").status == 404
@@ -61,7 +61,7 @@ def install():
 
 def refusal():
     statuses = [it for pod in get("pods")["items"] for it in pod["status"].get("containerStatuses", [])]
-    return "The database is missing" in str([it for it in statuses if it["name"] == "gateway"])
+    return "there is no database" in str([it for it in statuses if it["name"] == "gateway"])
 
 
 def restore():

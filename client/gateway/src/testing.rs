@@ -12,7 +12,7 @@ use std::sync::Arc;
 use age::secrecy::ExposeSecret as _;
 use fairpost::{Address, Identity, Protocol, Span, Timestamp, Trust, ca, trust};
 use fairpost_fixtures::cluster::{offline, token_of};
-use fairpost_fixtures::mock_cluster::certified;
+use fairpost_fixtures::mock_cluster::{Behaviour, MockCluster, certified};
 pub(crate) use fairpost_fixtures::postgres;
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::Parameters;
@@ -149,6 +149,13 @@ impl Provider {
     pub(crate) fn token(&self, message: &Message) -> Token {
         token_of(&self.shares, message)
     }
+}
+
+/// Opens a gateway whose cluster answers for as long as the first value lives.
+pub(crate) async fn gateway_with_cluster(settings: &str) -> (tokio::task::JoinSet<()>, Arc<Gateway>) {
+    let cluster = MockCluster::new();
+    let servers = cluster.serve([Behaviour::Honest; 4]);
+    (servers, GatewayBuilder::new(&cluster.write_files()).open(settings).await)
 }
 
 impl Gateway {

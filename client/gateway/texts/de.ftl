@@ -367,6 +367,7 @@ outcome-withdrawn = Zurückgezogen
 outcome-undeliverable = Unzustellbar
 outcome-delayed = Verzögert
 outcome-reply = Automatische Antwort
+outcome-lost = Aufzeichnungen verloren
 outcome-undecidable = Erneut zu senden
 outcome-problem = Zustellproblem
 notify-sent = Ihr E-Mail-Einschreiben an { $recipient } ist versiegelt und unterwegs.
@@ -565,6 +566,15 @@ report-undecidable-save =
     Bitte sichern Sie Ihre Nachricht und deren Anhänge. Nach dem { $date } bewahren wir keinen Inhalt dieses
     Einschreibens mehr auf, und ein später ausgestellter Nachweis enthält ihn nicht.
 report-was-undecidable = Aus technischen Gründen hatten wir keine Antwort auf dieses Einschreiben mehr entgegengenommen.
+report-lost =
+    Nach einer technischen Störung haben wir unsere Aufzeichnungen zu Ihrem E-Mail-Einschreiben an { $recipient }
+    verloren. Sein Link funktioniert nicht mehr, und Sie erhalten dazu keine weitere Benachrichtigung. Das liegt nicht
+    am Empfänger.
+report-lost-certificate =
+    Es war bereits abgeschlossen. Bitte bewahren Sie den beigefügten Nachweis auf, der das Ergebnis nennt.
+report-lost-resend =
+    Ob es angenommen wurde, können wir Ihnen nicht sagen. Falls Sie noch keinen Zustellnachweis haben, senden Sie es
+    bitte erneut: Wir tun das nicht für Sie.
 report-link-disabled =
     Wir haben den Link gesperrt, mit dem { $recipient } auf Ihr Einschreiben antwortet. Es kann auf unseren Seiten daher
     nicht mehr angenommen werden. Wir senden keine weiteren Erinnerungen. Bitte wenden Sie sich auf anderem Weg an den

@@ -341,6 +341,7 @@ outcome-withdrawn = Withdrawn
 outcome-undeliverable = Undeliverable
 outcome-delayed = Delayed
 outcome-reply = Automatic reply
+outcome-lost = Records lost
 outcome-undecidable = Must be sent again
 outcome-problem = Delivery problem
 notify-sent = Your certified mail to { $recipient } is sealed and on its way.
@@ -517,6 +518,14 @@ report-undecidable-save =
     Please save your message and its attachments. We keep no content of this mail after { $date }, and a certificate
     that we issue later will not contain it.
 report-was-undecidable = For technical reasons, we had stopped taking an answer to this mail.
+report-lost =
+    After a technical failure, we have lost our records of your certified mail to { $recipient }. Its link no longer
+    works, and we will send you no further notification about it. This is not the recipient’s doing.
+report-lost-certificate =
+    It had already ended. Please keep the attached certificate, which states the outcome.
+report-lost-resend =
+    We cannot tell you whether it was accepted. Unless you already have its delivery certificate, please send it again:
+    we do not do that for you.
 report-link-disabled =
     We have disabled the link with which { $recipient } answers your certified mail, so it can no longer be accepted on
     our pages. We send no further reminders. Please contact the recipient in another way.

@@ -337,6 +337,7 @@ outcome-withdrawn = Retirado
 outcome-undeliverable = No entregable
 outcome-delayed = Retrasado
 outcome-reply = Respuesta automática
+outcome-lost = Registros perdidos
 outcome-undecidable = Debe enviarse de nuevo
 outcome-problem = Problema de entrega
 notify-sent = Su correo certificado a { $recipient } está sellado y en camino.
@@ -520,6 +521,14 @@ report-undecidable-save =
     Guarde su mensaje y sus adjuntos. No conservamos ningún contenido de este correo después del { $date }, y un
     certificado emitido más tarde no lo incluirá.
 report-was-undecidable = Por motivos técnicos, habíamos dejado de admitir una respuesta a este correo.
+report-lost =
+    Tras un fallo técnico, hemos perdido los registros de su correo certificado a { $recipient }. Su enlace ya no
+    funciona, y no recibirá más notificaciones sobre él. No se debe al destinatario.
+report-lost-certificate =
+    El envío ya había concluido. Conserve el certificado adjunto, que indica el resultado.
+report-lost-resend =
+    No podemos decirle si fue aceptado. Si aún no tiene su certificado de entrega, envíelo de nuevo: no lo hacemos por
+    usted.
 report-link-disabled =
     Hemos desactivado el enlace con el que { $recipient } responde a su correo certificado, por lo que ya no puede
     aceptarse en nuestras páginas. No enviaremos más recordatorios. Contacte con el destinatario por otro medio.

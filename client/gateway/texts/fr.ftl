@@ -351,6 +351,7 @@ outcome-withdrawn = Retiré
 outcome-undeliverable = Non distribuable
 outcome-delayed = Retardé
 outcome-reply = Réponse automatique
+outcome-lost = Données perdues
 outcome-undecidable = À renvoyer
 outcome-problem = Problème de distribution
 notify-sent = Votre recommandé pour { $recipient } est scellé et en route.
@@ -542,6 +543,14 @@ report-undecidable-save =
     Veuillez enregistrer votre message et ses pièces jointes. Nous ne conservons aucun contenu de ce courrier après le
     { $date }, et un certificat établi plus tard ne le contiendra pas.
 report-was-undecidable = Pour des raisons techniques, nous ne recevions plus de réponse à ce courrier.
+report-lost =
+    À la suite d’une panne technique, nous avons perdu nos données sur votre recommandé pour { $recipient }. Son lien ne
+    fonctionne plus, et vous ne recevrez plus de notification à son sujet. Le destinataire n’y est pour rien.
+report-lost-certificate =
+    Il était déjà clos. Veuillez conserver le certificat ci-joint, qui en indique le résultat.
+report-lost-resend =
+    Nous ne pouvons pas vous dire s’il a été accepté. Si vous n’avez pas encore son certificat de distribution, veuillez
+    le renvoyer, car nous ne le faisons pas à votre place.
 report-link-disabled =
     Nous avons désactivé le lien avec lequel { $recipient } répond à votre recommandé, qui ne peut donc plus être
     accepté sur nos pages. Nous n'envoyons plus de rappels. Veuillez contacter le destinataire par un autre moyen.

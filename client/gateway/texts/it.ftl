@@ -345,6 +345,7 @@ outcome-withdrawn = Ritirata
 outcome-undeliverable = Non recapitabile
 outcome-delayed = In ritardo
 outcome-reply = Risposta automatica
+outcome-lost = Registrazioni perdute
 outcome-undecidable = Da inviare di nuovo
 outcome-problem = Problema di consegna
 notify-sent = La Sua e-mail raccomandata a { $recipient } è stata sigillata e inviata.
@@ -526,6 +527,14 @@ report-undecidable-save =
     Salvi il Suo messaggio e gli allegati. Dopo il { $date } non ne conserviamo alcun contenuto, e un certificato emesso
     in seguito non lo includerà.
 report-was-undecidable = Per motivi tecnici non accoglievamo più una risposta a questo messaggio.
+report-lost =
+    A seguito di un guasto tecnico abbiamo perso le registrazioni della Sua e-mail raccomandata a { $recipient }. Il
+    link non funziona più e non riceverà altre notifiche al riguardo. Ciò non dipende dal destinatario.
+report-lost-certificate =
+    L’invio era già concluso. Conservi il certificato allegato, che ne indica l’esito.
+report-lost-resend =
+    Non possiamo dirLe se sia stata accettata. Se non ha ancora il certificato di consegna, la invii di nuovo: non lo
+    facciamo al posto Suo.
 report-link-disabled =
     Abbiamo disattivato il link con cui { $recipient } risponde alla Sua raccomandata, che quindi non può più essere
     accettata sulle nostre pagine. Non inviamo altri promemoria. Contatti il destinatario in un altro modo.

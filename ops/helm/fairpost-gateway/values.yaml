@@ -45,9 +45,6 @@ log: {filter: "", format: json}
 extraEnv: []
 # Holds the gateways stopped, in a pod with its volume and settings, for `kubectl exec` and `kubectl cp`.
 maintenance: false
-# Set this after the first start. A gateway on SQLite then refuses to start on an empty volume, where it would take new
-# mail that a restore loses.
-requireData: false
 
 storage:
   size: 20Gi

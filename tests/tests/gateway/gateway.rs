@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fairpost_tests::release::Release;
 use fairpost_tests::{CommandOutput, eventually};
@@ -29,6 +30,8 @@ pub(crate) struct Gateway {
     metrics: SocketAddr,
     environment: Environment,
     process: Mutex<Option<Child>>,
+    /// Whether the next launch creates the database first, as a set-up does. Releases up to 0.8.0 need none.
+    pub(crate) needs_database: AtomicBool,
 }
 
 impl Gateway {
@@ -38,11 +41,28 @@ impl Gateway {
         let log = config.with_extension("log");
         let release = std::env::var(RELEASE_VARIABLE)
             .map_or_else(|_| Release::current_build(), |commit| Release::from_commit(&commit).unwrap());
-        Self { release, config: config.to_owned(), log, metrics, environment, process: Mutex::default() }
+        Self {
+            release,
+            config: config.to_owned(),
+            log,
+            metrics,
+            environment,
+            process: Mutex::default(),
+            needs_database: false.into(),
+        }
     }
 
     /// Starts the process without waiting until it is ready: Postfix queues mails until then.
     pub(crate) fn launch(&self) {
+        if self.needs_database.swap(false, Ordering::Relaxed) && self.release == Release::current_build() {
+            let mut migrate = Command::new(self.release.program("fairpost-gateway"));
+            let output = migrate
+                .args(["migrate", "--config"])
+                .arg(&self.config)
+                .envs(self.environment.clone())
+                .output();
+            assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+        }
         let log = File::options().create(true).append(true).open(&self.log).unwrap();
         let process = Command::new(self.release.program("fairpost-gateway"))
             .args(["run", "--config"])
@@ -127,7 +147,7 @@ impl Gateway {
     }
 
     /// Scrapes its metrics. Returns `None` while it does not serve them.
-    async fn metrics(&self) -> Option<String> {
+    pub(crate) async fn metrics(&self) -> Option<String> {
         let mut stream = TcpStream::connect(self.metrics).await.ok()?;
         let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
         stream.write_all(request).await.ok()?;

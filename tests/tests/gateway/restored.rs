@@ -33,11 +33,22 @@ async fn lost_rows_are_reported_and_mails_open() {
     provider.postfix.wait_for_mails("carl@example.net", 1).await.unwrap();
     assert_output(&provider, "files", 0, "0 mails").await;
 
+    let generations =
+        || fs::read_dir(data.join("files/generations")).unwrap().flatten().map(|file| file.path());
+    let known_generations: Vec<_> = generations().collect();
+    let has_probed = async || generations().any(|path| !known_generations.contains(&path)).then_some(());
+    fairpost_tests::eventually("a probe after the backup", has_probed).await.unwrap();
     provider.gateway.kill();
     for name in ["gateway.db-wal", "gateway.db-shm"] {
         fs::remove_file(data.join(name)).unwrap();
     }
     fs::copy(backup.join("gateway.db"), data.join("gateway.db")).unwrap();
+    let refused = provider.command(&["run"]).await;
+    assert!(
+        refused.code == Some(1) && refused.err.contains("`fairpost-gateway after-restore`"),
+        "{refused:?}"
+    );
+    provider.gateway.succeed("after-restore").await;
     provider.gateway.launch();
     provider.gateway.wait_for_stage("accepted", 1).await;
     assert!(browser.submit_form("/accept", &form).await.contains("The lease ends."));

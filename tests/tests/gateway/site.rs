@@ -59,7 +59,8 @@ impl TestProvider {
         let config = directory.path().join("gateway.toml");
         std::fs::write(&config, configuration(&cluster, &postfix, settings, Ipv4Addr::LOCALHOST.into()))
             .unwrap();
-        let gateway = Gateway::new(&config, postfix.ports.spare[0], environment);
+        let mut gateway = Gateway::new(&config, postfix.ports.spare[0], environment);
+        gateway.needs_database = true.into();
         Self { cluster, postfix, gateway, directory, settings: settings.to_owned() }
     }
 

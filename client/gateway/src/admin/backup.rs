@@ -8,6 +8,7 @@
 //! - The rows are a consistent snapshot. Files are written before the rows that refer to them, so none is missing.
 //! - `gateway.db` is renamed into place last: a backup that was interrupted has none, and is not restored.
 //! - A restore requires an empty database, and writes all rows in one transaction, after the files.
+//! - No gateway starts on what a failed restore leaves.
 //! - Each is recorded in the journal first. A backup and a restore go on if that fails.
 
 #[cfg(test)]
@@ -17,23 +18,29 @@ use std::fs::{self, DirBuilder, File};
 use std::io::Write as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use fairpost_proto::request::WINDOW;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
 use crate::config::Config;
+use crate::delivery::clock;
 use crate::delivery::health::MAX_HEARTBEAT_AGE;
 use crate::model::{Outage, parse_time};
+use crate::services::clusters::ClusterPool;
 use crate::services::journal::Action;
+use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::files::Files;
-use crate::storage::store::Database;
 use crate::storage::store::snapshot::FileReference;
+use crate::storage::store::{Database, Store};
 
 const DATABASE_FILE: &str = "gateway.db";
 const BACKUP_TIME_FILE: &str = "taken";
 const MAX_CONCURRENT_COPIES: usize = 16;
+/// A running gateway probes a directory within this time.
+const MAX_DIRECTORY_PROBE_AGE: Duration = Duration::from_secs(12);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct BackupSummary {
@@ -136,19 +143,37 @@ pub async fn restore_after_failure(
     let database = Database::open(&config.database()).await?;
     database.expect_known_schema().await?;
     database.expect_empty(&snapshot).await?;
+    let (from, to) = (Files::read_only(&directory.join("files")), Files::open(&config.files()).await?);
+    let start_blocker = database.block_start(&to).await?;
+    let now = Box::pin(checked_now(config, &database)).await?;
     // Without the backup's time, the period whose records count as lost may begin earlier.
     let backup_time = fs::read_to_string(directory.join(BACKUP_TIME_FILE))
         .ok()
         .and_then(|text| parse_time(text.trim()).ok());
-    snapshot.prepare_after_restore(backup_time, failed_at, database.now().await?).await?;
+    snapshot.prepare_after_restore(backup_time, failed_at, now).await?;
+    snapshot.supersede_files(&to, now).await?;
     let action = Action::new("restore", std::path::absolute(directory)?.display());
     action.option("--failed-at", failed_at).record_or_warn(Ok(&database)).await;
-    let (from, to) = (Files::read_only(&directory.join("files")), Files::open(&config.files()).await?);
     let summary = copy_files(&snapshot, &from, &to, None).await?;
     copy_trust_files(directory, &config.data)?;
     database.load(&snapshot).await?;
     database.checkpoint().await?;
+    to.remove(&start_blocker).await?;
     Ok(summary)
+}
+
+/// The database's time, which ends the lost period. Fails if a cluster contradicts it, but needs none: a restore must
+/// also work without a network or a trust file.
+async fn checked_now(config: &Config, database: &Database) -> anyhow::Result<fairpost::Timestamp> {
+    let cluster_time = match ClusterPool::open(&config.clusters, &config.data) {
+        Ok(clusters) => clusters.nearest_time().await,
+        Err(_) => None,
+    };
+    let now = database.now().await?;
+    if let Some(cluster_time) = cluster_time {
+        ensure!(cluster_time.distance(now) <= WINDOW, "it is {cluster_time}, not {now}: {}", clock::ADVICE);
+    }
+    Ok(now)
 }
 
 /// Does for a database that other tools have restored what [`restore_after_failure`] does. Returns the period whose
@@ -167,8 +192,47 @@ pub async fn after_restore(
     );
     let database = Database::open(&config.database()).await?;
     database.expect_known_schema().await?;
+    let now = Box::pin(checked_now(config, &database)).await?;
+    let files = Files::open_without_probe(&config.files())?;
+    // An unused database lacks all mails that the files have.
+    let mut lost_since = None;
+    if database.last_alive_at().await?.is_none() {
+        let cipher = StorageCipher::open(&config.keys, &config.recovery).context("keys")?;
+        let orphans = Store::new(database.clone(), files.clone(), cipher).orphans().await?;
+        lost_since = orphans.iter().filter_map(|orphan| orphan.created).min();
+    }
     Action::new("after-restore", "").option("--failed-at", failed_at).record(&database).await?;
-    database.prepare_after_restore(None, failed_at, database.now().await?).await
+    let lost_period = database.prepare_after_restore(lost_since, failed_at, now).await?;
+    database.supersede_files(&files, now).await?;
+    Ok(lost_period)
+}
+
+/// Checks that no gateway is using the files, as production does beside a restored copy. After a recent probe, it
+/// watches them for as long as the next one can take.
+///
+/// # Errors
+///
+/// When a gateway probes them, or they can't be read.
+pub async fn expect_unused_files(config: &Config) -> anyhow::Result<()> {
+    let files = Files::open_without_probe(&config.files())?;
+    let generation = files.newest_generation().await?;
+    if generation.is_none() || !files.has_recent_probe(fairpost::now()).await? {
+        return Ok(());
+    }
+    let max_probe_age = if files.are_far() {
+        Duration::from_millis(MAX_HEARTBEAT_AGE.millis())
+    } else {
+        MAX_DIRECTORY_PROBE_AGE
+    };
+    let started_at = Instant::now();
+    while started_at.elapsed() < max_probe_age {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        ensure!(
+            files.newest_generation().await? == generation,
+            "a gateway is running with these files. Stop all gateways first, or give a copy `files` of its own"
+        );
+    }
+    Ok(())
 }
 
 /// Checks that no gateway is running, by watching a recent heartbeat for as long as its renewal can take.

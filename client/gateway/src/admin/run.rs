@@ -5,6 +5,7 @@
 //! - All ports are bound before the gateway reports that it is ready. A port that is in use is reported by its
 //!   configuration key.
 //! - A gateway whose database or bucket is down waits for it, and serves only its metrics and health meanwhile.
+//! - A gateway does not run without its database, or on one that is older than its files (`refusal_tests`).
 //! - Shutdown stops all components: each finishes its current work, for `SHUTDOWN_TIMEOUT` at most. Unfinished work
 //!   remains a task in the database.
 //! - A component that stops unexpectedly stops the gateway, with an error that names it.
@@ -15,6 +16,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow};
@@ -30,10 +32,13 @@ use crate::frontends::{api, lmtp, monitor, pickup_pages, portal, well_known};
 use crate::services::journal;
 use crate::storage::files::{BucketDown, Files};
 use crate::storage::store::Database;
+use crate::storage::store::generation::OlderDatabase;
 pub use reload::request_reload;
 
 /// How long components may take to finish their work at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the probe at shutdown may take.
+const LAST_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A component that listens on a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,7 +144,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
         crate::common::metrics::recorder()?;
     }
     if timeout(health::PROBE_TIMEOUT, Box::pin(health::probe(&gateway, true))).await.is_err() {
-        gateway.health.is_unhealthy.store(true, std::sync::atomic::Ordering::Relaxed);
+        gateway.health.is_unhealthy.store(true, Relaxed);
     }
     let mut components = JoinSet::new();
     let (queue_gateway, maintenance_gateway) = (Arc::clone(&gateway), Arc::clone(&gateway));
@@ -182,6 +187,9 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
             "some work did not finish before shutdown: it resumes after the next start"
         );
     }
+    anyhow::ensure!(!gateway.health.has_older_database.load(Relaxed), OlderDatabase);
+    // After this probe, every copy of the database that was taken while the gateway ran is older than the files.
+    drop(timeout(LAST_PROBE_TIMEOUT, Box::pin(gateway.store.probe())).await);
     // Empty the write-ahead log, so that a copy of a stopped gateway's gateway.db is complete.
     if let Ok(Err(error)) = timeout(SHUTDOWN_TIMEOUT, gateway.store.database().checkpoint()).await {
         warn!(%error, "the write-ahead log can't be checkpointed: keep gateway.db-wal with gateway.db");
@@ -204,7 +212,14 @@ async fn open(config: Config) -> anyhow::Result<(Arc<Gateway>, Vec<(ListeningSer
     let create_result = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.data);
     create_result
         .with_context(|| format!("cannot create the data directory, data = {}", config.data.display()))?;
-    Ok((Gateway::open(config).await?, listeners))
+    let gateway = Gateway::open_existing(config).await?;
+    match Box::pin(gateway.store.expect_current_database()).await {
+        Err(error) if error.is::<OlderDatabase>() => return Err(error),
+        // Recipients may still be able to answer, and each probe compares again.
+        Err(error) => warn!("cannot compare the database with the files: {error:#}"),
+        Ok(()) => {}
+    }
+    Ok((gateway, listeners))
 }
 
 /// Whether the error means that the database or the bucket is down. Logs it if so.
@@ -233,7 +248,7 @@ async fn wait_for_storage(config: &Config) -> anyhow::Result<()> {
             ]));
             tokio::time::sleep(Duration::from_secs(2)).await;
             let open_storage = async {
-                Database::open(&config.database()).await?;
+                Database::open_existing(&config.database()).await?;
                 Files::open(&config.files()).await
             };
             match open_storage.await {
@@ -261,6 +276,8 @@ fn watchdog() -> impl FnMut() {
     }
 }
 
+#[cfg(test)]
+mod refusal_tests;
 #[cfg(test)]
 mod reload_tests;
 #[cfg(test)]

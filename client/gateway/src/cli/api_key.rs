@@ -51,7 +51,7 @@ impl NewApiKeyArgs {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read()?;
         let (secret, existing_account) = block_on(Box::pin(async {
-            let database = Database::open(&config.database()).await?;
+            let database = Database::open_existing(&config.database()).await?;
             // Read this before creating the key: an error afterwards would lose the secret.
             let existing_account =
                 describe_account(&database, keys::read_owner(&self.owner)?.domain()).await?;
@@ -157,7 +157,7 @@ impl Remove {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_without_customer_files()?;
         let webhooks = block_on(async {
-            let database = Database::open(&config.database()).await?;
+            let database = Database::open_existing(&config.database()).await?;
             let key =
                 database.api_keys().await?.into_iter().find(|key| key.id == self.id).with_context(|| {
                     format!("there is no key {:?}: `fairpost-gateway api-key list` lists all keys", self.id)

@@ -53,6 +53,7 @@ pub(super) struct Restore {
 impl Restore {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_without_customer_files()?;
+        block_on(Box::pin(backup::expect_unused_files(&config)))?;
         let restoring = backup::restore_after_failure(&config, &self.backup, self.failure.failed_at);
         print_summary(self.form, "restored", block_on(Box::pin(restoring))?)
     }
@@ -69,7 +70,7 @@ struct FailureTimeArgs {
 /// Record that the database was restored with other tools, such as PostgreSQL's or a file system's snapshot.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway after-restore --failed-at 2026-03-02T09:30:00Z\n\n\
-    Run it before any gateway starts. As `restore` does, it records which period is lost, ends the portal's sessions, \
+    Run it with all gateways stopped. As `restore` does, it records which period is lost, ends the portal's sessions, \
     stops running mailings, and has the gateways ask the cluster before they send a waiting invitation.")]
 pub(super) struct AfterRestore {
     #[command(flatten)]
@@ -81,7 +82,10 @@ pub(super) struct AfterRestore {
 impl AfterRestore {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_without_customer_files()?;
-        block_on(Box::pin(backup::expect_stopped(&config)))?;
+        block_on(Box::pin(futures::future::try_join(
+            backup::expect_stopped(&config),
+            backup::expect_unused_files(&config),
+        )))?;
         print(&match block_on(Box::pin(backup::after_restore(&config, self.failure.failed_at)))? {
             Some(lost_period) => {
                 format!("The records from {} until {} are lost.\n", lost_period.began, lost_period.ended)

@@ -88,7 +88,7 @@ impl List {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read()?;
         let customers = block_on(Box::pin(async {
-            let gateway = Gateway::open(config).await?;
+            let gateway = Gateway::open_existing(config).await?;
             let rows = gateway.customers.list().await?.into_iter().map(|(customer, revoked)| {
                 let ca_removed = gateway.customers.has_removed_ca(&customer);
                 CustomerRow::new(customer, revoked, ca_removed)
@@ -138,7 +138,7 @@ impl Export {
     fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
         let identity = block_on(Box::pin(async {
-            let gateway = Gateway::open(config).await?;
+            let gateway = Gateway::open_existing(config).await?;
             Action::new("customer export", &address).record(gateway.store.database()).await?;
             gateway.customers.stored(&address).await
         }))?;

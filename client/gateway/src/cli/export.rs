@@ -62,7 +62,7 @@ impl Export {
         let filter =
             MailFilter { created_from: self.from, created_before: self.before, ..MailFilter::default() };
         let summary = block_on(Box::pin(async {
-            let gateway = Gateway::open(config).await?;
+            let gateway = Gateway::open_existing(config).await?;
             let filter = MailFilter {
                 tenure: Some(self.account.ownership_period(&gateway, owner.domain()).await?),
                 ..filter

@@ -7,11 +7,11 @@ use fairpost::identification::OperatorId;
 use fairpost_gateway::init::{self, InitOptions};
 use fairpost_gateway::user_certificate_ca::read_operator_id;
 
-use super::Exit;
 use super::ca::HsmArgs;
 use super::output::print;
+use super::{Exit, block_on, describe_error};
 
-/// Create keys and a configuration for a domain, and print the Postfix lines and DNS records.
+/// Create keys, a configuration and a database for a domain, and print the Postfix lines and DNS records.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway init --trust cluster.trust example.org\n\n\
                         It overwrites nothing, and leaves Postfix as it is: it writes a script, install.sh, that \
@@ -56,7 +56,7 @@ impl Init {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let Self { domain, provider, name, operator, trust, ca, recipient_ca, hsm, dir, data, recovery_out } =
             self;
-        print(&init::run(&InitOptions {
+        let options = InitOptions {
             domain,
             is_provider: provider,
             name,
@@ -68,7 +68,16 @@ impl Init {
             directory: dir,
             data,
             recovery_key: recovery_out,
-        })?)?;
+        };
+        print(&init::run(&options)?)?;
+        // The keys may be for another machine or for Kubernetes, so this is no failure.
+        if let Err(error) = block_on(Box::pin(init::create_database(&options.data))) {
+            print(&format!(
+                "\nNo database was created ({}). Before the first start on this machine, run \
+                 `fairpost-gateway migrate` as the gateway's user.\n",
+                describe_error(&error)
+            ))?;
+        }
         Ok(Exit::Done)
     }
 }

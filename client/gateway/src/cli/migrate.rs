@@ -6,10 +6,11 @@ use fairpost_gateway::store::Database;
 use super::output::print;
 use super::{ConfigArgs, Exit, block_on};
 
-/// Bring the database to this program's schema. This cannot be undone.
+/// Create the database, or bring it to this program's schema. This cannot be undone.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway migrate\n\n\
-    Take a backup first. `run` and most other commands migrate too, but none does with --dry-run.")]
+    Take a backup first. `run` and most other commands migrate too, but none does with --dry-run. Only `init`, \
+    `migrate` and `restore` create a database.")]
 pub(super) struct Migrate {
     #[command(flatten)]
     config: ConfigArgs,

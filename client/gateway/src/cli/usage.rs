@@ -39,7 +39,11 @@ impl BillingUsageCommand {
         let config = self.config.read()?;
         let owner = self.owner.as_deref().map(read_owner).transpose()?;
         let usage = block_on(Box::pin(async {
-            Ok(Gateway::open(config).await?.store.usage(owner.as_ref(), self.month.as_deref()).await?)
+            Ok(Gateway::open_existing(config)
+                .await?
+                .store
+                .usage(owner.as_ref(), self.month.as_deref())
+                .await?)
         }))?;
         self.form.print(&UsageReport { version: JSON_VERSION, usage }, |report| {
             let render_row = |row: &usage::Usage| {

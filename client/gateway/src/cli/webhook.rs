@@ -53,7 +53,8 @@ impl Subcommands {
                         })
                 }
                 Self::Remove { config, id } => {
-                    let database = Database::open(&config.read_without_customer_files()?.database()).await?;
+                    let database =
+                        Database::open_existing(&config.read_without_customer_files()?.database()).await?;
                     let webhook = database.webhooks().await?.into_iter().find(|webhook| webhook.id == id);
                     let webhook = webhook.with_context(|| {
                         format!("there is no webhook {id:?}: `fairpost-gateway webhook list` lists all")

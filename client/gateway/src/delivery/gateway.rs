@@ -70,16 +70,23 @@ impl Gateway {
     ///
     /// # Errors
     ///
-    /// When something can't be opened; the error names its configuration key.
-    pub async fn open(config: Config) -> anyhow::Result<Arc<Self>> {
+    /// When there is no database, or something can't be opened; the error names its configuration key.
+    pub async fn open_existing(config: Config) -> anyhow::Result<Arc<Self>> {
         Box::pin(Self::open_for(config, false)).await
     }
 
-    /// Like `open`. For a dry run, the store is not created, migrated or probed: see [`Store::open_for`].
+    /// Like `open_existing`, but it creates a missing database.
+    #[cfg(test)]
+    pub(crate) async fn open(config: Config) -> anyhow::Result<Arc<Self>> {
+        crate::storage::store::Database::open(&config.database()).await?.close().await;
+        Self::open_existing(config).await
+    }
+
+    /// Like `open_existing`. For a dry run, the store is not migrated or probed: see [`Store::open_for`].
     ///
     /// # Errors
     ///
-    /// Those of [`Self::open`] and [`Store::open_for`].
+    /// Those of [`Self::open_existing`] and [`Store::open_for`].
     pub async fn open_for(mut config: Config, is_dry_run: bool) -> anyhow::Result<Arc<Self>> {
         let vault = StorageCipher::open(&config.keys, &config.recovery).context("keys")?;
         let texts = Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;

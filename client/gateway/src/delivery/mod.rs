@@ -4,6 +4,7 @@
 
 pub mod brand;
 pub mod certify_mail;
+pub(crate) mod clock;
 pub mod evidence;
 pub mod gateway;
 mod header_text;

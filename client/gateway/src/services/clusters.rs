@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use fairpost::{Client, Identity, SealedMail, Trust, client, trust};
+use fairpost::seal::clock_skew::ClockSkew;
+use fairpost::{Client, Identity, SealedMail, Timestamp, Trust, client, trust};
 use futures::future::join_all;
 use rand::Rng as _;
 use tokio::time::{sleep, timeout};
@@ -27,6 +28,9 @@ const REVOCATION_BACKOFF: Duration = Duration::from_secs(10);
 
 /// How long a request that every mail needs may occupy a worker of the task queue.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a cluster may take to tell its time.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A configured cluster, and its client.
 pub struct Cluster {
@@ -82,6 +86,10 @@ impl Cluster {
             // undecidable.
             reason => matches!(reason.as_str(), "EPOCH_OVER" | "RECORDS_LOST"),
         }
+    }
+
+    async fn compare_clock(&self) -> ClockSkew {
+        ClockSkew::compare(&self.trust(), CLOCK_TIMEOUT).await
     }
 
     async fn is_revoked(&self, identity: &Identity) -> Option<bool> {
@@ -181,6 +189,23 @@ impl ClusterPool {
         } else {
             (!responses.contains(&None)).then_some(false)
         }
+    }
+
+    /// The time of the cluster whose clock is furthest behind; `None` if no cluster answers.
+    pub(crate) async fn earliest_time(&self) -> Option<Timestamp> {
+        self.times().await.into_iter().min()
+    }
+
+    /// The time of the cluster that agrees best with this machine, so that one cluster's wrong clock stops no other.
+    pub(crate) async fn nearest_time(&self) -> Option<Timestamp> {
+        self.times().await.into_iter().min_by_key(|time| time.distance(fairpost::now()))
+    }
+
+    /// The times of the clusters in which more servers agree on it than can be Byzantine.
+    async fn times(&self) -> Vec<Timestamp> {
+        let comparisons: Vec<_> = self.iter().map(|cluster| Box::pin(cluster.compare_clock())).collect();
+        let skews = join_all(comparisons).await.into_iter();
+        skews.filter(|skew| *skew != ClockSkew::Unknown).map(ClockSkew::now).collect()
     }
 
     /// Chooses the cluster for a new mail at random, by weight.

@@ -136,6 +136,24 @@ impl Files {
         result.with_context(|| format!("the file {name} can't be read"))
     }
 
+    /// The names in one directory that `select` keeps. It gets a page at a time, so the others need no memory.
+    pub(crate) async fn list_where<F: Future<Output = anyhow::Result<Vec<String>>>>(
+        &self,
+        directory: &'static str,
+        select: impl Fn(Vec<String>) -> F,
+    ) -> anyhow::Result<Vec<String>> {
+        const PAGE_SIZE: usize = 512;
+        let (sender, mut names) = tokio::sync::mpsc::channel(PAGE_SIZE);
+        let selecting = async {
+            let (mut selected_names, mut page) = (Vec::new(), Vec::new());
+            while names.recv_many(&mut page, PAGE_SIZE).await > 0 {
+                selected_names.extend(select(std::mem::take(&mut page)).await?);
+            }
+            Ok(selected_names)
+        };
+        Ok(tokio::try_join!(self.list(directory, sender), selecting)?.1)
+    }
+
     /// Sends the file names in `directory`, without its path, to `names`.
     async fn list(
         &self,
@@ -177,7 +195,11 @@ impl Files {
 
 /// A name that changes every ten minutes, since a versioned bucket may limit the writes and deletions of one name.
 pub(crate) fn probe_name(stem: &str, at: fairpost::Timestamp) -> String {
-    format!("{stem}-{}", at.seconds() / 600)
+    format!("{stem}-{}", probe_period(at))
+}
+
+pub(crate) fn probe_period(at: fairpost::Timestamp) -> u64 {
+    at.seconds() / 600
 }
 
 /// Accepts only names that mean the same in every file system and bucket, and can't escape the root.

@@ -11,33 +11,11 @@ spec:
   {{- include "fairpost.statefulSet" . | nindent 2 }}
       containers:
         - name: gateway
-          workingDir: /var/lib/fairpost-gateway
-          {{- include "fairpost.server" . | nindent 10 }}
-            - {name: FAIRPOST_GATEWAY_CONFIG, value: /etc/fairpost-gateway/config/gateway.toml}
-            {{- with .Values.log.filter }}
-            - {name: FAIRPOST_GATEWAY_LOG, value: {{ quote . }}}
-            {{- end }}
-            - {name: FAIRPOST_GATEWAY_LOG_FORMAT, value: {{ quote .Values.log.format }}}
-            - {name: AWS_SHARED_CREDENTIALS_FILE, value: /etc/fairpost-gateway/keys/s3.credentials}
-            {{- with .Values.databaseSecretName }}
-            - name: FAIRPOST_GATEWAY_DATABASE
-              valueFrom:
-                secretKeyRef: {name: {{ quote . }}, key: url}
-            {{- end }}
+          {{- include "gateway.container" . | nindent 10 }}
           {{- if .Values.maintenance }}
           {{- include "fairpost.maintenance" . | nindent 10 }}
           {{- else }}
-          {{- if and .Values.requireData (not .Values.databaseSecretName) }}
-          command:
-            - sh
-            - -c
-            - |
-              test -s /var/lib/fairpost-gateway/data/gateway.db && exec fairpost-gateway run
-              echo "The database is missing. Set maintenance=true and restore a backup, or set requireData=false." >&2
-              exit 1
-          {{- else }}
           command: [fairpost-gateway, run]
-          {{- end }}
           # Requests keep arriving until every node and ingress has learnt that the pod is stopping.
           lifecycle:
             preStop:
@@ -62,24 +40,4 @@ spec:
             httpGet: {path: /healthz, port: metrics}
             timeoutSeconds: 6
           {{- end }}
-          volumeMounts:
-            - {name: config, mountPath: /etc/fairpost-gateway/config, readOnly: true}
-            - {name: keys, mountPath: /etc/fairpost-gateway/keys, readOnly: true}
-            - {name: pickup-ca, mountPath: /etc/fairpost-gateway/pickup-ca, readOnly: true}
-            - {name: data, mountPath: /var/lib/fairpost-gateway}
-            - {name: tmp, mountPath: /tmp}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-      volumes:
-        - name: config
-          configMap: {name: {{ include "fairpost.name" . }}}
-        - name: keys
-          secret: {secretName: {{ quote .Values.secretName }}, defaultMode: 0440}
-        - name: pickup-ca
-          secret: {secretName: {{ .Values.pickupSecretName | default .Values.secretName | quote }}, defaultMode: 0440}
-        - name: tmp
-          emptyDir: {sizeLimit: {{ .Values.tmpSize }}}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- include "gateway.volumes" . | nindent 6 }}

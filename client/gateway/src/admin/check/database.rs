@@ -15,7 +15,7 @@ use crate::model::retention::Setting;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::files::Files;
 use crate::storage::store::postgres_url::PostgresUrl;
-use crate::storage::store::{Database, Store, schema};
+use crate::storage::store::{Database, MISSING_DATABASE, Store, schema};
 
 /// How long database and files may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -68,8 +68,7 @@ async fn check_database_state(
         if config.files().starts_with("s3:") {
             Files::open(&config.files()).await?;
         }
-        let advice = "the gateway creates the database at its first start";
-        return Ok((vec![check.finding(Severity::Note, "the database does not exist yet", advice)], None));
+        return Ok((vec![check.failure("the gateway does not start", MISSING_DATABASE)], None));
     };
     let files = Files::open(&config.files()).await?;
     database.expect_primary().await.context("the database can't be written")?;
@@ -126,6 +125,11 @@ async fn check_database_state(
         let advice = "the gateway is unhealthy until this is fixed: see docs/gateway/outages.md";
         findings.push(Check { name: "files", subject: "" }.failure(format!("{error:#}"), advice));
         return Ok((findings, None));
+    }
+    if let Some(store) = store.as_ref().filter(|_| version >= schema::CURRENT)
+        && let Err(error) = Box::pin(store.expect_current_database()).await
+    {
+        findings.push(check.failure(format!("{error:#}"), "see docs/gateway/restore.md"));
     }
     Ok((findings, store))
 }

@@ -157,6 +157,7 @@ async fn run_demo(
         TimestampServer::try_start().await.context("cannot start the time-stamp authority")?;
     create_keys(&directory.join("gateway"), &timestamp_server).await?;
     let config = configure(directory, &ports, relay, api.local_addr()?, webhook_origin, &timestamp_server)?;
+    Box::pin(crate::storage::store::Database::open(&config.database())).await?.close().await;
     drop(api);
     let mailboxes = Arc::new(Mailboxes::new());
     tokio::spawn(Arc::clone(&mailboxes).serve(smtp_sink));
@@ -168,8 +169,11 @@ async fn run_demo(
     };
     let user_interface = async {
         ready_receiver.await?;
-        let state =
-            PageState { mailboxes, submitter, gateway: Box::pin(Gateway::open(config.clone())).await? };
+        let state = PageState {
+            mailboxes,
+            submitter,
+            gateway: Box::pin(Gateway::open_existing(config.clone())).await?,
+        };
         if mode == DemoMode::Story {
             return Box::pin(without_browser::run_script(directory, &state, print_line)).await;
         }

@@ -1,7 +1,8 @@
 //! Writes a new gateway's keys and configuration, and the additions to Postfix and OpenDKIM for its domain.
 //!
-//! It changes nothing outside its own directory but the recovery key's file, and overwrites nothing.
+//! It changes nothing outside its own directory but the recovery key's file and the database, and overwrites nothing.
 
+mod database;
 pub mod domain;
 #[cfg(test)]
 mod install_tests;
@@ -20,6 +21,7 @@ use crate::delivery::brand;
 use crate::model::domain;
 use crate::services::user_certificate_ca;
 use crate::storage::encryption_at_rest;
+pub use database::create_database;
 
 /// The package's templates, which are for `example.org`.
 const POSTFIX_TEMPLATES: [(&str, &str); 5] = [

@@ -36,6 +36,7 @@ async fn health_and_metrics_are_served_until_the_end() {
     drop(free);
 
     let config = provider.config(&format!("metrics_listen = '{address}'"));
+    Database::open(&config.database()).await.unwrap().close().await;
     let ((ready, is_ready), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel::<()>());
     let running = tokio::spawn(run(config, || ready.send(()).unwrap(), async { is_stopped.await.unwrap() }));
     is_ready.await.unwrap();
@@ -63,6 +64,7 @@ async fn a_gateway_waits_for_postgresql() {
     let (provider, server) = (Provider::new(), crate::testing::postgres::Server::start());
     let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let (socket, url) = (provider.folder.path().join("socket"), server.address("postgres"));
+    Database::open(&url).await.unwrap();
     let host = url.split(['@', '/']).nth(3).unwrap();
     let socket_url = url.replace(host, &socket.display().to_string().replace('/', "%2F"));
     let config = provider.config(&format!("metrics_listen = '{address}'\ndatabase = '{socket_url}'"));

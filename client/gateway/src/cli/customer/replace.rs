@@ -35,7 +35,7 @@ impl ReplaceKeys {
         let config = self.config.read()?;
         let address = self.address.as_deref().map(address::read).transpose()?;
         block_on(Box::pin(async {
-            let gateway = Gateway::open(config).await?;
+            let gateway = Gateway::open_existing(config).await?;
             let action = Action::new("customer replace", address.as_ref().map_or("", Address::as_str));
             action.flag("--all", self.all).record(gateway.store.database()).await?;
             match &address {

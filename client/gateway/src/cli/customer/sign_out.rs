@@ -31,7 +31,7 @@ impl SignOut {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let (config, users) = (self.config.read()?, self.users.as_deref().map(read_owner).transpose()?);
         let report = block_on(Box::pin(async {
-            let gateway = Gateway::open(config).await?;
+            let gateway = Gateway::open_existing(config).await?;
             let target = users.as_ref().map(ToString::to_string).unwrap_or_default();
             let action = Action::new("customer sign-out", target).flag("--all", self.all);
             action.flag("--unlink", self.unlink).record(gateway.store.database()).await?;

@@ -58,6 +58,12 @@ impl SenderCertificate {
         if self.discloses_letter { format!("discloses-letter_{name}") } else { name.to_owned() }
     }
 
+    /// A stored certificate whose mail is unknown.
+    pub(crate) async fn of_stored(pdf: SpooledBuffer) -> anyhow::Result<Self> {
+        let (pdf, discloses_letter) = certificate_pdf::embeds_opening(pdf).await?;
+        Ok(Self { pdf, discloses_letter })
+    }
+
     const fn undisclosed(pdf: SpooledBuffer) -> Self {
         Self { pdf, discloses_letter: false }
     }

@@ -1,7 +1,7 @@
 //! A gateway's health and failed requests. They are kept in memory, because the database may be the failing part.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -23,6 +23,12 @@ pub(crate) struct HealthState {
     pub(crate) leaves_tasks_to_others: AtomicBool,
     /// Whether its files are not those of its database, so that a new mail would be lost.
     pub(crate) has_wrong_file_store: AtomicBool,
+    /// Whether its database has gone back in time while it was running, which stops it.
+    pub(crate) has_older_database: AtomicBool,
+    /// Whether the clusters contradict this machine's clock.
+    pub(crate) has_wrong_clock: AtomicBool,
+    /// A time that the clusters' clocks are known to have reached.
+    pub(crate) passed_time_millis: AtomicI64,
     /// The time of the recipient CA's test signature that the last heartbeat reported.
     pub(crate) last_reported_signature_at: Mutex<Option<Instant>>,
     failed_visits: Mutex<HashMap<Visit, Timestamp>>,

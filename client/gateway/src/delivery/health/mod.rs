@@ -32,10 +32,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::metrics;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::retention;
+use crate::delivery::{clock, retention};
 use crate::model::MAX_RESTART_DURATION;
 use crate::services::clusters::Cluster;
 use crate::services::user_certificate_ca::{self, CertifiedUserGroup};
+use crate::storage::store::generation::OlderDatabase;
 use crate::storage::store::heartbeats::Service;
 use crate::storage::store::probe::WrongFileStore;
 
@@ -130,6 +131,10 @@ pub(crate) async fn probe(gateway: &Gateway, is_warming_up: bool) {
     health
         .has_wrong_file_store
         .store(store_result.as_ref().is_err_and(|error| error.is::<WrongFileStore>()), Relaxed);
+    if store_result.as_ref().is_err_and(|error| error.is::<OlderDatabase>()) {
+        health.has_older_database.store(true, Relaxed);
+        gateway.stop();
+    }
     let has_store_failed = store_result.is_err();
     let probe_result =
         if has_store_failed { store_result } else { probe_signing(gateway, is_warming_up).await };
@@ -168,8 +173,8 @@ async fn probe_signing(gateway: &Gateway, is_warming_up: bool) -> anyhow::Result
     // heartbeat, since that would hide a crash loop.
     if (config.pickup.is_some() || config.pickup_url().is_none())
         && !(is_warming_up && has_heartbeat(gateway, MAX_RESTART_DURATION).await?)
+        && Box::pin(clock::record_service_up(gateway, Service::Gateway)).await?
     {
-        gateway.store.record_service_up(Service::Gateway, None).await?;
         *last_reported_at() = signed_at;
     }
     Ok(())
@@ -244,10 +249,10 @@ async fn record_probe_result(gateway: &Gateway, service: Service<'_>, probe_resu
         if let Service::Cluster(name) = service { format!("cluster {name}") } else { "relay".to_owned() };
     let is_up = probe_result.is_ok();
     let write_result = match probe_result {
-        Ok(()) => gateway.store.record_service_up(service, None).await,
+        Ok(()) => Box::pin(clock::record_service_up(gateway, service)).await.map(drop),
         Err(error) => {
             tracing::warn!("the {name} is unavailable: {error:#}");
-            gateway.store.record_service_down(service, None).await
+            gateway.store.record_service_down(service, None).await.map_err(Into::into)
         }
     };
     if let Err(error) = write_result {

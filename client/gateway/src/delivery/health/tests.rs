@@ -2,7 +2,7 @@ use std::fs;
 
 use super::*;
 use crate::config::Config;
-use crate::testing::{Provider, postgres, submit};
+use crate::testing::{Provider, gateway_with_cluster, postgres, submit};
 
 async fn is_healthy(gateway: &Gateway) -> bool {
     Box::pin(probe(gateway, false)).await;
@@ -103,7 +103,7 @@ async fn a_postgresql_standby_is_unhealthy() {
 
 #[tokio::test]
 async fn a_crash_loop_is_one_outage() {
-    let (_provider, gateway) = Provider::with_gateway().await;
+    let (_servers, gateway) = gateway_with_cluster("").await;
     let (store, now) = (&gateway.store, fairpost::now());
     let ago = |seconds: u64| fairpost::Timestamp::from_seconds(now.seconds() - seconds).unwrap();
     for seconds in [600, 300] {

@@ -9,18 +9,23 @@ use fairpost::{Span, Timestamp};
 use futures::future::BoxFuture;
 use tokio::time::sleep;
 
+use super::lost_mails;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::{evidence, retention};
+use crate::delivery::{clock, evidence, retention};
 use crate::model::Mail;
 use crate::model::retention::Setting;
 use crate::storage::store::schema::NewerSchema;
 
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(3600);
+/// The delay after an incomplete cleanup, which doubles up to the usual interval. At a start, a cluster may be late.
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Removes what is past retention and encrypts what an earlier version stored in the clear: now, and then each hour.
 pub async fn work(gateway: &Arc<Gateway>) -> Infallible {
+    let mut retry_delay = MIN_RETRY_DELAY;
     loop {
-        match Box::pin(run_cleanup(&gateway.current())).await {
+        let result = Box::pin(run_cleanup(&gateway.current())).await;
+        match &result {
             Ok(0) => {}
             Ok(number) => tracing::info!("archived or removed {number} mails that are past retention"),
             Err(error) if error.is::<NewerSchema>() => {
@@ -28,18 +33,29 @@ pub async fn work(gateway: &Arc<Gateway>) -> Infallible {
             }
             Err(error) => tracing::warn!("the cleanup is incomplete: {error:#}"),
         }
-        sleep(CLEANUP_INTERVAL).await;
+        if result.is_err_and(|error| !error.is::<NewerSchema>()) {
+            sleep(retry_delay).await;
+            retry_delay = (retry_delay * 2).min(CLEANUP_INTERVAL);
+        } else {
+            sleep(CLEANUP_INTERVAL).await;
+            retry_delay = MIN_RETRY_DELAY;
+        }
     }
 }
 
 pub(crate) async fn run_cleanup(gateway: &Gateway) -> anyhow::Result<usize> {
     let (store, mut steps) = (&gateway.store, CleanupSteps::of(gateway));
     store.database().record_cleanup(false).await?;
-    let now = store.database().earliest_now().await?;
-    remove_rows(&mut steps, now).await;
+    let now = steps.run("confirming the time", clock::erasure_time(gateway)).await;
+    if let Some(now) = now {
+        remove_rows(&mut steps, now).await;
+    }
     // With another database's file store, rows would be deleted while their files remain.
     if steps.run("identifying the files", store.identify_file_store()).await.is_some() {
-        remove_files(&mut steps, now).await;
+        if let Some(now) = now {
+            remove_files(&mut steps, now).await;
+        }
+        steps.run("telling senders of lost mails", lost_mails::notify_senders(gateway)).await;
         if steps.run("encrypting an earlier version's mails", store.encrypt_old()).await > Some(0) {
             tracing::info!("finished encrypting the mails stored by an earlier gateway version");
         }

@@ -36,6 +36,7 @@ pub(super) async fn watch(gateway: Arc<Gateway>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         if !gateway.health.leaves_tasks_to_others.load(Relaxed)
+            && !gateway.health.has_wrong_clock.load(Relaxed)
             && let Err(error) = Box::pin(report_delays(&gateway.current(), fairpost::now())).await
         {
             tracing::warn!("cannot report delayed invitations yet: {error:#}");

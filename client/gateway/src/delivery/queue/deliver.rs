@@ -9,6 +9,8 @@
 //! An invitation that [may have left already](SendUncertainty) is never called late or unsent, and its mail is not
 //! withdrawn: it gets the cluster's own verdict (`tests::restored`).
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use fairpost::client::Reason;
 use fairpost::{Span, Timestamp};
 use fairpost_mime::dsn::Cause;
@@ -20,8 +22,8 @@ use crate::common::i18n::LocalizedTexts;
 use crate::common::metrics;
 use crate::config::MAX_ATTACHED_BYTES;
 use crate::delivery::gateway::Gateway;
-use crate::delivery::mailing;
 use crate::delivery::message::{Message, RecipientInvitationMail};
+use crate::delivery::{clock, mailing};
 use crate::model::{
     Attempt, DeliveryReport, MAX_RESTART_DURATION, Mail, Obstacle, Purpose, Stage, Task, TaskOutcome,
     TimelineEventKind, domain, random_id,
@@ -68,6 +70,7 @@ async fn invite(gateway: &Gateway, mail: Mail, mut attempt: Attempt) -> anyhow::
     }
     let uncertainty = store.send_uncertainty(&mail).await?;
     if mail.expires <= fairpost::now() {
+        Box::pin(clock::confirm_deadline(gateway, mail.expires)).await?;
         return handle_missed_deadline(gateway, &mail, uncertainty).await.map(|()| TaskOutcome::Done);
     }
     if uncertainty == Some(SendUncertainty::RestoredFromBackup)
@@ -195,6 +198,8 @@ pub(crate) async fn handle_bounce(
     cause: Cause,
     reason: String,
 ) -> anyhow::Result<bool> {
+    // The time decides whether a retry is left, so Postfix has to keep the bounce until the clock is right.
+    anyhow::ensure!(!gateway.health.has_wrong_clock.load(Relaxed), clock::ADVICE);
     // Find out whether an earlier invitation may have been sent without a record. Only a database restore counts: a
     // submission without a recorded response may be this very one, whose bounce has overtaken the response.
     let uncertainty = gateway
@@ -272,14 +277,18 @@ pub(crate) async fn can_retry(
     cause: Cause,
 ) -> anyhow::Result<bool> {
     Ok(match cause {
-        _ if mail.stage.is_end() || mail.expires <= fairpost::now() => false,
+        _ if mail.stage.is_end() => false,
+        Cause::MailboxFull | Cause::Address => false,
+        _ if mail.expires <= fairpost::now() => {
+            Box::pin(clock::confirm_deadline(gateway, mail.expires)).await?;
+            false
+        }
         Cause::Provider => true,
         Cause::Size | Cause::Filter => {
             !attempt.is_link_only
                 && gateway.config.pickup_url().is_some()
                 && gateway.store.delivery_by_exchange(&mail.exchange).await?.is_some()
         }
-        Cause::MailboxFull | Cause::Address => false,
     })
 }
 

@@ -10,6 +10,7 @@
 //! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
 //! | `answer_notices` | tells the recipient that his acceptance counts, or that his answer is incomplete |
 //! | `delays` | tells senders of invitations that have not left after an hour, whatever holds them up |
+//! | `lost_mails` | after a restore, tells senders of the mails that it has lost |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
 //!
 //! Events for programs go to [`webhooks`](crate::services::webhooks).
@@ -18,6 +19,7 @@
 //!
 //! - A task stays until it is done. A gateway renews its [lease](LEASE); if it dies, another takes the task over.
 //! - A gateway does not take over its own running task when a clock step or a pause has let the lease expire.
+//! - No task starts while the clusters contradict this machine's clock.
 //! - With a free worker, a task that this process adds starts within 50 ms, and any other within two seconds.
 //! - Tasks that a person waits for come first, and have spare workers. Customers take turns (`store::task_order`).
 //! - A task that fails is retried with exponential backoff of up to an hour, and delays no other.
@@ -28,6 +30,7 @@ pub mod cleanup;
 pub(crate) mod delays;
 pub(crate) mod deliver;
 mod inform;
+mod lost_mails;
 mod notify;
 mod poll_mail_outcome;
 mod proof_of_posting;
@@ -49,6 +52,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use crate::common::metrics;
+use crate::delivery::clock::ClockWatch;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::mailing;
 use crate::model::{Attempt, EventTopic, Mail, Task, TaskOutcome};
@@ -108,7 +112,7 @@ impl RunningTasks {
 }
 
 /// Leases and runs tasks until the gateway shuts down, and then finishes the running ones. `feed_watchdog` is called at
-/// least every 25 seconds while the loop is alive.
+/// least every 45 seconds while the loop is alive.
 pub async fn work(gateway: Arc<Gateway>, mut feed_watchdog: impl FnMut()) {
     let mut stopping = std::pin::pin!(gateway.stopping());
     let mut task_added = gateway.store.watch_tasks();
@@ -118,8 +122,10 @@ pub async fn work(gateway: Arc<Gateway>, mut feed_watchdog: impl FnMut()) {
     let mut running_tasks = RunningTasks::default();
     let mut delay_watcher = JoinSet::new();
     delay_watcher.spawn(delays::watch(Arc::clone(&gateway)));
+    let mut clock_watch = ClockWatch::default();
     loop {
         feed_watchdog();
+        let has_wrong_clock = Box::pin(clock_watch.is_wrong(&gateway)).await;
         task_added.mark_unchanged();
         running_tasks.forget_finished();
         let capacity = running_tasks.capacity(
@@ -129,7 +135,7 @@ pub async fn work(gateway: Arc<Gateway>, mut feed_watchdog: impl FnMut()) {
         );
         let leaves_tasks_to_others =
             gateway.health.leaves_tasks_to_others.load(std::sync::atomic::Ordering::Relaxed);
-        let leased = if capacity.total == 0 || leaves_tasks_to_others {
+        let leased = if capacity.total == 0 || leaves_tasks_to_others || has_wrong_clock {
             Vec::new()
         } else {
             lease_with_mails(&gateway, capacity).await

@@ -115,22 +115,13 @@ impl EncryptedFiles {
         Ok(self.files.read(name).await?.is_some())
     }
 
-    /// The names in one directory that `select` keeps. It gets a page at a time, so the others need no memory.
+    /// See [`Files::list_where`].
     pub(crate) async fn list_where<F: Future<Output = anyhow::Result<Vec<String>>>>(
         &self,
         directory: &'static str,
         select: impl Fn(Vec<String>) -> F,
     ) -> anyhow::Result<Vec<String>> {
-        const PAGE_SIZE: usize = 512;
-        let (sender, mut names) = tokio::sync::mpsc::channel(PAGE_SIZE);
-        let selecting = async {
-            let (mut selected_names, mut page) = (Vec::new(), Vec::new());
-            while names.recv_many(&mut page, PAGE_SIZE).await > 0 {
-                selected_names.extend(select(std::mem::take(&mut page)).await?);
-            }
-            Ok(selected_names)
-        };
-        Ok(tokio::try_join!(self.files.list(directory, sender), selecting)?.1)
+        self.files.list_where(directory, select).await
     }
 
     #[cfg(test)]

@@ -1,7 +1,10 @@
 //! Connections to SQLite or PostgreSQL. Every statement goes through here, so that none can wait forever.
 
 use std::borrow::Cow;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -25,6 +28,11 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(900);
 /// PostgreSQL's SQLSTATE for a write on a standby, which is what a former primary becomes.
 const READ_ONLY_TRANSACTION: &str = "25006";
 
+/// A gateway on a new, empty database would confirm mails that the restore of the real one then discards.
+pub(crate) const MISSING_DATABASE: &str = "there is no database. If it was lost, run `fairpost-gateway restore`, and \
+    if it is elsewhere, mount it or correct `data` and `database`. A new gateway gets one from `fairpost-gateway init` \
+    or `fairpost-gateway migrate`";
+
 pub(super) type Query<'q> = sqlx::query::Query<'q, Any, AnyArguments<'q>>;
 
 /// The gateway's database, without the key to its secrets. A clone is cheap.
@@ -36,6 +44,8 @@ struct Connections {
     /// SQLite's only writer: queueing here is quicker than sleeping on the file lock.
     sqlite: Option<(AnyPool, GroupCommit)>,
     timeout: Duration,
+    /// How far the clusters have found the database's clock to be ahead.
+    clock_error_millis: AtomicI64,
 }
 
 impl Database {
@@ -52,11 +62,20 @@ impl Database {
         Self::connect(address, true, STATEMENT_TIMEOUT).await
     }
 
+    /// Like [`Self::open`], but it creates nothing.
+    ///
+    /// # Errors
+    ///
+    /// Also when there is no database.
+    pub async fn open_existing(address: &str) -> anyhow::Result<Self> {
+        Self::inspect(address).await?.context(MISSING_DATABASE)?.close().await;
+        Self::open(address).await
+    }
+
     /// Opens the database for a dry run, whose transactions are rolled back.
     pub(super) async fn open_for_dry_run(address: &str) -> anyhow::Result<Self> {
         let advice = "a dry run changes nothing, so run `fairpost-gateway migrate` first";
-        let database =
-            Self::inspect(address).await?.with_context(|| format!("there is no database yet: {advice}"))?;
+        let database = Self::inspect(address).await?.context(MISSING_DATABASE)?;
         let version = database.schema_version().await?;
         database.close().await;
         ensure!(
@@ -73,7 +92,7 @@ impl Database {
         Self::connect(address, true, STATEMENT_TIMEOUT).await
     }
 
-    /// Opens the database read-only, with the schema that it has; `None` if no gateway has created it yet.
+    /// Opens the database read-only, with the schema that it has; `None` if there is none.
     ///
     /// # Errors
     ///
@@ -92,7 +111,12 @@ impl Database {
         install_default_drivers();
         let path = sqlite_path(address);
         if let Some(directory) = path.as_deref().and_then(Path::parent) {
-            std::fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
+            // The directory is private, since its data reveals who writes to whom.
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(directory)
+                .with_context(|| directory.display().to_string())?;
         }
         let is_sqlite = path.is_some();
         let setup = if is_writable {
@@ -138,7 +162,7 @@ impl Database {
         let pool = Mutex::new((Arc::new(connect(MAX_CONNECTIONS).await?), sessions));
         let writer = if is_sqlite { Some(connect(1).await?) } else { None };
         let sqlite = writer.map(|writer| (writer.clone(), GroupCommit::new(writer)));
-        Ok(Self(Arc::new(Connections { pool, sqlite, timeout })))
+        Ok(Self(Arc::new(Connections { pool, sqlite, timeout, clock_error_millis: AtomicI64::new(0) })))
     }
 
     /// Checks that the database responds.
@@ -167,6 +191,15 @@ impl Database {
     /// The earlier of the database's time and the local time, so that one fast clock can't bring a deletion forward.
     pub(crate) async fn earliest_now(&self) -> Result<Timestamp> {
         Ok(self.now().await?.min(fairpost::now()))
+    }
+
+    /// Sets how many milliseconds the database's clock is ahead, which outages that still last then discount.
+    pub(crate) fn set_clock_error(&self, millis: i64) {
+        self.0.clock_error_millis.store(millis, Ordering::Relaxed);
+    }
+
+    pub(super) fn clock_error(&self) -> i64 {
+        self.0.clock_error_millis.load(Ordering::Relaxed)
     }
 
     /// Fails if PostgreSQL is a standby, or the user may not write. It changes nothing.
@@ -361,7 +394,7 @@ pub(super) async fn database_now(connection: &mut AnyConnection) -> Result<Times
 }
 
 /// The URL of the SQLite database in this file, which is created if it is missing.
-pub(super) fn sqlite_address(path: &Path) -> String {
+pub(crate) fn sqlite_address(path: &Path) -> String {
     let path = path.display().to_string().replace('%', "%25").replace('?', "%3F").replace('#', "%23");
     format!("sqlite://{path}?mode=rwc")
 }

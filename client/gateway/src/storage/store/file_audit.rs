@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::io::Read as _;
 
-use fairpost::{Address, Proof, SealedMail, content_proof, delivery_certificate};
+use fairpost::{Address, Proof, SealedMail, Timestamp, content_proof, delivery_certificate};
 use fairpost_proto::cose::unverified_payload;
 use fairpost_proto::evidence::Nro;
 use serde::Serialize;
+use sha2::{Digest as _, Sha256};
 use sqlx::Row as _;
 
 use super::Store;
@@ -25,6 +26,20 @@ pub struct Orphan {
     pub from: Option<String>,
     pub to: Option<String>,
     pub files: Vec<String>,
+    #[serde(skip)]
+    pub(crate) created: Option<Timestamp>,
+}
+
+impl Orphan {
+    /// The file that records that the sender has been told of the loss. It outlives an erasure, so it names no mail.
+    pub(crate) fn notified_marker(&self) -> String {
+        format!("notified/{}", hex::encode(Sha256::digest(&self.exchange)))
+    }
+
+    /// Where its certificates would be, with and without the content.
+    pub(crate) fn certificate_files(&self) -> [String; 2] {
+        ["certificates", "evidence"].map(|directory| format!("{directory}/{}.pdf", self.exchange))
+    }
 }
 
 impl std::fmt::Display for Orphan {
@@ -87,8 +102,9 @@ impl Store {
             }
             // Check again, since a concurrent submission stores its files before its row.
             if self.known_exchanges(std::slice::from_ref(&exchange)).await?.is_empty() {
-                let (from, to) = parties.unzip();
-                orphans.push(Orphan { exchange, from, to: to.flatten(), files });
+                let (from, details) = parties.unzip();
+                let (to, created) = details.flatten().unzip();
+                orphans.push(Orphan { exchange, from, to, files, created });
             }
         }
         Ok(orphans)
@@ -164,8 +180,8 @@ fn exchange_of(name: &str) -> &str {
     name.strip_suffix(".pdf").unwrap_or(name)
 }
 
-/// The sender and the recipient. An opening tells only the sender, by the mail's own header.
-fn read_parties(name: &str, mut file: SpooledBuffer) -> Option<(String, Option<String>)> {
+/// The sender, and the recipient with the time of sealing. An opening tells only the sender, by the mail's own header.
+fn read_parties(name: &str, mut file: SpooledBuffer) -> Option<(String, Option<(String, Timestamp)>)> {
     let terms_of_proof =
         |bytes: &[u8]| Some(unverified_payload::<Nro>(&Proof::parse(bytes).ok()?.nro).ok()?.terms);
     let mut bytes = Vec::new();
@@ -180,5 +196,5 @@ fn read_parties(name: &str, mut file: SpooledBuffer) -> Option<(String, Option<S
         }
         _ => terms_of_proof(&delivery_certificate::read(file).ok()??.proof)?,
     };
-    Some((terms.sender.address.to_string(), Some(terms.recipient.address.to_string())))
+    Some((terms.sender.address.to_string(), Some((terms.recipient.address.to_string(), terms.created))))
 }

@@ -35,11 +35,14 @@ impl Service<'_> {
 
 impl Store {
     /// Records that a service is up at this time, or else now, and the outage that this ends.
+    ///
+    /// Without a time it records nothing, and returns `false`, if the database's clock needs confirming: for the first
+    /// heartbeat, and if the service's row is further away than a restart, in either direction.
     pub(crate) async fn record_service_up(
         &self,
         service: Service<'_>,
         at: impl Into<Option<Timestamp>>,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let (cluster, reason) = service.key();
         let has_heartbeat = service == Service::Gateway;
         let at = at.into();
@@ -47,11 +50,21 @@ impl Store {
             Box::pin(async move {
                 // Read the time within the transaction, so that a gateway that was paused writes no stale time.
                 let now = at.unwrap_or(database_now(connection).await?);
+                if at.is_none() {
+                    let query =
+                        sqlx::query("SELECT began FROM heartbeats WHERE cluster = $1 AND reason = $2");
+                    let row = query.bind(&cluster).bind(reason).fetch_optional(&mut *connection).await?;
+                    match row.map(|row| row.try_get("began").map(time)).transpose()? {
+                        Some(began) if began.distance(now) <= MAX_RESTART_DURATION => {}
+                        Some(_) => return Ok(false),
+                        None => return Ok(!has_heartbeat),
+                    }
+                }
                 stop_outage_timer(connection, &cluster, reason, now).await?;
                 if has_heartbeat {
                     start_outage_timer(Service::Gateway, now).execute(connection).await?;
                 }
-                Ok(())
+                Ok(true)
             })
         });
         change.await
@@ -62,7 +75,14 @@ impl Store {
         service: Service<'_>,
         at: impl Into<Option<Timestamp>>,
     ) -> Result<()> {
-        let now = at.into().unwrap_or(self.database.now().await?);
+        let now = match at.into() {
+            Some(at) => at,
+            None => {
+                let now = time(millis(self.database.now().await?) - self.database.clock_error());
+                // A clock that has jumped back must not backdate the outage.
+                now.max(self.last_heartbeat().await?.unwrap_or(now))
+            }
+        };
         self.database.execute(start_outage_timer(service, now)).await.map(drop)
     }
 

@@ -31,6 +31,7 @@ mod encryption;
 mod event_feed;
 mod evidence;
 pub mod file_audit;
+pub(crate) mod generation;
 mod group_commit;
 pub(crate) mod heartbeats;
 pub(crate) mod idempotent_requests;
@@ -83,6 +84,7 @@ use tokio::sync::watch;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::files::{EncryptedFiles, Files};
 pub use database::Database;
+pub(crate) use database::{MISSING_DATABASE, sqlite_address};
 
 /// The gateway's database and files, with the key that decrypts them. A clone is cheap.
 #[derive(Clone)]
@@ -105,11 +107,11 @@ impl Store {
         Ok(Self::new(database, Files::open(files).await?, cipher))
     }
 
-    /// Like `open`. For a dry run, nothing is created, migrated or probed.
+    /// Like `open`, but it creates no database. For a dry run, nothing is created, migrated or probed.
     ///
     /// # Errors
     ///
-    /// Also when a dry run finds no database, or an older schema.
+    /// Also when there is no database, or a dry run finds an older schema.
     pub async fn open_for(
         database: &str,
         files: &str,
@@ -117,7 +119,11 @@ impl Store {
         is_dry_run: bool,
     ) -> anyhow::Result<Self> {
         if !is_dry_run {
-            return Self::open(database, files, cipher).await;
+            return Ok(Self::new(
+                Database::open_existing(database).await?,
+                Files::open(files).await?,
+                cipher,
+            ));
         }
         Ok(Self::new(Database::open_for_dry_run(database).await?, Files::open_without_probe(files)?, cipher))
     }

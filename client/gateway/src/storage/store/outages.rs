@@ -177,7 +177,8 @@ impl Store {
     /// The SQL table of recorded outages and of those that still last. `is_gap` marks a period whose records a restore
     /// has lost. `$1` is this machine's time, which only SQLite uses.
     fn all_outages_sql(&self) -> String {
-        let now = format!("COALESCE({}, $1)", if self.database.is_sqlite() { "NULL" } else { POSTGRES_NOW });
+        let database_now = if self.database.is_sqlite() { "NULL" } else { POSTGRES_NOW };
+        let now = format!("(COALESCE({database_now}, $1) - ({}))", self.database.clock_error());
         format!(
             "(SELECT cluster, reason, began, ended, recorded, is_gap, corrected, correction FROM outages UNION ALL \
              SELECT cluster, reason, began, {now}, 0, 0, NULL, '' FROM heartbeats WHERE began < {now} - {}) AS known",

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, bail, ensure};
+use fairpost::Timestamp;
 use sqlx::Row as _;
 
 use super::{Store, millis, time};
@@ -18,7 +19,7 @@ use crate::storage::files::probe_name;
 const SAMPLE_SIZE: i64 = 8;
 /// With this file an administrator vouches for a store that no gateway has marked yet.
 const INITIAL_MARKER: &str = "sealed/store";
-const WRITE_PROBE: &str = "sealed/store-probe";
+pub(super) const WRITE_PROBE: &str = "sealed/store-probe";
 
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -31,14 +32,13 @@ impl Store {
     /// Checks the keys, and writes to the files and the database.
     pub(crate) async fn probe(&self) -> anyhow::Result<()> {
         let (marker, is_new) = self.identify_file_store().await?;
+        self.advance_generation().await?;
         if is_new {
             self.files.put(&marker, Vec::new()).await?;
             // Check again: a marker that was written to an empty mount point must not be recorded in the database.
             self.expect_own_files().await?;
         }
-        let last_probe_at =
-            self.database.fetch_optional(sqlx::query("SELECT probed FROM file_store")).await?;
-        let last_probe_at = last_probe_at.map(|row| row.try_get("probed").map(time)).transpose()?;
+        let last_probe_at = self.last_probe_at().await?;
         let now = self.database.now().await?;
         let upsert = "INSERT INTO file_store (id, marker, probed) VALUES (1, $1, $2) \
                      ON CONFLICT (id) DO UPDATE SET marker = $1, probed = $2";
@@ -53,6 +53,11 @@ impl Store {
             tracing::warn!("{error:#}");
         }
         self.files.put(&name, Vec::new()).await
+    }
+
+    pub(super) async fn last_probe_at(&self) -> sqlx::Result<Option<Timestamp>> {
+        let row = self.database.fetch_optional(sqlx::query("SELECT probed FROM file_store")).await?;
+        row.map(|row| row.try_get("probed").map(time)).transpose()
     }
 
     /// The name of the file store's marker file, and whether it is new. Fails if files or keys are not the database's.

@@ -9,11 +9,14 @@ use super::heartbeats::{Service, start_outage_timer, stop_outage_timer};
 use super::task_order::CLEAR_QUEUE_POSITION_SQL;
 use super::{Database, Result, mailings, millis, outages, time};
 use crate::model::mail_state::LACKS_VERDICT;
+use crate::model::retention::days;
 use crate::model::task::family::{DELIVER, FOLLOW, REINVITE, RESEND, RETRY, UNFINISHED};
 use crate::model::{Attempt, MAX_RESTART_DURATION, Outage, OutageKind, OutageRecord};
 
 /// Administrators enter times in whole seconds.
 const INPUT_PRECISION: Span = Span::from_seconds(1);
+/// How long after a restore the files are searched for mails that it has lost.
+const SEARCH_PERIOD: Span = days(7);
 
 impl Database {
     /// Prepares a restored database, and returns the period whose records are lost. `failed_at` is when the service
@@ -28,7 +31,7 @@ impl Database {
             failed_at.is_none_or(|failed_at| failed_at <= now),
             "--failed-at is in the future (it is {now})"
         );
-        let last_alive_at = self.last_alive_at().await?.or(failed_at);
+        let last_alive_at = self.last_alive_at().await?.or(backup_at.into_iter().chain(failed_at).min());
         if let Some((last_alive_at, failed_at)) = last_alive_at.zip(failed_at) {
             ensure!(
                 last_alive_at <= failed_at.plus(MAX_RESTART_DURATION),
@@ -73,8 +76,18 @@ impl Database {
         Ok(gap)
     }
 
+    /// The start of each period that a restore has lost, and the time of that restore, until a cleanup has completed a
+    /// week after it.
+    pub(crate) async fn recently_lost_periods(&self) -> Result<Vec<(Timestamp, Timestamp)>> {
+        let query = "SELECT began, recorded FROM outages \
+                     WHERE is_gap = 1 AND recorded + $1 > (SELECT COALESCE(MAX(completed), 0) FROM cleanups)";
+        let rows =
+            self.fetch_all(sqlx::query(query).bind(millis(Timestamp::EPOCH.plus(SEARCH_PERIOD)))).await?;
+        rows.iter().map(|row| Ok((time(row.try_get("began")?), time(row.try_get("recorded")?)))).collect()
+    }
+
     /// The last heartbeat, or else the newest mail's time: gateways before 0.4.0 or without pickup pages have none.
-    async fn last_alive_at(&self) -> Result<Option<Timestamp>> {
+    pub(crate) async fn last_alive_at(&self) -> Result<Option<Timestamp>> {
         if let Some(heartbeat) = self.last_heartbeat().await? {
             return Ok(Some(heartbeat));
         }

@@ -318,7 +318,7 @@ CREATE INDEX api_events_by_domain ON api_events (domain, created);
 CREATE INDEX api_events_by_sender_feed ON api_events (sender, feed_number) WHERE feed_number > 0;
 CREATE INDEX api_events_by_domain_feed ON api_events (domain, feed_number, created);
 
--- At most one row: the highest `feed_number`.
+-- Counters. Row 1 has the highest `feed_number`, and row 2 the database's generation: see generation.rs.
 CREATE TABLE event_feed (
     id BIGINT PRIMARY KEY,
     last_number BIGINT NOT NULL

@@ -15,7 +15,8 @@ use crate::model::sealed_file;
 const PAGE_SIZE: i64 = 1000;
 
 /// A gateway fills these just by running, so their rows do not prevent a restore.
-const HOUSEKEEPING_TABLES: [&str; 5] = ["cleanups", "file_store", "heartbeats", "outages", "retention"];
+const HOUSEKEEPING_TABLES: [&str; 6] =
+    ["cleanups", "event_feed", "file_store", "heartbeats", "outages", "retention"];
 
 /// A file that a snapshot refers to.
 pub(crate) struct FileReference {
@@ -147,7 +148,7 @@ async fn tables(sqlite: &Database) -> Result<Vec<Table>> {
     Ok(tables)
 }
 
-pub(super) async fn copy(from: &Database, to: &Database, schema_source: &Database) -> anyhow::Result<()> {
+pub(crate) async fn copy(from: &Database, to: &Database, schema_source: &Database) -> anyhow::Result<()> {
     let tables = tables(schema_source).await?;
     let mut read_transaction = from.pool().begin().await?;
     if !from.is_sqlite() {

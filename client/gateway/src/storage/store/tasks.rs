@@ -108,6 +108,21 @@ impl Store {
         Ok(())
     }
 
+    /// Makes the tasks due that a fast clock has put off: further than a lease or a backoff reaches, or than any poll.
+    pub(crate) async fn recall_postdated_tasks(&self, now: Timestamp) -> sqlx::Result<()> {
+        let update = format!(
+            "UPDATE tasks SET due = $1 WHERE due > $2 AND (tries > 0 OR due > $3 AND NOT ({} OR {} OR {}))",
+            family::REMIND.contains_sql(),
+            family::RETRY.contains_sql(),
+            family::REINVITE.contains_sql()
+        );
+        let times = [0, 2, 25].map(|hours| millis(now.plus(Span::from_seconds(hours * 3600))));
+        self.database
+            .execute(times.into_iter().fold(sqlx::query(&update), |query, time| query.bind(time)))
+            .await
+            .map(drop)
+    }
+
     /// Whether a task is not done yet.
     pub(crate) async fn has_task(&self, task: &Task) -> sqlx::Result<bool> {
         Ok(self.database.fetch_optional(find(task)).await?.is_some())

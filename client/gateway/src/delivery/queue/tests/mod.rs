@@ -1,9 +1,11 @@
 mod answers;
+mod clocks;
 mod delays;
 mod evidence;
 mod fixture;
 mod growth;
 mod lost_files;
+mod lost_mails;
 mod openings;
 mod outages;
 mod provider_acts;

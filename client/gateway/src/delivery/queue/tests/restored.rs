@@ -15,7 +15,7 @@ use crate::delivery::queue::{deliver, perform, requests};
 use crate::delivery::support;
 use crate::model::{Attempt, DeliveryReport, Mail, Obstacle, Stage, Task, TimelineEventKind};
 use crate::testing::smtp::{accept_all, serve as serve_relay};
-use crate::testing::{Provider, postgres};
+use crate::testing::{gateway_with_cluster, postgres};
 
 impl QueueGateway {
     /// Takes a backup, runs `meanwhile`, and continues with the restored backup.
@@ -173,8 +173,8 @@ async fn only_a_submission_without_response_is_uncertain() {
             Some(1) => Some("451 later\r\n"),
             _ => accept_all(command),
         };
-        let (provider, (relay, _events)) = (Provider::new(), serve_relay(script).await);
-        let gateway = provider.gateway_with(&format!("relay.address = '{relay}'")).await;
+        let (relay, _events) = serve_relay(script).await;
+        let (_servers, gateway) = gateway_with_cluster(&format!("relay.address = '{relay}'")).await;
         let mail = gateway.send_to_ben("Lease").await;
         for _ in 0..2 {
             invite_after(&gateway, &mail, 0).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Tests that no single configuration or clock erases an archive.
+//! Tests that no single configuration erases an archive.
 
 use std::sync::Arc;
 
@@ -120,29 +120,6 @@ async fn a_prolonged_opening_outlasts_its_setting() {
         start_on_day(&provider, settings, 0).await;
         start_on_day(&provider, week, 20).await;
         assert_eq!(first.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept, "{settings}");
-    }
-}
-
-#[tokio::test]
-#[ignore = "system, ci: needs PostgreSQL"]
-async fn a_clock_ahead_of_postgresql_destroys_nothing() {
-    let (provider, server) = (Provider::new(), postgres::Server::start());
-    let settings =
-        format!("database = '{}?options[search_path]=public,pg_catalog'", server.address("postgres"));
-    let gateway = provider.gateway_with(&settings).await;
-    let id = add_archived_mail(&gateway).await;
-    let mail = gateway.store.expect_mail(&id).await;
-    gateway.store.files().put(&mail.proof_file(), Vec::new()).await.unwrap();
-    for (behind, is_kept) in [(500, true), (0, false)] {
-        let clock = "CREATE OR REPLACE FUNCTION statement_timestamp() RETURNS timestamptz";
-        gateway.store.execute_sql(&format!("{clock} RETURN now() - interval '{behind} days'")).await;
-        if is_kept {
-            Box::pin(crate::delivery::health::probe(&gateway, false)).await;
-            assert!(gateway.store.last_heartbeat().await.unwrap().unwrap() < mail.created);
-            assert_eq!(gateway.store.outages().await.unwrap(), []);
-        }
-        Box::pin(cleanup::run_cleanup(&gateway)).await.unwrap();
-        assert_eq!(gateway.store.mail(&id).await.unwrap().is_some(), is_kept);
     }
 }
 

@@ -58,6 +58,8 @@ async fn the_last_refusal_still_names_the_provider() {
     let mut stack = GatewayStack::new("").await;
     let (mail, _) = stack.invite(json!({})).await;
     let (late, reason) = (Mail { expires: fairpost::now(), ..mail.clone() }, FULL.trim().to_owned());
+    // This stack has no cluster that could confirm the deadline.
+    stack.gateway.health.passed_time_millis.store(i64::MAX, std::sync::atomic::Ordering::Relaxed);
     crate::delivery::queue::deliver::handle_bounce(
         &stack.gateway,
         &late,
