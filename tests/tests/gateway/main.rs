@@ -13,6 +13,7 @@ mod after_restore;
 mod answered;
 mod browser;
 mod checked;
+mod clocks;
 mod confirmed;
 mod customers;
 mod deferred;
