@@ -46,12 +46,13 @@ function licenses(): string {
 
 const hash = (text: string): string => `'sha256-${createHash("sha256").update(text).digest("base64")}'`;
 
-const [main, worker, style] = [bundle("src/page/main.ts"), bundle("src/worker.ts"), `\n${read("src/page/style.css")}`];
-// The worker inherits the policy, so neither can open a connection. The only image is the empty icon.
+const [main, worker] = [bundle("src/page/main.ts"), bundle("src/worker.ts")];
+const style = `\n${read("src/page/style.css")}${read("../mime/letter/letter.css")}`;
+// The worker inherits the policy, so neither can open a connection. Inline styles and images are the letter's.
 const policy = [
   "default-src 'none'",
   `script-src ${hash(main)}`,
-  `style-src ${hash(style)}`,
+  "style-src 'unsafe-inline'",
   "worker-src blob:",
   "img-src data:",
   "base-uri 'none'",

@@ -249,12 +249,7 @@ confirm-done-next =
 ## The opened mail
 
 read-no-subject = (kein Betreff)
-read-text = Text der E-Mail
 read-remote-pictures = Externe Bilder werden zum Schutz Ihrer Privatsphäre nicht geladen.
-read-alone = Text auf einer eigenen Seite anzeigen
-read-design = In der Gestaltung des Absenders anzeigen
-read-design-help = Eine Gestaltung kann Wörter verbergen oder hinzufügen. Bitte lesen Sie auch den Text oben.
-read-other-version = Die E-Mail enthält auch diese Fassung des Textes
 read-links = Links im Text führen zu:
 read-cut =
     Der Text ist sehr lang, und nur sein Anfang wird angezeigt. Laden Sie die ganze E-Mail herunter, um alles zu lesen.
@@ -275,7 +270,6 @@ read-pictures = Manche Bilder lassen sich im Text nicht anzeigen. Soweit sie ang
 read-embedded = Formulare, Videos und andere eingebettete Inhalte funktionieren hier nicht.
 read-text-pictures = Bilder im Text:
 read-sources = Andere Fassungen des Inhalts:
-read-source = Fassung { $number }
 read-version-file = Andere Fassung
 read-picture-file = Bild { $number }
 read-event = Termin

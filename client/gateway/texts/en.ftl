@@ -235,13 +235,7 @@ confirm-done-next =
 ## The opened mail
 
 read-no-subject = (no subject)
-read-text = Text of the mail
 read-remote-pictures = External images are blocked to protect your privacy.
-# Not shown. It stays valid in providers' files.
-read-alone = Open the text on a separate page
-read-design = Show the sender's design
-read-design-help = A design can hide or add words, so please also read the text above.
-read-other-version = The mail also contains this version of the text
 read-links = Links in the text lead to:
 read-cut = The text is very long, and only its beginning is shown. Download the whole mail to read all of it.
 read-empty = The mail has no text.
@@ -257,8 +251,6 @@ read-pictures = Some images cannot be displayed in the text. Those that are atta
 read-embedded = Forms, videos and other embedded content are not supported here.
 read-text-pictures = Images in the text:
 read-sources = Other versions of the content:
-# Not shown. It stays valid in providers' files.
-read-source = Version { $number }
 read-version-file = Other version
 read-picture-file = Image { $number }
 read-event = Appointment

@@ -231,12 +231,7 @@ confirm-done-next =
 ## The opened mail
 
 read-no-subject = (sin asunto)
-read-text = Texto del correo
 read-remote-pictures = Las imágenes externas se han bloqueado para proteger su privacidad.
-read-alone = Mostrar el texto en una página aparte
-read-design = Mostrar el diseño del remitente
-read-design-help = Un diseño puede ocultar o añadir palabras. Lea también el texto de arriba.
-read-other-version = El correo también contiene esta versión del texto
 read-links = Los enlaces del texto llevan a:
 read-cut = El texto es muy largo y solo se muestra el principio. Descargue el correo completo para leerlo todo.
 read-empty = El correo no tiene texto.
@@ -252,7 +247,6 @@ read-pictures = Algunas imágenes no se pueden mostrar en el texto. Las que est�
 read-embedded = Los formularios, vídeos y otros contenidos incrustados no funcionan aquí.
 read-text-pictures = Imágenes del texto:
 read-sources = Otras versiones del contenido:
-read-source = Versión { $number }
 read-version-file = Otra versión
 read-picture-file = Imagen { $number }
 read-event = Cita

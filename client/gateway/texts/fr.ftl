@@ -239,12 +239,7 @@ confirm-done-next =
 ## The opened mail
 
 read-no-subject = (sans objet)
-read-text = Texte du courrier
 read-remote-pictures = Les images externes sont bloquées pour protéger votre vie privée.
-read-alone = Afficher le texte sur une page à part
-read-design = Afficher la mise en page de l'expéditeur
-read-design-help = Une mise en page peut masquer ou ajouter des mots. Veuillez aussi lire le texte ci-dessus.
-read-other-version = Le courrier contient aussi cette version du texte
 read-links = Les liens du texte mènent à :
 read-cut = Le texte est très long, et seul son début est affiché. Téléchargez le courrier complet pour tout lire.
 read-empty = Le courrier n'a pas de texte.
@@ -263,7 +258,6 @@ read-pictures =
 read-embedded = Les formulaires, vidéos et autres contenus intégrés ne fonctionnent pas ici.
 read-text-pictures = Images du texte :
 read-sources = Autres versions du contenu :
-read-source = Version { $number }
 read-version-file = Autre version
 read-picture-file = Image { $number }
 read-event = Rendez-vous

@@ -238,12 +238,7 @@ confirm-done-next =
 ## The opened mail
 
 read-no-subject = (nessun oggetto)
-read-text = Testo del messaggio
 read-remote-pictures = Le immagini esterne sono bloccate per proteggere la Sua privacy.
-read-alone = Mostra il testo in una pagina a parte
-read-design = Mostra l'impaginazione del mittente
-read-design-help = L'impaginazione può nascondere o aggiungere parole. Legga anche il testo qui sopra.
-read-other-version = Il messaggio contiene anche questa versione del testo
 read-links = I link nel testo portano a:
 read-cut = Il testo è molto lungo, e se ne mostra solo l'inizio. Scarichi l'intero messaggio per leggerlo tutto.
 read-empty = Il messaggio non ha testo.
@@ -259,7 +254,6 @@ read-pictures = Alcune immagini non si possono mostrare nel testo. Quelle allega
 read-embedded = Moduli, video e altri contenuti incorporati qui non funzionano.
 read-text-pictures = Immagini nel testo:
 read-sources = Altre versioni del contenuto:
-read-source = Versione { $number }
 read-version-file = Altra versione
 read-picture-file = Immagine { $number }
 read-event = Appuntamento

@@ -73,9 +73,13 @@ export interface Letter {
   header: [HeaderField, string][];
   /** In the mail's order. */
   sections: Section[];
+  /** The hosts and addresses that the links in its HTML lead to. */
+  links: string[];
   attachments: Attachment[];
   /** The files in `data:` URLs of its HTML. They are no parts of the mail, so a certificate does not list them. */
   pictures: Attachment[];
+  /** The other versions of its text, which the recipient's page offers only as files. */
+  alternatives: Attachment[];
   /** The mail has syntax that mail programs resolve differently. */
   isAmbiguous: boolean;
 }
@@ -86,15 +90,14 @@ export interface Section {
   name: string | undefined;
   /** Its number among the attachments, from 1, if it is listed there too. */
   attachment?: number;
-  /** The alternatives that enclose it, the outermost first. */
-  versions: Version[];
   remarks: Remark[];
-  content: Span[] | Omission;
+  content: Span[] | FilteredHtml | Omission;
 }
 
-export interface Version {
-  number: number;
-  of: number;
+/** The output of files/html/filter.ts. */
+export interface FilteredHtml {
+  /** Empty if the part has neither text nor a picture. */
+  markup: string;
 }
 
 /** The reason why a part is named instead of shown. */
@@ -116,10 +119,9 @@ export type Remark = "html" | "charset" | "direction" | "encodedBlock" | "file" 
 
 export interface Span {
   text: string;
-  mark?: Mark;
+  /** The text of a gap is its number of empty lines. */
+  mark?: "gap";
 }
-
-export type Mark = "struck" | "link" | "picture" | "embedded" | "gap" | "sup" | "sub";
 
 export interface Attachment {
   name: string | undefined;

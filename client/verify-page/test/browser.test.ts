@@ -92,10 +92,13 @@ async function printed(page: Page, name: string): Promise<string> {
 }
 
 /**
- * Made by `fairpost proof --pdf --time-zone Europe/Zurich`. Its plain text, in Windows-1252, has 120 clauses and
- * imitates the page. Its HTML names another amount, and tries to run a script, load files and restyle the page.
+ * Made by `fairpost proof --pdf --time-zone Europe/Zurich`. Its plain text is in Windows-1252. Its HTML
+ * names another amount, and tries to run a script, load files and restyle the page.
  */
 const TWO_VERSIONS = { trust: given.input("versions.trust"), evidence: given.input("versions.pdf") };
+
+/** Made by `fairpost proof --pdf`. Its HTML has 120 clauses, and a table that is three times as wide as A4. */
+const LONG_LETTER = { trust: given.input("clauses.trust"), evidence: given.input("clauses.pdf") };
 
 const released = (name: string): given.Files => ({ trust: TRUST, evidence: file(`${PEOPLE}/proofs/${name}`) });
 
@@ -148,7 +151,7 @@ describe("in Chromium", () => {
         assert.equal(text.includes("withdraws a mail that it cannot deliver"), expected.endsWith("Withdrawn"));
         assert.doesNotMatch(text, /may have hidden words/);
         assert.equal(await page.locator("a[download]").count(), Number(expected.startsWith("delivered")), expected);
-        assert.equal(await page.locator(".letter").count(), Number(expected.startsWith("delivered")), expected);
+        assert.equal(await page.locator(".signed-mail").count(), Number(expected.startsWith("delivered")), expected);
         await picture(page, expected);
       }
     });
@@ -200,18 +203,24 @@ describe("in Chromium", () => {
     });
   });
 
-  test("shows both versions as text, and saves attachments", async () => {
+  test("shows one version, and saves the other and attachments", async () => {
     await withPage({ viewport: { width: 320, height: 640 } }, async (page) => {
       await give(page, TWO_VERSIONS);
-      assert.match(await page.innerText(".letter .warning"), /^This mail has several versions/);
-      const [, plain = "", html = ""] = await page.locator(".frame").allInnerTexts();
-      assert.match(plain, /Version 1 of 2 · Plain text.*900 €/s);
-      assert.match(html, /Version 2 of 2 · HTML.*100 €.*and leave by March/s);
-      assert.match(await page.innerText(".letter"), /Styling may have hidden some/);
+      assert.match(await page.innerText(".signed-mail .warning"), /^The mail also has other versions.*older gateway/);
+      assert.match(await page.innerText(".frame:has(.letter)"), /^The sender's text · HTML.*100 €/s);
+      assert.doesNotMatch(await page.innerText(".signed-mail"), /900 €/);
+      assert.match(await page.innerText(".signed-mail"), /cannot tell where the recipient read it.*joined words/);
+      assert.match(await row(page, "Other version 1"), /^Not displayed on the recipient's page since/);
+      const [other] = await Promise.all([page.waitForEvent("download"), page.click("text=Save version 1")]);
+      assert.equal(other.suggestedFilename(), "Other version 1.txt");
+      assert.match(readFileSync(await other.path(), "latin1"), /900 \x80/);
       assert.match(await page.innerText(".omission"), /^Not shown · Attachment 2: winmail.dat.*TNEF/s);
       assert.match(await page.innerText("#result ul"), /another program or an older gateway may have hidden words/);
-      assert.equal(await page.locator(":is(blockquote, bdi):not([translate=no])").count(), 0);
-      assert.equal(await page.locator("blockquote :not(div, bdi, span, small), blockquote [style]").count(), 0);
+      assert.equal(await page.locator(":is(.frame > tbody > tr > td, bdi):not([translate=no])").count(), 0);
+      assert.equal(await page.locator(".letter :is(script, link, iframe, form, img)").count(), 0);
+      assert.ok(await page.isVisible(".banner"));
+      // Only the letter may widen the page.
+      await page.addStyleTag({ content: ".letter{display:none!important}" });
       assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
       for (const number of [1, 2]) {
         const [saved] = await Promise.all([
@@ -230,7 +239,8 @@ describe("in Chromium", () => {
     // Made by `fairpost proof --pdf`. Its HTML has a quotation and a `data:` picture. A mail is forwarded inline.
     await withPage({}, async (page) => {
       await give(page, { trust: given.input("enclosed.trust"), evidence: given.input("enclosed.pdf") });
-      assert.match(await page.innerText(".letter"), /“>” marks quoted or indented lines.*\n> A reduction/s);
+      assert.match(await page.innerText(".letter blockquote"), /^A reduction/);
+      assert.equal(await page.locator(".letter img[src^='data:image/png']").count(), 1);
       assert.match(await row(page, "Attachment 1"), /^Subject: My notice/);
       for (const [label, name, start] of [
         ["Save attachment 1", "My notice.eml", "From:"],
@@ -264,14 +274,14 @@ describe("in Chromium", () => {
     });
   });
 
-  test("warns of irregular mail; limits names and lines", async () => {
+  test("warns of irregular mail; limits names", async () => {
     // A withdrawn mail with its opening. It has two subjects, a very long file name, and a line of 5,000 letters.
     const files = { trust: given.input("irregular.trust"), evidence: given.input("irregular.pdf") };
     await withPage({}, async (page) => {
       await give(page, files);
-      assert.match(await page.innerText(".letter"), /may have seen other text.*may list other attachments/s);
+      assert.match(await page.innerText(".signed-mail"), /may have seen other text.*may list other attachments/s);
       assert.match(await row(page, "Attachment 1"), /^.{400} \[…\]/);
-      assert.match(await page.innerText(".letter"), /\n(\u0628{2000}\n){2}\u0628{1000}\n/);
+      assert.match(await page.innerText(".signed-mail"), /\n\u0628{5000}\n/);
       await give(page, TWO_VERSIONS);
       assert.doesNotMatch(await page.innerText("#result"), /irregular|Lake Street|\[…\]/);
     });
@@ -279,21 +289,22 @@ describe("in Chromium", () => {
 
   test("each printed page attributes the sender's words", async () => {
     await withPage({ timezoneId: "Europe/Zurich", colorScheme: "dark" }, async (page) => {
-      await give(page, TWO_VERSIONS);
+      await give(page, LONG_LETTER);
       await page.evaluate(`void (window.print = () => document.body.classList.add("printing"))`);
       await page.click("text=Print as an exhibit");
       assert.equal(await page.getAttribute("body", "class"), "printing");
-      const text = await printed(page, "versions");
+      const text = await printed(page, "clauses");
       const sheets = text.split("\f").slice(0, -1);
-      assert.ok(sheets.length >= 10);
+      assert.ok(sheets.length >= 4);
       assert.match(sheets[0] ?? "", /not itself proof.*Delivered.*has no seal.*Deadline.*What it does not prove/s);
       assert.equal(new Set(text.match(/Clause \d+\./g)).size, 120);
+      assert.equal(new Set(text.match(/Column\d+End/g)).size, 18);
       assert.match(text, /Attachment 1 .*\s+SHA-256\s+[0-9a-f]{64}/);
       assert.doesNotMatch(text, /Choose|Save attachment|Print as/);
       const footer = `Mail number ${await row(page, "Mail number")}`;
       for (const [index, sheet] of sheets.entries()) {
-        assert.ok(sheet.includes(`${footer} ${index + 1} / ${sheets.length}`), sheet);
-        if (sheet.includes("Clause")) assert.match(sheet.split("Clause")[0] ?? "", /The sender's text · Version 1/);
+        assert.ok(sheet.replaceAll(" / ", "/").includes(`${footer} ${index + 1}/${sheets.length}`), sheet);
+        if (sheet.includes("Clause")) assert.match(sheet.split("Clause")[0] ?? "", /The sender's text · HTML/);
       }
     });
   });
@@ -321,7 +332,7 @@ describe("in Chromium", () => {
           await row(page, term("deadline")),
           `${at("23:00:00", "UTC")}\n(Europe/Zurich: ${at("24:00", "UTC+01:00")})`,
         );
-        assert.equal(await page.innerText(".letter h3"), term("content"));
+        assert.equal(await page.innerText(".signed-mail h3"), term("content"));
       }
     });
   });
@@ -331,7 +342,7 @@ describe("in Chromium", () => {
     const edited = given.binary(evidence.toString("latin1").replace("lease ends", "lease goes"));
     await withPage({}, async (page) => {
       await give(page, { trust, evidence });
-      assert.match(await page.innerText(".letter"), /Delivery not proved · The sender's text.*Your lease ends/s);
+      assert.match(await page.innerText(".signed-mail"), /Delivery not proved · The sender's text.*Your lease ends/s);
       for (const files of [{ evidence }, { trust: TRUST, evidence }, { trust, evidence: edited }]) {
         await give(page, files);
         assert.doesNotMatch((await page.textContent("main")) ?? "", /Your lease|Kündigung|notice\.pdf/);

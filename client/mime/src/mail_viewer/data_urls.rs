@@ -1,4 +1,5 @@
 //! Extracts base64 `data:` pictures from HTML, so that they are handled like other files and don't count as text.
+//! `client/verify-page/src/files/pictures.ts` replaces the same bytes.
 
 use std::io::{self, BufRead as _, Read as _};
 
@@ -18,7 +19,7 @@ const MAX_PICTURES: usize = 200;
 const MAX_ESCAPED_BYTES: u64 = 4 << 20;
 
 /// Ends the URL that replaces a `data:` URL.
-pub(super) const URL_SUFFIX: &str = "@data.invalid";
+const URL_SUFFIX: &str = "@data.invalid";
 
 /// HTML in which each picture's URL is replaced.
 #[derive(Default)]

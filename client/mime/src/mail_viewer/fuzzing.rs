@@ -1,17 +1,16 @@
-//! Fuzzes the formats of an opened mail, each from its bytes to the frame and the downloads.
+//! Fuzzes the formats of an opened mail, each from its bytes to the page and the downloads.
 
 use std::{fs, io};
 
 use fairpost_hostile::{Target, run};
 
-use super::render::Body;
 use super::{MailStructure, Texts, Timestamp, rtf};
 
 /// Text is escaped, so that these can only occur as markup.
 const ACTIVE_TAGS: [&str; 10] =
     ["<script", "<iframe", "<object", "<embed", "<svg", "<math", "<form", "<link", "<meta", "<base "];
 
-struct Untranslated;
+pub(super) struct Untranslated;
 
 impl Texts for Untranslated {
     fn format(&self, id: &str, variables: &[(&str, &str)]) -> String {
@@ -36,13 +35,9 @@ fn viewer(name: &'static str, start: &'static str) -> Target {
         else {
             return;
         };
-        let frame = mail.frame(texts);
         let events = mail.events.iter().map(|event| event.render(texts));
-        let text = match mail.page(texts).body {
-            Body::Framed(text) | Body::Inline(text) => text,
-            Body::Empty => maud::Markup::default(),
-        };
-        for markup in events.chain([mail.heading.render(texts), text, frame.root, frame.styles, frame.body]) {
+        let text = mail.page(texts).body.unwrap_or_default();
+        for markup in events.chain([mail.heading.render(texts), text]) {
             let markup = markup.into_string().to_ascii_lowercase();
             // For a browser, a style sheet is text up to the first end tag.
             let markup: String =

@@ -4,8 +4,7 @@
 //! |---|---|
 //! | `mime_walk` | decides for each part whether it is shown, listed or unwrapped |
 //! | `tnef`, `rtf`, `smime`, `plain_text`, `data_urls`, [`calendar`] | read one format each |
-//! | [`render`], `html`, `images_and_links` | turn the text into sanitized markup |
-//! | `wording` | decides whether another version of the text must be shown too |
+//! | [`render`], `html`, `images_and_links` | turn the text into filtered markup |
 //! | `spooled_content`, [`attachment_names`] | content on disk; file names and media types |
 //!
 //! # Guarantees
@@ -14,10 +13,10 @@
 //!   (the pickup pages' `tests::display`).
 //! - Memory does not grow with the mail: content stays on disk, and text, pictures, parts and containers have limits
 //!   (the pickup pages' `tests::limits`).
-//! - Nothing of a mail becomes markup unless `html` has sanitized it.
-//! - The page and its printout have every word that the verification page shows, whatever the sender's styles say
-//!   (the pickup pages' `chromium::exhibit`).
-//! - In the frame, HTML reads as it does in the original (the pickup pages' `tests::chromium`).
+//! - Nothing of a mail becomes markup unless `html` has filtered it.
+//! - The page has the same letter as the exhibit, byte for byte, from the same alternative (`html::tests`).
+//! - An honest letter has the words of its original, and no letter can hide a word that it has
+//!   (`client/verify-page/test/letters`).
 
 pub mod attachment_names;
 pub mod calendar;
@@ -33,7 +32,6 @@ mod rtf;
 mod smime;
 mod spooled_content;
 mod tnef;
-mod wording;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -89,7 +87,7 @@ pub struct DisplayedHeaders {
 /// A piece of the mail's text.
 enum BodyBlock {
     Plain(String),
-    /// Not yet sanitized. It can refer to the files of the same message.
+    /// Not yet filtered. It can refer to the files of the same message.
     Html {
         source: String,
         message_index: usize,
@@ -98,8 +96,6 @@ enum BodyBlock {
     Picture(usize),
     /// The start of a forwarded message.
     Forwarded(DisplayedHeaders),
-    /// Versions of one text, the preferred one first.
-    Versions(Vec<Vec<BodyBlock>>),
 }
 
 /// Something that the page leaves out, and tells the reader about.
@@ -130,7 +126,7 @@ pub struct Attachment {
     origin: Origin,
     /// Identifies it while the files are still being reordered.
     key: usize,
-    /// The message that the file belongs to: 0 for the mail itself, and a higher number for each forwarded one.
+    /// The message that the file belongs to: 0 for the mail itself, and a higher number for each container.
     message_index: usize,
     /// The URLs by which HTML can refer to it.
     urls: Vec<String>,

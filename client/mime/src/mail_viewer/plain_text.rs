@@ -13,9 +13,9 @@ const MAX_LINE_BYTES: u64 = 4 << 10;
 const MAX_FILES: usize = 100;
 /// Longer runs of blank space are shortened, so that no text hides behind empty pages.
 const MAX_EMPTY_LINES: usize = 8;
-pub(super) const MAX_BLANK_CHARS: usize = 200;
+const MAX_BLANK_CHARS: usize = 200;
 /// It would show "009" as "900", so it is dropped.
-pub(super) const RIGHT_TO_LEFT_OVERRIDE: char = '\u{202e}';
+const RIGHT_TO_LEFT_OVERRIDE: char = '\u{202e}';
 
 /// A text without its uuencoded files.
 #[derive(Default)]
@@ -78,7 +78,7 @@ fn uuencode_file_name(line: &[u8]) -> Option<&[u8]> {
 }
 
 /// Whether a character is white space or invisible.
-pub(super) fn is_blank(letter: char) -> bool {
+fn is_blank(letter: char) -> bool {
     letter.is_whitespace()
         || matches!(
             letter,

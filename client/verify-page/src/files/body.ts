@@ -49,14 +49,14 @@ export function unflow(text: string, deletesSpace: boolean): string {
 /** More empty lines than these are counted instead, so that no text hides behind empty pages. */
 const MAX_EMPTY_LINES = 8;
 
-export function shortenGaps({ text, mark }: Span): Span[] {
+export function shortenGaps(text: string): Span[] {
   const spans: Span[] = [];
   let start = 0;
   for (const { 0: gap, index } of text.matchAll(/\n\s*\n/g)) {
     const emptyLines = gap.split("\n").length - 2;
     if (emptyLines <= MAX_EMPTY_LINES) continue;
-    spans.push({ text: text.slice(start, index + 1), mark }, { text: String(emptyLines), mark: "gap" });
+    spans.push({ text: text.slice(start, index + 1) }, { text: String(emptyLines), mark: "gap" });
     start = index + gap.length - 1;
   }
-  return [...spans, { text: text.slice(start), mark }];
+  return [...spans, { text: text.slice(start) }];
 }

@@ -1,4 +1,6 @@
-// The only place where strings enter the document, always as text nodes.
+// The only place where strings enter the document, as text nodes unless the HTML filter wrote them.
+
+import type { FilteredHtml } from "../report.ts";
 
 export type Child = Node | string | false | undefined;
 
@@ -37,6 +39,10 @@ export const quoted = (text: string): HTMLElement =>
     text.slice(0, MAX_QUOTED),
     text.length > MAX_QUOTED && " […]",
   );
+
+/** Parsed as a fragment, it cannot close an element of the page. */
+export const filteredLetter = ({ markup }: FilteredHtml): Node =>
+  document.createRange().createContextualFragment(markup);
 
 /** A text that keeps its line ends. */
 export const lines = (text: string): Node => document.createTextNode(text.split("\n").map(visible).join("\n"));

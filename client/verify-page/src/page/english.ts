@@ -182,9 +182,6 @@ export const ENGLISH: Texts = {
     unproved: "Delivery not proved",
     signedOnly: "The proof shows that the sender signed this content, not that the recipient received it.",
     framed: "The framed texts are the sender's own words, not findings of this page.",
-    framedWithQuotations:
-      "The framed texts come from the sender, and are not findings of this page. In them, “>” marks " +
-      "quoted or indented lines.",
     unreadable:
       "The mail has too many parts or too long a header, so neither its text nor its attachments are shown. Save " +
       "the mail, and open it in a mail program.",
@@ -192,12 +189,14 @@ export const ENGLISH: Texts = {
       "This mail's format is irregular, so the recipient may have seen other text or other attachments. If its " +
       "content is disputed, have an expert examine the saved mail.",
     versions:
-      "This mail has several versions, which all follow. They can differ, so compare them. A mail program " +
-      "normally shows only one, usually the last in HTML.",
+      "The mail also has other versions of its text, which can differ. They are listed with the files below. Since " +
+      "Fairpost 0.9.0, they are not displayed to the recipient. An older gateway or a mail program may have " +
+      "displayed them.",
+    links: "Links in the text lead to:",
+    gap: "empty lines",
     incomplete: "Some parts are only named below. To see them, save the mail and open it in a mail program.",
     header: "Header, as the sender wrote it",
     text: "The sender's text",
-    version: (number, of) => `Version ${number} of ${of}`,
     plain: "Plain text",
     noText: "No text.",
     omitted: "Not shown",
@@ -218,8 +217,9 @@ export const ENGLISH: Texts = {
   },
   remarks: {
     html:
-      "The next text is HTML, shown without its styling and pictures. Styling may have hidden some of it from the " +
-      "recipient, or struck out, moved or added words. Labels in italics are this page's.",
+      "The next text is HTML, filtered as the recipient's page has filtered it since Fairpost 0.9.0. This page " +
+      "cannot tell where the recipient read it. An older gateway or a mail program may have hidden, added or joined" +
+      " words and figures.",
     charset: "The character set of the next text is uncertain. The recipient may have seen other characters.",
     direction:
       "The next text has invisible characters, shown as [U+…], that can reverse the order of letters and digits.",
@@ -230,12 +230,10 @@ export const ENGLISH: Texts = {
     long: "The mail is very long. The recipient may have had to download it to see all of the next text.",
     stray: "The next text stands outside the mail's parts. A mail program normally does not show it.",
   },
-  marks: {
-    struck: "possibly struck out",
-    link: "link",
-    picture: "picture, not shown",
-    embedded: "object, not shown",
-    gap: "empty lines",
+  alternatives: {
+    label: "Other version",
+    unnamed: "Not displayed on the recipient's page since Fairpost 0.9.0",
+    save: (number) => `Save version ${number}`,
   },
   seal: {
     unauthenticated: "The visible pages are not authenticated",

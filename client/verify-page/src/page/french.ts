@@ -187,9 +187,6 @@ export const FRENCH: Texts = {
     unproved: "Remise non prouvée",
     signedOnly: "Il est prouvé que l'expéditeur a signé ce contenu, et non que le destinataire l'a reçu.",
     framed: "Les textes encadrés sont les propos de l'expéditeur, et non des constats de cette page.",
-    framedWithQuotations:
-      "Les textes encadrés viennent de l'expéditeur et ne sont pas des constats de cette page. Le signe « > » y" +
-      " marque les lignes citées ou en retrait.",
     unreadable:
       "L'e-mail a trop de parties ou un en-tête trop long : ni son texte ni ses pièces jointes ne sont affichés. " +
       "Enregistrez-le et ouvrez-le dans une messagerie.",
@@ -197,14 +194,16 @@ export const FRENCH: Texts = {
       "Le format de cet e-mail est irrégulier : le destinataire a peut-être vu un autre texte ou d'autres pièces " +
       "jointes. Si le contenu est contesté, faites examiner l'e-mail enregistré par un expert.",
     versions:
-      "Cet e-mail a plusieurs versions, toutes ci-dessous. Elles peuvent différer : comparez-les. Un " +
-      "logiciel de messagerie n'en affiche normalement qu'une, en général la dernière en HTML.",
+      "L'e-mail contient d'autres versions de son texte, qui peuvent différer. Elles figurent parmi les fichiers " +
+      "ci-dessous. Depuis Fairpost 0.9.0, elles ne sont pas affichées au destinataire. Une passerelle plus ancienne" +
+      " ou une messagerie a pu les afficher.",
+    links: "Les liens du texte mènent à :",
+    gap: "lignes vides",
     incomplete:
       "Certaines parties sont seulement nommées ci-dessous. Pour les voir, enregistrez l'e-mail et ouvrez-le dans " +
       "une messagerie.",
     header: "En-tête, tel qu'écrit par l'expéditeur",
     text: "Texte de l'expéditeur",
-    version: (number, of) => `Version ${number} sur ${of}`,
     plain: "Texte brut",
     noText: "Aucun texte.",
     omitted: "Non affiché",
@@ -225,9 +224,9 @@ export const FRENCH: Texts = {
   },
   remarks: {
     html:
-      "Le texte suivant est du HTML, affiché sans mise en forme ni images. La mise en forme a pu en masquer une " +
-      "partie au destinataire, ou barrer, déplacer ou ajouter des mots. Les mentions en italique viennent de " +
-      "cette page.",
+      "Le texte suivant est du HTML, filtré comme sur la page du destinataire depuis Fairpost 0.9.0. Cette page " +
+      "ignore où le destinataire l'a lu. Une passerelle plus ancienne ou une messagerie a pu masquer, ajouter ou " +
+      "accoler des mots et des chiffres.",
     charset: "Le jeu de caractères du texte suivant est incertain. Le destinataire a peut-être vu d'autres caractères.",
     direction:
       "Le texte suivant contient des caractères invisibles, notés [U+…], qui peuvent inverser l'ordre des lettres " +
@@ -241,12 +240,10 @@ export const FRENCH: Texts = {
       "Le texte suivant se trouve hors des parties de l'e-mail. " +
       "Un logiciel de messagerie ne l'affiche normalement pas.",
   },
-  marks: {
-    struck: "peut-être barré",
-    link: "lien",
-    picture: "image non affichée",
-    embedded: "objet non affiché",
-    gap: "lignes vides",
+  alternatives: {
+    label: "Autre version",
+    unnamed: "Non affichée sur la page du destinataire depuis Fairpost 0.9.0",
+    save: (number) => `Enregistrer la version ${number}`,
   },
   seal: {
     unauthenticated: "Les pages visibles ne sont pas authentifiées",

@@ -192,9 +192,6 @@ export const GERMAN: Texts = {
     signedOnly:
       "Bewiesen ist, dass der Absender diesen Inhalt signiert hat, nicht, dass der Empfänger ihn erhalten hat.",
     framed: "Die umrahmten Texte sind Worte des Absenders, keine Feststellungen dieser Seite.",
-    framedWithQuotations:
-      "Die umrahmten Texte stammen vom Absender und sind keine Feststellungen dieser Seite. „>“ kennzeichnet " +
-      "darin zitierte oder eingerückte Zeilen.",
     unreadable:
       "Die E-Mail hat zu viele Teile oder zu lange Kopfzeilen, daher werden weder Text noch Anhänge gezeigt. " +
       "Speichern Sie sie, und öffnen Sie sie im E-Mail-Programm.",
@@ -202,14 +199,16 @@ export const GERMAN: Texts = {
       "Das Format dieser E-Mail ist regelwidrig. Der Empfänger kann daher anderen Text oder andere Anhänge " +
       "gesehen haben. Ist der Inhalt strittig, lassen Sie die gespeicherte E-Mail sachverständig prüfen.",
     versions:
-      "Diese E-Mail hat mehrere Fassungen, die alle folgen. Sie können voneinander abweichen: Vergleichen Sie " +
-      "sie. Ein E-Mail-Programm zeigt normalerweise nur eine, meist die letzte in HTML.",
+      "Die E-Mail enthält weitere Fassungen ihres Textes, die abweichen können. Sie stehen unten bei den Dateien. " +
+      "Seit Fairpost 0.9.0 werden sie dem Empfänger nicht angezeigt. Ein älteres Gateway oder ein E-Mail-Programm " +
+      "kann sie angezeigt haben.",
+    links: "Links im Text führen zu:",
+    gap: "Leerzeilen",
     incomplete:
       "Einige Teile sind unten nur genannt. Um sie zu sehen, speichern Sie die E-Mail, und öffnen Sie sie im " +
       "E-Mail-Programm.",
     header: "Kopfzeilen, wie vom Absender angegeben",
     text: "Text des Absenders",
-    version: (number, of) => `Fassung ${number} von ${of}`,
     plain: "Reiner Text",
     noText: "Kein Text.",
     omitted: "Nicht gezeigt",
@@ -230,9 +229,9 @@ export const GERMAN: Texts = {
   },
   remarks: {
     html:
-      "Der folgende Text ist HTML, ohne Formatierung und Bilder gezeigt. Die Formatierung kann Teile vor dem " +
-      "Empfänger verborgen oder Wörter durchgestrichen, verschoben oder ergänzt haben. Kursive Hinweise stammen " +
-      "von dieser Seite.",
+      "Der folgende Text ist HTML, gefiltert wie auf der Seite des Empfängers seit Fairpost 0.9.0. Wo der Empfänger" +
+      " ihn gelesen hat, weiß diese Seite nicht. Ein älteres Gateway oder ein E-Mail-Programm kann Wörter und " +
+      "Zahlen verborgen, ergänzt oder zusammengezogen haben.",
     charset: "Der Zeichensatz des folgenden Textes ist unsicher. Der Empfänger kann andere Zeichen gesehen haben.",
     direction:
       "Der folgende Text enthält unsichtbare Zeichen, gezeigt als [U+…], die die Reihenfolge von Buchstaben und " +
@@ -244,12 +243,10 @@ export const GERMAN: Texts = {
     long: "Die E-Mail ist sehr lang. Der Empfänger sah den folgenden Text womöglich nur nach dem Herunterladen ganz.",
     stray: "Der folgende Text steht außerhalb der Teile der E-Mail. Ein E-Mail-Programm zeigt ihn normalerweise nicht.",
   },
-  marks: {
-    struck: "womöglich durchgestrichen",
-    link: "Link",
-    picture: "Bild, nicht gezeigt",
-    embedded: "Objekt, nicht gezeigt",
-    gap: "Leerzeilen",
+  alternatives: {
+    label: "Weitere Fassung",
+    unnamed: "Auf der Seite des Empfängers seit Fairpost 0.9.0 nicht angezeigt",
+    save: (number) => `Fassung ${number} speichern`,
   },
   seal: {
     unauthenticated: "Die sichtbaren Seiten sind nicht authentifiziert",

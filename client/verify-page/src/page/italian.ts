@@ -188,9 +188,6 @@ export const ITALIAN: Texts = {
     unproved: "Consegna non provata",
     signedOnly: "È provato che il mittente ha firmato questo contenuto, non che il destinatario lo abbia ricevuto.",
     framed: "I testi nei riquadri sono parole del mittente, non accertamenti di questa pagina.",
-    framedWithQuotations:
-      "I testi nei riquadri provengono dal mittente e non sono constatazioni di questa pagina. In essi «>» " +
-      "indica le righe citate o rientrate.",
     unreadable:
       "L'e-mail ha troppe parti o un'intestazione troppo lunga: né il testo né gli allegati sono mostrati. La " +
       "salvi e la apra in un programma di posta.",
@@ -198,13 +195,15 @@ export const ITALIAN: Texts = {
       "Il formato di questa e-mail è irregolare: il destinatario può aver visto un altro testo o altri allegati. " +
       "Se il contenuto è contestato, faccia esaminare l'e-mail salvata da un perito.",
     versions:
-      "Questa e-mail ha più versioni, tutte riportate di seguito. Possono differire: le confronti. Di norma un " +
-      "programma di posta ne mostra una sola, in genere l'ultima in HTML.",
+      "L'e-mail contiene altre versioni del testo, che possono differire. Sono elencate tra i file qui sotto. Da " +
+      "Fairpost 0.9.0 non vengono mostrate al destinatario. Un gateway precedente o un programma di posta può " +
+      "averle mostrate.",
+    links: "I link nel testo portano a:",
+    gap: "righe vuote",
     incomplete:
       "Alcune parti sono solo indicate qui sotto. Per vederle, salvi l'e-mail e la apra in un programma di posta.",
     header: "Intestazione, come scritta dal mittente",
     text: "Testo del mittente",
-    version: (number, of) => `Versione ${number} di ${of}`,
     plain: "Testo semplice",
     noText: "Nessun testo.",
     omitted: "Non mostrato",
@@ -225,9 +224,9 @@ export const ITALIAN: Texts = {
   },
   remarks: {
     html:
-      "Il testo seguente è HTML, mostrato senza formattazione né immagini. La formattazione può averne nascosto " +
-      "una parte al destinatario, o aver barrato, spostato o aggiunto parole. Le note in corsivo sono di questa " +
-      "pagina.",
+      "Il testo seguente è HTML, filtrato come nella pagina del destinatario da Fairpost 0.9.0. Questa pagina non " +
+      "sa dove il destinatario lo abbia letto. Un gateway precedente o un programma di posta può aver nascosto, " +
+      "aggiunto o unito parole e cifre.",
     charset: "Il set di caratteri del testo seguente è incerto. Il destinatario può aver visto altri caratteri.",
     direction:
       "Il testo seguente contiene caratteri invisibili, indicati come [U+…], che possono invertire l'ordine di " +
@@ -239,12 +238,10 @@ export const ITALIAN: Texts = {
     long: "L'e-mail è molto lunga. Il destinatario può averla dovuta scaricare per vedere tutto il testo seguente.",
     stray: "Il testo seguente è fuori dalle parti dell'e-mail. Di norma un programma di posta non lo mostra.",
   },
-  marks: {
-    struck: "forse barrato",
-    link: "link",
-    picture: "immagine non mostrata",
-    embedded: "oggetto non mostrato",
-    gap: "righe vuote",
+  alternatives: {
+    label: "Altra versione",
+    unnamed: "Non mostrata nella pagina del destinatario da Fairpost 0.9.0",
+    save: (number) => `Salva la versione ${number}`,
   },
   seal: {
     unauthenticated: "Le pagine visibili non sono autenticate",

@@ -1,7 +1,19 @@
-// The verified letter. The sender's words stand only in frames, and never as markup.
+// The verified letter. The sender's words stand only in frames, and as markup only if the filter wrote it.
 
-import type { Attachment, Letter, Section, Span } from "../report.ts";
-import { breakLongLines, type Child, code, element, foreign, lines, quoted, type Row, sequence, table } from "./dom.ts";
+import type { Attachment, FilteredHtml, Letter, Section, Span } from "../report.ts";
+import {
+  breakLongLines,
+  type Child,
+  code,
+  element,
+  filteredLetter,
+  foreign,
+  lines,
+  quoted,
+  type Row,
+  sequence,
+  table,
+} from "./dom.ts";
 import { download } from "./download.ts";
 import type { Delivery, FileTexts, Texts } from "./texts.ts";
 
@@ -17,18 +29,21 @@ const EXTENSIONS = new Map([
   ["message/global", "eml"],
   ["message/rfc822", "eml"],
   ["text/calendar", "ics"],
+  ["text/html", "html"],
   ["text/plain", "txt"],
   ["text/rtf", "rtf"],
 ]);
 /** How much of a subject goes into a file name. */
 const MAX_STEM = 100;
+/** The room in a frame on A4, and the widest picture that letter.css prints, in CSS pixels. */
+const [PAPER_WIDTH, PRINTED_PICTURE_WIDTH] = [630, 450];
 
 export function letterSection(letter: Letter | undefined, delivery: Delivery, texts: Texts): HTMLElement {
   const words = texts.letter;
   const status = delivery === "delivered" ? undefined : words[delivery];
   return element(
     "div",
-    { className: "letter" },
+    { className: "signed-mail" },
     element("h3", {}, words.heading),
     status && warning(element("strong", {}, `${status}. `), words.signedOnly),
     ...(letter ? contents(letter, status, texts) : [warning(words.unreadable)]),
@@ -36,38 +51,45 @@ export function letterSection(letter: Letter | undefined, delivery: Delivery, te
 }
 
 function contents(letter: Letter, status: Child, texts: Texts): Child[] {
-  const { header, sections, attachments, pictures, isAmbiguous } = letter;
+  const { header, sections, links, attachments, pictures, alternatives, isAmbiguous } = letter;
   const { letter: words, labels } = texts;
   const headerLines = header.map(([field, value]) => element("div", {}, `${labels[field]}: `, foreign(value)));
   const files = [
     ...attachments.map((file, index) => fileRow(file, index + 1, texts.attachments, texts)),
     ...pictures.map((file, index) => fileRow(file, index + 1, texts.pictures, texts)),
+    ...alternatives.map((file, index) => fileRow(file, index + 1, texts.alternatives, texts)),
   ];
   return [
-    element("p", { className: "soft lead" }, sections.some(hasQuotation) ? words.framedWithQuotations : words.framed),
+    element("p", { className: "soft lead" }, words.framed),
     isAmbiguous && warning(words.ambiguous),
-    sections.some(({ versions }) => versions.length > 0) && warning(words.versions),
+    alternatives.length > 0 && warning(words.versions),
     sections.some(({ content }) => typeof content === "string") && warning(words.incomplete),
-    header.length > 0 && frame([words.header], status, sequence(headerLines)),
+    header.length > 0 && frame([words.header], status, plainText(sequence(headerLines))),
     sequence(sections.map((section) => textOrOmission(section, status, texts))),
     sections.length === 0 && element("p", {}, words.noText),
     element("p", { className: "soft end" }, words.end),
+    links.length > 0 &&
+      element("p", { className: "soft" }, words.links, ...links.flatMap((link) => [" ", quoted(link)])),
     element("h3", {}, texts.attachments.heading),
     isAmbiguous && warning(texts.attachments.ambiguous),
     files.length === 0 ? element("p", {}, texts.attachments.none) : table(...files),
   ];
 }
 
-const hasQuotation = ({ content }: Section): boolean =>
-  typeof content !== "string" && content.some(({ text }) => /^>| > $/m.test(text));
+/** Lets each HTML letter fit the paper, which would cut off what is wider. The letters must be in the document. */
+export function fitLettersToPaper(): void {
+  const letters = [...document.querySelectorAll<HTMLElement>(".letter")];
+  for (const { style } of letters) style.cssText = `width:0;--scale:1;--max-picture-width:${PRINTED_PICTURE_WIDTH}px`;
+  const minWidths = new Map(letters.map((letter) => [letter, letter.scrollWidth]));
+  for (const [{ style }, width] of minWidths) style.cssText = `--paper-zoom:${Math.min(1, PAPER_WIDTH / width)}`;
+}
 
 const warning = (...children: Child[]): HTMLElement => element("p", { className: "warning" }, ...children);
 
 function textOrOmission(section: Section, status: Child, texts: Texts): HTMLElement {
   const { letter: words } = texts;
   const { content, mediaType, name, attachment } = section;
-  const titles = section.versions.map(({ number, of }) => words.version(number, of));
-  if (attachment) titles.push(`${texts.attachments.label} ${attachment}`);
+  const titles = attachment ? [`${texts.attachments.label} ${attachment}`] : [];
   if (typeof content === "string") {
     return element(
       "p",
@@ -78,17 +100,23 @@ function textOrOmission(section: Section, status: Child, texts: Texts): HTMLElem
       texts.omissions[content],
     );
   }
-  const isEmpty = content.every(({ text, mark }) => !mark && text.trim() === "");
-  const text = isEmpty ? element("small", {}, words.noText) : sequence(content.map((span) => marked(span, texts)));
+  const isEmpty = "markup" in content ? content.markup === "" : content.every(({ text }) => text.trim() === "");
+  const text = isEmpty ? plainText(element("small", {}, words.noText)) : sendersText(content, texts);
   const remarks = section.remarks.map((remark) => element("p", { className: "soft lead" }, texts.remarks[remark]));
   titles.push(mediaType === "text/html" ? "HTML" : words.plain);
   return element("div", {}, ...remarks, frame([words.text, ...titles], status, text));
 }
 
+const sendersText = (content: Span[] | FilteredHtml, texts: Texts): Node =>
+  "markup" in content ? filteredLetter(content) : plainText(sequence(content.map((span) => marked(span, texts))));
+
+const plainText = (content: Node): HTMLElement =>
+  breakLongLines(element("blockquote", { className: "plain" }, content));
+
 /** A table, because browsers repeat its head on each printed page. */
 function frame(titles: string[], status: Child, content: Node): HTMLElement {
   const head = element("th", {}, status && element("strong", {}, status, " · "), titles.join(" · "));
-  const body = element("td", {}, breakLongLines(element("blockquote", { lang: "", translate: false }, content)));
+  const body = element("td", { lang: "", translate: false }, content);
   return element(
     "table",
     { className: "frame" },
@@ -97,12 +125,8 @@ function frame(titles: string[], status: Child, content: Node): HTMLElement {
   );
 }
 
-function marked({ text, mark }: Span, { marks }: Texts): Node {
-  if (!mark) return lines(text);
-  if (mark === "sup" || mark === "sub") return element(mark, {}, lines(text));
-  const label = element("small", {}, text ? `${marks[mark]}: ` : marks[mark]);
-  return element("span", { className: "marked" }, label, lines(text));
-}
+const marked = ({ text, mark }: Span, { letter }: Texts): Node =>
+  mark ? element("span", { className: "marked" }, element("small", {}, `${letter[mark]}: `), text) : lines(text);
 
 function fileRow(file: Attachment, number: number, words: FileTexts, { bytes, labels, locale }: Texts): Row {
   const { name, subject, mediaType, content, sha256 } = file;

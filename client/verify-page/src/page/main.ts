@@ -8,6 +8,7 @@ import { ENGLISH } from "./english.ts";
 import { FRENCH } from "./french.ts";
 import { GERMAN } from "./german.ts";
 import { ITALIAN } from "./italian.ts";
+import { fitLettersToPaper } from "./letter.ts";
 import { clusterRows, describe, mailNumber } from "./result.ts";
 import { SPANISH } from "./spanish.ts";
 
@@ -142,6 +143,7 @@ for (const code of Object.keys(LANGUAGES).filter(isLanguage)) {
   });
 }
 
+addEventListener("beforeprint", fitLettersToPaper);
 document.addEventListener("dragover", (event) => {
   event.preventDefault();
 });

@@ -185,9 +185,6 @@ export const SPANISH: Texts = {
     unproved: "Entrega no probada",
     signedOnly: "Queda probado que el remitente firmó este contenido, no que el destinatario lo recibiera.",
     framed: "Los textos enmarcados son palabras del remitente, no conclusiones de esta página.",
-    framedWithQuotations:
-      "Los textos enmarcados proceden del remitente y no son conclusiones de esta página. En ellos, «>» marca " +
-      "las líneas citadas o con sangría.",
     unreadable:
       "El correo tiene demasiadas partes o una cabecera demasiado larga, y no se muestran ni su texto ni sus " +
       "adjuntos. Guárdelo y ábralo en un programa de correo.",
@@ -195,13 +192,15 @@ export const SPANISH: Texts = {
       "El formato de este correo es irregular: el destinatario podría haber visto otro texto u otros adjuntos. Si se " +
       "discute su contenido, haga que un perito examine el correo guardado.",
     versions:
-      "Este correo tiene varias versiones, que figuran todas a continuación. Pueden diferir: compárelas. Un " +
-      "programa de correo normalmente muestra solo una, por lo general la última en HTML.",
+      "El correo contiene otras versiones de su texto, que pueden diferir. Figuran abajo, entre los archivos. Desde" +
+      " Fairpost 0.9.0 no se muestran al destinatario. Una pasarela anterior o un programa de correo podría " +
+      "haberlas mostrado.",
+    links: "Los enlaces del texto llevan a:",
+    gap: "líneas vacías",
     incomplete:
       "Algunas partes solo se nombran abajo. Para verlas, guarde el correo y ábralo en un programa de correo.",
     header: "Cabecera, tal como la escribió el remitente",
     text: "Texto del remitente",
-    version: (number, of) => `Versión ${number} de ${of}`,
     plain: "Texto sin formato",
     noText: "Sin texto.",
     omitted: "No se muestra",
@@ -222,8 +221,9 @@ export const SPANISH: Texts = {
   },
   remarks: {
     html:
-      "El texto siguiente es HTML, mostrado sin formato ni imágenes. El formato puede haber ocultado parte al " +
-      "destinatario, o tachado, movido o añadido palabras. Las notas en cursiva son de esta página.",
+      "El texto siguiente es HTML, filtrado como en la página del destinatario desde Fairpost 0.9.0. Esta página no" +
+      " sabe dónde lo leyó el destinatario. Una pasarela anterior o un programa de correo podría haber ocultado, " +
+      "añadido o unido palabras y cifras.",
     charset:
       "El juego de caracteres del texto siguiente es incierto. El destinatario podría haber visto otros caracteres.",
     direction:
@@ -236,12 +236,10 @@ export const SPANISH: Texts = {
     long: "El correo es muy largo. El destinatario quizá tuvo que descargarlo para ver todo el texto siguiente.",
     stray: "El texto siguiente está fuera de las partes del correo. Un programa de correo normalmente no lo muestra.",
   },
-  marks: {
-    struck: "quizá tachado",
-    link: "enlace",
-    picture: "imagen no mostrada",
-    embedded: "objeto no mostrado",
-    gap: "líneas vacías",
+  alternatives: {
+    label: "Otra versión",
+    unnamed: "No se muestra en la página del destinatario desde Fairpost 0.9.0",
+    save: (number) => `Guardar la versión ${number}`,
   },
   seal: {
     unauthenticated: "Las páginas visibles no están autenticadas",

@@ -1,7 +1,7 @@
 // What every language has to say. The terms are those of the delivery certificate.
 
 import type { Cause } from "../errors.ts";
-import type { Authentication, HeaderField, Mark, Omission, Remark, Seal, Slot, Verdict } from "../report.ts";
+import type { Authentication, HeaderField, Omission, Remark, Seal, Slot, Verdict } from "../report.ts";
 
 export interface Outcome {
   heading: string;
@@ -91,10 +91,11 @@ export interface Texts {
     | "heading"
     | "signedOnly"
     | "framed"
-    | "framedWithQuotations"
     | "unreadable"
     | "ambiguous"
     | "versions"
+    | "links"
+    | "gap"
     | "incomplete"
     | "header"
     | "text"
@@ -103,10 +104,10 @@ export interface Texts {
     | "omitted"
     | "end",
     string
-  > & { version: (number: number, of: number) => string };
+  >;
   omissions: Record<Omission, string>;
   remarks: Record<Remark, string>;
-  marks: Record<Exclude<Mark, "sup" | "sub">, string>;
+  alternatives: FileTexts;
   seal: Record<
     Seal["status"] | "unauthenticated" | "advice" | "unverified" | "age" | "revisionIntact" | "additions" | "save",
     string

@@ -7,38 +7,33 @@ use axum::http::header::{CONTENT_LANGUAGE, CONTENT_TYPE, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairpost_mime::mail_viewer::render::Document;
+use fairpost_mime::mail_viewer::render::LETTER_STYLE;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
 use super::language_and_branding::LanguageAndBranding;
 
 const STYLE: &str = include_str!("style.css");
-const TEXT_STYLE: &str = include_str!("text.css");
 
-/// The content security policy of a page. It allows the page's own styles and forms, the mail's pictures, and a frame
-/// with the mail's text.
-pub(super) static PAGE_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| page_policy(STYLE));
+/// The content security policy of a page. It allows the page's own styles and forms, and embedded pictures.
+pub(super) static PAGE_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| policy(&style_hash(STYLE)));
 
-fn page_policy(style: &str) -> HeaderValue {
-    let style = STANDARD.encode(Sha256::digest(style));
-    policy(&format!(
-        "style-src 'sha256-{style}'; img-src data:; form-action 'self'; frame-src 'self'; frame-ancestors 'none'"
-    ))
+fn style_hash(style: &str) -> String {
+    format!("'sha256-{}'", STANDARD.encode(Sha256::digest(style)))
 }
 
-/// The content security policy of the mail's text. It allows only inline styles and embedded pictures, and gives the
-/// text an opaque origin, even if it is opened outside the frame.
-pub(super) static MAIL_TEXT_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
-    policy(
-        "style-src 'unsafe-inline'; img-src data:; form-action 'none'; frame-ancestors 'self'; \
-         sandbox allow-popups allow-popups-to-escape-sandbox",
-    )
-});
-
-fn policy(directives: &str) -> HeaderValue {
-    let policy = format!("default-src 'none'; base-uri 'none'; {directives}");
+fn policy(style_source: &str) -> HeaderValue {
+    let policy = format!(
+        "default-src 'none'; base-uri 'none'; style-src {style_source}; img-src data:; form-action 'self'; \
+         frame-ancestors 'none'"
+    );
     HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static("default-src 'none'"))
+}
+
+#[derive(Clone, Copy)]
+enum PageKind {
+    Ordinary,
+    Letter,
 }
 
 /// An error page that says what is wrong and what to do, and is not about a particular mail.
@@ -71,6 +66,27 @@ pub(super) fn document(
     page_url: &str,
     content: &Markup,
 ) -> Response {
+    render(PageKind::Ordinary, presentation, status, title, page_url, content)
+}
+
+/// Renders the page of an opened mail, which alone allows inline styles.
+pub(super) fn letter_document(
+    presentation: &LanguageAndBranding,
+    title: &str,
+    page_url: &str,
+    content: &Markup,
+) -> Response {
+    render(PageKind::Letter, presentation, StatusCode::OK, title, page_url, content)
+}
+
+fn render(
+    kind: PageKind,
+    presentation: &LanguageAndBranding,
+    status: StatusCode,
+    title: &str,
+    page_url: &str,
+    content: &Markup,
+) -> Response {
     let (texts, brand, heading) =
         (&presentation.texts, &presentation.brand, presentation.brand.displayed_organization());
     let (color, text_color) = (brand.css_color(), brand.css_text_color());
@@ -81,14 +97,19 @@ pub(super) fn document(
          button:not(.second,.final),.button:not(.second){{background:{color};color:{text_color};border-color:{color}}}\
          @media(prefers-color-scheme:dark){{button:not(.second,.final),.button:not(.second){{border-color:var(--ink)}}}}"
     );
+    let (viewport, style_source, letter_style) = match kind {
+        PageKind::Ordinary => ("width=device-width, initial-scale=1", style_hash(&style), ""),
+        // Without an initial scale, a phone scales a wide letter down to its screen.
+        PageKind::Letter => ("width=device-width", "'unsafe-inline'".to_owned(), LETTER_STYLE),
+    };
     let page = html! {
         (DOCTYPE)
         html lang=(texts.code()) {
             head {
                 meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="viewport" content=(viewport);
                 title { (title) }
-                style { (PreEscaped(&style)) }
+                style { (PreEscaped(&style)) (PreEscaped(letter_style)) }
             }
             body {
                 main {
@@ -126,34 +147,7 @@ pub(super) fn document(
         }
     };
     let mut response = respond(presentation, status, page);
-    response.headers_mut().insert("content-security-policy", page_policy(&style));
-    response
-}
-
-/// The mail's sanitized text as a document of its own.
-pub(super) fn mail_text_document(
-    presentation: &LanguageAndBranding,
-    title: &str,
-    text: &Document,
-) -> Response {
-    let page = html! {
-        (PreEscaped(text.doctype))
-        (text.root)
-        head {
-            meta charset="utf-8";
-            meta name="viewport" content="width=device-width, initial-scale=1";
-            title { (title) }
-            style { (PreEscaped(TEXT_STYLE)) }
-            (text.styles)
-        }
-        (text.body)
-    };
-    let mut response = respond(presentation, StatusCode::OK, page);
-    let headers = response.headers_mut();
-    headers.remove(CONTENT_LANGUAGE);
-    headers.insert("content-security-policy", MAIL_TEXT_POLICY.clone());
-    headers.insert("x-frame-options", HeaderValue::from_static("SAMEORIGIN"));
-    headers.insert("referrer-policy", HeaderValue::from_static("no-referrer"));
+    response.headers_mut().insert("content-security-policy", policy(&style_source));
     response
 }
 

@@ -135,7 +135,6 @@ fn routes(pickup: Arc<Pickup>) -> Router {
         .route("/m/{link}/accept", get(landing::redirect_to_landing).post(accept_or_decline::accept))
         .route("/m/{link}/refuse", get(landing::redirect_to_landing).post(accept_or_decline::refuse))
         .route("/m/{link}/mail", get(read_mail::show))
-        .route("/m/{link}/mail/text", get(read_mail::text))
         .route("/m/{link}/mail/whole", get(read_mail::download_eml))
         .route("/m/{link}/mail/files/{number}", get(read_mail::file))
         .route("/m/{link}/mail/proof", get(fraud_evidence::proof))

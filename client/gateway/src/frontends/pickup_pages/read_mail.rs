@@ -9,7 +9,7 @@ use axum::http::header::{HeaderValue, SET_COOKIE};
 use axum::response::Response;
 use fairpost::Timestamp;
 use fairpost::spool::Spool;
-use fairpost_mime::mail_viewer::render::{Body as Text, RenderedMail};
+use fairpost_mime::mail_viewer::render::RenderedMail;
 use fairpost_mime::mail_viewer::{
     Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names,
 };
@@ -37,11 +37,6 @@ const MAILTO_ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'@').remove(b'.').re
 /// `GET /m/LINK/mail`: the mail on a page.
 pub(super) async fn show(context: MailPageContext) -> Response {
     or_error_page(&context, Box::pin(mail_page(&context)).await)
-}
-
-/// `GET /m/LINK/mail/text`: the mail's text in the sender's design, for the page's frame.
-pub(super) async fn text(context: MailPageContext) -> Response {
-    or_error_page(&context, Box::pin(text_frame(&context)).await)
 }
 
 /// `GET /m/LINK/mail/whole`: the mail as a file.
@@ -133,7 +128,8 @@ async fn mail_page(context: &MailPageContext) -> Result<Response, ReadError> {
         (files(context, &structure.files, &rendered))
         (footer)
     };
-    Ok(parts::page(context, StatusCode::OK, subject, "/mail", &content))
+    let page_url = format!("{}/mail", context.root_path());
+    Ok(layout::letter_document(&context.presentation, subject, &page_url, &content))
 }
 
 fn body(context: &MailPageContext, structure: &MailStructure, rendered: &RenderedMail) -> Markup {
@@ -141,34 +137,14 @@ fn body(context: &MailPageContext, structure: &MailStructure, rendered: &Rendere
     let has_unopened_content = [OmittedContent::Encrypted, OmittedContent::Wrapper]
         .iter()
         .any(|kind| rendered.omissions.contains(kind));
-    match &rendered.body {
-        Text::Empty => {
-            html! {
-                @if structure.events.is_empty() && !has_unopened_content {
-                    p.soft { (context.translate("read-empty")) }
-                }
-            }
-        }
-        Text::Framed(text) => html! { article.text { (text) } (design(context, rendered)) },
-        Text::Inline(text) => html! { article.text { (text) } },
-    }
-}
-
-/// The frame with the sender's styles. They can hide words and a frame prints only in part, so it starts closed and
-/// is never printed.
-fn design(context: &MailPageContext, rendered: &RenderedMail) -> Markup {
     html! {
-        details.design {
-            summary { (context.translate("read-design")) }
-            p.soft {
-                (context.translate("read-design-help"))
-                @if rendered.is_design_incomplete { " " (context.translate("read-styles")) }
-            }
-            iframe src=(context.path("/mail/text")) title=(context.translate("read-text")) loading="lazy"
-                sandbox="allow-popups allow-popups-to-escape-sandbox" {}
-            @if !rendered.links.is_empty() {
-                p.soft { (context.translate("read-links")) " " (rendered.links.join(", ")) }
-            }
+        @if let Some(body) = &rendered.body {
+            (body)
+        } @else if structure.events.is_empty() && !has_unopened_content {
+            p.soft { (context.translate("read-empty")) }
+        }
+        @if !rendered.links.is_empty() {
+            p.soft { (context.translate("read-links")) " " (rendered.links.join(", ")) }
         }
     }
 }
@@ -288,16 +264,6 @@ fn mail_actions(context: &MailPageContext, mail: &OpenedMail) -> Markup {
 /// SMTP.
 fn can_be_mailed(context: &MailPageContext, mail: &OpenedMail) -> bool {
     context.sent_mail.is_none() || mail.content.len() <= context.pickup.gateway.config.max_smtp_bytes()
-}
-
-async fn text_frame(context: &MailPageContext) -> Result<Response, ReadError> {
-    let texts = context.presentation.texts.clone();
-    Ok(match with_structure(open(context).await?, move |structure| structure.frame(&texts)).await? {
-        Some(document) => {
-            layout::mail_text_document(&context.presentation, &context.translate("read-text"), &document)
-        }
-        None => no_mail_page(&context.presentation),
-    })
 }
 
 async fn mail_file(context: &MailPageContext) -> Result<Response, ReadError> {

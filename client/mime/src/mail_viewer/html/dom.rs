@@ -16,7 +16,7 @@ const MAX_DEPTH: usize = 512;
 const MAX_ATTRIBUTES: usize = 64;
 /// How many bytes are parsed between checks of the budget.
 const CHUNK_BYTES: usize = 1 << 10;
-/// The id of everything that is not kept: other comments, and nodes beyond the budget.
+/// The id of everything that is not kept: comments, and nodes beyond the budget.
 const DISCARDED_NODE_ID: usize = usize::MAX;
 
 /// The remaining parsing budget, which all HTML parts of a mail share.
@@ -29,12 +29,6 @@ pub(crate) struct ParseBudget {
     /// The tokenizer compares each attribute of a tag with all before it. This is an estimate, from the spaces,
     /// slashes and quotes that it reads without producing a node.
     attribute_comparisons: usize,
-}
-
-impl ParseBudget {
-    /// Enough for a document without content.
-    pub(super) const BLANK_DOCUMENT: Self =
-        Self { nodes: 100, attribute_bytes: 16 << 10, total_depth: 1000, attribute_comparisons: 1 << 16 };
 }
 
 impl Default for ParseBudget {
@@ -51,7 +45,6 @@ impl Default for ParseBudget {
 pub(super) struct Dom {
     /// The first is the document.
     nodes: Vec<Node>,
-    pub(super) quirks_mode: QuirksMode,
 }
 
 pub(super) struct Node {
@@ -65,8 +58,6 @@ pub(super) enum NodeData {
     Document,
     Text(StrTendril),
     Element(Element),
-    /// The HTML in `<!--[if …]>`, which Outlook displays.
-    ConditionalComment(String),
 }
 
 pub(super) struct Element {
@@ -88,8 +79,8 @@ impl Element {
 
     /// The source of an `<img>`.
     pub(super) fn picture_url(&self) -> Option<&str> {
-        let first_srcset_url = || self.attribute("srcset")?.split_whitespace().next();
-        self.attribute("src").filter(|url| !url.trim().is_empty()).or_else(first_srcset_url)
+        let first_srcset_url = || self.attribute("srcset")?.split_ascii_whitespace().next();
+        self.attribute("src").filter(|url| !url.trim_ascii().is_empty()).or_else(first_srcset_url)
     }
 }
 
@@ -98,7 +89,7 @@ impl Dom {
     pub(super) fn parse(mut html: &str, budget: &mut ParseBudget) -> Option<Self> {
         let document = Node { data: NodeData::Document, children: Vec::new(), parent: None, depth: 0 };
         let sink = Sink {
-            dom: RefCell::new(Self { nodes: vec![document], quirks_mode: QuirksMode::NoQuirks }),
+            dom: RefCell::new(Self { nodes: vec![document] }),
             budget: Cell::new(*budget),
             is_budget_exceeded: Cell::new(false),
             attribute_separator_count: Cell::new(0),
@@ -106,6 +97,8 @@ impl Dom {
         };
         let mut options = ParseOpts::default();
         options.tree_builder.scripting_enabled = false;
+        // The tokenizer would drop one at the start of each chunk.
+        options.tokenizer.discard_bom = false;
         let mut parser = parse_document(sink, options);
         while !html.is_empty() {
             let (chunk, rest) = (CHUNK_BYTES..CHUNK_BYTES + 4)
@@ -135,13 +128,15 @@ impl Dom {
         self.nodes.get(id)
     }
 
-    /// A node and all below it, in document order.
+    /// A node and all below it, in document order, without the contents of templates.
     pub(super) fn descendants(&self, id: usize) -> impl Iterator<Item = (usize, &Node)> {
         let mut pending = vec![id];
         std::iter::from_fn(move || {
             let id = pending.pop()?;
             let node = self.node(id)?;
-            pending.extend(node.children.iter().rev());
+            if !matches!(&node.data, NodeData::Element(element) if element.tag() == "x-template") {
+                pending.extend(node.children.iter().rev());
+            }
             Some((id, node))
         })
     }
@@ -305,15 +300,9 @@ impl TreeSink for Sink {
         }
     }
 
-    fn create_comment(&self, text: StrTendril) -> Handle {
+    fn create_comment(&self, _text: StrTendril) -> Handle {
         self.attribute_separator_count.set(0);
-        let condition_and_html = text.split_once('>');
-        let conditional = condition_and_html.filter(|(condition, _)| {
-            condition.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("[if"))
-        });
-        self.unnamed_handle(conditional.map_or(DISCARDED_NODE_ID, |(_, html)| {
-            self.create_node(NodeData::ConditionalComment(html.to_owned()), 0)
-        }))
+        self.unnamed_handle(DISCARDED_NODE_ID)
     }
 
     fn create_pi(&self, _target: StrTendril, _data: StrTendril) -> Handle {
@@ -331,11 +320,9 @@ impl TreeSink for Sink {
         };
     }
 
-    // The doctype is dropped: only the quirks mode that it selects matters.
     fn append_doctype_to_document(&self, _name: StrTendril, _public: StrTendril, _system: StrTendril) {}
 
-    // A template's contents become its children, so that they count towards the depth limit. The sanitizer drops them
-    // with the template.
+    // Not called, since the filter renames templates before parsing.
     fn get_template_contents(&self, target: &Handle) -> Handle {
         target.clone()
     }
@@ -344,9 +331,7 @@ impl TreeSink for Sink {
         one.id == other.id && Rc::ptr_eq(&one.name, &other.name)
     }
 
-    fn set_quirks_mode(&self, mode: QuirksMode) {
-        self.dom.borrow_mut().quirks_mode = mode;
-    }
+    fn set_quirks_mode(&self, _mode: QuirksMode) {}
 
     fn append_before_sibling(&self, sibling: &Handle, child: NodeOrText<Handle>) {
         if let Some(parent) = self.parent(sibling.id) {

@@ -1,12 +1,41 @@
-//! Tests of what the HTML sanitizer removes, reports and refuses to parse.
+//! Tests of what the filter writes, removes, reports and refuses to parse.
+
+use std::io::Write as _;
 
 use super::*;
+use crate::mail_viewer::fuzzing::Untranslated;
+use crate::mail_viewer::{MailStructure, TempFileRange};
 
 fn sanitize(html: &str) -> (String, Vec<OmittedContent>) {
-    let mut resources = ImageAndLinkResolver::new(&[], true);
-    let Document { root, styles, body, .. } =
-        sanitize_document(html, &mut resources, &mut ParseBudget::default());
-    ([root, styles, body].map(Markup::into_string).concat(), resources.omissions.into_iter().collect())
+    let mut resources = ImageAndLinkResolver::new(&[]);
+    let letter = HtmlFilter::default().letter(html, &mut resources).unwrap_or_default();
+    (letter.into_string(), resources.omissions.into_iter().collect())
+}
+
+/// The verification page's tests check the same file, and can rewrite it.
+#[test]
+fn letters_match_the_shared_vectors() {
+    #[derive(serde::Deserialize)]
+    struct Vector {
+        name: String,
+        mail: String,
+        letters: Vec<String>,
+        links: Vec<String>,
+    }
+    let vectors: Vec<Vector> = serde_json::from_str(
+        &std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/letter/vectors.json")).unwrap(),
+    )
+    .unwrap();
+    assert!(!vectors.is_empty());
+    for Vector { name, mail, letters, links } in vectors {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(mail.as_bytes()).unwrap();
+        let mail = MailStructure::read(&TempFileRange::new(file).unwrap(), &Untranslated).unwrap().unwrap();
+        let page = mail.page(&Untranslated);
+        let plain_start = "<article class=\"text\"><div class=\"plain\" dir=\"auto\">";
+        let body = page.body.unwrap_or_default().0.replace(plain_start, "").replace("</div></article>", "");
+        assert_eq!((body, page.links), (letters.concat(), links), "{name}");
+    }
 }
 
 #[test]
@@ -45,11 +74,11 @@ fn nothing_active_or_remote_is_left() {
         "<input type=image src=//spy.example><a ping=//spy.example>x</a>",
     ];
     for html in hostile.into_iter().chain(more_hostile) {
-        // Most of these leave no text, so a harmless paragraph shows that the sanitizer does not drop everything.
+        // Most of these leave no text, so a harmless paragraph shows that the filter does not drop everything.
         let (after_text, _) = sanitize(&format!("<p>The lease ends.</p>{html}"));
         assert!(after_text.contains("<p>The lease ends.</p>"), "{html}\n{after_text}");
         // In the body, `<noscript>` becomes an inert element, whose name is no trace of a script.
-        for output in [sanitize(html).0, after_text.replace("mail-noscript", "")] {
+        for output in [sanitize(html).0, after_text].map(|output| output.replace("t-noscript", "")) {
             for trace in "script alert spy.example <form <input <svg url( fixed cid: @import".split(' ') {
                 assert!(!output.contains(trace), "{html}\n{output}");
             }
@@ -78,15 +107,18 @@ fn text_and_styles_never_become_markup() {
 #[test]
 fn links_show_where_they_lead() {
     for (html, target) in [
-        ("<a href='https://bank.example@evil.example/?a=1&b=2' data-to=bank.example>x</a>", "evil.example"),
+        ("<a href='https://bank.example@evil.example/?a=1&b=2'>x</a>", "evil.example"),
         ("<a href='https://bänk.example' title=bank.example>x</a>", "xn--bnk-qla.example"),
         ("<a href='mailto:ben@example.net'>x</a>", "ben@example.net"),
-        ("<base href=https://a.example><a href=/b lang=' data-to=\"b.example\"'>x</a>", "a.example"),
+        ("<base href=https://a.example><a href=/b>x</a>", "a.example"),
     ] {
-        let (link, _) = sanitize(html);
-        assert!(link.contains(&format!(" data-to=\"{target}\" title=\"{target}\"")), "{link}");
-        assert!(link.matches("data-to=\"").count() == 1 && link.matches("title=").count() == 1, "{link}");
-        assert!(link.contains("target=\"_blank\" rel=\"noopener noreferrer\""), "{link}");
+        let mut resources = ImageAndLinkResolver::new(&[]);
+        let link = HtmlFilter::default().letter(html, &mut resources).unwrap().0;
+        assert_eq!(resources.links, [target]);
+        assert!(
+            link.contains("target=\"_blank\" rel=\"noopener noreferrer\"") && !link.contains("title"),
+            "{link}"
+        );
     }
 }
 
@@ -94,14 +126,9 @@ fn links_show_where_they_lead() {
 fn omissions_that_may_change_the_meaning_are_reported() {
     for (html, expected) in [
         ("<img src=https://a.example/a.png>", Some(OmittedContent::RemotePictures)),
-        ("<style>p{background:url(//a.example/a.png)}</style>", Some(OmittedContent::RemotePictures)),
         ("<img src=cid:missing>", Some(OmittedContent::Pictures)),
         ("<svg><text>900</text></svg>", Some(OmittedContent::Pictures)),
-        ("<p style='position:fixed;top:0'>", Some(OmittedContent::Styles)),
-        ("<p style='filter:invert(1)'>", Some(OmittedContent::Styles)),
-        ("<style>@import url(https://a.example/a.css);</style>", Some(OmittedContent::Styles)),
-        ("<style>p{color:red;b:hover{display:none}}</style>", Some(OmittedContent::Styles)),
-        ("<link rel=stylesheet href=https://a.example/a.css>", Some(OmittedContent::Styles)),
+        ("<math><mi>x", Some(OmittedContent::Styles)),
         ("<iframe src=https://a.example></iframe>", Some(OmittedContent::Embedded)),
         (
             "<style>v\\:*{behavior:url(#default#VML)}@page a{size:a4}@list l0:level1{mso-level-text:x}</style>",
@@ -141,8 +168,22 @@ fn long_ms_word_comments_are_within_the_budget() {
 #[test]
 fn deeply_nested_css_is_dropped() {
     for css in ["@media all{".repeat(40_000), format!("p{{width:{}", "calc(".repeat(80_000))] {
-        let (output, omissions) = sanitize(&format!("<style>{css}</style>text"));
-        assert!(output.len() < 2000 && output.contains("text"), "{output}");
-        assert_eq!(omissions, [OmittedContent::Styles]);
+        let (output, _) = sanitize(&format!("<style>{css}</style>text"));
+        assert!(output.contains("<style></style>") && output.contains("text"), "{output}");
     }
+}
+
+#[test]
+fn styles_stop_at_their_limits() {
+    let sheet = |rules| format!("<style>{}</style>{}", "*{color:red}".repeat(rules), "<p>x".repeat(1998));
+    let (output, omissions) = sanitize(&sheet(999));
+    assert_eq!((output.matches("{color:").count(), omissions), (999, vec![]));
+    let (output, omissions) = sanitize(&sheet(5000));
+    assert_eq!((output.matches("{color:").count(), omissions), (999, vec![OmittedContent::Styles]));
+
+    // The parser repeats the element in each paragraph.
+    let (output, omissions) =
+        sanitize(&format!("<p><b style={}>{}", "margin:1px;".repeat(60), "<p>x".repeat(900)));
+    assert!(output.len() < RULES.limits.style_bytes + 100_000 && output.matches(">x<").count() == 900);
+    assert_eq!(omissions, [OmittedContent::Styles]);
 }

@@ -1,5 +1,6 @@
 //! Decides for each part of a mail whether it is shown, listed for download or unwrapped.
 
+mod alternatives;
 mod nested_messages;
 
 use std::io::{self, Read as _};
@@ -7,7 +8,7 @@ use std::io::{self, Read as _};
 use super::spooled_content::TempFileRange;
 use super::{
     Attachment, AttachmentRole, BodyBlock, DisplayedHeaders, MailStructure, OmittedContent, Origin,
-    attachment_names, calendar, data_urls, html, plain_text, tnef,
+    attachment_names, calendar, data_urls, plain_text, tnef,
 };
 use crate::mail_viewer::Texts;
 use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
@@ -98,7 +99,7 @@ struct Context {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DisplayMode {
     Show,
-    /// It is in an alternative other than the preferred one. Its text is shown if the words differ.
+    /// It is in an alternative other than the preferred one. Its text is only listed for download.
     OtherAlternative,
     /// It is a resource of a multipart/related.
     RelatedResource,
@@ -194,31 +195,17 @@ impl MimeWalker<'_> {
         Ok(())
     }
 
-    /// Prefers the best alternative that has any text: HTML before plain text, and a later one before an earlier one.
     fn visit_alternatives(
         &mut self,
         parts: &[Entity],
         source: &TempFileRange,
-        mut context: Context,
+        context: Context,
     ) -> io::Result<()> {
-        let mut ranked: Vec<_> = parts.iter().enumerate().collect();
-        ranked.sort_by_cached_key(|(_, part)| has_type(part, "text/html"));
-        let (mut files, mut versions) = (Vec::new(), Vec::new());
-        for (index, part) in ranked.into_iter().rev() {
-            let (blocks_before, files_before) =
-                (self.structure.body_blocks.len(), self.structure.files.len());
-            self.visit_entity(part, source, context)?;
-            files.push((index, self.structure.files.split_off(files_before)));
-            if self.structure.body_blocks.len() > blocks_before {
-                versions.push(self.structure.body_blocks.split_off(blocks_before));
-                context.mode = DisplayMode::OtherAlternative;
-            }
+        let preferred_index = alternatives::preferred_index(parts, source)?;
+        for (index, part) in parts.iter().enumerate() {
+            let mode = if index == preferred_index { context.mode } else { DisplayMode::OtherAlternative };
+            self.visit_entity(part, source, Context { mode, ..context })?;
         }
-        if !versions.is_empty() {
-            self.structure.body_blocks.push(BodyBlock::Versions(versions));
-        }
-        files.sort_by_key(|(index, _)| *index);
-        self.structure.files.extend(files.into_iter().flat_map(|(_, files)| files));
         Ok(())
     }
 
@@ -255,6 +242,7 @@ impl MimeWalker<'_> {
         let charset = content_type.charset();
         match part.media_type.as_str() {
             "text/plain" | "text/html" => {
+                part.urls.clear();
                 // A court is shown every text that is not declared an attachment.
                 let is_body = part.role == AttachmentRole::Inline;
                 if is_body && part.media_type == "text/html" {
@@ -336,6 +324,9 @@ impl MimeWalker<'_> {
         flowed_delsp: Option<bool>,
         context: Context,
     ) -> io::Result<()> {
+        if context.mode == DisplayMode::OtherAlternative {
+            return Ok(());
+        }
         let extracted =
             plain_text::extract_uuencoded(content, MAX_PLAIN_BYTES.min(self.remaining_text_bytes))?;
         self.spend_text_budget(extracted.text.len(), extracted.is_truncated);
@@ -362,16 +353,22 @@ impl MimeWalker<'_> {
         charset: Option<&str>,
         context: Context,
     ) -> io::Result<()> {
+        if context.mode == DisplayMode::OtherAlternative {
+            return Ok(());
+        }
+        let message_index = context.message_index;
+        let files = self.structure.files.iter();
+        let picture_count = files
+            .filter(|file| file.origin == Origin::DataUrl && file.message_index == message_index)
+            .count();
         let extracted = data_urls::extract_pictures(
             content,
             MAX_HTML_BYTES.min(self.remaining_text_bytes),
-            self.next_file_key,
+            picture_count,
         )?;
         self.spend_text_budget(extracted.html.len(), extracted.is_truncated);
         let source = charset::decode_html(&extracted.html, charset).replace('\0', "");
-        if !html::is_blank(&source) {
-            self.structure.body_blocks.push(BodyBlock::Html { source, message_index: context.message_index });
-        }
+        self.structure.body_blocks.push(BodyBlock::Html { source, message_index });
         for data_urls::Picture { url, media_type, base64 } in extracted.pictures {
             let part = Part::new_attachment(None, base64, Encoding::Base64);
             self.add_download(

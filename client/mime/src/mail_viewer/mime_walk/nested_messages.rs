@@ -2,7 +2,9 @@
 
 use std::io;
 
-use super::{Context, MAX_HTML_BYTES, MimeWalker, Part};
+use super::alternatives::is_blank;
+use super::{Context, DisplayMode, MAX_HTML_BYTES, MimeWalker, Part};
+use crate::mail_viewer::html::text_without_tags;
 use crate::mail_viewer::spooled_content::is_malformed;
 use crate::mail_viewer::{
     AttachmentRole, BodyBlock, DisplayedHeaders, OmittedContent, attachment_names, rtf, smime, tnef,
@@ -46,11 +48,7 @@ impl MimeWalker<'_> {
         match (inner_context, message) {
             (Some(inner_context), Some(message)) => {
                 self.structure.body_blocks.push(BodyBlock::Forwarded(heading));
-                self.visit_entity(
-                    &message,
-                    &content,
-                    Context { message_index: self.container_count, ..inner_context },
-                )?;
+                self.visit_entity(&message, &content, inner_context)?;
             }
             (Some(_), None) => self.record_omission(OmittedContent::Wrapper),
             (None, _) => {}
@@ -100,7 +98,8 @@ impl MimeWalker<'_> {
             return self.add_download(part, context);
         };
         let message = tnef::read(&part.decoded()?)?;
-        if context.depth > 0 && !part.has_extension(".dat") && part.name.is_some() {
+        let is_displayed = context.mode != DisplayMode::OtherAlternative;
+        if is_displayed && context.depth > 0 && !part.has_extension(".dat") && part.name.is_some() {
             // An attached Outlook message, whose text must not read as part of the text around it.
             let subject = part.name.clone().unwrap_or_default();
             self.structure
@@ -109,7 +108,7 @@ impl MimeWalker<'_> {
         }
         let blocks_before = self.structure.body_blocks.len();
         self.add_tnef_body(&message, inner_context)?;
-        self.group_with_plain_copy(blocks_before);
+        self.drop_repeated_body(blocks_before);
         let is_empty = message.files.is_empty()
             && message.plain.is_none()
             && message.html.is_none()
@@ -139,7 +138,9 @@ impl MimeWalker<'_> {
     /// Shows the richest form of a TNEF message's body that can be read.
     fn add_tnef_body(&mut self, message: &tnef::Message, context: Context) -> io::Result<()> {
         let blocks_before = self.structure.body_blocks.len();
-        if let Some(html) = &message.html {
+        if let Some(html) = &message.html
+            && !is_blank(&html.content, Encoding::Plain, true)?
+        {
             self.add_html(&html.content, html.charset.as_deref(), context)?;
         }
         if let Some(compressed) =
@@ -177,13 +178,21 @@ impl MimeWalker<'_> {
         }
     }
 
-    /// Outlook sends the body of a TNEF message as plain text too. Makes that a version of the blocks from `index` on.
-    fn group_with_plain_copy(&mut self, index: usize) {
+    /// Outlook sends the body of a TNEF message as plain text too, which is what the exhibit shows. Drops the block at
+    /// `index` if it says no more than that copy.
+    fn drop_repeated_body(&mut self, index: usize) {
         let blocks = &mut self.structure.body_blocks;
-        let Some(previous) = index.checked_sub(1) else { return };
-        if let Some([BodyBlock::Plain(_), _, ..]) = blocks.get(previous..) {
-            let versions = vec![blocks.split_off(index), blocks.split_off(previous)];
-            blocks.push(BodyBlock::Versions(versions));
+        let Some([BodyBlock::Plain(copy), body]) = index.checked_sub(1).and_then(|copy| blocks.get(copy..))
+        else {
+            return;
+        };
+        let text = match body {
+            BodyBlock::Plain(text) => text.clone(),
+            BodyBlock::Html { source, .. } if !has_meaningful_markup(source) => text_without_tags(source),
+            _ => return,
+        };
+        if text.split_whitespace().collect::<String>() == copy.split_whitespace().collect::<String>() {
+            blocks.truncate(index);
         }
     }
 
@@ -198,7 +207,8 @@ impl MimeWalker<'_> {
             self.record_omission(OmittedContent::Wrapper);
             return None;
         }
-        Some(Context { depth: context.depth + 1, is_in_multipart_digest: false, ..context })
+        let (depth, message_index) = (context.depth + 1, self.container_count);
+        Some(Context { depth, message_index, is_in_multipart_digest: false, ..context })
     }
 
     fn add_unopened_download(
@@ -210,4 +220,10 @@ impl MimeWalker<'_> {
         self.record_omission(omission);
         self.add_download(part, context)
     }
+}
+
+/// Whether HTML may have struck-out text, a picture or a link, which a plain copy lacks.
+fn has_meaningful_markup(source: &str) -> bool {
+    let source = source.to_ascii_lowercase();
+    ["<s>", "<s ", "<strike", "<del", "line-through", "<img", "href"].iter().any(|sign| source.contains(sign))
 }

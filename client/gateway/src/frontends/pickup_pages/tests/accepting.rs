@@ -15,18 +15,9 @@ use crate::testing::stored_mail;
 #[tokio::test]
 async fn looking_signs_nothing_and_shows_no_content() {
     let (pickup, delivery, mut browser) = PickupGateway::with_pending_mail().await;
-    for suffix in [
-        "",
-        "/code",
-        "/accept",
-        "/refuse",
-        "/mail",
-        "/mail/text",
-        "/mail/whole",
-        "/mail/files/1",
-        "/deliver",
-        "/leave",
-    ] {
+    for suffix in
+        ["", "/code", "/accept", "/refuse", "/mail", "/mail/whole", "/mail/files/1", "/deliver", "/leave"]
+    {
         for method in [Method::GET, Method::HEAD] {
             let page = browser.request(method, &format!("/m/{}{suffix}", delivery.link), "").await;
             assert!(!page.text().contains("June") && !page.text().contains("Notice"), "{suffix}");

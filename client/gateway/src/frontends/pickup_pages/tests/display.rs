@@ -47,7 +47,7 @@ async fn legacy_charsets_are_decoded_everywhere() {
 async fn undeclared_charsets_are_detected() {
     let pickup = PickupGateway::new().await;
     for name in ["charset-meta-only", "charset-undeclared"] {
-        pickup.view(sample_mail(name)).await.assert_text(&["Kündigung: 900 €"]);
+        pickup.view(sample_mail(name)).await.assert_text(&["Kündigung: ", "900 €"]);
     }
 }
 
@@ -69,7 +69,7 @@ async fn subject_and_plain_text_set_their_direction() {
 async fn no_picture_is_lost() {
     let pickup = PickupGateway::new().await;
     for (mail, names, drawn) in [
-        ("cid-background", &["plan.png"][..], 1),
+        ("cid-background", &["plan.png"][..], 0),
         ("cid-link", &["scan.png"], 0),
         ("cid-prefix", &["damage.png", "Attachment 1.png"], 1),
         ("data-uri", &["Image 1.png"], 1),
@@ -77,7 +77,7 @@ async fn no_picture_is_lost() {
         let opened = pickup.view(sample_mail(mail)).await;
         assert_eq!(opened.names(), names);
         assert!(opened.files.iter().all(|(_, content)| content.starts_with(b"\x89PNG")));
-        assert_eq!(opened.frame.text().matches("data:image/png;base64,iVBOR").count(), drawn, "{mail}");
+        assert_eq!(opened.text().matches("data:image/png;base64,iVBOR").count(), drawn, "{mail}");
         assert!(opened.omissions().is_empty());
     }
 }
@@ -87,12 +87,8 @@ async fn escaped_data_urls_are_decoded() {
     let html = "<img src='DATA:image/gif;base64,R0lG\r\nODlh&#43;&#x2B;%2B/'>\
         <p style='background:url(&quot;data:image/gif;base64,R0lGODlh+++/&quot;)'>";
     let opened = PickupGateway::new().await.view(part("text/html", html)).await;
-    assert_eq!(
-        opened.frame.text().matches("data:image/gif;base64,R0lGODlh+++/").count(),
-        2,
-        "{}",
-        opened.frame.text()
-    );
+    opened.assert_text(&["data:image/gif;base64,R0lGODlh+++/"]);
+    assert_eq!(opened.file("Image 1.gif"), opened.file("Image 2.gif"));
 }
 
 #[tokio::test]
@@ -139,7 +135,7 @@ async fn invitations_show_time_and_place() {
     let opened = pickup.view(sample_mail("calendar")).await;
     opened.assert_text(&["Flat inspection", "1 March 2027, 09:00 UTC", "Elm Street 4"]);
     assert!(
-        !opened.page.contains("<iframe") && opened.file("Attachment 1.ics").starts_with(b"BEGIN:VCALENDAR")
+        !opened.page.contains("<article") && opened.file("Attachment 1.ics").starts_with(b"BEGIN:VCALENDAR")
     );
 
     let calendar = "BEGIN:VCALENDAR\nMETHOD:CANCEL\nBEGIN:VTIMEZONE\nDTSTART:16010101T030000\nEND:VTIMEZONE\n\
@@ -168,7 +164,8 @@ async fn all_alternatives_keep_their_attachments() {
     let html =
         [part("text/html", "one"), base64_part("application/pdf; name=b.pdf", PDF), part("text/html", "two")];
     let opened = pickup.view(multipart("alternative", &[plain, multipart("mixed", &html)])).await;
-    opened.assert_text(&[">one<", ">two<", page_text("other-version"), ">plain<"]);
+    opened.assert_text(&[">one<", ">two<", page_text("sources")]);
+    assert!(!opened.text().contains(">plain<"));
     assert_eq!(opened.names(), ["a.pdf", "b.pdf", "Other version.txt"]);
 
     let parts = [part("text/plain", "only here"), part("text/html", "<html><body> </body></html>")];

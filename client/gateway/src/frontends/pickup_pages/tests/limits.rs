@@ -15,7 +15,7 @@ fn picture(size: usize) -> Vec<u8> {
 async fn many_long_texts_are_cut() {
     let text = part("text/html", &format!("<p>{}</p>\r\n", "word ".repeat(100)).repeat(1200));
     let opened = PickupGateway::new().await.view(multipart("mixed", &vec![text; 6])).await;
-    assert!((1 << 20..3 << 20).contains(&opened.frame.bytes.len()));
+    assert!((1 << 20..3 << 20).contains(&opened.page.len()));
     assert_eq!(opened.omissions(), [page_text("cut")]);
 }
 
@@ -36,9 +36,7 @@ async fn a_repeated_picture_does_not_fill_memory() {
         base64_part("image/gif\r\nContent-ID: <a>", &picture(1 << 20)),
     ];
     let opened = PickupGateway::new().await.view(multipart("related", &parts)).await;
-    assert!(
-        [opened.frame.bytes.len(), opened.page.len()].iter().all(|size| (1 << 20..9 << 20).contains(size))
-    );
+    assert!((1 << 20..9 << 20).contains(&opened.page.len()));
     assert_eq!(opened.omissions(), [page_text("pictures")]);
 }
 

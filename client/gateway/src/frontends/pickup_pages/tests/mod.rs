@@ -2,7 +2,6 @@
 //! holds, and Postfix by a list of mails.
 
 mod accepting;
-mod chromium;
 mod display;
 mod downloads;
 mod factors;

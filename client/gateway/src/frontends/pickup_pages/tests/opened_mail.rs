@@ -4,7 +4,7 @@ use std::path::Path;
 
 use axum::http::StatusCode;
 
-use super::{Page, PickupGateway};
+use super::PickupGateway;
 use crate::common::i18n::Catalog;
 pub(super) use crate::testing::mime::{base64_part, multipart, part};
 
@@ -20,7 +20,6 @@ pub(super) const GIF: &[u8] =
 
 pub(super) struct OpenedMail {
     pub(super) page: String,
-    pub(super) frame: Page,
     /// The files that the page links to, in page order.
     pub(super) files: Vec<(String, Vec<u8>)>,
 }
@@ -39,16 +38,12 @@ impl PickupGateway {
             assert_eq!(file.status, StatusCode::OK);
             files.push((fields[2].to_owned(), file.bytes.to_vec()));
         }
-        OpenedMail {
-            page: page.text().to_owned(),
-            frame: browser.get(&format!("{address}/text")).await,
-            files,
-        }
+        OpenedMail { page: page.text().to_owned(), files }
     }
 }
 
 impl OpenedMail {
-    /// Returns the body of the page, without the frame's content.
+    /// Returns the body of the page.
     pub(super) fn text(&self) -> &str {
         self.page.split_once("<body").unwrap().1
     }

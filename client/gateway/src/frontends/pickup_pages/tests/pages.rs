@@ -13,7 +13,6 @@ async fn every_answer_has_its_security_headers() {
         (Method::GET, link.clone()),
         (Method::HEAD, link.clone()),
         (Method::GET, format!("{link}/mail")),
-        (Method::GET, format!("{link}/mail/text")),
         (Method::GET, format!("{link}/mail/whole")),
         (Method::POST, format!("{link}/accept")),
         (Method::PUT, link.clone()),

@@ -24,24 +24,19 @@ const RICH: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubj
 async fn hostile_html_is_harmless_in_its_frame() {
     let (_pickup, delivery, mut browser) = PickupGateway::with_accepted(RICH).await;
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
-    assert!(
-        page.text().contains(">Grüße</h1>") && page.text().contains("sandbox=\"allow-popups"),
-        "{}",
-        page.text()
+    let text = page.text();
+    assert!(text.contains(">Grüße</h1>") && text.contains("to: evil.example</p>"), "{text}");
+    for trace in ["<script", "alert", "spy.example", "<input", "<iframe"] {
+        assert!(!text.contains(trace), "{trace}\n{text}");
+    }
+    assert!(text.contains("src=\"data:image/png;base64,iVBORw0KGgo=\""), "{text}");
+    assert_eq!(
+        page.header("content-security-policy"),
+        "default-src 'none'; base-uri 'none'; style-src 'unsafe-inline'; img-src data:; form-action 'self'; \
+         frame-ancestors 'none'"
     );
-    assert!(page.text().contains("data-to=\"evil.example\"") && page.text().contains("to: evil.example</p>"));
-    for trace in ["<script", "alert", "spy.example", "<input"] {
-        assert!(!page.text().contains(trace), "{trace}\n{}", page.text());
-    }
-    let text = browser.get(&format!("/m/{}/mail/text", delivery.link)).await;
-    for trace in ["<script", "alert", "spy.example", "<form", "<input"] {
-        assert!(!text.text().contains(trace), "{trace}\n{}", text.text());
-    }
-    assert!(text.text().contains("data-to=\"evil.example\""), "{}", text.text());
-    assert!(text.text().contains("src=\"data:image/png;base64,iVBORw0KGgo=\""), "{}", text.text());
-    let policy = text.header("content-security-policy");
-    assert!(policy.contains("default-src 'none'") && policy.contains("sandbox allow-popups"), "{policy}");
-    assert!(!policy.contains("allow-scripts") && !policy.contains("http"), "{policy}");
+    let landing_page = browser.get(&format!("/m/{}", delivery.link)).await;
+    assert!(!landing_page.header("content-security-policy").contains("unsafe-inline"));
 }
 
 #[tokio::test]

@@ -60,7 +60,7 @@ async fn tnef_has_html_pictures_and_long_names() {
         (0x6_9005, properties(&[(0x3712_001e, b"logo\0"), (0x3701_0102, GIF)])),
     ]);
     let opened = PickupGateway::new().await.view(base64_part(TNEF, &container)).await;
-    opened.assert_text(&["<s>800</s> 900 €<img src=\"data:image/gif"]);
+    opened.assert_text(&["<s>800</s>", "900 €", "<img src=\"data:image/gif"]);
     assert_eq!(opened.file("Kündigung März.pdf"), PDF);
     assert!(opened.omissions().is_empty());
 }

@@ -1,0 +1,82 @@
+// The tree of a mail's parts, and their transfer encodings (RFC 2045, 2046).
+
+import { ascii, type Bytes, fromBase64 } from "../bytes.ts";
+import { ensure } from "../errors.ts";
+import { type Entity, MAX_LINE, parameter, parseEntity, token } from "./header.ts";
+import { fromQuotedPrintable } from "./mail.ts";
+
+const [MAX_PARTS, MAX_DEPTH] = [10_000, 16];
+
+export interface Part {
+  entity: Entity;
+  mediaType: string;
+  /** The rest is of a multipart. */
+  children: Part[];
+  boundary?: string;
+  preamble?: Bytes;
+  /** Absent without a closing delimiter. */
+  epilogue?: Bytes;
+}
+
+/** Throws `Invalid` past a limit. */
+export function parseParts(mail: Bytes): Part {
+  let partCount = 0;
+  const parse = (bytes: Bytes, parentType: string, depth: number): Part => {
+    ensure(++partCount <= MAX_PARTS && depth <= MAX_DEPTH, "too many parts");
+    const entity = parseEntity(bytes);
+    const type = field(entity, "content-type");
+    const defaultType = parentType === "multipart/digest" ? "message/rfc822" : "text/plain";
+    const mediaType = token(type).includes("/") ? token(type) : defaultType;
+    if (!mediaType.startsWith("multipart/")) return { entity, mediaType, children: [] };
+    const boundary = parameter(type, "boundary")?.trimEnd() ?? "";
+    const { preamble, parts, epilogue } = splitMultipart(entity.body, boundary);
+    const children = parts.map((part) => parse(part, mediaType, depth + 1));
+    return { entity, mediaType, children, boundary, preamble, epilogue };
+  };
+  return parse(mail, "", 0);
+}
+
+/** The first occurrence counts, as on the recipient's page. */
+export const field = ({ fields }: Entity, name: string): string => fields.get(name)?.[0] ?? "";
+
+/** The line end before a delimiter belongs to the delimiter. Without a closing delimiter there is no epilogue. */
+function splitMultipart(body: Bytes, boundary: string): { preamble: Bytes; parts: Bytes[]; epilogue?: Bytes } {
+  const literal = boundary.replace(/\W/g, "\\$&");
+  if (literal === "" || boundary.length > MAX_LINE) return { preamble: body, parts: [] };
+  const delimiter = new RegExp(`(?:^|\\r?\\n)--${literal}(--)?(?=([ \\t\\f\\r]{0,${MAX_LINE}}(?:\\n|$)))`, "g");
+  const chunks: Bytes[] = [];
+  let start = 0;
+  let epilogue: Bytes | undefined;
+  for (const { 0: line, 1: isLast, 2: lineEnd = "", index } of ascii(body).matchAll(delimiter)) {
+    ensure(chunks.push(body.subarray(start, index)) <= MAX_PARTS, "too many parts");
+    start = index + line.length + lineEnd.length;
+    if (isLast) {
+      epilogue = body.subarray(start);
+      break;
+    }
+  }
+  if (!epilogue) chunks.push(body.subarray(start));
+  const [preamble = body, ...parts] = chunks;
+  return { preamble, parts, epilogue };
+}
+
+/** Absent if the encoding is unknown, or malformed base64. */
+export function decodeTransfer(entity: Entity): Bytes | undefined {
+  const [{ body }, encoding] = [entity, token(field(entity, "content-transfer-encoding"))];
+  if (encoding === "quoted-printable") return fromQuotedPrintable(trimLineEnds(body), body.includes(0x0d));
+  if (encoding === "base64") return fromBase64(ascii(body));
+  return /^([78]-?bit|binary|)$/.test(encoding) ? body : undefined;
+}
+
+/** White space at the end of a quoted-printable line is not content (RFC 2045 §6.7). Also drops each CR. */
+function trimLineEnds(body: Bytes): Bytes {
+  const trimmed = new Uint8Array(body.length);
+  let [length, contentEnd] = [0, 0];
+  for (const byte of body) {
+    if (byte === 0x0d) continue;
+    if (byte === 0x0a) length = contentEnd;
+    trimmed[length++] = byte;
+    if (byte !== 0x20 && byte !== 0x09 && byte !== 0x0c) contentEnd = length;
+  }
+  return trimmed.subarray(0, length);
+}
