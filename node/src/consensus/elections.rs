@@ -10,7 +10,7 @@
 //!   for it (Ongaro, *Consensus: Bridging Theory and Practice*, 9.6: PreVote). This changes nobody's term.
 //! - It starts an election if a majority agrees and it still has not heard a leader. Otherwise it retries with backoff.
 //! - A member agrees if the request passes the [`message_filter`], it has heard no leader within the lease (the minimum
-//!   election timeout), and it has no entry that the candidate lacks.
+//!   election timeout), and it has no entry that the candidate lacks, or [waives](super::longest_log) that.
 //! - The candidate picks a term higher than those of all respondents. They may have spent their votes in failed
 //!   elections, and if a Byzantine member stays silent, the only member with the last entry may need all of them.
 //! - Pre-vote requests and responses carry clock readings, so a member with a wrong clock learns of it from all others
@@ -42,7 +42,7 @@ use tracing::{debug, info};
 use super::backoff::MAX_FACTOR;
 use super::handle::{PeerMessageError, RaftHandle};
 use super::message::{self, ElectionRequest, ElectionResponse, MessageHeader};
-use super::message_filter;
+use super::message_filter::{self, RaftProtocolViolation};
 use super::network::Network;
 use super::step_down::UnappliedLogEntries;
 use super::transport::Transport;
@@ -77,7 +77,7 @@ impl RaftHandle {
     /// stopped.
     pub async fn vote(&self, from: u64, request: Bytes) -> Result<Bytes, PeerMessageError> {
         let (header, request) = MessageHeader::split(request)?;
-        let request: ElectionRequest = message::decode(request)?;
+        let mut request: ElectionRequest = message::decode(request)?;
         message_filter::check_vote(from, &request)?;
         // The header's attachment (`shown`) may have the candidate's grants so far, and a leadership transfer.
         let (grants, transfer) = leader_transfer::split_attachment(&header.shown);
@@ -92,10 +92,18 @@ impl RaftHandle {
         let term = request.vote.leader_id.term;
         // Within one term, openraft ranks candidates by their node ID.
         let is_higher_vote = request.vote.leader_id > current_vote.leader_id;
+        let has_honest_grant = || self.inner().vote_tracker.has_honest_grant(from, term, &grants);
         // An honest member's grant waives the rate limit. Otherwise voters whose backoffs end at different times might
         // never form a majority.
-        if is_higher_vote && !self.inner().vote_tracker.has_honest_grant(from, term, &grants) {
+        if is_higher_vote && !has_honest_grant() {
             self.inner().failure_detector.check_rate_limit(from)?;
+        }
+        if self.waives_longer_log(&request).await? {
+            if !has_honest_grant() {
+                // After an error, the candidate asks again with its grants.
+                return Err(RaftProtocolViolation::ShorterLog { node: from }.into());
+            }
+            request.last_log_id = self.last_log_id();
         }
         if is_successor {
             self.waive_leader_lease(&current_vote, request.vote).await?;
@@ -139,7 +147,7 @@ impl RaftHandle {
         let would_grant = is_eligible
             && !self.has_leader_lease()
             && !last_contact.is_fresh(lease, heartbeat)
-            && request.last_log_id >= self.last_log_id();
+            && (request.last_log_id >= self.last_log_id() || self.waives_longer_log(&request).await?);
         let response =
             ElectionResponse { vote: last_contact.vote, vote_granted: would_grant, last_log_id: None };
         self.encode_response(&response, Bytes::new())
@@ -319,7 +327,11 @@ async fn wait_for_election_timeout<T: Transport>(
         let last_contact = handle.last_leader_contact().await.ok()?;
         let is_leader = last_contact.vote.committed && last_contact.vote.leader_id.node_id == handle.id();
         if is_leader {
-            send_heartbeats_if_blocked(handle, network, last_contact.vote).await;
+            if handle.is_suspected() || network.has_given_up(last_contact.vote) {
+                handle.leave_term(last_contact.vote).await.ok()?;
+            } else {
+                send_heartbeats_if_blocked(handle, network, last_contact.vote).await;
+            }
             planned_wake_at = None;
             continue;
         }

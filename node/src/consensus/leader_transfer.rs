@@ -355,10 +355,15 @@ impl RaftHandle {
             .history
             .lock()
             .record_transfer(current_vote.leader_id.node_id, Instant::now());
+        self.adopt_vote(candidate_vote).await
+    }
+
+    /// Makes Raft adopt another node's vote, if that is higher than its own.
+    pub(super) async fn adopt_vote(&self, vote: Vote) -> Result<(), PeerMessageError> {
         // openraft adopts the vote of a snapshot's sender despite the lease, and does not install an empty snapshot.
         let empty_snapshot =
             Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(SnapshotData::Nothing) };
-        let response = Box::pin(self.raft().install_full_snapshot(candidate_vote, empty_snapshot)).await;
+        let response = Box::pin(self.raft().install_full_snapshot(vote, empty_snapshot)).await;
         response.map(drop).map_err(|error| PeerMessageError::Fatal(error.to_string()))
     }
 }

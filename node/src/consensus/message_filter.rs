@@ -128,6 +128,8 @@ pub enum RaftProtocolViolation {
     Convicted { node: u64 },
     #[error("node {node} starts elections too often, and gets no vote for {left_millis} ms")]
     TooSoon { node: u64, left_millis: u128 },
+    #[error("node {node} lacks this server's last entries, and gets its vote only after another member's")]
+    ShorterLog { node: u64 },
     /// A response reports a higher term that too few members confirm.
     #[error("ignoring term {term} from node {node}: too few members confirm that this Raft term has begun")]
     Claimed { term: u64, node: u64 },

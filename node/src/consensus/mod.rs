@@ -41,6 +41,7 @@ mod leader_transfer;
 pub mod log_id_encoding;
 mod log_size;
 mod log_store;
+mod longest_log;
 pub mod message;
 pub mod message_filter;
 pub mod metrics;

@@ -181,6 +181,11 @@ impl<T> Network<T> {
     ) -> Self {
         Self { transport, retry_interval, outgoing_snapshots, peers }
     }
+
+    /// Whether the leader with this vote sends nothing more, because a follower has lost entries.
+    pub(super) fn has_given_up(&self, leader_vote: Vote) -> bool {
+        self.peers.follower_acks.check_term(leader_vote).is_err()
+    }
 }
 
 impl<T: Transport> Network<T> {
@@ -507,7 +512,7 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let mut sent_at = Instant::now();
         let mut response = call(message).await;
         if let Err(Error::Refused(_)) = response {
-            // The voter may be rate-limiting this candidate. It waives that for `f + 1` grants, so retry with those.
+            // The voter may waive its rate limit or its longer log for `f + 1` grants, so retry with those.
             let grants = timeout(VOTE_TIMEOUT, vote_tracker.corroborated_grants(term))
                 .await
                 .map_err(|elapsed| Unreachable::new(&elapsed))?;

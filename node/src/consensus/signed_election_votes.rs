@@ -319,6 +319,13 @@ impl ElectionVoteTracker {
             .is_ok_and(|count| count > self.0.voter_set.max_faulty)
     }
 
+    /// Whether the voters behind [`Self::has_honest_grant`] include a member of every majority. Never if `f` is 0,
+    /// where a candidate's own grant would suffice.
+    pub(super) fn honest_grant_meets_every_majority(&self) -> bool {
+        let VoterSet { voters, max_faulty, .. } = &self.0.voter_set;
+        *max_faulty > 0 && max_faulty + self.majority() >= voters.len()
+    }
+
     /// Checks that `encoded_grants` has a majority's grants for the leader of this vote.
     pub(super) fn check_elected(
         &self,

@@ -3,7 +3,10 @@
 //!
 //! On an operator's request it transfers leadership ([`leader_transfer`](super::leader_transfer)). If that fails, and
 //! in all other cases, it stops sending heartbeats. It is then replaced as if it had crashed, and follows the new
-//! leader.
+//! leader. The others may need its vote for that, although it has the [longest log](super::longest_log).
+//!
+//! A silent leader resumes if its problem passes first. One that nobody will follow again in its term
+//! [leaves that term](RaftHandle::leave_term), since openraft lets no leader run for election.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +16,8 @@ use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use super::clock_skew::CannotLeadReason;
-use super::handle::RaftHandle;
+use super::handle::{PeerMessageError, RaftHandle};
+use super::types::Vote;
 use crate::host::ticker;
 
 /// The check interval while another node leads.
@@ -59,6 +63,17 @@ pub(super) async fn watch(handle: RaftHandle) {
                 if is_follower { FOLLOWER_CHECK_INTERVAL } else { handle.options().election_min / 2 }
             )) => {}
         }
+    }
+}
+
+impl RaftHandle {
+    /// Turns the leader with this vote into a follower without a leader.
+    pub(super) async fn leave_term(&self, leader_vote: Vote) -> Result<(), PeerMessageError> {
+        let leader = leader_vote.leader_id;
+        warn!(term = leader.term, "this server can no longer lead in its Raft term, and becomes a follower");
+        // Within a term, openraft ranks votes by node ID. The next higher one outranks no other leader or candidate,
+        // and so disturbs nobody. No grant is signed for it, and its node need not exist.
+        self.adopt_vote(Vote::new(leader.term, leader.node_id.saturating_add(1))).await
     }
 }
 

@@ -22,11 +22,14 @@ pub use disk::Disk;
 pub use network::{Link, Network};
 pub use resolvers::Resolvers;
 pub use sandbox::{command, failure_log_directory, full_name, sandboxed};
-pub use schedule::{Fault, HiddenFault, ScheduledFault, Target, schedule};
+pub use schedule::{Fault, HiddenFault, ScheduledFault, Target, schedule, schedule_without_spare};
 
+use crate::release::Release;
 use crate::{Cluster, Parties, Settings, dealer, eventually};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Set this to a release's commit to test its servers instead.
+const SERVERS_VAR: &str = "FAIRPOST_TEST_SERVERS";
 const DEFAULT_DISK_MEBIBYTES: u64 = 256;
 
 /// A cluster with handles for injecting network, disk and clock faults.
@@ -42,6 +45,8 @@ pub struct FaultCluster {
     pub clocks: Vec<Clock>,
     /// A sender and a recipient.
     pub people: Parties,
+    /// A node that is down for good, so that the end of another fault must not start it.
+    pub lost_node: Option<usize>,
     name: String,
     notes: String,
     has_passed: bool,
@@ -86,7 +91,10 @@ impl FaultCluster {
     ) -> anyhow::Result<Self> {
         let (mut disks, mut clocks) = (Vec::new(), Vec::new());
         let root = cluster.path();
+        let release =
+            std::env::var(SERVERS_VAR).ok().map(|commit| Release::from_commit(&commit)).transpose()?;
         for (index, node) in cluster.nodes.iter_mut().enumerate() {
+            release.iter().for_each(|release| node.set_program(release.program("fairpostd")));
             let image = root.join(format!("{}.img", node.name));
             disks.push(Disk::create(&image, &root.join(&node.name).join("data"), disk_mebibytes)?);
             node.has_own_disk = true;
@@ -104,6 +112,7 @@ impl FaultCluster {
             disks,
             clocks,
             people,
+            lost_node: None,
             name,
             notes: String::new(),
             has_passed: false,

@@ -153,6 +153,27 @@ pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault
     planned
 }
 
+/// Like [`schedule`], for a cluster in which one node is down, so that every other is needed. Each second round takes
+/// the leader away for long enough that the others depose it.
+pub fn schedule_without_spare(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault> {
+    let mut random = ChaCha8Rng::seed_from_u64(!seed);
+    let (mut planned, mut elapsed) = (Vec::new(), Duration::ZERO);
+    while elapsed < length {
+        let after = Duration::from_millis(random.gen_range(500..2500));
+        let (fault, lasts) = if planned.len() % 2 == 0 {
+            let outages = [Fault::Kill, Fault::Stop, Fault::Isolate, Fault::Deaf, Fault::HungDisk];
+            let outage = outages.choose(&mut random).copied().unwrap_or(Fault::Kill);
+            (outage(Target::Leader), random.gen_range(7000..12_000))
+        } else {
+            (draw_fault(&mut random, nodes), random.gen_range(500..9000))
+        };
+        let lasts = Duration::from_millis(lasts);
+        planned.push(ScheduledFault { after, fault, lasts });
+        elapsed += after + lasts;
+    }
+    planned
+}
+
 /// One hidden fault of each kind, in random order: a run has time for only a few.
 fn draw_hidden_faults(random: &mut ChaCha8Rng, nodes: usize) -> Vec<Fault> {
     let paths = if random.gen_bool(0.7) { nodes - 1 } else { 1 };

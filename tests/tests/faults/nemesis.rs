@@ -1,9 +1,10 @@
 //! A Jepsen-style test: it injects all kinds of faults on a seeded schedule while clients run, and then checks the
-//! clients' history.
+//! clients' history. For the last third of that time one member is down, and the log must return after each fault.
 
 mod accidents;
 mod clients;
 mod last;
+mod log_recovery;
 mod progress;
 mod spare;
 mod strike;
@@ -15,18 +16,22 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use fairpost_tests::Settings;
-use fairpost_tests::fault_injection::{Fault, FaultCluster, ScheduledFault, failure_log_directory, schedule};
+use fairpost_tests::fault_injection::{
+    Fault, FaultCluster, ScheduledFault, failure_log_directory, schedule, schedule_without_spare,
+};
 use fairpost_tests::history::{Answer, History, check};
 
 use crate::scenario;
 use clients::{Recorder, has_verdict};
 use progress::{Progress, increment};
 
-/// How long faults are injected. Hidden faults take about half of that.
+/// How long faults are injected. Hidden faults take about a third of that.
 const SECONDS_VAR: &str = "FAIRPOST_FAULT_SECONDS";
 const SEED_VAR: &str = "FAIRPOST_SEED";
 /// Set this to a [`Fault::kind`], such as `dead-resolver`, to draw only that.
 const KIND_VAR: &str = "FAIRPOST_FAULT_KIND";
+/// The value of that variable for which one member is down from the start.
+const MEMBER_DOWN: &str = "member-down";
 const CLIENTS: u64 = 6;
 /// An approximate limit, because the final reads query every node about each exchange.
 const MAX_EXCHANGES: u32 = 1200;
@@ -77,9 +82,16 @@ scenario!(
 async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::Result<()> {
     let settings = Settings { skew_millis: SKEW_MILLIS, ..Settings::default() };
     let mut testbed = FaultCluster::start_with_names("nemesis", settings, seed).await?;
-    let plan = draw_plan(seed, testbed.cluster.nodes.len(), length)?;
+    let nodes = testbed.cluster.nodes.len();
+    let length_without_spare = match std::env::var(KIND_VAR) {
+        Ok(kind) if kind == MEMBER_DOWN => length,
+        Ok(_) => Duration::ZERO,
+        Err(_) => length / 3,
+    };
+    let plan = draw_plan(seed, nodes, length - length_without_spare)?;
+    let plan_without_spare = schedule_without_spare(seed, nodes, length_without_spare);
     testbed.add_note(&format!("{SEED_VAR}={seed} {SECONDS_VAR}={}", length.as_secs()));
-    for planned in &plan {
+    for planned in plan.iter().chain(&plan_without_spare) {
         testbed.add_note(&planned.to_string());
     }
     let recorder = Arc::new(Recorder::new(testbed.cluster.trust.clone(), Arc::clone(progress)));
@@ -92,7 +104,25 @@ async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::R
         })
         .collect::<anyhow::Result<_>>()?;
     let mut counts: BTreeMap<&'static str, usize> = BTreeMap::new();
-    let injection_result = inject_all(&mut testbed, &plan, length, &mut counts, &recorder).await;
+    let injection = async {
+        inject_all(&mut testbed, &plan, length - length_without_spare, &mut counts, &recorder).await?;
+        testbed.heal().await?;
+        check_log(&mut testbed, &recorder).await?;
+        if !plan_without_spare.is_empty() {
+            let lost_node = (seed % nodes as u64) as usize;
+            testbed.add_note(&format!(
+                "{:>7} ms: n{} is down for good",
+                recorder.elapsed_millis(),
+                lost_node + 1
+            ));
+            testbed.kill(lost_node)?;
+            testbed.lost_node = Some(lost_node);
+            inject_all(&mut testbed, &plan_without_spare, length_without_spare, &mut counts, &recorder)
+                .await?;
+        }
+        anyhow::Ok(())
+    };
+    let injection_result = Box::pin(injection).await;
     progress.set_phase("waiting for the clients' last answers");
     let gap = recorder.longest_gap(recorder.elapsed_millis());
     stop.store(true, Ordering::SeqCst);
@@ -103,6 +133,7 @@ async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::R
 
     let healed_at = Instant::now();
     progress.set_phase("waiting until all nodes are ready");
+    testbed.lost_node = None;
     testbed.heal().await?;
     testbed.wait_all_ready().await?;
     progress.set_phase("waiting for equal logs");
@@ -119,7 +150,7 @@ fn draw_plan(seed: u64, nodes: usize, length: Duration) -> anyhow::Result<Vec<Sc
     // Long enough that the rarest kind fills the run.
     let mut plan = schedule(seed, nodes, length * 50);
     plan.retain(|planned| planned.fault.kind() == kind && !planned.after.is_zero());
-    ensure!(!plan.is_empty(), "{KIND_VAR}: no fault of the kind {kind:?} was drawn");
+    ensure!(length.is_zero() || !plan.is_empty(), "{KIND_VAR}: no fault of the kind {kind:?} was drawn");
     Ok(plan)
 }
 
@@ -176,7 +207,20 @@ async fn inject_all(
             strike::heal(testbed, fault, victim).await.with_context(|| format!("healing {fault:?}"))?;
         }
         testbed.add_note(&format!("{:>7} ms: healed", recorder.elapsed_millis()));
+        // The lost member's return would hide a stopped log.
+        if testbed.lost_node.is_some() {
+            check_log(testbed, recorder).await.with_context(|| format!("with one member down, {first}"))?;
+        }
     }
+    Ok(())
+}
+
+async fn check_log(testbed: &mut FaultCluster, recorder: &Recorder) -> anyhow::Result<()> {
+    recorder.progress.set_phase("waiting for a verdict from the log");
+    let wait = Box::pin(log_recovery::check(testbed)).await?;
+    let line = format!("{:>7} ms: the log has decided a mail within {wait:.1?}", recorder.elapsed_millis());
+    println!("{line}");
+    testbed.add_note(&line);
     Ok(())
 }
 

@@ -58,12 +58,12 @@ impl Cluster {
         self.folder.path().join(id.to_string())
     }
 
-    async fn start_node(&mut self, id: u64) {
+    pub(super) async fn start_node(&mut self, id: u64) {
         let server = Server::start(&self.path(id), id, &self.hub, fixed_clock(id)).await;
         self.servers.insert(id, server);
     }
 
-    async fn stop_node(&mut self, id: u64) {
+    pub(super) async fn stop_node(&mut self, id: u64) {
         self.servers.remove(&id).unwrap().stop(&self.hub).await;
     }
 

@@ -1,5 +1,6 @@
 //! Tests of the whole module: openraft's storage suite, kills, and in-process clusters.
 
+mod bare_majority;
 mod byzantine;
 mod ceremony;
 mod cluster;

@@ -16,6 +16,9 @@ pub(super) async fn inject(
     concurrent: &[(Fault, Option<usize>)],
 ) -> anyhow::Result<Option<usize>> {
     let Some(node) = find_victim(testbed, fault).await else { return Ok(None) };
+    if fault.is_disk_fault() && testbed.lost_node == Some(node) {
+        return Ok(None);
+    }
     if fault.is_disk_fault()
         && concurrent.iter().any(|(other, victim)| other.is_disk_fault() && *victim == Some(node))
     {
@@ -146,7 +149,7 @@ pub(super) async fn heal(
 
 fn launch_stopped_nodes(testbed: &mut FaultCluster) -> anyhow::Result<()> {
     for node in 0..testbed.cluster.nodes.len() {
-        if !testbed.is_running(node)? {
+        if !testbed.is_running(node)? && testbed.lost_node != Some(node) {
             testbed.cluster.launch(node)?;
         }
     }
