@@ -30,7 +30,6 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::auth::Authenticator;
@@ -40,6 +39,7 @@ use crate::consensus::transport::{Error, Transport};
 use crate::consensus::{self, Member};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::wait_for_shutdown;
+use crate::members::MemberChannel;
 use crate::members::grpc_clients::{self, connect, consensus_client};
 use crate::telemetry::cluster_health::explain;
 
@@ -170,9 +170,9 @@ fn to_response(
 #[derive(Clone)]
 pub struct RaftTransport {
     group: Group,
-    clients: Arc<[ConsensusClient<Channel>]>,
+    clients: Arc<[ConsensusClient<MemberChannel>]>,
     /// The connections for snapshots, if they have their own.
-    snapshot_clients: Arc<[ConsensusClient<Channel>]>,
+    snapshot_clients: Arc<[ConsensusClient<MemberChannel>]>,
     /// The idle streams to each member. A stream is removed from the map while it is in use.
     idle_streams: Arc<Mutex<HashMap<u64, Vec<PeerStream>>>>,
 }
@@ -186,7 +186,7 @@ struct PeerStream {
 impl PeerStream {
     /// Opens the stream together with its first message, so that Raft waits for one round trip instead of two.
     async fn open(
-        mut client: ConsensusClient<Channel>,
+        mut client: ConsensusClient<MemberChannel>,
         group: Group,
         first_message: RaftMessage,
     ) -> Result<Self, Status> {
@@ -208,7 +208,7 @@ impl PeerStream {
 
 impl RaftTransport {
     /// A transport for the Raft group `group`, over connections that are indexed by member.
-    pub fn new(group: ClusterId, members: Vec<ConsensusClient<Channel>>) -> Self {
+    pub fn new(group: ClusterId, members: Vec<ConsensusClient<MemberChannel>>) -> Self {
         let members: Arc<[_]> = members.into();
         Self {
             group: Group { id: group, epoch: None },
@@ -228,7 +228,7 @@ impl RaftTransport {
     /// Sends snapshots over separate connections. Snapshot data that a member with a slow disk has not read yet uses up
     /// the HTTP/2 connection's flow-control window, which would block heartbeats.
     #[must_use]
-    pub fn with_snapshots_over(self, members: Vec<ConsensusClient<Channel>>) -> Self {
+    pub fn with_snapshots_over(self, members: Vec<ConsensusClient<MemberChannel>>) -> Self {
         Self { snapshot_clients: members.into(), ..self }
     }
 
@@ -241,7 +241,7 @@ impl RaftTransport {
         streams.push(stream);
     }
 
-    fn client(&self, to: u64) -> Result<ConsensusClient<Channel>, Error> {
+    fn client(&self, to: u64) -> Result<ConsensusClient<MemberChannel>, Error> {
         client_for(&self.clients, to)
     }
 }
@@ -322,11 +322,14 @@ impl Transport for RaftTransport {
 pub fn connections(
     members: &[cluster_config::Member],
     credentials: &Credentials,
-) -> Result<Vec<ConsensusClient<Channel>>, grpc_clients::Error> {
+) -> Result<Vec<ConsensusClient<MemberChannel>>, grpc_clients::Error> {
     members.iter().map(|member| Ok(consensus_client(connect(member, credentials)?))).collect()
 }
 
-fn client_for(clients: &[ConsensusClient<Channel>], to: u64) -> Result<ConsensusClient<Channel>, Error> {
+fn client_for(
+    clients: &[ConsensusClient<MemberChannel>],
+    to: u64,
+) -> Result<ConsensusClient<MemberChannel>, Error> {
     let client = usize::try_from(to).ok().and_then(|index| clients.get(index));
     client.cloned().ok_or_else(|| Error::Unreachable(format!("there is no member {to}")))
 }

@@ -19,11 +19,11 @@ use fairpost_witness::records::TokenVerifier;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::rngs::OsRng;
 use tonic::Streaming;
-use tonic::transport::Channel;
 
 use super::fetch_plan::{self, DownloadSource};
 use super::{Error, HistoryReplicator, Peer};
 use crate::host::{background_work, clock};
+use crate::members::MemberChannel;
 use crate::members::grpc_clients::with_timeout;
 use crate::store::{self, AppendPolicy, ArchivedLogEntry, EpochImportStatus};
 
@@ -88,7 +88,7 @@ impl PastEpochDownload<'_> {
         stored_state.verdicts >= self.offer.verdicts && stored_state.proofs >= self.offer.proofs
     }
 
-    fn client(&self) -> HistoryClient<Channel> {
+    fn client(&self) -> HistoryClient<MemberChannel> {
         HistoryClient::new(self.peer.streams.clone()).max_decoding_message_size(limits::RECORDS)
     }
 

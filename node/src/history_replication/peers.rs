@@ -12,9 +12,9 @@ use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::config_change::Change;
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
-use tonic::transport::Channel;
 
 use super::HistoryReplicator;
+use crate::members::MemberChannel;
 use crate::members::grpc_clients::{connect, response_within};
 use crate::store::{self, EpochImportStatus};
 
@@ -27,9 +27,9 @@ pub struct Peer {
     /// The newest epoch in which it had this address.
     pub epoch: u32,
     pub is_current: bool,
-    pub channel: Channel,
+    pub channel: MemberChannel,
     /// A connection for long streams, so that they delay no other call.
-    pub streams: Channel,
+    pub streams: MemberChannel,
     /// None if it did not answer the last time.
     pub holdings: Option<Arc<Holdings>>,
 }
@@ -199,7 +199,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_former_members_report_of_a_later_epoch_is_ignored() {
-        let channel = Channel::from_static("http://127.0.0.1:1").connect_lazy();
+        let channel = tonic::transport::Channel::from_static("http://127.0.0.1:1").connect_lazy();
+        let channel = MemberChannel::new(channel, fairpost_proto::ids::KeyId::new([1; 32]));
         let epochs = (0..3).map(|epoch| Holding { epoch, ..Holding::default() }).collect();
         let holdings = Some(Arc::new(Holdings { epochs, ..Holdings::default() }));
         let member = TestSigners::new().view.members()[0].clone();

@@ -9,10 +9,10 @@ use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::key_ceremony::Transcript;
 use futures::future::{BoxFuture, join_all};
 use tonic::Status;
-use tonic::transport::Channel;
 use tracing::debug;
 
 use super::service::PeerTransport;
+use crate::members::MemberChannel;
 use crate::members::grpc_clients::{
     Error, connect, describe_status, request_with_timeout, response_within, with_timeout,
 };
@@ -24,7 +24,7 @@ const TRANSCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The members of a proposal, by index.
 pub struct Peers {
     own_index: u16,
-    member_clients: Vec<CeremonyClient<Channel>>,
+    member_clients: Vec<CeremonyClient<MemberChannel>>,
 }
 
 impl Peers {
@@ -69,7 +69,7 @@ impl Peers {
         self.member_clients.len()
     }
 
-    fn client(&self, member: u16) -> Result<CeremonyClient<Channel>, String> {
+    fn client(&self, member: u16) -> Result<CeremonyClient<MemberChannel>, String> {
         self.member_clients
             .get(usize::from(member))
             .cloned()

@@ -24,7 +24,7 @@ use fairpost_proto::cluster_config::{self, View};
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::log_entry::{Command, EntryHeader};
+use fairpost_proto::log_entry::{ClientCommand, Command, EntryHeader};
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use fairpost_witness::messages::advance::AdvanceReply;
 use futures::future::{BoxFuture, join_all};
@@ -32,10 +32,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 use tracing::debug;
 
+use super::MemberChannel;
 use super::send_queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
 use super::{CallFuture, LogResetStatus, PeerRpcClient, VoteReceiver, links, wire_format};
 use crate::host::trace_spans::RemoteSpanContext;
@@ -69,7 +69,7 @@ struct Member {
     tokens_client: TokensClient<EpochChannel>,
     channel: EpochChannel,
     is_unreachable: Arc<AtomicBool>,
-    consensus_client: ConsensusClient<Channel>,
+    consensus_client: ConsensusClient<MemberChannel>,
     command_queue: mpsc::Sender<ForwardedCommand>,
     vote_queue: mpsc::Sender<OutgoingVote>,
     vote_requests: mpsc::Sender<u64>,
@@ -148,7 +148,7 @@ impl MemberClients {
         self.vote_receiver.store(None);
     }
 
-    pub fn consensus(&self) -> Vec<ConsensusClient<Channel>> {
+    pub fn consensus(&self) -> Vec<ConsensusClient<MemberChannel>> {
         self.members.iter().map(|member| member.consensus_client.clone()).collect()
     }
 
@@ -223,7 +223,7 @@ impl MemberClients {
 }
 
 /// A connection all of whose calls are for one epoch.
-pub type EpochChannel = InterceptedService<Channel, EpochHeaderInterceptor>;
+pub type EpochChannel = InterceptedService<MemberChannel, EpochHeaderInterceptor>;
 
 /// Names the epoch in each call.
 #[derive(Clone, Copy)]
@@ -236,12 +236,15 @@ impl Interceptor for EpochHeaderInterceptor {
     }
 }
 
-pub fn for_epoch(channel: Channel, epoch: u32) -> EpochChannel {
+pub fn for_epoch(channel: MemberChannel, epoch: u32) -> EpochChannel {
     InterceptedService::new(channel, EpochHeaderInterceptor(epoch))
 }
 
 /// A connection that is pinned to the member's identity key.
-pub(crate) fn connect(member: &cluster_config::Member, credentials: &Credentials) -> Result<Channel, Error> {
+pub(crate) fn connect(
+    member: &cluster_config::Member,
+    credentials: &Credentials,
+) -> Result<MemberChannel, Error> {
     let target: Target =
         member.address.parse().map_err(|source| Error::Address { name: member.name.clone(), source })?;
     let config = client_config(ExpectedPeer::Identity(member.identity), Some(credentials))
@@ -258,10 +261,10 @@ pub(crate) fn connect(member: &cluster_config::Member, credentials: &Credentials
         // carries entries, and Raft waits for a snapshot as long as that makes progress.
         request_timeout: None,
     };
-    Ok(channel_through(None, &target, config, options))
+    Ok(MemberChannel::new(channel_through(None, &target, config, options), member.key_id()))
 }
 
-pub(crate) fn consensus_client(channel: Channel) -> ConsensusClient<Channel> {
+pub(crate) fn consensus_client(channel: MemberChannel) -> ConsensusClient<MemberChannel> {
     ConsensusClient::new(channel)
         .max_decoding_message_size(limits::CONSENSUS)
         .max_encoding_message_size(limits::CONSENSUS)
@@ -295,6 +298,11 @@ pub(crate) async fn response_within<T>(
 /// Formats a status for logging.
 pub(crate) fn describe_status(status: &Status) -> String {
     format!("{:?}: {}", status.code(), status.message())
+}
+
+/// Whether a member's evidence is small enough to be valid. Callers keep it unverified.
+fn has_valid_size(command: &ClientCommand) -> bool {
+    command.evidence.iter().chain([&command.nro]).all(|signed| signed.len() <= cose::MAX_BYTES)
 }
 
 impl PeerRpcClient for MemberClients {
@@ -362,7 +370,7 @@ impl PeerRpcClient for MemberClients {
             // Malformed evidence is treated as absent, and so is any beyond `EVIDENCE`, the limit per statement.
             let evidence =
                 response.evidence.iter().take(EVIDENCE).filter_map(|bytes| match Command::parse(bytes) {
-                    Ok(Command::Party(command)) => Some(command),
+                    Ok(Command::Party(command)) => Some(command).filter(has_valid_size),
                     _ => None,
                 });
             Ok(NewVotingRoundReply { statement, evidence: evidence.collect() })
@@ -479,10 +487,7 @@ impl PeerRpcClient for MemberClients {
             let request = request_with_timeout(DIRECT_CALL_TIMEOUT, AdvanceRequest { request });
             let reply = response_within(DIRECT_CALL_TIMEOUT, client?.advance(request)).await?.reply;
             let mut reply = AdvanceReply::parse(&reply).map_err(|error| error.to_string())?;
-            // A driver keeps each member's evidence unverified, and none that is larger can be valid.
-            reply.progress.evidence.retain(|command| {
-                command.evidence.iter().chain([&command.nro]).all(|signed| signed.len() <= cose::MAX_BYTES)
-            });
+            reply.progress.evidence.retain(has_valid_size);
             Ok(reply)
         })
     }

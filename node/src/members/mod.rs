@@ -8,6 +8,7 @@ pub mod auth;
 pub mod error;
 pub(crate) mod grpc_clients;
 mod links;
+mod reply_budget;
 mod send_queues;
 pub(crate) mod wire_format;
 
@@ -22,6 +23,7 @@ use fairpost_witness::messages::advance::AdvanceReply;
 use futures::future::BoxFuture;
 
 pub use self::grpc_clients::{EpochChannel, Error, MemberClients, for_epoch};
+pub use self::reply_budget::MemberChannel;
 use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::messages::{
     NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedThresholdSignature,

@@ -345,6 +345,7 @@ mod tests {
         let server = Server::builder().add_service(StallingPeer);
         let server = tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         let client = tonic::transport::Channel::from_shared(address).unwrap().connect().await.unwrap();
+        let client = crate::members::MemberChannel::new(client, fairpost_proto::ids::KeyId::new([2; 32]));
         let client = PeerClient::new(crate::members::grpc_clients::for_epoch(client, 0));
 
         let (reply_to, forwarded) = oneshot::channel();

@@ -26,7 +26,6 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::sleep;
-use tonic::transport::Channel;
 use tonic::{Code, Request};
 use tracing::{debug, info};
 
@@ -39,6 +38,7 @@ use crate::host::shutdown::wait_for_shutdown;
 use crate::host::{background_work, clock, staggered_start};
 use crate::ledger::{EpochHandoverStage, EpochTimeRange, MailIdFile};
 use crate::members;
+use crate::members::MemberChannel;
 use crate::members::grpc_clients::connect;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -177,7 +177,7 @@ impl ReconfigurationDriver {
     /// clock is first replaced by a later one.
     async fn collect_signatures(
         self: &Arc<Self>,
-        peers: &[(u16, EpochsClient<Channel>)],
+        peers: &[(u16, EpochsClient<MemberChannel>)],
         may_postpone_start: bool,
     ) -> Result<Option<ClusterSignedConfig>, Error> {
         let driver = Arc::clone(self);
@@ -348,7 +348,7 @@ fn member_clients(
     view: &View,
     excluded_index: Option<u16>,
     credentials: &Credentials,
-) -> Result<Vec<(u16, EpochsClient<Channel>)>, members::Error> {
+) -> Result<Vec<(u16, EpochsClient<MemberChannel>)>, members::Error> {
     let members = (0..).zip(view.members()).filter(|(index, _)| Some(*index) != excluded_index);
     let client = |(index, member)| {
         let client = EpochsClient::new(connect(member, credentials)?);

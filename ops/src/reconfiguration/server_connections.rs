@@ -11,7 +11,7 @@ use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_api::v1::{
     CheckChangeRequest, CheckStartResponse, GetNodeStatusRequest, NodeStatus, PrepareEpochRequest,
 };
-use fairpost_node::members::{EpochChannel, for_epoch};
+use fairpost_node::members::{EpochChannel, MemberChannel, for_epoch};
 use fairpost_node::reconfiguration::revocations::collector::LIST_BYTES;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::config_change::ApprovedChange;
@@ -74,7 +74,8 @@ pub(super) fn connect(
 ) -> Result<Vec<ServerConnection>, Error> {
     let options = ChannelOptions { connect_timeout: CONNECT_TIMEOUT, ..ChannelOptions::default() };
     let server = |member: &Member| {
-        let channel = for_epoch(operator.channel(member, options)?, epoch);
+        let channel =
+            for_epoch(MemberChannel::new(operator.channel(member, options)?, member.key_id()), epoch);
         let epochs = EpochsClient::new(channel.clone())
             .max_decoding_message_size(limits::CONSENSUS)
             .max_encoding_message_size(limits::CONSENSUS);

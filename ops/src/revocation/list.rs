@@ -8,6 +8,7 @@ use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::revocations_client::RevocationsClient;
 use fairpost_api::v1::{GetRevokedRequest, ListRevocationsRequest};
 use fairpost_node::ledger::RevocationList;
+use fairpost_node::members::MemberChannel;
 use fairpost_node::reconfiguration::revocations::CaKeys;
 use fairpost_node::reconfiguration::revocations::Dates;
 use fairpost_node::reconfiguration::revocations::collector::{
@@ -54,7 +55,10 @@ pub async fn fetch(cluster: &Cluster, mut list: RevocationList) -> Result<Revoca
         let options = ChannelOptions { connect_timeout, request_timeout, ..ChannelOptions::default() };
         let channel = cluster.operator.channel(server, options).map_err(|error| error.to_string())?;
         let source = Source { epoch, member };
-        let fetched = match collector.fetch(source, channel.clone(), false).await {
+        let fetched = match collector
+            .fetch(source, MemberChannel::new(channel.clone(), server.key_id()), false)
+            .await
+        {
             Err(status) if status.code() == Code::Unimplemented => {
                 fetch_from_legacy_server(collector, source, channel).await
             }

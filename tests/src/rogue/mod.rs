@@ -36,6 +36,7 @@ use fairpost_node::api::auth::Authenticator;
 use fairpost_node::api::raft::RaftTransport;
 use fairpost_node::consensus::message::Vote;
 use fairpost_node::keys::{KeyShareFile, read_private};
+use fairpost_node::members::MemberChannel;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_config::View;
@@ -158,7 +159,13 @@ impl Rogue {
         let channels: Vec<Channel> = channels.collect::<anyhow::Result<_>>()?;
         let raft_group =
             if view.epoch() == 0 { view.cluster() } else { ClusterId::new(*view.digest().as_bytes()) };
-        let clients = channels.iter().cloned().map(ConsensusClient::new).collect();
+        let clients = channels
+            .iter()
+            .zip(view.members())
+            .map(|(channel, member)| {
+                ConsensusClient::new(MemberChannel::new(channel.clone(), member.key_id()))
+            })
+            .collect();
         let transport = RaftTransport::new(raft_group, clients).for_epoch(view.epoch());
         let listener = TcpListener::bind(config.listen).await?;
         let tls = Arc::new(server_config(&credentials)?.into());

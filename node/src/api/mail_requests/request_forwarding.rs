@@ -23,7 +23,6 @@ use futures::stream::{FuturesUnordered, Stream, StreamExt as _, TryStreamExt as 
 use rand::seq::SliceRandom as _;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 use tracing::debug;
@@ -33,13 +32,14 @@ use super::compare_peer_responses::{ForwardedResponse, ResponseComparisonKey, Re
 use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::api::error;
 use crate::history_replication::{self, Peer};
+use crate::members::MemberChannel;
 pub(super) use compat::is_from_legacy_server;
 
 const FORWARDED_HEADER: &str = "fairpost-forwarded";
 /// The forwarding server's epoch, from which version 0.1.0-2 derives the direction.
 const FROM_EPOCH_HEADER: &str = "fairpost-from-epoch";
 
-pub(super) type Client = ExchangeClient<Channel>;
+pub(super) type Client = ExchangeClient<MemberChannel>;
 
 /// Whether the exchange belongs to an earlier or a later epoch than an engine's.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -232,6 +232,7 @@ mod tests {
         // The channel is never used.
         let channel = Endpoint::from_static("http://member.invalid").connect_lazy();
         let member = world.view.members()[member].clone();
+        let channel = MemberChannel::new(channel, member.key_id());
         Peer { member, epoch: 0, is_current: true, streams: channel.clone(), channel, holdings: None }
     }
 

@@ -25,7 +25,6 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
-use tonic::transport::Channel;
 use tracing::{debug, info, warn};
 
 use super::backoff::Backoff;
@@ -33,6 +32,7 @@ use super::driver::request_with_timeout;
 use super::epoch_files::EpochFilePaths;
 use crate::keys::secret_file::sync_directory;
 use crate::ledger::{EpochTimeRange, MailIdFile};
+use crate::members::MemberChannel;
 use crate::members::grpc_clients::connect;
 
 /// How many bytes of a member's claims one call returns.
@@ -113,7 +113,7 @@ impl PreviousEpochVoteFetcher<'_> {
     async fn fetch(
         &self,
         index: u16,
-        server: EpochsClient<Channel>,
+        server: EpochsClient<MemberChannel>,
         sizes: &watch::Sender<AnnouncedSizes>,
     ) -> Result<MailIdFile, Error> {
         let size = self.request_chunk(&server, u64::MAX).await?.0;
@@ -136,7 +136,12 @@ impl PreviousEpochVoteFetcher<'_> {
         Ok(store_task.await.map_err(io::Error::other)??)
     }
 
-    async fn download(&self, server: &EpochsClient<Channel>, size: u64, path: &Path) -> Result<(), Error> {
+    async fn download(
+        &self,
+        server: &EpochsClient<MemberChannel>,
+        size: u64,
+        path: &Path,
+    ) -> Result<(), Error> {
         let mut file = File::create(path).await?;
         for offset in (0..size).step_by(PIECE as usize) {
             let (_, chunk) = self.request_chunk(server, offset).await?;
@@ -156,7 +161,7 @@ impl PreviousEpochVoteFetcher<'_> {
     /// Returns the total size of the member's claims, and the chunk at `offset`.
     async fn request_chunk(
         &self,
-        server: &EpochsClient<Channel>,
+        server: &EpochsClient<MemberChannel>,
         offset: u64,
     ) -> Result<(u64, Vec<u8>), Status> {
         let (mut server, request) = (

@@ -12,9 +12,9 @@ use futures::future::{FutureExt as _, ready};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::sleep;
 use tonic::Code;
-use tonic::transport::Channel;
 
 use crate::history_replication::HistoryReplicator;
+use crate::members::MemberChannel;
 use crate::members::grpc_clients::{connect, with_timeout};
 use crate::reconfiguration::backoff::Backoff;
 
@@ -59,7 +59,7 @@ pub(crate) async fn acknowledge(
 }
 
 /// Polls a member until it reports both that it has the revocation of `certificate` and that `epoch` has not ended.
-async fn wait_for_confirmation(channel: Channel, epoch: u32, certificate: Digest) {
+async fn wait_for_confirmation(channel: MemberChannel, epoch: u32, certificate: Digest) {
     let mut client = HandoverClient::new(channel).max_decoding_message_size(limits::CONSENSUS);
     let certificates = vec![certificate.as_bytes().to_vec()];
     let backoff = Backoff::new();

@@ -11,11 +11,11 @@ use fairpost_proto::trust::Trust;
 use fairpost_witness::epoch::revocations::RevocationReports;
 pub use fairpost_witness::epoch::revocations::{Listing, Source, authorized_in};
 use tonic::Status;
-use tonic::transport::Channel;
 
 use super::Dates;
 use crate::host::background_work;
 use crate::ledger::RevocationList;
+use crate::members::MemberChannel;
 use crate::members::grpc_clients::with_timeout;
 
 /// The most certificates in one request for their revocations.
@@ -64,7 +64,7 @@ impl Collector {
     pub async fn fetch(
         &self,
         source: Source,
-        channel: Channel,
+        channel: MemberChannel,
         only_inherited: bool,
     ) -> Result<bool, Status> {
         let mut client = HandoverClient::new(channel).max_decoding_message_size(LIST_BYTES);

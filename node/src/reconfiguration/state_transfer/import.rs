@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use fairpost_api::limits;
 use fairpost_api::tls::Credentials;
-use fairpost_api::v1::GetClosingRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::{GetClosingRequest, GetClosingResponse};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
-use fairpost_witness::epoch::closing;
+use fairpost_witness::epoch::closing::{self, Closing};
 use fairpost_witness::epoch::import::{Answers, Finding, ImportRules};
 use fairpost_witness::records::TokenVerifier;
 use futures::future::{BoxFuture, FutureExt as _, select_ok};
@@ -20,7 +20,6 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
-use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tracing::{debug, info};
 
@@ -28,6 +27,7 @@ use super::{Error, from_wire};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{InheritedMailStatus, PreviousEpochState};
+use crate::members::MemberChannel;
 use crate::members::{self, grpc_clients::connect};
 use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::signing::store::Store;
@@ -46,9 +46,9 @@ pub struct StateImporter {
     pub(super) previous_view: View,
     pub(super) epoch_start: Timestamp,
     /// Connections to the previous view's members, by index.
-    pub(super) old_member_channels: Vec<Channel>,
+    pub(super) old_member_channels: Vec<MemberChannel>,
     /// Connections to the other members of this epoch.
-    pub(super) peer_channels: Vec<Channel>,
+    pub(super) peer_channels: Vec<MemberChannel>,
     /// This member's index in the previous view, if it was a member.
     pub(super) own_old_index: Option<usize>,
     pub(super) witness: signing::SigningHandle,
@@ -183,11 +183,11 @@ impl StateImporter {
         let calls =
             self.old_member_channels.iter().map(old_member_client).enumerate().map(|(index, mut member)| {
                 let request = request.clone();
-                async move { (index, call_with_timeout(member.get_closing(request)).await) }
+                async move { (index, call_for_closing(member.get_closing(request)).await) }
             });
         let mut responses = calls.collect::<FuturesUnordered<_>>();
         let quorum = self.previous_view.quorum().q();
-        let mut closings = Answers::default();
+        let (mut closings, mut reply_charges) = (Answers::default(), Vec::new());
         let mut awaits_own_closing = self.own_old_index.is_some();
         let mut merged_closings = Err(Error::TooFew { found: 0, needed: quorum });
         while merged_closings.is_err()
@@ -195,8 +195,9 @@ impl StateImporter {
         {
             let is_own = self.own_old_index == Some(index);
             awaits_own_closing &= !is_own;
-            match response.map(from_wire) {
-                Ok(closing) => {
+            match response {
+                Ok((closing, charge)) => {
+                    reply_charges.push(charge);
                     closings.own = closings.own.or(is_own.then(|| closing.clone()));
                     closings.all.insert(index, closing);
                 }
@@ -252,8 +253,8 @@ impl PreviousEpochState for StateImporter {
     }
 }
 
-pub(super) fn old_member_client(member: &Channel) -> EpochsClient<Channel> {
-    EpochsClient::new(member.clone()).max_decoding_message_size(limits::CONSENSUS)
+pub(super) fn old_member_client(member: &MemberChannel) -> EpochsClient<MemberChannel> {
+    EpochsClient::new(member.clone()).max_decoding_message_size(limits::PEER)
 }
 
 pub(super) async fn call_with_timeout<T>(
@@ -263,6 +264,14 @@ pub(super) async fn call_with_timeout<T>(
         .await
         .map_err(|_| Status::deadline_exceeded("the other server did not answer in time"))?;
     response.map(Response::into_inner)
+}
+
+/// Returns a member's closing, and what keeps it charged to that member's reply budget while others are awaited.
+pub(super) async fn call_for_closing(
+    call: impl Future<Output = Result<Response<GetClosingResponse>, Status>>,
+) -> Result<(Closing, tonic::Extensions), Status> {
+    let (_, closing, charge) = call_with_timeout(async { call.await.map(Response::new) }).await?.into_parts();
+    Ok((from_wire(closing), charge))
 }
 
 /// Whether the error indicates that the member is running and will answer later.

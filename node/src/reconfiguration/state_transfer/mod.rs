@@ -89,15 +89,20 @@ fn to_wire(closing: Closing) -> GetClosingResponse {
     }
 }
 
+/// Far more commands than an honest member has for one mail. Empty ones would take twelve times their encoded size.
+const MAX_CLOSING_EVIDENCE: usize = 1024;
+
 fn from_wire(response: GetClosingResponse) -> Closing {
     let GetClosingResponse {
         record,
         certificate,
-        evidence,
+        mut evidence,
         receipt_millis,
         voted_round,
         is_blocked,
         since_millis,
     } = response;
+    evidence.truncate(MAX_CLOSING_EVIDENCE);
+    evidence.shrink_to_fit();
     Closing { record, certificate, evidence, receipt_millis, voted_round, is_blocked, since_millis }
 }

@@ -10,10 +10,10 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_witness::epoch::import::{Answers, Finding};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::sleep;
-use tonic::transport::Channel;
 
-use super::import::{call_with_timeout, is_transient, old_member_client};
+use super::import::{call_for_closing, call_with_timeout, is_transient, old_member_client};
 use super::{Error, StateImporter, from_wire};
+use crate::members::MemberChannel;
 use crate::signing::store::MailIndex;
 use crate::store::IdPage;
 
@@ -23,8 +23,8 @@ const OLD_MEMBERS_HEAD_START: Duration = Duration::from_millis(500);
 const CURSOR_TAG_PENDING: u8 = 0;
 pub(super) const CURSOR_TAG_DECIDED: u8 = 1;
 
-pub(super) fn peer_client(peer: &Channel) -> HandoverClient<Channel> {
-    HandoverClient::new(peer.clone()).max_decoding_message_size(limits::CONSENSUS)
+pub(super) fn peer_client(peer: &MemberChannel) -> HandoverClient<MemberChannel> {
+    HandoverClient::new(peer.clone()).max_decoding_message_size(limits::PEER)
 }
 
 impl StateImporter {
@@ -34,18 +34,19 @@ impl StateImporter {
         let request =
             GetClosingRequest { epoch: self.previous_view.epoch(), exchange: exchange.as_bytes().to_vec() };
         let mut closings = Answers { are_relayed: true, ..Answers::default() };
-        let mut responses = FuturesUnordered::new();
+        let (mut responses, mut reply_charges) = (FuturesUnordered::new(), Vec::new());
         for (index, peer) in self.peer_channels.iter().enumerate() {
             let (mut peer, request) = (peer_client(peer), request.clone());
             responses
-                .push(async move { (index, call_with_timeout(peer.get_imported_closing(request)).await) });
+                .push(async move { (index, call_for_closing(peer.get_imported_closing(request)).await) });
         }
         let mut merged_closings =
             Err(Error::Invalid("too few members, old or new, have reported the state of a mail"));
         while merged_closings.is_err()
             && let Some((index, response)) = responses.next().await
         {
-            let Ok(closing) = response.map(from_wire) else { continue };
+            let Ok((closing, charge)) = response else { continue };
+            reply_charges.push(charge);
             closings.all.insert(index, closing);
             if closings.all.len() > self.trust.view().quorum().f() {
                 // If this server was an old member, also fetch its own closing, the only record of how it has voted.

@@ -145,7 +145,9 @@ async fn a_removed_operator_loses_access_to_every_epoch() {
     cluster.kill(3).unwrap();
 
     let operator = fairpost_ops::operator::OperatorCredentials::open(Path::new(&cleo)).unwrap();
-    let channel = operator.channel(&cluster.trust.view().members()[0], Default::default()).unwrap();
+    let member = &cluster.trust.view().members()[0];
+    let channel = operator.channel(member, Default::default()).unwrap();
+    let channel = fairpost_node::members::MemberChannel::new(channel, member.key_id());
     for epoch in [1, 2] {
         let channel = fairpost_node::members::for_epoch(channel.clone(), epoch);
         let mut admin = fairpost_api::v1::admin_client::AdminClient::new(channel);
