@@ -9,7 +9,7 @@ mod verify_peer_responses;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fairpost_api::tls::ClientIpPrefix;
 use fairpost_api::v1::exchange_server::Exchange as Service;
@@ -124,7 +124,12 @@ impl MailRequestService {
             };
             Ok((verified_request, command))
         });
+        let started_at = Instant::now();
         let (verified_request, command) = verification.await?;
+        // Without direct rounds, nothing ends the requests that a stalled log keeps in the window.
+        if permit.is_some() && self.contact.direct_rounds.is_enabled() {
+            self.admission.window.record_verification(started_at.elapsed());
+        }
         let mut work_permit =
             pin!(self.admission.acquire_work_permit(&client, ClientId::Party(verified_request.party)));
         let work_permit = match futures::poll!(unconstrained(work_permit.as_mut())) {

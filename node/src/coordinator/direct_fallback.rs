@@ -52,7 +52,7 @@ impl<'a> Fallback<'a> {
         Self { coordinator, request, arrival: coordinator.direct_rounds.arrival(), needs_driver: true }
     }
 
-    /// How long after its arrival the request gets its driver.
+    /// How long after its arrival the request gets its driver, unless the log makes progress.
     fn start_delay(&self) -> Duration {
         let WaitingRequest { verified_request, command, .. } = self.request;
         let status_query = ClientCommand { verdict: Verdict::Expired, nro: Vec::new(), evidence: None };
@@ -81,10 +81,9 @@ impl<'a> Fallback<'a> {
     async fn wait_for_proof(&mut self) -> Result<VerdictAndToken, Status> {
         let (coordinator, exchange) = (self.coordinator, &self.request.verified_request.exchange);
         let start_delay = self.start_delay();
-        let quiet_period = start_delay.min(LATE_TOKEN_THRESHOLD);
-        sleep(quiet_period).await;
+        sleep(start_delay.min(LATE_TOKEN_THRESHOLD)).await;
         let drive = async {
-            sleep(start_delay - quiet_period).await;
+            coordinator.direct_rounds.wait_until_due(self.arrival, start_delay).await;
             let _ = self.drive(false).await;
             // Without a driver, the log or another member may still answer.
             std::future::pending().await
@@ -206,7 +205,9 @@ impl RequestCoordinator {
                 result => result?,
             }
         }
+        let timer = metrics::RequestTimer::start();
         let end = Fallback::new(self, request).drive(too_late.is_some()).await?;
+        drop(timer);
         match (end, too_late) {
             (RequestEnd::Settled(record, token), _) => Ok(count_verdict((*record, token))),
             (RequestEnd::TooLate, Some(too_late)) => Err(too_late),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fairpost_proto::ids::Verdict;
 use metrics::{Counter, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use tokio::time::Instant;
 
 /// The values of the label `stage`; `whole` is from the admitted request to its answer.
 const STAGES: [&str; 4] = ["admit", "order", "finish", "whole"];
@@ -22,7 +23,7 @@ pub(crate) fn describe() {
     describe_histogram!(
         "fairpost_release_seconds",
         metrics::Unit::Seconds,
-        "Request latency by stage: admit, order, finish, and whole (the total for a new verdict)."
+        "Request latency by stage: admit, order, finish, and whole (the total for a new verdict, or a long wait)."
     );
     for stage in STAGES {
         let _ = histogram!("fairpost_release_seconds", "stage" => stage);
@@ -35,6 +36,34 @@ pub(super) fn verdict_counter(verdict: Verdict) -> Counter {
 
 pub(super) fn record_stage(stage: &'static str, duration: Duration) {
     histogram!("fairpost_release_seconds", "stage" => stage).record(duration.as_secs_f64());
+}
+
+/// Times the stage `whole`. A long wait counts however it ends, or a leader could hide by outlasting the clients.
+pub(super) struct RequestTimer {
+    started_at: Instant,
+    has_new_verdict: bool,
+}
+
+impl RequestTimer {
+    /// A shorter wait without a new verdict is a rejection or a repetition, which would dilute the percentiles.
+    const LONG_WAIT: Duration = Duration::from_secs(1);
+
+    pub(super) fn start() -> Self {
+        Self { started_at: Instant::now(), has_new_verdict: false }
+    }
+
+    pub(super) fn record_new_verdict(mut self) {
+        self.has_new_verdict = true;
+    }
+}
+
+impl Drop for RequestTimer {
+    fn drop(&mut self) {
+        let wait = self.started_at.elapsed();
+        if self.has_new_verdict || wait >= Self::LONG_WAIT {
+            record_stage("whole", wait);
+        }
+    }
 }
 
 /// Counts a request as waiting for signature shares until it is dropped.

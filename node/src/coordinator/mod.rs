@@ -209,13 +209,13 @@ impl RequestCoordinator {
             self.check_time(request, command).await?;
             revocations.completed().await;
         }
-        let started_at = Instant::now();
+        let timer = metrics::RequestTimer::start();
         self.check_time(request, command).await?;
         let ordering_started_at = Instant::now();
         Box::pin(self.order(Some(&request.exchange), command).instrument(step!("order"))).await?;
         metrics::record_stage("order", ordering_started_at.elapsed());
         let record_and_token = Box::pin(self.finish_since(&request.exchange, ordering_started_at)).await?;
-        metrics::record_stage("whole", started_at.elapsed());
+        timer.record_new_verdict();
         self.direct_rounds.record_log_token();
         Ok(record_and_token)
     }
@@ -397,6 +397,7 @@ impl RequestCoordinator {
         &self,
         exchange: &ExchangeId,
     ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
+        let _timer = metrics::RequestTimer::start();
         self.finish_since(exchange, Instant::now()).await
     }
 

@@ -160,7 +160,7 @@ impl DriverTask {
         let (mut turn, mut turn_began_at): (Option<SemaphorePermit<'_>>, _) = (None, Instant::now());
         let mut next_turn: Fuse<BoxFuture<'_, Option<SemaphorePermit<'_>>>> = Fuse::terminated();
         let mut driver = Driver::new(witness.member(), self.exchange, turn_began_at);
-        let mut awaited_members = BTreeSet::new();
+        let (mut awaited_members, mut evidence_permits) = (BTreeSet::new(), BTreeMap::new());
         let (mut calls, mut attempts) = (FuturesUnordered::new(), LogAttempts::default());
         let serves_requests = !self.new_submissions.by_verdict.lock().is_empty();
         while !driver.is_finished(Instant::now()) {
@@ -192,7 +192,7 @@ impl DriverTask {
             tokio::select! {
                 Some((member, reply)) = calls.next() => {
                     awaited_members.remove(&member);
-                    self.take_reply(&mut driver, member, reply);
+                    self.take_reply(&mut driver, member, reply, &mut evidence_permits);
                 }
                 Some((verdict, result)) = attempts.in_flight.next() => {
                     if result == LogResult::Token {
@@ -208,7 +208,7 @@ impl DriverTask {
                 permit = &mut next_turn => (turn, turn_began_at) = (permit, Instant::now()),
             }
             // This member's history has whatever there is to know.
-            if driver.history_sources().any(|member| member == own_index) {
+            if driver.is_in_own_history() {
                 return Ok(true);
             }
         }
@@ -223,11 +223,23 @@ impl DriverTask {
         }
     }
 
-    fn take_reply(&self, driver: &mut Driver, member: u16, reply: Result<AdvanceReply, String>) {
+    fn take_reply(
+        &self,
+        driver: &mut Driver,
+        member: u16,
+        reply: Result<AdvanceReply, String>,
+        evidence_permits: &mut BTreeMap<u16, Option<OwnedSemaphorePermit>>,
+    ) {
         let stored_state = self.direct_rounds.witness().stored_state();
         let result = match reply {
-            Ok(reply) => {
-                driver.on_reply(stored_state, member, reply, self.now()).map_err(|error| error.to_string())
+            Ok(mut reply) => {
+                let permit =
+                    self.direct_rounds.0.evidence_budgets.charge(member, &mut reply.progress.evidence);
+                let result = driver.on_reply(stored_state, member, reply, self.now());
+                // Only a valid reply replaces the evidence that the driver has from this member.
+                result
+                    .map(|()| drop(evidence_permits.insert(member, permit)))
+                    .map_err(|error| error.to_string())
             }
             Err(problem) => {
                 driver.on_failure(member, Instant::now());

@@ -16,16 +16,18 @@ pub(super) struct LogStall {
     stalled_until_count: AtomicU64,
 }
 
-/// When a request was admitted, and how many tokens the log had given by then.
+/// When a request was admitted, and how far the log had come by then.
 #[derive(Clone, Copy)]
 pub(crate) struct Arrival {
     pub(super) time: Instant,
     token_count: u64,
+    /// The last entry that a quorum had signed.
+    pub(super) checkpoint: u64,
 }
 
 impl LogStall {
-    fn arrival(&self, time: Instant) -> Arrival {
-        Arrival { time, token_count: self.token_count.load(Ordering::Relaxed) }
+    fn arrival(&self, time: Instant, checkpoint: u64) -> Arrival {
+        Arrival { time, token_count: self.token_count.load(Ordering::Relaxed), checkpoint }
     }
 
     pub(super) fn record_token(&self) {
@@ -46,7 +48,7 @@ impl LogStall {
 
 impl DirectRounds {
     pub(crate) fn arrival(&self) -> Arrival {
-        self.0.log_stall.arrival(Instant::now())
+        self.0.log_stall.arrival(Instant::now(), self.witness().checkpoint())
     }
 
     /// Records that the log has brought a new request to its token.
@@ -66,11 +68,11 @@ mod tests {
     #[test]
     fn only_a_log_without_any_token_is_stalled() {
         let (stall, start) = (LogStall::default(), Instant::now());
-        let (censored, end) = (stall.arrival(start), start + STALL_THRESHOLD);
+        let (censored, end) = (stall.arrival(start, 0), start + STALL_THRESHOLD);
         stall.record_token();
         stall.record_wait(censored, end);
         assert!(!stall.is_stalled(), "the log has decided another mail");
-        let waiting = stall.arrival(start);
+        let waiting = stall.arrival(start, 0);
         stall.record_wait(waiting, end - Duration::from_millis(1));
         assert!(!stall.is_stalled());
         stall.record_wait(waiting, end);

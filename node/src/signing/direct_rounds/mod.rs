@@ -8,6 +8,7 @@
 //! | `steps` | takes and syncs the steps for these calls, in the signing task |
 //! | `requests` | gives clients' requests their drivers, fairly |
 //! | `drivers` | runs a driver, at most one for each mail |
+//! | `evidence_budget` | bounds what all drivers keep of one member's replies |
 //! | `log_stall` | notices that the log produces no token at all |
 //! | `marked_mails` | drives the mails for which this member has signed something |
 //! | `missed_proofs` | fetches the proofs that this member has missed or lost |
@@ -23,6 +24,7 @@
 //!   (`a_flooding_member_leaves_others_their_turn`, `a_flooding_source_leaves_others_their_drivers`).
 
 mod drivers;
+mod evidence_budget;
 mod log_stall;
 mod marked_mails;
 mod member;
@@ -81,6 +83,7 @@ struct Inner {
     request_limits: requests::RequestQueue,
     running_drivers: Mutex<HashMap<ExchangeId, drivers::DriverHandle>>,
     driver_turns: Semaphore,
+    evidence_budgets: evidence_budget::EvidenceBudgets,
     repair_slots: Arc<Semaphore>,
     revocation_calls: Arc<ConcurrencyLimit<u16>>,
     log_stall: log_stall::LogStall,
@@ -94,6 +97,9 @@ impl DirectRounds {
     pub(crate) fn new(options: Options) -> Self {
         Self(Arc::new(Inner {
             call_limits: member::CallLimits::new(options.witness.member().view.quorum().n()),
+            evidence_budgets: evidence_budget::EvidenceBudgets::new(
+                options.witness.member().view.quorum().n(),
+            ),
             options,
             request_limits: requests::RequestQueue::default(),
             running_drivers: Mutex::default(),

@@ -1,9 +1,12 @@
 //! Gives a client's request a driver, which outlives it: a client's attempt usually ends before its driver is due.
 //!
+//! While the log makes progress, a driver is due later. The request is then probably waiting for an overloaded cluster,
+//! whose log the driver's calls would slow down further.
+//!
 //! Sources take turns, as do the parties of a source, and none gets all drivers. The rest is shed.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit};
 use fairpost_proto::ids::{ExchangeId, KeyId};
@@ -28,6 +31,8 @@ pub(in crate::signing) const DRIVER_LIMITS: QueueLimits = QueueLimits {
 /// The limits for requests that have ended before their driver is due.
 const MAX_DELAYED_PER_SOURCE: usize = 1024;
 const MAX_DELAYED: usize = 8192;
+/// How often a driver's start delay is repeated while the log makes progress. A Byzantine leader can use them all.
+const MAX_POSTPONEMENTS: usize = 2;
 
 pub(super) struct RequestQueue {
     delayed_requests: Arc<ConcurrencyLimit<ClientIpPrefix>>,
@@ -62,12 +67,18 @@ pub(crate) enum RequestEnd {
 }
 
 impl DirectRounds {
-    /// Gives an abandoned request its driver, `delay` after its arrival, unless the mail is settled by then.
+    /// Waits until the driver of a request with this start delay is due.
+    pub(crate) async fn wait_until_due(&self, arrival: Arrival, delay: Duration) {
+        wait_while_log_progresses(arrival.time, arrival.checkpoint, delay, || self.witness().checkpoint())
+            .await;
+    }
+
+    /// Gives an abandoned request its driver when that is due, unless the mail is settled by then.
     pub(crate) fn drive_later(&self, request: DriverRequest, arrival: Arrival, delay: Duration) {
         let Some(permit) = self.0.request_limits.delayed_requests.take(request.source) else { return };
         let direct_rounds = self.clone();
         self.spawn(async move {
-            sleep_until((arrival.time + delay).into()).await;
+            direct_rounds.wait_until_due(arrival, delay).await;
             let is_settled = direct_rounds.is_settled_by_now(&request.exchange).await;
             drop(permit);
             if matches!(is_settled, Ok(false)) {
@@ -130,5 +141,42 @@ impl DirectRounds {
             self.0.options.token_replication.token(exchange, outcome.verdict).await?;
         }
         Ok(self.witness().stored_state().settled_record(exchange)?.is_some())
+    }
+}
+
+/// Waits for `delay` after `start`, and again after each such period in which the checkpoint has advanced.
+async fn wait_while_log_progresses(
+    start: Instant,
+    mut checkpoint: u64,
+    delay: Duration,
+    read_checkpoint: impl Fn() -> u64,
+) {
+    let mut due_at = start + delay;
+    for _ in 0..MAX_POSTPONEMENTS {
+        sleep_until(due_at.into()).await;
+        let previous_checkpoint = std::mem::replace(&mut checkpoint, read_checkpoint());
+        if checkpoint <= previous_checkpoint {
+            return;
+        }
+        due_at += delay;
+    }
+    sleep_until(due_at.into()).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_driver_starts_later_only_while_the_log_makes_progress() {
+        let delay = Duration::from_millis(20);
+        // The checkpoint advances in so many periods. Each read is one chance to postpone the driver.
+        for (advances, expected_reads, expected_periods) in [(0, 1, 1), (1, 2, 2), (2, 2, 3), (99, 2, 3)] {
+            let (start, reads) = (Instant::now(), std::cell::Cell::new(0));
+            let read_checkpoint = || 7 + (reads.replace(reads.get() + 1) + 1).min(advances);
+            wait_while_log_progresses(start, 7, delay, read_checkpoint).await;
+            assert_eq!(reads.get(), expected_reads, "with {advances} advances");
+            assert!(start.elapsed() >= delay * expected_periods, "with {advances} advances");
+        }
     }
 }

@@ -14,11 +14,18 @@ use super::rules::{READY_DELAY, timeout};
 const MAX_MAILS_PER_CALLER: usize = 512;
 /// How long a caller's timers outlast its last call.
 const RETENTION: Duration = Duration::from_secs(120);
-/// A driver calls again within `READY_DELAY`. A longer gap is an outage, after which the log gets its time again.
+/// A driver calls again within `READY_DELAY`, unless it waits for its turn while others call. So a longer gap between
+/// any calls of one member is an outage, after which the log gets its time again.
 const MAX_CALL_GAP: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
-pub(crate) struct Timers(BTreeMap<u16, BTreeMap<ExchangeId, MailTimers>>);
+pub(crate) struct Timers(BTreeMap<u16, CallerTimers>);
+
+#[derive(Default)]
+struct CallerTimers {
+    last_call_at: Option<Instant>,
+    mails: BTreeMap<ExchangeId, MailTimers>,
+}
 
 pub(super) struct MailTimers {
     ready_at: Instant,
@@ -36,7 +43,11 @@ impl Timers {
         exchange: ExchangeId,
         now: Instant,
     ) -> Option<&mut MailTimers> {
-        let mails = self.0.entry(caller).or_default();
+        let CallerTimers { last_call_at, mails } = self.0.entry(caller).or_default();
+        let ready_at = now + READY_DELAY;
+        if last_call_at.replace(now).is_some_and(|previous_call_at| now > previous_call_at + MAX_CALL_GAP) {
+            mails.values_mut().for_each(|timers| timers.ready_at = ready_at);
+        }
         mails.retain(|_, timers| now < timers.last_call_at + RETENTION);
         if mails.len() >= MAX_MAILS_PER_CALLER && !mails.contains_key(&exchange) {
             // Other drivers need an opening that this caller has brought, so it cannot evict that.
@@ -44,22 +55,19 @@ impl Timers {
             let oldest = *evictable.min_by_key(|(_, timers)| timers.last_call_at)?.0;
             mails.remove(&oldest);
         }
-        let ready_at = now + READY_DELAY;
         let timers = mails.entry(exchange).or_insert(MailTimers {
             ready_at,
             last_call_at: now,
             round: None,
             opening: None,
         });
-        if now > std::mem::replace(&mut timers.last_call_at, now) + MAX_CALL_GAP {
-            timers.ready_at = ready_at;
-        }
+        timers.last_call_at = now;
         Some(timers)
     }
 
     pub(super) fn remove(&mut self, exchange: &ExchangeId) {
-        for mails in self.0.values_mut() {
-            mails.remove(exchange);
+        for caller in self.0.values_mut() {
+            caller.mails.remove(exchange);
         }
     }
 
@@ -69,7 +77,7 @@ impl Timers {
         exchange: &ExchangeId,
         round: VotingRound,
     ) -> Option<&NewRoundJustification> {
-        let mut openings = self.0.values().filter_map(|mails| mails.get(exchange)?.opening.as_ref());
+        let mut openings = self.0.values().filter_map(|caller| caller.mails.get(exchange)?.opening.as_ref());
         openings.find(|(opened_round, _)| *opened_round == round).map(|(_, opening)| opening)
     }
 }
@@ -118,11 +126,11 @@ mod tests {
         for number in 1..2 * MAX_MAILS_PER_CALLER {
             timers.record_call(3, exchange(number), later).unwrap();
         }
-        assert_eq!(timers.0[&3].len(), MAX_MAILS_PER_CALLER);
+        assert_eq!(timers.0[&3].mails.len(), MAX_MAILS_PER_CALLER);
         assert_eq!(timers.opening(&exchange(0), first_round()), Some(&opening));
         assert!(timers.record_call(0, exchange(0), later).unwrap().time_until_ready(later).is_zero());
         timers.record_call(3, exchange(0), later + RETENTION).unwrap();
-        assert_eq!((timers.0[&3].len(), timers.opening(&exchange(0), first_round())), (1, None));
+        assert_eq!((timers.0[&3].mails.len(), timers.opening(&exchange(0), first_round())), (1, None));
     }
 
     #[test]
@@ -133,5 +141,17 @@ mod tests {
             timers.record_call(0, exchange(0), now).unwrap().time_until_ready(now).as_secs()
         });
         assert_eq!(waits, [10, 0, 10, 0]);
+    }
+
+    #[test]
+    fn a_wait_for_a_turn_is_no_outage() {
+        let (mut timers, start) = (Timers::default(), Instant::now());
+        // Only caller 0 has other drivers, which call while the first mail waits.
+        let calls = [(0, 0, 0), (1, 0, 0), (0, 1, 12), (0, 2, 24), (0, 0, 36), (1, 0, 36)];
+        let waits = calls.map(|(caller, mail, seconds)| {
+            let now = start + Duration::from_secs(seconds);
+            timers.record_call(caller, exchange(mail), now).unwrap().time_until_ready(now).as_secs()
+        });
+        assert_eq!(waits[4..], [0, 10]);
     }
 }

@@ -3,6 +3,10 @@
 //! The window grows while it is full and verdicts come within the target latency. After each period in which they came
 //! later, or not at all, it shrinks in proportion. The target is a multiple of the latency without load,
 //! so a cluster that spans continents is not taken for an overloaded one.
+//!
+//! A leader can choose that latency, and would so choose the window. So the window also has a **floor**, which depends
+//! only on how quickly this server verifies a request. A server that waits for a slow leader does that at once, and
+//! keeps its initial window. A starved one does not, and a large window would only make its requests time out.
 
 use std::time::{Duration, Instant};
 
@@ -19,6 +23,10 @@ const TARGET_LATENCY_FACTOR: u32 = 3;
 const MAX_GROWTH: f64 = 1.5;
 /// The latency that is assumed before any was measured.
 const INITIAL_LATENCY: Duration = Duration::from_millis(100);
+/// The floor is the number of requests that this server verifies in this time, one after the other.
+const FLOOR_VERIFICATION_TIME: Duration = Duration::from_millis(500);
+/// About this many requests make up the mean time of a verification.
+const VERIFICATION_SAMPLES: u32 = 32;
 
 pub(super) struct AdaptiveLimit {
     size: usize,
@@ -28,6 +36,8 @@ pub(super) struct AdaptiveLimit {
     /// The mean latency of the last period.
     recent_latency: Duration,
     period: Period,
+    /// The mean time of a verification, including its wait for a core. Without a sample there is no floor.
+    verification_time: Option<Duration>,
 }
 
 struct Period {
@@ -60,11 +70,20 @@ impl AdaptiveLimit {
             base_latency: INITIAL_LATENCY,
             recent_latency: INITIAL_LATENCY,
             period: Period::new(now, 0),
+            verification_time: None,
         }
     }
 
-    pub(super) const fn get(&self) -> usize {
-        self.size
+    pub(super) fn get(&self) -> usize {
+        let floor =
+            self.verification_time.map_or(0, |time| FLOOR_VERIFICATION_TIME.div_duration_f64(time) as usize);
+        self.size.max(floor.min(INITIAL_WINDOW_SIZE).min(self.max_size))
+    }
+
+    /// Records how long this server has taken to verify a request.
+    pub(super) fn record_verification(&mut self, time: Duration) {
+        let mean = self.verification_time.unwrap_or(time);
+        self.verification_time = Some((mean * (VERIFICATION_SAMPLES - 1) + time) / VERIFICATION_SAMPLES);
     }
 
     pub(super) fn target_latency(&self) -> Duration {
@@ -73,7 +92,7 @@ impl AdaptiveLimit {
 
     /// The mean time between two verdicts while the window is full, by Little's law.
     pub(super) fn verdict_interval(&self) -> Duration {
-        self.recent_latency.div_f64(self.size as f64).max(Duration::from_micros(1))
+        self.recent_latency.div_f64(self.get() as f64).max(Duration::from_micros(1))
     }
 
     /// Records the latency of one verdict.
@@ -153,6 +172,19 @@ mod tests {
         ] {
             run_minute(&mut limit, &mut now, rate, 10);
             assert!(expected.contains(&limit.get()), "{} at {rate} verdicts a second", limit.get());
+        }
+    }
+
+    #[test]
+    fn a_slow_leader_shrinks_only_the_window_of_a_starved_server() {
+        for (verification_millis, max_size, expected) in
+            [(1, 1024, INITIAL_WINDOW_SIZE), (1, 20, 20), (100, 1024, 5)]
+        {
+            let mut now = Instant::now();
+            let mut limit = AdaptiveLimit::new(max_size, now);
+            limit.record_verification(Duration::from_millis(verification_millis));
+            run_minute(&mut limit, &mut now, 400.0, 4000);
+            assert_eq!(limit.get(), expected, "with verifications of {verification_millis} ms");
         }
     }
 

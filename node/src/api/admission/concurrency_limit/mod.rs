@@ -151,6 +151,11 @@ impl ConcurrencyWindow {
             .map_err(|retry_delay| self.reject(retry_delay))
     }
 
+    /// Records how long a request's verification has taken, which gives the window its floor.
+    pub(crate) fn record_verification(&self, time: Duration) {
+        self.0.state.lock().queue.window_size.record_verification(time);
+    }
+
     pub(crate) fn is_queue_full(&self) -> bool {
         self.0.state.lock().queue.is_queue_full()
     }

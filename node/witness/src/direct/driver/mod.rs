@@ -235,11 +235,10 @@ impl Driver {
         recorded <= self.quorum.f() && recorded + count(ReceiptStatus::TooLate) >= self.quorum.q()
     }
 
-    /// The members that say that an earlier epoch has decided the mail. They take no part, so the server fetches the
-    /// record from their history.
-    pub fn history_sources(&self) -> impl Iterator<Item = u16> {
-        let members = (0..).zip(&self.members);
-        members.filter(|(_, member)| member.status == MemberStatus::EarlierEpoch).map(|(index, _)| index)
+    /// Whether this server's own member says that an earlier epoch has decided the mail.
+    pub fn is_in_own_history(&self) -> bool {
+        let own_member = self.members.get(usize::from(self.own_index));
+        own_member.is_some_and(|member| member.status == MemberStatus::EarlierEpoch)
     }
 
     fn has_proof(&self) -> bool {
