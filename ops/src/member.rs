@@ -105,9 +105,9 @@ pub enum Error {
     },
     /// The cluster would lose quorum without this member, given those that are already out of service.
     #[error(
-        "draining {name} would leave only {left} members that are ready to sign and reach each other, but the quorum \
-         is {needed}{}: nothing was done; bring the others or their links back first (`fairpostctl status`), or use \
-         --force",
+        "without {name}, the log would have only {left} members that are ready to sign and reach each other, but the \
+         quorum is {needed}{}: nothing was done; bring back the others, their links or a leader first (`fairpostctl \
+         status`), or use --force",
         if behind.is_empty() { String::new() } else { format!(" (behind with the log: {})", behind.join(", ")) }
     )]
     Needed {
@@ -315,17 +315,18 @@ async fn check_quorum_without(cluster: &Cluster, name: &str) -> Result<(), Error
     }
 }
 
-/// A warning if the cluster has no quorum without this member, or if that can't be ruled out.
-pub async fn quorum_warning(cluster: &Cluster, name: &str) -> Option<String> {
-    let report = status::report(cluster).await.ok()?;
-    let remaining_signers = count_signers_without(name, &report.nodes);
-    let quorum_size = report.quorum.quorum;
-    (remaining_signers < quorum_size).then(|| {
-        format!(
-            "without {name}, only {remaining_signers} members are known to be ready to sign, but the quorum is \
-             {quorum_size}: no new mail can be opened until enough of them are back"
-        )
-    })
+/// Checks that the cluster can spare this member's key share, as [`drain`] does. A member that does not sign anyway, or
+/// does not answer, is always spared.
+///
+/// # Errors
+///
+/// [`Error::Needed`] if the others are not known to be a quorum.
+pub async fn check_share_is_spare(cluster: &Cluster, name: &str) -> Result<(), Error> {
+    let report = status::report(cluster).await?;
+    if !report.nodes.iter().any(|node| node.name == name && node.can_sign()) {
+        return Ok(());
+    }
+    check_quorum_without(cluster, name).await
 }
 
 /// How many members other than `name` can be relied on to sign. A drained one does not count, because it may be stopped
@@ -446,6 +447,7 @@ mod tests {
             name: format!("n{number}"),
             ready,
             role: Some("follower".into()),
+            leader: Some("n1".into()),
             share: Some(KeyShareStatus::Working),
             ..MemberStatus::default()
         };
@@ -455,5 +457,7 @@ mod tests {
         assert_eq!((count_signers_without("n2", &nodes), count_signers_without("n3", &nodes)), (3, 2));
         nodes[3].share = Some(KeyShareStatus::Closed);
         assert_eq!(count_signers_without("n2", &nodes), 2);
+        (nodes[0].leader, nodes[2].role) = (None, Some("learner".into()));
+        assert_eq!(count_signers_without("n2", &nodes), 0, "they are ready, but the log cannot rely on them");
     }
 }

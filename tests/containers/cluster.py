@@ -32,7 +32,7 @@ def check_report(pod, command, about_the_test):
     def between_elections():
         # Servers that have just been ready may elect again, while restarted ones reconnect.
         report = execute(pod, f"{command} --output json", codes=[0, 2])
-        return "no leader is known" not in report and report
+        return not any(text in report for text in ("no leader", "no working leader")) and report
 
     checks = json.loads(eventually("a leader", between_elections))["checks"]
     wrong = [it for it in checks if it["level"] not in ("ok", "note") and it["check"] not in about_the_test]

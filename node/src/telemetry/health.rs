@@ -1,4 +1,5 @@
-//! Readiness: a leader is known, Raft is running, the key share works, and the disk accepts writes.
+//! Readiness: this server can decide mails. Raft is running, the key share works, the disk accepts writes, and a leader
+//! is known. With direct rounds, reaching a quorum of members replaces the leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,6 +35,9 @@ const DISK_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a node must be unable to vote before it no longer counts towards the quorum.
 const CANNOT_VOTE_THRESHOLD: Duration = Duration::from_secs(5);
+/// How long a starting server waits for its first leader before it is ready without one. Whoever waits for a restart
+/// thus usually finds the log working.
+const FIRST_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One condition that a node must meet to be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -44,12 +48,20 @@ pub struct ReadinessCheck {
     pub ready: bool,
     /// Why the check has failed.
     pub because: Option<String>,
+    /// Whether the check concerns only the log, and direct rounds decide this server's mails without it.
+    #[serde(skip)]
+    is_waived: bool,
 }
 
 impl ReadinessCheck {
     /// A check that has passed if `reason` is `None`, and has otherwise failed for that reason.
     pub fn new(name: &'static str, reason: Option<String>) -> Self {
-        Self { name, ready: reason.is_none(), because: reason }
+        Self { name, ready: reason.is_none(), because: reason, is_waived: false }
+    }
+
+    /// Whether this check keeps the server from deciding mails.
+    pub(super) const fn is_blocking(&self) -> bool {
+        !self.ready && !self.is_waived
     }
 }
 
@@ -101,7 +113,8 @@ impl Health {
                 Some(reason) => warn!(reason, "not ready"),
             }
         }
-        let can_vote = checks.iter().all(|check| check.ready || ["drain", "elections"].contains(&check.name));
+        let can_vote =
+            checks.iter().all(|check| !check.is_blocking() || ["drain", "elections"].contains(&check.name));
         state.cannot_vote_since = (!can_vote).then(|| state.cannot_vote_since.unwrap_or_else(Instant::now));
         state.not_ready = not_ready;
         state.checks = checks;
@@ -160,13 +173,16 @@ impl ReadinessMonitor {
         let (mut drain_updates, mut leader_updates) = (drain.watch(), consensus.watch_leader());
         let mut next_disk_probe_at = Instant::now();
         let mut obstacle_probe = BlockingProbe(None);
+        let mut awaits_leader_until = Some(Instant::now() + FIRST_LEADER_TIMEOUT);
         loop {
             let run_checks = async {
                 if next_disk_probe_at <= Instant::now() {
                     disk_problem = self.probe_disk().await;
                     next_disk_probe_at = ticker::next(DISK_PROBE_INTERVAL);
                 }
-                let readiness = self.check_readiness(disk_problem.clone()).await;
+                awaits_leader_until.take_if(|until| *until <= Instant::now() || consensus.leader().is_some());
+                let readiness =
+                    self.check_readiness(disk_problem.clone(), awaits_leader_until.is_some()).await;
                 self.report_voting_obstacle(&mut obstacle_probe).await;
                 readiness
             };
@@ -202,7 +218,11 @@ impl ReadinessMonitor {
 
     /// Runs all checks. Returns the most important reason why this server is not ready, if any, and each check's
     /// result.
-    async fn check_readiness(&self, disk_problem: Option<String>) -> (Option<String>, Vec<ReadinessCheck>) {
+    async fn check_readiness(
+        &self,
+        disk_problem: Option<String>,
+        awaits_first_leader: bool,
+    ) -> (Option<String>, Vec<ReadinessCheck>) {
         let RequestCoordinator { consensus, witness, drain, .. } = &self.own.contact;
         let raft_problem = (!consensus.is_healthy().await).then(|| {
             "Raft does not answer: either it has stopped (see this server's log), or it is blocked on \
@@ -234,14 +254,31 @@ impl ReadinessMonitor {
             ("disk", disk_problem),
             ("elections", consensus.barred()),
         ];
-        let checks = checks.map(|(name, reason)| ReadinessCheck::new(name, reason));
+        let needs_no_log = !is_removed && !awaits_first_leader && self.can_drive_direct_rounds();
+        // A leader's clock check also has its other reasons for stepping down.
+        let is_about_log = |name| {
+            ["leader", "elections"].contains(&name)
+                || name == "clock" && consensus.is_leader() && !consensus.is_clock_wrong()
+        };
+        let checks = checks.map(|(name, reason)| ReadinessCheck {
+            is_waived: needs_no_log && is_about_log(name),
+            ..ReadinessCheck::new(name, reason)
+        });
         let mut by_priority = checks.each_ref();
         if witness.is_closed() && !is_removed {
             // Report the unavailable key share before a missing leader, because an election would not fix it.
             by_priority.swap(3, 4);
         }
-        let not_ready = by_priority.into_iter().find_map(|check| check.because.clone());
+        let not_ready =
+            by_priority.into_iter().find(|check| check.is_blocking()).and_then(|check| check.because.clone());
         (not_ready, checks.into())
+    }
+
+    /// Whether direct rounds are enabled, and this server reaches enough members for them.
+    fn can_drive_direct_rounds(&self) -> bool {
+        let RequestCoordinator { direct_rounds, peers, view, .. } = &self.own.contact;
+        let reachable_members = (0..).zip(view.members()).filter(|(index, _)| !peers.is_unreachable(*index));
+        direct_rounds.is_enabled() && reachable_members.count() >= view.quorum().q()
     }
 
     async fn report_voting_obstacle(&self, probe: &mut BlockingProbe<Option<voting_obstacle::Obstacle>>) {

@@ -42,8 +42,16 @@ impl LocalStatus {
             .filter(|_| previous_epoch.completeness != crate::store::EpochImportStatus::Complete)
     }
 
+    /// The condition of a server that is ready without its Raft log, unless it reports the damage already.
+    fn lost_log(&self) -> Option<(ConditionKind, String)> {
+        let is_unreported = self.health.not_ready().is_none() && !self.conditions.has(ConditionKind::Damage);
+        let reason = self.contact.consensus.barred().filter(|_| is_unreported)?;
+        Some((ConditionKind::Damage, format!("{reason}; `fairpostctl key refresh` starts a new log")))
+    }
+
     pub fn node_conditions(&self) -> NodeConditions {
-        let conditions = self.history.proof_conditions().into_iter().chain(self.conditions.all());
+        let conditions =
+            self.history.proof_conditions().into_iter().chain(self.conditions.all()).chain(self.lost_log());
         let conditions =
             conditions.map(|(kind, text)| Condition { kind: kind.word().into(), text }).collect();
         let members = (0..).zip(self.contact.view.members());

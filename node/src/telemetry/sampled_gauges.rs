@@ -158,7 +158,7 @@ impl GaugeSamplingTask {
         set_expiry_gauge("anchor", next_expiry(contact.view.anchors(), clock::now()));
         gauge!("fairpost_ready").set(if health.not_ready().is_none() { 1.0 } else { 0.0 });
         // A drained server refuses requests, but still signs.
-        let is_signing = health.checks().iter().all(|check| check.ready || check.name == "drain")
+        let is_signing = health.checks().iter().all(|check| !check.is_blocking() || check.name == "drain")
             && !self.own.conditions.has(ConditionKind::NotVoting);
         gauge!("fairpost_signing").set(if is_signing { 1.0 } else { 0.0 });
         counter!("fairpost_process_cpu_seconds_total").absolute(resource_usage::cpu().as_secs());

@@ -68,7 +68,7 @@ pub(super) struct Contents<'t> {
     pub(super) lost_files: Vec<LostFile>,
     /// The intact segments that continue no other.
     pub(super) segments_without_predecessor: BTreeSet<PathBuf>,
-    /// The time of the last entry in each segment whose signatures were verified.
+    /// The time of the last entry or verdict record in each file whose signatures were verified.
     pub(super) last_entry_times: BTreeMap<PathBuf, String>,
     /// Another cluster to which an undamaged file in the directory belongs.
     pub(super) foreign_cluster: Option<ClusterId>,
@@ -302,11 +302,13 @@ impl<'t> Contents<'t> {
             self.last_entry_times.extend(report.log.and_then(|log| Some((path.to_owned(), log.time?))));
             problem
         } else {
-            let mut done = 0;
-            let verified = mail_outcomes_file::verify(path, self.trust, |_| {
+            let (mut done, mut last_time) = (0, None);
+            let verified = mail_outcomes_file::verify(path, self.trust, |record| {
+                last_time = last_time.max(Some(record.leaf.time));
                 done += 1;
                 report_progress(done);
             });
+            self.last_entry_times.extend(last_time.map(|time| (path.to_owned(), time.to_string())));
             verified?.problem
         };
         problem.map_or(Ok(()), |problem| Err(Error::Records { path: path.to_owned(), problem }))

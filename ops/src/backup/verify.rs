@@ -56,7 +56,7 @@ pub struct EpochBackupReport {
     pub epoch: u32,
     /// The number of leaves in the saved log, counted from the start of the epoch.
     pub size: u64,
-    /// The time of the last entry; null if there is none.
+    /// The time of the last entry or verdict record; null if there is none.
     pub time: Option<String>,
     /// The number of verdict records outside the log.
     pub records: u64,
@@ -291,5 +291,9 @@ fn report_epoch(backup: &Contents<'_>, epoch_number: u32) -> EpochBackupReport {
         });
     }
     epoch.parts.sort_by_key(|file| (file.records.is_some(), file.from));
+    // Direct verdicts are in no log. Times in RFC 3339 sort as text.
+    let record_times =
+        backup.record_files_of(epoch_number).filter_map(|file| backup.last_entry_times.get(&file.path));
+    epoch.time = epoch.time.take().max(record_times.max().cloned());
     epoch
 }

@@ -31,7 +31,7 @@ pub(crate) enum InspectMailsCommand {
         output: OutputArgs,
     },
     /// List the current epoch's exchanges on one server, in log order. An exchange appears only after its sender or
-    /// recipient has submitted something for it.
+    /// recipient has submitted something for it. Those that were decided without the log are only counted.
     #[command(after_help = "Example:\n  fairpostctl exchange list --dir demo --undecided --since 2h\n\n\
         Exit codes: 0 listed, 1 error, 64 wrong usage, 75 the server does not answer, or none does.")]
     List {

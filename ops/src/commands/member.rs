@@ -162,7 +162,7 @@ impl RunCommand for Member {
 
 /// A retry may help if no other leader was elected (`NoOther`), the successor could not take over (`NotTaken`), or
 /// requests are still in flight (`UnderWay`). `Needed` means that the quorum depends on the member.
-fn with_exit_code(error: Error) -> ExitError {
+pub(super) fn with_exit_code(error: Error) -> ExitError {
     let code = match error {
         Error::NoOther { .. } | Error::NotTaken { .. } | Error::UnderWay { .. } => TEMPORARY_FAILURE,
         Error::Minority { .. } => NO_QUORUM,

@@ -18,9 +18,7 @@ use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
 use crate::RunCommand;
-use crate::cli::{
-    ClusterFileArgs, DEFAULT_TIMEOUT, ExitError, INTERRUPTED, ServerArgs, block_on, print, warn,
-};
+use crate::cli::{ClusterFileArgs, DEFAULT_TIMEOUT, ExitError, INTERRUPTED, ServerArgs, block_on, print};
 
 /// The longest passphrase that is read, with the end of its line.
 const MAX_PASSPHRASE_BYTES: u64 = 1026;
@@ -53,8 +51,9 @@ pub(crate) enum KeyShareCommand {
             A server whose share is locked still serves evidence and metrics, but does not sign. Remote use only \
             clears the share from the\nserver's memory. With --keep-open the file is encrypted, and the server keeps \
             signing until it is stopped.\n\n\
-            If locking costs the cluster its quorum, the command warns.\n\n\
-            Exit codes: 0 locked, 1 error, 64 wrong usage, 75 the server does not answer."
+            Like `member drain`, the command refuses if the cluster needs this server for its quorum.\n\n\
+            Exit codes: 0 locked, 1 error, 2 the cluster needs this server, 64 wrong usage, 75 the server does not \
+            answer."
     )]
     Close {
         #[command(flatten)]
@@ -62,6 +61,9 @@ pub(crate) enum KeyShareCommand {
         /// Only encrypt the file; leave the share unlocked.
         #[arg(long, requires = "config", conflicts_with = "member")]
         keep_open: bool,
+        /// Lock the share even if the cluster loses its quorum, as after an intrusion.
+        #[arg(long, conflicts_with = "keep_open")]
+        force: bool,
     },
     /// Write an encrypted backup of a server's key share and identity key. Store it off the machine: if the disk fails,
     /// the next reconfiguration can use it.
@@ -145,9 +147,9 @@ impl RunCommand for KeyShareCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Open { which: args, decrypt_file } => unlock(&args, decrypt_file)?,
-            Self::Close { which: args, keep_open } => {
-                if !keep_open {
-                    warn_of_lost_quorum(&args.node)?;
+            Self::Close { which: args, keep_open, force } => {
+                if !keep_open && !force {
+                    check_quorum(&args.node)?;
                 }
                 lock(&args, keep_open)?;
             }
@@ -256,9 +258,8 @@ fn unlock(args: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
     })
 }
 
-/// Warns if locking this share costs the quorum. It is no error, because a script that locks the shares after an
-/// intrusion must succeed.
-fn warn_of_lost_quorum(server: &ServerArgs) -> anyhow::Result<()> {
+/// Fails if locking this share would cost the quorum.
+fn check_quorum(server: &ServerArgs) -> anyhow::Result<()> {
     let name_and_cluster = match &server.config {
         Some(config) => local_servers::as_member(config, DEFAULT_TIMEOUT)
             .ok()
@@ -267,8 +268,7 @@ fn warn_of_lost_quorum(server: &ServerArgs) -> anyhow::Result<()> {
     };
     // If the files can't be read, the attempt to lock reports that.
     let Some((name, cluster)) = name_and_cluster else { return Ok(()) };
-    block_on(member::quorum_warning(&cluster, &name))?.into_iter().for_each(warn);
-    Ok(())
+    Ok(block_on(member::check_share_is_spare(&cluster, &name))?.map_err(super::member::with_exit_code)?)
 }
 
 /// Clears the key share from the server's memory, unless `keep_open`. On the server's machine, it first encrypts each

@@ -1,6 +1,7 @@
 //! Lists the exchanges in one server's ledger.
 
 use fairpost_api::v1::{ExchangeSummary, ListExchangesRequest};
+use fairpost_node::api::audit::UNLISTED_VERDICTS_KEY;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use serde::Serialize;
 
@@ -46,6 +47,8 @@ pub struct MailListPage {
     pub exchanges: Vec<MailListRow>,
     /// The cursor for the next page; null at the end.
     pub cursor: Option<String>,
+    /// How many of the epoch's verdicts are outside the log, and so on no page; null after a cursor.
+    pub unlisted: Option<u64>,
 }
 
 /// One row of the listing.
@@ -90,7 +93,7 @@ pub async fn list(cluster: &Cluster, filter: &ListFilter) -> Result<MailListPage
                 continue;
             }
         };
-        let mut exchanges = Vec::new();
+        let (mut exchanges, mut unlisted) = (Vec::new(), None);
         let mut cursor = filter.cursor.clone();
         loop {
             let remaining = filter.limit.saturating_sub(exchanges.len() as u32);
@@ -103,7 +106,11 @@ pub async fn list(cluster: &Cluster, filter: &ListFilter) -> Result<MailListPage
                 until_millis: filter.until.map_or(0, Timestamp::millis),
             };
             let response = match member_timeout(member, timeout, client.list_exchanges(request)).await {
-                Ok(Ok(response)) => response.into_inner(),
+                Ok(Ok(response)) => {
+                    let count = response.metadata().get(UNLISTED_VERDICTS_KEY);
+                    unlisted = unlisted.or_else(|| count?.to_str().ok()?.parse().ok());
+                    response.into_inner()
+                }
                 Ok(Err(status)) => match status.code() {
                     tonic::Code::PermissionDenied | tonic::Code::InvalidArgument => {
                         return Err((format!("{} refuses: {}", member.name, explain(&status)), false));
@@ -138,6 +145,7 @@ pub async fn list(cluster: &Cluster, filter: &ListFilter) -> Result<MailListPage
                     epoch: view.epoch(),
                     exchanges,
                     cursor: (!cursor.is_empty()).then(|| hex::encode(&cursor)),
+                    unlisted,
                 });
             }
         }

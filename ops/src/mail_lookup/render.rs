@@ -124,8 +124,14 @@ fn round_rows(node: &MailStatusOnServer) -> Vec<[String; 12]> {
 
 /// Formats a listing of one node's exchanges.
 pub fn list_table(page: &MailListPage) -> String {
+    let unlisted_note = page.unlisted.filter(|count| *count > 0).map_or_else(String::new, |count| {
+        format!("not listed: {count} decided outside the log, as in direct rounds; `exchange show` finds them by ID\n")
+    });
     if page.exchanges.is_empty() {
-        return format!("{} has no such exchange in epoch {}\n", page.node, page.epoch);
+        return format!(
+            "{} has no such exchange in the log of epoch {}\n{unlisted_note}",
+            page.node, page.epoch
+        );
     }
     let mut rows = vec![["LEAF", "EXCHANGE", "VERDICT", "ROUND", "RECORDED", "STAGE"].map(str::to_owned)];
     rows.extend(page.exchanges.iter().map(|row| {
@@ -141,5 +147,5 @@ pub fn list_table(page: &MailListPage) -> String {
             },
         ]
     }));
-    table::text(rows)
+    table::text(rows) + &unlisted_note
 }

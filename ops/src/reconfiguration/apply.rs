@@ -319,7 +319,7 @@ async fn begin_epoch(
         let responses = statuses(new_servers).await;
         // An operator whom the change removes is refused as soon as it has begun.
         let is_ready = |response: &Result<NodeStatus, Status>| match response {
-            Ok(status) => status.ready,
+            Ok(status) => status.ready && !status.leader.is_empty(),
             Err(status) => status.code() == Code::PermissionDenied,
         };
         let have_inherited_revocations = join_all(

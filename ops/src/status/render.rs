@@ -22,8 +22,7 @@ const HEADER: [&str; 12] = [
     "READY",
 ];
 
-pub(crate) const LEADERLESS_ADVICE: &str = "enough members can sign, so at feature level 5 they may still decide mails; if \
-    this lasts, follow the runbook \"There is no leader\"";
+pub(crate) const LEADERLESS_ADVICE: &str = "if this lasts, follow the runbook \"There is no leader\"";
 
 pub(crate) fn lacks_only_a_leader(report: &Report) -> bool {
     report.state == ClusterHealth::NoQuorum && report.quorum.usable >= report.quorum.quorum
@@ -201,6 +200,7 @@ mod tests {
             state,
             quorum: QuorumStatus { members, faults, quorum, majority, usable, running: usable, margin },
             leader: Some("n2".into()),
+            is_without_log: false,
             oldest_uncertified_seconds: None,
             alarms: vec![],
             alarm_details: vec![],

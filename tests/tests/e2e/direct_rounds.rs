@@ -6,11 +6,14 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_node::store::DatabaseKind;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, open, prove, test_mail};
+use fairpost_tests::{Cluster, Parties, Settings, ctl, eventually, get_proof, open, prove, test_mail};
+use serde_json::Value;
+use tonic_health::pb::health_check_response::ServingStatus;
 
 use crate::epochs::revocations::{assert_rejected, revoke_sender_in};
 use crate::helpers::seal_and_open;
 
+mod stalled_replies;
 mod system;
 
 const HOUR: Span = Span::from_seconds(3600);
@@ -40,6 +43,44 @@ async fn wait_for_proof(cluster: &Cluster, node: usize, people: &Parties, sealed
     let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
     let proof = async || get_proof(&channel, id, &people.sender, sealed.nro()).await.ok();
     eventually("a node's proof", proof).await.unwrap().state()
+}
+
+/// Asserts what probes and commands say of a cluster without a leader, which has one direct verdict.
+async fn assert_reports_show_slow_service(cluster: &Cluster) {
+    let run = async |line: &str| {
+        let output = cluster.ctl(line).await.unwrap();
+        (output.code, format!("{}{}", String::from_utf8_lossy(&output.out), output.err))
+    };
+    let all_ready = async || Some(run("health").await).filter(|(_, line)| line.contains("4 of 4 ready"));
+    let (code, line) = eventually("four ready servers", all_ready).await.unwrap();
+    assert!(code == Some(2) && line.starts_with("degraded") && line.contains("key refresh"), "{line}");
+    for node in 0..4 {
+        assert_eq!(cluster.health(node, "").await.unwrap(), ServingStatus::Serving);
+    }
+    let metrics = cluster.metrics(0).await.unwrap();
+    let slow_requests = "fairpost_release_seconds_sum{stage=\"whole\"} ";
+    let seconds = metrics.lines().find_map(|line| line.strip_prefix(slow_requests)?.parse::<f64>().ok());
+    assert!(seconds > Some(2.5), "the attempt that the client has ended after 3 s counts: {seconds:?}");
+    let (_, findings) = run("doctor").await;
+    assert!(findings.contains("direct rounds") && !findings.contains("lost quorum"), "{findings}");
+    let (_, listing) = run("exchange list").await;
+    assert!(listing.contains("not listed: 1 decided outside the log"), "{listing}");
+    let (drain, lock) = tokio::join!(run("member drain n1"), run("share close --member n1"));
+    for (code, refusal) in [drain, lock] {
+        assert!(code == Some(2) && refusal.contains("nothing was done"), "{refusal}");
+    }
+
+    let backup = cluster.path().join("backup").display().to_string();
+    let (code, saved) = run(&format!("backup save {backup}")).await;
+    assert_eq!(code, Some(0), "{saved}");
+    let trust_file = cluster.path().join("cluster.trust");
+    let verify = ctl(["backup", "verify", &backup, "-o", "json", "--cluster"]).args([trust_file]);
+    let report: Value = serde_json::from_slice(&verify.stdout().await.unwrap()).unwrap();
+    let page: Value =
+        serde_json::from_slice(&cluster.ctl("exchange list -o json").await.unwrap().out).unwrap();
+    let (backup_time, log_time) =
+        (report["epochs"][0]["time"].as_str(), page["exchanges"][0]["recorded"].as_str());
+    assert!(backup_time > log_time && log_time.is_some(), "the direct verdict dates the backup: {report:#}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,6 +113,7 @@ async fn a_cluster_without_leader_opens_and_revokes() {
         counters.push(cluster.metrics(node).await.unwrap().contains("\nfairpost_direct_verdicts_total 1\n"));
     }
     assert!(counters.contains(&true));
+    assert_reports_show_slow_service(&cluster).await;
     let listing = cluster.ctl("cert revocations -o json").await.unwrap();
     let listing: serde_json::Value = serde_json::from_slice(&listing.out).unwrap();
     assert_eq!(listing["revocations"].as_array().unwrap().len(), 1, "{listing:#}");

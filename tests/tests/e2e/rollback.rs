@@ -196,12 +196,15 @@ async fn a_single_node_cluster_survives_the_loss_of_its_raft_log() {
     seal_and_open(&cluster, &people, 0).await;
 }
 
-/// Waits until the node has caught up, has this share state, and gives `reason` for not being ready.
+/// Waits until the node has caught up, has this share state, and raises an alarm with `reason`. Only a signer
+/// is ready.
 async fn wait_until_following(cluster: &Cluster, share: ShareState, reason: &str) {
     let probe = async || {
         let (node, other) = (cluster.status(NODE).await.ok()?, cluster.status(0).await.ok()?);
         let has_caught_up = node.applied_index == other.applied_index && node.share() == share;
-        (has_caught_up && node.not_ready_because.contains(reason)).then_some(())
+        let alarms = String::from_utf8(cluster.ctl("status").await.ok()?.out).ok()?;
+        (has_caught_up && node.ready == (share == ShareState::Working) && alarms.contains(reason))
+            .then_some(())
     };
     let result = eventually("the node to catch up and report its loss", probe).await;
     result.unwrap_or_else(|error| panic!("{error:#}\n{}", cluster.log(NODE)));

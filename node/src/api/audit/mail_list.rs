@@ -12,6 +12,7 @@ use super::verdict_code;
 use crate::api::error::{bad_field, internal};
 use crate::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
 use crate::signing::vote_tally::Tally;
+use crate::signing::{self, SigningHandle};
 use crate::store::Ledger;
 
 const MAX_PAGE_SIZE: u32 = 1000;
@@ -64,9 +65,23 @@ impl ListQuery {
         })
     }
 
+    pub(super) const fn is_first_page(&self) -> bool {
+        self.cursor.is_none()
+    }
+
     fn is_past_time_range(&self, time: Timestamp) -> bool {
         self.until_millis.is_some_and(|until| time.millis() >= until)
     }
+}
+
+/// Counts the mails that a quorum has certified outside the log, unless the ledger lists them as decided too.
+pub(super) fn count_unlisted(ledger: &Ledger, witness: &SigningHandle) -> Result<u64, signing::Error> {
+    let mut count = 0;
+    for exchange in witness.bundled_exchanges()? {
+        let token = ledger.standing(&exchange)?.map(|outcome| ledger.token(&exchange, outcome.verdict));
+        count += u64::from(token.transpose()?.flatten().is_none());
+    }
+    Ok(count)
 }
 
 fn read_cursor(bytes: &[u8]) -> Option<(u64, u32)> {

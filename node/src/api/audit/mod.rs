@@ -40,6 +40,8 @@ use crate::members::wire_format;
 use crate::signing::{self, signature_replication};
 use crate::store::Ledger;
 
+/// The metadata of a listing's first page: how many verdicts are outside the log, and so on no page.
+pub const UNLISTED_VERDICTS_KEY: &str = "fairpost-unlisted-verdicts";
 /// The limit on concurrent calls for one operator.
 const MAX_CALLS_PER_OPERATOR: usize = 8;
 /// The limit on concurrent calls in total.
@@ -126,11 +128,18 @@ impl Audit for AuditService {
         let source = self.engines.for_request(&request)?.audit.clone();
         let query = mail_list::ListQuery::parse(&request.into_inner())?;
         let read_task = spawn_blocking_with(permit, move || {
-            mail_list::read_page(&source.ledger, &query, |entry| {
+            let page = mail_list::read_page(&source.ledger, &query, |entry| {
                 source.witness.tally(entry).map_err(error::internal)
-            })
+            });
+            let mut response = Response::new(page?);
+            if query.is_first_page() {
+                let count =
+                    mail_list::count_unlisted(&source.ledger, &source.witness).map_err(error::internal)?;
+                response.metadata_mut().insert(UNLISTED_VERDICTS_KEY, count.into());
+            }
+            Ok::<_, tonic::Status>(response)
         });
-        read_task.await.map_err(error::internal)?.map(Response::new)
+        read_task.await.map_err(error::internal)?
     }
 
     type ExportEvidenceStream = BoxStream<'static, Result<ExportEvidenceResponse, Status>>;

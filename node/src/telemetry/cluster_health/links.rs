@@ -48,10 +48,11 @@ pub(super) fn connected_group_size(mut group: Vec<&MemberStatus>) -> usize {
 }
 
 impl MemberStatus {
-    /// How many of these members are ready to sign, keep up with the log, and reach each other.
+    /// How many of these members are ready to sign, follow a leader, keep up with its log, and reach each other.
     pub fn count_connected<'a>(members: impl Iterator<Item = &'a Self>) -> usize {
+        let is_in_log = |node: &Self| node.runs() && node.leader.is_some() && node.entries_behind.is_none();
         connected_group_size(
-            members.filter(|node| node.ready && node.can_sign() && node.entries_behind.is_none()).collect(),
+            members.filter(|node| node.ready && node.can_sign() && is_in_log(node)).collect(),
         )
     }
 }

@@ -5,7 +5,8 @@
 //! A member that did not answer counts as down. A server can contribute to a verdict if it answers, its Raft runs and
 //! its key share works. A verdict requires `q` such servers that the leader reaches and that are able to vote. The
 //! **margin** is how many more servers may fail before quorum is lost. A server that is behind (`progress`) adds
-//! nothing to the margin, but is not missing either: it may still vote.
+//! nothing to the margin, but is not missing either: it may still vote. With direct rounds, any server that reaches `q`
+//! such servers replaces the leader (`without_log`).
 //!
 //! | state | when |
 //! |---|---|
@@ -29,6 +30,7 @@ mod links;
 mod progress;
 mod reconfiguration;
 mod response;
+mod without_log;
 
 use std::collections::BTreeMap;
 
@@ -76,6 +78,9 @@ pub struct Report {
     pub state: ClusterHealth,
     pub quorum: QuorumStatus,
     pub leader: Option<String>,
+    /// Whether only direct rounds decide mails. The JSON has the alarm.
+    #[serde(skip)]
+    pub is_without_log: bool,
     /// The longest time for which a verdict has been waiting for its quorum certificate, if any is waiting.
     pub oldest_uncertified_seconds: Option<f64>,
     /// The messages of all alarms.
@@ -247,6 +252,15 @@ impl Report {
         let mut quorum = quorum_status(view, &nodes, leader.as_deref());
         let up_to_date: Vec<_> = nodes.iter().filter(|node| node.entries_behind.is_none()).cloned().collect();
         quorum.margin = quorum.margin.min(quorum_status(view, &up_to_date, leader.as_deref()).margin.max(0));
+        let uses_direct_rounds = without_log::uses_direct_rounds(view, &responses);
+        let mut has_log = quorum.margin >= 0 && leader.is_some();
+        if uses_direct_rounds {
+            let follower_margin = without_log::follower_margin(view, &nodes);
+            has_log &= follower_margin >= 0;
+            quorum.margin =
+                if has_log { quorum.margin.min(follower_margin) } else { without_log::margin(view, &nodes) };
+        }
+        let is_without_log = uses_direct_rounds && !has_log && quorum.margin >= 0;
 
         let (mut findings, change) = (
             alarms::all(view, &nodes, &responses, now),
@@ -258,15 +272,19 @@ impl Report {
                 .and_then(PendingReconfiguration::alarm)
                 .map(|text| (AlarmKind::Change, None, text)),
         );
-        let can_refresh = quorum.margin >= 0 && leader.is_some() && responses.len() == quorum.members;
+        if uses_direct_rounds && has_log {
+            findings.extend(without_log::leaderless_members(&nodes));
+        }
+        let can_refresh = (has_log || is_without_log) && responses.len() == quorum.members;
         conditions::advise_on_damage(&mut findings, can_refresh);
-        let alarms: Vec<String> = findings.iter().map(|(.., text)| text.clone()).collect();
         let acknowledged = alarm_acknowledgement::in_effect(view, &responses, now);
-        let alarm_details = alarm_acknowledgement::alarms(findings, &acknowledged);
+        let mut alarm_details = Vec::from_iter(is_without_log.then(|| without_log::alarm(&nodes, &quorum)));
+        alarm_details.extend(alarm_acknowledgement::alarms(findings, &acknowledged));
+        let alarms: Vec<String> = alarm_details.iter().map(|alarm| alarm.text.clone()).collect();
 
         let state = if responses.is_empty() {
             ClusterHealth::Unreached
-        } else if quorum.margin < 0 || leader.is_none() {
+        } else if !has_log && !is_without_log {
             ClusterHealth::NoQuorum
         } else if !alarms.is_empty() || nodes.iter().any(|node| !node.ready) {
             ClusterHealth::Degraded
@@ -286,6 +304,7 @@ impl Report {
             state,
             quorum,
             leader,
+            is_without_log,
             oldest_uncertified_seconds: oldest,
             alarms,
             alarm_details,
@@ -294,12 +313,18 @@ impl Report {
         }
     }
 
-    /// The margin, unless it would suggest that a cluster without a leader works.
+    /// The margin, or why no mail opens although enough members can sign.
     pub fn margin_in_words(&self) -> String {
-        if self.leader.is_none() && self.quorum.margin >= 0 {
-            return "waiting for an election".into();
+        let QuorumStatus { quorum, usable, running, majority, margin, .. } = self.quorum;
+        if self.state != ClusterHealth::NoQuorum {
+            return self.quorum.margin_in_words();
         }
-        self.quorum.margin_in_words()
+        match self.leader {
+            _ if usable < quorum => format!("{} missing", quorum - usable),
+            None if running < majority => "too few can elect a leader".into(),
+            None if margin >= 0 => "waiting for an election".into(),
+            _ => "too few are connected and able to vote".into(),
+        }
     }
 
     /// Whether the cluster is degraded only by known problems: verdicts are reached, and every alarm is acknowledged.

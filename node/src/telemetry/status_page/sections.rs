@@ -85,6 +85,9 @@ fn state_sentence(page: &StatusPage<'_>) -> String {
     };
     match (report.state, report.leader.is_some(), report.alarms.len()) {
         (ClusterHealth::Fine, ..) => "Every member is ready, and there are no alarms.".into(),
+        (ClusterHealth::Degraded, ..) if report.is_without_log => {
+            "The log has no working leader, so mails are decided slowly, in direct rounds.".into()
+        }
         (ClusterHealth::Degraded, ..) if report.is_acknowledged() => {
             "The cluster is deciding mail outcomes, and all alarms are acknowledged.".into()
         }
@@ -98,9 +101,6 @@ fn state_sentence(page: &StatusPage<'_>) -> String {
             "No verdict can be reached now: {} of {} members can sign, but {} are required.",
             report.quorum.usable, report.quorum.members, report.quorum.quorum
         ),
-        (ClusterHealth::NoQuorum, ..) if page.direct_verdicts.is_some() => {
-            "The log has no working leader, so mails are decided slowly, in direct rounds.".into()
-        }
         (ClusterHealth::NoQuorum, false, _) => "No verdict can be reached now: no leader is known.".into(),
         (ClusterHealth::NoQuorum, ..) => {
             "No verdict can be reached now: the leader reaches too few members that can vote.".into()

@@ -40,6 +40,7 @@ fn report(state: ClusterHealth, usable: usize, alarms: Vec<String>) -> Report {
         history: vec![],
         earlier_epochs: vec![],
         state,
+        is_without_log: false,
         quorum: QuorumStatus { members, faults, quorum, majority, usable, running: usable, margin },
         leader: Some("n2".into()),
         oldest_uncertified_seconds: None,
@@ -130,8 +131,9 @@ fn the_page_names_direct_rounds_only_when_they_matter() {
     };
     assert!(!page_text(ClusterHealth::Fine, Some(0)).contains("direct"));
     assert!(page_text(ClusterHealth::Fine, Some(7)).contains("7 more since the start in direct rounds"));
-    assert!(page_text(ClusterHealth::NoQuorum, Some(0)).contains("mails are decided slowly"));
-    assert!(page_text(ClusterHealth::NoQuorum, None).contains("No verdict can be reached now"));
+    let without_log = Report { is_without_log: true, ..report(ClusterHealth::Degraded, 4, vec![]) };
+    assert!(text(&page(Some(&without_log), "running", None)).contains("mails are decided slowly"));
+    assert!(page_text(ClusterHealth::NoQuorum, Some(0)).contains("No verdict can be reached now"));
 }
 
 #[test]

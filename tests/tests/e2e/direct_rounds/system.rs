@@ -5,9 +5,8 @@ use std::time::Duration;
 use fairpost::client::{Client, Event, Options};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::{ListRevocationsRequest, SetDrainedRequest, StepDownRequest};
-use fairpost_tests::{certified_identity, ctl, wait_for_epoch_start};
+use fairpost_tests::{certified_identity, wait_for_epoch_start};
 use futures::future::join_all;
-use serde_json::Value;
 
 use super::*;
 use crate::helpers::{OperatorShell, create_parties, path_string};

@@ -119,7 +119,7 @@ async fn decide_under_attack(attack: LogAttack) -> Duration {
     run_scenario(async || {
         let (mut cluster, mut work, attacker) = Box::pin(attacked_cluster::start(LEVEL, attack)).await;
         let shell = OperatorShell::new(&cluster);
-        on_honest_shares(&cluster, &shell, "close").await;
+        on_honest_shares(&cluster, &shell, "close --force").await;
         on_honest_shares(&cluster, &shell, "open").await;
         let starts = start_count(&cluster);
         let under_attack = async {

@@ -24,8 +24,8 @@ operators_are_warned() {
 
     expect 1 'must be in' fairpostctl node init --system --name n9 --address n1.example.org:7409 --state elsewhere
     expect 0 'is locked' fairpostctl share close --member n1
-    test -z "$(grep warning said)"
-    expect 0 'warning: without n2' fairpostctl share close --member n2
+    expect 2 'without n2' fairpostctl share close --member n2
+    expect 0 'is locked' fairpostctl share close --member n2 --force
     stop n1 n2
     start n1 n2
 }
