@@ -51,7 +51,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} is not ready"
-          description: "{{ $labels.instance }} is running but not ready: it has no leader, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
+          description: "{{ $labels.instance }} is running but not ready: it reaches neither a leader nor a quorum, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnotready"
 
       - alert: FairpostNotVoting
@@ -151,8 +151,10 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostoverloaded"
 
       - alert: FairpostSlowRelease
-        expr: max by (job) (histogram_quantile(0.99, sum by (job, instance, le) (rate(fairpost_release_seconds_bucket{stage="whole"}[5m])))) > 2
-        for: 10m
+        # More than ten minutes of the last hour, which need not be in a row: a quiet cluster has gaps.
+        expr: >-
+          last_over_time((max by (job) (histogram_quantile(0.99, sum by (job, instance, le) (rate(fairpost_release_seconds_bucket{stage="whole"}[5m])))) > 2)[30m:1m])
+          and count_over_time((max by (job) (histogram_quantile(0.99, sum by (job, instance, le) (rate(fairpost_release_seconds_bucket{stage="whole"}[5m])))) > 2)[1h:1m]) > 10
         labels:
           severity: warning
         annotations:
@@ -248,15 +250,16 @@ groups:
           description: "{{ $labels.instance }} received votes for an evidence log that differs from its own. A member is sending conflicting data to different peers."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostforks"
 
-      # One verdict keeps the expression true for five minutes, so this fires once they have continued for five more.
+      # One verdict counts for five minutes, so this takes three on a quiet cluster, and more than one short burst.
       - alert: FairpostDirectVerdicts
-        expr: max by (job) (increase(fairpost_direct_verdicts_total[5m])) > 0
-        for: 10m
+        expr: >-
+          count_over_time((max by (job) (increase(fairpost_direct_verdicts_total[5m])) > 0)[1h:1m]) > 10
+          and max by (job) (increase(fairpost_direct_verdicts_total[30m])) > 0
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} decides mails without its log"
-          description: "For over five minutes, mails have needed direct rounds, which are slow. The Raft log has stopped, or a member obstructs it."
+          description: "Several times within an hour, mails have needed direct rounds, which are slow. The Raft log has stopped, or a member obstructs it."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdirectverdicts"
 
       - alert: FairpostEpochHalfEnded

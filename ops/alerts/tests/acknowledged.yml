@@ -51,6 +51,6 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, instance: n4, severity: warning}
             exp_annotations:
-              description: "n4 is running but not ready: it has no leader, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
+              description: "n4 is running but not ready: it reaches neither a leader nor a quorum, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnotready"
               summary: "n4 of fairpost is not ready"

@@ -160,9 +160,25 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "For over five minutes, mails have needed direct rounds, which are slow. The Raft log has stopped, or a member obstructs it."
+              description: "Several times within an hour, mails have needed direct rounds, which are slow. The Raft log has stopped, or a member obstructs it."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdirectverdicts"
               summary: "fairpost decides mails without its log"
+  # A quiet cluster has one direct verdict every six minutes for two hours, and then gets its log back.
+  - interval: 1m
+    input_series:
+      - {series: 'fairpost_direct_verdicts_total{job="fairpost", instance="n1"}', values: '0x5 1x5 2x5 3x5 4x5 5x5 6x5 7x5 8x5 9x5 10x5 11x5 12x5 13x5 14x5 15x5 16x5 17x5 18x5 19x5 20x5 20x60'}
+    alert_rule_test:
+      - {eval_time: 17m, alertname: FairpostDirectVerdicts, exp_alerts: []}
+      - eval_time: 23m
+        alertname: FairpostDirectVerdicts
+        exp_alerts: &direct_verdicts
+          - exp_labels: {job: fairpost, severity: critical}
+            exp_annotations:
+              description: "Several times within an hour, mails have needed direct rounds, which are slow. The Raft log has stopped, or a member obstructs it."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdirectverdicts"
+              summary: "fairpost decides mails without its log"
+      - {eval_time: 119m, alertname: FairpostDirectVerdicts, exp_alerts: *direct_verdicts}
+      - {eval_time: 151m, alertname: FairpostDirectVerdicts, exp_alerts: []}
   # They did so for three minutes only.
   - interval: 1m
     input_series:

@@ -19,6 +19,22 @@ tests:
               description: "The 99th percentile of verdict latency on one member is 4.955s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostslowrelease"
               summary: "Verdicts of fairpost are slow"
+  # A quiet cluster has one slow verdict every six minutes. The first two raise no alert.
+  - interval: 1m
+    input_series:
+      - {series: 'fairpost_release_seconds_bucket{job="fairpost", instance="n1", stage="whole", le="0.5"}', values: '0x47'}
+      - {series: 'fairpost_release_seconds_bucket{job="fairpost", instance="n1", stage="whole", le="5"}', values: '0x5 1x5 2x5 3x5 4x5 5x5 6x5 7x5'}
+      - {series: 'fairpost_release_seconds_bucket{job="fairpost", instance="n1", stage="whole", le="+Inf"}', values: '0x5 1x5 2x5 3x5 4x5 5x5 6x5 7x5'}
+    alert_rule_test:
+      - {eval_time: 17m, alertname: FairpostSlowRelease, exp_alerts: []}
+      - eval_time: 47m
+        alertname: FairpostSlowRelease
+        exp_alerts:
+          - exp_labels: {job: fairpost, severity: warning}
+            exp_annotations:
+              description: "The 99th percentile of verdict latency on one member is 4.955s."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostslowrelease"
+              summary: "Verdicts of fairpost are slow"
   # Verdicts are fast; only a retry stage is slow.
   - interval: 15s
     input_series:
