@@ -14,10 +14,12 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 import network
 from mail_site import RECIPIENT, SENDER
-from processes import Process, metrics, output, say, until
+from processes import Failure, Process, metrics, output, say, until
 from servers import Cluster
 
-FAULTS = ("healthy", "restarted", "killed", "frozen", "cut off")
+FAULTS = ("healthy", "restarted", "killed", "frozen", "cut off", "returning")
+# A returning leader is away for long enough that the others depose it.
+ABSENCE_SECONDS = 8
 ARRIVAL_INTERVAL = 0.1
 # For how long recipients arrive before the fault, and after the cluster has recovered.
 MARGIN_SECONDS = 2
@@ -105,15 +107,25 @@ def longest_wait(binaries: pathlib.Path, directory: pathlib.Path, fault: str) ->
                 case "cut off":
                     cut_off(cluster.ports()[leader], groups[leader])
                     del servers[leader]
+                case "returning":
+                    servers.pop(next(member for member in servers if member != leader)).kill()
+                    servers[leader].send_signal(signal.SIGSTOP)
+                    time.sleep(ABSENCE_SECONDS)
+                    servers[leader].send_signal(signal.SIGCONT)
             await_leader(cluster, servers)
             time.sleep(MARGIN_SECONDS)
+        addresses = cluster.settings("metrics_listen")
+        if any(metrics(addresses[member]).get("fairpost_has_leader") == 0 for member in servers):
+            raise Failure(f"leader {fault}: the log has not returned")
     longest = max(wait.result() for wait in waits)
     say(f"  leader {fault}: {len(waits)} recipients waited at most {longest:.2f} s")
     return longest
 
 
-def measure(binaries: pathlib.Path, directory: pathlib.Path, rounds: int) -> dict[str, list[float]]:
+def measure(
+    binaries: pathlib.Path, directory: pathlib.Path, rounds: int, faults: tuple[str, ...] = FAULTS
+) -> dict[str, list[float]]:
     return {
         fault: [longest_wait(binaries, directory / f"{index}-{number}", fault) for number in range(rounds)]
-        for index, fault in enumerate(FAULTS)
+        for index, fault in enumerate(faults)
     }

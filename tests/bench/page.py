@@ -2,7 +2,9 @@
 
 from statistics import mean, median
 
-from failover import ARRIVAL_INTERVAL
+import slowdowns
+from dead_log import ROUND_TRIP as DEAD_LOG_ROUND_TRIP
+from failover import ABSENCE_SECONDS, ARRIVAL_INTERVAL
 from gateway import LARGE, ORDINARY
 from mail_site import CONNECTIONS, SIZE
 from processes import Report
@@ -44,6 +46,8 @@ of them with `--baseline`, and not by their pages.
 {failover(parts["failover"])}
 
 {dead_log(parts["dead-log"])}
+
+{degraded_rates(parts["dead-log-rate"], parts["slow-leader"], parts["starved"])}
 
 {cores(four["runs"][-1], four["stage_seconds"])}
 
@@ -145,9 +149,10 @@ A run's result is the longest wait of any recipient, including the program's sta
 
 {table(rows)}
 
-A restarted leader gets SIGTERM, and starts again as soon as it has exited. In the other cases it does not return: it
-gets SIGKILL or SIGSTOP, or a firewall silently drops its packets. etcd is not compared, because its load generator here
-does not fail over as a real client does."""
+A restarted leader gets SIGTERM, and starts again as soon as it has exited. A returning one is paused for
+{ABSENCE_SECONDS} s while a follower is down, so no mail opens until it is back. In the other cases it does not return:
+it gets SIGKILL or SIGSTOP, or a firewall silently drops its packets. etcd is not compared, because its load generator
+here does not fail over as a real client does."""
 
 
 def dead_log(run: Report) -> str:
@@ -165,6 +170,23 @@ mail. The first mail is opened alone, as these two servers start. Then a recipie
 {ARRIVAL_INTERVAL * 1e3:.0f} ms. The waits are of those who succeed within the command's default deadline.
 
 {table([row])}"""
+
+
+def degraded_rates(without_log: Report, slow_leader: Report, starved: list[Report]) -> str:
+    runs = {f"no log, {without_log['clients']} clients": without_log, "slow leader": slow_leader}
+    runs |= {f"starved, {run['clients']} clients": run for run in starved}
+    rows = [
+        {"cluster": name, "receipts/s": figure(run["exchanges_per_second"]), **latencies(run)}
+        | {"direct verdicts": str(run["direct_verdicts"])}
+        for name, run in runs.items()
+    ]
+    return f"""### Rates of a degraded cluster
+
+The cluster without a log has {DEAD_LOG_ROUND_TRIP * 1e3:.0f} ms between its servers. The slow leader is paused, and
+answers only every {slowdowns.LEADER_DELAY} s, while {slowdowns.OFFERED_RATE} receipts a second are offered. The starved
+servers share one core with {slowdowns.BUSY_LOOPS} busy loops. No sender fetches a proof.
+
+{table(rows)}"""
 
 
 def cores(run: Report, times: Report) -> str:

@@ -39,6 +39,13 @@ class Cluster:
     def ports(self) -> dict[pathlib.Path, int]:
         return {member: int(address.split(":")[1]) for member, address in self.settings("listen").items()}
 
+    def relayed_ports(self) -> dict[int, int]:
+        """Maps each member's port to the one on which it listens behind a relay."""
+        return {port: port + 50 for port in self.ports().values()}
+
+    def behind_relay(self, member: pathlib.Path) -> dict[str, str]:
+        return {"FAIRPOSTD_LISTEN": f"127.0.0.1:{self.relayed_ports()[self.ports()[member]]}"}
+
     def server(self, member: pathlib.Path, **options: Any) -> contextlib.AbstractContextManager[Process]:
         command = [self.binaries / "fairpostd", "run", "--config", member / "fairpostd.toml"]
         return running(command, member.with_suffix(".log"), **options)
@@ -76,6 +83,15 @@ class Cluster:
             raise Failure(f"the cluster did not answer every receipt: {report['open_loop']}")
         say(f"  {rate} exchanges/s: a median wait of {report['latency_seconds']['p50'] * 1e3:.0f} ms")
         return report
+
+    def receipts(self, *options: object) -> Report:
+        """Runs `fairpostctl bench` without the senders' requests for proofs, whatever is shed or piles up."""
+        report: Report = json.loads(output(self.ctl("bench", "--no-proof", *options, "-o", "json")))
+        say(f"  {report['exchanges_per_second']:.1f} receipts/s")
+        return report | {"direct_verdicts": self.direct_verdicts()}
+
+    def direct_verdicts(self) -> int:
+        return round(max(samples.get("fairpost_direct_verdicts_total", 0) for samples in self.metrics()))
 
     def metrics(self) -> list[dict[str, float]]:
         return [metrics(address) for address in self.settings("metrics_listen").values()]

@@ -28,6 +28,10 @@ def headline(page: str) -> str:
         "Median wait for a verdict when the Raft log has stopped, s": dead_log["median wait (s)"],
         "Longest wait for a verdict when the Raft log has stopped, s": longest_wait,
     }
+    # A page from before version 0.9.0 lacks this section.
+    if "# Rates of a degraded cluster" in page:
+        rate = read(page, "Rates of a degraded cluster")[0]["receipts/s"]
+        figures["Mails a second when the Raft log has stopped, with 50 ms between the servers"] = rate
     return wrapped(f"""Version {version} was [measured]({PAGE}) with all four servers, the gateway, Postfix and the
 clients on one machine with {cores} cores.
 

@@ -58,7 +58,18 @@ class Figures(unittest.TestCase):
         for heading, rendered in sections.items():
             text = text.replace(section(text, heading), section(rendered + "\n", heading))
         rows = read(f"# Headline\n\n{summaries.headline(text)}", "Headline")
-        self.assertEqual([row["Result"] for row in rows[-5:]], ["50.0", "0.30", "2.00", "3.00", "9.00"])
+        self.assertEqual([row["Result"] for row in rows[3:8]], ["50.0", "0.30", "2.00", "3.00", "9.00"])
+
+    def test_each_degraded_cluster_has_its_row(self) -> None:
+        def run(clients: int, rate: float, direct_verdicts: int = 0) -> dict[str, object]:
+            figures = {"exchanges_per_second": rate, "latency_seconds": {"p50": 1, "p99": 2}}
+            return figures | {"clients": clients, "direct_verdicts": direct_verdicts}
+
+        text = page.degraded_rates(run(512, 30, 900), run(0, 20), [run(32, 40), run(1000, 36)])
+        rows = [(row["receipts/s"], row["direct verdicts"]) for row in read(text + "\n", "Rates of a degraded cluster")]
+        self.assertEqual(rows, [("30.0", "900"), ("20.0", "0"), ("40.0", "0"), ("36.0", "0")])
+        other_sections = PAGE.replace("# Rates of a degraded cluster", "# Earlier rates")
+        self.assertIn("between the servers | 30.0 |", summaries.headline(f"{other_sections}\n{text}\n"))
 
     def test_builds_and_machines_are_never_mixed(self) -> None:
         saved, setup = results.load(None), {"build": "one", "machine": "one"}

@@ -60,11 +60,10 @@ def seven(binaries: pathlib.Path, directory: pathlib.Path, clients: list[int], s
 def distant_cluster(binaries: pathlib.Path, directory: pathlib.Path) -> Iterator[Cluster]:
     """Runs a cluster whose members and clients are all one `ROUND_TRIP` apart."""
     cluster = Cluster(binaries, directory).create()
-    ports = cluster.ports()
     raft = {f"FAIRPOSTD_RAFT__{key}_MILLIS": str(millis) for key, millis in RAFT_MILLIS.items()}
     with (
-        distance.relays({port: port + 50 for port in ports.values()}, ROUND_TRIP),
-        cluster.running(lambda member: raft | {"FAIRPOSTD_LISTEN": f"127.0.0.1:{ports[member] + 50}"}),
+        distance.relays(cluster.relayed_ports(), ROUND_TRIP),
+        cluster.running(lambda member: raft | cluster.behind_relay(member)),
     ):
         yield cluster
 
