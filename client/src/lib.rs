@@ -112,6 +112,8 @@ pub use self::commands::{diagnostic_report, local_cluster, sandbox, wrapped_comm
 pub use self::evidence::{content_proof, output_guard};
 #[cfg(feature = "pdf")]
 pub use self::evidence::{delivery_certificate, evidence_bundle, pades};
+#[doc(hidden)]
+pub use self::files::state_directory;
 pub use self::files::{pem, secret_file, spool};
 pub use self::messages::{address, draft, file_import, mail, sealed_mail};
 pub use self::pki::{

@@ -11,7 +11,7 @@ use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::verify::{self, ContentCheck};
-use fairpost::{PostingProof, Proof, Trust, content_proof, mail, output_guard};
+use fairpost::{PostingProof, Proof, Trust, Verdict, content_proof, mail, output_guard, state_directory};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::proof::Claim;
 use pyo3::prelude::*;
@@ -154,6 +154,8 @@ pub(crate) struct Pdf {
     mail: Option<InputSource>,
     posting: Option<InputSource>,
     opening: Option<InputSource>,
+    /// Whether the certificate of an unaccepted mail gets the opening from the state directory.
+    embeds_stored_opening: bool,
     language: String,
     time_zone: String,
     subject: Option<String>,
@@ -171,7 +173,7 @@ impl Pdf {
         let bytes = read_evidence(self.proof, cancel)?.proof;
         let (proof, posting, embedded);
         let mut opening = Vec::new();
-        let mut exchange = None;
+        let (mut exchange, mut stored_opening) = (None, None);
         let mut certificate = if PostingProof::is(&bytes) {
             posting = PostingProof::parse_for(&bytes, trust.cluster())?;
             if self.opening.is_some() {
@@ -182,6 +184,10 @@ impl Pdf {
             proof = Proof::parse_for(&bytes, trust.cluster())?;
             if self.opening.is_some() {
                 exchange = Some(verify::verify(&proof, trust)?.exchange);
+            } else if self.embeds_stored_opening {
+                let report = verify::verify(&proof, trust)?;
+                stored_opening = state_directory::find_opening(report.exchange)
+                    .filter(|_| report.verdict != Verdict::Released);
             }
             Certificate::new(&proof, trust)
         };
@@ -191,7 +197,13 @@ impl Pdf {
             embedded = PostingProof::parse_for(&found.posting.unwrap_or(found.proof), trust.cluster())?;
             certificate = certificate.posting(&embedded);
         }
-        if let Some((source, exchange)) = self.opening.zip(exchange) {
+        let has_stored_opening = stored_opening.is_some();
+        if let Some(path) = stored_opening {
+            // One byte more than fits is enough for the certificate to refuse it.
+            let file = InputSource::Path(path).open_until(cancel)?;
+            file.take(delivery_certificate::MAX_SEALED as u64 + 1).read_to_end(&mut opening)?;
+            certificate = certificate.opening(&opening);
+        } else if let Some((source, exchange)) = self.opening.zip(exchange) {
             let mut found = find_opening(source, exchange, cancel)?;
             if found.size()? > delivery_certificate::MAX_SEALED as u64 {
                 let message =
@@ -207,9 +219,11 @@ impl Pdf {
         if let Some(provider) = &provider {
             certificate = certificate.provider(provider);
         }
-        Ok(match self.mail {
-            Some(mail) => certificate.write_with_mail(sealed_part(mail, cancel)?),
-            None => certificate.write(),
+        let Some(mail) = self.mail else { return Ok(certificate.write()?) };
+        Ok(match certificate.write_with_mail(sealed_part(mail, cancel)?) {
+            // If only one of them fits, the opening proves more than a mail that stays encrypted.
+            Err(delivery_certificate::Error::TooLong) if has_stored_opening => certificate.write(),
+            result => result,
         }?)
     }
 }

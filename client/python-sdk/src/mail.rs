@@ -1,20 +1,21 @@
 //! Sealing a mail, and what Python is told about a sealed one.
 
-use std::io::Seek as _;
-use std::path::PathBuf;
+use std::io::{self, Seek as _};
+use std::path::{Path, PathBuf};
 
 use fairpost::draft::Warning;
 use fairpost::seal::cover_text::CoverText;
 use fairpost::seal::{Addressee, email};
-use fairpost::secret_file::OutputPath;
+use fairpost::secret_file::{self, OutputPath};
 use fairpost::spool::Spool;
+use fairpost::state_directory::SentMail;
 use fairpost::{Card, Identity, SealedMail, Span, address, output_guard};
 use pyo3::prelude::*;
 
 use crate::error::{Error, Result};
 use crate::job::{CancellationSignal, Job};
 use crate::membership::Membership;
-use crate::stream::{self, InputSource};
+use crate::stream::{self, CancellableReader, InputSource};
 
 /// Times are milliseconds since the epoch.
 #[derive(IntoPyObject)]
@@ -45,12 +46,14 @@ pub(crate) struct Mail {
     terms: MailMetadata,
     header: Vec<u8>,
     warnings: Vec<String>,
+    /// The file to which `seal` wrote the opening.
+    opening: Option<PathBuf>,
 }
 
 impl Mail {
     pub(crate) fn of(mail: &SealedMail, warnings: &[Warning]) -> Self {
         let warnings = warnings.iter().map(ToString::to_string).collect();
-        Self { terms: MailMetadata::of(mail.terms()), header: mail.header(), warnings }
+        Self { terms: MailMetadata::of(mail.terms()), header: mail.header(), warnings, opening: None }
     }
 }
 
@@ -64,6 +67,8 @@ pub(crate) struct SealArguments {
     output: Option<PathBuf>,
     opening: Option<PathBuf>,
     wants_opening: bool,
+    /// Whether the opening goes into the state directory.
+    stores_opening: bool,
     lifetime: u64,
     cover: Option<(String, String)>,
     bare: bool,
@@ -84,9 +89,8 @@ impl SealArguments {
         {
             return Err(Error::Value("output and opening name the same file".into()));
         }
-        let loss = self.output.as_deref().map(output_guard::check).transpose()?.flatten();
         let opening_file = self.opening.as_deref().map(OutputPath::find_new).transpose()?;
-        let file = self.output.as_deref().map(OutputPath::find).transpose()?;
+        let file = self.output.as_deref().map(resolve_output).transpose()?;
         let mut content = self.content.open_until(cancel)?;
         if content.stream_position().is_err() {
             // A pipe can't be read twice.
@@ -100,7 +104,7 @@ impl SealArguments {
         options.bare = self.bare;
         options.as_is = self.as_is;
         options.opening = self.wants_opening;
-        let email::Email { message, opening, header, mut warnings, .. } =
+        let email::Email { message, opening, header, warnings, .. } =
             membership.with_trust(cancel, |trust| {
                 content.rewind()?;
                 match email::seal(sender, to, trust, &options, &mut content) {
@@ -109,9 +113,34 @@ impl SealArguments {
                     other => Ok(other),
                 }
             })??;
-        warnings.extend(loss);
-        let opening = opening.map(|opening| stream::deliver(opening, opening_file, cancel)).transpose()?;
+        let (opening_path, opening_spool) = match opening {
+            Some(opening) if self.stores_opening => {
+                let opening = CancellableReader(opening, cancel);
+                let stored = SentMail::store(header.exchange(), opening, &header.header());
+                (Some(stored.map_err(explain_store_error)?.opening), None)
+            }
+            Some(opening) => (self.opening, stream::deliver(opening, opening_file, cancel)?),
+            None => (None, None),
+        };
         let write = Job::blocking(move |cancel| stream::deliver(message, file, cancel));
-        Ok((Mail::of(&header, &warnings), opening.flatten(), write))
+        Ok((Mail { opening: opening_path, ..Mail::of(&header, &warnings) }, opening_spool, write))
     }
+}
+
+fn explain_store_error(error: secret_file::Error) -> Error {
+    let secret_file::Error::Io { path, source } = error else { return error.into() };
+    let message = format!(
+        "{source}. The mail's opening can't be stored: pass a path as `opening`, or set XDG_STATE_HOME to a writable \
+         directory that you keep"
+    );
+    Error::Os(io::Error::new(source.kind(), message), Some(path))
+}
+
+/// A new file must still be new when it is written, since a concurrent call may put its own mail there.
+fn resolve_output(path: &Path) -> Result<OutputPath> {
+    if !path.exists() {
+        return Ok(OutputPath::find_new(path)?);
+    }
+    output_guard::check(path)?;
+    Ok(OutputPath::find(path)?)
 }

@@ -48,7 +48,7 @@ pub enum Error {
     Io(#[from] io::Error),
     /// The file is not an opening.
     #[error(
-        "this is not an opening (a mail's plaintext and salt): give the file that `fairpost seal --opening` wrote or \
+        "this is not an opening (a mail's plaintext and salt): give the file that `fairpost seal` wrote or \
          your provider sent"
     )]
     NotAnOpening,

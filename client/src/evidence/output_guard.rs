@@ -1,10 +1,8 @@
 //! Keeps an output from destroying a file that can't be made again. Call it before anything is signed.
 //!
-//! | the path has | result |
-//! |---|---|
-//! | an identity, a private key, a key share, or an opening, also one inside a PDF | an error |
-//! | a sealed mail, or a proof of posting | a warning, because scripts reuse these names |
-//! | anything else, a pipe or a device | nothing |
+//! It protects identities, private keys, key shares, openings, sealed mails and proofs of posting, and certificates that
+//! embed an opening or a proof of posting. The proof of a verdict may be replaced, since the sealed mail fetches it
+//! again. Pipes and devices are not inspected.
 //!
 //! The tests are in `client/tests/promises/command/outputs.rs`.
 
@@ -21,33 +19,20 @@ use crate::files::secret_file::Error;
 use crate::messages::draft::Warning;
 use crate::messages::file_import::FileType;
 use crate::messages::file_import::secret::{Secret, existing_file};
-use crate::messages::sealed_mail::SealedMail;
+use crate::messages::mail;
+use crate::messages::sealed_mail::{self, SealedMail};
 
 /// As many symbolic links as Linux follows.
 const MAX_LINKS: usize = 40;
 
-/// Checks what an output to `path` would replace.
+/// Checks that an output to `path` would replace nothing that can't be made again. It returns no warning any more, and
+/// keeps the type that the manual of 0.8.0 describes.
 ///
 /// # Errors
 ///
-/// [`Error::Io`]: of the kind `AlreadyExists` for a key or an opening, or of another if the file can't be read.
+/// [`Error::Io`]: of the kind `AlreadyExists` for a protected file, or of another if the file can't be read.
 pub fn check(path: &Path) -> Result<Option<Warning>, Error> {
-    match check_for_certificate(path)? {
-        Some(Warning::ReplacesCertificate { path }) => {
-            Err(Error::Io { path, source: Secret::Opening.overwrite_error() })
-        }
-        other => Ok(other),
-    }
-}
-
-/// Like [`check`], for a delivery certificate. That may replace an earlier one, so an embedded opening is only a
-/// warning.
-///
-/// # Errors
-///
-/// Those of [`check`].
-pub fn check_for_certificate(path: &Path) -> Result<Option<Warning>, Error> {
-    inspect_existing_file(path).map_err(|source| Error::Io { path: path.to_owned(), source })
+    check_existing_file(path).map(|()| None).map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
 /// Like [`check`], but allows replacing a file that equals `content`. Leaves `content` at its start.
@@ -55,11 +40,11 @@ pub fn check_for_certificate(path: &Path) -> Result<Option<Warning>, Error> {
 /// # Errors
 ///
 /// Those of [`check`].
-pub fn check_for(path: &Path, content: &mut (impl Read + Seek)) -> Result<Option<Warning>, Error> {
-    let result = check(path);
+pub fn check_for(path: &Path, content: &mut (impl Read + Seek)) -> Result<(), Error> {
+    let result = check(path).map(drop);
     let mut has_same_content = || {
         content.rewind()?;
-        if matches!(result, Ok(None)) {
+        if result.is_ok() {
             return Ok(false);
         }
         let old_digest = existing_file(path)?.map(|file| copy_and_hash(&[], file, io::sink())).transpose()?;
@@ -67,7 +52,7 @@ pub fn check_for(path: &Path, content: &mut (impl Read + Seek)) -> Result<Option
         content.rewind().map(|()| old_digest == Some(new_digest))
     };
     if has_same_content().map_err(|source| Error::Io { path: path.to_owned(), source })? {
-        Ok(None)
+        Ok(())
     } else {
         result
     }
@@ -90,32 +75,47 @@ fn destination(path: &Path) -> Option<PathBuf> {
     Some(directory_of(&path).canonicalize().ok()?.join(path.file_name()?))
 }
 
-/// Fails if the file at `path` has a secret, and returns a warning if it has evidence.
-fn inspect_existing_file(path: &Path) -> io::Result<Option<Warning>> {
-    let Some(mut file) = existing_file(path)? else { return Ok(None) };
+fn check_existing_file(path: &Path) -> io::Result<()> {
+    let Some(file) = existing_file(path)? else { return Ok(()) };
     if let Some(secret) = Secret::of(&file)? {
         return Err(secret.overwrite_error());
     }
-    let path = path.to_owned();
+    let Some(evidence) = describe_evidence(file)? else { return Ok(()) };
+    let message =
+        format!("refusing to overwrite {evidence}: choose another file name, or move this file away");
+    Err(io::Error::new(io::ErrorKind::AlreadyExists, message))
+}
+
+/// Says what the file is, if it has evidence that can't be made again.
+fn describe_evidence(mut file: fs::File) -> io::Result<Option<String>> {
+    const POSTING: &str = "a proof of posting, since a new one would prove only a later time";
     let mut head = Vec::new();
     file.rewind()?;
     (&file).take(1024).read_to_end(&mut head)?;
     file.rewind()?;
     Ok(match FileType::of(&head) {
-        Some(FileType::Proof) => PostingProof::is(&head).then_some(Warning::ReplacesPosting { path }),
+        Some(FileType::Proof) => PostingProof::is(&head).then(|| POSTING.to_owned()),
         #[cfg(feature = "pdf")]
         Some(FileType::Pdf) => match super::delivery_certificate::read_all(file) {
             Err(super::delivery_certificate::ReadError::Io(error)) => return Err(error),
-            certificates => {
-                let has_opening =
-                    certificates.iter().flatten().any(|(contents, _)| contents.opening.is_some());
-                has_opening.then_some(Warning::ReplacesCertificate { path })
-            }
+            certificates => certificates.iter().flatten().find_map(|(contents, _)| {
+                if contents.opening.is_some() {
+                    return Some("a certificate that embeds the opening of a mail".to_owned());
+                }
+                let has_posting = contents.posting.is_some() || PostingProof::is(&contents.proof);
+                has_posting.then(|| format!("a certificate that embeds {POSTING}"))
+            }),
         },
-        _ => SealedMail::read_header(file).ok().map(|mail| Warning::ReplacesMail {
-            path,
-            recipient: mail.terms().recipient.address.clone(),
-            exchange: mail.exchange(),
-        }),
+        _ => match SealedMail::read_header(file) {
+            Ok(mail) => Some(format!(
+                "the sealed mail to {} with exchange ID {}, which its proof needs",
+                mail.terms().recipient.address,
+                mail.exchange()
+            )),
+            Err(sealed_mail::Error::Mail(mail::Error::MoreThanOne { count })) => {
+                Some(format!("{count} sealed mails, which their proofs need"))
+            }
+            Err(_) => None,
+        },
     })
 }

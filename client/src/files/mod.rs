@@ -8,3 +8,4 @@ pub mod pem;
 pub(crate) mod proof_head;
 pub mod secret_file;
 pub mod spool;
+pub mod state_directory;

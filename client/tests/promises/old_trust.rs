@@ -120,7 +120,7 @@ async fn every_command_works_with_the_first_trust() {
     };
     let lines = [
         "identity check sender.id",
-        "seal --identity sender.id --to recipient.card --post posting --output sealed.eml mail.eml",
+        "seal --identity sender.id --to recipient.card --post first.posting --output sealed.eml mail.eml",
         "show sealed.eml",
         "post --identity sender.id --output posting sealed.eml",
         "open --identity recipient.id sealed.eml",

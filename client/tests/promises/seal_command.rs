@@ -96,7 +96,11 @@ fn other_files_are_sealed_with_a_warning() {
         assert!(opened == file && stderr.contains(expected), "{stderr}");
     }
     let (_, stderr) = dir.seal_and_open(LETTER, &[]);
-    assert_eq!(stderr.lines().count(), 1, "only the summary, and no warning: {stderr}");
+    assert_eq!(
+        stderr.lines().count(),
+        2,
+        "only the summary and the opening's path, and no warning: {stderr}"
+    );
 }
 
 #[test]

@@ -11,13 +11,15 @@ use fairpost_fixtures::mock_cluster::{MAIL, MockCluster};
 
 use crate::HANG_TIMEOUT;
 
-/// `fairpost` with the arguments in `line`, to run in `folder` with only the test's clock in its environment.
+/// `fairpost` with the arguments in `line`, to run in `folder` with only the test's clock and the state
+/// directory `state` in its environment.
 pub(crate) fn fairpost_command(folder: &Path, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_fairpost"));
     command
         .args(line.split_whitespace())
         .current_dir(folder)
         .env_clear()
+        .env("XDG_STATE_HOME", folder.join("state"))
         .envs(crate::inherited_environment::variables());
     command
 }

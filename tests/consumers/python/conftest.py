@@ -31,6 +31,7 @@ class Awaited:
 @pytest.fixture(autouse=True)
 def directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     (tmp_path / "cluster").symlink_to(TRIAL / "cluster")
     (tmp_path / "anna.id").symlink_to(TRIAL / "people/sender.id")
     (tmp_path / "ben.id").symlink_to(TRIAL / "people/recipient.id")

@@ -4,7 +4,7 @@ import io
 from pathlib import Path
 
 import pytest
-from conftest import LETTER, command, fails
+from conftest import HANG, LETTER, TRUST, command, fails
 from fairpost import Client, Identity, InvalidError, Mail
 
 
@@ -29,11 +29,48 @@ def test_an_opening_proves_a_refused_mail(client: Client, anna: Identity, ben: I
         fails(InvalidError, "PROOF", client.certificate, proof, opening=wrong)
 
 
+def test_the_default_opening_proves_a_refused_mail(client: Client, anna: Identity, ben: Identity) -> None:
+    mail = client.seal(anna, ben.card(), LETTER, "sealed.eml")
+    assert mail.opening == Path(f"state/fairpost/sent/{mail.exchange}.opening").absolute()
+    assert mail.opening.stat().st_mode & 0o777 == 0o600
+    posting = client.post(anna, mail)
+    client.refuse(ben, mail)
+    proof = client.proof(anna, mail.opening.with_suffix(".header"))
+    assert client.verify(proof, opening=mail.opening).content_verified
+    from_command = command("fairpost proof --identity anna.id --pdf sealed.eml")
+    for certificate in client.certificate(proof, "sealed.eml"), from_command:
+        shown = io.BytesIO()
+        client.verify(certificate, output=shown)
+        assert shown.getvalue() == LETTER
+    for certificate in (
+        client.certificate(proof, "sealed.eml", opening=False),
+        client.certificate(proof),
+        client.certificate(posting, "sealed.eml"),
+    ):
+        assert not client.verify(certificate).content_verified
+
+
+def test_the_opening_is_embedded_if_the_sealed_mail_does_not_fit_beside_it(anna: Identity, ben: Identity) -> None:
+    client = Client(TRUST, timeout=HANG)
+    mail = client.seal(anna, ben.card(), LETTER + (b"x" * 62 + b"\r\n") * (33 << 14), "sealed", bare=True)
+    client.withdraw(anna, mail)
+    assert client.verify(client.certificate(client.proof(anna, mail), "sealed")).content_verified
+
+
+def test_a_sender_can_keep_the_plaintext_out_of_the_state(client: Client, anna: Identity, ben: Identity) -> None:
+    assert client.seal(anna, ben.card(), LETTER, io.BytesIO(), opening=False).opening is None
+    assert client.seal(anna, ben.card(), LETTER, io.BytesIO(), opening="opening").opening == Path("opening")
+    assert not Path("state/fairpost/sent").exists()
+
+
 def test_no_mail_leaves_without_its_opening(client: Client, anna: Identity, ben: Identity) -> None:
     with open("/dev/full", "wb", buffering=0) as full:
         for opening in (full, "/dev/full"):
             with pytest.raises(OSError, match="No space"):
                 client.seal(anna, ben.card(), LETTER, "sealed.eml", opening=opening)
+    Path("state").write_text("not a directory")
+    with pytest.raises(OSError, match="XDG_STATE_HOME"):
+        client.seal(anna, ben.card(), LETTER, "sealed.eml")
     with open("both", "wb") as file:
         for output, opening in (("sealed.eml", "./sealed.eml"), ("both", file), (io.BytesIO(),) * 2):
             with pytest.raises(ValueError, match="same file"):
@@ -41,15 +78,15 @@ def test_no_mail_leaves_without_its_opening(client: Client, anna: Identity, ben:
     assert not Path("sealed.eml").exists()
 
 
-def test_outputs_keep_keys_and_openings(client: Client, anna: Identity, ben: Identity, mail: Mail) -> None:
-    second = client.seal(anna, ben.card(), LETTER, "sealed.eml", opening="opening")
-    [warning] = second.warnings
-    assert mail.exchange in warning and ben.address in warning
+def test_outputs_keep_keys_and_evidence(client: Client, anna: Identity, ben: Identity, mail: Mail) -> None:
+    second = client.seal(anna, ben.card(), LETTER, "second.eml", opening="opening")
     anna.save("saved.id")
-    for path in map(Path, ("saved.id", "opening")):
+    Path("posting").write_bytes(client.post(anna, mail))
+    Path("certificate.pdf").write_bytes(client.certificate(client.post(anna, second), opening="opening"))
+    for path in map(Path, ("saved.id", "opening", "sealed.eml", "posting", "certificate.pdf")):
         before = path.read_bytes()
         for output, opening in ((path, "new"), ("new", path)):
-            with pytest.raises(FileExistsError):
+            with pytest.raises(FileExistsError, match=path.name):
                 client.seal(anna, ben.card(), LETTER, output, opening=opening)
         with pytest.raises(FileExistsError):
             client.verify(client.post(anna, second), opening=Path("opening").read_bytes(), output=path)

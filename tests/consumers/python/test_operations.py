@@ -66,8 +66,8 @@ def test_bcc_is_removed_unless_asked_for(client, anna, ben):
     [warning] = client.seal(anna, ben.card(), message, "sealed.eml", cover=("Post von {from}", "Hallo")).warnings
     assert "Bcc" in warning and b"lawyer" not in client.open(ben, "sealed.eml").read()
     assert email.message_from_bytes(Path("sealed.eml").read_bytes())["Subject"] == "Post von anna@example.org"
-    client.seal(anna, ben.card(), message, "sealed.eml", as_is=True)
-    assert client.open(ben, "sealed.eml").read() == message.as_bytes()
+    client.seal(anna, ben.card(), message, "as-is.eml", as_is=True)
+    assert client.open(ben, "as-is.eml").read() == message.as_bytes()
 
 
 def test_certificates_carry_posting_proof_and_mail(client, anna, ben, mail):

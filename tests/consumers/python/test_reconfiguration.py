@@ -22,6 +22,7 @@ def test_clients_learn_of_a_new_ca(anna: Identity, monkeypatch: pytest.MonkeyPat
     dora = Identity.generate("dora@example.com", ca="next")
 
     for client in sealer, Client(old, timeout=HANG):
+        Path("sealed.eml").unlink()
         mail = client.seal(dora, dora.card(), LETTER, "sealed.eml")
         assert inspector.inspect("sealed.eml") == Client(old, timeout=HANG).inspect("sealed.eml") == mail
     offline = Client(old, offline=True)

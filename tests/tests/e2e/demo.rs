@@ -49,7 +49,7 @@ fn the_main_story_fits_on_two_screens() {
         "$ fairpostctl key ceremony",
         "CMP1",
         "$ fairpost seal",
-        "the proof needs it",
+        "a copy of the sealed mail",
         "$ fairpost show",
         "anna@example.org",
         "once you have signed the receipt",

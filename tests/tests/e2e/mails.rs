@@ -289,6 +289,9 @@ fn closed_pipes_cause_no_panic(files: &UserFiles) {
     let seal = format!("seal {SENDER} --to @recipient.card --output @piped.eml @mail.eml");
     for line in [seal.as_str(), "show @piped.eml", "show @nowhere", "--help", "seel", "completions bash"] {
         for (out, err) in [(true, false), (false, true), (true, true)] {
+            if line == seal {
+                let _ = fs::remove_file(files.path("piped.eml"));
+            }
             let (reader, writer) = std::io::pipe().unwrap();
             drop(reader);
             let closed =

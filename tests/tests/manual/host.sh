@@ -41,6 +41,7 @@ for program in fairpostd fairpost fairpostctl fairpost-gateway; do
 done
 export PATH=$HOST/bin:/usr/sbin:/sbin:$PATH:$PROGRAMS/../grpcurl/bin
 export FAIRPOST_UNITS=$HOST/units LC_ALL=C.UTF-8 HOME=$HOST/desk
+unset XDG_STATE_HOME
 cd "$HOST/desk"
 run() {
     code=0

@@ -5,7 +5,7 @@ import math
 import os
 from datetime import timedelta
 from email.headerregistry import Address
-from typing import BinaryIO
+from typing import BinaryIO, Literal
 
 from . import _native, _results
 from ._identity import Card, Identity, keys
@@ -52,7 +52,7 @@ def seal(
     content: Source,
     output: Output,
     *,
-    opening: Output | None = None,
+    opening: Output | Literal[False] | None = None,
     lifetime: timedelta = timedelta(days=3),
     cover: tuple[str, str] | None = None,
     bare: bool = False,
@@ -67,12 +67,14 @@ def seal(
     placeholders {from}, {to}, {expires} and {exchange}. `bare` writes only the sealed attachment. `as_is` keeps private
     headers such as Bcc, and allows an identity file as content.
 
-    `opening` gets the file that proves the content even if the mail is never accepted. It can't be made later, and has
-    the plaintext, so keep it from the recipient. It is written first, with mode 0600, and its path must be new.
+    The opening is the file that proves the content even if the mail is never accepted. It can't be made later, and has
+    the plaintext, so keep it from the recipient. It is written first, with mode 0600, and the result has its path. By
+    default it goes, with the mail's header, into the state directory: ~/.local/state/fairpost/sent, or below
+    $XDG_STATE_HOME. `opening` names a new path or a file object instead, and False makes none.
 
     `content` is an `EmailMessage`, bytes, a path or a binary file. A path as `output` is replaced atomically and gets
-    mode 0600. A key or an opening there raises FileExistsError, and an earlier sealed mail adds to `warnings`. Store
-    the result's `header`, which is enough to query the mail later.
+    mode 0600. A key, an opening, a sealed mail or a proof of posting there raises FileExistsError. The result's
+    `header` is enough to query the mail later.
     """
     if isinstance(to, Address):
         to = to.addr_spec
@@ -86,11 +88,13 @@ def seal(
         raise ValueError("lifetime must be positive")
     if bare and cover:
         raise ValueError("a bare attachment has no cover")
-    if opening is not None and is_same_file(output, opening):
+    opening_output = None if opening is False else opening
+    if opening_output is not None and is_same_file(output, opening_output):
         raise ValueError("output and opening name the same file")
     sealing = {
-        "opening": None if opening is None else output_path(opening, content),
-        "wants_opening": opening is not None,
+        "opening": None if opening_output is None else output_path(opening_output, content),
+        "wants_opening": opening is not False,
+        "stores_opening": opening is None,
         "output": output_path(output, content),
         "content": (yield from exact_source(content)),
         "card": to.text if isinstance(to, Card) else None,
@@ -165,7 +169,7 @@ def certificate(
     sealed: Source | None = None,
     *,
     posting: Source | None = None,
-    opening: Source | None = None,
+    opening: Source | Literal[False] | None = None,
     language: str = "en",
     time_zone: str = "UTC",
     subject: str | None = None,
@@ -176,13 +180,16 @@ def certificate(
     It embeds the proof, `posting`, and the `sealed` mail (up to 64 MiB), which its readers can open if the proof
     discloses it. `language` is en, de, es, fr or it. `subject` and the name of the `provider` are printed as unproved.
 
-    With `opening`, it proves the content of a mail that was not accepted, and every reader sees that content.
+    With the opening, it proves the content of a mail that was not accepted, and every reader sees that content. Given
+    the proof of a verdict and `sealed`, it takes the opening from the state directory, unless `opening` is another
+    source or False. So pass False for a certificate that the recipient may see.
     """
     pdf = {
         "proof": (yield from source(proof, _native.MAX_SAVED)),
         "mail": None if sealed is None else (yield from _whole(sealed)),
         "posting": None if posting is None else (yield from source(posting, _native.MAX_SAVED)),
-        "opening": None if opening is None else (yield from source(opening)),
+        "opening": None if opening is None or opening is False else (yield from source(opening)),
+        "embeds_stored_opening": opening is None and sealed is not None,
         "language": language,
         "time_zone": time_zone,
         "subject": subject,

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
+from pathlib import Path
 from typing import Any, Literal
 
 
@@ -45,6 +46,8 @@ class Mail(Terms):
     """A few kilobytes to store. They stand for the mail in `refuse`, `withdraw`, `post`, `status`, `watch`, `proof`."""
     warnings: tuple[str, ...] = field(default=(), compare=False)
     """From `seal`: what the sender should know, such as that Bcc was removed."""
+    opening: Path | None = field(default=None, compare=False)
+    """From `seal`: the file with the opening, unless that went to a file object or was not made."""
 
 
 @dataclass(frozen=True)
@@ -95,7 +98,8 @@ def verdict(native: str) -> Verdict:
 
 
 def mail(native: dict[str, Any]) -> Mail:
-    return Mail(**_terms(native["terms"]), header=native["header"], warnings=tuple(native["warnings"]))
+    opening = native["opening"] and Path(native["opening"])
+    return Mail(**_terms(native["terms"]), header=native["header"], warnings=tuple(native["warnings"]), opening=opening)
 
 
 def _ca(native: dict[str, Any] | None) -> TrustedCa | None:

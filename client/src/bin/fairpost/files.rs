@@ -20,7 +20,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::trust::{self, Trust};
-use fairpost_proto::ids::Span;
+use fairpost_proto::ids::{ExchangeId, Span};
 
 use crate::duration::span;
 use crate::exit::UsageError;
@@ -77,7 +77,8 @@ pub(crate) struct SealedMailArgs {
     /// networks.
     #[arg(long, value_name = "TIME", default_value = "30s", env = "FAIRPOST_TIMEOUT", value_parser = span)]
     timeout: Span,
-    /// The sealed mail, or the sealed attachment alone; - or nothing for standard input.
+    /// The sealed mail, or the sealed attachment alone; - or nothing for standard input. Its sender may give the
+    /// exchange ID instead, if `fairpost seal` stored the mail in the state directory.
     #[arg(value_name = "SEALED", default_value = "-")]
     pub(crate) mail: PathBuf,
 }
@@ -123,13 +124,18 @@ pub(crate) fn read_sealed_mail(path: &Path) -> anyhow::Result<SealedMail> {
     SealedMail::read(open_sealed(path)?).with_context(|| display_name(path))
 }
 
-/// Like `open`, and explains that an exchange ID can't stand in for a sealed mail.
+/// The exchange ID that was given in place of a file's name.
+pub(crate) fn exchange_id(path: &Path) -> Option<ExchangeId> {
+    let bytes = hex::decode(path.as_os_str().as_encoded_bytes()).ok()?.try_into().ok()?;
+    (!path.exists()).then(|| ExchangeId::new(bytes))
+}
+
+/// Like `open`, and explains that an exchange ID can't stand in for this sealed mail.
 pub(crate) fn open_sealed(path: &Path) -> anyhow::Result<Box<dyn Read>> {
-    let is_exchange_id = hex::decode(path.as_os_str().as_encoded_bytes()).is_ok_and(|id| id.len() == 32);
-    if is_exchange_id && !path.exists() {
+    if exchange_id(path).is_some() {
         bail!(
-            "{}: no such file. An exchange ID is not enough: give the sender's or the recipient's copy of the sealed \
-             mail",
+            "{}: no such file. An exchange ID is not enough to read a mail, or to ask about one that is not in your \
+             state directory: give the sender's or the recipient's copy of the sealed mail",
             path.display()
         );
     }
@@ -271,7 +277,8 @@ pub(crate) fn display_name(path: &Path) -> String {
 /// Where a result goes.
 #[derive(Debug, Args)]
 pub(crate) struct OutputFileArgs {
-    /// Write to this file instead of standard output, atomically. It replaces no key and no opening.
+    /// Write to this file instead of standard output, atomically. It replaces no key, opening, sealed mail or proof of
+    /// posting, and no certificate that embeds an opening or a proof of posting.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
@@ -288,22 +295,19 @@ impl OutputFileArgs {
         self.file().map(resolve_output).transpose()
     }
 
-    /// Like `resolve`, for a proof or a certificate. Also fails if the file is a key or an opening.
+    /// Like `resolve`, for a proof or a certificate. Also fails if the file can't be made again.
     pub(crate) fn resolve_for_proof(
         &self,
         inputs: &[&Path],
         is_pdf: bool,
     ) -> anyhow::Result<Option<OutputPath>> {
-        let output = self.resolve(inputs)?;
-        match self.file() {
-            Some(path) if is_pdf => warn(output_guard::check_for_certificate(path)?),
-            Some(path) => {
-                warn(output_guard::check(path)?);
-                warn_of_pdf_name(path, "add --pdf for a certificate");
-            }
-            None => {}
+        check_no_input_overwritten(self.file().unwrap_or(Path::new("-")), inputs)?;
+        let Some(path) = self.file() else { return Ok(None) };
+        let output = resolve_evidence_output(path)?;
+        if !is_pdf {
+            warn_of_pdf_name(path, "add --pdf for a certificate");
         }
-        Ok(output)
+        Ok(Some(output))
     }
 
     /// For binary output: fails before any work is done if it would go to a terminal.
@@ -329,6 +333,17 @@ pub(crate) fn resolve_output(path: &Path) -> anyhow::Result<OutputPath> {
     })
 }
 
+/// Like [`resolve_output`], and fails if the file can't be made again. A new file must still be new when it is written,
+/// since a concurrent command may store its own evidence there.
+pub(crate) fn resolve_evidence_output(path: &Path) -> anyhow::Result<OutputPath> {
+    if !path.exists() {
+        return Ok(OutputPath::find_new(path)?);
+    }
+    let output = resolve_output(path)?;
+    output_guard::check(path)?;
+    Ok(output)
+}
+
 /// Writes all of `result` to `destination`, or to standard output.
 pub(crate) fn write(destination: Option<OutputPath>, result: &mut impl Read) -> anyhow::Result<()> {
     if let Some(destination) = destination {
@@ -338,9 +353,9 @@ pub(crate) fn write(destination: Option<OutputPath>, result: &mut impl Read) -> 
     copy(result, &mut out).and_then(|()| out.flush()).context("standard output")
 }
 
-/// Writes `result` to a file, unless that is a key or an opening.
+/// Writes `result` to a file, unless that can't be made again.
 pub(crate) fn write_guarded(path: &Path, result: &mut Spool) -> anyhow::Result<()> {
-    warn(output_guard::check_for(path, result)?);
+    output_guard::check_for(path, result)?;
     write(Some(resolve_output(path)?), result)
 }
 

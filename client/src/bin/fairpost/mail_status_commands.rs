@@ -5,17 +5,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use fairpost::PostingProof;
 use fairpost::client::{self, ContentDisclosure};
 use fairpost::delivery_certificate::Certificate;
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
+use fairpost::{PostingProof, state_directory};
 use fairpost_proto::ids::{Protocol, Verdict};
 use serde::Serialize;
 
 use crate::exit::{Exit, UsageError};
 use crate::files::{
-    LoadedCommandInputs, OutputFileArgs, SealedMailArgs, block_on, display_name, named, open_sealed, write,
+    LoadedCommandInputs, OutputFileArgs, SealedMailArgs, block_on, display_name, exchange_id, named,
+    open_sealed, write,
 };
 use crate::output::{JSON_VERSION, OutputFormat, join_sorted, print, table, verdict_meaning, verdict_name};
 use crate::pdf::PdfArgs;
@@ -46,8 +47,10 @@ impl WithdrawArgs {
 /// a Tokio runtime.
 pub(crate) fn load_header(args: &SealedMailArgs) -> anyhow::Result<(Identity, CachingClient, SealedMail)> {
     let (identity, client) = args.load_identity_and_client()?;
-    let mut input = open_sealed(&args.mail)?;
-    let mail = SealedMail::read_header(&mut input).with_context(|| display_name(&args.mail))?;
+    let stored_header = exchange_id(&args.mail).and_then(state_directory::find_header);
+    let path = stored_header.as_ref().unwrap_or(&args.mail);
+    let mut input = open_sealed(path)?;
+    let mail = SealedMail::read_header(&mut input).with_context(|| display_name(path))?;
     if args.mail == Path::new("-") {
         // Drain standard input, or the process that writes the mail would get a broken pipe.
         io::copy(&mut input, &mut io::sink()).with_context(|| display_name(&args.mail))?;
@@ -132,17 +135,20 @@ impl StatusArgs {
                   fairpost proof --identity anna.id --cluster cluster.trust --pdf --output certificate.pdf \
                   sealed.eml\n\n\
                   The delivery certificate is a human-readable PDF/A-3 with the proof and the sealed mail \
-                  attached. `fairpost verify` accepts it in place of a proof with --mail."
+                  attached. `fairpost verify` accepts it in place of a proof with --mail.\n\n\
+                  The sender's certificate of a mail that was not accepted also embeds the opening that `fairpost \
+                  seal` stored in the state directory, so it proves the content and discloses it. A proof without \
+                  --pdf can't hold the opening, so the command prints its path."
 )]
 pub(crate) struct ProofArgs {
     #[command(flatten)]
     exchange: SealedMailArgs,
-    /// Prove that the mail was accepted, but leave out the key that would let the proof's readers open it. For CMP2
-    /// only.
+    /// Prove only the outcome: leave out the key and the opening, with which the proof's readers could read the mail.
+    /// An accepted mail must have been sealed with CMP2.
     #[arg(long, conflicts_with = "opening")]
     without_content: bool,
-    /// Write a human-readable delivery certificate, as a PDF. The mail is embedded: whoever has the certificate of an
-    /// accepted mail can read it, and the page shows its subject and attachments, unless you give --without-content.
+    /// Write a human-readable delivery certificate, as a PDF. The mail is embedded: whoever has the certificate can
+    /// read it, and the page shows its subject and attachments, unless you give --without-content.
     #[arg(long)]
     pdf: bool,
     /// Embed this proof of posting, from `fairpost post` or `fairpost seal --post`. May be a PDF that contains it.
@@ -162,30 +168,43 @@ impl ProofArgs {
         let output = self.output.resolve_for_proof(&inputs.collect::<Vec<_>>(), self.pdf)?;
         let disclosure =
             if self.without_content { ContentDisclosure::Acceptance } else { ContentDisclosure::Content };
-        let (file, report) = block_on(async {
-            let embeds_mail = self.pdf && !self.without_content;
+        let (file, report, stored_opening) = block_on(async {
+            let has_sealed_mail = exchange_id(&self.exchange.mail).is_none();
+            let embeds_mail = self.pdf && !self.without_content && has_sealed_mail;
             let (identity, client, mut mail) = if embeds_mail {
                 let LoadedCommandInputs { identity, client, mail } = self.exchange.load()?;
                 (identity, client, mail)
             } else {
                 load_header(&self.exchange)?
             };
-            if self.without_content && mail.terms().protocol == Protocol::Cmp1 {
-                let message = "this mail was sealed with protocol CMP1, whose proofs always reveal the content: \
-                    leave out --without-content";
+            let (proof, report) = with_wait_notice(client.proof(&identity, &mail, disclosure)).await?;
+            let is_accepted = report.verdict == Verdict::Released;
+            if self.without_content && is_accepted && mail.terms().protocol == Protocol::Cmp1 {
+                let message = "this mail was sealed with protocol CMP1, whose proofs of acceptance always reveal \
+                    the content: leave out --without-content";
                 return Err(UsageError(message.to_owned()).into());
             }
-            let (proof, report) = with_wait_notice(client.proof(&identity, &mail, disclosure)).await?;
+            // A recipient who shares the sender's account must not get the letter without a receipt.
+            let is_sender = *identity.address() == mail.terms().sender.address;
+            let needs_opening = is_sender && !self.without_content && !(is_accepted && has_sealed_mail);
+            let stored_opening = state_directory::find_opening(report.exchange).filter(|_| needs_opening);
+            if needs_opening && stored_opening.is_none() && self.certificate.opening.is_none() {
+                say!(
+                    "This does not prove what you wrote: the mail's opening is not in your state directory. Give its \
+                     file to `fairpost proof --pdf --opening` or `fairpost verify --opening`."
+                );
+            }
             let file = if self.pdf {
                 let posting = self.posting.as_deref().map(|path| read_posting(path, &client)).transpose()?;
                 let certificate = Certificate::new(&proof, client.trust());
                 let certificate =
                     posting.as_ref().map_or(certificate, |posting| certificate.posting(posting));
-                self.certificate.write(certificate, report.exchange, embeds_mail.then_some(&mut mail)).await?
+                let mail = embeds_mail.then_some(&mut mail);
+                self.certificate.write(certificate, report.exchange, mail, stored_opening.as_deref()).await?
             } else {
                 proof.to_bytes()
             };
-            Ok((file, report))
+            Ok((file, report, stored_opening))
         })?;
         write(output, &mut file.as_slice())?;
         let voters = join_sorted(&report.voters);
@@ -195,6 +214,12 @@ impl ProofArgs {
             report.verdict,
             report.time
         );
+        if let Some(path) = stored_opening.filter(|_| !self.pdf) {
+            say!(
+                "To prove what you wrote too, add --pdf, or give `fairpost verify --opening` the file {}",
+                path.display()
+            );
+        }
         Ok(Exit::Success)
     }
 }

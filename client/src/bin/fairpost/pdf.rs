@@ -32,8 +32,8 @@ pub(crate) struct PdfArgs {
     /// Print this subject on the certificate, marked as not proved.
     #[arg(long, value_name = "TEXT", requires = "pdf")]
     subject: Option<String>,
-    /// Embed the opening (the plaintext with its salt) from `fairpost seal --opening`: the certificate then proves what
-    /// you wrote, and whoever has it can read that. May be a PDF or a saved mail that contains it.
+    /// Embed this opening (the plaintext with its salt) from `fairpost seal`: the certificate then proves what you
+    /// wrote, and whoever has it can read that. May be a PDF or a saved mail that contains it.
     #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
     pub(crate) opening: Option<PathBuf>,
     /// Print the URL of a verification page, also as a QR code.
@@ -93,15 +93,20 @@ impl PdfArgs {
             .chain(self.font.iter().map(PathBuf::as_path))
     }
 
-    /// Writes the certificate, with the sealed part of `mail` embedded if it fits. Seals the PDF if a key is given.
+    /// Writes the certificate, with the sealed part of `mail` embedded if it fits, and likewise `stored_opening` unless
+    /// `--opening` names one. Seals the PDF if a key is given.
     pub(crate) async fn write(
         &self,
         certificate: Certificate<'_>,
         exchange: ExchangeId,
         mail: Option<&mut SealedMail>,
+        stored_opening: Option<&Path>,
     ) -> anyhow::Result<Vec<u8>> {
         let signer = self.pdf_signer()?;
-        let opening = self.read_opening(exchange)?;
+        let opening = match stored_opening.filter(|_| self.opening.is_none()) {
+            Some(path) => read_stored_opening(path)?,
+            None => self.read_opening(exchange)?,
+        };
         let fonts =
             self.font.iter().map(|path| FallbackFont::read(open(path)?).with_context(|| display_name(path)));
         let fonts = fonts.collect::<anyhow::Result<Vec<_>>>()?;
@@ -208,6 +213,24 @@ impl PdfArgs {
         };
         Ok(PdfSigningKey::pkcs11(module, token, key, pin.trim_end_matches(['\r', '\n'])))
     }
+}
+
+/// Reads an opening from the state directory, unless it is too large for a certificate. Tells the sender either way,
+/// since she has not asked for it.
+fn read_stored_opening(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    if path.metadata().with_context(|| display_name(path))?.len() > MAX_SEALED as u64 {
+        say!(
+            "The opening is too large to embed in the certificate. To prove what you wrote, pass it on too, for \
+             `fairpost verify --opening`. It is in {}",
+            path.display()
+        );
+        return Ok(None);
+    }
+    say!(
+        "Whoever has this certificate can read the mail, unless you give --without-content: it embeds the opening {}",
+        path.display()
+    );
+    Ok(Some(std::fs::read(path).with_context(|| display_name(path))?))
 }
 
 /// Reads a password or PIN, in whichever encoding an editor saved it.

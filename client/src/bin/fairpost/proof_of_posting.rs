@@ -10,7 +10,7 @@ use fairpost_proto::proof_of_posting::VerifiedPosting;
 use serde::Serialize;
 
 use crate::exit::Exit;
-use crate::files::{OutputFileArgs, SealedMailArgs, block_on, write};
+use crate::files::{OutputFileArgs, SealedMailArgs, block_on, resolve_evidence_output, write};
 use crate::mail_status_commands::load_header;
 use crate::output::{JSON_VERSION, join_sorted, table};
 use crate::pdf::PdfArgs;
@@ -53,7 +53,7 @@ impl ProofOfPostingArgs {
                 return Ok((proof.to_bytes(), posting));
             }
             let certificate = Certificate::of_posting(&proof, client.trust());
-            Ok((self.certificate.write(certificate, posting.exchange, None).await?, posting))
+            Ok((self.certificate.write(certificate, posting.exchange, None, None).await?, posting))
         })?;
         write(output, &mut file.as_slice())?;
         print_summary(&posting);
@@ -67,7 +67,7 @@ pub(crate) fn post(identity: &Identity, trust: &Trust, mail: &SealedMail, path: 
         let client = CachingClient(Client::new(trust.clone(), client::Options::default())?);
         request_verified_proof(&client, identity, mail).await
     })?;
-    write(Some(crate::files::resolve_output(path)?), &mut proof.to_bytes().as_slice())?;
+    write(Some(resolve_evidence_output(path)?), &mut proof.to_bytes().as_slice())?;
     print_summary(&posting);
     Ok(())
 }

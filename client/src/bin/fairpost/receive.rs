@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::exit::Exit;
 use crate::files::{
     OutputFileArgs, SealedMailArgs, block_on, check_distinct_outputs, check_no_input_overwritten, named,
-    read_sealed_mail, warn, write,
+    read_sealed_mail, write,
 };
 use crate::mail_status_commands::{report_verdict, signed_request_error};
 use crate::output::{MailSummary, OutputFormat, verdict_meaning};
@@ -115,8 +115,7 @@ impl OpenArgs {
             check_distinct_outputs(&[self.output.file().unwrap_or(Path::new("-")), &fraud_file])?;
             self.fraud_proof.as_deref().map(output_guard::check).transpose()?;
             if let Some(Err(overwrite_error)) = self.output.file().map(output_guard::check) {
-                // The output file has a key or an opening. That may be this mail's own content, if it was accepted
-                // earlier.
+                // The output file is protected. It may be this mail's own content, if that was accepted earlier.
                 let status = timeout(
                     STATUS_TIMEOUT,
                     Box::pin(loaded_inputs.client.status(&loaded_inputs.identity, &loaded_inputs.mail)),
@@ -136,7 +135,7 @@ impl OpenArgs {
         match open_result {
             Ok(OpenOutcome::Opened { mut mail, length, .. }) => {
                 if let Some(path) = self.output.file() {
-                    warn(output_guard::check_for(path, &mut mail)?);
+                    output_guard::check_for(path, &mut mail)?;
                 }
                 write(output, &mut mail).context(
                     "your receipt is recorded, but the decrypted mail could not be written: fix the output, \
@@ -179,8 +178,7 @@ impl OpenArgs {
 fn save_fraud_proof(fraud: &Fraud, path: &Path) {
     let write_result = match &fraud.proof {
         Ok(proof) => output_guard::check(path)
-            .map(warn)
-            .and_then(|()| OutputPath::find(path))
+            .and_then(|_| OutputPath::find(path))
             .and_then(|file| file.write(|file| file.write_all(&proof.to_bytes())))
             .map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),

@@ -12,6 +12,7 @@ use clap::{ArgGroup, Args, ValueEnum};
 use fairpost::draft::Warning;
 use fairpost::identity::Identity;
 use fairpost::seal::{self, email};
+use fairpost::state_directory::SentMail;
 use fairpost::trust::Trust;
 use fairpost::{Address, address, output_guard};
 use fairpost_proto::evidence;
@@ -24,7 +25,7 @@ use crate::files::{
     check_not_both_stdin, display_name, named, open_seekable, warn, warn_of_pdf_name,
 };
 use crate::{proof_of_posting, trust_cache};
-use output_files::OutputDestination;
+use output_files::{OutputDestination, remove_files};
 use recipient::Recipient;
 
 /// Seal a mail: the recipient can open it only by signing a receipt.
@@ -35,8 +36,12 @@ use recipient::Recipient;
                   carol.card --cluster cluster.trust --output sealed/ mail.eml\n\n\
                   For somebody without a card:\n  fairpost seal --identity anna.id --to-address ben@example.net --cluster cluster.trust \
                   mail.eml > sealed.eml\n\n\
-                  Keep a copy of the sealed mail: `fairpost proof` needs it, and so do status, watch and withdraw. \
-                  The exchange ID, the opening and the proof of posting can't replace it.",
+                  The mail's opening, which proves what you wrote even if the mail is never accepted, is stored in the \
+                  state directory: ~/.local/state/fairpost/sent, or below $XDG_STATE_HOME. So is the sealed mail's \
+                  header, with which proof, status, watch and withdraw take the exchange ID. Back that directory up, \
+                  and keep it private: an opening has the mail unencrypted.\n\n\
+                  Keep a copy of the sealed mail too: it shows what the recipient could open, and without a \
+                  stored header those commands need it.",
     group = ArgGroup::new("recipients").args(["to", "to_address"]).required(true).multiple(true)
 )]
 pub(crate) struct SealArgs {
@@ -73,13 +78,16 @@ pub(crate) struct SealArgs {
     /// recipient.
     #[arg(long, value_name = "FILE", value_parser = named())]
     post: Option<PathBuf>,
-    /// Write the opening (the plaintext with the salt of its commitment) to this file, or for several recipients into
-    /// this directory. With it you can prove what you wrote even if the mail is never accepted. It contains the mail
-    /// unencrypted, and can't be recreated later.
+    /// Write the opening (the plaintext with the salt of its commitment) to this new file, or for several recipients
+    /// into this directory. Nothing is then stored in the state directory.
     #[arg(long, value_name = "FILE", value_parser = named())]
     opening: Option<PathBuf>,
+    /// Store no opening, and nothing in the state directory. Unless the mail is accepted, nothing can ever prove what
+    /// it said.
+    #[arg(long, conflicts_with = "opening")]
+    no_opening: bool,
     /// Write to this file instead of standard output, atomically. In a directory, each recipient's mail gets a file
-    /// named after the address. It replaces no key and no opening, and warns if it replaces a sealed mail.
+    /// named after the address. It replaces no key, opening, sealed mail or proof of posting.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// The mail (RFC 5322), with its header; - or nothing for standard input.
@@ -99,8 +107,8 @@ enum ProtocolChoice {
 struct Destinations {
     mails: OutputDestination,
     openings: Option<OutputDestination>,
-    /// Warnings about the files that the outputs replace, which are printed when those are written.
-    overwrite_warnings: Vec<Warning>,
+    /// The files written to the state directory so far, to be removed if a later recipient's mail fails.
+    state_files: Vec<PathBuf>,
 }
 
 /// The mail to seal, and the warnings about it that were printed.
@@ -141,7 +149,7 @@ impl SealArgs {
                 .as_deref()
                 .map(|path| OutputDestination::for_openings(path, recipient_count, &inputs, other_outputs))
                 .transpose()?,
-            overwrite_warnings: Vec::new(),
+            state_files: Vec::new(),
         };
         let identity = self.who.load()?;
         let trust = trust_cache::or_cached(self.cluster.load()?);
@@ -152,7 +160,7 @@ impl SealArgs {
             .iter()
             .chain([&destinations.mails])
             .try_for_each(|files| files.check(&addresses))?;
-        destinations.overwrite_warnings = self.check_outputs(&destinations, &addresses)?;
+        self.check_outputs(&destinations, &addresses)?;
         let mut input_mail = InputMail { content: open_seekable(&self.mail)?, printed_warnings: Vec::new() };
         let (trust, now) = self.fetch_trust_and_time(trust)?;
         if let [recipient] = recipients.as_slice() {
@@ -170,6 +178,7 @@ impl SealArgs {
                     .into_iter()
                     .chain([destinations.mails])
                     .for_each(OutputDestination::remove_written_files);
+                remove_files(destinations.state_files);
                 let address = recipient.address();
                 return Err(error.context(format!(
                     "encrypting the mail to {address} failed, so no mail was sealed for any recipient"
@@ -184,25 +193,22 @@ impl SealArgs {
         with_card.chain(self.to_address.iter().cloned().map(Recipient::Address).map(Ok)).collect()
     }
 
-    /// Fails if an output would replace another, a key or an opening. Returns warnings about other replaced files.
-    fn check_outputs(
-        &self,
-        destinations: &Destinations,
-        recipients: &[&Address],
-    ) -> anyhow::Result<Vec<Warning>> {
+    /// Fails if an output would replace another, or a file that can't be made again.
+    fn check_outputs(&self, destinations: &Destinations, recipients: &[&Address]) -> anyhow::Result<()> {
         // With several recipients, each output is a new file in a directory, so nothing is replaced.
-        let [to] = recipients else { return Ok(Vec::new()) };
+        let [to] = recipients else { return Ok(()) };
         let mail = destinations.mails.path(to).or_else(|| self.output.clone()).unwrap_or_else(|| "-".into());
         let opening =
             destinations.openings.as_ref().and_then(|files| files.path(to)).or_else(|| self.opening.clone());
         let outputs: Vec<_> =
             [Some(mail.as_path()), opening.as_deref(), self.post.as_deref()].into_iter().flatten().collect();
         check_distinct_outputs(&outputs)?;
+        // The other outputs were checked when they were resolved.
         if let Some(path) = &self.post {
+            output_guard::check(path)?;
             warn_of_pdf_name(path, "`fairpost post --pdf` writes a certificate");
         }
-        let file_outputs = outputs.into_iter().filter(|path| *path != Path::new("-"));
-        Ok(file_outputs.filter_map(|path| output_guard::check(path).transpose()).collect::<Result<_, _>>()?)
+        Ok(())
     }
 
     /// The latest trust file, and the time with which to date the mail.
@@ -241,29 +247,38 @@ impl SealArgs {
         options.now = Some(now);
         options.bare = self.bare;
         options.as_is = self.as_is;
-        options.opening = destinations.openings.is_some();
+        options.opening = !self.no_opening;
         input_mail.content.rewind()?;
         let mut email =
             email::seal(identity, recipient.addressee(), trust, &options, &mut input_mail.content)
                 .map_err(|error| explain_seal_error(error, &self.mail))?;
         email.warnings.retain(|warning| !input_mail.printed_warnings.contains(warning));
         input_mail.printed_warnings.extend_from_slice(&email.warnings);
-        warn(email.warnings.drain(..).chain(destinations.overwrite_warnings.drain(..)));
+        warn(email.warnings.drain(..));
         let terms = email.header.terms();
         let (to, protocol, expires) = (&terms.recipient.address, terms.protocol, terms.expires);
         // Write the opening first, so that no mail leaves without its opening being stored.
-        if let (Some(openings), Some(opening)) = (&mut destinations.openings, &mut email.opening) {
-            openings.write(to, opening)?;
-        }
+        let opening_file = match (&mut email.opening, &mut destinations.openings) {
+            (None, _) => None,
+            (Some(opening), Some(openings)) => openings.write(to, opening)?.or_else(|| self.opening.clone()),
+            (Some(opening), None) => {
+                let stored = SentMail::store(email.header.exchange(), opening, &email.header.header()).context(
+                    "the mail was not sealed, because its opening can't be stored. Give --opening FILE, or set \
+                     XDG_STATE_HOME to a writable directory that you keep",
+                )?;
+                destinations.state_files.extend([stored.opening.clone(), stored.header]);
+                Some(stored.opening)
+            }
+        };
         let file = destinations.mails.write(to, &mut email.message)?;
         let location = file.map(|path| format!(" It is in {}.", path.display())).unwrap_or_default();
         say!(
             "Sealed for {to} with protocol {protocol}. The recipient must accept the mail before {expires}. \
-             Keep a copy of the sealed mail: the proof needs it. Its exchange ID is {}.{location}",
+             Keep a copy of the sealed mail. Its exchange ID is {}.{location}",
             email.header.exchange()
         );
-        if destinations.openings.is_some() {
-            say!("Keep the opening too, in private: it shows what you wrote, and can't be recreated.");
+        if let Some(path) = opening_file {
+            say!("Keep the opening private. It proves what you wrote, and is in {}", path.display());
         }
         if let Some(path) = &self.post {
             proof_of_posting::post(identity, trust, &email.header, path).with_context(|| {

@@ -1,16 +1,17 @@
 //! Caches the latest trust file of each cluster, so that a trust file from years ago still leads to today's servers.
 //!
-//! It is cached in the user's state directory (XDG Base Directory Specification) under the cluster's id. The trust file
-//! itself is never changed. The cache can only add later views: it must continue the trust file.
+//! It is cached in the user's state directory under the cluster's id. The trust file itself is never changed. The cache
+//! can only add later views: it must continue the trust file.
 
 use std::ops::Deref;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use fairpost::client::{Client, Options};
 use fairpost::seal::clock_skew::ClockSkew;
+use fairpost::state_directory;
 use fairpost::trust::{self, Trust, ViewConflict};
 
 use crate::files::{block_on, load_trust};
@@ -29,16 +30,9 @@ pub(crate) fn conflict_advice(message: &str) -> Option<String> {
     VIEW_CONFLICT.get().map(ToString::to_string).filter(|advice| !message.contains(advice))
 }
 
-fn cache_directory() -> Option<PathBuf> {
-    let path_from_env = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state =
-        path_from_env("XDG_STATE_HOME").or_else(|| Some(path_from_env("HOME")?.join(".local/state")))?;
-    Some(state.join("fairpost"))
-}
-
 /// Returns `trust`, or the same cluster's cached trust file if that is newer.
 pub(crate) fn or_cached(trust: Trust) -> Trust {
-    match cache_directory() {
+    match state_directory::path() {
         Some(directory) => trust::newest(&directory, trust),
         None => trust,
     }
@@ -94,7 +88,7 @@ impl Drop for CachingClient {
         }
         let latest_trust = self.known_trust();
         if latest_trust.view().epoch() > self.trust().view().epoch()
-            && let Some(directory) = cache_directory()
+            && let Some(directory) = state_directory::path()
             && fs::create_dir_all(&directory).is_ok()
         {
             // Write the new views to the cache. A failure is harmless: the next command fetches them again.

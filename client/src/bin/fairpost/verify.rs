@@ -18,9 +18,9 @@ use fairpost::identification::Parties;
 use fairpost::pades::TrustedCas;
 use fairpost::spool::Spool;
 use fairpost::trust::Trust;
-use fairpost::{PostingProof, confirmation, content_proof, file_import};
+use fairpost::{PostingProof, confirmation, content_proof, file_import, state_directory};
 use fairpost_proto::delivery_terms::DeliveryTerms;
-use fairpost_proto::ids::{Digest, Verdict};
+use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::mail_sealing;
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::{Claim, Proof};
@@ -53,10 +53,10 @@ use supporting_evidence::SupportingEvidenceReport;
                   A proof of posting shows by when the signed mail existed, not that it was sent.\n\n\
                   A proof of misconduct shows which server signed two contradictory statements.\n\n\
                   Exits with 0 if the proof is valid, whatever its verdict, and, for a released mail, the content \
-                  was shown to match; with 5 if it is valid and no content was shown; with 6 if it proves that \
-                  the sender sealed something other than what it signed, which is not a proof of delivery; with 4 \
-                  if it is not valid, or if the seal, the posting or the opening that comes with it is not valid. \
-                  Only the verdict \"released\" is a delivery."
+                  was shown to match; with 5 if it is valid, but no content was shown for a released mail or for \
+                  --output; with 6 if it proves that the sender sealed something other than what it signed, which is \
+                  not a proof of delivery; with 4 if it is not valid, or if the seal, the posting or the opening that \
+                  comes with it is not valid. Only the verdict \"released\" is a delivery."
 )]
 pub(crate) struct VerifyArgs {
     #[command(flatten)]
@@ -80,8 +80,8 @@ pub(crate) struct VerifyArgs {
     /// fingerprint. Repeat it to accept any of several.
     #[arg(long, value_name = "FINGERPRINT", value_parser = confirmation::parse_fingerprint)]
     require_confirmer: Vec<Digest>,
-    /// Write the mail that was proved to this file, to be read. Nothing is written unless the proof is valid and the
-    /// content was shown to match.
+    /// Write the mail that was proved to this file, to be read. Unless the proof is valid and the content was shown to
+    /// match, nothing is written and the command fails.
     #[arg(long, value_name = "FILE", value_parser = named())]
     output: Option<PathBuf>,
     #[command(flatten)]
@@ -170,6 +170,20 @@ impl VerifyArgs {
             !save_sealed_failed,
             "--save-sealed wrote nothing: the PDF has no seal that can be verified"
         );
+        if let Some(exchange) = supporting_evidence.unshown_exchange
+            && self.output.is_some()
+            && exit != Exit::Fraud
+        {
+            // The stored opening is only named: a judge must get the same result from the same files.
+            let location = state_directory::find_opening(exchange)
+                .map(|path| format!(". It is in {}", path.display()))
+                .unwrap_or_default();
+            say!(
+                "fairpost: --output wrote nothing, because these files do not show the mail's content: give its \
+                 opening with --opening{location}"
+            );
+            return Ok(Exit::ContentNotShown);
+        }
         Ok(exit)
     }
 
@@ -237,9 +251,13 @@ impl VerifyArgs {
     fn show_mail(
         &self,
         mail: Option<Spool>,
+        exchange: ExchangeId,
         supporting_evidence: &mut SupportingEvidenceReport,
     ) -> anyhow::Result<()> {
-        let Some(mut mail) = mail else { return Ok(()) };
+        let Some(mut mail) = mail else {
+            supporting_evidence.unshown_exchange = Some(exchange);
+            return Ok(());
+        };
         supporting_evidence.add_mail(&mut mail)?;
         let Some(path) = &self.output else { return Ok(()) };
         write_guarded(path, &mut mail)
@@ -297,7 +315,7 @@ impl VerifyArgs {
                 ContentCheck::NotShown => committed_mail,
                 ContentCheck::Fraud(_) => None,
             };
-            self.show_mail(mail, supporting_evidence)?;
+            self.show_mail(mail, report.exchange, supporting_evidence)?;
         }
         let verdict_report = VerdictReport::new(&proof, report.as_ref(), result.as_ref().err());
         self.print(
@@ -347,6 +365,7 @@ impl VerifyArgs {
         if let Ok(posting) = &result {
             self.show_mail(
                 self.committed_mail(evidence, &posting.terms, supporting_evidence)?,
+                posting.exchange,
                 supporting_evidence,
             )?;
         }

@@ -1,10 +1,8 @@
 //! Warnings for a sender before a mail is sealed.
 
 use std::fmt;
-use std::path::PathBuf;
 
 use fairpost_proto::delivery_terms::Address;
-use fairpost_proto::ids::ExchangeId;
 
 use super::private_header_scan::ScanResult;
 
@@ -61,25 +59,6 @@ pub enum Warning {
     EmptyAttachments {
         /// Their names.
         names: Vec<String>,
-    },
-    /// An output replaces an earlier sealed mail.
-    ReplacesMail {
-        /// The file.
-        path: PathBuf,
-        /// The earlier mail's recipient.
-        recipient: Address,
-        /// The earlier mail's exchange.
-        exchange: ExchangeId,
-    },
-    /// An output replaces a proof of posting.
-    ReplacesPosting {
-        /// The file.
-        path: PathBuf,
-    },
-    /// An output replaces a certificate that embeds an opening.
-    ReplacesCertificate {
-        /// The file.
-        path: PathBuf,
     },
     /// Attachments are PDF files by their names or types, but lack a PDF's header.
     InvalidPdfs {
@@ -155,22 +134,6 @@ impl fmt::Display for Warning {
                 "these attachments are labelled as PDF, but have other content, so the recipient may be unable to \
                  open them: {}",
                 format_list(names)
-            ),
-            Self::ReplacesMail { path, recipient, exchange } => write!(
-                f,
-                "the output replaces {}, the sealed mail to {recipient} with exchange ID {exchange}. Without \
-                 another copy you can't get that mail's proof: give each mail a file of its own",
-                path.display()
-            ),
-            Self::ReplacesPosting { path } => write!(
-                f,
-                "the output replaces {}, a proof of posting. A new one would prove only a later time",
-                path.display()
-            ),
-            Self::ReplacesCertificate { path } => write!(
-                f,
-                "the output replaces {}, a certificate that embeds a mail's opening. Keep that opening's own file",
-                path.display()
             ),
         }
     }

@@ -5,6 +5,7 @@ mod opening;
 mod outputs;
 mod sealing;
 mod showing;
+mod stored_evidence;
 mod verifying;
 mod waiting;
 
@@ -24,7 +25,9 @@ impl Workdir {
         serde_json::from_slice(&self.expect(code, line)).unwrap()
     }
 
+    /// Puts a new mail in place of `sealed.eml`.
     fn seal(&self, protocol: &str) {
+        let _ = std::fs::remove_file(self.folder.join("sealed.eml"));
         let line =
             "seal --identity sender.id --to recipient.card --cluster cluster.trust --output sealed.eml";
         assert_eq!(self.expect(0, &format!("{line} --protocol {protocol} mail.eml")), b"");

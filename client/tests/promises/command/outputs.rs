@@ -3,13 +3,15 @@
 use std::fs;
 use std::io::{self, Cursor, Write as _};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::process::Stdio;
 
 use fairpost::seal::{Addressee, email};
 use fairpost::secret_file::OutputPath;
 use fairpost::{armor, content_proof, output_guard, trust};
 use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_fixtures::mock_cluster::MAIL;
 
-use super::{RECIPIENT, SENDER, Workdir, start_cluster};
+use super::{RECIPIENT, SENDER, Workdir, fairpost_command, start_cluster, watchdog};
 
 const SEAL: &str = "seal --identity sender.id --to recipient.card --cluster cluster.trust";
 const VERIFY: &str = "verify --cluster cluster.trust proof --mail sealed.eml";
@@ -103,21 +105,77 @@ fn two_outputs_cannot_name_one_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replaced_evidence_gets_a_warning() {
+async fn no_output_replaces_a_sealed_mail_a_posting_or_their_certificates() {
     let (dir, _nodes) = start_cluster([Honest; 4]);
-    dir.seal("cmp2");
-    let replaced_mail = format!("to recipient@example.org with exchange ID {}", dir.read_sealed().exchange());
-    dir.expect_stderr(
-        0,
-        &format!("{SEAL} mail.eml --output sealed.eml --opening opening --post posting"),
-        &replaced_mail,
+    dir.write("first.eml", &dir.expect(0, &format!("{SEAL} mail.eml")));
+    dir.write("first.bare", &dir.expect(0, &format!("{SEAL} mail.eml --bare")));
+    let first_text = String::from_utf8(dir.read("first.eml")).unwrap();
+    dir.write("saved.eml", format!("\u{feff}{}", first_text.replace("\r\n", "\n")).as_bytes());
+    dir.expect(0, &format!("{SEAL} mail.eml --output sealed.eml --post posting"));
+    let attach = |name| {
+        format!("--b\r\nContent-Type: message/rfc822\r\n\r\n{}\r\n", String::from_utf8_lossy(&dir.read(name)))
+    };
+    let parts = attach("first.eml") + &attach("sealed.eml");
+    dir.write(
+        "both.eml",
+        format!("Content-Type: multipart/mixed; boundary=b\r\n\r\n{parts}--b--\r\n").as_bytes(),
     );
-    dir.expect_stderr(0, &format!("post {SENDER} --output posting"), "replaces posting");
+    dir.expect(0, &format!("post {SENDER} --pdf --output posting.pdf"));
     dir.expect(0, &format!("refuse {RECIPIENT}"));
-    dir.expect_stderr(0, &format!("proof {SENDER} --output a.PDF"), "add --pdf");
-    dir.expect(0, &format!("proof {SENDER} --pdf --opening opening --output a.PDF"));
-    dir.expect_stderr(1, &format!("{SEAL} mail.eml --output a.PDF"), "the opening of a mail");
-    dir.expect_stderr(0, &format!("proof {SENDER} --pdf --output a.PDF"), "embeds a mail's opening");
+    dir.expect_stderr(0, &format!("proof {SENDER} --output opening.PDF"), "add --pdf");
+    dir.expect(0, &format!("proof {SENDER} --pdf --output opening.PDF"));
+    dir.expect(0, &format!("proof {SENDER} --pdf --without-content --posting posting --output both.pdf"));
+
+    for (name, description) in [
+        ("first.eml", "the sealed mail to recipient@example.org"),
+        ("first.bare", "the sealed mail to recipient@example.org"),
+        ("saved.eml", "the sealed mail to recipient@example.org"),
+        ("both.eml", "2 sealed mails"),
+        ("posting", "a proof of posting"),
+        ("posting.pdf", "a certificate that embeds a proof of posting"),
+        ("both.pdf", "a certificate that embeds a proof of posting"),
+        ("opening.PDF", "a certificate that embeds the opening"),
+    ] {
+        let before = dir.read(name);
+        for option in [
+            format!("{SEAL} mail.eml --output"),
+            format!("{SEAL} mail.eml --output new --post"),
+            format!("post {SENDER} --output"),
+            format!("proof {SENDER} --output"),
+            format!("proof {SENDER} --pdf --output"),
+            format!("open {RECIPIENT} --output"),
+        ] {
+            let refusal = format!("{name}: refusing to overwrite {description}");
+            dir.expect_stderr(1, &format!("{option} {name}"), &refusal);
+            assert_eq!(dir.read(name), before, "{option} {name}");
+        }
+    }
+    dir.expect_stderr(
+        1,
+        "verify --cluster cluster.trust opening.PDF --output first.eml",
+        "refusing to overwrite",
+    );
+    assert!(!dir.folder.join("new").exists());
+
+    fs::rename(dir.folder.join("first.eml"), dir.folder.join("moved.eml")).unwrap();
+    dir.expect(0, &format!("{SEAL} mail.eml --output first.eml"));
+}
+
+#[test]
+fn a_sealed_mail_that_appears_meanwhile_is_kept() {
+    let dir = Workdir::new();
+    let line = format!("{SEAL} --offline --output sealed.eml");
+    let mut slow_seal =
+        fairpost_command(&dir.folder, &line).stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let _watchdog = watchdog(&slow_seal);
+    // This is more than a pipe holds, so the command has checked its output when the write returns.
+    let mut input = slow_seal.stdin.take().unwrap();
+    input.write_all(&[MAIL, &b"A line.\r\n".repeat(200_000)].concat()).unwrap();
+    dir.seal("cmp2");
+    let first = dir.read("sealed.eml");
+    drop(input);
+    assert_eq!(slow_seal.wait().unwrap().code(), Some(1));
+    assert!(dir.read("sealed.eml") == first);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,6 +187,7 @@ async fn a_repeated_command_may_overwrite_its_own_output() {
     for _ in 0..2 {
         dir.expect(0, &format!("open {RECIPIENT} --output opened"));
         dir.expect(0, &format!("proof {SENDER} --output proof"));
+        dir.expect(0, &format!("proof {SENDER} --pdf --output certificate.pdf"));
         dir.expect(0, &format!("{VERIFY} --output opened"));
     }
     assert_eq!(dir.read("opened"), dir.read("sender.id"));

@@ -116,6 +116,7 @@ fn output_to_dev_stdout_keeps_its_order_with_other_writers() {
         .args(["--output", "/dev/stdout", "mail.eml"])
         .current_dir(&dir.folder)
         .env_clear()
+        .env("HOME", &dir.folder)
         .envs(crate::inherited_environment::variables())
         .stderr(Stdio::null())
         .spawn()
@@ -124,7 +125,8 @@ fn output_to_dev_stdout_keeps_its_order_with_other_writers() {
     assert!(shell.wait().unwrap().success());
     let all = dir.read("all");
     let sealed = all.strip_prefix(b"begin\n").unwrap().strip_suffix(b"end\n").unwrap();
-    SealedMail::read(sealed).unwrap();
+    let exchange = SealedMail::read(sealed).unwrap().exchange();
+    assert!(dir.read(&format!(".local/state/fairpost/sent/{exchange}.opening")).ends_with(MAIL));
 }
 
 #[tokio::test(flavor = "multi_thread")]

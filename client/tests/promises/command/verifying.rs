@@ -183,7 +183,7 @@ fn verify_writes_only_the_mail_that_was_proved() {
     dir.write("proof", &proof.to_bytes());
     assert_no_mail_written(5);
     dir.write_proof(Verdict::Refused, Claim::Verdict);
-    assert_no_mail_written(0);
+    assert_no_mail_written(5);
     dir.write("sealed.eml", &dir.world.garbage(Protocol::Cmp2));
     dir.write_proof(Verdict::Released, Claim::Verdict);
     assert_no_mail_written(4);

@@ -17,6 +17,7 @@ async fn no_character_is_lost() {
     posted.fairpost("seal --to-address ben@example.net --opening opening --output sealed mail.eml").expect(0);
     posted.fairpost("withdraw sealed").expect(0);
     let proof = |flags: &str| {
+        let _ = std::fs::remove_file(posted.folder.join("out.pdf"));
         posted.fairpost(&format!("proof --pdf --opening opening {flags} --output out.pdf sealed"))
     };
     for (flags, expected) in

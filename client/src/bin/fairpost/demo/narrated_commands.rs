@@ -118,6 +118,8 @@ impl DemoRun {
         let mut command = std::process::Command::new(&program);
         clear_settings(command.args(words).current_dir(&self.directory).stdin(Stdio::null()));
         command.env("FAIRPOST_CLUSTER", TRUST_FILE);
+        // The openings of the demo's mails must not mix with the user's own.
+        command.env("XDG_STATE_HOME", std::path::absolute(self.path("state"))?);
         if let Some(file) = file {
             command.stdout(File::create(self.path(file)).with_context(|| file.to_owned())?);
         } else {

@@ -9,7 +9,7 @@ use fairpost::Address;
 use fairpost::secret_file::OutputPath;
 
 use crate::exit::UsageError;
-use crate::files::{check_no_input_overwritten, write};
+use crate::files::{check_no_input_overwritten, resolve_evidence_output, write};
 
 /// The longest file name that file systems accept, in bytes.
 const MAX_FILE_NAME_BYTES: usize = 255;
@@ -55,7 +55,7 @@ impl OutputDestination {
             return Err(UsageError(message.to_owned()).into());
         }
         check_no_input_overwritten(file.unwrap_or(Path::new("-")), inputs)?;
-        Ok(Self::Single(file.map(crate::files::resolve_output).transpose()?))
+        Ok(Self::Single(file.map(resolve_evidence_output).transpose()?))
     }
 
     /// Like `resolve`, for the openings of those mails. `outputs` are the command's other output paths.
@@ -136,11 +136,7 @@ impl OutputDestination {
     /// Removes the files written into the directory, so that the same command can be run again.
     pub(crate) fn remove_written_files(self) {
         if let Self::Directory { written_files, .. } = self {
-            for path in written_files {
-                if let Err(error) = fs::remove_file(&path) {
-                    say!("fairpost: cannot remove {}: {error}", path.display());
-                }
-            }
+            remove_files(written_files);
         }
     }
 
@@ -151,6 +147,14 @@ impl OutputDestination {
         let name: String = recipient.as_str().replace('/', "_");
         let name = name.get(..MAX_FILE_NAME_BYTES - extension.len() - 1).unwrap_or(&name);
         Some(directory.join(format!("{name}.{extension}")))
+    }
+}
+
+pub(crate) fn remove_files(paths: Vec<PathBuf>) {
+    for path in paths {
+        if let Err(error) = fs::remove_file(&path) {
+            say!("fairpost: cannot remove {}: {error}", path.display());
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use fairpost::identification::Parties;
 use fairpost::spool::Spool;
 use fairpost::{PostingProof, Trust, content_proof};
 use fairpost_proto::delivery_terms::DeliveryTerms;
-use fairpost_proto::ids::Digest;
+use fairpost_proto::ids::{Digest, ExchangeId};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -34,6 +34,9 @@ pub(super) struct SupportingEvidenceReport {
     /// Whether the sealed mail was decrypted.
     #[serde(skip)]
     pub(super) is_decrypted: bool,
+    /// The exchange of a valid proof whose mail nothing has shown.
+    #[serde(skip)]
+    pub(super) unshown_exchange: Option<ExchangeId>,
 }
 
 #[derive(Debug, Serialize)]
