@@ -231,7 +231,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} is deferring mail"
-          description: "The gateway has answered Postfix with temporary failures for half an hour: customers' mails are not being sealed."
+          description: "The gateway has answered Postfix with temporary failures for half an hour: customers' mails are not being sealed. If its log says that Postfix has not logged in, run: sh /usr/share/fairpost/postfix/add-login.sh"
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaydeferred"
 
       - alert: FairpostGatewayCodesWrong

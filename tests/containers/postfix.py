@@ -56,14 +56,17 @@ def check_trusted_ports():
     shell("kubectl create namespace other")
     # It has the gateway's labels, but not its namespace. The probe's pod has the namespace, but not the labels.
     enter = stranger("other", GATEWAY_LABELS)
-    assert open_ports(1) == {"10025", "10026", "10027", "10028"}
-    submit("victim@example.com", port=10026, enter=enter)
-    assert is_signed("victim@example.com"), "without a policy, the forgery should succeed"
+    timed_out, refused_recipient = 124, 55
+    assert open_ports(1) == {"10025", "10027", "10028"}
+    # Even without a policy, neither port grants a customer's signature.
+    submit("victim@example.com", port=10026, enter=enter, codes=[refused_recipient])
+    gateway = get("service/fairpost-gateway")["spec"]["clusterIP"]
+    lmtp = f"import smtplib; smtplib.LMTP({gateway!r}, 10025, 'pod').sendmail({mail.ANNA!r}, 'victim@example.com', '')"
+    assert "451" in run(*enter, sys.executable, "-c", lmtp, codes=[1]).stderr
 
     spawn("policies", sys.executable, "-B", HERE / "policies.py")
     eventually("the policies", lambda: "policies" in shell("nft list tables"))
     assert open_ports(0) == set()
-    timed_out, refused_recipient = 124, 55
     for port in [10026, 10028]:
         run(*enter, "timeout", "3", "bash", "-c", f": < /dev/tcp/{ADDRESS}/{port}", codes=[timed_out])
     submit("victim@example.com", port=25, enter=enter, codes=[refused_recipient])

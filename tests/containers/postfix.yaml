@@ -41,6 +41,9 @@ spec:
               'relay_domains=certified.example.org example.org' queue_run_delay=2s minimal_backoff_time=2s \
               maximal_backoff_time=4s
           postconf "relay_recipient_maps=$(postconf -h relay_recipient_maps), inline:{@example.org=OK}"
+          cd /settings
+          sh add-login.sh submission.secret
+          sh add-relay-login.sh relay.pem
           exec postfix start-fg
     - name: mailpit
       image: docker.io/axllent/mailpit:v1.30.1

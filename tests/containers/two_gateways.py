@@ -76,10 +76,8 @@ def upgrade_under_load():
     def pods():
         return {pod["metadata"]["uid"] for pod in get("pods -l app.kubernetes.io/name=fairpost-gateway")["items"]}
 
-    # The new values also name Postfix, in place of its address.
-    relay = "--set config.relay.address=null,config.relay.host=postfix.mail:10026,config.relay.tls=none"
-    script = f"""helm upgrade --reset-then-reuse-values fairpost-gateway ops/helm/fairpost-gateway \
-            --set image.tag=next {relay}
+    script = """helm upgrade --reset-then-reuse-values fairpost-gateway ops/helm/fairpost-gateway \
+            --set image.tag=next
         kubectl rollout status statefulset/fairpost-gateway"""
     before = pods()
     with ThreadPoolExecutor() as pool:

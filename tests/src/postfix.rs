@@ -25,6 +25,8 @@ use dkim::Signer;
 
 /// The password of every account.
 pub const PASSWORD: &str = "secret";
+/// The secret with which Postfix logs in to the gateway.
+const LOGIN_SECRET: &str = "0123456789abcdef0123456789abcdef";
 /// An address whose mailbox is over quota.
 pub const OVER_QUOTA: &str = "full@example.net";
 /// An alias that keeps its mail, and forwards a copy to [`ALIAS_TARGET`].
@@ -111,6 +113,7 @@ impl MailServer {
         }
         create_tls_certificate(path)?;
         fs::write(path.join("senders.regexp"), "/^(.*)$/ $1\n")?;
+        fs::write(path.join("postfix/fairpost-login.regexp"), format!("/^/ postfix:{LOGIN_SECRET}\n"))?;
         fs::write(path.join("postfix/main.cf"), config_files::main_cf(path, &ports)?)?;
         fs::write(path.join("postfix/master.cf"), config_files::master_cf(path, &ports)?)?;
         fs::write(
@@ -138,6 +141,12 @@ impl MailServer {
         };
         eventually("Dovecot's LMTP and authentication sockets", is_listening).await?;
         Ok(server)
+    }
+
+    /// Writes the file with which a gateway recognises this server.
+    pub fn write_login_secret(&self, path: &Path) -> anyhow::Result<()> {
+        fs::write(path, LOGIN_SECRET)?;
+        Ok(fs::set_permissions(path, Permissions::from_mode(0o600))?)
     }
 
     /// Submits a mail on the port for certified mail, as a customer's mail client does. Returns once Postfix has queued

@@ -26,6 +26,8 @@ use crate::{Config, Gateway};
 
 pub(crate) const PNG: &[u8] = include_bytes!("admin/demo/logo.png");
 
+pub(crate) const LOGIN_SECRET: &str = "0123456789abcdef0123456789abcdef";
+
 pub(crate) fn address(text: &str) -> Address {
     Address::parse(text).unwrap()
 }
@@ -60,11 +62,12 @@ impl<'a> GatewayBuilder<'a> {
         Self { customers, ..self }
     }
 
-    /// Writes and loads `gateway.toml`, which ends with `settings`. The first call also creates `gateway.key`.
+    /// Writes and loads `gateway.toml`, which ends with `settings`. The first call also creates the secrets.
     pub(crate) fn config(&self, settings: &str) -> Config {
         let [path, key] = ["gateway.toml", "gateway.key"].map(|name| self.directory.join(name));
         if !key.exists() {
             write_secret(&key, age::x25519::Identity::generate().to_string().expose_secret());
+            write_secret(&self.directory.join("submission.secret"), LOGIN_SECRET);
         }
         let text = format!(
             "domain = 'certified.example.org'\ncustomers = ['{}']\n\

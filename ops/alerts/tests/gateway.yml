@@ -115,7 +115,7 @@ tests:
           - exp_labels: {job: mail-gateway, severity: warning}
             exp_annotations:
               summary: "mail-gateway is deferring mail"
-              description: "The gateway has answered Postfix with temporary failures for half an hour: customers' mails are not being sealed."
+              description: "The gateway has answered Postfix with temporary failures for half an hour: customers' mails are not being sealed. If its log says that Postfix has not logged in, run: sh /usr/share/fairpost/postfix/add-login.sh"
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaydeferred"
   - interval: 15s
     input_series:

@@ -9,8 +9,9 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Required: a Secret with gateway.key, ca.crt and ca.key. It is mounted at /etc/fairpost-gateway/keys, and may have more
-# files: s3.credentials, or those that `config` names, such as {seal: {key: /etc/fairpost-gateway/keys/seal.key}}.
+# Required: a Secret with gateway.key, submission.secret, ca.crt and ca.key, all from `fairpost-gateway init`. It is
+# mounted at /etc/fairpost-gateway/keys, and may have more files: s3.credentials, or those that `config` names, such as
+# {seal: {key: /etc/fairpost-gateway/keys/seal.key}}.
 secretName: ""
 # A Secret with ca.crt and ca.key of the CA that certifies recipients. Default: secretName, which works only if that CA
 # is not restricted to the customers' domains, as the one from `fairpost-gateway init` is.
@@ -27,8 +28,8 @@ clusters: {}
 config:
   domain: ""
   customers: []
-  # Postfix's re-injection port: `address` as IP:PORT, such as the cluster IP of its Service. For a name, TLS or a
-  # login, set `host` instead: see docs/gateway/delivery.md.
+  # Postfix's re-injection port, which signs with DKIM: its `host`, and the gateway's login in `username` and
+  # `password_file`. docs/operating/kubernetes.md sets that up.
   relay: {}
   pickup:
     url: ""
@@ -63,7 +64,7 @@ service:
 # Lists of peers (NetworkPolicyPeer). The first two are required; an empty metricsFrom admits nobody.
 networkPolicy:
   enabled: true
-  # LMTP has no authentication: anybody who reaches it can send certified mail as any customer. List only Postfix.
+  # Postfix, for the LMTP ports.
   postfixFrom: []
   # Your ingress, for the pages, the directory and the API.
   webFrom: []

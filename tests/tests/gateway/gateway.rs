@@ -124,6 +124,13 @@ impl Gateway {
         eventually(&format!("the metric `{line}`"), probe).await.unwrap();
     }
 
+    /// Waits until this series of its metrics is above zero.
+    pub(crate) async fn wait_for_count(&self, series: &str) {
+        let is_counted = |line: &str| line.strip_prefix(series).is_some_and(|value| value != " 0");
+        let probe = async || self.metrics().await?.lines().any(is_counted).then_some(());
+        eventually(&format!("a count of `{series}`"), probe).await.unwrap();
+    }
+
     /// Returns the log of all its runs so far.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()

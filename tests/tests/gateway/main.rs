@@ -28,6 +28,7 @@ mod journal;
 mod killed;
 mod large;
 mod letters;
+mod login;
 mod mount;
 mod oversized;
 mod owners;

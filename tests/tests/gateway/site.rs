@@ -56,6 +56,7 @@ impl TestProvider {
             run("fairpost-gateway", ["key".as_ref(), "new".as_ref(), "--out".as_ref(), key.as_os_str()], b"")
                 .await;
         assert_eq!(output.unwrap().code, Some(0));
+        postfix.write_login_secret(&directory.path().join("submission.secret")).unwrap();
         let config = directory.path().join("gateway.toml");
         std::fs::write(&config, configuration(&cluster, &postfix, settings, Ipv4Addr::LOCALHOST.into()))
             .unwrap();
@@ -70,6 +71,11 @@ impl TestProvider {
         let text = std::fs::read_to_string(&config).unwrap();
         assert!(text.contains(from), "{from}");
         std::fs::write(config, text.replace(from, to)).unwrap();
+    }
+
+    /// The file with the secret of Postfix's login.
+    pub(crate) fn secret_file(&self) -> std::path::PathBuf {
+        self.directory.path().join("submission.secret")
     }
 
     /// Runs `fairpost-gateway` with this provider's configuration.

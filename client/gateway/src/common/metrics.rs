@@ -12,7 +12,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 /// Upper ends of the buckets of every `_seconds` metric.
 const BUCKETS: [f64; 14] = [1e-3, 3e-3, 10e-3, 30e-3, 0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0];
 /// The usual LMTP reply codes. Their counters start at 0, since Prometheus misses the event that creates a counter.
-const LMTP_REPLY_CODES: [u16; 8] = [250, 451, 452, 550, 552, 553, 554, 555];
+const LMTP_REPLY_CODES: [u16; 9] = [250, 451, 452, 454, 550, 552, 553, 554, 555];
 /// The kinds of tasks, as label values.
 pub(crate) const TASK_KINDS: [&str; 8] =
     ["deliver", "post", "remind", "follow", "withdraw", "notify", "call", "mailing"];

@@ -329,6 +329,7 @@ impl Config {
         paths.extend(self.domains.values_mut().flat_map(|profile| &mut profile.logo));
         paths.extend(&mut self.customer_directory);
         paths.extend(self.relay.ca_file.iter_mut().chain(&mut self.relay.password_file));
+        paths.extend(self.submission.iter_mut().flat_map(|submission| &mut submission.secret_file));
         paths.extend(self.sms.iter_mut().flat_map(|sms| &mut sms.token_file));
         paths.extend(self.api.iter_mut().flat_map(|api| &mut api.support_token_file));
         paths.extend(self.oidc.values_mut().map(|oidc| &mut oidc.client_secret_file));

@@ -30,8 +30,10 @@ const fn default_weight() -> u32 {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Submission {
-    /// The LMTP address for customers' mails and for bounces. It must be reachable only by Postfix.
+    /// The LMTP address for customers' mails and for bounces.
     pub listen: SocketAddr,
+    /// The secret with which Postfix logs in, here and at the connector; by default `submission.secret` beside `keys`.
+    pub secret_file: Option<PathBuf>,
     /// The LMTP address for incoming mail to customers. Without it, the gateway accepts none.
     pub inbound_listen: Option<SocketAddr>,
     /// The size limit for mails to be certified, in bytes. Sealing adds 37 %, which Postfix must allow on re-injection.
@@ -125,7 +127,7 @@ pub enum RelayTls {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Connector {
-    /// The LMTP address behind Postfix's connector port. It must be reachable only by Postfix.
+    /// The LMTP address behind Postfix's connector port.
     pub listen: SocketAddr,
     /// The public name of the connector port.
     pub host: String,

@@ -1,4 +1,4 @@
-# Internal only: LMTP has no authentication, and HTTP has no TLS.
+# Internal only: neither LMTP nor HTTP has TLS.
 apiVersion: v1
 kind: Service
 metadata:

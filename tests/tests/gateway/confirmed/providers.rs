@@ -117,6 +117,9 @@ impl Providers {
             ("second", 2, ports.gateway_inbound, "[confirm_for.first]\ntoken_file = '../token'\n"),
         ] {
             let (path, pickup) = (self.path(&format!("{name}/gateway.toml")), ports.spare[port_index + 1]);
+            self.postfix
+                .write_login_secret(self.path(&format!("{name}/submission.secret")).as_ref())
+                .unwrap();
             let config = fs::read_to_string(&path)
                 .unwrap()
                 .replace("127.0.0.1:7600\"", &format!("{}\"", ports.spare[port_index]))

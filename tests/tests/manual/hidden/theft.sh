@@ -2,7 +2,10 @@
 
 gateway() { runuser -u fairpost-gateway -- fairpost-gateway "$@"; }
 
-submit_as_anna() { swaks --protocol LMTP --server 127.0.0.1:10025 --from anna@example.org --to "$1"; }
+submit_as_anna() {
+    SWAKS_OPT_auth_password=$(cat /etc/fairpost-gateway/submission.secret) swaks --protocol LMTP \
+        --server 127.0.0.1:10025 --auth-user postfix --from anna@example.org --to "$1"
+}
 
 export_anna() {
     gateway customer export anna@example.org --out "/var/lib/fairpost-gateway/$1"

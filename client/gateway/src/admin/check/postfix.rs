@@ -7,6 +7,7 @@
 //! | `connector` | the connector port requires TLS, and no mail brings its own DKIM results |
 //! | `filters` | the provider's own filters still see the mail |
 //! | `inbound` | incoming mail does not look local after the gateway |
+//! | `login` | Postfix has the gateway's secret; other pods get no DKIM signature |
 //! | `outgoing` | Postfix reports delays and the next server's reply; rules that depend on the envelope sender |
 //! | `domain` | which addresses of the gateway's domain are accepted, and where they go |
 //! | `clients` | gateways on other machines may relay, and their mail is signed |
@@ -18,6 +19,7 @@ mod domain;
 pub(super) mod envelope;
 mod filters;
 mod inbound;
+mod login;
 pub(super) mod mynetworks;
 mod networks;
 mod outgoing;
@@ -34,6 +36,8 @@ pub(super) use postconf::{Postfix, split_list};
 
 /// Where Debian, and other distributions, keep OpenDKIM's configuration.
 const OPENDKIM_CONFIG: &str = "/etc/opendkim.conf";
+/// Kubernetes sets this environment variable in every pod.
+const POD_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
 /// A sealed mail's size relative to the original: base64 adds a third, and line ends and the invitation add the rest.
 const SEALED_SIZE_PERCENT: u64 = 137;
 
@@ -43,6 +47,9 @@ pub(super) async fn check_postfix(
     time_limit: Duration,
 ) -> Vec<Finding> {
     let mut findings = envelope::check_envelope(config, time_limit).await;
+    if std::env::var_os(POD_VARIABLE).is_some() {
+        findings.extend(login::check_relay_of_pod(config, time_limit).await);
+    }
     let Some(submission) = &config.submission else {
         // Mail from the API and the portal needs signatures too.
         if let Ok(postfix) = Postfix::read(directory).await {
@@ -50,10 +57,12 @@ pub(super) async fn check_postfix(
         }
         return findings;
     };
+    findings.push(login::check_secret(config));
     let check = Check { name: "Postfix", subject: "configuration" };
     match Postfix::read(directory).await {
         Ok(postfix) => {
             findings.extend(postfix.check_configuration(config, submission.listen, time_limit).await);
+            findings.extend(login::check_transports(&postfix, config));
             findings.extend(milters::check_milters(&postfix, config, time_limit).await);
             findings.extend(super::dkim::check_dkim(&postfix, config, time_limit).await);
             findings.extend(postfix.check_inbound_size_limit(config));

@@ -41,6 +41,7 @@ use tokio::sync::oneshot;
 use crate::admin::run;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
+use crate::frontends::lmtp::login::{LoginSecret, SECRET_FILE_NAME};
 use application::write_secret;
 use mailboxes::Mailboxes;
 use pages::PageState;
@@ -131,16 +132,21 @@ async fn run_demo(
     let _servers = Box::pin(sandbox.start_cluster()).await.context("cannot start the cluster")?;
     let (smtp_sink, pages_listener) = (bind_free_port().await?, bind_free_port().await?);
     let ports = free_ports(smtp_sink.local_addr()?).await?;
+    let login_secret = create_login_secret(&directory.join("gateway"))?;
     let (postfix, submitter) = match postfix::check_availability(directory) {
         Ok(()) => {
-            let postfix =
-                Postfix::start(&directory.join("postfix"), ports.postfix).await.context("Postfix")?;
+            let postfix = Postfix::start(&directory.join("postfix"), ports.postfix, &login_secret)
+                .await
+                .context("Postfix")?;
             (Some(postfix), DemoMailSubmitter::Postfix(ports.postfix.certified_submission))
         }
         Err(reason) => {
             print_line(match reason {
                 PostfixUnavailable::NotInstalled => {
                     "Postfix is not installed (apt-get install postfix): mails go to the gateway directly."
+                }
+                PostfixUnavailable::NoSaslPlugin => {
+                    "Postfix can't log in (apt-get install libsasl2-modules): mails go to the gateway directly."
                 }
                 PostfixUnavailable::NotRoot => {
                     "Postfix starts only as root: mails go to the gateway directly."
@@ -238,9 +244,15 @@ async fn free_ports(mailboxes: SocketAddr) -> std::io::Result<Addresses> {
     })
 }
 
-/// Creates what is missing of the gateway's secrets.
-async fn create_keys(gateway_directory: &Path, timestamp_server: &TimestampServer) -> anyhow::Result<()> {
+fn create_login_secret(gateway_directory: &Path) -> anyhow::Result<LoginSecret> {
     fs::create_dir_all(gateway_directory)?;
+    let path = gateway_directory.join(SECRET_FILE_NAME);
+    write_secret(&path, &crate::model::random_id())?;
+    LoginSecret::read(&path)
+}
+
+/// Creates what is missing of the gateway's other secrets.
+async fn create_keys(gateway_directory: &Path, timestamp_server: &TimestampServer) -> anyhow::Result<()> {
     let mut command = tokio::process::Command::new(std::env::current_exe()?);
     sandbox::output(
         command.args(["key", "new", "--if-missing", "--out"]).arg(gateway_directory.join("gateway.key")),

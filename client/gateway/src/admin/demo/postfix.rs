@@ -1,4 +1,5 @@
-//! The demo's private Postfix: the packaged configuration without logins, in its own directory, on loopback addresses.
+//! The demo's private Postfix: the packaged configuration in its own directory, on loopback addresses. Customers
+//! need no login.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +13,9 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
 use super::GATEWAY_DOMAIN;
+use super::application::write_secret;
 use crate::common::loopback_and_user;
+use crate::frontends::lmtp::login::{LoginSecret, is_sasl_plugin_installed};
 
 /// The packaged settings, which providers add to their Postfix configuration.
 const PACKAGED_MAIN_CF: &str = include_str!("../../../../../ops/postfix/main.cf");
@@ -70,6 +73,7 @@ impl Drop for Postfix {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PostfixUnavailable {
     NotInstalled,
+    NoSaslPlugin,
     /// Postfix starts as root only.
     NotRoot,
     /// A parent of the demo's directory, such as `/root`, is closed to Postfix's own user.
@@ -85,6 +89,9 @@ pub(super) fn check_availability(directory: &Path) -> Result<(), PostfixUnavaila
     if loopback_and_user::current_uid() != Some(0) {
         return Err(PostfixUnavailable::NotRoot);
     }
+    if !is_sasl_plugin_installed() {
+        return Err(PostfixUnavailable::NoSaslPlugin);
+    }
     let is_traversable =
         |parent: &Path| parent.metadata().is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0);
     if directory.ancestors().skip(1).all(is_traversable) {
@@ -96,8 +103,9 @@ pub(super) fn check_availability(directory: &Path) -> Result<(), PostfixUnavaila
 
 impl Postfix {
     /// Creates `directory` if necessary, and starts a Postfix in it.
-    pub(super) async fn start(directory: &Path, ports: Ports) -> anyhow::Result<Self> {
+    pub(super) async fn start(directory: &Path, ports: Ports, secret: &LoginSecret) -> anyhow::Result<Self> {
         prepare_directory(directory, ports).context("cannot prepare Postfix's directory")?;
+        write_secret(&directory.join("fairpost-login.regexp"), &secret.postfix_table())?;
         output(Command::new("/usr/sbin/postfix").arg("-c").arg(directory).arg("check")).await?;
         let daemon_directory = output(
             Command::new("/usr/sbin/postconf").arg("-c").arg(directory).args(["-h", "daemon_directory"]),
@@ -179,7 +187,7 @@ mod system {
     use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
     use tokio::net::TcpStream;
 
-    use super::super::{bind_free_port, free_ports};
+    use super::super::{bind_free_port, create_login_secret, free_ports};
     use super::Postfix;
 
     #[tokio::test]
@@ -187,7 +195,8 @@ mod system {
     async fn no_smtpd_outlives_the_demo() {
         let (directory, mailboxes) = (tempfile::tempdir().unwrap(), bind_free_port().await.unwrap());
         let ports = free_ports(mailboxes.local_addr().unwrap()).await.unwrap().postfix;
-        let mut postfix = Postfix::start(&directory.path().join("postfix"), ports).await.unwrap();
+        let secret = create_login_secret(directory.path()).unwrap();
+        let mut postfix = Postfix::start(&directory.path().join("postfix"), ports, &secret).await.unwrap();
         let mut session = loop {
             if let Ok(stream) = TcpStream::connect(ports.reinjection).await {
                 break BufReader::new(stream).lines();

@@ -132,7 +132,7 @@ async fn send_dsn(
         mail.recipient
     );
     let port = config.submission.as_ref().context("the demo has no [submission]")?.listen;
-    DemoMailSubmitter::Gateway(port).submit("", &to, &text).await
+    DemoMailSubmitter::Gateway(port).submit(config, "", &to, &text).await
 }
 
 pub(super) fn http_client() -> reqwest::Result<Client> {

@@ -33,7 +33,7 @@ pub(super) async fn run_script(
         .header("Fairpost-Passphrase", Text::new(PASSPHRASE))
         .text_body(format!("Dear Ben,\n\n{SECRET_TEXT}\n\nAnna\n"))
         .write_to_string()?;
-    state.submitter.submit(ANNA, BEN, &mail).await?;
+    state.submitter.submit(&state.gateway.config, ANNA, BEN, &mail).await?;
     print_line(
         "Anna presses \"send\" in her mail program. The gateway seals the mail, and it goes on to Ben.",
     );

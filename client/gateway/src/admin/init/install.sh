@@ -60,12 +60,12 @@ if [ -n "$milters" ]; then
     postconf -P '127.0.0.1:10026/inet/smtpd_milters=$fairpost_milters'
 fi
 cp fairpost-senders.regexp /etc/postfix
-if postfix status 2> /dev/null; then
-    postfix reload
-else
-    echo "install.sh: Postfix is not running: start it" >&2
-fi
+# This also reloads Postfix.
+status=0
+sh add-login.sh ../submission.secret || status=$?
+postfix status 2> /dev/null || echo "install.sh: Postfix is not running: start it" >&2
 
 # A script that root runs must not stay where the gateway can change it.
-rm ../install.sh add-port.sh
+rm ../install.sh add-port.sh add-login.sh
 chown -R fairpost-gateway: ..
+exit $status

@@ -21,7 +21,14 @@ mod system {
         crate::admin::init::POSTFIX_TEMPLATES
             .iter()
             .for_each(|(name, text)| write(&format!("gateway/postfix/{name}"), text));
-        write("postfix/main.cf", &format!("compatibility_level = 3.6\nmyhostname = mx.example.org\n{main}"));
+        write(
+            "postfix/main.cf",
+            &format!(
+                "compatibility_level = 3.6\nmyhostname = mx.example.org\nqueue_directory = {}\n{main}",
+                root.path().display()
+            ),
+        );
+        write("gateway/submission.secret", crate::testing::LOGIN_SECRET);
         write("postfix/master.cf", "smtp unix - - n - - smtp -o smtp_helo_name=out.example.org");
         write("opendkim.conf", opendkim);
         let script = include_str!("install.sh").replace("/etc", &root.path().display().to_string());
@@ -48,6 +55,9 @@ mod system {
             ["a@backup.example", "bounce@certified.example.org", "a@certified.example.org"].map(accepts),
             ["OK", "OK", ""]
         );
+        let login = "postmap -q gateway $(postconf -Phx fairpost/unix/lmtp_sasl_password_maps)";
+        assert_eq!(shell(&root, login), format!("postfix:{}", crate::testing::LOGIN_SECRET));
+        assert_eq!(shell(&root, "stat -c %a postfix/fairpost-login.regexp"), "640");
         assert!(shell(&root, "cat opendkim.conf dkimkeys/fairpost.txt").contains("KeyTable"));
         for tagged in ["anna", "anna+law", "prvs=0412ab34cd=anna", "btv1==412ab==anna"] {
             let owner = shell(

@@ -18,13 +18,15 @@ use fairpost::identification::{OperatorId, TrustedCa};
 use fairpost::{address, trust};
 
 use crate::delivery::brand;
-use crate::model::domain;
+use crate::frontends::lmtp::login::SECRET_FILE_NAME;
+use crate::model::{domain, random_id};
 use crate::services::user_certificate_ca;
 use crate::storage::encryption_at_rest;
 pub use database::create_database;
 
 /// The package's templates, which are for `example.org`.
-const POSTFIX_TEMPLATES: [(&str, &str); 5] = [
+const POSTFIX_TEMPLATES: [(&str, &str); 6] = [
+    ("add-login.sh", include_str!("../../../../../ops/postfix/add-login.sh")),
     ("add-port.sh", include_str!("../../../../../ops/postfix/add-port.sh")),
     ("main.cf", include_str!("../../../../../ops/postfix/main.cf")),
     ("master.cf", include_str!("../../../../../ops/postfix/master.cf")),
@@ -86,6 +88,7 @@ pub fn run(options: &InitOptions) -> anyhow::Result<String> {
     let new_paths = [
         "gateway.toml",
         "gateway.key",
+        SECRET_FILE_NAME,
         "cluster.trust",
         "ca",
         RECIPIENT_CA_DIRECTORY,
@@ -110,6 +113,7 @@ pub fn run(options: &InitOptions) -> anyhow::Result<String> {
     let (recovery_secret, recovery_public_key) = encryption_at_rest::generate_key();
     create_file(&options.recovery_key, 0o600, recovery_secret.as_bytes())?;
     create_file(&directory.join("gateway.key"), 0o600, encryption_at_rest::generate_key().0.as_bytes())?;
+    create_file(&directory.join(SECRET_FILE_NAME), 0o600, random_id().as_bytes())?;
     trust::save(&directory.join("cluster.trust"), &cluster)?;
     let for_domain = |template: &str| template.replace("example.org", &domain);
     let data = toml::Value::from(std::path::absolute(&options.data)?.display().to_string());
@@ -228,6 +232,7 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::delivery::gateway::Gateway;
+    use crate::frontends::lmtp::login::LoginSecret;
     use crate::testing::{Provider, send};
 
     fn setup(provider: &Provider, ca: &Provider) -> InitOptions {
@@ -260,6 +265,7 @@ mod tests {
         let mut config = Config::read(&setup.directory.join("gateway.toml")).unwrap();
         assert_eq!((config.evidence.keep_days, &config.data), (Some(3653), &setup.data));
         assert!(config.evidence.keep_references);
+        LoginSecret::read(&LoginSecret::path(&config)).unwrap();
         config.cards.ask_providers = false;
         let mail = send(
             &Gateway::open(config.clone()).await.unwrap(),

@@ -28,7 +28,8 @@ fn lmtp() {
     let replies = move |input: &[u8], cut: usize| {
         let (mut output, settings) = (Vec::new(), gateway.config.submission.clone().unwrap());
         let stream = tokio::io::join(input[..cut].chain(&input[cut..]), &mut output);
-        let session = Session::new(Arc::clone(&gateway), ListenerKind::Submission, settings, stream);
+        let session =
+            Session::new(Arc::clone(&gateway), ListenerKind::Submission, settings, stream).logged_in();
         drop(runtime.block_on(session.run()));
         String::from_utf8(output).unwrap()
     };

@@ -16,8 +16,8 @@
 //!
 //! # Guarantees
 //!
-//! - The gateway trusts Postfix to check that a sender has logged in as the address in the envelope. The ports are for
-//!   Postfix alone.
+//! - A mail is certified only for a client that has logged in as Postfix (`login`), which the gateway trusts to check
+//!   the sender. Bounces and incoming mail need no login, since anybody can send them through port 25.
 //! - 250 is sent once the mail is stored and synced. A retry after a lost reply gets the same reply, and creates no
 //!   second mail.
 //! - Memory does not grow with a mail (`session`).
@@ -26,6 +26,7 @@ mod bounce;
 mod connector;
 #[cfg(test)]
 mod fuzzing;
+pub(crate) mod login;
 mod raw_path;
 mod reply;
 
@@ -46,6 +47,7 @@ use tokio::task::JoinSet;
 use crate::config::Submission as Settings;
 use crate::delivery::gateway::Gateway;
 pub(crate) use connector::dkim_tag;
+use login::LoginSecret;
 use reply::Reply;
 use session::{ListenerKind, Session};
 
@@ -55,6 +57,10 @@ use session::{ListenerKind, Session};
 ///
 /// When the port can't be served any more.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+    if let Err(error) = LoginSecret::read(&LoginSecret::path(&gateway.config)) {
+        let advice = login::repair_advice(&gateway.config);
+        tracing::error!("Postfix can't log in, so all submissions will be deferred: {error:#}: {advice}");
+    }
     accept_connections(gateway, listener, ListenerKind::Submission).await
 }
 

@@ -1,5 +1,5 @@
-//! One connection from Postfix: LMTP (RFC 2033), with pipelining, SIZE, 8BITMIME, enhanced status codes, and Postfix's
-//! XFORWARD.
+//! One connection from Postfix: LMTP (RFC 2033), with pipelining, SIZE, 8BITMIME, enhanced status codes, AUTH, and
+//! Postfix's XFORWARD.
 //!
 //! # Guarantees
 //!
@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use smtp_proto::request::receiver::DataReceiver;
-use smtp_proto::{Error as Fault, MAIL_SMTPUTF8, Request};
+use smtp_proto::{AUTH_CRAM_MD5, Error as Fault, MAIL_SMTPUTF8, Request};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+use super::login::{self, LoginSecret};
 use super::raw_path::RawPath;
 use super::reply::Reply;
 use super::{Settings, bounce, connector, inbound, submission};
@@ -91,6 +92,7 @@ pub(super) struct Session<S> {
     envelope: Option<Envelope>,
     /// What XFORWARD has said about the next mail.
     next_client: OriginalClient,
+    is_logged_in: bool,
     invalid_commands: u32,
 }
 
@@ -112,8 +114,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             output: Vec::new(),
             envelope: None,
             next_client: OriginalClient::default(),
+            is_logged_in: false,
             invalid_commands: 0,
         }
+    }
+
+    #[cfg(test)]
+    pub(super) fn logged_in(self) -> Self {
+        Self { is_logged_in: true, ..self }
     }
 
     /// Runs the session until either side ends it.
@@ -199,9 +207,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         match request {
             Request::Lhlo { .. } => {
                 self.reset_transaction();
-                let utf8 = if self.listener_kind == ListenerKind::Inbound { "250-SMTPUTF8\r\n" } else { "" };
+                // Postfix logs in wherever it can, and a failed login must not hold up incoming mail.
+                let extension = match self.listener_kind {
+                    ListenerKind::Inbound => "250-SMTPUTF8\r\n",
+                    _ if self.read_secret().is_ok() => "250-AUTH CRAM-MD5\r\n",
+                    _ => "",
+                };
                 let features = format!(
-                    "250-{}\r\n250-PIPELINING\r\n250-8BITMIME\r\n250-ENHANCEDSTATUSCODES\r\n250-SIZE\r\n{utf8}\
+                    "250-{}\r\n250-PIPELINING\r\n250-8BITMIME\r\n250-ENHANCEDSTATUSCODES\r\n250-SIZE\r\n{extension}\
                      250 XFORWARD NAME ADDR PORT PROTO HELO IDENT SOURCE\r\n",
                     self.gateway.config.domain
                 );
@@ -210,6 +223,9 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             Request::Ehlo { .. } | Request::Helo { .. } => {
                 let text = "this port speaks LMTP: the transport in Postfix's master.cf must end with lmtp, not smtp";
                 self.reject_command(500, "5.5.1", text)?;
+            }
+            Request::Auth { mechanism, .. } if self.listener_kind != ListenerKind::Inbound => {
+                self.handle_auth(mechanism).await?;
             }
             Request::Mail { from } => {
                 let is_utf8 = from.flags & MAIL_SMTPUTF8 != 0;
@@ -230,6 +246,33 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             other => self.reject_command(502, "5.5.1", format!("{} is not supported", other.name()))?,
         }
         Ok(())
+    }
+
+    fn read_secret(&self) -> anyhow::Result<LoginSecret> {
+        LoginSecret::read(&LoginSecret::path(&self.gateway.config))
+    }
+
+    async fn handle_auth(&mut self, mechanism: u64) -> Result<(), CloseReason> {
+        if self.is_logged_in || self.envelope.is_some() {
+            return self.reject_command(503, "5.5.1", "AUTH is allowed only once, and before MAIL");
+        }
+        if mechanism != AUTH_CRAM_MD5 {
+            return self.reject_command(504, "5.5.4", "the only mechanism is CRAM-MD5");
+        }
+        if let Ok(secret) = self.read_secret() {
+            let challenge = login::new_challenge(&self.gateway.config);
+            self.queue_reply(&Reply::new(334, "", &challenge));
+            let response = self.read_line().await?.unwrap_or_default();
+            self.is_logged_in = secret.is_valid_response(&challenge, &response);
+        }
+        if self.is_logged_in {
+            self.queue_reply(&Reply::new(235, "2.7.0", "logged in"));
+            return Ok(());
+        }
+        let Reply { code, status, text } =
+            login::deferral(&self.gateway.config, 454, "the client's secret is not the gateway's");
+        metrics::submission_answered(code);
+        self.reject_command(code, &status, text)
     }
 
     fn reset_transaction(&mut self) {
@@ -273,11 +316,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             );
             return Err(Reply::new(452, "4.5.3", text));
         }
-        if self.listener_kind == ListenerKind::Submission {
+        if self.listener_kind == ListenerKind::Connector {
+            require_login(&self.gateway, self.is_logged_in)?;
+        } else if self.listener_kind == ListenerKind::Submission {
             let to = &*String::from_utf8_lossy(to);
             if bounce::is_for_gateway(&self.gateway.config, to) {
                 bounce::check_envelope(&self.gateway.config, &envelope.sender(), to)?;
             } else if !Box::pin(bounce::is_former_return_path(&self.gateway, to)).await? {
+                require_login(&self.gateway, self.is_logged_in)?;
                 submission::check_envelope(&self.gateway.config, &envelope.sender(), to)?;
             }
         }
@@ -306,7 +352,15 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             let copy = if index + 1 < envelope.to.len() { mail.copy() } else { Ok(mem::take(&mut mail)) };
             let reply = match copy {
                 Ok(copy) => {
-                    Box::pin(dispatch_mail(&self.gateway, self.listener_kind, &envelope, to, copy)).await
+                    Box::pin(dispatch_mail(
+                        &self.gateway,
+                        self.listener_kind,
+                        self.is_logged_in,
+                        &envelope,
+                        to,
+                        copy,
+                    ))
+                    .await
                 }
                 Err(error) => insufficient_storage(&error),
             };
@@ -427,9 +481,17 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
     }
 }
 
+fn require_login(gateway: &Gateway, is_logged_in: bool) -> Result<(), Reply> {
+    if is_logged_in {
+        return Ok(());
+    }
+    Err(login::deferral(&gateway.config, 451, "the client has not logged in as the gateway's Postfix"))
+}
+
 async fn dispatch_mail(
     gateway: &Gateway,
     listener_kind: ListenerKind,
+    is_logged_in: bool,
     envelope: &Envelope,
     raw_to: &[u8],
     mail: SpooledBuffer,
@@ -439,8 +501,12 @@ async fn dispatch_mail(
         ListenerKind::Connector => connector::handle_mail(gateway, from, to, mail).await,
         ListenerKind::Inbound => inbound::handle_mail(gateway, envelope, raw_to, mail).await,
         ListenerKind::Submission => match Box::pin(bounce::is_former_return_path(gateway, to)).await {
+            // The recipient may have been a return path at RCPT, which needed no login, and have been erased since.
             Ok(false) if !bounce::is_for_gateway(&gateway.config, to) => {
-                submission::handle_mail(gateway, from, to, mail).await
+                match require_login(gateway, is_logged_in) {
+                    Ok(()) => submission::handle_mail(gateway, from, to, mail).await,
+                    Err(deferral) => deferral,
+                }
             }
             Ok(_) => bounce::handle_mail(gateway, to, mail).await,
             Err(deferral) => deferral,

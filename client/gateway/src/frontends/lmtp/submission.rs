@@ -2,6 +2,7 @@
 
 use fairpost::{Address, address};
 
+use super::bounce;
 use super::reply::Reply;
 use crate::config::Config;
 use crate::delivery::certify_mail::mail_header::{self, MailHeader};
@@ -95,7 +96,12 @@ pub(super) fn check_envelope(config: &Config, from: &str, to: &str) -> Result<()
                     send it directly, or ask your administrator to exempt certified mail from the rewriting";
         return Err(Reply::new(550, "5.7.1", text));
     }
-    Ok(parse_parties(config, from, to).map(|_| ())?)
+    let (_, recipient) = parse_parties(config, from, to)?;
+    // Postfix routes anybody's mail for this domain here, with its login, also under a spelling that only folds to it.
+    if bounce::is_for_gateway(config, recipient.as_str()) {
+        return Err(Reply::new(550, "5.1.1", "no certified mail to the gateway itself"));
+    }
+    Ok(())
 }
 
 fn parse_parties(config: &Config, from: &str, to: &str) -> Result<(Address, Address), SubmissionRejection> {

@@ -149,6 +149,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.expect_code(250).await
     }
 
+    /// Whether the server takes a mail from this address to itself. The connection must be closed afterwards.
+    pub(super) async fn accepts_envelope(&mut self, address: &str) -> io::Result<bool> {
+        for command in ["MAIL FROM", "RCPT TO"] {
+            self.write(format!("{command}:<{}>\r\n", smtp_path(address)).as_bytes()).await?;
+            match self.read_reply().await? {
+                reply if reply.code / 100 == 2 => {}
+                reply if reply.code / 100 == 5 => return Ok(false),
+                reply => return Err(handshake_error(reply)),
+            }
+        }
+        Ok(true)
+    }
+
     pub(super) async fn quit(mut self) -> io::Result<()> {
         self.write(b"QUIT\r\n").await?;
         for _ in 0..=self.pending_replies {

@@ -75,6 +75,14 @@ impl Relay {
         Ok(connection)
     }
 
+    /// Whether the relay accepts a sender and a recipient. `None` if it is down, or defers them.
+    pub(crate) async fn accepts_envelope(&self, time_limit: Duration) -> Option<bool> {
+        let mut connection = self.server.connect(time_limit).await.ok()?;
+        let is_accepted = connection.accepts_envelope(&self.probe_address()).await.ok();
+        super::pool::close(connection).await;
+        is_accepted
+    }
+
     fn probe_address(&self) -> String {
         self.server.ehlo_name.as_ref().map(|domain| format!("bounce@{domain}")).unwrap_or_default()
     }

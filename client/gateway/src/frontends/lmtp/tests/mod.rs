@@ -3,6 +3,7 @@
 mod delivery;
 mod fixture;
 pub(super) mod hosted;
+mod login;
 mod obstacles;
 mod relay_account;
 mod reports;
@@ -36,6 +37,24 @@ struct LmtpClient {
 
 impl LmtpClient {
     async fn connect(gateway: &Arc<Gateway>, kind: ListenerKind) -> Self {
+        let mut postfix = Self::connect_anonymously(gateway, kind).await;
+        if kind != ListenerKind::Inbound {
+            let secret = LoginSecret::read(&LoginSecret::path(&gateway.config)).unwrap();
+            assert_eq!(postfix.log_in(&secret).await, "235 2.7.0 logged in");
+        }
+        postfix
+    }
+
+    async fn request_challenge(&mut self) -> String {
+        self.command("AUTH CRAM-MD5\r\n").await.strip_prefix("334 ").unwrap().to_owned()
+    }
+
+    async fn log_in(&mut self, secret: &LoginSecret) -> String {
+        let response = secret.respond(&self.request_challenge().await).unwrap();
+        self.command(&format!("{response}\r\n")).await
+    }
+
+    async fn connect_anonymously(gateway: &Arc<Gateway>, kind: ListenerKind) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(accept_connections(Arc::clone(gateway), listener, kind));
