@@ -48,7 +48,7 @@ def move_to_postgresql():
     credentials = base64.b64encode(b"[default]\naws_access_key_id = key\naws_secret_access_key = secret\n").decode()
     run("kubectl", "patch", "secret/gateway-keys", "--patch", json.dumps({"data": {"s3.credentials": credentials}}))
     shell(f"""kubectl create secret generic gateway-database --from-literal password=secret \
-        --from-literal url=postgres://fairpost@{NODE}/postgres""")
+        --from-literal url=postgres://fairpost@{NODE}/postgres?sslmode=disable""")
     Path("shared.yaml").write_text(PAGE.block("databaseSecretName", ("https://s3.example.org", S3)))
     PAGE.run("--set replicas=2")
 

@@ -145,6 +145,8 @@ impl Database {
         };
         // The address of a PostgreSQL server holds a password.
         let name = if is_sqlite { address } else { "the PostgreSQL database" };
+        let postgres_url = PostgresUrl::parse(address);
+        let address = postgres_url.as_ref().map_or(address, PostgresUrl::as_str);
         let mut connect = async |count| {
             let pool = tokio::select! {
                 pool = options.clone().max_connections(count).connect(address) => pool,
@@ -152,11 +154,9 @@ impl Database {
                     bail!("the database is damaged ({reason}): set it aside, and restore an intact backup")
                 }
             };
-            pool.map_err(|error| {
-                match PostgresUrl::parse(address).and_then(|url| url.unreadable_file(&error)) {
-                    Some(problem) => anyhow::Error::msg(problem),
-                    None => anyhow::Error::new(error).context(format!("{name} can't be opened")),
-                }
+            pool.map_err(|error| match postgres_url.as_ref().and_then(|url| url.tls_problem(&error)) {
+                Some(problem) => anyhow::Error::msg(problem),
+                None => anyhow::Error::new(error).context(format!("{name} can't be opened")),
             })
         };
         let pool = Mutex::new((Arc::new(connect(MAX_CONNECTIONS).await?), sessions));
@@ -253,7 +253,7 @@ impl Database {
         }
     }
 
-    pub(super) fn is_sqlite(&self) -> bool {
+    pub(crate) fn is_sqlite(&self) -> bool {
         self.0.sqlite.is_some()
     }
 
