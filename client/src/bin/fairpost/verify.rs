@@ -47,7 +47,7 @@ use supporting_evidence::SupportingEvidenceReport;
                   Its seal is reported separately: it shows who issued the page. Anything but document \
                   time stamps and validation data that was added after the seal makes it exit with 4. The output \
                   names the day until which the seal can be validated, which later time stamps from a CA in \
-                  --seal-ca can extend. After that day it adds a caution, and the exit code stays the same. \
+                  --seal-ca can extend. After that day the seal has expired, and with --seal-ca it exits with 4. \
                   Revocation is not checked.\n\n\
                   A proof relies on the CAs that identified the parties, which the output names.\n\n\
                   A proof of posting shows by when the signed mail existed, not that it was sent.\n\n\
@@ -570,9 +570,13 @@ impl VerdictReport {
         let steps: Vec<(&str, String)> = self
             .steps
             .iter()
-            .map(|step| match step.detail.as_str() {
-                "" => (step.name, step.result.to_owned()),
-                detail => (step.name, format!("{}: {detail}", step.result)),
+            .map(|step| {
+                // That step checks the quorum certificate, which readers would take for the PDF.
+                let label = if step.name == "certificate" { "votes" } else { step.name };
+                match step.detail.as_str() {
+                    "" => (label, step.result.to_owned()),
+                    detail => (label, format!("{}: {detail}", step.result)),
+                }
             })
             .collect();
         let mut text = table(&steps);

@@ -267,6 +267,27 @@ async fn verify_reports_the_seal_separately() {
             "{report}"
         );
     }
+    posted.write("given", &plain);
+    let text = posted.fairpost("verify given").expect(0);
+    assert!(text.contains("\nvotes     passed") && !text.contains("\ncertificate "), "{text}");
+    assert_eq!(posted.verify(&plain, "").1["steps"][3]["name"], "certificate");
+    posted.write("given", &pdf);
+    let verify_years_later = |flags: &str| {
+        let line = format!("-f +4000d {} verify {flags} given", env!("CARGO_BIN_EXE_fairpost"));
+        run(&posted.folder, "faketime", &line)
+    };
+    for (flags, code) in [("--seal-ca ca.pem", 4), ("", 0)] {
+        let output = verify_years_later(flags);
+        assert!(
+            output.code == code && output.stdout.contains("the PDF's seal has expired"),
+            "{}",
+            output.stdout
+        );
+        assert_eq!(output.stderr.contains("leave out --seal-ca"), code == 4, "{}", output.stderr);
+    }
+    let report: serde_json::Value =
+        serde_json::from_str(&verify_years_later("-o json --seal-ca ca.pem").stdout).unwrap();
+    assert!(report["seal"]["status"] == "trusted" && report["seal"]["expired"] == true, "{report}");
     assert_eq!(posted.verify(&pdf[..pdf.len() / 3], "").0, 4);
     assert_eq!(posted.verify(&posted.posting.to_bytes(), "--seal-ca ca.pem").0, 64);
 }

@@ -49,10 +49,10 @@ def pyhanko(*words: str | Path) -> bool:
     return result.exit_code == 0
 
 
-def verify(*command: str | Path) -> str:
-    """Expects the exit code of a valid proof without content."""
+def verify(*command: str | Path, is_expired: bool = False) -> str:
+    """Expects the exit code of a valid proof without content, or that of an expired seal."""
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.returncode == 5, done
+    assert done.returncode == (4 if is_expired else 5), done
     return done.stdout
 
 
@@ -70,16 +70,17 @@ def cited(name: str) -> dict[str, str]:
 
 def judge(file: Path, year: float, unit: int, pyhanko_differs: bool = False) -> Any:
     """Expects a valid proof, and a trusted seal that lasts as long as this time-stamp unit. Returns the seal."""
-    said = json.loads(verify(*VERIFY, "-o", "json", file))
-    seal, limit, is_expired = said["seal"], cited(f"unit-{unit}"), year > ENDS[f"unit-{unit}"]
+    limit, is_expired = cited(f"unit-{unit}"), year > ENDS[f"unit-{unit}"]
+    said = json.loads(verify(*VERIFY, "-o", "json", file, is_expired=is_expired))
+    seal = said["seal"]
     assert said["valid"] and said["finding"]["verdict"] == "released", said
     assert (seal["status"], seal["level"], seal["timestamp_trusted"]) == ("trusted", "B-LT", True), seal
     assert (seal["valid_until"], seal["limited_by"], seal["expired"]) == (limit["not_after"], limit, is_expired), seal
     assert seal["signer_certificates"] == [cited("seal"), cited("root-1")], seal
     assert seal["timestamp_certificates"] == [cited("unit-0"), cited("root-1")], seal
-    text = verify(*VERIFY, file)
+    text = verify(*VERIFY, file, is_expired=is_expired)
     assert f"validated until {limit['not_after']}" in text and "whether a certificate was revoked" in text, text
-    for caution in ("has EXPIRED", "see the caution", "proof inside the PDF is not affected"):
+    for caution in ("has EXPIRED", "seal has expired", "proof inside the PDF is not affected"):
         assert (caution in text) == is_expired, text
     assert ("\nGap " in text) == bool(seal["gap"]), text
     assert pyhanko("adesverify", file) == (not is_expired and not pyhanko_differs), file

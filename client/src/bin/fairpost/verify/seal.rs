@@ -11,6 +11,7 @@ use super::reliance::Rows;
 
 /// The status of a file with more than archival additions. Scripts take "intact" and "trusted" to cover the pages.
 const AMENDED: &str = "amended";
+const EXPIRED: &str = "expired";
 
 #[derive(Debug, Serialize)]
 pub(super) struct Seal {
@@ -38,10 +39,12 @@ pub(super) struct Seal {
     pub(super) revision: Option<Range<usize>>,
     #[serde(skip)]
     is_rejected: bool,
+    #[serde(skip)]
+    is_required: bool,
 }
 
 impl Seal {
-    /// With `cas`, only a seal from one of them is accepted.
+    /// With `cas`, only a seal from one of them is accepted, and only until it expires.
     pub(super) fn verify(pdf: &[u8], cas: Option<&TrustedCas>) -> Self {
         let report = pades::verify_sealed_revision(pdf, cas.unwrap_or(&TrustedCas::default()));
         let revision_status = match report.status {
@@ -72,6 +75,7 @@ impl Seal {
             additions: report.additions.iter().map(|addition| addition.name()).collect(),
             revision: report.sealed_revision.filter(|_| !is_broken),
             is_rejected: is_broken || is_amended || cas.is_some() && report.status != Status::Trusted,
+            is_required: cas.is_some(),
         }
     }
 
@@ -82,6 +86,12 @@ impl Seal {
     }
 
     pub(super) fn rejection_reason(&self) -> Option<String> {
+        if self.is_required && self.is_expired && !self.is_rejected {
+            return Some(
+                "the PDF's digital seal has expired: to verify only the proof, leave out --seal-ca"
+                    .to_owned(),
+            );
+        }
         self.is_rejected.then(|| match (&self.problem, self.revision_status) {
             (Some(problem), "trusted" | "intact") => problem.clone(),
             (Some(problem), status) => format!("the PDF's digital seal is {status}: {problem}"),
@@ -89,15 +99,18 @@ impl Seal {
         })
     }
 
+    /// The status in the text. The JSON form has the key `expired` instead.
+    fn displayed_status(&self) -> &'static str {
+        if self.is_expired && matches!(self.status, "trusted" | "intact") { EXPIRED } else { self.status }
+    }
+
     /// Describes whether the seal authenticates the PDF's printed pages.
     pub(super) fn page_authenticity(&self) -> String {
         let signer = self.signer.as_deref().unwrap_or_default();
-        let caution = if self.is_expired { "; see the caution about the seal's age below" } else { "" };
-        match self.status {
-            "trusted" => format!("sealed by {signer:?}{caution}"),
-            "intact" => {
-                format!("sealed in the name of {signer:?}, which is NOT VERIFIED without --seal-ca{caution}")
-            }
+        match self.displayed_status() {
+            "trusted" => format!("sealed by {signer:?}"),
+            "intact" => format!("sealed in the name of {signer:?}, which is NOT VERIFIED without --seal-ca"),
+            EXPIRED => "NOT AUTHENTICATED: the PDF's seal has expired. Rely only on this output".to_owned(),
             "none" => "NOT AUTHENTICATED: the PDF has no seal. Rely only on this output".to_owned(),
             AMENDED => "NOT AUTHENTICATED: the PDF was amended after it was sealed. Rely only on this output"
                 .to_owned(),
@@ -118,7 +131,7 @@ impl Seal {
             }
             _ => self.problem.clone().unwrap_or_default(),
         };
-        let mut rows = vec![("Seal", format!("{}: {meaning}", self.status))];
+        let mut rows = vec![("Seal", format!("{}: {meaning}", self.displayed_status()))];
         rows.extend(self.signer.clone().map(|signer| ("Sealed by", signer)));
         rows.extend(self.issuer.clone().map(|issuer| ("Issuer", issuer)));
         if let (Some(time), Some(authority)) = (&self.timestamp, &self.timestamp_authority) {
