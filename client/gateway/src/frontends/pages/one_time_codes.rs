@@ -3,10 +3,10 @@
 //! # Specification
 //!
 //! A code has six digits and is valid for [`CODE_LIFETIME`], for one mail. It can be reused, so that pressing a button
-//! twice has the same result twice. Until it has been entered, a request within an hour of the last one sends the same
-//! code again, from the same return path, and restarts its lifetime: whichever mail arrives first will do. At most
-//! [`MAX_SENT_PER_HOUR`] are sent in an hour. After [`MAX_WRONG_ATTEMPTS`] wrong ones no code is accepted or sent for
-//! an hour.
+//! twice has the same result twice, but closing the mail voids it. Until it has been entered, a request within an hour
+//! of the last one sends the same code again, from the same return path, and restarts its lifetime: whichever mail
+//! arrives first will do. At most [`MAX_SENT_PER_HOUR`] are sent in an hour. After [`MAX_WRONG_ATTEMPTS`] wrong ones no
+//! code is accepted or sent for an hour.
 //!
 //! # Guarantees
 //!

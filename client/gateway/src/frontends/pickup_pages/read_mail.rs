@@ -59,14 +59,10 @@ pub(super) async fn deliver(context: MailPageContext) -> Response {
     or_error_page(&context, Box::pin(send_to_mailbox(&context)).await)
 }
 
-/// `POST /m/LINK/leave`: ends this browser's session.
+/// `POST /m/LINK/leave`: closes the mail.
 pub(super) async fn end_session(context: MailPageContext) -> Response {
-    if context.may_read().await.unwrap_or(false) {
-        context.pickup.opened_mails.close(&context.delivery.exchange);
-    }
-    let result = sessions::end(&context.pickup.gateway.store, &context.cookies).await;
-    if let Err(error) = result {
-        return layout::internal_error_page(&context.presentation, &error.into());
+    if let Err(error) = sessions::end(&context).await {
+        return layout::internal_error_page(&context.presentation, &error);
     }
     let mut response = notice_page(&context, StatusCode::OK, "read-left", &html! {});
     let cookie = sessions::cookie(None, &context.root_path(), context.pickup.is_https());

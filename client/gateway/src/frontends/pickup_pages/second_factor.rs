@@ -27,6 +27,11 @@ pub(super) enum SecondFactorResult {
     Pending(Response),
 }
 
+/// The key under which a link's SMS code and its wrong attempts at the factor are stored.
+pub(super) fn code_key(link: &str) -> String {
+    format!("{link}:factor")
+}
+
 /// Checks the mail's second factor, if it has one. The caller has already checked the code from the mailbox.
 pub(super) async fn check(
     context: &MailPageContext,
@@ -36,8 +41,7 @@ pub(super) async fn check(
     let authentication = Authentication::new(evidence::authentication_method(
         context.second_factor().map_or("", SecondFactor::name),
     ));
-    let (codes, code_key) =
-        (OneTimeCodes::of(&context.pickup.gateway), format!("{}:factor", context.delivery.link));
+    let (codes, code_key) = (OneTimeCodes::of(&context.pickup.gateway), code_key(&context.delivery.link));
     let (result, wrong_text_id) = match (context.second_factor(), form.factor.trim()) {
         (None, _) => return Ok(SecondFactorResult::Passed(authentication)),
         (Some(SecondFactor::Oidc { .. }), ticket) => {

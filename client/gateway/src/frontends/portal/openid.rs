@@ -27,6 +27,9 @@ use crate::storage::store::portal_sessions::PortalSession;
 pub(super) const CALLBACK_PATH: &str = "/oidc/callback/{domain}";
 const LOGIN_COOKIE: &str = "login";
 const LOGIN_SECONDS: u64 = 1800;
+const SIGNED_OUT_COOKIE: &str = "signed-out";
+/// As long as OpenID providers commonly keep a browser signed in.
+const SIGNED_OUT_SECONDS: u64 = 90 * 86_400;
 const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
 /// A login in progress. The browser keeps it in a cookie, which ties the provider's answer to that browser.
@@ -46,12 +49,21 @@ fn redirect_uri(context: &RequestContext, domain: &str) -> String {
     )
 }
 
+/// Has this browser's next sign-in ask the provider for a new login, since the session there outlasts a sign-out here.
+pub(super) fn require_new_login(context: &RequestContext, response: Response) -> Response {
+    context.set_cookie(response, SIGNED_OUT_COOKIE, "yes", SIGNED_OUT_SECONDS)
+}
+
 pub(super) async fn begin(context: &RequestContext, user: &Address, fields: &Fields) -> PageResult {
     let provider = context.gateway().portal_oidc.get(domain(user)).ok_or(Failure::NotFound)?;
     let (domain, next) = (domain(user).to_owned(), local_path(fields.get("next")).to_owned());
     let login = Login { domain, state: random_id(), secrets: LoginSecrets::for_single_sign_on(), next };
     let uri = redirect_uri(context, &login.domain);
-    Ok(match provider.login_url(&uri, &login.state, &login.secrets, &[("login_hint", user.as_str())]).await {
+    let mut parameters = vec![("login_hint", user.as_str())];
+    if context.cookie(SIGNED_OUT_COOKIE) == Some("yes") {
+        parameters.push(("prompt", "login"));
+    }
+    Ok(match provider.login_url(&uri, &login.state, &login.secrets, &parameters).await {
         Ok(url) => {
             let cookie = BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&login)?);
             context.set_cookie(redirect(url.as_str()), LOGIN_COOKIE, &cookie, LOGIN_SECONDS)
@@ -110,7 +122,8 @@ pub(super) async fn callback(
         provider_session: claim_digest(&claims, "sid").unwrap_or_default(),
         ..session::new(&context.portal.settings, user, context.now)
     };
-    Ok(context.set_cookie(session::begin(&context, &session, &login.next).await?, LOGIN_COOKIE, "", 0))
+    let response = session::begin(&context, &session, &login.next).await?;
+    Ok(context.set_cookie(context.set_cookie(response, LOGIN_COOKIE, "", 0), SIGNED_OUT_COOKIE, "", 0))
 }
 
 fn user_of(claims: &Claims, expected_domain: &str) -> Result<Address, LoginError> {

@@ -12,7 +12,7 @@ use maud::html;
 use sha2::{Digest as _, Sha256};
 
 use super::visit::{self, Failure, PageResult, RequestContext, User, link, local_path, redirect};
-use super::{form, layout};
+use super::{form, layout, openid};
 use crate::config::PortalConfig;
 use crate::model::random_id;
 use crate::storage::store::portal_sessions::PortalSession;
@@ -110,9 +110,13 @@ async fn end(context: &RequestContext) -> store::Result<()> {
     context.store().remove_portal_session(&digest(&[secret])).await
 }
 
+/// Also ends the ways back that the next person at this browser would have: unused codes, and single sign-on.
 pub(super) async fn sign_out(Extension(context): Extension<Arc<RequestContext>>) -> PageResult {
+    if let Some(session) = &context.session {
+        context.store().void_sign_in_codes(&session.address).await?;
+    }
     end(&context).await?;
-    Ok(context.set_cookie(redirect("/sign-in"), COOKIE, "", 0))
+    Ok(context.set_cookie(openid::require_new_login(&context, redirect("/sign-in")), COOKIE, "", 0))
 }
 
 /// Requires a session. A form that is posted without one is returned in a page that can submit it again, so that no

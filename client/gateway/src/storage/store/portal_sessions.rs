@@ -5,7 +5,7 @@ use sqlx::Row as _;
 
 use super::database::Query;
 use super::{Result, Store, address, millis, time};
-use crate::model::{AddressOrDomain, domain};
+use crate::model::{AddressOrDomain, address_hash, domain};
 
 #[derive(Clone, Debug)]
 pub(crate) struct PortalSession {
@@ -91,14 +91,30 @@ impl Store {
         self.database.execute(delete.bind(digest)).await.map(drop)
     }
 
-    /// Ends these users' sessions on all gateways, and returns their number.
+    /// Ends these users' sessions on all gateways, and returns their number. It voids the unused sign-in codes of those
+    /// who had a session, or are named by their address.
     ///
     /// # Errors
     ///
     /// When the database can't be written.
     pub async fn end_portal_sessions(&self, users: &AddressOrDomain) -> Result<u64> {
-        let delete = sqlx::query("DELETE FROM portal_sessions WHERE address = $1 OR domain = $1");
-        self.database.execute(delete.bind(users.to_string().to_ascii_lowercase())).await
+        let delete =
+            sqlx::query("DELETE FROM portal_sessions WHERE address = $1 OR domain = $1 RETURNING address");
+        let rows =
+            self.database.execute_returning(delete.bind(users.to_string().to_ascii_lowercase())).await?;
+        if let AddressOrDomain::Address(user) = users {
+            self.void_sign_in_codes(user).await?;
+        }
+        for row in &rows {
+            self.void_sign_in_codes(&address(row, "address")?).await?;
+        }
+        Ok(rows.len() as u64)
+    }
+
+    /// Voids the codes that were mailed to this user, and have not started a session.
+    pub(crate) async fn void_sign_in_codes(&self, user: &Address) -> Result<()> {
+        let delete = sqlx::query("DELETE FROM pickup_logins WHERE link = 'portal:' || $1");
+        self.database.execute(delete.bind(address_hash(user))).await.map(drop)
     }
 
     /// Links an account and an address at their first sign-in. Returns `false` if either is linked otherwise.

@@ -36,8 +36,17 @@ impl Store {
         Ok(delete("pickup_sessions").await? + delete("portal_sessions").await?)
     }
 
-    pub(crate) async fn remove_session(&self, digest: &str) -> Result<()> {
-        let query = sqlx::query("DELETE FROM pickup_sessions WHERE cookie = $1").bind(digest);
-        self.database.execute(query).await.map(drop)
+    /// Ends all sessions of a link, and voids the codes and logins that could start one. `factor_key` identifies the
+    /// code of its second factor. The counts of sent and wrong codes stay.
+    pub(crate) async fn end_link_access(&self, link: &str, factor_key: &str) -> Result<()> {
+        let void_codes = sqlx::query("UPDATE pickup_codes SET code = $3 WHERE link IN ($1, $2)");
+        self.database.execute(void_codes.bind(link).bind(factor_key).bind(Vec::<u8>::new())).await?;
+        // The sessions go last, since only a browser with one can repeat this after a failure.
+        for delete in
+            ["DELETE FROM pickup_logins WHERE link = $1", "DELETE FROM pickup_sessions WHERE link = $1"]
+        {
+            self.database.execute(sqlx::query(delete).bind(link)).await?;
+        }
+        Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //! holds, and Postfix by a list of mails.
 
 mod accepting;
+mod closing;
 mod display;
 mod downloads;
 mod factors;

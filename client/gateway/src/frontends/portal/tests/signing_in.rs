@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::frontends::portal::session;
 use crate::frontends::portal::visit::local_path;
 use crate::model::AddressOrDomain;
+use crate::testing::{serve_http, write_secret};
 
 async fn is_signed_in(browser: &Browser) -> bool {
     browser.get("/").await.path == "/"
@@ -36,6 +37,62 @@ async fn a_code_works_once_in_its_browser() {
     elsewhere.post("/sign-out", &[]).await;
     assert!(!is_signed_in(&copy).await && !is_signed_in(&browser).await);
     browser.post("/sign-in/code", &form).await.expect(422, "incorrect");
+}
+
+#[tokio::test]
+async fn signing_out_voids_unused_codes() {
+    for users in [
+        None,
+        Some(AddressOrDomain::Address(address(ANNA))),
+        Some(AddressOrDomain::Domain("example.org".into())),
+    ] {
+        let portal = PortalGateway::new().await;
+        let (browser, mut codes) = (portal.browser(), Vec::new());
+        for _ in 0..2 {
+            browser.post("/sign-in", &[("address", ANNA)]).await;
+            codes.push(code_in(&portal.await_mail(ANNA, "sign-in code").await));
+        }
+        assert_ne!(codes[0], codes[1]);
+        browser.post("/sign-in/code", &[("address", ANNA), ("code", &codes[0])]).await.expect(200, ANNA);
+        match users {
+            None => drop(browser.post("/sign-out", &[]).await),
+            Some(users) => assert_eq!(portal.gateway.store.end_portal_sessions(&users).await.unwrap(), 1),
+        }
+        for code in &codes {
+            browser
+                .post("/sign-in/code", &[("address", ANNA), ("code", code)])
+                .await
+                .expect(422, "incorrect");
+        }
+    }
+}
+
+#[tokio::test]
+async fn signing_out_ends_single_sign_on() {
+    let portal = PortalGateway::new().await;
+    let discovery = async |headers: axum::http::HeaderMap| {
+        let url = format!("http://{}", headers["host"].to_str().unwrap());
+        // The browser of these tests follows a redirect within the portal, and so records it.
+        let login = format!("{url}/login");
+        axum::Json(serde_json::json!({
+            "issuer": url, "authorization_endpoint": login, "token_endpoint": url, "jwks_uri": url,
+        }))
+    };
+    let router =
+        axum::Router::new().route("/.well-known/openid-configuration", axum::routing::get(discovery));
+    let (issuer, secret) = (serve_http(router).await, portal.directory.join("secret"));
+    write_secret(&secret, "s3cret");
+    let oidc = format!("issuer = '{issuer}'\nlabel = 'ID'\nclient_id = 'a'\nclient_secret_file = {secret:?}");
+    let gateway = portal.open_second(|config| {
+        let settings = config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap();
+        settings.oidc = Some(toml::from_str(&oidc).unwrap());
+    });
+    let browser = portal.log_in(ANNA).await.via(&gateway.await);
+    for is_signed_out in [false, true] {
+        let url = browser.post("/sign-in", &[("address", ANNA)]).await.path;
+        assert!(url.contains("/login?") && url.contains("prompt=login") == is_signed_out, "{url}");
+        browser.post("/sign-out", &[]).await;
+    }
 }
 
 #[tokio::test]
