@@ -97,6 +97,9 @@ pub enum Addressee<'t> {
     Address(&'t Address),
     /// The holder of one signing key, which may be certified for the address later. Requires [`Protocol::Cmp1`].
     Key(&'t Address, KeyId),
+    /// An identity whose keys the sealer knows, and which may be certified later. It needs no card for
+    /// [`Protocol::Cmp2`].
+    Identity(&'t Identity),
 }
 
 /// The result of sealing a mail.
@@ -198,12 +201,17 @@ fn resolve_addressee(
         }
         Addressee::Address(address) => (address, None),
         Addressee::Key(address, key) => (address, Some(key)),
+        Addressee::Identity(recipient) => (recipient.address(), Some(recipient.key_id())),
     };
     let decryption_policy = match (protocol, to) {
         (Protocol::Cmp1, _) => DecryptionPolicy::Cmp1,
         (Protocol::Cmp2, Addressee::Card(card)) => {
             DecryptionPolicy::Cmp2 { recipient: card.sealing_key(), sender: sender.sealing_key().public() }
         }
+        (Protocol::Cmp2, Addressee::Identity(recipient)) => DecryptionPolicy::Cmp2 {
+            recipient: recipient.sealing_key().public(),
+            sender: sender.sealing_key().public(),
+        },
         (Protocol::Cmp2, _) => {
             // Reported as `Io`, because a new variant would break programs that match all of them.
             let message = format!(

@@ -166,7 +166,11 @@ async fn evidence_files(
             full => full.map(|full| Some(full?.pdf)),
         };
         files.push(("certificate.pdf", require_file(certificate)));
-        files.push((PROOF_FILE, require_file(evidence::proof(gateway, mail).await)));
+        let proof = match includes_content {
+            true => evidence::proof(gateway, mail).await,
+            false => evidence::proof_without_key(gateway, mail).await,
+        };
+        files.push((PROOF_FILE, require_file(proof)));
     } else {
         let certificate = evidence::posting_certificate(gateway, mail, includes_content).await;
         files.push(("posting.pdf", certificate.map(|certificate| Some(certificate?.pdf.into()))));

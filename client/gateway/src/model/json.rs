@@ -47,8 +47,8 @@ pub(crate) struct MailObject {
     /// Why it could not be delivered, in the words of a mail server; null if there was no failure.
     #[schema(required, example = "552 5.2.2 mailbox full")]
     detail: Option<String>,
-    /// `CMP2`: only the two parties' keys open it. `CMP1`: the recipient had no card (public key), and reads
-    /// on the provider's page.
+    /// `CMP2`: only the two parties' keys open it. `CMP1`: the recipient had no card (public key), and the
+    /// mail needs neither a second factor nor a confirmation.
     #[schema(example = "CMP2")]
     protocol: String,
     /// The id of the exchange that the cluster decides on, as it appears in the proof and the delivery certificate.

@@ -188,7 +188,8 @@ pub struct MailForPickup {
     pub recipient: Address,
     /// The language of the invitation.
     pub language: String,
-    /// The protocol variant. Under CMP2 the recipient is a customer, whose identity decrypts the mail.
+    /// CMP2 if the mail is encrypted to a customer's key, which gateways of all releases keep as that customer's once
+    /// he has answered. So a mail with a one-time key has CMP1 here, whatever its terms say.
     pub protocol: Protocol,
     /// When it was sealed.
     pub created: Timestamp,

@@ -11,7 +11,7 @@
 //! - When a mail is returned, its sealed part, its opening, its link and its tasks are stored and synced.
 //! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
 //! - The terms of a mail with a second factor or a confirmer name a one-time key, so no other certificate for the
-//!   address can sign.
+//!   address can sign. The mail is encrypted to that key (CMP2), so the cluster's token alone does not decrypt it.
 
 mod confirmation;
 mod content_warnings;
@@ -40,7 +40,6 @@ use fairpost::seal::{self, Addressee, Options, Sealed};
 use fairpost::spool::Spool;
 use fairpost::{Address, Card, Identity, Protocol, Trust};
 use fairpost_mime::mime::FileList;
-use fairpost_proto::ids::KeyId;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
@@ -154,8 +153,10 @@ async fn seal_and_store(
     let (mail, header, identity) = Box::pin(seal(gateway, validated, plan)).await?;
     let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
     tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
-    // Under CMP2 only the recipient or his own provider has the key that decrypts the mail.
-    let has_pickup_here = mail.protocol == Protocol::Cmp1 || gateway.config.is_customer(&mail.recipient);
+    // Under CMP2 only the recipient or his own provider has the key that decrypts the mail, unless it was made here.
+    let has_pickup_here = mail.protocol == Protocol::Cmp1
+        || mail.options.needs_one_time_key()
+        || gateway.config.is_customer(&mail.recipient);
     let delivery = has_pickup_here.then(|| mail_for_pickup(&mail, identity));
     if store
         .add_sealed_mail(&mail, Some(&header), delivery.as_ref(), &tasks)
@@ -310,7 +311,7 @@ enum ReceiptSigner {
     /// Whoever has a certificate for the address.
     Address,
     /// This gateway, after the second factor.
-    OneTimeKey(KeyId),
+    OneTimeKey(Box<Identity>),
 }
 
 /// Decides who can sign the receipt. Also returns the recipient's encrypted identity, if it is generated here.
@@ -326,7 +327,8 @@ async fn choose_signer(
     let encrypt = |identity: &Identity| gateway.vault.encrypt(identity.to_secret_text()?.as_bytes());
     if plan.options.needs_one_time_key() {
         let identity = Identity::generate(recipient.clone());
-        return Ok((ReceiptSigner::OneTimeKey(identity.key_id()), Some(encrypt(&identity)?)));
+        let encrypted = encrypt(&identity)?;
+        return Ok((ReceiptSigner::OneTimeKey(Box::new(identity)), Some(encrypted)));
     }
     let now = fairpost::now();
     let (card, identity) = match &plan.card {
@@ -428,7 +430,7 @@ fn mail_for_pickup(mail: &Mail, identity: Option<Vec<u8>>) -> MailForPickup {
         sender: mail.sender.clone(),
         recipient: mail.recipient.clone(),
         language: mail.language.clone(),
-        protocol: mail.protocol,
+        protocol: if mail.options.needs_one_time_key() { Protocol::Cmp1 } else { mail.protocol },
         created: mail.created,
         expires: mail.expires,
         identity,
@@ -457,7 +459,7 @@ impl SealingInputs {
         let (addressee, protocol) = match &signer {
             ReceiptSigner::Card(card) => (Addressee::Card(card), Protocol::Cmp2),
             ReceiptSigner::Address => (Addressee::Address(&recipient), Protocol::Cmp1),
-            ReceiptSigner::OneTimeKey(key) => (Addressee::Key(&recipient, *key), Protocol::Cmp1),
+            ReceiptSigner::OneTimeKey(identity) => (Addressee::Identity(identity), Protocol::Cmp2),
         };
         let now = fairpost::now();
         let options = Options { protocol, lifetime: deadline.lifetime(now), now: Some(now) };

@@ -5,7 +5,7 @@
 //! | of posting | the proof of posting, and for the sender's first notification the opening | not stored |
 //! | full | both proofs, the timeline, and the letter: the sealed mail if accepted, else the opening | `keep_days` |
 //! | of an archived mail | both proofs, the timeline, and the hashes of the letter and its attachments | not stored |
-//! | without content | both proofs and the timeline | `evidence.keep_days` |
+//! | without content | both proofs and the timeline, but not the key of a CMP2 mail | `evidence.keep_days` |
 //!
 //! # Guarantees
 //!
@@ -234,8 +234,16 @@ pub(crate) async fn certificate_without_content(
     if let Some(stored) = gateway.store.files().read_intact(&name).await? {
         return Ok(Some(stored));
     }
-    let Some(inputs) = load_proofs(gateway, mail).await? else { return Ok(None) };
+    let Some(inputs) = load_proofs_without_key(gateway, mail).await? else { return Ok(None) };
     write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), inputs, &name).await
+}
+
+/// The proof of the certificate without content.
+pub(crate) async fn proof_without_key(
+    gateway: &Gateway,
+    mail: &Mail,
+) -> anyhow::Result<Option<SpooledBuffer>> {
+    Ok(load_proofs_without_key(gateway, mail).await?.and_then(|inputs| Some(inputs.proof?.to_bytes().into())))
 }
 
 /// Generates and stores the delivery certificates of a mail at a final stage, unless they exist.
@@ -249,7 +257,7 @@ pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow
 
 /// Replaces a mail's stored certificates by ones with its current timeline. If that fails, the old ones stay.
 pub(crate) async fn reissue(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
-    let Some(inputs) = load_proofs(gateway, mail).await? else { return Ok(()) };
+    let Some(inputs) = load_proofs_without_key(gateway, mail).await? else { return Ok(()) };
     gateway.store.expect_own_files().await?;
     if !mail.is_archived {
         Box::pin(write_full_certificate(gateway, mail)).await?;
@@ -326,6 +334,17 @@ async fn load_proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<De
         proof: Some(trust.map_or_else(|_| Proof::parse(&bytes), |trust| Proof::parse_with(&bytes, &trust))?),
         posting,
         ..DeliveryCertificateInputs::default()
+    }))
+}
+
+/// Like `load_proofs`, without the key with which the proof would decrypt any copy of a CMP2 mail.
+async fn load_proofs_without_key(
+    gateway: &Gateway,
+    mail: &Mail,
+) -> anyhow::Result<Option<DeliveryCertificateInputs>> {
+    Ok(load_proofs(gateway, mail).await?.map(|inputs| DeliveryCertificateInputs {
+        proof: inputs.proof.map(|proof| Proof { disclosure: None, ..proof }),
+        ..inputs
     }))
 }
 

@@ -12,6 +12,7 @@ mod provider_acts;
 mod restored;
 mod retention;
 mod runner;
+mod second_factor;
 mod undecidable;
 mod unrecorded;
 mod upgrade;
