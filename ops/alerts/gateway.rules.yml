@@ -133,8 +133,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has refused a reload"
-          description: "It still serves the customers that it had before."
+          summary: "{{ $labels.instance }} has refused a reload or a customer"
+          description: "It still serves the customers that it had before. Its log has the reason."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayreloadfailed"
 
       - alert: FairpostGatewayConfigInvalid

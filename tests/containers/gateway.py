@@ -95,7 +95,7 @@ def restore():
     assert request(link("cleo@example.net")).status == 200
     mail.accept(MAILPIT, link(mail.BEN))
 
-    execute(POD, "fairpost-gateway export --out evidence example.org")
+    execute(POD, "fairpost-gateway export --with-content --out evidence example.org")
     shell(f"kubectl cp {POD}:evidence evidence")
     assert mail.BEN in "".join(path.read_text() for path in Path("evidence").rglob("*.csv"))
 

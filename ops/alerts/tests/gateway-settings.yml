@@ -109,8 +109,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, instance: g1, severity: warning}
             exp_annotations:
-              summary: "g1 has refused a reload"
-              description: "It still serves the customers that it had before."
+              summary: "g1 has refused a reload or a customer"
+              description: "It still serves the customers that it had before. Its log has the reason."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayreloadfailed"
   - interval: 15s
     input_series:

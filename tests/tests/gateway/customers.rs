@@ -87,15 +87,23 @@ async fn a_customer_is_revoked_replaced_and_removed() {
     revoke(&provider, &replaced.out).await;
 
     for address in [ANNA, "d@example.net"] {
-        let refused = provider.command(&["customer", "remove", address]).await;
+        let refused = provider.command(&["customer", "remove", "--yes", address]).await;
         assert!(refused.code == Some(1) && refused.err.contains("--force"), "{refused:?}");
     }
     assert_eq!(
         json(&provider, &["mail", "find", "--all", "c@example.net"]).await["mails"][0]["stage"],
         "accepted"
     );
-    assert_eq!(json(&provider, &["customer", "remove", "c@example.net"]).await["received_mails"], 1);
-    let removed = json(&provider, &["customer", "remove", "--force", ANNA]).await;
+    let preview = provider.command(&["customer", "remove", "--force", ANNA]).await;
+    assert!(preview.out.starts_with(b"Would erase"), "{preview:?}");
+    assert!(preview.code == Some(1) && preview.err.contains("add --yes"), "{preview:?}");
+    let unchosen = provider.command(&["export", "--out", "/nonexistent/export", ANNA]).await;
+    assert!(
+        unchosen.code == Some(64) && unchosen.err.contains("--with-content|--without-content"),
+        "{unchosen:?}"
+    );
+    assert_eq!(json(&provider, &["customer", "remove", "--yes", "c@example.net"]).await["received_mails"], 1);
+    let removed = json(&provider, &["customer", "remove", "--yes", "--force", ANNA]).await;
     assert_eq!((&removed["identities"], &removed["clusters"][0]["cluster"]), (&3.into(), &"one".into()));
     assert_eq!(json(&provider, &["customer", "list"]).await["customers"], Value::Array(vec![]));
     assert_eq!(json(&provider, &["status"]).await["mails"], Value::Array(vec![]));

@@ -14,8 +14,8 @@ use crate::site::TestProvider;
 const MAIL_ID: &str = "942463ec7e872e1d756915cfcf252878";
 
 /// Each command with its arguments, and a `--target` that finds its entry. They must run in this order.
-const RECORDED_COMMANDS: [(&str, &str, &str); 19] = [
-    ("export", "law.example --out ROOT/export", "law.example"),
+const RECORDED_COMMANDS: [(&str, &str, &str); 20] = [
+    ("export", "law.example --with-content --out ROOT/export", "law.example"),
     ("customer export", "Clerk@law.example --out ROOT/clerk.id", "clerk@law.example"),
     ("customer replace", "clerk@law.example", "law.example"),
     ("customer replace", "--all", ""),
@@ -31,7 +31,8 @@ const RECORDED_COMMANDS: [(&str, &str, &str); 19] = [
     ("mail withdraw", "--sender law.example --since 2026-01-01", "law.example"),
     ("outage add", "--from 2026-09-20 --until 2026-09-21 --reason Payroll", ""),
     ("outage correct", "c43742d34530 --reason Payroll", "c43742d34530"),
-    ("customer remove", "--force partner@law.example", "partner@law.example"),
+    ("customer remove", "--force --yes partner@law.example", "partner@law.example"),
+    ("customer reopen", "shop.example", "shop.example"),
     ("customer close", "--at 2026-12-01 shop.example", "shop.example"),
     ("after-restore", "", ""),
 ];
@@ -117,6 +118,8 @@ async fn commands_act_only_after_their_journal_entry() {
         fairpost::now().millis() + 86_400_000
     );
     data.sql(&extend_deadline);
+    // Only `shop.example` has been removed.
+    data.sql("INSERT INTO gateway_domains VALUES ('one', 'law.example', 1, 0), ('one', 'shop.example', 0, 0)");
     for (index, (name, arguments, target)) in RECORDED_COMMANDS.into_iter().enumerate() {
         let (line, digest) = (format!("{name} {arguments}"), data.sql(REFUSE_ENTRIES));
         let refused = data.run(&line).await;
@@ -142,14 +145,15 @@ async fn commands_act_only_after_their_journal_entry() {
         text.lines().count() == entries.len() && !text.contains("Payroll") && !text.contains("fp_"),
         "{text}"
     );
-    assert!(text.contains("customer remove --force partner@law.example\n"), "{text}");
+    assert!(text.contains("customer remove --force --yes partner@law.example\n"), "{text}");
     let time = entries[5]["time"].as_str().unwrap();
     assert_eq!(journal_entries(&data.gateway, &format!("--before {time}")).await, entries[..5]);
     assert_eq!(journal_entries(&data.gateway, &format!("--from {time}")).await, entries[5..]);
     assert!(journal_entries(&data.gateway, "--target aw.example").await.is_empty());
 
     // A refused erasure and a dry run leave no entry, which would look like an erasure to repeat after a restore.
-    assert_eq!(data.run("customer remove clerk@law.example").await.code, Some(1));
+    assert_eq!(data.run("customer remove --yes clerk@law.example").await.code, Some(1));
+    assert_eq!(data.run("customer remove --force clerk@law.example").await.code, Some(1));
     data.gateway.succeed("customer remove --dry-run clerk@law.example").await;
     assert_eq!(journal_entries(&data.gateway, "").await, entries);
 }

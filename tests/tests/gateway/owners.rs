@@ -30,11 +30,7 @@ async fn an_account_can_be_closed_retroactively() {
     })
     .await
     .unwrap();
-    let warning = new_key("next").await.err;
-    assert!(
-        ["\"former\"", "mails since", "close --at"].iter().all(|words| warning.contains(words)),
-        "{warning}"
-    );
+    assert_eq!(new_key("next").await.code, Some(0));
     send(&provider, "b@example.net").await;
 
     let refused = provider.command(&["customer", "close", "example.org"]).await;
@@ -56,7 +52,7 @@ async fn an_account_can_be_closed_retroactively() {
     let withdraw = "mail withdraw --sender example.org --since 2020-01-01";
     assert!(provider.gateway.succeed(&format!("{withdraw} --former 1 --dry-run")).await.contains(" 1 open"));
     assert!(provider.gateway.succeed(&format!("{withdraw} --dry-run")).await.contains(" 1 open"));
-    provider.gateway.succeed("customer remove --former 1 --force example.org").await;
+    provider.gateway.succeed("customer remove --yes --former 1 --force example.org").await;
     assert!(provider.gateway.succeed(withdraw).await.contains(" 1 open"));
     provider.gateway.wait_for_stage("withdrawn", 1).await;
     revoke(&provider, report["certificates"][0]["pem"].as_str().unwrap().as_bytes()).await;

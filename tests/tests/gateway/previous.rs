@@ -81,7 +81,7 @@ async fn run_beside(commit: &str, disabled_link_notice: &str, disabled_link_stat
 
     // With the new gateway stopped, the old one must report what the new program's commands have done.
     new_gateway.kill();
-    new_gateway.succeed("customer remove --force erased@example.net").await;
+    new_gateway.succeed("customer remove --yes --force erased@example.net").await;
     wait_for_notification(&provider, "erased@example.net", disabled_link_notice).await;
     send(&provider, "alone@example.net").await;
     provider.gateway.succeed("mail withdraw --sender example.org --since 2020-01-01").await;

@@ -83,7 +83,8 @@ async fn a_removed_customers_mail_still_ends() {
     assert!(browser.accept(&provider, BEN).await.contains("It ends."));
     wait_for_notification("certificate.pdf").await;
     let out = directory.path().join("evidence");
-    let exported = provider.command(&["export", "--out", out.to_str().unwrap(), "example.org"]).await;
+    let exported =
+        provider.command(&["export", "--with-content", "--out", out.to_str().unwrap(), "example.org"]).await;
     assert_eq!(exported.code, Some(0), "{exported:?}");
     assert!(std::fs::read_to_string(out.join("index.csv")).unwrap().contains(BEN));
 }
@@ -109,7 +110,8 @@ async fn erasing_a_closed_account_spares_its_successor() {
     };
     let export_recipients = async |name: &str, owner: &str| {
         let out = directory.path().join(name);
-        let arguments = ["export", "--out", out.to_str().unwrap()].into_iter().chain(owner.split(' '));
+        let arguments =
+            ["export", "--with-content", "--out", out.to_str().unwrap()].into_iter().chain(owner.split(' '));
         run_expecting(&provider, 0, &arguments.collect::<Vec<_>>()).await;
         let index = std::fs::read_to_string(out.join("index.csv")).unwrap();
         [BEN, CARL].map(|recipient| index.contains(recipient))
@@ -118,15 +120,28 @@ async fn erasing_a_closed_account_spares_its_successor() {
     deliver(BEN, 1).await;
     assert!(command(1, "customer close example.org").await.contains("still a customer"));
     edit_and_reload("['example.org', ", "[").await;
-    assert!(command(1, "customer remove example.org").await.contains("customer close example.org"));
-    command(0, "customer close example.org").await;
-    edit_and_reload("['example.com'", "['example.org', 'example.com'").await;
+    assert!(command(1, "customer remove --yes example.org").await.contains("customer close example.org"));
+    let reload =
+        async || run("fairpost-gateway", ["reload", &provider.gateway.pid().to_string()], b"").await.unwrap();
+    for decision in ["reopen", "close"] {
+        provider.edit("['example.com'", "['example.org', 'example.com'");
+        let (refused, way_out) = (reload().await, format!("customer {decision} example.org"));
+        assert!(refused.code == Some(1) && refused.err.contains(&way_out), "{refused:?}");
+        provider.gateway.wait_for_metric("fairpost_gateway_reload_failed 1").await;
+        assert!(command(1, "api-key new --name next example.org").await.contains(&way_out));
+        command(0, &way_out).await;
+        assert!(command(0, "journal").await.contains(&way_out));
+        assert_eq!(reload().await.code, Some(0));
+        if decision == "reopen" {
+            edit_and_reload("['example.org', ", "[").await;
+        }
+    }
     deliver(CARL, 2).await;
     assert_eq!(export_recipients("former", "--former 1 example.org").await, [true, false]);
     assert_eq!(export_recipients("latest", "example.org").await, [false, true]);
 
-    assert!(command(1, "customer remove example.org").await.contains("--former 1"));
-    command(0, "customer remove --former 1 example.org").await;
+    assert!(command(1, "customer remove --yes example.org").await.contains("--former 1"));
+    command(0, "customer remove --yes --former 1 example.org").await;
     let status = command(0, "status -o json").await;
     assert!(!status.contains(BEN) && status.contains(CARL), "{status}");
     assert_eq!(export_recipients("spared", "example.org").await, [false, true]);

@@ -74,12 +74,13 @@ async fn lost_rows_are_reported_and_mails_open() {
     assert!(browser.submit_failing_form("/accept", &form).await.contains("fault in our service"));
     provider.gateway.wait_for_metric("fairpost_gateway_server_errors_total{frontend=\"pickup\"} 1").await;
     assert_output(&provider, "check", 2, "lacks the marker").await;
-    assert_output(&provider, &format!("customer remove {SENDER}"), 1, "lacks the marker").await;
+    assert_output(&provider, &format!("customer remove --yes {SENDER}"), 1, "lacks the marker").await;
     // A running probe may have recreated the directory.
     drop(fs::remove_dir_all(data.join("files/sealed")));
     fs::rename(data.join("away"), data.join("files/sealed")).unwrap();
 
     provider.gateway.kill();
-    assert_output(&provider, &format!("customer remove {SENDER}"), 0, "2  files of mails that are not").await;
+    assert_output(&provider, &format!("customer remove --yes {SENDER}"), 0, "2  files of mails that are not")
+        .await;
     assert_eq!(fs::read_dir(data.join("files/openings")).unwrap().count(), 0);
 }

@@ -71,7 +71,10 @@ async fn a_new_ca_certifies_no_stolen_key() {
     assert!(ben.read("/mail").await.contains("It ends."));
     assert!(ben.download("/certificate").await.starts_with(b"%PDF"));
     let directory = tempfile::tempdir().unwrap();
-    provider.gateway.succeed(&format!("export example.org --out {}", directory.path().display())).await;
+    provider
+        .gateway
+        .succeed(&format!("export example.org --with-content --out {}", directory.path().display()))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

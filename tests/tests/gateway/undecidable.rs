@@ -51,13 +51,16 @@ async fn a_removed_ca_is_reported() {
     .await;
     assert_reported_as_undecidable(&provider).await;
 
-    let refusal = provider.command(&["customer", "remove", ANNA]).await.err;
+    let refusal = provider.command(&["customer", "remove", "--yes", ANNA]).await.err;
     assert!(refusal.contains("can no longer be decided") && !refusal.contains("withdraw"), "{refusal}");
     let directory = tempfile::tempdir().unwrap();
-    provider.gateway.succeed(&format!("export {ANNA} --out {}", directory.path().display())).await;
+    provider
+        .gateway
+        .succeed(&format!("export {ANNA} --with-content --out {}", directory.path().display()))
+        .await;
     let index = fs::read_to_string(directory.path().join("index.csv")).unwrap();
     assert_eq!(index.matches("message.fairpost").count(), 2, "{index}");
-    provider.gateway.succeed(&format!("customer remove --force {ANNA}")).await;
+    provider.gateway.succeed(&format!("customer remove --yes --force {ANNA}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -219,7 +219,7 @@ async fn open(config: Config) -> anyhow::Result<(Arc<Gateway>, Vec<(ListeningSer
         Err(error) => warn!("cannot compare the database with the files: {error:#}"),
         Ok(()) => {}
     }
-    Ok((gateway, listeners))
+    Ok((Box::pin(gateway.admit_customers()).await?, listeners))
 }
 
 /// Whether the error means that the database or the bucket is down. Logs it if so.

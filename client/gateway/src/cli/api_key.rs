@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use fairpost_gateway::api::keys;
 use fairpost_gateway::journal::Action;
-use fairpost_gateway::model::{AddressOrDomain, ApiKey};
+use fairpost_gateway::model::ApiKey;
 use fairpost_gateway::store::Database;
 use serde::Serialize;
 
@@ -33,7 +33,7 @@ impl Subcommands {
     }
 }
 
-/// Create an API key and print it. It is shown only once. Standard error names what the domain already has.
+/// Create an API key and print it. It is shown only once.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway api-key new --name billing anna@example.org")]
 pub(super) struct NewApiKeyArgs {
@@ -50,41 +50,13 @@ pub(super) struct NewApiKeyArgs {
 impl NewApiKeyArgs {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read()?;
-        let (secret, existing_account) = block_on(Box::pin(async {
+        let secret = block_on(Box::pin(async {
             let database = Database::open_existing(&config.database()).await?;
-            // Read this before creating the key: an error afterwards would lose the secret.
-            let existing_account =
-                describe_account(&database, keys::read_owner(&self.owner)?.domain()).await?;
-            Ok((keys::grant(&database, &config, &self.owner, &self.name).await?, existing_account))
+            keys::grant(&database, &config, &self.owner, &self.name).await
         }))?;
         print(&format!("{secret}\n"))?;
-        let _ = write!(std::io::stderr(), "{existing_account}");
         Ok(Exit::Done)
     }
-}
-
-/// Lists a domain's existing keys, webhooks and mails; empty if there are none. Only the provider knows whether they
-/// belong to the new key's owner.
-async fn describe_account(database: &Database, domain: &str) -> anyhow::Result<String> {
-    let mut keys = database.api_keys().await?;
-    keys.retain(|key| key.owner.domain() == domain);
-    let webhooks = webhook::list(database, Some(&AddressOrDomain::Domain(domain.to_owned()))).await?;
-    let first_mail_at = database.first_mail_of_owner(domain).await?;
-    if keys.is_empty() && webhooks.is_empty() && first_mail_at.is_none() {
-        return Ok(String::new());
-    }
-    let mut text = format!("{domain} already has:\n");
-    text.extend(
-        keys.iter()
-            .map(|key| format!("{}  {}  {:?}  created {}\n", key.id, key.owner, key.name, key.created)),
-    );
-    text += &webhook::render_list(&webhooks);
-    text.extend(first_mail_at.map(|time| format!("mails since {time}\n")));
-    Ok(text
-        + &format!(
-            "If these are a former owner's, each owner can read the other's mail until you run `fairpost-gateway \
-             customer close --at TIME {domain}`.\n"
-        ))
 }
 
 /// List the keys, without their secrets.

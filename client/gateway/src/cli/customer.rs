@@ -2,6 +2,7 @@
 
 mod close;
 mod remove;
+mod reopen;
 mod replace;
 mod sign_out;
 
@@ -31,6 +32,7 @@ pub(super) enum Subcommands {
     Export(Export),
     Replace(replace::ReplaceKeys),
     Close(close::Close),
+    Reopen(reopen::Reopen),
     Remove(remove::Remove),
     SignOut(sign_out::SignOut),
 }
@@ -42,6 +44,7 @@ impl Subcommands {
             Self::Export(command) => command.run(),
             Self::Replace(command) => command.run(),
             Self::Close(command) => command.run(),
+            Self::Reopen(command) => command.run(),
             Self::Remove(command) => command.run(),
             Self::SignOut(command) => command.run(),
         }

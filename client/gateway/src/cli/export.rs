@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use fairpost::Timestamp;
 use fairpost_gateway::Gateway;
 use fairpost_gateway::api::keys::read_owner;
@@ -21,7 +21,8 @@ const JSON_VERSION: u32 = 1;
 /// Export a customer's delivery certificates and proofs into a new directory, with a CSV index.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  fairpost-gateway export --out evidence --from 2026-01-01 example.org\n\n\
+    group = ArgGroup::new("content").required(true),
+    after_help = "Example:\n  fairpost-gateway export --without-content --out evidence example.org\n\n\
     The files are not encrypted. Exits with 2 if one is missing, such as a certificate that can't be sealed now."
 )]
 pub(super) struct Export {
@@ -38,8 +39,11 @@ pub(super) struct Export {
     /// Only mails submitted before this day (UTC) or time.
     #[arg(long, value_name = "DATE", value_parser = parse_time)]
     before: Option<Timestamp>,
-    /// Leave out subjects and mails, also where they are still kept.
-    #[arg(long)]
+    /// Include subjects and letters, also those that nobody has accepted. No retention or erasure reaches this copy.
+    #[arg(long, group = "content")]
+    with_content: bool,
+    /// Leave out subjects and letters, also where they are still kept.
+    #[arg(long, group = "content")]
     without_content: bool,
     #[command(flatten)]
     account: OwnerArgs,
@@ -71,9 +75,10 @@ impl Export {
                 .option("--from", self.from)
                 .option("--before", self.before)
                 .option("--former", self.account.former)
+                .flag("--with-content", self.with_content)
                 .flag("--without-content", self.without_content);
             action.record(gateway.store.database()).await?;
-            export(&gateway, &owner, &filter, !self.without_content, &self.out).await
+            export(&gateway, &owner, &filter, self.with_content, &self.out).await
         }))?;
         let report = ExportReport { version: JSON_VERSION, exported: summary };
         self.form.print(&report, |ExportReport { exported: summary, .. }| {

@@ -10,7 +10,8 @@ use super::{Exit, block_on};
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway reload $(pidof fairpost-gateway)\n\n\
     `systemctl reload fairpost-gateway` runs this. It names changed settings that need a restart. If a file is wrong, \
-    nothing changes, and it exits with 1.")]
+    nothing changes, and it exits with 1. It also does so if a removed domain is back, and stays inactive until you \
+    run `customer close` or `customer reopen`; all other changes are then in force.")]
 pub(super) struct Reload {
     /// The gateway's process ID; usually 1 in a container.
     pid: u32,

@@ -230,7 +230,10 @@ fn register_metrics() {
     for result in ["passed", "found", "too_large", "failed"] {
         counter!("fairpost_gateway_scans_total", "result" => result).increment(0);
     }
-    describe_gauge!("fairpost_gateway_reload_failed", "1 if the last reload was refused");
+    describe_gauge!(
+        "fairpost_gateway_reload_failed",
+        "1 if the last reload was refused, or a customer is inactive"
+    );
     describe_gauge!("fairpost_gateway_config_invalid", "1 if a file on disk would stop the next start");
     describe_gauge!("fairpost_gateway_customers_digest", "a hash of the loaded customers and their settings");
     gauge!("fairpost_gateway_reload_failed").set(0);

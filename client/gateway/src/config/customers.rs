@@ -125,6 +125,23 @@ impl Config {
         Ok(())
     }
 
+    /// Treats these customers, in lower case, as if they were not configured.
+    pub(crate) fn deactivate_customers(&mut self, domains: Vec<String>) {
+        let inactive = CustomerDomains::from(domains);
+        self.customers =
+            self.customers.iter().filter(|domain| !inactive.has(domain)).cloned().collect::<Vec<_>>().into();
+        self.domains.retain(|domain, _| !inactive.has(domain));
+        if let Some(portal) = &mut self.portal {
+            let mut domains = std::mem::take(&mut portal.domains);
+            domains.retain(|domain, _| !inactive.has(domain));
+            portal.replace_domains(domains);
+        }
+        if let Some(connector) = &mut self.connector {
+            connector.secrets.retain(|domain, _| !inactive.has(domain));
+        }
+        self.inactive_customers = inactive;
+    }
+
     /// A hash that is equal on gateways with the same customers, whatever their file paths and enabled components.
     pub(crate) fn customers_digest(&self) -> u32 {
         let mut hash = Sha256::new();

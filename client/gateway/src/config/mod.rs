@@ -74,6 +74,9 @@ pub struct Config {
     /// The domains whose users send through this gateway. It creates identities for nobody else.
     #[serde(default)]
     pub customers: CustomerDomains,
+    /// Configured domains that a running gateway has left out of `customers`, since they may have a new owner.
+    #[serde(skip)]
+    pub inactive_customers: CustomerDomains,
     /// A directory with a file `DOMAIN.toml` for each further customer.
     pub customer_directory: Option<PathBuf>,
     /// The default language of mails and pages.

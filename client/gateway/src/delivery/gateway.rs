@@ -1,9 +1,10 @@
 //! The context that all parts of the gateway share.
 
 mod condition;
+mod customer_domains;
 mod reload;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use anyhow::Context as _;
@@ -60,6 +61,8 @@ pub struct Gateway {
     pub(crate) portal_oidc: Arc<BTreeMap<String, OpenIdProvider>>,
     pub(crate) scanner: Option<Arc<Scanner>>,
     pub(crate) health: Arc<condition::HealthState>,
+    /// The customers that have been in the configuration files ever since they were loaded.
+    served_domains: Arc<Mutex<BTreeSet<String>>>,
     /// The gateway that the last configuration reload has built.
     successor: Arc<Mutex<Option<Arc<Self>>>>,
     is_stopping: watch::Sender<bool>,
@@ -117,6 +120,7 @@ impl Gateway {
         Ok(Arc::new(Self {
             portal_oidc: open_portal_oidc_providers(&config)?,
             scanner: config.scanner.as_ref().map(|settings| Arc::new(Scanner::new(settings))),
+            served_domains: customer_domains::served_domains(&config),
             successor: Arc::default(),
             config: Arc::new(config),
             store,

@@ -42,7 +42,8 @@ readable_text() {
 }
 
 archive_has_no_letter() {
-    runuser -u fairpost-gateway -- fairpost-gateway export --out /var/lib/fairpost-gateway/full example.org
+    runuser -u fairpost-gateway -- \
+        fairpost-gateway export --with-content --out /var/lib/fairpost-gateway/full example.org
     readable_text /var/lib/fairpost-gateway/full > full.text
     readable_text archive > archive.text
     for word in Eviction Arrears; do

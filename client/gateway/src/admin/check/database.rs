@@ -14,6 +14,7 @@ use crate::delivery::retention::{Difference, difference};
 use crate::model::retention::Setting;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::files::Files;
+use crate::storage::store::gateway_domains::inactive_domain_advice;
 use crate::storage::store::postgres_url::PostgresUrl;
 use crate::storage::store::{Database, MISSING_DATABASE, Store, schema};
 
@@ -100,6 +101,10 @@ async fn check_database_state(
         ));
     } else {
         findings.extend(check_retention(&database, config).await?);
+        for domain in database.inactive_domains(None, &config.customers).await? {
+            let check = Check { name: "customer", subject: &domain };
+            findings.push(check.failure("its users can't send or sign in", &inactive_domain_advice(&domain)));
+        }
     }
     if version > schema::CURRENT {
         let message = format!("the database has the newer schema {version}, which this program may use");

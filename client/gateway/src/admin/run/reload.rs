@@ -3,7 +3,7 @@
 //! The socket is abstract and named after the process, so that it needs no setting, and a wrong file can't hide it.
 //!
 //! Every five minutes, the gateway also reads its settings, keys, trust files, texts and logos on trial, so that a file
-//! that would stop the next start raises an alert.
+//! that would stop the next start raises an alert. It then renews its record of the customer domains.
 
 use std::convert::Infallible;
 use std::io;
@@ -34,7 +34,7 @@ fn socket_name(pid: u32) -> String {
 ///
 /// # Errors
 ///
-/// When it does not answer, or has changed nothing because a file is wrong.
+/// When it does not answer, has changed nothing because a file is wrong, or keeps a customer inactive.
 pub async fn request_reload(pid: u32) -> anyhow::Result<String> {
     let not_running_message = || format!("process {pid} is no running gateway");
     let mut stream = UnixStream::connect(socket_name(pid)).await.with_context(not_running_message)?;
@@ -54,6 +54,10 @@ pub(super) fn listen(gateway: Arc<Gateway>) -> io::Result<impl Future<Output = I
     let listener = UnixListener::bind(socket_name(std::process::id()));
     let listener =
         listener.inspect_err(|error| tracing::warn!(%error, "only SIGHUP can reload this gateway")).ok();
+    if let Some(advice) = gateway.inactive_customers_advice() {
+        gauge!("fairpost_gateway_reload_failed").set(1);
+        tracing::error!("{advice}");
+    }
     Ok(async move {
         let mut config_checks = tokio::time::interval(CONFIG_CHECK_INTERVAL);
         config_checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -83,6 +87,7 @@ async fn check_config_on_disk(gateway: &Arc<Gateway>) {
     if let Err(error) = result {
         tracing::error!("the next start would fail: {error:#}");
     }
+    Box::pin(gateway.current().record_domains()).await;
 }
 
 async fn serve_request(gateway: &Arc<Gateway>, mut stream: UnixStream) -> io::Result<()> {
@@ -95,22 +100,26 @@ async fn serve_request(gateway: &Arc<Gateway>, mut stream: UnixStream) -> io::Re
 }
 
 async fn reload(gateway: &Arc<Gateway>) -> ReloadOutcome {
-    let task_gateway = Arc::clone(gateway);
-    let keys_needing_restart =
-        spawn_blocking(move || task_gateway.reload()).await.map_err(anyhow::Error::from).flatten();
-    gauge!("fairpost_gateway_reload_failed").set(u8::from(keys_needing_restart.is_err()));
+    let keys_needing_restart = Box::pin(gateway.reload()).await;
     check_config_on_disk(gateway).await;
-    let summary = format!("reloaded, customer domains: {}", gateway.current().config.customers.len());
+    let current = gateway.current();
+    let summary = format!("reloaded, customer domains: {}", current.config.customers.len());
     let outcome = match &keys_needing_restart {
         Ok(keys) if keys.is_empty() => Ok(summary),
         Ok(keys) => Ok(format!("{summary}; these changed settings need a restart: {}", keys.join(", "))),
         Err(error) => Err(format!("nothing was reloaded: {error:#}")),
     };
+    // An inactive customer is an error, because `systemctl reload` shows nothing else.
+    let outcome = outcome.and_then(|summary| match current.inactive_customers_advice() {
+        Some(advice) => Err(format!("{summary}; but {advice}")),
+        None => Ok(summary),
+    });
+    gauge!("fairpost_gateway_reload_failed").set(u8::from(outcome.is_err()));
     let (Ok(report) | Err(report)) = &outcome;
     match keys_needing_restart {
+        _ if outcome.is_err() => tracing::error!("{report}"),
         Ok(keys) if keys.is_empty() => tracing::info!("{report}"),
-        Ok(_) => tracing::warn!("{report}"),
-        Err(_) => tracing::error!("{report}"),
+        _ => tracing::warn!("{report}"),
     }
     // For `systemctl status`; the log has it too.
     let _ = sd_notify::notify(&[NotifyState::Status(&report.replace(char::is_control, " "))]);

@@ -30,7 +30,7 @@ async fn a_file_adds_and_removes_a_customer() {
     for ignored in [".#firm.example.toml", "firm.example.toml~", "logo.png"] {
         write_customer(&provider, ignored, "?");
     }
-    assert_eq!(gateway.reload().unwrap(), [""; 0]);
+    assert_eq!(gateway.reload().await.unwrap(), [""; 0]);
     let current = gateway.current();
     let mail = send(&current, clerk.as_str(), "ben@example.net", "Notice").await;
     assert_eq!(mail.expires.distance(mail.created).millis(), 9 * 86_400_000);
@@ -39,7 +39,7 @@ async fn a_file_adds_and_removes_a_customer() {
     let key = current.customers.identity(&clerk).await.unwrap().key_id();
 
     fs::remove_file(provider.folder.path().join("customers/Bücher.example.toml")).unwrap();
-    gateway.reload().unwrap();
+    gateway.reload().await.unwrap();
     let customers = &current.current().customers;
     assert!(customers.identity(&clerk).await.is_err());
     assert!(customers.with_key(&clerk, key).await.unwrap().is_some(), "the key stays for open mails");
@@ -66,8 +66,8 @@ async fn wrong_files_are_named_with_their_line() {
         ("[portal]\ncode = true\nmailboxes.'office@example.com' = [\n'a@example.com',\n'b@example.net']", 6),
         (oidc, 6),
     ] {
-        let expect_refusal = |file: &str, line: usize| {
-            let error = format!("{:#}", gateway.reload().unwrap_err());
+        let expect_refusal = async |file: &str, line: usize| {
+            let error = format!("{:#}", gateway.reload().await.unwrap_err());
             assert!(error.contains(file) && error.contains(&format!("line {line}")), "{text}: {error}");
             assert!(Arc::ptr_eq(&gateway, &gateway.current()));
         };
@@ -78,13 +78,13 @@ async fn wrong_files_are_named_with_their_line() {
             "firm.example.toml",
             format!("name = 'Firm'\n{}", text.replace("example.com", "firm.example")),
         );
-        expect_refusal("firm.example.toml", line);
+        expect_refusal("firm.example.toml", line).await;
 
         write_customer(&provider, "firm.example.toml", "");
         let start = fs::read_to_string(&main).unwrap();
         let tables = text.replace("[portal", "[portal.domains.'example.com'");
         fs::write(&main, format!("{start}[domains.'Example.com']\n{tables}")).unwrap();
-        expect_refusal("gateway.toml", start.lines().count() + line);
+        expect_refusal("gateway.toml", start.lines().count() + line).await;
     }
 }
 
@@ -98,12 +98,12 @@ async fn doubtful_customers_are_refused() {
         ("firm.example.toml", "cannot certify"),
     ] {
         write_customer(&provider, name, "");
-        let error = format!("{:#}", gateway.reload().unwrap_err());
+        let error = format!("{:#}", gateway.reload().await.unwrap_err());
         assert!(error.contains(name) && error.contains(words), "{error}");
         fs::remove_file(directory.join(name)).unwrap();
     }
     fs::remove_dir(directory).unwrap();
-    assert!(gateway.reload().is_err(), "a missing directory removes nobody");
+    assert!(gateway.reload().await.is_err(), "a missing directory removes nobody");
 }
 
 #[tokio::test]
@@ -114,12 +114,12 @@ async fn settings_that_need_a_restart_are_reported() {
         "{SETTINGS}keep_days = 1\nrelay.connections = 2\nprovider.days = 5\nsms.url = 'https://sms.example'"
     ));
     for _ in 0..2 {
-        assert_eq!(gateway.reload().unwrap(), ["keep_days", "relay.connections", "sms"]);
+        assert_eq!(gateway.reload().await.unwrap(), ["keep_days", "relay.connections", "sms"]);
     }
     let config = &gateway.current().config;
     assert_eq!((config.keep_days, config.provider.days), (90, Some(5)));
     write_customer(&provider, "firm.example.toml", "factor = 'sms'");
-    assert!(gateway.reload().unwrap_err().to_string().ends_with("sms needs a restart"));
+    assert!(gateway.reload().await.unwrap_err().to_string().ends_with("sms needs a restart"));
 }
 
 #[tokio::test]
@@ -129,7 +129,7 @@ async fn the_digest_follows_settings_but_no_paths() {
         let provider = Provider::new();
         let gateway = open(&provider).await;
         write_customer(&provider, "firm.example.toml", text);
-        gateway.reload().unwrap();
+        gateway.reload().await.unwrap();
         digests.push(gateway.current().config.customers_digest());
         assert!(!digests.contains(&gateway.config.customers_digest()));
     }

@@ -17,8 +17,8 @@ use crate::cli::{ConfigArgs, Exit, block_on, mail};
 /// End a domain's access permanently, and hide its mails from any later owner. The evidence stays.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer close --dry-run law.example\n\n\
-    This can't be undone. First remove the domain from the configuration, and reload every gateway, unless it has a \
-    new owner already. The certificates that are printed are for `fairpostctl cert revoke`.")]
+    This can't be undone. First remove the domain from the configuration, and reload every gateway, unless it is \
+    inactive or has a new owner already. The printed certificates are for `fairpostctl cert revoke`.")]
 pub(in crate::cli) struct Close {
     #[command(flatten)]
     config: ConfigArgs,
@@ -63,18 +63,19 @@ impl Close {
         let AddressOrDomain::Domain(domain) = read_owner(&self.domain)? else {
             bail!("give a domain. For one user, see `customer sign-out` and `customer remove`");
         };
-        ensure!(
-            self.dry_run || self.at.is_some() || !self.config.read()?.customers.has(&domain),
-            "{domain} is still a customer, so its users could sign in again: remove it from the configuration, and \
-             reload every gateway. If it has a new owner already, give the time of the change with --at"
-        );
+        let may_be_in_use = !self.dry_run && self.at.is_none() && self.config.read()?.customers.has(&domain);
         let config = self.config.read_without_customer_files()?;
         let cipher = StorageCipher::open(&config.keys, &config.recovery)?;
         let (affected_counts, identities) = block_on(Box::pin(async {
             let store = mail::open_store_with_dry_run(&self.config, self.dry_run).await?;
+            ensure!(
+                !may_be_in_use || store.database().is_inactive_domain(&domain).await?,
+                "{domain} is still a customer, so its users could sign in again: remove it from the configuration, and \
+                 reload every gateway. If it has a new owner already, give the time of the change with --at"
+            );
             // This call only validates the time of closing.
             store.closing_time(&domain, self.at).await?;
-            let affected_counts = store.preview_closing_at(&domain, self.at).await?;
+            let affected_counts = store.database().preview_closing_at(&domain, self.at).await?;
             ensure!(
                 affected_counts != Closing::default(),
                 "{domain} has no keys, sessions or mails to close: its account is closed already, or was never used"
@@ -132,8 +133,8 @@ fn render_report(
          Kept, and hidden from a later owner:\n{identities:>8}  identities\n{mails:>8}  mails\n\
          {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\
          {unsent_letters:>8}  signed letters of mailings that have not left: they are withdrawn\n\n\
-         `fairpost-gateway export{former_option}` hands over the evidence, and `customer remove{former_option} \
-         {domain}` erases it.\n",
+         `fairpost-gateway export --with-content{former_option}` hands over the evidence, and `customer remove \
+         --yes{former_option} {domain}` erases it.\n",
         if *closed { "Removed" } else { "Would remove" }
     );
     if *identities > 0 {

@@ -17,8 +17,9 @@ use crate::cli::{ConfigArgs, Exit, OwnerArgs, block_on};
 /// what is kept elsewhere.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer remove --dry-run anna@example.org\n\n\
-    This can't be undone, and the links to the customer's mails stop working for their recipients too. Close the \
-    account in Postfix first: a new mail from this address creates a new identity.")]
+    Without --yes or --dry-run, it shows what it would erase, and exits with 1. An erasure can't be undone, and the \
+    links to the customer's mails stop working for their recipients too. Close the account in Postfix first: a new \
+    mail from this address creates a new identity.")]
 pub(in crate::cli) struct Remove {
     #[command(flatten)]
     config: ConfigArgs,
@@ -26,7 +27,10 @@ pub(in crate::cli) struct Remove {
     address: String,
     #[command(flatten)]
     account: OwnerArgs,
-    /// Only show what would be erased.
+    /// Confirm the erasure.
+    #[arg(long)]
+    yes: bool,
+    /// Only show what would be erased, and exit with 0.
     #[arg(long)]
     dry_run: bool,
     /// Do not wait for pending mails. Those from the address are erased without a certificate. Those to it state that
@@ -68,12 +72,15 @@ impl Remove {
         let (config, address) = (self.config.read()?, read_owner(&self.address)?);
         let report = block_on(Box::pin(self.erase(config, &address)))?;
         self.form.print(&report, render_report)?;
+        // A script that expects an erasure must not take the preview for one.
+        ensure!(self.yes || self.dry_run, "nothing was erased: to erase this permanently, add --yes");
         Ok(Exit::Done)
     }
 
-    /// Erases an address's data, or counts it in a dry run. `self.account` selects one of the domain's owners.
+    /// Erases an address's data, or counts it for a preview. `self.account` selects one of the domain's owners.
     async fn erase(&self, config: Config, address: &AddressOrDomain) -> anyhow::Result<Report> {
-        let gateway = Box::pin(Gateway::open_for(config, self.dry_run)).await?;
+        let is_preview = self.dry_run || !self.yes;
+        let gateway = Box::pin(Gateway::open_for(config, is_preview)).await?;
         let store = &gateway.store;
         store.database().expect_known_schema().await?;
         let ownership_period = self.account.ownership_period(&gateway, address.domain()).await?;
@@ -101,20 +108,20 @@ impl Remove {
              customers, and --former selects a closed account"
         );
         ensure!(
-            self.dry_run || self.force || data.open_mails <= data.undecidable_mails,
+            is_preview || self.force || data.open_mails <= data.undecidable_mails,
             "cannot remove the customer: {} mails from {address} are still pending. Wait for their deadline, \
              withdraw them, or use --force",
             data.open_mails - data.undecidable_mails
         );
         ensure!(
-            self.dry_run || self.force || data.undecidable_mails == 0,
+            is_preview || self.force || data.undecidable_mails == 0,
             "cannot remove the customer: {} mails from {address} can no longer be decided, and count as pending until \
              their content is deleted, keep_days after their deadline. Wait for that, or save them with \
-             `fairpost-gateway export`, and use --force",
+             `fairpost-gateway export --with-content`, and use --force",
             data.undecidable_mails
         );
         ensure!(
-            self.dry_run || self.force || data.open_received_mails == 0,
+            is_preview || self.force || data.open_received_mails == 0,
             "cannot remove {address}: mails to it are still pending ({}), and could no longer be answered. Wait for \
              their deadline, or use --force, which states that on their certificates and tells their senders",
             data.open_received_mails
@@ -126,11 +133,11 @@ impl Remove {
         };
         let certified_until =
             identity.and_then(|identity| Some(identity.chain().ok()?.not_after().to_string()));
-        if !self.dry_run {
+        if !is_preview {
             // Fail if the file store does not belong to this database.
             gateway.store.expect_own_files().await?;
             let action = Action::new("customer remove", address).option("--former", self.account.former);
-            action.flag("--force", self.force).record(store.database()).await?;
+            action.flag("--force", self.force).flag("--yes", true).record(store.database()).await?;
             for name in &orphaned_files {
                 gateway.store.files().remove(name).await?;
             }
@@ -140,7 +147,7 @@ impl Remove {
             cluster: cluster.name.clone(),
             retention_days: cluster.trust().view().parameters().retention.millis().div_ceil(86_400_000),
         });
-        let (address, erased, clusters) = (address.to_string(), !self.dry_run, clusters.collect());
+        let (address, erased, clusters) = (address.to_string(), !is_preview, clusters.collect());
         Ok(Report {
             version: JSON_VERSION,
             address,

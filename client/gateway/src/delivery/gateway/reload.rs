@@ -9,8 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use anyhow::Context as _;
 use axum::Router;
 use axum::extract::Request;
+use tokio::task::spawn_blocking;
 use tower::{ServiceExt as _, service_fn};
 
+use super::customer_domains::served_domains;
 use super::{
     Catalog, ClusterPool, Confirmer, Gateway, OpenIdProvider, Relay, SmsService, StorageCipher,
     check_default_deadlines, open_portal_oidc_providers,
@@ -25,26 +27,37 @@ impl Gateway {
         Arc::clone(successor.as_ref().unwrap_or(self))
     }
 
-    /// Reads the configuration again, which blocks. Returns the changed keys that need a restart.
-    pub(crate) fn reload(self: &Arc<Self>) -> anyhow::Result<Vec<String>> {
+    /// Reads the configuration again. Returns the changed keys that need a restart.
+    pub(crate) async fn reload(self: &Arc<Self>) -> anyhow::Result<Vec<String>> {
         let old = self.current();
+        let old_config = Arc::clone(&old.config);
         let (config, keys_needing_restart) =
-            old.config.with_customers_of(&Config::read(old.config.path())?)?;
+            spawn_blocking(move || old_config.with_customers_of(&Config::read(old_config.path())?)).await??;
         check_default_deadlines(&config, &old.clusters)?;
-        let next = Self {
-            brands: Arc::new(Brands::open(&config)?),
-            portal_oidc: open_portal_oidc_providers(&config)?,
-            customers: old.customers.with_domains_of(&config)?,
-            config: Arc::new(config),
-            ..Self::clone(&old)
-        };
-        *self.successor.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(next));
+        let config = Box::pin(old.without_inactive_customers(config)).await?;
+        let next = Arc::new(spawn_blocking(move || old.with_config(config)).await??);
+        *self.successor.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&next));
+        Box::pin(next.record_domains()).await;
         Ok(keys_needing_restart)
     }
 
+    /// This gateway with the customers of `config`. It blocks.
+    pub(super) fn with_config(&self, config: Config) -> anyhow::Result<Self> {
+        Ok(Self {
+            brands: Arc::new(Brands::open(&config)?),
+            portal_oidc: open_portal_oidc_providers(&config)?,
+            customers: self.customers.with_domains_of(&config)?,
+            served_domains: served_domains(&config),
+            config: Arc::new(config),
+            ..self.clone()
+        })
+    }
+
     /// Checks that a restart could read its files. It blocks, and skips the seal, since a wrong PIN can lock an HSM.
+    /// It also notes the customers whose files are gone.
     pub(crate) fn check_startup_files(&self) -> anyhow::Result<()> {
         let config = Config::read(self.config.path())?;
+        self.forget_domains_missing_from(&config);
         StorageCipher::open(&config.keys, &config.recovery).context("keys")?;
         Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;
         Brands::open(&config)?;

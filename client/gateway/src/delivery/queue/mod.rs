@@ -72,6 +72,8 @@ const BATCHING_DELAY: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const MIN_BACKOFF: Span = Span::from_seconds(5);
 const MAX_BACKOFF: Span = Span::from_seconds(3600);
+/// How often a notification checks whether its sender's domain is still inactive.
+const INACTIVE_DOMAIN_POLL_INTERVAL: Span = Span::from_seconds(300);
 const TASK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The longest wait for new tasks. It keeps the loop turning, and so the watchdog fed, while the database is slow.
@@ -282,6 +284,18 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         (_, None) => return Ok(TaskOutcome::Done),
         (_, Some(mail)) => mail,
     };
+    // These can contain the letter, and the mailboxes of an inactive domain may be its next owner's.
+    let is_for_sender = matches!(
+        task,
+        Task::Notify { .. }
+            | Task::NotifyCertificate { .. }
+            | Task::NotifyPosted { .. }
+            | Task::NotifyCopy { .. }
+            | Task::Report { .. }
+    );
+    if is_for_sender && gateway.config.inactive_customers.has(crate::model::domain(&mail.sender)) {
+        return Ok(TaskOutcome::Again(fairpost::now().plus(INACTIVE_DOMAIN_POLL_INTERVAL)));
+    }
     match task {
         Task::NotifyAcceptance { .. }
         | Task::NotifyUnfinished { .. }

@@ -14,6 +14,7 @@ use sha2::{Digest as _, Sha256};
 use crate::config::Config;
 use crate::model::{AddressOrDomain, ApiKey, domain};
 use crate::services::journal::Action;
+use crate::storage::store::gateway_domains::inactive_domain_advice;
 use crate::storage::store::{self, Database};
 
 /// What the secret of a key begins with, so that scanners for leaked secrets know it.
@@ -43,10 +44,14 @@ pub async fn add(
 ///
 /// # Errors
 ///
-/// As for [`add`].
+/// As for [`add`], and when the domain is inactive: the key would read its former owner's mails.
 pub async fn grant(database: &Database, config: &Config, owner: &str, name: &str) -> anyhow::Result<String> {
     let (key, secret) = generate(config, owner, name)?;
+    let domain = key.owner.domain();
+    ensure!(!database.is_inactive_domain(domain).await?, inactive_domain_advice(domain));
     Action::new("api-key new", &key.owner).related(&key.id).record(database).await?;
+    // Before the reload that adds a new customer, this key would pass for a former owner's.
+    database.admit_domain(domain).await?;
     database.add_api_key(&key, &hash(&secret)).await?;
     Ok(secret)
 }

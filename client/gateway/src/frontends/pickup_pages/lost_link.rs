@@ -89,6 +89,9 @@ async fn send_links(
 ) -> anyhow::Result<()> {
     let (store, now, rate_limit_key) =
         (&pickup.gateway.store, fairpost::now(), format!("links:{}", address_hash(address)));
+    if pickup.gateway.config.inactive_customers.has(crate::model::domain(address)) {
+        return Ok(());
+    }
     let mut mails = store.readable_deliveries(address, now, MAX_LINKS).await?;
     if pickup.gateway.config.is_customer(address) {
         // The mailbox may have had another owner.

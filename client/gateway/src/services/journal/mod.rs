@@ -20,6 +20,7 @@ use anyhow::Context as _;
 use crate::model::random_id;
 use crate::storage::store::journal::JournalEntry;
 use crate::storage::store::{self, Database};
+pub(crate) use origin::host_name;
 
 /// How often a gateway looks for entries that no log has.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ impl Action {
         Self(JournalEntry {
             time: fairpost::now(),
             user: String::new(),
-            machine: escape_unprintable(origin::host_name()),
+            machine: escape_unprintable(host_name()),
             command: command.to_owned(),
             options: String::new(),
             target: escape_unprintable(target),

@@ -21,7 +21,7 @@ fn user_name(id: u32) -> String {
     line.and_then(|line| line.split(':').next()).map_or(id, str::to_owned)
 }
 
-pub(super) fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     // The systemd unit's sandbox hides `/proc/sys`.
     let name =
         fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| fs::read_to_string("/etc/hostname"));

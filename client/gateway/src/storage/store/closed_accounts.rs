@@ -71,23 +71,7 @@ fn is_unsent_mailing_mail_sql(at: Option<Timestamp>) -> String {
 impl Store {
     /// The period of a domain's current owner (`index` 0), or of the `index`-th owner before him.
     pub(crate) async fn ownership_period(&self, domain: &str, index: u32) -> Result<Tenure> {
-        self.ownership_periods(domain).await?.get(index as usize).copied().ok_or(sqlx::Error::RowNotFound)
-    }
-
-    /// The periods of a domain's owners, the newest first.
-    async fn ownership_periods(&self, domain: &str) -> Result<Vec<Tenure>> {
-        let query =
-            sqlx::query("SELECT closed FROM closed_accounts WHERE closed_domain = $1 ORDER BY closed DESC");
-        let (mut periods, mut period_end) = (Vec::new(), None);
-        for row in self.database.fetch_all(query.bind(domain)).await? {
-            let closed_at = time(row.try_get("closed")?);
-            periods.push(Tenure {
-                from: closed_at.plus(Span::from_millis(1)),
-                closed: period_end.replace(closed_at),
-            });
-        }
-        periods.push(Tenure { from: Timestamp::EPOCH, closed: period_end });
-        Ok(periods)
+        self.database.ownership_period(domain, index).await
     }
 
     /// The ownership period that a command means: the latest owner's, or that of the `former`-th newest closed account.
@@ -101,7 +85,7 @@ impl Store {
         is_customer: bool,
         former: Option<u32>,
     ) -> anyhow::Result<Tenure> {
-        let periods = self.ownership_periods(domain).await?;
+        let periods = self.database.ownership_periods(domain).await?;
         let closed_count = periods.len() - 1;
         let index = match former {
             Some(index) => index as usize,
@@ -120,46 +104,7 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn preview_closing(&self, domain: &str) -> Result<Closing> {
-        self.preview_closing_at(domain, None).await
-    }
-
-    /// What [`Store::close_account_at`] would affect.
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be read.
-    pub async fn preview_closing_at(&self, domain: &str, at: Option<Timestamp>) -> Result<Closing> {
-        let count = async |table: &str, condition: &str| {
-            let query = format!("SELECT COUNT(*) AS number FROM {table} WHERE {condition}");
-            read_count(&self.database.fetch_with_scan_timeout(sqlx::query(&query).bind(domain)).await?)
-        };
-        let ([owner_filter, address_filter], created_filter) =
-            (["owner", "address"].map(in_domain_sql), not_after_sql("created", at));
-        let (owner_filter, period) =
-            (format!("{owner_filter} AND {created_filter}"), self.ownership_period(domain, 0).await?);
-        let mail_filter =
-            format!("domain = $1 AND {}", Tenure { closed: at, ..period }.contains_sql("created"));
-        let is_unsent = is_unsent_mailing_mail_sql(at);
-        Ok(Closing {
-            api_keys: count("api_keys", &owner_filter).await?,
-            webhooks: count("api_webhooks", &owner_filter).await?,
-            sessions: count("portal_sessions", &address_filter).await?,
-            linked_accounts: count("portal_accounts", &address_filter).await?,
-            drafts: count(
-                "portal_drafts",
-                &format!("{address_filter} AND sent = 0 AND {}", not_after_sql("changed", at)),
-            )
-            .await?,
-            mailings: count("mailings", &format!("domain = $1 AND {created_filter}")).await?,
-            identities: count("customers", &format!("{address_filter} AND {created_filter}")).await?,
-            mails: count("mails", &mail_filter).await?,
-            open_mails: count(
-                "mails",
-                &format!("{mail_filter} AND {} AND NOT ({is_unsent})", Mail::is_open_sql()),
-            )
-            .await?,
-            unsent_letters: count("mails", &is_unsent).await?,
-        })
+        self.database.preview_closing_at(domain, None).await
     }
 
     /// The current identities that closing the domain's account would deactivate, encrypted.
@@ -311,16 +256,62 @@ impl Store {
 }
 
 impl Database {
-    /// When the oldest mail was submitted that the domain's current owner can see.
+    async fn ownership_period(&self, domain: &str, index: u32) -> Result<Tenure> {
+        self.ownership_periods(domain).await?.get(index as usize).copied().ok_or(sqlx::Error::RowNotFound)
+    }
+
+    /// The periods of a domain's owners, the newest first.
+    async fn ownership_periods(&self, domain: &str) -> Result<Vec<Tenure>> {
+        let query =
+            sqlx::query("SELECT closed FROM closed_accounts WHERE closed_domain = $1 ORDER BY closed DESC");
+        let (mut periods, mut period_end) = (Vec::new(), None);
+        for row in self.fetch_all(query.bind(domain)).await? {
+            let closed_at = time(row.try_get("closed")?);
+            periods.push(Tenure {
+                from: closed_at.plus(Span::from_millis(1)),
+                closed: period_end.replace(closed_at),
+            });
+        }
+        periods.push(Tenure { from: Timestamp::EPOCH, closed: period_end });
+        Ok(periods)
+    }
+
+    /// What [`Store::close_account_at`] would affect.
     ///
     /// # Errors
     ///
     /// When the database can't be read.
-    pub async fn first_mail_of_owner(&self, domain: &str) -> Result<Option<Timestamp>> {
-        let query = "SELECT created FROM mails WHERE domain = $1 AND created > \
-                     (SELECT COALESCE(MAX(closed), 0) FROM closed_accounts WHERE closed_domain = $1) \
-                     ORDER BY created LIMIT 1";
-        let row = self.fetch_optional(sqlx::query(query).bind(domain)).await?;
-        row.map(|row| row.try_get("created").map(time)).transpose()
+    pub async fn preview_closing_at(&self, domain: &str, at: Option<Timestamp>) -> Result<Closing> {
+        let count = async |table: &str, condition: &str| {
+            let query = format!("SELECT COUNT(*) AS number FROM {table} WHERE {condition}");
+            read_count(&self.fetch_with_scan_timeout(sqlx::query(&query).bind(domain)).await?)
+        };
+        let ([owner_filter, address_filter], created_filter) =
+            (["owner", "address"].map(in_domain_sql), not_after_sql("created", at));
+        let (owner_filter, period) =
+            (format!("{owner_filter} AND {created_filter}"), self.ownership_period(domain, 0).await?);
+        let mail_filter =
+            format!("domain = $1 AND {}", Tenure { closed: at, ..period }.contains_sql("created"));
+        let is_unsent = is_unsent_mailing_mail_sql(at);
+        Ok(Closing {
+            api_keys: count("api_keys", &owner_filter).await?,
+            webhooks: count("api_webhooks", &owner_filter).await?,
+            sessions: count("portal_sessions", &address_filter).await?,
+            linked_accounts: count("portal_accounts", &address_filter).await?,
+            drafts: count(
+                "portal_drafts",
+                &format!("{address_filter} AND sent = 0 AND {}", not_after_sql("changed", at)),
+            )
+            .await?,
+            mailings: count("mailings", &format!("domain = $1 AND {created_filter}")).await?,
+            identities: count("customers", &format!("{address_filter} AND {created_filter}")).await?,
+            mails: count("mails", &mail_filter).await?,
+            open_mails: count(
+                "mails",
+                &format!("{mail_filter} AND {} AND NOT ({is_unsent})", Mail::is_open_sql()),
+            )
+            .await?,
+            unsent_letters: count("mails", &is_unsent).await?,
+        })
     }
 }

@@ -31,6 +31,7 @@ mod encryption;
 mod event_feed;
 mod evidence;
 pub mod file_audit;
+pub mod gateway_domains;
 pub(crate) mod generation;
 mod group_commit;
 pub(crate) mod heartbeats;

@@ -255,6 +255,15 @@ CREATE TABLE closed_accounts (
     PRIMARY KEY (closed_domain, closed)
 );
 
+-- Whether a gateway had a domain among its customers when it last recorded them: see gateway_domains.rs.
+CREATE TABLE gateway_domains (
+    gateway TEXT NOT NULL, -- Its machine and configuration file; empty for an administrator's command.
+    domain TEXT NOT NULL,
+    is_served BIGINT NOT NULL,
+    recorded BIGINT NOT NULL,
+    PRIMARY KEY (gateway, domain)
+);
+
 -- Counts for billing. A sender has several rows a month, so that concurrent submissions don't wait for one row lock.
 CREATE TABLE usage_counts (
     domain TEXT NOT NULL,

@@ -15,8 +15,8 @@ use crate::model::sealed_file;
 const PAGE_SIZE: i64 = 1000;
 
 /// A gateway fills these just by running, so their rows do not prevent a restore.
-const HOUSEKEEPING_TABLES: [&str; 6] =
-    ["cleanups", "event_feed", "file_store", "heartbeats", "outages", "retention"];
+const HOUSEKEEPING_TABLES: [&str; 7] =
+    ["cleanups", "event_feed", "file_store", "gateway_domains", "heartbeats", "outages", "retention"];
 
 /// A file that a snapshot refers to.
 pub(crate) struct FileReference {

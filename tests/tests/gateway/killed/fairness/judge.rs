@@ -76,7 +76,7 @@ pub(super) async fn findings(provider: &FaultyProvider, record: &Record) -> Vec<
     let (directory, mut certificates) = (tempfile::tempdir().unwrap(), Vec::new());
     for domain in ["example.org", "example.com"] {
         let out = directory.path().join(domain);
-        gateway.succeed(&format!("export {domain} --out {}", out.display())).await;
+        gateway.succeed(&format!("export {domain} --with-content --out {}", out.display())).await;
         let files = fs::read_dir(out).unwrap().map(|entry| entry.unwrap().path().join("certificate.pdf"));
         certificates.extend(files.filter(|file| file.exists()).map(|file| pdf_text(&file)));
     }

@@ -110,3 +110,19 @@ async fn a_closed_accounts_recipient_can_still_accept() {
     assert_eq!(queue.reload(&mail).await.stage, Stage::Accepted);
     assert!(queue.mails_for("anna@").is_empty(), "a closed account gets no notification");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_inactive_domains_notifications_wait() {
+    let (mut queue, mail) = QueueGateway::with_sent_mail("", "").await;
+    let active = queue.gateway.clone();
+    let mut inactive = crate::Gateway::clone(&active);
+    std::sync::Arc::make_mut(&mut inactive.config).deactivate_customers(vec!["example.org".to_owned()]);
+    queue.gateway = inactive.into();
+    assert!(queue.accept(&mail).await.contains(TEXT));
+    queue.advance_minutes(1).await;
+    assert_eq!(queue.reload(&mail).await.stage, Stage::Accepted);
+    assert!(queue.mails_for("anna@").is_empty(), "the mailbox may be the next owner's");
+    queue.gateway = active;
+    queue.advance_minutes(5).await;
+    assert!(!queue.mails_for("anna@").is_empty());
+}

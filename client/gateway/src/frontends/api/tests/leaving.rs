@@ -105,7 +105,7 @@ async fn a_removed_customer_only_reads_and_withdraws() {
     let api = ApiGateway::new().await;
     let (mail, path) = (send_mail(&api).await, api.gateway.config.path());
     std::fs::write(path, std::fs::read_to_string(path).unwrap().replace("'example.org', ", "")).unwrap();
-    api.gateway.reload().unwrap();
+    api.gateway.reload().await.unwrap();
     for (method, suffix, status) in
         [(Method::GET, "", 200), (Method::POST, "/remind", 403), (Method::POST, "/withdraw", 202)]
     {

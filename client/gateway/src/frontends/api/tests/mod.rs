@@ -16,6 +16,7 @@ mod polling;
 mod postgresql;
 mod repetition;
 mod retries;
+mod returning;
 mod slips;
 mod spreadsheets;
 mod submit;

@@ -104,37 +104,37 @@ async fn metadata_cannot_name_who_sent_a_mail() {
 #[tokio::test]
 async fn a_reload_changes_access_at_once() {
     let portal = PortalGateway::new().await;
-    let reload = |old: &str, new: &str| {
+    let reload = async |old: &str, new: &str| {
         let path = portal.directory.join("gateway.toml");
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(text.contains(old), "{old}");
         std::fs::write(&path, text.replacen(old, new, 1)).unwrap();
-        assert!(portal.gateway.reload().unwrap().is_empty());
+        assert!(portal.gateway.reload().await.unwrap().is_empty());
     };
     // All requests go to one router.
     let (browser, carla, newcomer) = (portal.log_in(ANNA).await, "carla@example.org", "nina@new.example");
     let path = browser.send(&[], &[]).await.mail_path();
-    reload("[domains.", &format!("[domains.'example.org']\nsenders = ['{carla}']\n[domains."));
+    reload("[domains.", &format!("[domains.'example.org']\nsenders = ['{carla}']\n[domains.")).await;
     assert!(browser.get(&path).await.path.starts_with("/sign-in"));
 
     portal.sign_in(&browser, carla).await;
     assert_eq!(browser.get(&path).await.status, 404);
-    reload(MANAGER, carla);
+    reload(MANAGER, carla).await;
     browser.get(&path).await.expect(200, "Termination");
 
     browser.preview(&[("from", PARTNER)], &[]).await.expect(422, "not permitted");
-    reload(CLERK, carla);
+    reload(CLERK, carla).await;
     browser.send(&[("from", PARTNER)], &[]).await.expect(200, "on its way");
     // The mailbox's domain also limits users from other domains.
-    reload("factor = ", "senders = []\nfactor = ");
+    reload("factor = ", "senders = []\nfactor = ").await;
     browser.preview(&[("from", PARTNER)], &[]).await.expect(422, "not permitted to send from this address");
-    reload("senders = []", &format!("senders = ['{PARTNER}']"));
+    reload("senders = []", &format!("senders = ['{PARTNER}']")).await;
     browser.preview(&[("from", PARTNER)], &[]).await.expect(200, "Send certified mail");
 
     portal.sign_in(&browser, newcomer).await;
     assert_eq!(browser.get("/").await.path, "/sign-in");
     std::fs::create_dir(portal.directory.join("customers")).unwrap();
     std::fs::write(portal.directory.join("customers/new.example.toml"), "portal.code = true").unwrap();
-    reload("customers = ", "customer_directory = 'customers'\ncustomers = ");
+    reload("customers = ", "customer_directory = 'customers'\ncustomers = ").await;
     browser.send(&[], &[]).await.expect(200, "on its way");
 }
