@@ -119,7 +119,9 @@ async fn commands_act_only_after_their_journal_entry() {
     );
     data.sql(&extend_deadline);
     // Only `shop.example` has been removed.
-    data.sql("INSERT INTO gateway_domains VALUES ('one', 'law.example', 1, 0), ('one', 'shop.example', 0, 0)");
+    data.sql(
+        "INSERT INTO gateway_domains VALUES ('one', 'law.example', 1, 0), ('one', 'shop.example', 0, 0)",
+    );
     for (index, (name, arguments, target)) in RECORDED_COMMANDS.into_iter().enumerate() {
         let (line, digest) = (format!("{name} {arguments}"), data.sql(REFUSE_ENTRIES));
         let refused = data.run(&line).await;

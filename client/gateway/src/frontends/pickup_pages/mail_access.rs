@@ -1,4 +1,4 @@
-//! Opens a mail for a page or a download, and tells the reader why if it can't.
+//! Opens a mail for a page or a download, tells the reader why if it can't, and closes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use axum::http::header::{REFRESH, RETRY_AFTER};
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 
-use super::layout;
 use super::opened_mails::{self, OpenedMail};
 use super::parts::{notice_page, storage_error_page};
 use super::request_context::{MailPageContext, MailState};
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
+use super::{layout, second_factor};
 use crate::frontends::http_transfer::download;
 
 pub(super) const PROOF_FILE_NAME: &str = "proof.cbor";
@@ -67,6 +67,17 @@ pub(super) async fn open(context: &MailPageContext) -> Result<Arc<OpenedMail>, R
     }
     let opened = tokio::time::timeout(DECRYPTION_TIMEOUT, opened_mails::open(context)).await;
     opened.map_err(|_| ReadError::StillDecrypting)?.map_err(ReadError::Mail)
+}
+
+/// Closes the mail in all browsers, so that it needs a new code: a browser's history keeps the old one. Without a
+/// session this does nothing, so that the link alone voids no code.
+pub(super) async fn close(context: &MailPageContext) -> anyhow::Result<()> {
+    if context.may_read().await? {
+        let link = &context.delivery.link;
+        context.pickup.gateway.store.end_link_access(link, &second_factor::code_key(link)).await?;
+        context.pickup.opened_mails.close(&context.delivery.exchange);
+    }
+    Ok(())
 }
 
 pub(super) async fn sealed_file(context: &MailPageContext) -> Result<Response, ReadError> {

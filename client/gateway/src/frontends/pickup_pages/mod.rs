@@ -12,7 +12,7 @@
 //! | `GET /oidc/callback` | completes a login with OpenID Connect; signs nothing |
 //! | `GET /m/LINK/certificate` | the recipient's copy of the delivery certificate |
 //! | `GET /m/LINK/mail` | the opened mail, for an hour after a code; subpaths: text, attachments, `.eml` file |
-//! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends its sessions and voids its codes |
+//! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends its sessions and codes |
 //! | `POST /confirmations`; `/c/LINK` | confirms recipients' answers for other providers |
 //! | `GET /verify` | the verification page, which checks certificates in the browser |
 //!

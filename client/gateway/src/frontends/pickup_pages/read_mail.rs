@@ -18,7 +18,7 @@ use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::task::spawn_blocking;
 
-use super::mail_access::{ReadError, open, or_error_page, sealed_file};
+use super::mail_access::{ReadError, close, open, or_error_page, sealed_file};
 use super::opened_mails::OpenedMail;
 use super::parts::{self, notice_page, sealed_mail_link};
 use super::request_context::{MailPageContext, no_mail_page};
@@ -61,7 +61,7 @@ pub(super) async fn deliver(context: MailPageContext) -> Response {
 
 /// `POST /m/LINK/leave`: closes the mail.
 pub(super) async fn end_session(context: MailPageContext) -> Response {
-    if let Err(error) = sessions::end(&context).await {
+    if let Err(error) = close(&context).await {
         return layout::internal_error_page(&context.presentation, &error);
     }
     let mut response = notice_page(&context, StatusCode::OK, "read-left", &html! {});

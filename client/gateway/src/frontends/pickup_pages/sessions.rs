@@ -7,8 +7,6 @@ use rand::RngCore as _;
 use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
-use super::request_context::MailPageContext;
-use super::second_factor;
 use crate::frontends::pages::one_time_codes::HOUR;
 use crate::storage::store::{self, Store};
 
@@ -31,17 +29,6 @@ pub(super) async fn is_open(store: &Store, link: &str, cookies: &str, now: Times
         }
     }
     Ok(false)
-}
-
-/// Closes the mail in all browsers, so that it needs a new code: a browser's history keeps the old one. Without a
-/// session this does nothing, so that the link alone voids no code.
-pub(super) async fn end(context: &MailPageContext) -> anyhow::Result<()> {
-    if context.may_read().await? {
-        let link = &context.delivery.link;
-        context.pickup.gateway.store.end_link_access(link, &second_factor::code_key(link)).await?;
-        context.pickup.opened_mails.close(&context.delivery.exchange);
-    }
-    Ok(())
 }
 
 /// The `Set-Cookie` header that starts a session, or ends it (`None`). The cookie is restricted to `path`.

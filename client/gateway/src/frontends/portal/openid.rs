@@ -17,6 +17,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use fairpost::Address;
 use serde::{Deserialize, Serialize};
 
+use super::session::SIGNED_OUT_COOKIE;
 use super::visit::{Failure, PageResult, RequestContext, local_path, redirect};
 use super::{form, session, sign_in_page};
 use crate::model::{domain, random_id};
@@ -27,9 +28,6 @@ use crate::storage::store::portal_sessions::PortalSession;
 pub(super) const CALLBACK_PATH: &str = "/oidc/callback/{domain}";
 const LOGIN_COOKIE: &str = "login";
 const LOGIN_SECONDS: u64 = 1800;
-const SIGNED_OUT_COOKIE: &str = "signed-out";
-/// As long as OpenID providers commonly keep a browser signed in.
-const SIGNED_OUT_SECONDS: u64 = 90 * 86_400;
 const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
 /// A login in progress. The browser keeps it in a cookie, which ties the provider's answer to that browser.
@@ -47,11 +45,6 @@ fn redirect_uri(context: &RequestContext, domain: &str) -> String {
         context.portal.settings.url.trim_end_matches('/'),
         CALLBACK_PATH.replace("{domain}", domain)
     )
-}
-
-/// Has this browser's next sign-in ask the provider for a new login, since the session there outlasts a sign-out here.
-pub(super) fn require_new_login(context: &RequestContext, response: Response) -> Response {
-    context.set_cookie(response, SIGNED_OUT_COOKIE, "yes", SIGNED_OUT_SECONDS)
 }
 
 pub(super) async fn begin(context: &RequestContext, user: &Address, fields: &Fields) -> PageResult {

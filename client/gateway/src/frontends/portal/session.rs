@@ -12,13 +12,17 @@ use maud::html;
 use sha2::{Digest as _, Sha256};
 
 use super::visit::{self, Failure, PageResult, RequestContext, User, link, local_path, redirect};
-use super::{form, layout, openid};
+use super::{form, layout};
 use crate::config::PortalConfig;
 use crate::model::random_id;
 use crate::storage::store::portal_sessions::PortalSession;
 use crate::storage::store::{self, Store};
 
 const COOKIE: &str = "session";
+/// Has the next sign-in ask the OpenID provider for a new login, since the session there outlasts a sign-out here.
+pub(super) const SIGNED_OUT_COOKIE: &str = "signed-out";
+/// As long as OpenID providers commonly keep a browser signed in.
+const SIGNED_OUT_SECONDS: u64 = 90 * 86_400;
 
 pub(super) fn digest(parts: &[&str]) -> String {
     let hash = parts.iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part)));
@@ -116,7 +120,8 @@ pub(super) async fn sign_out(Extension(context): Extension<Arc<RequestContext>>)
         context.store().void_sign_in_codes(&session.address).await?;
     }
     end(&context).await?;
-    Ok(context.set_cookie(openid::require_new_login(&context, redirect("/sign-in")), COOKIE, "", 0))
+    let response = context.set_cookie(redirect("/sign-in"), SIGNED_OUT_COOKIE, "yes", SIGNED_OUT_SECONDS);
+    Ok(context.set_cookie(response, COOKIE, "", 0))
 }
 
 /// Requires a session. A form that is posted without one is returned in a page that can submit it again, so that no

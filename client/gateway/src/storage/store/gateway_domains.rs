@@ -96,7 +96,7 @@ impl Database {
     /// When the database can't be written.
     pub async fn admit_domain(&self, domain: &str) -> Result<()> {
         let (records, now) = (self.domain_records().await?, self.now().await?);
-        // Where a gateway serves the domain, this record would outlast a removal. Without any, the next start admits it.
+        // For a served domain, this record would outlast a removal. Without any records, the next start admits it.
         let is_served =
             records.get(domain).is_some_and(|records| records.iter().any(|record| record.is_served_at(now)));
         if !is_served && !records.is_empty() {
