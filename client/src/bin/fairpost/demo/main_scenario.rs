@@ -162,7 +162,7 @@ async fn steal_one_server(withdrawn: &DemoMail<'_>, delivered: &DemoMail<'_>) ->
          accepted it. The proof is rejected, since he would need the keys of two more servers:",
     )?;
     thief.forge_expiry(delivered, "forged.proof")?;
-    demo.run(4, Rows(&["certificate"]), "fairpost verify forged.proof --mail notice.sealed").await
+    demo.run(4, Rows(&["votes"]), "fairpost verify forged.proof --mail notice.sealed").await
 }
 
 /// Returns the name of the server that was killed.
@@ -183,7 +183,7 @@ async fn kill_leader(demo: &DemoRun, servers: &mut Servers) -> anyhow::Result<St
     let reminder = DemoMail::seal(demo, "reminder", "", Nothing).await?;
     reminder.accept().await?;
     reminder.request_proof(0, Nothing).await?;
-    reminder.verify("released", Rows(&["certificate"])).await?;
+    reminder.verify("released", Rows(&["votes"])).await?;
     Ok(leader)
 }
 
