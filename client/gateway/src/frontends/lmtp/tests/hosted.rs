@@ -195,6 +195,9 @@ async fn open_connections_and_tasks_follow_a_reload() {
         + "[domains.'example.org']\nname = 'Renamed Ltd'\ndays = 9";
     for (text, reply) in [(&text, "550"), (&changed, "250"), (&text, "550"), (&changed, "250")] {
         std::fs::write(&path, text).unwrap();
+        if reply == "250" {
+            stack.gateway.store.database().admit_domain("firm.example").await.unwrap();
+        }
         stack.gateway.reload().await.unwrap();
         assert!(stack.postfix.send(clerk, &BEN, &mail).await[0].starts_with(reply));
     }

@@ -133,6 +133,8 @@ async fn a_reload_changes_access_at_once() {
 
     portal.sign_in(&browser, newcomer).await;
     assert_eq!(browser.get("/").await.path, "/sign-in");
+    // With that session, the domain counts as a former customer's.
+    portal.gateway.store.database().admit_domain("new.example").await.unwrap();
     std::fs::create_dir(portal.directory.join("customers")).unwrap();
     std::fs::write(portal.directory.join("customers/new.example.toml"), "portal.code = true").unwrap();
     reload("customers = ", "customer_directory = 'customers'\ncustomers = ").await;
