@@ -92,7 +92,8 @@ async fn mail_waits_for_a_missing_login_and_one_command_repairs_it() {
         ("Postfix has lost it", format!("rm {table:?}; postfix reload"), "status=deferred"),
     ];
     for (index, (fault, script, log_words)) in faults.into_iter().enumerate() {
-        let old_secret = std::fs::read_to_string(&secret_file).ok();
+        let read_secret = || std::fs::read_to_string(&secret_file).ok().map(|text| text.trim().to_owned());
+        let old_secret = read_secret();
         run_on(&provider.postfix, &script).unwrap();
         // The script's last connection to the gateway is logged in, and Postfix may still have it.
         provider.gateway.kill();
@@ -123,11 +124,7 @@ async fn mail_waits_for_a_missing_login_and_one_command_repairs_it() {
         provider.postfix.wait_for_mails(&recipient, 1).await.unwrap();
         assert_eq!(login_problems(&provider).await, [] as [Value; 0], "{fault}");
         if index == 1 {
-            assert_eq!(
-                std::fs::read_to_string(&secret_file).ok(),
-                old_secret,
-                "other gateways' copies stay valid"
-            );
+            assert_eq!(read_secret(), old_secret, "other gateways' copies stay valid");
         }
         provider.postfix.wait_for_empty_queues().await.unwrap();
     }

@@ -527,7 +527,7 @@ impl Scenario {
     async fn erase(&mut self, letter: usize) {
         let to = &self.record.letters[letter].to.clone();
         println!("{} {to} is erased", self.now());
-        self.command(&format!("customer remove --yes --force {to}")).await;
+        self.command(&format!("customer remove --force --yes {to}")).await;
         self.run.provider.relay.state().greylisted.remove(to);
     }
 }
