@@ -156,7 +156,7 @@ async fn curl(arguments: &[&str]) -> Vec<u8> {
 
 /// Verifies the certificate in a notification, and returns its text.
 async fn certificate_text(provider: &TestProvider, notification: &str) -> String {
-    let (_, part) = notification.split_once("filename=\"certificate.pdf\"").unwrap();
+    let (_, part) = notification.rsplit_once("certificate.pdf\"").unwrap();
     let pdf = BASE64_STANDARD.decode(part.split("--").next().unwrap().replace(['\r', '\n'], "")).unwrap();
     let trust = provider.cluster.path().join("cluster.trust").display().to_string();
     assert_eq!(run("fairpost", ["verify", "--cluster", &trust], &pdf).await.unwrap().code, Some(0));

@@ -12,6 +12,8 @@ prepare_gateway_for_archive() {
     cp demo/cluster/cluster.trust .
     local home=/etc/fairpost-gateway
     cp -a demo/gateway/. demo/cluster $home
+    # These have the demo's seal. The gateway makes them again.
+    rm -r $home/data/files/evidence
     cat pki/seal.pem pki/root-1.pem > $home/seal.crt
     cp pki/seal.key $home
     sed -i 's|"../cluster|"cluster|; s|"B-T"|"B-LT"|; s|^timestamp_url.*|timestamp_url = "http://tsa.example.org"|' \
