@@ -103,7 +103,7 @@ async fn commands_prove_an_unanswered_mail() {
     posted.fairpost("post --pdf --opening opening --output posted.pdf sealed.eml").expect(0);
     assert_has(
         &posted.pdf_text(&posted.read("posted.pdf")),
-        &["Existed no later than", "that the mail was sent", "Kündigung", "Do not give it to the recipient"],
+        &["Existed no later than", "that the mail was sent", "Kündigung", "This file discloses the letter"],
     );
     assert_has(&posted.fairpost("verify posted.pdf").expect(0), &["Commitment", "only a summary"]);
 

@@ -161,10 +161,13 @@ async fn files_are_found_however_they_are_wrapped() {
     let gateway = Gateway::open(config(&provider, &clamd, "")).await.unwrap();
     let mut random = seeded_rng();
     for encode in ENCODINGS {
+        // The page offers the pictures inside an HTML text only if it displays that text. It offers others whole.
+        let is_picture = encode(&file).contains("data:image");
+        let wrappers = &WRAPPERS[..WRAPPERS.len() - usize::from(is_picture)];
         for depth in 0..5 {
             let mut entities = [encode(&file), encode(&file[1..])];
             for _ in 0..depth {
-                let wrap = WRAPPERS[random.gen_range(0..WRAPPERS.len())];
+                let wrap = wrappers[random.gen_range(0..wrappers.len())];
                 entities = entities.map(|entity| wrap(&entity));
             }
             let [infected, harmless] = entities;
