@@ -85,7 +85,7 @@ async fn assert_reports_show_slow_service(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_without_leader_opens_and_revokes() {
-    let (cluster, people) = start_without_leader(Settings::default()).await;
+    let (mut cluster, people) = start_without_leader(Settings::default()).await;
     let (client, mut sealed) =
         (cluster.client(0).unwrap(), people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
     let revoked_people = Parties::new(&cluster).unwrap();
@@ -117,4 +117,9 @@ async fn a_cluster_without_leader_opens_and_revokes() {
     let listing = cluster.ctl("cert revocations -o json").await.unwrap();
     let listing: serde_json::Value = serde_json::from_slice(&listing.out).unwrap();
     assert_eq!(listing["revocations"].as_array().unwrap().len(), 1, "{listing:#}");
+
+    [2, 3].into_iter().for_each(|node| cluster.kill(node).unwrap());
+    let is_not_serving =
+        async || cluster.health(0, "").await.ok().filter(|status| *status == ServingStatus::NotServing);
+    eventually("n1 to stop serving without a quorum", is_not_serving).await.unwrap();
 }
