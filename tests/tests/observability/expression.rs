@@ -2,7 +2,7 @@
 
 /// Returns the parts of an alert's expression that must yield a series even in a healthy cluster: both operands of each
 /// top-level comparison, `and` and `or`. The right operand of `unless` is omitted, because it only suppresses the alert
-/// and need not exist.
+/// and need not exist. A subquery stands for its own operands.
 pub(super) fn operands(expression: &str) -> Vec<String> {
     let (mut depth, mut quoted, mut skipped) = (0_usize, false, false);
     let mut parts = vec![String::new()];
@@ -35,7 +35,14 @@ pub(super) fn operands(expression: &str) -> Vec<String> {
             }
         }
     }
-    parts.iter().map(|part| part.trim().to_owned()).collect()
+    let parts = parts.iter().map(|part| part.trim());
+    parts.flat_map(|part| subquery(part).map_or_else(|| vec![part.to_owned()], operands)).collect()
+}
+
+/// Returns `inner` of an expression of the form `function_over_time((inner)[range:step])`.
+fn subquery(expression: &str) -> Option<&str> {
+    let (_, argument) = expression.split_once("_over_time((")?;
+    argument.rsplit_once(")[").map(|(inner, _)| inner)
 }
 
 /// Returns the metrics that an expression uses, without the suffixes of histogram series.
@@ -61,5 +68,6 @@ fn an_alert_expression_is_split_into_its_operands() {
         parts,
         ["sum by (job) (a{b=\"x > y\"}) - max(c)", "0", "max by (job) (d > 1)", "0.5", "f", "2"]
     );
+    assert_eq!(operands("count_over_time((max(a[5m]) > 0)[1h:1m]) > 10"), ["max(a[5m])", "0", "10"]);
     assert_eq!(metrics("sum(fairpost_a_bucket{x=\"y\"}) / fairpost_b"), ["fairpost_a", "fairpost_b"]);
 }
