@@ -18,7 +18,7 @@ use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
 use crate::RunCommand;
-use crate::cli::{ClusterFileArgs, DEFAULT_TIMEOUT, ExitError, INTERRUPTED, ServerArgs, block_on, print};
+use crate::cli::{ClusterFileArgs, ExitError, INTERRUPTED, ServerArgs, block_on, print};
 
 /// The longest passphrase that is read, with the end of its line.
 const MAX_PASSPHRASE_BYTES: u64 = 1026;
@@ -261,10 +261,10 @@ fn unlock(args: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
 /// Fails if locking this share would cost the quorum.
 fn check_quorum(server: &ServerArgs) -> anyhow::Result<()> {
     let name_and_cluster = match &server.config {
-        Some(config) => local_servers::as_member(config, DEFAULT_TIMEOUT)
+        Some(config) => local_servers::as_member(config, server.timeout())
             .ok()
             .map(|(member, cluster)| (member.name, cluster)),
-        None => server.member.clone().zip(server.files.open(DEFAULT_TIMEOUT).ok()),
+        None => server.member.clone().zip(server.files.open(server.timeout()).ok()),
     };
     // If the files can't be read, the attempt to lock reports that.
     let Some((name, cluster)) = name_and_cluster else { return Ok(()) };

@@ -1,6 +1,7 @@
 //! Direct rounds in clusters without an attacker: when the log is dead, and that they are not used otherwise.
 
 use std::fs;
+use std::time::Instant;
 
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
@@ -65,7 +66,10 @@ async fn assert_reports_show_slow_service(cluster: &Cluster) {
     assert!(findings.contains("direct rounds") && !findings.contains("lost quorum"), "{findings}");
     let (_, listing) = run("exchange list").await;
     assert!(listing.contains("not listed: 1 decided outside the log"), "{listing}");
-    let (drain, lock) = tokio::join!(run("member drain n1"), run("share close --member n1"));
+    let started_at = Instant::now();
+    let lock = async { (run("share close --member n1").await, started_at.elapsed()) };
+    let (drain, (lock, lock_wait)) = tokio::join!(run("member drain n1"), lock);
+    assert!(lock_wait.as_secs() >= 20, "`share close` waits for the others as long as `--timeout` says");
     for (code, refusal) in [drain, lock] {
         assert!(code == Some(2) && refusal.contains("nothing was done"), "{refusal}");
     }
