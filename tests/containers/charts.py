@@ -118,10 +118,17 @@ def helm(*arguments, values, **options):
 
 
 def render(chart, values, *arguments):
-    """Returns the rendered objects by kind; the headless Service is "MetricsService"."""
+    """Returns the rendered objects by their role."""
     path = CHARTS / f"fairpost-{chart}" if chart in MINIMAL else chart
     objects = filter(None, yaml.safe_load_all(helm("template", "post", path, *arguments, values=values).stdout))
-    return {"MetricsService" if it.get("spec", {}).get("clusterIP") == "None" else it["kind"]: it for it in objects}
+    return {role_of(it): it for it in objects}
+
+
+def role_of(it):
+    """An object's kind, unless a chart has two of that."""
+    if it.get("spec", {}).get("clusterIP") == "None":
+        return "MetricsService"
+    return "SetupPermit" if "IS_INSTALLATION" in it.get("data", {}) else it["kind"]
 
 
 def check():
@@ -224,11 +231,19 @@ def check_setup_job():
     values = MINIMAL["gateway"] | {"requireData": True}
     objects = render("gateway", values)
     job, gateway = (objects[kind]["spec"]["template"]["spec"] for kind in ["Job", "StatefulSet"])
-    assert job["containers"][0]["command"] == ["fairpost-gateway", "migrate"]
+    [container], permit = job["containers"], objects["SetupPermit"]
+    assert container["envFrom"] == [{"configMapRef": {"name": permit["metadata"]["name"], "optional": True}}]
+    script = container["command"][-1].replace("fairpost-gateway", "echo")
+    assert run("env", *map("=".join, permit["data"].items()), "sh", "-c", script).stdout == "migrate\n"
+    # A rollback to revision 1 runs the job again, after an upgrade has deleted the permit.
+    assert run("sh", "-c", script).stdout == ""
+    upgrade = render("gateway", values, "--is-upgrade")
+    hook = upgrade["SetupPermit"]["metadata"]["annotations"]
+    assert hook["helm.sh/hook"] == "pre-upgrade" and "hook-succeeded" in hook["helm.sh/hook-delete-policy"]
     claim = f"data-{objects['StatefulSet']['metadata']['name']}-0"
     assert {"name": "data", "persistentVolumeClaim": {"claimName": claim}} in job["volumes"]
     assert gateway["containers"][0]["command"] == ["fairpost-gateway", "run"] and "initContainers" not in gateway
-    assert "Job" not in render("gateway", values, "--is-upgrade")
+    assert "Job" not in upgrade
     assert "Job" not in render("gateway", values | {"maintenance": True})
 
 

@@ -32,7 +32,9 @@ spec:
       {{- end }}
       containers:
         - name: setup
-          command: [fairpost-gateway, migrate]
+          command: [sh, -c, 'test "$IS_INSTALLATION" != true || exec fairpost-gateway migrate']
+          envFrom:
+            - configMapRef: {name: {{ include "fairpost.name" . }}-setup, optional: true}
           {{- include "gateway.container" . | nindent 10 }}
       {{- include "gateway.volumes" . | nindent 6 }}
         - name: data
