@@ -318,11 +318,7 @@ impl VerifyArgs {
             self.show_mail(mail, report.exchange, supporting_evidence)?;
         }
         let verdict_report = VerdictReport::new(&proof, report.as_ref(), result.as_ref().err());
-        self.print(
-            &verdict_report,
-            verdict_report.table(supporting_evidence.page_authenticity()),
-            supporting_evidence,
-        )?;
+        self.print(&verdict_report, verdict_report.table(supporting_evidence), supporting_evidence)?;
         match (result, report) {
             (Err(error @ verify::Error::OtherMail { .. }), Some(Report { terms, .. })) => {
                 Err(anyhow::Error::new(error).context(format!(
@@ -566,7 +562,7 @@ impl VerdictReport {
         }
     }
 
-    fn table(&self, page_authenticity: Option<String>) -> String {
+    fn table(&self, supporting_evidence: &SupportingEvidenceReport) -> String {
         let steps: Vec<(&str, String)> = self
             .steps
             .iter()
@@ -583,7 +579,7 @@ impl VerdictReport {
         // Omit the verdict if a step failed, or readers would take it as proved.
         if let Some(finding) = self.finding.as_ref().filter(|_| self.valid) {
             text.push('\n');
-            text.push_str(&finding.table(page_authenticity));
+            text.push_str(&finding.table(supporting_evidence));
         }
         text
     }
@@ -651,9 +647,16 @@ impl Finding {
         }
     }
 
-    fn table(&self, page_authenticity: Option<String>) -> String {
+    fn table(&self, supporting_evidence: &SupportingEvidenceReport) -> String {
+        // The JSON keeps "none", which is about the sealed mail: programs may take "shown" for a delivery.
+        let content = match self.content {
+            "none" if supporting_evidence.has_valid_opening() => {
+                "shown by the sender's opening (see Commitment)"
+            }
+            content => content,
+        };
         let mut rows = vec![("Verdict", format!("{}: {}", self.verdict, self.meaning))];
-        rows.extend(page_authenticity.map(|page_authenticity| ("Pages", page_authenticity)));
+        rows.extend(supporting_evidence.page_authenticity().map(|description| ("Pages", description)));
         rows.extend([
             ("Recorded", self.recorded.clone()),
             ("From", self.from.clone()),
@@ -661,7 +664,7 @@ impl Finding {
             ("Sealed", format!("{}, says the sender", self.created)),
             ("Deadline", self.expires.clone()),
             ("Exchange", self.exchange.clone()),
-            ("Content", self.content.to_owned()),
+            ("Content", content.to_owned()),
         ]);
         // With these verdicts the recipient has signed nothing, so the mail may never have been sent.
         if matches!(self.verdict.as_str(), "withdrawn" | "expired") {

@@ -73,6 +73,19 @@ async fn the_opening_is_private_and_each_command_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn verify_says_whether_an_unaccepted_letter_is_proved() {
+    let (dir, _nodes) = start_cluster([Honest; 4]);
+    dir.seal_to_stdout("--to recipient.card");
+    dir.expect(0, &format!("refuse {RECIPIENT}"));
+    for (option, content) in [("", "shown by the sender's opening"), ("--without-content", "none")] {
+        dir.write("certificate.pdf", &dir.expect(0, &format!("proof {SENDER} --pdf {option}")));
+        let report = String::from_utf8(dir.expect(0, &format!("{VERIFY} certificate.pdf"))).unwrap();
+        let row = report.lines().find_map(|line| line.strip_prefix("Content ")).unwrap();
+        assert!(row.trim_start().starts_with(content), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn neither_the_recipients_certificate_nor_one_of_posting_gets_the_opening() {
     let (dir, _nodes) = start_cluster([Honest; 4]);
     dir.seal_to_stdout("--to recipient.card");

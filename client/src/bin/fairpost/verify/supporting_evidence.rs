@@ -119,6 +119,10 @@ impl SupportingEvidenceReport {
         Ok(valid.then_some(mail))
     }
 
+    pub(super) fn has_valid_opening(&self) -> bool {
+        self.commitment.as_ref().is_some_and(|commitment| commitment.valid)
+    }
+
     pub(super) fn add_authentication(&mut self, authentication: Option<Authentication>) {
         self.authentication = authentication.map(|authentication| Authenticated {
             method: authentication.method.code(),
