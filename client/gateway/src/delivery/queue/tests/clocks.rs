@@ -1,6 +1,8 @@
 //! Tests that a wrong clock erases nothing, invents no outage and withdraws no mail. They shift the cluster's clock and
 //! the stored times instead of this machine's; `tests/tests/gateway/clocks.rs` shifts a real gateway's.
 
+use std::sync::Arc;
+
 use fairpost::Span;
 use fairpost_proto::request::Method;
 
@@ -10,7 +12,7 @@ use crate::admin::backup;
 use crate::config::Config;
 use crate::delivery::clock::ClockWatch;
 use crate::delivery::health;
-use crate::delivery::queue::{cleanup, deliver, perform};
+use crate::delivery::queue::{cleanup, deliver, perform, work};
 use crate::model::{Attempt, Mail, Task};
 use crate::storage::store::millis;
 use crate::testing::postgres;
@@ -129,6 +131,18 @@ async fn only_a_confirmed_deadline_withdraws_a_mail() {
         assert_eq!(can_retry.ok(), has_passed.then_some(false));
         assert_eq!(Box::pin(perform(gateway, &task, Some(late.clone()))).await.is_ok(), has_passed);
         assert_eq!(gateway.store.is_queued(&Task::Withdraw { mail: mail.id.clone() }).await, has_passed);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_task_starts_while_the_clock_is_wrong() {
+    let (mut queue, _) = with_unsent_mail().await;
+    // A stopping gateway leases tasks once more, and finishes them.
+    queue.gateway.stop();
+    for (error, invitations) in [(YEAR, 0), (0, 1)] {
+        queue.set_clock_error(Some(error));
+        Box::pin(work(Arc::clone(&queue.gateway), || ())).await;
+        assert_eq!(queue.mails_for("ben@").len(), invitations, "{error}");
     }
 }
 
