@@ -60,9 +60,7 @@ pub struct BackupSummary {
 ///
 /// When the gateway's data can't be read, or the directory can't be written.
 pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
-    let database = Database::inspect(&config.database()).await?;
-    let database = database
-        .context("the gateway has no database yet: check `data` and `database` in the configuration")?;
+    let database = Database::inspect_existing(&config.database()).await?;
     database.expect_known_schema().await?;
     create_private_directory(directory)?;
     let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();

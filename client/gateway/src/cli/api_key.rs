@@ -100,7 +100,7 @@ impl List {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_without_customer_files()?;
         let keys = block_on(async {
-            let Some(database) = Database::inspect(&config.database()).await? else { return Ok(Vec::new()) };
+            let database = Database::inspect_existing(&config.database()).await?;
             Ok(database.api_keys().await?)
         })?;
         let report = Report { version: JSON_VERSION, keys: keys.into_iter().map(KeyRow::from).collect() };

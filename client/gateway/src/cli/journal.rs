@@ -1,6 +1,6 @@
 //! `fairpost-gateway journal`.
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::Args;
 use fairpost::Timestamp;
 use fairpost_gateway::api::keys::read_owner;
@@ -38,10 +38,7 @@ impl Journal {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_without_customer_files()?;
         let mut entries = block_on(Box::pin(async {
-            let database = Database::inspect(&config.database()).await?;
-            let database = database.context(
-                "the gateway has no database yet: check `data` and `database` in the configuration",
-            )?;
+            let database = Database::inspect_existing(&config.database()).await?;
             ensure!(
                 database.has_journal().await?,
                 "the database is from a version that kept no journal: `fairpost-gateway migrate` starts one"

@@ -155,7 +155,16 @@ pub(crate) fn main() -> ExitCode {
             return (exit as u8).into();
         }
     };
-    let exit = match arguments.command {
+    let exit = run_command(arguments.command).unwrap_or_else(|error| {
+        // `eprintln!` would panic if standard error is closed.
+        let _ = writeln!(std::io::stderr(), "fairpost-gateway: {}", describe_error(&error));
+        Exit::Error
+    });
+    (exit as u8).into()
+}
+
+fn run_command(command: Command) -> anyhow::Result<Exit> {
+    match command {
         Command::Init(command) => command.run(),
         Command::Domain(command) => command.run(),
         Command::Ca(command) => command.run(),
@@ -181,13 +190,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Mail(command) => command.run(),
         Command::Completions(command) => command.run(),
         Command::Man(command) => command.run(),
-    };
-    let exit = exit.unwrap_or_else(|error| {
-        // `eprintln!` would panic if standard error is closed.
-        let _ = writeln!(std::io::stderr(), "fairpost-gateway: {}", describe_error(&error));
-        Exit::Error
-    });
-    (exit as u8).into()
+    }
 }
 
 /// Joins an error and its causes, leaving out a cause that an outer message already includes.
@@ -233,6 +236,21 @@ mod tests {
         let error =
             anyhow::anyhow!("no such file").context("gateway.toml: no such file").context("configuration");
         assert_eq!(describe_error(&error), "configuration: gateway.toml: no such file");
+    }
+
+    #[test]
+    fn no_listing_takes_a_missing_database_for_an_empty_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("gateway.toml");
+        let settings = "domain = 'certified.example.org'\ncustomers = ['example.org']\n\
+                        clusters = [{ name = 'post', trust = 'cluster.trust' }]";
+        std::fs::write(&config, settings).unwrap();
+        for line in ["status", "api-key list", "webhook list", "journal"] {
+            let words = ["fairpost-gateway"].into_iter().chain(line.split(' '));
+            let arguments = Arguments::parse_from(words.chain(["--config", config.to_str().unwrap()]));
+            let error = describe_error(&run_command(arguments.command).expect_err(line));
+            assert!(error.contains("`fairpost-gateway restore`"), "{line}: {error}");
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use clap::Args;
 use fairpost::address;
 use fairpost_gateway::Config;
-use fairpost_gateway::model::{self, Mail};
+use fairpost_gateway::model::Mail;
 use fairpost_gateway::store::Database;
 use serde::Serialize;
 
@@ -33,7 +33,7 @@ pub(super) struct Status {
     form: OutputFormat,
 }
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Serialize)]
 struct Report {
     version: u32,
     stages: Vec<Stage>,
@@ -88,10 +88,7 @@ impl Status {
         let config = self.config.read_without_customer_files()?;
         let sender = self.sender.as_deref().map(address::read).transpose()?;
         let report = block_on(async {
-            let Some(database) = Database::inspect(&config.database()).await? else {
-                let stages = model::Stage::ALL.map(|stage| Stage { stage: stage.name(), mails: 0 }).into();
-                return Ok(Report { version: JSON_VERSION, stages, ..Report::default() });
-            };
+            let database = Database::inspect_existing(&config.database()).await?;
             let stages = database.stages().await?.into_iter();
             let backlog = database.backlog(fairpost::now()).await?;
             let clusters = database.open_mails_by_cluster().await?.into_iter();

@@ -42,11 +42,9 @@ impl Subcommands {
             match self {
                 Self::List { config, owner, form: output_format } => {
                     let owner = owner.as_deref().map(read_owner).transpose()?;
-                    let webhooks =
-                        match Database::inspect(&config.read_without_customer_files()?.database()).await? {
-                            Some(database) => list(&database, owner.as_ref()).await?,
-                            None => Vec::new(),
-                        };
+                    let database =
+                        Database::inspect_existing(&config.read_without_customer_files()?.database()).await?;
+                    let webhooks = list(&database, owner.as_ref()).await?;
                     output_format
                         .print(&serde_json::json!({"version": JSON_VERSION, "webhooks": webhooks}), |_| {
                             render_list(&webhooks)

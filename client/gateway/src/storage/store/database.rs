@@ -68,14 +68,14 @@ impl Database {
     ///
     /// Also when there is no database.
     pub async fn open_existing(address: &str) -> anyhow::Result<Self> {
-        Self::inspect(address).await?.context(MISSING_DATABASE)?.close().await;
+        Self::inspect_existing(address).await?.close().await;
         Self::open(address).await
     }
 
     /// Opens the database for a dry run, whose transactions are rolled back.
     pub(super) async fn open_for_dry_run(address: &str) -> anyhow::Result<Self> {
         let advice = "a dry run changes nothing, so run `fairpost-gateway migrate` first";
-        let database = Self::inspect(address).await?.context(MISSING_DATABASE)?;
+        let database = Self::inspect_existing(address).await?;
         let version = database.schema_version().await?;
         database.close().await;
         ensure!(
@@ -105,6 +105,15 @@ impl Database {
         }
         let database = Self::connect(address, false, STATEMENT_TIMEOUT).await?;
         Ok((database.schema_version().await? > 0).then_some(database))
+    }
+
+    /// Like [`Self::inspect`], for a caller to which a missing database must not look like an empty one.
+    ///
+    /// # Errors
+    ///
+    /// Also when there is no database.
+    pub async fn inspect_existing(address: &str) -> anyhow::Result<Self> {
+        Self::inspect(address).await?.context(MISSING_DATABASE)
     }
 
     pub(super) async fn connect(address: &str, is_writable: bool, timeout: Duration) -> anyhow::Result<Self> {
