@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 
 import { download, enterCode, expectNameBelowLogo, follow, press, printed, shows } from "./site.mjs";
-import { demo, directory, inspect, issuer, mailTo, newPage, portal, run, stop } from "./site.mjs";
+import { demo, directory, inspect, issuer, launchWithPageCache, mailTo, newPage, portal, run, stop } from "./site.mjs";
 
 const ANNA = "anna@example.org";
 const LEASE = { name: "Lease – Hafenstraße 12.pdf", mimeType: "application/pdf", buffer: randomBytes(640_000) };
@@ -27,6 +27,22 @@ async function signIn(page, account) {
 async function compose(page, fields) {
   await page.goto("/new");
   for (const [name, value] of Object.entries({ text: TEXT, ...fields })) await page.fill(`#${name}`, value);
+}
+
+async function openLetter(browser) {
+  await compose(anna, { to: "gina@example.net", subject: "Garage rent" });
+  await press(anna, "Review and send");
+  await press(anna, "Send certified mail");
+  const page = await enterCode("gina@example.net", browser);
+  await press(page, /^Accept/);
+  return page;
+}
+
+async function openSentMails(browser) {
+  const page = await newPage({}, browser);
+  await page.goto("/");
+  await signIn(page, "anna");
+  return page;
 }
 
 await test("a clerk signs in at her provider", async () => {
@@ -256,6 +272,19 @@ await test("a long draft and its preview print whole", async () => {
   await shows(anna, "Your letter");
   assert.deepEqual((await printed(anna)).match(/Clause \d+\./g), clauses);
 });
+
+for (const [button, open] of Object.entries({ "Close the mail": openLetter, "Sign out": openSentMails })) {
+  await test(`Back shows no mail after "${button}"`, async (context) => {
+    const browser = await launchWithPageCache();
+    context.after(() => browser.close());
+    const page = await open(browser);
+    await shows(page, "Garage rent");
+    await press(page, button);
+    await page.waitForURL(/leave|sign-in/, { waitUntil: "networkidle" });
+    await page.goBack({ waitUntil: "commit" });
+    assert.doesNotMatch(await page.innerText("body"), /Garage rent/);
+  });
+}
 
 await test("signing out at the provider ends the session", async () => {
   await anna.goto("/?to=legal");

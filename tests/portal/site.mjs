@@ -81,10 +81,15 @@ export async function restart() {
   demo = await startDemo();
 }
 
-const browser = await chromium.launch({
+const LAUNCH_OPTIONS = {
   executablePath: execFileSync("sh", ["-c", 'command -v "${CHROMIUM:-chromium}"'], { encoding: "utf8" }).trim(),
   args: ["--disable-gpu", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.*"],
-});
+};
+const browser = await chromium.launch(LAUNCH_OPTIONS);
+
+// Users' browsers keep pages for Back. Playwright turns that off, because it can't wait for such a page to load.
+export const launchWithPageCache = () =>
+  chromium.launch({ ...LAUNCH_OPTIONS, ignoreDefaultArgs: ["--disable-back-forward-cache"] });
 
 export async function stop() {
   await browser.close();
@@ -95,8 +100,8 @@ export async function stop() {
 export const run = (program, ...args) =>
   execFileSync(program, args, { cwd: join(directory, "demo"), encoding: "utf8" });
 
-export async function newPage(options = {}) {
-  const context = await browser.newContext({ baseURL: portal, locale: "en-GB", ...options });
+export async function newPage(options = {}, parent = browser) {
+  const context = await parent.newContext({ baseURL: portal, locale: "en-GB", ...options });
   context.setDefaultTimeout(TIMEOUT);
   return context.newPage();
 }
@@ -180,8 +185,8 @@ async function expectOnFirstScreen(page, name) {
   assert.ok(bottom <= 550, `${name} ends at ${bottom}`);
 }
 
-export async function enterCode(recipient) {
-  const page = await newPage();
+export async function enterCode(recipient, parent = browser) {
+  const page = await newPage({}, parent);
   await page.goto(await mailTo(recipient, /http:[^"]*\/m\/\w+/));
   await expectOnFirstScreen(page, "Send me the code");
   await inspect(page, "recipient-landing", "What accepting means");

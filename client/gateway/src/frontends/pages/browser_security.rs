@@ -1,7 +1,8 @@
-//! Security headers, and protection against cross-site requests.
+//! Security headers, protection against cross-site requests, and clearing the browser's cached pages.
 
-use axum::http::Method;
 use axum::http::header::{self, HeaderMap, HeaderName};
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse as _, Response};
 
 /// Headers of every response that has no stricter ones of its own.
 pub(crate) const SECURITY_HEADERS: [(HeaderName, &str); 8] = [
@@ -15,6 +16,17 @@ pub(crate) const SECURITY_HEADERS: [(HeaderName, &str); 8] = [
     (HeaderName::from_static("permissions-policy"), "camera=(), geolocation=(), microphone=(), payment=()"),
     (HeaderName::from_static("x-robots-tag"), "noindex, nofollow"),
 ];
+
+/// Clears the pages that Chromium keeps for its Back button in spite of `no-store`. The browser stays on its page.
+pub(crate) fn clear_cache() -> Response {
+    (StatusCode::NO_CONTENT, [("clear-site-data", "\"cache\"")]).into_response()
+}
+
+/// Has the browser request `path`, which answers with [`clear_cache`], once it shows `page`. That header would come too
+/// early on `page` itself: the previous page is not in the cache yet.
+pub(crate) fn then_clear_cache(page: Response, path: &str) -> Response {
+    ([(header::REFRESH, format!("0; url={path}"))], page).into_response()
+}
 
 /// Whether another website made the browser send this request. Browsers say so in `Sec-Fetch-Site`, older ones in
 /// `Origin`. A client that sends neither is not a browser, so it has no victim's cookies.

@@ -13,6 +13,7 @@
 //! | `GET /m/LINK/certificate` | the recipient's copy of the delivery certificate |
 //! | `GET /m/LINK/mail` | the opened mail, for an hour after a code; subpaths: text, attachments, `.eml` file |
 //! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends its sessions and codes |
+//! | `GET /m/LINK/clear-cache` | has the browser drop its cached pages after that |
 //! | `POST /confirmations`; `/c/LINK` | confirms recipients' answers for other providers |
 //! | `GET /verify` | the verification page, which checks certificates in the browser |
 //!
@@ -61,7 +62,7 @@ use tokio::sync::Semaphore;
 
 use crate::config::PickupPagesConfig as Settings;
 use crate::delivery::gateway::Gateway;
-use crate::frontends::pages::idle_timeout;
+use crate::frontends::pages::{browser_security, idle_timeout};
 use crate::services::confirmers;
 use cluster_and_smtp_calls::ClusterAndSmtpClient;
 
@@ -141,6 +142,7 @@ fn routes(pickup: Arc<Pickup>) -> Router {
         .route("/m/{link}/mail/sealed", get(fraud_evidence::sealed_mail))
         .route("/m/{link}/deliver", get(landing::redirect_to_landing).post(read_mail::deliver))
         .route("/m/{link}/leave", get(landing::redirect_to_landing).post(read_mail::end_session))
+        .route("/m/{link}/clear-cache", get(async || browser_security::clear_cache()))
         .route("/m/{link}/certificate", get(delivery_certificate::show))
         .route(login::CALLBACK_PATH, get(login::callback))
         .route(confirmers::PATH, post(confirmation::request::handle))

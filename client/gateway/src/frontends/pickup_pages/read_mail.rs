@@ -25,6 +25,7 @@ use super::request_context::{MailPageContext, no_mail_page};
 use super::{delivery_certificate, layout, sessions, sign_receipt_or_refusal};
 use crate::frontends::http_transfer::Download;
 use crate::frontends::pages;
+use crate::frontends::pages::browser_security::then_clear_cache;
 use crate::model::{Task, TimelineEventKind, reference};
 
 /// How far into a mail its subject is looked for, to name the download.
@@ -69,7 +70,7 @@ pub(super) async fn end_session(context: MailPageContext) -> Response {
     if let Ok(cookie) = HeaderValue::try_from(cookie) {
         response.headers_mut().insert(SET_COOKIE, cookie);
     }
-    response
+    then_clear_cache(response, &context.path("/clear-cache"))
 }
 
 /// Records that the mail was displayed. After a failed display, the sender's certificate is reissued, so that it does

@@ -18,6 +18,7 @@ use super::sign_in_page::{page, user_address};
 use super::visit::{Failure, PageResult, RequestContext};
 use super::{layout, openid, session};
 use crate::delivery::message::{Message, TextBlock};
+use crate::frontends::pages::browser_security::{clear_cache, then_clear_cache};
 use crate::frontends::pages::one_time_codes::{CODE_LIFETIME, CodeCheck, IssueResult, OneTimeCodes};
 use crate::model::{address_hash, domain, random_id};
 use crate::services::smtp::ReturnPath;
@@ -28,7 +29,14 @@ const BROWSER_COOKIE: &str = "browser";
 const CODE_REUSE_WINDOW: Span = Span::from_seconds(60);
 
 pub(super) async fn show(Extension(context): Extension<Arc<RequestContext>>) -> Response {
-    page(&context, StatusCode::OK, &context.query, None)
+    if context.query.get("cache") == "clear" {
+        return clear_cache();
+    }
+    let response = page(&context, StatusCode::OK, &context.query, None);
+    match context.cookie(session::SIGNED_OUT_COOKIE) {
+        Some("yes") => then_clear_cache(response, "/sign-in?cache=clear"),
+        _ => response,
+    }
 }
 
 pub(super) async fn begin(
