@@ -66,7 +66,7 @@ pub(super) fn new_challenge(config: &Config) -> String {
     BASE64_STANDARD.encode(format!("<{}@{}>", random_id(), config.domain))
 }
 
-/// What to do if the secret is missing, or Postfix does not present it.
+/// What to do if the secret is missing or unreadable, or Postfix does not present it.
 pub(crate) fn repair_advice(config: &Config) -> String {
     let path = LoginSecret::path(config);
     let path = std::path::absolute(&path).unwrap_or(path).display().to_string();
@@ -76,7 +76,8 @@ pub(crate) fn repair_advice(config: &Config) -> String {
         format!(" '{}'", path.replace('\'', r"'\''"))
     };
     format!(
-        "run `sh {SCRIPT}{argument}` as root on Postfix's machine; every gateway needs a copy of the same secret"
+        "run `sh {SCRIPT}{argument}` as root on Postfix's machine; every gateway needs a copy of the same \
+         secret, owned by its user with mode 0600"
     )
 }
 
