@@ -129,7 +129,9 @@ async fn erasing_a_closed_account_spares_its_successor() {
         assert!(refused.code == Some(1) && refused.err.contains(&way_out), "{refused:?}");
         provider.gateway.wait_for_metric("fairpost_gateway_reload_failed 1").await;
         assert!(command(1, "api-key new --name next example.org").await.contains(&way_out));
-        command(0, &way_out).await;
+        let report = command(0, &way_out).await;
+        // Without that option, the export for the former owner would have the next one's letters.
+        assert!(decision == "reopen" || report.contains("export --with-content --former 1`"), "{report}");
         assert!(command(0, "journal").await.contains(&way_out));
         assert_eq!(reload().await.code, Some(0));
         if decision == "reopen" {

@@ -103,17 +103,13 @@ impl Close {
                 closing: affected_counts,
                 certificates,
             },
-            |report| render_report(report, self.at.is_some()),
+            render_report,
         )?;
         Ok(Exit::Done)
     }
 }
 
-fn render_report(
-    Report { domain, closed, closing: affected_counts, certificates, .. }: &Report,
-    has_new_owner: bool,
-) -> String {
-    let former_option = if has_new_owner { " --former 1" } else { "" };
+fn render_report(Report { domain, closed, closing: affected_counts, certificates, .. }: &Report) -> String {
     let Closing {
         api_keys,
         webhooks,
@@ -133,8 +129,8 @@ fn render_report(
          Kept, and hidden from a later owner:\n{identities:>8}  identities\n{mails:>8}  mails\n\
          {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\
          {unsent_letters:>8}  signed letters of mailings that have not left: they are withdrawn\n\n\
-         `fairpost-gateway export --with-content{former_option}` hands over the evidence, and `customer remove \
-         --yes{former_option} {domain}` erases it.\n",
+         `fairpost-gateway export --with-content --former 1` hands over the evidence, and `customer remove \
+         --yes --former 1 {domain}` erases it.\n",
         if *closed { "Removed" } else { "Would remove" }
     );
     if *identities > 0 {
