@@ -47,7 +47,8 @@ mv "$draft" "$table"
 postconf -P fairpost/unix/lmtp_sasl_auth_enable=yes fairpost/unix/lmtp_sasl_mechanism_filter=cram-md5 \
     'fairpost/unix/lmtp_sasl_password_maps=regexp:$config_directory/fairpost-login.regexp'
 if postfix status 2> /dev/null; then
-    postfix reload
+    # `postfix reload` would also rename the queued mails, whose IDs are long, and strand those that are being sent.
+    kill -HUP "$(awk '{ print $1 }' "$(postconf -hx queue_directory)/pid/master.pid")"
     # Sends the mails that the gateway has deferred. If that fails, Postfix retries them by itself.
     postfix flush || true
 fi

@@ -123,6 +123,9 @@ async fn mail_waits_for_a_missing_login_and_one_command_repairs_it() {
         run_on(&provider.postfix, repair).unwrap();
         provider.postfix.wait_for_mails(&recipient, 1).await.unwrap();
         assert_eq!(login_problems(&provider).await, [] as [Value; 0], "{fault}");
+        // A queued mail that is renamed during its delivery gets stuck.
+        let has_renamed = provider.postfix.log().contains("NAMES WERE CHANGED");
+        assert!(!has_renamed || script.contains("reload"), "{fault}: the repair renames no queued mail");
         if index == 1 {
             assert_eq!(read_secret(), old_secret, "other gateways' copies stay valid");
         }
