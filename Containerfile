@@ -28,6 +28,7 @@ LABEL org.opencontainers.image.title="Fairpost" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0"
 # Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 65532:65532
-ENV PATH=/usr/bin HOME=/tmp
+# /state is missing unless it is mounted, so `fairpost seal` refuses to store an opening in a throwaway container.
+ENV PATH=/usr/bin HOME=/tmp XDG_STATE_HOME=/state
 WORKDIR /var/lib/fairpost
 CMD ["fairpost", "--help"]

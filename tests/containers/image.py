@@ -31,6 +31,7 @@ def check():
 def check_contents(root, config):
     files, labels = {f"/{path.relative_to(root)}": path.lstat() for path in root.rglob("*")}, config["Labels"]
     assert config["User"] == "65532:65532"
+    assert "XDG_STATE_HOME=/state" in config["Env"] and "/state" not in files, "an opening would be lost"
     commands = [path for path in root.rglob("*") if path.parent.name in ("bin", "sbin") and not path.is_symlink()]
     assert sorted(path.name for path in commands) == ["busybox", *PROGRAMS], commands
     assert not [name for name, file in files.items() if file.st_mode & (stat.S_ISUID | stat.S_ISGID)]
